@@ -1,13 +1,13 @@
 #!/bin/sh
-# Builds the native modules with node-gyp if their sources have changed. With OSTRAKA_WERROR=1, compiler warnings are errors. They are not
-# by default, because each new compiler adds warnings.
+# Builds the native modules with node-gyp if their sources have changed. With OSTRAKA_WERROR=1, compiler warnings are
+# errors. They are not by default, because each new compiler adds warnings.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/.."
 . native/node-headers.sh
 
-# npm may put better-sqlite3 inside this package or next to it. Its header is given in the environment, because gyp's makefiles break on
-# paths with spaces.
+# npm may put better-sqlite3 inside this package or next to it. Its header is given in the environment, because gyp's
+# makefiles break on paths with spaces.
 sqlite=$(node -p 'path.dirname(require.resolve("better-sqlite3/package.json"))')/deps/sqlite3
 export CPLUS_INCLUDE_PATH="$sqlite${CPLUS_INCLUDE_PATH:+:$CPLUS_INCLUDE_PATH}"
 [ "${OSTRAKA_WERROR:-}" != 1 ] || export CXXFLAGS="-Werror ${CXXFLAGS:-}"

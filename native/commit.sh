@@ -1,6 +1,6 @@
 #!/bin/sh
-# Prints the first digits of the commit that these sources come from, or nothing if it is not known. The builds store the output in
-# dist/commit, where "ostraka --version" reads it.
+# Prints the first digits of the commit that these sources come from, or nothing if it is not known. The builds store
+# the output in dist/commit, where "ostraka --version" reads it.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Builds the package where npm installed it. npm runs this script through ../binding.gyp. It installs no system packages.
+# Builds the package where npm installed it. npm runs this script through ../binding.gyp. It installs no system
+# packages.
 #
 # Usage: install.sh [check]
 # With "check", it only reports missing system packages.

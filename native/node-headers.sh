@@ -1,6 +1,6 @@
 # shellcheck shell=sh
-# Defines `gyp`, which runs node-gyp with the headers of the Node on the PATH. build.sh and sqlite.sh source this file in the package's
-# folder.
+# Defines `gyp`, which runs node-gyp with the headers of the Node on the PATH. build.sh and sqlite.sh source this file
+# in the package's folder.
 #
 # Node's own headers are preferred, then those in npm's "nodedir" setting. Without either, node-gyp downloads them.
 

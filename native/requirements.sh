@@ -1,6 +1,6 @@
 # shellcheck shell=sh
-# Finds the programs and libraries that are missing, and names their packages on Debian, Fedora and Arch. setup.sh and install.sh source
-# this file. `need` collects the packages in $packages, and one line for each in $why.
+# Finds the programs and libraries that are missing, and names their packages on Debian, Fedora and Arch. setup.sh and
+# install.sh source this file. `need` collects the packages in $packages, and one line for each in $why.
 
 if command -v apt-get >/dev/null 2>&1; then
   manager='apt-get install -y --no-install-recommends'

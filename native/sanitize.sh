@@ -1,6 +1,7 @@
 #!/bin/sh
-# Runs the C++ tests of the native modules under the address, undefined-behaviour and thread sanitizers. The thread sanitizer needs a
-# memory layout that some kernels do not provide. If an empty program fails under it, this script reports that and skips it.
+# Runs the C++ tests of the native modules under the address, undefined-behaviour and thread sanitizers. The thread
+# sanitizer needs a memory layout that some kernels do not provide. If an empty program fails under it, this script
+# reports that and skips it.
 set -eu
 cd "$(dirname "$0")"
 

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script skips the steps that
-# are already done, and prints what it installs and why. On other systems it names the packages to install.
+# Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script
+# skips the steps that are already done, and prints what it installs and why. On other systems it names the packages to
+# install.
 #
 # Usage: setup.sh [GROUP..]
 # Each group adds the programs for one purpose:
@@ -124,7 +125,8 @@ if [ -n "$packages" ]; then
     fail "apt-get failed. Once it works, run: ${sudo}apt-get update && $sudo$install"
 fi
 
-# Debian lacks most of these, and its S3 clients are too old. Tests skip a program that is missing. See test/support/s3-programs.ts.
+# Debian lacks most of these, and its S3 clients are too old. Tests skip a program that is missing. See
+# test/support/s3-programs.ts.
 install_s3_programs() { # PACKAGE..
   prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/s3-programs
   wanted=
@@ -146,8 +148,9 @@ if wants long servers; then install_s3_programs minio-server seaweedfs garage; f
 if wants s3; then install_s3_programs minio-server seaweedfs; fi
 if wants backup; then install_s3_programs minio-server; fi
 
-# Installing these Debian packages would start servers, so they are only unpacked. test/admin/monitoring/metrics/prometheus.ts,
-# test/support/cluster/etcd.ts, test/copies/backup/ssh/sshd.ts and src/cli/commands/cluster/demo.ts look for them there.
+# Installing these Debian packages would start servers, so they are only unpacked.
+# test/admin/monitoring/metrics/prometheus.ts, test/support/cluster/etcd.ts, test/copies/backup/ssh/sshd.ts and
+# src/cli/commands/cluster/demo.ts look for them there.
 unpack() { # FOLDER PROGRAM PACKAGE PURPOSE
   prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1
   if command -v "$2" >/dev/null 2>&1 || [ -x "$prefix/usr/bin/$2" ] || [ -x "$prefix/usr/sbin/$2" ]; then return; fi

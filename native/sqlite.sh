@@ -1,11 +1,11 @@
 #!/bin/sh
-# Builds better-sqlite3 with the SQLite sources of better-sqlite3-multiple-ciphers. One compilation then serves both plain and encrypted
-# pools.
+# Builds better-sqlite3 with the SQLite sources of better-sqlite3-multiple-ciphers. One compilation then serves both
+# plain and encrypted pools.
 #
 # Usage: sqlite.sh [installed | NODE OUTPUT]
-# Without arguments, it builds for the Node on the PATH and puts the module into better-sqlite3's package, where the tests find it too.
-# With "installed", it puts the module into native/sqlite/build, because npm may run better-sqlite3's own installer at the same time or
-# later. In both cases it keeps a module that is already correct.
+# Without arguments, it builds for the Node on the PATH and puts the module into better-sqlite3's package, where the
+# tests find it too. With "installed", it puts the module into native/sqlite/build, because npm may run better-sqlite3's
+# own installer at the same time or later. In both cases it keeps a module that is already correct.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -14,7 +14,8 @@ folder_of() { node -p 'path.dirname(require.resolve(process.argv[1] + "/package.
 library=$(folder_of better-sqlite3)
 ciphers=$(folder_of better-sqlite3-multiple-ciphers)/deps/sqlite3
 
-# src/metadata/index/sqlite/library.ts makes the same test at run time: the module has a cipher, and reports that a directory cannot be read.
+# src/metadata/index/sqlite/library.ts makes the same test at run time: the module has a cipher, and reports that a
+# directory cannot be read.
 is_correct() { # MODULE
   node -e '
     const [, library, nativeBinding] = process.argv, Database = require(library);
@@ -47,21 +48,24 @@ cp -R "$library/binding.gyp" "$library/deps" "$library/src" "$work"
 cp "$ciphers"/*.h "$work/deps/sqlite3"
 cd "$work"
 
-# The cipher's layer reports a failed read as a success, even in a file that is not encrypted. It must pass the error on (I8).
+# The cipher's layer reports a failed read as a success, even in a file that is not encrypted. It must pass the error on
+# (I8).
 sed '/^static int mcIoRead(.*)[^;]*$/,/^}/s/if (rc == SQLITE_IOERR_SHORT_READ)/if (rc != SQLITE_OK)/' "$ciphers/sqlite3.c" >deps/sqlite3/sqlite3.c
 if cmp -s "$ciphers/sqlite3.c" deps/sqlite3/sqlite3.c; then
   echo "mcIoRead has changed in $ciphers/sqlite3.c, so the correction in native/sqlite.sh must be reviewed" >&2
   exit 1
 fi
 
-# The index needs no full-text or spatial search, and only one cipher. Without them, and with -O2, the compilation is much shorter.
+# The index needs no full-text or spatial search, and only one cipher. Without them, and with -O2, the compilation is
+# much shorter.
 sed -i '/_FTS\|_RTREE\|_GEOPOLY/d' deps/defines.gypi
 flags='-O2 -DCODEC_TYPE=CODEC_TYPE_AEGIS'
 for cipher in AES_128_CBC AES_256_CBC CHACHA20 SQLCIPHER RC4 ASCON128; do flags="$flags -DHAVE_CIPHER_$cipher=0"; done
 export CFLAGS="$flags ${CFLAGS:-}" CXXFLAGS="-w ${CXXFLAGS:-}"
 gyp rebuild --release --silent >/dev/null
 
-# A running daemon keeps the file that it has loaded. The test uses the copy, because the temporary folder may be mounted with noexec.
+# A running daemon keeps the file that it has loaded. The test uses the copy, because the temporary folder may be
+# mounted with noexec.
 mkdir -p "$(dirname "$output")"
 install -m 644 build/Release/better_sqlite3.node "$output.new"
 if ! node -e 'process.dlopen({ exports: {} }, process.argv[1])' "$output.new"; then

@@ -1,4 +1,7 @@
-/** Keeps the manual short and readable, and checks that its links and the file names in pages and comments lead somewhere. */
+/**
+ * Keeps the manual short and readable, and checks that its links and the file names in pages and comments lead
+ * somewhere.
+ */
 import t from 'tap';
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -23,7 +26,9 @@ function anchors(text: string): string[] {
 
 /** Returns the relative links of a page whose file or heading does not exist. */
 function deadLinks({ path, text }: Source): string[] {
-  const links = [...text.matchAll(/\]\(([^)\s]+)\)/g)].map(([, link = '']) => link).filter((link) => !/^[a-z]+:/.test(link));
+  const links = [...text.matchAll(/\]\(([^)\s]+)\)/g)]
+    .map(([, link = '']) => link)
+    .filter((link) => !/^[a-z]+:/.test(link));
   const isDead = (link: string): boolean => {
     const [file = '', anchor] = link.split('#');
     const target = file === '' ? path : posix.join(path, '..', file);
@@ -35,9 +40,13 @@ function deadLinks({ path, text }: Source): string[] {
 
 /** Returns the names of source files and of the manual's pages in a text that no file of the project ends with. */
 function unknownFiles({ path, text }: Source): string[] {
-  const names = [...text.matchAll(/(?<![\w*./-])(?:\.\.\/)*((?:[\w-]+\/)*[\w-]+(?:\.test)?\.(?:tsx?|cc))\b/g)].map(([, name = '']) => name);
+  const names = [...text.matchAll(/(?<![\w*./-])(?:\.\.\/)*((?:[\w-]+\/)*[\w-]+(?:\.test)?\.(?:tsx?|cc))\b/g)].map(
+    ([, name = '']) => name,
+  );
   names.push(...(text.match(/\bdocs\/[\w/-]+\.md\b/g) ?? []));
-  return names.filter((name) => !files.some((file) => `/${file}`.endsWith(`/${name}`))).map((name) => `${path}: ${name}`);
+  return names
+    .filter((name) => !files.some((file) => `/${file}`.endsWith(`/${name}`)))
+    .map((name) => `${path}: ${name}`);
 }
 
 t.test('the lines of the hand-written manual fit in an editor', async (t) => {
@@ -51,7 +60,9 @@ t.test('the lines of the hand-written manual fit in an editor', async (t) => {
 });
 
 t.test('the generated pages match the code', async (t) => {
-  for (const { path, text } of generated) t.ok((await readSource(path)).text === text, `${path} is current; if not, run "npm run docs"`);
+  for (const { path, text } of generated) {
+    t.ok((await readSource(path)).text === text, `${path} is current; if not, run "npm run docs"`);
+  }
 });
 
 t.test('each service has a page, and the index lists each page of docs/', async (t) => {
@@ -62,7 +73,10 @@ t.test('each service has a page, and the index lists each page of docs/', async 
   );
   const index = await readSource('docs/README.md');
   t.same(
-    files.filter((path) => /^docs\/.*\.md$/.test(path) && path !== index.path && !index.text.includes(`](${path.slice('docs/'.length)})`)),
+    files.filter(
+      (path) =>
+        /^docs\/.*\.md$/.test(path) && path !== index.path && !index.text.includes(`](${path.slice('docs/'.length)})`),
+    ),
     [],
   );
 });
@@ -74,11 +88,14 @@ t.test('links and file names lead somewhere', async (t) => {
 });
 
 t.test('the checks find what they are for', async (t) => {
-  const links = '[a](../README.md) [b](gone.md) [c](https://a.org) [d](../README.md#five-minutes) [e](../README.md#gone)';
+  const links =
+    '[a](../README.md) [b](gone.md) [c](https://a.org) [d](../README.md#five-minutes) [e](../README.md#gone)';
   t.same(deadLinks({ path: 'docs/a.md', text: links }), ['docs/a.md: gone.md', 'docs/a.md: ../README.md#gone']);
-  t.same(unknownFiles({ path: 'a.md', text: '`test/gone.test.ts`, `test/tidy.test.ts`, async/mutex.ts, base/mutex.ts, docs/gone.md' }), [
-    'a.md: test/gone.test.ts',
-    'a.md: base/mutex.ts',
-    'a.md: docs/gone.md',
-  ]);
+  t.same(
+    unknownFiles({
+      path: 'a.md',
+      text: '`test/gone.test.ts`, `test/tidy.test.ts`, async/mutex.ts, base/mutex.ts, docs/gone.md',
+    }),
+    ['a.md: test/gone.test.ts', 'a.md: base/mutex.ts', 'a.md: docs/gone.md'],
+  );
 });

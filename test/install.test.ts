@@ -1,4 +1,7 @@
-/** Tests what npm packs, and the messages of an installation that lacks something. long/install/ performs whole installations. */
+/**
+ * Tests what npm packs, and the messages of an installation that lacks something. long/install/ performs whole
+ * installations.
+ */
 import { copyFile, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,9 +16,19 @@ t.teardown(() => rm(scratch, { recursive: true, force: true }));
 
 t.test('the tarball has the sources and the manual, and nothing that was built', async (t) => {
   const { stdout } = await run('npm', ['pack', '--dry-run', '--json'], { cwd: packageRoot });
-  const files = (JSON.parse(stdout) as { files: { path: string }[] }[]).flatMap((pack) => pack.files.map(({ path }) => path));
-  for (const path of ['bin/ostraka.js', 'binding.gyp', 'src/cli/main.ts', 'native/io/binding.gyp', 'docs/guides/recovery.md', 'LICENSE'])
+  const files = (JSON.parse(stdout) as { files: { path: string }[] }[]).flatMap((pack) =>
+    pack.files.map(({ path }) => path),
+  );
+  for (const path of [
+    'bin/ostraka.js',
+    'binding.gyp',
+    'src/cli/main.ts',
+    'native/io/binding.gyp',
+    'docs/guides/recovery.md',
+    'LICENSE',
+  ]) {
     t.ok(files.includes(path), path);
+  }
   t.same(
     files.filter((path) => /(^|\/)(build|dist|test)\/|\.(o|node|tgz|deb)$/.test(path)),
     [],
@@ -33,11 +46,14 @@ t.test('package.json has none of the scripts that break "npm install -g GIT_URL"
 });
 
 for (const [manager, command] of [
-  ['apt-get', 'apt-get install -y --no-install-recommends build-essential python3 libisal-dev libxxhash-dev libzstd-dev libssl-dev'],
+  [
+    'apt-get',
+    'apt-get install -y --no-install-recommends build-essential python3 libisal-dev libxxhash-dev libzstd-dev libssl-dev',
+  ],
   ['dnf', 'dnf install gcc-c++ make python3 isa-l-devel xxhash-devel libzstd-devel openssl-devel'],
   ['pacman', 'pacman -S --needed base-devel python isa-l xxhash zstd openssl'],
   ['none', "These are Debian's names."],
-] as const)
+] as const) {
   t.test(`missing packages are named for the package manager ${manager}`, async (t) => {
     const bin = join(scratch, manager);
     await mkdir(bin);
@@ -45,19 +61,29 @@ for (const [manager, command] of [
     await symlink('/bin/false', join(bin, manager));
     // A compiler that finds no header.
     await symlink('/bin/false', join(bin, 'g++'));
-    const { code, stderr } = await run('/bin/sh', [join(packageRoot, 'native/install.sh')], { env: { PATH: bin }, mayFail: true });
+    const { code, stderr } = await run('/bin/sh', [join(packageRoot, 'native/install.sh')], {
+      env: { PATH: bin },
+      mayFail: true,
+    });
     t.equal(code, 1);
     t.match(stderr, command);
   });
+}
 
 t.test('a native module that cannot be loaded names the remedy', async (t) => {
   const module = await readFile(builtPath('io', 'ostraka_rows.node'));
   const lacking = join(scratch, 'lacking.node');
   await writeFile(lacking, module.toString('latin1').replace(/libisal\.so\.\d/, 'libisal.so.0'), 'latin1');
-  t.throws(() => loadNative(lacking), { message: 'the system library libisal.so.0 is missing', hint: /libisal2 \(Debian\) or isa-l/ });
+  t.throws(() => loadNative(lacking), {
+    message: 'the system library libisal.so.0 is missing',
+    hint: /libisal2 \(Debian\) or isa-l/,
+  });
   t.throws(() => loadNative(join(scratch, 'absent.node')), { message: /it was not built/, hint: /npm rebuild/ });
   const otherNode = new Error('was compiled against a different Node.js version using NODE_MODULE_VERSION 115.');
-  t.match(loadFailure('better-sqlite3', otherNode), { message: /built for another version of Node/, hint: /npm rebuild/ });
+  t.match(loadFailure('better-sqlite3', otherNode), {
+    message: /built for another version of Node/,
+    hint: /npm rebuild/,
+  });
 });
 
 t.test('the command says how to build a package that was installed without its scripts', async (t) => {

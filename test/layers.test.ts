@@ -1,6 +1,6 @@
 /**
- * Checks the structure that src/README.md describes: imports point to lower layers and to earlier sub-folders, and no files import each other
- * in a circle. Imports of types count like any other.
+ * Checks the structure that src/README.md describes: imports point to lower layers and to earlier sub-folders, and no
+ * files import each other in a circle. Imports of types count like any other.
  */
 import t from 'tap';
 import { existsSync } from 'node:fs';
@@ -14,7 +14,10 @@ const sourceRoot = join(packageRoot, 'src');
 interface Structure {
   /** The layer of each service, from table rows such as "| 7 | `cli/` | … |". */
   readonly layers: ReadonlyMap<string, number>;
-  /** The sub-folders of a folder, lowest first, from list items such as "- `cli/`: shared, mounting, `.`". The dot is the folder itself. */
+  /**
+   * The sub-folders of a folder, lowest first, from list items such as "- `cli/`: shared, mounting, `.`". The dot is
+   * the folder itself.
+   */
   readonly orders: ReadonlyMap<string, readonly string[]>;
 }
 
@@ -33,7 +36,10 @@ async function filesIn(folder: string, pattern: RegExp): Promise<string[]> {
   return paths.filter((path) => pattern.test(path) && !path.includes('/build/')).sort();
 }
 
-/** Maps each TypeScript file below a folder to what it imports: a package, or a path relative to that folder, with a leading "./". */
+/**
+ * Maps each TypeScript file below a folder to what it imports: a package, or a path relative to that folder, with a
+ * leading "./".
+ */
 async function readImports(folder: string): Promise<Map<string, string[]>> {
   const imports = new Map<string, string[]>();
   for (const file of await filesIn(folder, /\.tsx?$/)) {
@@ -71,13 +77,14 @@ const LOCAL = [
 const owners: Readonly<Record<string, readonly string[]>> = {
   'better-sqlite3': ['index'],
   'better-sqlite3-multiple-ciphers': ['index'],
-  // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds the package,
-  // index/ keeps the working replica, frontend/ reads the mount table, and the layers from config/ up keep this machine's files.
-  // packaging/ runs only at build time.
+  // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds
+  // the package, index/ keeps the working replica, frontend/ reads the mount table, and the layers from config/ up keep
+  // this machine's files. packaging/ runs only at build time.
   'node:fs': ['base', 'index', ...LOCAL],
   'node:fs/promises': ['base', 'index', 'frontend', 'cluster', ...LOCAL],
   'node:child_process': ['process', 'backup', 'node', 'hosts', 'cli', 'packaging'],
-  // frontend/ computes S3's digests and signatures. It gets its randomness from base/. hosts/ makes keys, and signs invitations.
+  // frontend/ computes S3's digests and signatures. It gets its randomness from base/. hosts/ makes keys, and signs
+  // invitations.
   'node:crypto': ['base', 'frontend', 'hosts'],
   '@grpc/grpc-js': ['cluster'],
   protobufjs: ['cluster'],
@@ -97,21 +104,25 @@ function objection(from: string, imported: string, { layers, orders }: Structure
   if (layer === undefined) return `${from} is in no layer`;
   if (!imported.startsWith('./')) {
     const allowed = owners[imported];
-    return allowed === undefined || allowed.includes(service) ? undefined : `${from} imports ${imported}, which it may not use`;
+    return allowed === undefined || allowed.includes(service)
+      ? undefined
+      : `${from} imports ${imported}, which it may not use`;
   }
   const to = imported.slice(2);
   const [other = ''] = to.split('/');
-  if (other !== service) return (layers.get(other) ?? Infinity) < layer ? undefined : `${from} imports ${to}, which is in no lower layer`;
+  if (other !== service) {
+    return (layers.get(other) ?? Infinity) < layer ? undefined : `${from} imports ${to}, which is in no lower layer`;
+  }
   // Every part of a service may use the service's limits.
   if (to === `${service}/limits.ts`) return undefined;
   const here = dirname(from).split('/');
-const there = dirname(to).split('/');
+  const there = dirname(to).split('/');
   let shared = 0;
   while (shared < here.length && here[shared] === there[shared]) shared++;
   if (shared === here.length && shared === there.length) return undefined;
   const order = orders.get(here.slice(0, shared).join('/')) ?? [];
   const rank = order.indexOf(here[shared] ?? '.');
-const otherRank = order.indexOf(there[shared] ?? '.');
+  const otherRank = order.indexOf(there[shared] ?? '.');
   return otherRank >= 0 && otherRank < rank ? undefined : `${from} imports ${to}, which is in no earlier sub-folder`;
 }
 
@@ -120,9 +131,12 @@ function circles(imports: ReadonlyMap<string, readonly string[]>): string[] {
   const found: string[] = [];
   const done = new Set<string>();
   const visit = (file: string, path: readonly string[]): void => {
-    if (path.includes(file)) found.push([...path.slice(path.indexOf(file)), file].join(' → '));
-    else if (!done.has(file)) {
-      for (const imported of new Set(imports.get(file))) if (imported.startsWith('./')) visit(imported.slice(2), [...path, file]);
+    if (path.includes(file)) {
+      found.push([...path.slice(path.indexOf(file)), file].join(' → '));
+    } else if (!done.has(file)) {
+      for (const imported of new Set(imports.get(file))) {
+        if (imported.startsWith('./')) visit(imported.slice(2), [...path, file]);
+      }
       done.add(file);
     }
   };
@@ -164,7 +178,9 @@ t.test('the test folders of a service mirror its source folders', async (t) => {
 t.test('the checks find what they are for', async (t) => {
   const sample = parseStructure(
     [
-      ...['7 | `cli/`', '5 | `frontend/`', '5 | `durability/`', '3 | `index/`', '3 | `storage/`', '0 | `base/`'].map((row) => `| ${row} |`),
+      ...['7 | `cli/`', '5 | `frontend/`', '5 | `durability/`', '3 | `index/`', '3 | `storage/`', '0 | `base/`'].map(
+        (row) => `| ${row} |`,
+      ),
       '- `frontend/`: fuse, `.`',
       '- `frontend/fuse/`: wire,\n  session, `.`',
     ].join('\n'),
@@ -185,7 +201,8 @@ t.test('the checks find what they are for', async (t) => {
   t.ok(allows('index/a.ts', 'better-sqlite3'));
   t.notOk(allows('storage/a.ts', 'better-sqlite3'), "another service's package");
   t.notOk(allows('storage/a.ts', 'node:fs'), 'file I/O outside disk/');
-  const graph = (last: string): Map<string, string[]> => new Map(Object.entries({ a: ['./b', './c'], b: ['./c'], c: [last] }));
+  const graph = (last: string): Map<string, string[]> =>
+    new Map(Object.entries({ a: ['./b', './c'], b: ['./c'], c: [last] }));
   t.same(circles(graph('tap')), []);
   t.same(circles(graph('./a')), ['a → b → c → a']);
 });

@@ -1,4 +1,7 @@
-/** Checks the style rules that the linter does not: the length of files and functions, calls that belong in one place, and headers. */
+/**
+ * Checks the style rules that the linter does not: the length of files and functions, calls that belong in one place,
+ * and headers.
+ */
 import t from 'tap';
 import ts from 'typescript';
 import { readSources, type Source } from './support/sources.js';
@@ -14,7 +17,12 @@ function longFunctions({ path, text }: Source): string[] {
   const file = ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true);
   const found: string[] = [];
   const visit = (node: ts.Node): void => {
-    if (ts.isFunctionDeclaration(node) || ts.isMethodDeclaration(node) || ts.isConstructorDeclaration(node) || ts.isArrowFunction(node)) {
+    if (
+      ts.isFunctionDeclaration(node) ||
+      ts.isMethodDeclaration(node) ||
+      ts.isConstructorDeclaration(node) ||
+      ts.isArrowFunction(node)
+    ) {
       const first = file.getLineAndCharacterOfPosition(node.getStart()).line;
       const last = file.getLineAndCharacterOfPosition(node.end).line;
       if (last - first + 1 > FUNCTION_LINES_MAX) found.push(`${path}:${first + 1} has ${last - first + 1} lines`);
@@ -39,11 +47,16 @@ const bans: readonly Ban[] = [
     pattern: /\b(Date\.now|new Date\(\)|performance\.now|process\.hrtime)/,
     allowed: ['src/base/', 'src/web/ui/clock.ts'],
   },
-  { what: 'real timers', pattern: /\b(setTimeout|setInterval|setImmediate)\(/, allowed: ['src/base/', 'src/cli/', 'src/web/ui/clock.ts'] },
+  {
+    what: 'real timers',
+    pattern: /\b(setTimeout|setInterval|setImmediate)\(/,
+    allowed: ['src/base/', 'src/cli/', 'src/web/ui/clock.ts'],
+  },
   { what: 'real randomness', pattern: /\b(Math\.random|randomBytes|randomUUID)\(/, allowed: ['src/base/'] },
   { what: 'console', pattern: /(?<![\w./'"`-]|the )console\.\w+\(/, allowed: [] },
   {
-    // `Output` escapes what it prints. These files only measure the streams, watch them for errors, ask a fixed question or copy binary data.
+    // `Output` escapes what it prints. These files only measure the streams, watch them for errors, ask a fixed
+    // question or copy binary data.
     what: 'a standard stream',
     pattern: /\bprocess\.std(out|err)\b(?!\.(isTTY|writable)\b)/,
     allowed: [
@@ -59,12 +72,17 @@ const bans: readonly Ban[] = [
   { what: 'a leftover', pattern: /\b(TODO|FIXME|XXX|HACK)\b/, allowed: [] },
   { what: 'a silenced type error', pattern: /@ts-(ignore|nocheck|expect-error)/, allowed: [] },
   { what: 'a second logger type', pattern: /'info' \| 'warn'/, allowed: ['src/base/log.ts'] },
-  { what: 'a second root inode constant', pattern: /\bconst ROOT(_INO)? =/, allowed: ['src/metadata/index/schema/inode-row.ts'] },
+  {
+    what: 'a second root inode constant',
+    pattern: /\bconst ROOT(_INO)? =/,
+    allowed: ['src/metadata/index/schema/inode-row.ts'],
+  },
   {
     what: 'synchronous file I/O',
     pattern: /\b(readFileSync|writeFileSync|openSync|fsyncSync|readdirSync|statSync|execSync|spawnSync)\(/,
-    // The calls in src/metadata/index run on the replicas' thread, like SQLite, so a hung disk blocks neither the event loop nor Node's thread pool.
-    // The logger writes synchronously and rotates its file between two lines. The service manager reads only /proc.
+    // The calls in src/metadata/index run on the replicas' thread, like SQLite, so a hung disk blocks neither the event
+    // loop nor Node's thread pool. The logger writes synchronously and rotates its file between two lines. The service
+    // manager reads only /proc.
     // The system's certificate authorities are read once, as OpenSSL does it.
     allowed: [
       'src/base/net/trust.ts',
@@ -97,7 +115,11 @@ function banned({ path, text }: Source): string[] {
 /** The ways to open a connection, and the files beside src/base/net/ that may use each. */
 const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
   [/import \{[^}]*(?<!type )\b(request|get|Agent|globalAgent)\b[^}]*\} from 'node:https?'|'(undici|node:http2)'/],
-  [/(import\(|import (\* as )?\w+ from )'node:(https?|net|tls)'/, 'pool/config/s3-settings.ts', 'frontend/s3/http/listener.ts'],
+  [
+    /(import\(|import (\* as )?\w+ from )'node:(https?|net|tls)'/,
+    'pool/config/s3-settings.ts',
+    'frontend/s3/http/listener.ts',
+  ],
   [/(await|return|void|[=(]|=>) ?fetch\(|globalThis\.fetch|new WebSocket\(/, 'web/'],
   // Peers prove that they know the cluster's secret, and trust no authority.
   [/import \{[^}]*\bconnect\b[^}]*\} from 'node:tls'|rejectUnauthorized|checkServerIdentity/, 'cluster/peers/peers.ts'],
@@ -115,10 +137,15 @@ const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
 ];
 
 function opensConnection({ path, text }: Source): boolean {
-  return WAYS_OUT.some(([way, ...users]) => way.test(text) && !['base/net/', ...users].some((user) => path.startsWith(`src/${user}`)));
+  return WAYS_OUT.some(
+    ([way, ...users]) => way.test(text) && !['base/net/', ...users].some((user) => path.startsWith(`src/${user}`)),
+  );
 }
 
-/** Node's global Buffer is a getter that V8 cannot inline through. It cost a twentieth of the processor time of an unlink. */
+/**
+ * Node's global Buffer is a getter that V8 cannot inline through. It cost a twentieth of the processor time of an
+ * unlink.
+ */
 function usesGlobalBuffer({ text }: Source): boolean {
   const code = text.replace(/\/\*.*?\*\/|\/\/[^\n]*|'[^'\n]*'/gs, '');
   return /(?<![\w.])Buffer\.\w/.test(code) && !/^import \{ Buffer[ ,]/m.test(code);
@@ -166,12 +193,30 @@ t.test('test/ and native/', async (t) => {
 t.test('the checks find what they are for', async (t) => {
   const long = `const f = () => {\n${'  g();\n'.repeat(FUNCTION_LINES_MAX)}};\n`;
   t.equal(longFunctions({ path: 'src/a.ts', text: long }).length, 1);
-  const bad = ['let x: any;', 'const y = z as any;', 'Date.now();', 'setTimeout(f, 1);', 'console.log(1);', '// TO' + 'DO: later'];
+  const bad = [
+    'let x: any;',
+    'const y = z as any;',
+    'Date.now();',
+    'setTimeout(f, 1);',
+    'console.log(1);',
+    '// TO' + 'DO: later',
+  ];
   for (const text of bad) t.equal(banned({ path: 'src/index/a.ts', text }).length, 1, text);
-  for (const text of ["import {\n  request as send } from 'node:https'", "import('node:http')", 'await fetch(url)', 'new S3Client({})'])
+  for (const text of [
+    "import {\n  request as send } from 'node:https'",
+    "import('node:http')",
+    'await fetch(url)',
+    'new S3Client({})',
+  ]) {
     t.ok(opensConnection({ path: 'src/a.ts', text }), text);
+  }
   t.ok(usesGlobalBuffer({ path: 'src/a.ts', text: 'const a = Buffer.alloc(1);' }));
-  t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: "import { Buffer } from 'node:buffer';\n// b\nconst a = Buffer.alloc(1);" }));
+  t.notOk(
+    usesGlobalBuffer({
+      path: 'src/a.ts',
+      text: "import { Buffer } from 'node:buffer';\n// b\nconst a = Buffer.alloc(1);",
+    }),
+  );
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: '// Buffer.alloc(1)\nlet b: Buffer;' }));
   t.same(banned({ path: 'src/base/async/clock.ts', text: 'Date.now(); setTimeout(f, 1);' }), []);
   t.same(banned({ path: 'src/index/a.ts', text: '// not any; Date.now is banned' }), []);

@@ -1,5 +1,5 @@
-// The N-API exports of the FUSE channel: arguments, promises, callbacks and environment teardown. The only caller is the typed binding
-// src/base/native/native-fuse.ts, which validates the arguments.
+// The N-API exports of the FUSE channel: arguments, promises, callbacks and environment teardown. The only caller is
+// the typed binding src/base/native/native-fuse.ts, which validates the arguments.
 #define NAPI_VERSION 8
 #include <node_api.h>
 #include <uv.h>
@@ -18,8 +18,8 @@ using ostraka::fuse::Device;
 using ostraka::fuse::DeviceSizes;
 using ostraka::fuse::MountRequest;
 using ostraka::fuse::Region;
-using ostraka::fuse::Timing;
 using ostraka::fuse::runInThread;
+using ostraka::fuse::Timing;
 
 namespace {
 
@@ -52,7 +52,8 @@ struct Arguments {
   }
 };
 
-// One open channel and what it holds of JavaScript. Freed when the channel has closed and the JavaScript object is gone.
+// One open channel and what it holds of JavaScript. Freed when the channel has closed and the JavaScript object is
+// gone.
 struct Binding {
   napi_env env = nullptr;
   Channel* channel = nullptr;
@@ -96,7 +97,8 @@ void call(Binding& binding, napi_ref function, uint32_t argument) {
   napi_get_reference_value(binding.env, function, &callback);
   napi_get_global(binding.env, &global);
   napi_create_uint32(binding.env, argument, &value);
-  if (napi_make_callback(binding.env, binding.context, global, callback, 1, &value, nullptr) == napi_pending_exception) {
+  if (napi_make_callback(binding.env, binding.context, global, callback, 1, &value, nullptr) ==
+      napi_pending_exception) {
     napi_value thrown;
     napi_get_and_clear_last_exception(binding.env, &thrown);
     napi_fatal_exception(binding.env, thrown);
@@ -138,8 +140,8 @@ napi_value throwError(napi_env env, const char* message) {
   return nullptr;
 }
 
-// open(fd, requestBytesMax, batchRequests, batchBytes, outboxBytes, spinMicroseconds, tickMicroseconds, lingerMicroseconds, busy | null, onBatch, onGone)
-// -> { handle, memory: ArrayBuffer, outboxStart }
+// open(fd, requestBytesMax, batchRequests, batchBytes, outboxBytes, spinMicroseconds, tickMicroseconds,
+// lingerMicroseconds, busy | null, onBatch, onGone) -> { handle, memory: ArrayBuffer, outboxStart }
 napi_value Open(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
   auto binding = std::make_shared<Binding>();
@@ -182,12 +184,13 @@ napi_value Open(napi_env env, napi_callback_info info) {
 
   napi_value object, value;
   napi_create_object(env, &object);
-  napi_create_external(env, holder, [](napi_env, void* data, void*) { delete static_cast<BindingHolder*>(data); }, nullptr, &value);
+  napi_create_external(
+      env, holder, [](napi_env, void* data, void*) { delete static_cast<BindingHolder*>(data); }, nullptr, &value);
   napi_set_named_property(env, object, "handle", value);
   auto* keep = new std::shared_ptr<Region>(region);
   napi_create_external_arraybuffer(
-      env, region->data(), region->bytes(), [](napi_env, void*, void* hint) { delete static_cast<std::shared_ptr<Region>*>(hint); }, keep,
-      &value);
+      env, region->data(), region->bytes(),
+      [](napi_env, void*, void* hint) { delete static_cast<std::shared_ptr<Region>*>(hint); }, keep, &value);
   napi_set_named_property(env, object, "memory", value);
   napi_create_uint32(env, outboxStart, &value);
   napi_set_named_property(env, object, "outboxStart", value);
@@ -214,7 +217,8 @@ napi_value Reply(napi_env env, napi_callback_info info) {
   for (uint32_t i = 0; i < count; i++) {
     napi_value piece;
     if (napi_get_element(env, arguments.values[3], i, &piece) != napi_ok ||
-        napi_get_typedarray_info(env, piece, nullptr, &pieces[i].iov_len, &pieces[i].iov_base, nullptr, nullptr) != napi_ok)
+        napi_get_typedarray_info(env, piece, nullptr, &pieces[i].iov_len, &pieces[i].iov_base, nullptr, nullptr) !=
+            napi_ok)
       return throwError(env, "a piece is not a Uint8Array");
   }
   const uint64_t unique = arguments.number(1) | static_cast<uint64_t>(arguments.number(2)) << 32;
@@ -252,7 +256,8 @@ napi_value Counters(napi_env env, napi_callback_info info) {
   if (binding->channel == nullptr) return out;
   const auto& counters = binding->channel->device().counters();
   uint32_t i = 0;
-  for (const uint64_t counter : {counters.requests, counters.batches, counters.replies, counters.interrupted, counters.replyErrors}) {
+  for (const uint64_t counter :
+       {counters.requests, counters.batches, counters.replies, counters.interrupted, counters.replyErrors}) {
     napi_value value;
     napi_create_double(env, static_cast<double>(counter), &value);
     napi_set_element(env, out, i++, value);
@@ -263,15 +268,17 @@ napi_value Counters(napi_env env, napi_callback_info info) {
 // notifier(handle, waiter, mount) -> Promise
 napi_value Notifier(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
-  return runInThread(env, [waiter = arguments.text(1), mount = arguments.number(2), descriptor = bindingOf(arguments)->descriptor] {
-    if (descriptor) return ostraka::fuse::startNotifier(waiter, descriptor->get(), mount);
-    ostraka::fuse::Outcome closed;
-    closed.error = ENODEV;
-    return closed;
-  });
+  return runInThread(
+      env, [waiter = arguments.text(1), mount = arguments.number(2), descriptor = bindingOf(arguments)->descriptor] {
+        if (descriptor) return ostraka::fuse::startNotifier(waiter, descriptor->get(), mount);
+        ostraka::fuse::Outcome closed;
+        closed.error = ENODEV;
+        return closed;
+      });
 }
 
-// mount(mountpoint, source, subtype, maxReadBytes, allowOther, readOnly, noExec, noAtime, byHelper, setId, devices, connection) -> Promise
+// mount(mountpoint, source, subtype, maxReadBytes, allowOther, readOnly, noExec, noAtime, byHelper, setId, devices,
+// connection) -> Promise
 napi_value Mount(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
   MountRequest request;
@@ -293,29 +300,33 @@ napi_value Mount(napi_env env, napi_callback_info info) {
 // unmount(waiter, mountpoint, lazy, byHelper) -> Promise
 napi_value Unmount(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
-  return runInThread(env, [waiter = arguments.text(0), path = arguments.text(1), lazy = arguments.flag(2), byHelper = arguments.flag(3)] {
-    return ostraka::fuse::unmount(waiter, path, lazy, byHelper);
-  });
+  return runInThread(env,
+                     [waiter = arguments.text(0), path = arguments.text(1), lazy = arguments.flag(2),
+                      byHelper = arguments.flag(3)] { return ostraka::fuse::unmount(waiter, path, lazy, byHelper); });
 }
 
 // cut(waiter, mountpoint) -> Promise
 napi_value Cut(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
-  return runInThread(env, [waiter = arguments.text(0), path = arguments.text(1)] { return ostraka::fuse::cut(waiter, path); });
+  return runInThread(
+      env, [waiter = arguments.text(0), path = arguments.text(1)] { return ostraka::fuse::cut(waiter, path); });
 }
 
 // probe(waiter, path) -> Promise. A mount without a server never answers, so the probe does not keep the process alive.
 napi_value Probe(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
-  return runInThread(env, [waiter = arguments.text(0), path = arguments.text(1)] { return ostraka::fuse::probe(waiter, path); }, false);
+  return runInThread(
+      env, [waiter = arguments.text(0), path = arguments.text(1)] { return ostraka::fuse::probe(waiter, path); },
+      false);
 }
 
 napi_value Init(napi_env env, napi_value exports) {
   const struct {
     const char* name;
     napi_callback function;
-  } all[] = {{"open", Open},     {"flush", Flush},       {"reply", Reply},   {"pause", Pause}, {"resume", Resume},   {"close", Close},
-             {"counters", Counters}, {"notifier", Notifier}, {"mount", Mount}, {"unmount", Unmount}, {"cut", Cut}, {"probe", Probe}};
+  } all[] = {{"open", Open},     {"flush", Flush},     {"reply", Reply},       {"pause", Pause},
+             {"resume", Resume}, {"close", Close},     {"counters", Counters}, {"notifier", Notifier},
+             {"mount", Mount},   {"unmount", Unmount}, {"cut", Cut},           {"probe", Probe}};
   for (const auto& entry : all) {
     napi_value function;
     napi_create_function(env, entry.name, NAPI_AUTO_LENGTH, entry.function, nullptr, &function);

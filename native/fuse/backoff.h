@@ -1,4 +1,5 @@
-// Decides whether busy-polling is worth trying. After each miss it skips the next 1, 2, 4, … opportunities, until a poll succeeds again.
+// Decides whether busy-polling is worth trying. After each miss it skips the next 1, 2, 4, … opportunities, until a
+// poll succeeds again.
 #pragma once
 #include <algorithm>
 #include <cstdint>

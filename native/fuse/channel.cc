@@ -10,11 +10,12 @@ namespace ostraka::fuse {
 namespace {
 
 constexpr int kRelaxesBetweenReads = 8;
-// A request follows closely if it comes this soon after the last reply. This is several times the cost of sleeping and waking, so that a
-// program that sends one request after another is recognised even if we slept in between, while isolated requests cost nothing.
+// A request follows closely if it comes this soon after the last reply. This is several times the cost of sleeping and
+// waking, so that a program that sends one request after another is recognised even if we slept in between, while
+// isolated requests cost nothing.
 constexpr uint64_t kCloseMicroseconds = 1000;
-// If a lingering thread is kept off its CPU for this long, other programs are using the CPU. It would not have gone idle, and lingering
-// only slows those programs down.
+// If a lingering thread is kept off its CPU for this long, other programs are using the CPU. It would not have gone
+// idle, and lingering only slows those programs down.
 constexpr uint64_t kDisplacedMicroseconds = 1000;
 // After that, this many waits sleep instead of lingering.
 constexpr uint32_t kDisplacedWaits = 512;
@@ -34,8 +35,8 @@ void relax() {
 Channel::Channel(std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy, Events events)
     : device_(std::move(device)), timing_(timing), busy_(busy), events_(std::move(events)) {}
 
-Channel* Channel::open(uv_loop_t* loop, std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy, Events events,
-                       int* error) {
+Channel* Channel::open(uv_loop_t* loop, std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy,
+                       Events events, int* error) {
   const int fd = device->descriptor()->get();
   auto* channel = new Channel(std::move(device), timing, busy, std::move(events));
   *error = uv_poll_init(loop, &channel->poll_, fd);

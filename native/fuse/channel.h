@@ -1,16 +1,16 @@
-// Runs a device on an event loop: polls it, delivers batches, and spins for the next request when that pays. It uses libuv but not Node.
+// Runs a device on an event loop: polls it, delivers batches, and spins for the next request when that pays. It uses
+// libuv but not Node.
 //
-//   idle    -- readable -->                             serve: read a batch, deliver it, write its replies; repeat until none waits
-//   serve   -- none waits, requests follow closely, no other work needs the core -->  spin until one comes or time is up
-//   serve   -- the time slice ends -->                  hot: the loop runs timers and other I/O once without sleeping, then serves again
-//   idle    -- the loop is about to sleep while brief requests wait for a disk -->  linger until the loop has work or time is up
-//   any     -- a reply is written outside `serve` -->   hot, because the caller will probably send its next request at once
-//   any     -- pause() --> paused (no polling) -- resume() --> idle
-//   any     -- unmounted or aborted --> gone
-//   any     -- close() --> closed, then deleted
+//   idle    -- readable -->                             serve: read a batch, deliver it, write its replies; repeat
+//   until none waits serve   -- none waits, requests follow closely, no other work needs the core -->  spin until one
+//   comes or time is up serve   -- the time slice ends -->                  hot: the loop runs timers and other I/O
+//   once without sleeping, then serves again idle    -- the loop is about to sleep while brief requests wait for a disk
+//   -->  linger until the loop has work or time is up any     -- a reply is written outside `serve` -->   hot, because
+//   the caller will probably send its next request at once any     -- pause() --> paused (no polling) -- resume() -->
+//   idle any     -- unmounted or aborted --> gone any     -- close() --> closed, then deleted
 //
-// The next caller may have been woken on our own CPU, where it cannot run until we sleep, and disks may be slow. Spinning and lingering
-// therefore each back off when they fail.
+// The next caller may have been woken on our own CPU, where it cannot run until we sleep, and disks may be slow.
+// Spinning and lingering therefore each back off when they fail.
 #pragma once
 #include <uv.h>
 
@@ -36,15 +36,17 @@ class Channel {
     std::function<void()> closed;           // the last call; the channel is deleted after it
   };
 
-  // `busy` points to a word that is non-zero while other work needs the core, or is nullptr. If the device cannot be polled, returns
-  // nullptr and stores a libuv error in `error`.
-  static Channel* open(uv_loop_t* loop, std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy, Events events, int* error);
+  // `busy` points to a word that is non-zero while other work needs the core, or is nullptr. If the device cannot be
+  // polled, returns nullptr and stores a libuv error in `error`.
+  static Channel* open(uv_loop_t* loop, std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy,
+                       Events events, int* error);
 
   // Tells the channel that replies were written to the device.
   void replied();
   void pause();
   void resume();
-  // Stops at once, even from within `deliver`, and closes the handles. The descriptor is closed when its last user releases it.
+  // Stops at once, even from within `deliver`, and closes the handles. The descriptor is closed when its last user
+  // releases it.
   void close();
   Device& device() { return *device_; }
 

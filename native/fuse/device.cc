@@ -47,17 +47,20 @@ Region::~Region() { munmap(data_, bytes_); }
 std::unique_ptr<Device> Device::create(std::shared_ptr<Descriptor> descriptor, const DeviceSizes& sizes) {
   const size_t requestsStart = kPage + roundUp(sizes.outboxBytes, kPage);
   // A request may begin anywhere up to batchBytes behind the first one and needs room for the longest.
-  const size_t bytes = requestsStart + kPage + roundUp(sizes.batchBytes, kPage) + kPage + roundUp(sizes.requestBytesMax, kPage);
+  const size_t bytes =
+      requestsStart + kPage + roundUp(sizes.batchBytes, kPage) + kPage + roundUp(sizes.requestBytesMax, kPage);
   std::shared_ptr<Region> region = Region::create(bytes);
   if (!region || (kBatchWord + 2 * sizes.batchRequests) * sizeof(uint32_t) > kPage) return nullptr;
   const int flags = fcntl(descriptor->get(), F_GETFL);
   if (flags < 0 || fcntl(descriptor->get(), F_SETFL, flags | O_NONBLOCK) < 0) return nullptr;
-  // One that a daemon left to this one came over execve(2): programs that are started from here must not keep the connection.
+  // One that a daemon left to this one came over execve(2): programs that are started from here must not keep the
+  // connection.
   fcntl(descriptor->get(), F_SETFD, FD_CLOEXEC);
   return std::unique_ptr<Device>(new Device(std::move(descriptor), std::move(region), sizes, requestsStart));
 }
 
-Device::Device(std::shared_ptr<Descriptor> descriptor, std::shared_ptr<Region> region, const DeviceSizes& sizes, size_t requestsStart)
+Device::Device(std::shared_ptr<Descriptor> descriptor, std::shared_ptr<Region> region, const DeviceSizes& sizes,
+               size_t requestsStart)
     : descriptor_(std::move(descriptor)), region_(std::move(region)), sizes_(sizes), requestsStart_(requestsStart) {}
 
 BatchEnd Device::readBatch(uint32_t* count) {
@@ -114,7 +117,8 @@ void Device::flush() {
   for (size_t at = 0; at + sizeof(OutHeader) <= end;) {
     OutHeader header;
     memcpy(&header, outbox + at, sizeof header);
-    if (header.length < sizeof header || header.length > end - at) break;  // a bug of ours: nothing behind it can be trusted
+    if (header.length < sizeof header || header.length > end - at)
+      break;  // a bug of ours: nothing behind it can be trusted
     ssize_t result;
     do result = write(descriptor_->get(), outbox + at, header.length);
     while (result < 0 && errno == EINTR);

@@ -1,6 +1,7 @@
-// The kernel's FUSE device. It reads requests in batches into one memory region and writes replies from the same region. It knows nothing
-// of Node, and of the protocol only the request and reply headers. Any descriptor that keeps message boundaries works; tests use a
-// SOCK_SEQPACKET socket. Only one thread may use a Device, but its Descriptor may be shared with threads that pass it on.
+// The kernel's FUSE device. It reads requests in batches into one memory region and writes replies from the same
+// region. It knows nothing of Node, and of the protocol only the request and reply headers. Any descriptor that keeps
+// message boundaries works; tests use a SOCK_SEQPACKET socket. Only one thread may use a Device, but its Descriptor may
+// be shared with threads that pass it on.
 #pragma once
 #include <sys/uio.h>
 
@@ -10,7 +11,8 @@
 
 namespace ostraka::fuse {
 
-// A file descriptor that is closed when its last user releases it, so that no thread writes to a number that has been reused.
+// A file descriptor that is closed when its last user releases it, so that no thread writes to a number that has been
+// reused.
 class Descriptor {
  public:
   explicit Descriptor(int fd) : fd_(fd) {}
@@ -50,8 +52,8 @@ struct DeviceCounters {
   uint64_t requests = 0;
   uint64_t batches = 0;
   uint64_t replies = 0;
-  uint64_t interrupted = 0;   // replies to requests that the kernel had abandoned (ENOENT)
-  uint64_t replyErrors = 0;   // replies that the kernel refused; answered EIO instead
+  uint64_t interrupted = 0;  // replies to requests that the kernel had abandoned (ENOENT)
+  uint64_t replyErrors = 0;  // replies that the kernel refused; answered EIO instead
 };
 
 enum class BatchEnd {
@@ -62,9 +64,11 @@ enum class BatchEnd {
 
 // Layout of the region (src/base/native/native-fuse.ts has the same):
 //   page 0      control words (uint32): [0] bytes in the outbox, [1] 1 while a batch is delivered, [2] device error,
-//               [3] 1 while all requests in flight are brief, [16 + 2i] and [17 + 2i] offset in the region and length of request i
+//               [3] 1 while all requests in flight are brief, [16 + 2i] and [17 + 2i] offset in the region and length
+//               of request i
 //   page 1 …    outbox: consecutive replies, each padded to 8 bytes and with its length in its own header
-//   the rest    requests. Each starts 80 bytes before a page boundary, so that the data of a WRITE is page-aligned and the kernel
+//   the rest    requests. Each starts 80 bytes before a page boundary, so that the data of a WRITE is page-aligned and
+//   the kernel
 //               copies whole pages.
 class Device {
  public:
@@ -79,7 +83,8 @@ class Device {
   BatchEnd readBatch(uint32_t* count);
   // Writes all replies of the outbox and empties it.
   void flush();
-  // Writes one reply, made of a header and pieces. If there are more pieces than writev(2) accepts, they are joined first.
+  // Writes one reply, made of a header and pieces. If there are more pieces than writev(2) accepts, they are joined
+  // first.
   void reply(uint64_t unique, const iovec* pieces, size_t count);
 
   uint32_t* control() const { return reinterpret_cast<uint32_t*>(region_->data()); }
@@ -93,7 +98,8 @@ class Device {
   size_t requestsStart() const { return requestsStart_; }
 
  private:
-  Device(std::shared_ptr<Descriptor> descriptor, std::shared_ptr<Region> region, const DeviceSizes& sizes, size_t requestsStart);
+  Device(std::shared_ptr<Descriptor> descriptor, std::shared_ptr<Region> region, const DeviceSizes& sizes,
+         size_t requestsStart);
   void written(ssize_t result, uint64_t unique);
 
   const std::shared_ptr<Descriptor> descriptor_;

@@ -10,7 +10,8 @@ namespace ostraka::fuse {
 
 namespace {
 
-// Shared by the thread and the promise: whichever lives longer frees it (the environment may end while the thread waits).
+// Shared by the thread and the promise: whichever lives longer frees it (the environment may end while the thread
+// waits).
 struct Job {
   std::function<Outcome()> work;
   Outcome outcome;
@@ -48,7 +49,8 @@ napi_value runInThread(napi_env env, std::function<Outcome()> work, bool keepsAl
   napi_value promise, name;
   auto* context = new JobHolder(job);
   napi_create_string_utf8(env, "ostraka.fuse.job", NAPI_AUTO_LENGTH, &name);
-  if (napi_create_threadsafe_function(env, nullptr, nullptr, name, 0, 1, context, forget, context, settle, &job->done) != napi_ok) {
+  if (napi_create_threadsafe_function(env, nullptr, nullptr, name, 0, 1, context, forget, context, settle,
+                                      &job->done) != napi_ok) {
     delete context;
     napi_throw_error(env, nullptr, "no thread-safe function");
     return nullptr;

@@ -9,8 +9,8 @@
 
 namespace ostraka::fuse {
 
-// Returns a promise of { error, fd, message } that never rejects, or nullptr with a pending exception if no thread can be started. With
-// `keepsAlive`, an otherwise idle process waits for the work to end.
+// Returns a promise of { error, fd, message } that never rejects, or nullptr with a pending exception if no thread can
+// be started. With `keepsAlive`, an otherwise idle process waits for the work to end.
 napi_value runInThread(napi_env env, std::function<Outcome()> work, bool keepsAlive = true);
 
 }  // namespace ostraka::fuse

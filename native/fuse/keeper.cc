@@ -1,11 +1,12 @@
 // ostraka-keeper DEATHS SECONDS COMMAND…
 //
-// Runs a daemon and restarts it when it dies, for mounts without a service manager. It implements enough of the manager's side of
-// sd_notify(3) to keep the mount alive: the daemon stores its connection to the kernel here (FDSTORE=1), and the next daemon receives it
-// (sd_listen_fds(3)). The keeper exits with the daemon's status if the daemon was stopped, never became ready, or died more than DEATHS
-// times in SECONDS.
+// Runs a daemon and restarts it when it dies, for mounts without a service manager. It implements enough of the
+// manager's side of sd_notify(3) to keep the mount alive: the daemon stores its connection to the kernel here
+// (FDSTORE=1), and the next daemon receives it (sd_listen_fds(3)). The keeper exits with the daemon's status if the
+// daemon was stopped, never became ready, or died more than DEATHS times in SECONDS.
 //
-// The descriptor that $OSTRAKA_KEY_FD names holds the master key of an encrypted pool. It stays open, and every daemon inherits it.
+// The descriptor that $OSTRAKA_KEY_FD names holds the master key of an encrypted pool. It stays open, and every daemon
+// inherits it.
 //
 // It is a separate program because it needs 1 MB of memory, where an idle Node process needs 40.
 #include <dirent.h>
@@ -61,7 +62,8 @@ time_t now() {
   return time.tv_sec;
 }
 
-// Where the daemon sends its messages: an abstract name that the kernel chooses (unix(7), autobind). The environment tells it.
+// Where the daemon sends its messages: an abstract name that the kernel chooses (unix(7), autobind). The environment
+// tells it.
 int openSocket() {
   const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   sockaddr_un address = {};
@@ -69,7 +71,8 @@ int openSocket() {
   socklen_t length = sizeof address;
   const int on = 1;
   if (fd < 0 || bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(sa_family_t)) < 0 ||
-      getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length) < 0 || setsockopt(fd, SOL_SOCKET, SO_PASSCRED, &on, sizeof on) < 0)
+      getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length) < 0 ||
+      setsockopt(fd, SOL_SOCKET, SO_PASSCRED, &on, sizeof on) < 0)
     fail("notification socket");
   char name[sizeof address.sun_path + 1] = "@";
   memcpy(name + 1, address.sun_path + 1, length - offsetof(sockaddr_un, sun_path) - 1);
@@ -77,8 +80,8 @@ int openSocket() {
   return fd;
 }
 
-// Closes inherited descriptors, which a long-lived daemon must not keep open: a script's lock, for example, or a pipe whose reader waits
-// for EOF.
+// Closes inherited descriptors, which a long-lived daemon must not keep open: a script's lock, for example, or a pipe
+// whose reader waits for EOF.
 void closeInherited() {
   const char* const channel = getenv("NODE_CHANNEL_FD");
   const int kept = channel == nullptr ? -1 : atoi(channel);
@@ -96,12 +99,14 @@ void closeInherited() {
 }
 
 bool isStop(int status) {
-  return WIFSIGNALED(status) && (WTERMSIG(status) == SIGTERM || WTERMSIG(status) == SIGINT || WTERMSIG(status) == SIGHUP);
+  return WIFSIGNALED(status) &&
+         (WTERMSIG(status) == SIGTERM || WTERMSIG(status) == SIGINT || WTERMSIG(status) == SIGHUP);
 }
 
 class Keeper {
  public:
-  Keeper(int deathsMax, time_t window, char** command) : command_(command), deathsMax_(deathsMax), window_(window), socket_(openSocket()) {
+  Keeper(int deathsMax, time_t window, char** command)
+      : command_(command), deathsMax_(deathsMax), window_(window), socket_(openSocket()) {
     sigset_t handled;
     sigemptyset(&handled);
     for (const int signal : {SIGCHLD, SIGTERM, SIGINT, SIGHUP}) sigaddset(&handled, signal);
@@ -150,15 +155,18 @@ class Keeper {
       setenv("LISTEN_PID", pid, 1);
       setenv("LISTEN_FDS", "1", 1);
       setenv("LISTEN_FDNAMES", name_, 1);
-      if (connection_ == kFirstPassed) fcntl(connection_, F_SETFD, 0);
-      else dup2(connection_, kFirstPassed);
+      if (connection_ == kFirstPassed)
+        fcntl(connection_, F_SETFD, 0);
+      else
+        dup2(connection_, kFirstPassed);
     }
     execvp(command_[0], command_);
     fail(command_[0]);
   }
 
   bool mayGoOn(int status) {
-    if (!ready_ || stops_ || (WIFEXITED(status) && WEXITSTATUS(status) == 0) || (isStop(status) && connection_ < 0)) return false;
+    if (!ready_ || stops_ || (WIFEXITED(status) && WEXITSTATUS(status) == 0) || (isStop(status) && connection_ < 0))
+      return false;
     const time_t time = now();
     int recent = 0;
     for (int i = 0; i < deaths_; i++)
@@ -173,8 +181,10 @@ class Keeper {
     died_[deaths_++] = time;
     // The daemon got a stop signal before it had a handler. The next daemon gets the signal and unmounts.
     if (isStop(status)) asked_ = WTERMSIG(status);
-    if (WIFSIGNALED(status)) say("the daemon was killed by signal %d; starting a new one", WTERMSIG(status));
-    else say("the daemon exited with status %d; starting a new one", WEXITSTATUS(status));
+    if (WIFSIGNALED(status))
+      say("the daemon was killed by signal %d; starting a new one", WTERMSIG(status));
+    else
+      say("the daemon exited with status %d; starting a new one", WEXITSTATUS(status));
     return true;
   }
 
@@ -222,8 +232,10 @@ class Keeper {
     for (size_t at = 0; CMSG_LEN(at) < header->cmsg_len; at += sizeof(int)) {
       int passed;
       memcpy(&passed, CMSG_DATA(header) + at, sizeof passed);
-      if (at == 0) first = passed;
-      else close(passed);
+      if (at == 0)
+        first = passed;
+      else
+        close(passed);
     }
     return first;
   }
@@ -240,8 +252,10 @@ class Keeper {
       if (strcmp(line, "FDSTOREREMOVE=1") == 0) keep(-1);
       if (strncmp(line, "FDNAME=", 7) == 0) snprintf(name_, sizeof name_, "%s", line + 7);
     }
-    if (keeps) keep(passed);
-    else if (passed >= 0) close(passed);
+    if (keeps)
+      keep(passed);
+    else if (passed >= 0)
+      close(passed);
   }
 
   void keep(int connection) {

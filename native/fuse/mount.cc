@@ -29,8 +29,8 @@ Outcome failed(int error, std::string message) {
   return out;
 }
 
-
-// Runs a program to its end. `socket`, if not -1, becomes its descriptor 3. Returns errno of starting it, or 0 and the exit status.
+// Runs a program to its end. `socket`, if not -1, becomes its descriptor 3. Returns errno of starting it, or 0 and the
+// exit status.
 int runHelper(const std::vector<std::string>& arguments, int socket, int* status, std::string* output) {
   int pipes[2];
   if (pipe2(pipes, O_CLOEXEC) < 0) return errno;
@@ -91,7 +91,8 @@ int receiveDescriptor(int socket) {
   while (got < 0 && errno == EINTR);
   if (got <= 0) return -1;
   for (cmsghdr* part = CMSG_FIRSTHDR(&message); part; part = CMSG_NXTHDR(&message, part)) {
-    if (part->cmsg_level != SOL_SOCKET || part->cmsg_type != SCM_RIGHTS || part->cmsg_len != CMSG_LEN(sizeof(int))) continue;
+    if (part->cmsg_level != SOL_SOCKET || part->cmsg_type != SCM_RIGHTS || part->cmsg_len != CMSG_LEN(sizeof(int)))
+      continue;
     int fd;
     memcpy(&fd, CMSG_DATA(part), sizeof fd);
     return fd;
@@ -100,14 +101,15 @@ int receiveDescriptor(int socket) {
 }
 
 Outcome mountByHelper(const MountRequest& request) {
-  std::string options = "fsname=" + request.source + ",subtype=" + request.subtype + ",default_permissions,nosuid,nodev,max_read=" +
-                        std::to_string(request.maxReadBytes);
+  std::string options = "fsname=" + request.source + ",subtype=" + request.subtype +
+                        ",default_permissions,nosuid,nodev,max_read=" + std::to_string(request.maxReadBytes);
   if (request.allowOther) options += ",allow_other";
   if (request.readOnly) options += ",ro";
   if (request.noExec) options += ",noexec";
   if (request.noAtime) options += ",noatime";
   int pair[2];
-  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0) return failed(errno, "cannot create a socket pair for fusermount3");
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0)
+    return failed(errno, "cannot create a socket pair for fusermount3");
   int status = 0;
   std::string output;
   const int error = runHelper({"fusermount3", "-o", options, "--", request.mountpoint}, pair[1], &status, &output);
@@ -132,8 +134,8 @@ Outcome mountDirect(const MountRequest& request) {
   const int fd = !isNew ? request.connection : open("/dev/fuse", O_RDWR | O_CLOEXEC);
   if (fd < 0) return failed(errno == ENOENT ? ENODEV : errno, std::string("cannot open /dev/fuse: ") + strerror(errno));
   char options[256];
-  snprintf(options, sizeof options, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,max_read=%u%s", fd, root.st_mode & S_IFMT,
-           geteuid(), getegid(), request.maxReadBytes, request.allowOther ? ",allow_other" : "");
+  snprintf(options, sizeof options, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,max_read=%u%s", fd,
+           root.st_mode & S_IFMT, geteuid(), getegid(), request.maxReadBytes, request.allowOther ? ",allow_other" : "");
   unsigned long flags = 0;
   if (!request.setId) flags |= MS_NOSUID;
   if (!request.devices) flags |= MS_NODEV;
@@ -155,7 +157,8 @@ Outcome mountDirect(const MountRequest& request) {
 Outcome waitFor(const std::vector<std::string>& command) {
   int status = 0;
   std::string output;
-  if (const int error = runHelper(command, -1, &status, &output)) return failed(error, "cannot run " + command[0] + ": " + strerror(error));
+  if (const int error = runHelper(command, -1, &status, &output))
+    return failed(error, "cannot run " + command[0] + ": " + strerror(error));
   const int error = WIFEXITED(status) ? WEXITSTATUS(status) : EINTR;
   return error == 0 ? Outcome{} : failed(error, strerror(error));
 }
@@ -165,7 +168,8 @@ Outcome waitFor(const std::vector<std::string>& command) {
 Outcome mount(const MountRequest& request) { return request.byHelper ? mountByHelper(request) : mountDirect(request); }
 
 Outcome unmount(const std::string& waiter, const std::string& mountpoint, bool lazy, bool byHelper) {
-  if (!byHelper) return waitFor({waiter, "umount", mountpoint, std::to_string(UMOUNT_NOFOLLOW | (lazy ? MNT_DETACH : 0))});
+  if (!byHelper)
+    return waitFor({waiter, "umount", mountpoint, std::to_string(UMOUNT_NOFOLLOW | (lazy ? MNT_DETACH : 0))});
   int status = 0;
   std::string output;
   std::vector<std::string> arguments = {"fusermount3", "-u"};
@@ -174,18 +178,21 @@ Outcome unmount(const std::string& waiter, const std::string& mountpoint, bool l
   arguments.push_back(mountpoint);
   const int error = runHelper(arguments, -1, &status, &output);
   if (error != 0) return helperMissing(error);
-  if (!WIFEXITED(status) || WEXITSTATUS(status) != 0) return failed(errorInWords(output, EPERM), output.empty() ? "fusermount3 failed" : output);
+  if (!WIFEXITED(status) || WEXITSTATUS(status) != 0)
+    return failed(errorInWords(output, EPERM), output.empty() ? "fusermount3 failed" : output);
   return {};
 }
 
-// Not stat: the kernel answers that from its cache for as long as the attributes are valid, also when the server is gone.
+// Not stat: the kernel answers that from its cache for as long as the attributes are valid, also when the server is
+// gone.
 Outcome probe(const std::string& waiter, const std::string& path) { return waitFor({waiter, "statfs", path}); }
 
 Outcome cut(const std::string& waiter, const std::string& mountpoint) { return waitFor({waiter, "cut", mountpoint}); }
 
 Outcome startNotifier(const std::string& waiter, int connection, uint32_t mount) {
   int pair[2];
-  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0) return failed(errno, "cannot create a socket pair for the notifier");
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0)
+    return failed(errno, "cannot create a socket pair for the notifier");
   posix_spawn_file_actions_t actions;
   posix_spawn_file_actions_init(&actions);
   posix_spawn_file_actions_adddup2(&actions, pair[1], 0);

@@ -1,5 +1,5 @@
-// Mounts, unmounts and probes mount points. Every function here may block on another file system or on our own mount, so none may be called
-// on the thread that serves the mount.
+// Mounts, unmounts and probes mount points. Every function here may block on another file system or on our own mount,
+// so none may be called on the thread that serves the mount.
 #pragma once
 #include <cstdint>
 #include <string>
@@ -28,15 +28,16 @@ struct Outcome {
 };
 
 Outcome mount(const MountRequest& request);
-// Here and below, `waiter` is the path of ostraka-waiter, which makes the blocking call on behalf of this process. A lazy unmount detaches
-// at once and finishes when the last user has left. A normal one fails with EBUSY while the mount is in use.
+// Here and below, `waiter` is the path of ostraka-waiter, which makes the blocking call on behalf of this process. A
+// lazy unmount detaches at once and finishes when the last user has left. A normal one fails with EBUSY while the mount
+// is in use.
 Outcome unmount(const std::string& waiter, const std::string& mountpoint, bool lazy, bool byHelper);
 // Calls statfs(2), which fails with ENOTCONN on a mount whose server has died.
 Outcome probe(const std::string& waiter, const std::string& path);
 // Aborts a mount's connection to the kernel, which fails all waiting requests. The dead mount stays in place.
 Outcome cut(const std::string& waiter, const std::string& mountpoint);
-// Starts the process that sends notifications over this connection. `mount` is the minor number of the mount's device, or 0 if unknown. The
-// result's `fd` is a socket to the process, which ends when the socket is closed.
+// Starts the process that sends notifications over this connection. `mount` is the minor number of the mount's device,
+// or 0 if unknown. The result's `fd` is a socket to the process, which ends when the socket is closed.
 Outcome startNotifier(const std::string& waiter, int connection, uint32_t mount);
 
 }  // namespace ostraka::fuse

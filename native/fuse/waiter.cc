@@ -1,14 +1,15 @@
-// ostraka-waiter makes the system calls that may block until a mount's own daemon answers. A thread blocked in such a call cannot be
-// killed. In the daemon, it would keep a dead daemon from exiting and releasing the disks' locks, so the next daemon, whose answer the
-// thread is waiting for, would never start.
+// ostraka-waiter makes the system calls that may block until a mount's own daemon answers. A thread blocked in such a
+// call cannot be killed. In the daemon, it would keep a dead daemon from exiting and releasing the disks' locks, so the
+// next daemon, whose answer the thread is waiting for, would never start.
 //
 //   ostraka-waiter statfs PATH        calls statfs(2)
 //   ostraka-waiter umount PATH FLAGS  calls umount2(2)
-//   ostraka-waiter cut PATH           aborts the mount's connection and leaves the mount in place; EBUSY if a process may still serve it
-//   ostraka-waiter notify MOUNT       sends notifications to the kernel, each from its own thread, until the daemon has ended
+//   ostraka-waiter cut PATH           aborts the mount's connection and leaves the mount in place; EBUSY if a process
+//   may still serve it ostraka-waiter notify MOUNT       sends notifications to the kernel, each from its own thread,
+//   until the daemon has ended
 //
-// The first three exit with 0 or an errno. For `notify`, MOUNT is the minor number of the mount's device (0 if unknown), descriptor 0 is a
-// socket to the daemon, and descriptor 3 is the connection to the kernel.
+// The first three exit with 0 or an errno. For `notify`, MOUNT is the minor number of the mount's device (0 if
+// unknown), descriptor 0 is a socket to the daemon, and descriptor 3 is the connection to the kernel.
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
@@ -37,11 +38,13 @@ constexpr int kPassed = 3;
 constexpr size_t kRequestBytesMax = 64 << 20;
 constexpr size_t kStackBytes = 64 << 10;
 constexpr off_t kLocksMax = 1000;
-// These locks lie beyond the per-process locks. Each mount has one byte for every process id, followed by one more byte.
+// These locks lie beyond the per-process locks. Each mount has one byte for every process id, followed by one more
+// byte.
 constexpr off_t kMountLocks = off_t{1} << 44;
 constexpr off_t kProcesses = off_t{1} << 22;
 
-// Messages to and from the daemon begin as the kernel's do. `unique` is a number of the daemon's choice, by which it knows the answer; the kernel wants 0 there.
+// Messages to and from the daemon begin as the kernel's do. `unique` is a number of the daemon's choice, by which it
+// knows the answer; the kernel wants 0 there.
 union Notification {
   fuse_out_header header;
   char bytes[1024];
@@ -73,7 +76,8 @@ void* notify(void* argument) {
 
 bool receive(Notification* next) {
   constexpr size_t begin = sizeof next->header;
-  if (recv(kDaemon, next, begin, MSG_WAITALL) != begin || next->header.len < begin || next->header.len > sizeof *next) return false;
+  if (recv(kDaemon, next, begin, MSG_WAITALL) != begin || next->header.len < begin || next->header.len > sizeof *next)
+    return false;
   const size_t more = next->header.len - begin;
   return more == 0 || recv(kDaemon, next->bytes + begin, more, MSG_WAITALL) == static_cast<ssize_t>(more);
 }
@@ -106,9 +110,10 @@ struct flock bytesOf(off_t mount, short type, off_t first, off_t count = 1) {
   return lock;
 }
 
-// If this process is killed together with every process that could serve the mount, it cannot exit while its threads are blocked, and the
-// connection stays open. Two locks let a later command detect that (`isAbandoned`): this process's byte shows that it has the connection
-// open, and the last byte shows that the descriptor that daemons pass on is still open.
+// If this process is killed together with every process that could serve the mount, it cannot exit while its threads
+// are blocked, and the connection stays open. Two locks let a later command detect that (`isAbandoned`): this process's
+// byte shows that it has the connection open, and the last byte shows that the descriptor that daemons pass on is still
+// open.
 void showLocks(off_t mount) {
   if (mount <= 0) return;
   struct flock passed = bytesOf(mount, F_RDLCK, kProcesses);
@@ -117,8 +122,9 @@ void showLocks(off_t mount) {
   if (fcntl(kPassed, F_OFD_SETLK, &passed) == 0) fcntl(connection, F_OFD_SETLK, &own);
 }
 
-// Opens a second descriptor for the same connection, so that this process does not keep open the one that daemons pass on. The lock on that
-// one is released when its last holder closes it. Returns the offset of that lock, or -1 on failure.
+// Opens a second descriptor for the same connection, so that this process does not keep open the one that daemons pass
+// on. The lock on that one is released when its last holder closes it. Returns the offset of that lock, or -1 on
+// failure.
 off_t openConnection(off_t mount) {
   connection = open("/proc/self/fd/3", O_RDWR | O_CLOEXEC);
   uint32_t passed = kPassed;
@@ -139,11 +145,14 @@ off_t openConnection(off_t mount) {
   return locked < 0 ? -1 : lock.l_start;
 }
 
-// Answers every request with an error, which unblocks the threads when no daemon will. The connection ends with this process.
+// Answers every request with an error, which unblocks the threads when no daemon will. The connection ends with this
+// process.
 [[noreturn]] void refuseAll() {
-  void* const memory = mmap(nullptr, kRequestBytesMax, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+  void* const memory =
+      mmap(nullptr, kRequestBytesMax, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   const auto* request = static_cast<fuse_in_header*>(memory);
-  while (memory != MAP_FAILED && (read(connection, memory, kRequestBytesMax) > 0 || errno == EINTR || errno == ENOENT)) {
+  while (memory != MAP_FAILED &&
+         (read(connection, memory, kRequestBytesMax) > 0 || errno == EINTR || errno == ENOENT)) {
     const fuse_out_header refusal = {sizeof refusal, -ENOTCONN, request->unique};
     // Some want no answer.
     if (write(connection, &refusal, sizeof refusal) < 0) continue;
@@ -166,8 +175,8 @@ off_t openConnection(off_t mount) {
   for (;;) pause();
 }
 
-// True if the process is an ostraka-waiter of the same user that was killed and lingers because a thread hangs. The user matters because
-// any process can lock the device and take this name.
+// True if the process is an ostraka-waiter of the same user that was killed and lingers because a thread hangs. The
+// user matters because any process can lock the device and take this name.
 bool isKilledWaiter(int process) {
   char path[32], expected[48], found[sizeof expected];
   snprintf(path, sizeof path, "/proc/%d", process);
@@ -179,8 +188,9 @@ bool isKilledWaiter(int process) {
   return file >= 0 && read(file, found, length) == length && memcmp(found, expected, length) == 0;
 }
 
-// True if no process is left that could serve the mount or pass its connection on, and the connection will not end by itself. Each lock is
-// queried separately, because /proc/locks is read in pieces and may omit a lock that was held the whole time.
+// True if no process is left that could serve the mount or pass its connection on, and the connection will not end by
+// itself. Each lock is queried separately, because /proc/locks is read in pieces and may omit a lock that was held the
+// whole time.
 bool isAbandoned(off_t mount) {
   const int device = open("/dev/fuse", O_RDONLY | O_CLOEXEC);
   struct flock process = bytesOf(mount, F_WRLCK, 1, kProcesses - 1);
@@ -197,8 +207,8 @@ int cut(const char* path) {
   // These flags avoid a request to the mount's server.
   if (root < 0 || statx(root, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &found) < 0) return errno;
   if (!isAbandoned(found.stx_dev_minor)) return EBUSY;
-  // Without fusectl, only a forced unmount can abort a connection. A mount that is in use is aborted and stays in place. The descriptor
-  // names this very mount, even if the path now leads elsewhere.
+  // Without fusectl, only a forced unmount can abort a connection. A mount that is in use is aborted and stays in
+  // place. The descriptor names this very mount, even if the path now leads elsewhere.
   char name[64];
   snprintf(name, sizeof name, "/proc/self/fd/%d", root);
   if (umount2(name, MNT_FORCE) == 0 || errno == EBUSY) return 0;

@@ -6,7 +6,10 @@ export const CONTROL_LINE_BYTES_MAX = 1024 * 1024;
 /** The most connections that a daemon serves at once: enough for interactive commands and a few monitors. */
 export const CONTROL_CONNECTIONS_MAX = 32;
 
-/** Further requests of the HTTP API wait. In a cluster each takes a control connection, and commands need some of those too. */
+/**
+ * Further requests of the HTTP API wait. In a cluster each takes a control connection, and commands need some of those
+ * too.
+ */
 export const API_REQUESTS_MAX = CONTROL_CONNECTIONS_MAX / 2;
 
 /** The most items in one page of a list. The path of a bucket, or a role with its lists, may take several KiB. */

@@ -75,7 +75,9 @@ type ByVerb = { [Each in (typeof ALL)[number] as Each['name']]: Each };
 export type Verb = keyof ByVerb;
 
 /** A request with every field that has a default, because a daemon of an earlier version needs those. */
-export type ControlRequest<V extends Verb = Verb> = { [Each in V]: { readonly verb: Each } & Frozen<Parsed<ByVerb[Each]['request']>> }[V];
+export type ControlRequest<V extends Verb = Verb> = {
+  [Each in V]: { readonly verb: Each } & Frozen<Parsed<ByVerb[Each]['request']>>;
+}[V];
 
 /** The fields of a request over HTTP, where those with a default may be left out. */
 export type InputOf<V extends Verb> = Frozen<Input<ByVerb[V]['request']>>;

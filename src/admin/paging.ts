@@ -1,4 +1,7 @@
-/** Fetches the answers that a daemon sends in pages. The command and the browser both use this file, so it needs nothing of Node. */
+/**
+ * Fetches the answers that a daemon sends in pages. The command and the browser both use this file, so it needs nothing
+ * of Node.
+ */
 import type { TaskPage } from './api/paged-task.js';
 import type { Client, AnswerOf, ControlRequest } from './operations.js';
 import type { QuotaReport } from './quotas/operations.js';
@@ -20,12 +23,19 @@ export async function allItems<Position, Item>(
   return found;
 }
 
-export function allPages<V extends ListVerb>(client: Pick<Client, 'request'>, verb: V): Promise<AnswerOf<V>['items'][number][]> {
-  return allItems<string, AnswerOf<ListVerb>['items'][number]>('', (after) => client.request<ControlRequest<ListVerb>>({ verb, after }));
+export function allPages<V extends ListVerb>(
+  client: Pick<Client, 'request'>,
+  verb: V,
+): Promise<AnswerOf<V>['items'][number][]> {
+  return allItems<string, AnswerOf<ListVerb>['items'][number]>('', (after) =>
+    client.request<ControlRequest<ListVerb>>({ verb, after }),
+  );
 }
 
 export function directoryQuotas(client: Pick<Client, 'request'>): Promise<QuotaReport[]> {
-  return allItems(0, (from) => client.request({ verb: 'quota-list', from }).then(({ quotas, next }) => ({ items: quotas, next })));
+  return allItems(0, (from) =>
+    client.request({ verb: 'quota-list', from }).then(({ quotas, next }) => ({ items: quotas, next })),
+  );
 }
 
 export async function* taskPages<R extends ControlRequest<TaskVerb>>(

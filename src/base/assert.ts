@@ -1,6 +1,6 @@
 /**
- * Assertions for what must hold whatever the input and the disks do. A failed assertion ends the process even if its exception is caught
- * (bugs.ts), because crash recovery is safe and continuing is not.
+ * Assertions for what must hold whatever the input and the disks do. A failed assertion ends the process even if its
+ * exception is caught (bugs.ts), because crash recovery is safe and continuing is not.
  */
 import { reportIfBug } from './bugs.js';
 

@@ -1,13 +1,16 @@
 /**
  * Programmer errors: how they are recognised, and how they end the process.
  *
- * A failed assertion is reported here when it is made, so no `catch` can hide it. Other programmer errors are reported by the first handler
- * that sees them (`crashOnBug` in errors.ts). The first report is final: the index refuses every later commit, and the process ends before
- * the event loop runs again. The short delay lets the error reach the request that caused it. That request must be answered, or the kernel
- * would send it to the next daemon too.
+ * A failed assertion is reported here when it is made, so no `catch` can hide it. Other programmer errors are reported
+ * by the first handler that sees them (`crashOnBug` in errors.ts). The first report is final: the index refuses every
+ * later commit, and the process ends before the event loop runs again. The short delay lets the error reach the request
+ * that caused it. That request must be answered, or the kernel would send it to the next daemon too.
  */
 
-/** Names rather than classes are compared, because an error from a worker thread loses its class. A SyntaxError comes from parsing input. */
+/**
+ * Names rather than classes are compared, because an error from a worker thread loses its class. A SyntaxError comes
+ * from parsing input.
+ */
 const BUG_NAMES = new Set(['AssertionError', 'TypeError', 'RangeError', 'ReferenceError', 'EvalError', 'URIError']);
 
 /** Node reports exhausted memory and oversized input files as RangeErrors. */
@@ -30,14 +33,19 @@ export function onBug(end: ((bug: Error) => void) | undefined): void {
   first = undefined;
 }
 
-/** Works like `onBug`, and also ends the process after an exception that nothing has caught. `end` gets the stack trace. */
+/**
+ * Works like `onBug`, and also ends the process after an exception that nothing has caught. `end` gets the stack trace.
+ */
 export function onAnyBug(end: (trace: string | undefined) => never): void {
   const crash = (thrown: unknown): never => end(thrown instanceof Error ? thrown.stack : String(thrown));
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
 }
 
-/** Ends the process if `thrown` is a programmer error, as soon as the pending promise callbacks have run. It never throws. */
+/**
+ * Ends the process if `thrown` is a programmer error, as soon as the pending promise callbacks have run. It never
+ * throws.
+ */
 export function reportIfBug(thrown: unknown): void {
   const end = endProcess;
   if (end === undefined || first !== undefined || !isBug(thrown)) return;

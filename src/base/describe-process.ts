@@ -2,7 +2,10 @@
 import { readFile } from 'node:fs/promises';
 import { orElse } from './errors.js';
 
-/** Returns "process 12 (ostraka check photos)" for one of our processes, whose title names the command, and "process 12" for any other. */
+/**
+ * Returns "process 12 (ostraka check photos)" for one of our processes, whose title names the command, and "process 12"
+ * for any other.
+ */
 export async function describeProcess(pid: number): Promise<string> {
   const title = await processTitle(pid);
   return title.startsWith('ostraka ') ? `process ${pid} (${title})` : `process ${pid}`;

@@ -1,7 +1,7 @@
 /**
- * Operating errors are the failures that a disk, the kernel or a user can cause. They carry an errno, the disk and path concerned, and a
- * hint for the operator. Programmer errors end the process instead (bugs.ts), so code that handles an error first passes it to one of the
- * functions at the end of this file. A lint rule checks that.
+ * Operating errors are the failures that a disk, the kernel or a user can cause. They carry an errno, the disk and path
+ * concerned, and a hint for the operator. Programmer errors end the process instead (bugs.ts), so code that handles an
+ * error first passes it to one of the functions at the end of this file. A lint rule checks that.
  */
 import { constants } from 'node:os';
 import { isBug, reportIfBug } from './bugs.js';
@@ -54,7 +54,9 @@ export function isErrno(thrown: unknown, code: ErrnoName): boolean {
 /** Node lacks ENOKEY. This is its number on all architectures for which Node is built. */
 const numbers: Readonly<Record<string, number>> = { ...constants.errno, ENOKEY: 126 };
 const names = new Map<number, ErrnoName>();
-for (const [name, number] of Object.entries(numbers)) if (!names.has(number)) names.set(number, name as ErrnoName);
+for (const [name, number] of Object.entries(numbers)) {
+  if (!names.has(number)) names.set(number, name as ErrnoName);
+}
 
 /** Returns the positive number of an errno name on this system. An unknown name counts as EIO. */
 export function errnoNumber(name: ErrnoName): number {
@@ -66,7 +68,10 @@ export function errnoName(number: number): ErrnoName {
   return names.get(number) ?? 'EIO';
 }
 
-/** Ends the process if `thrown` is a programmer error, and throws it again so that the caller does not continue meanwhile. */
+/**
+ * Ends the process if `thrown` is a programmer error, and throws it again so that the caller does not continue
+ * meanwhile.
+ */
 export function crashOnBug(thrown: unknown): void {
   if (!isBug(thrown)) return;
   reportIfBug(thrown);
@@ -94,7 +99,8 @@ export function allSettled<T>(promises: Iterable<Promise<T>>): Promise<PromiseSe
 }
 
 /**
- * Wraps what a system call, a library or a decoder threw as an operating error. Errors without an errno in `code` become EIO.
+ * Wraps what a system call, a library or a decoder threw as an operating error. Errors without an errno in `code`
+ * become EIO.
  * @throws `thrown` itself if it is a programmer error, which ends the process
  */
 export function asOperatingError(thrown: unknown, detail: ErrorDetail = {}): OperatingError {

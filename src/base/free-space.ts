@@ -1,4 +1,7 @@
-/** Checks a file system's free space before a large copy. A copy that failed halfway would have filled it for other programs too. */
+/**
+ * Checks a file system's free space before a large copy. A copy that failed halfway would have filled it for other
+ * programs too.
+ */
 import { statfsSync } from 'node:fs';
 import { OperatingError } from './errors.js';
 import { MiB } from './limits.js';
@@ -10,8 +13,12 @@ export function checkRoom(folder: string, bytes: number): void {
   const free = (process.getuid?.() === 0 ? bfree : bavail) * bsize;
   // A file system without a size limit, such as some tmpfs mounts, reports zero blocks.
   if (blocks === 0 || bytes <= free) return;
-  throw new OperatingError('ENOSPC', `${Math.ceil(bytes / MiB)} MiB are needed, and ${Math.floor(free / MiB)} MiB are free`, {
-    path: folder,
-    hint: 'Free space there.',
-  });
+  throw new OperatingError(
+    'ENOSPC',
+    `${Math.ceil(bytes / MiB)} MiB are needed, and ${Math.floor(free / MiB)} MiB are free`,
+    {
+      path: folder,
+      hint: 'Free space there.',
+    },
+  );
 }

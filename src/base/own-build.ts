@@ -1,4 +1,7 @@
-/** Identifies the installed code. The version number cannot, because it stays the same when a checkout is updated and built again. */
+/**
+ * Identifies the installed code. The version number cannot, because it stays the same when a checkout is updated and
+ * built again.
+ */
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs';
 import { readdir } from 'node:fs/promises';
@@ -15,8 +18,11 @@ async function digestOfCode(): Promise<string> {
   const hash = createHash('sha256');
   for (const folder of FOLDERS.map((name) => join(import.meta.dirname, '..', name))) {
     const files = (await readdir(folder, { recursive: true })).filter((file) => file.endsWith('.js')).sort();
-    while (files.length > 0)
-      for (const code of await Promise.all(files.splice(0, FILES_AT_A_TIME).map((file) => read(join(folder, file))))) hash.update(code);
+    while (files.length > 0) {
+      for (const code of await Promise.all(files.splice(0, FILES_AT_A_TIME).map((file) => read(join(folder, file))))) {
+        hash.update(code);
+      }
+    }
   }
   return hash.digest('hex');
 }

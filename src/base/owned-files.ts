@@ -1,9 +1,11 @@
 /**
- * Creates files and directories so that root leaves nothing in a user's configuration and state directories that the user cannot open. In
- * the directory of another user, root gives a new entry to that user. Everywhere else, these functions change no owner.
+ * Creates files and directories so that root leaves nothing in a user's configuration and state directories that the
+ * user cannot open. In the directory of another user, root gives a new entry to that user. Everywhere else, these
+ * functions change no owner.
  *
- * The user controls every name in such a directory. Root therefore works through a descriptor of it, follows no link in it, and changes the
- * owner only of what it has just created. An entry gets its name after its owner, so a killed process leaves nothing that is in the way.
+ * The user controls every name in such a directory. Root therefore works through a descriptor of it, follows no link in
+ * it, and changes the owner only of what it has just created. An entry gets its name after its owner, so a killed
+ * process leaves nothing that is in the way.
  */
 import { constants, link, mkdir, open, readdir, rename, rm, rmdir, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
@@ -32,7 +34,10 @@ export async function otherOwner(path: string): Promise<Owner | undefined> {
   return found?.uid === 0 ? undefined : found;
 }
 
-/** Calls `use` only if `path` is in another user's directory. It passes a path that stays in that directory, whatever is renamed. */
+/**
+ * Calls `use` only if `path` is in another user's directory. It passes a path that stays in that directory, whatever is
+ * renamed.
+ */
 async function forOwner<T>(path: string, use: (pinned: string, owner: Owner) => Promise<T>): Promise<T | undefined> {
   if ((await otherOwner(dirname(path))) === undefined) return undefined;
   const parent = await open(dirname(path), O_DIRECTORY);
@@ -61,7 +66,10 @@ export async function createTemporary(path: string, mode: number): Promise<FileH
   return (await forOwner(path, (pinned, owner) => createAs(pinned, mode, owner))) ?? open(path, 'wx', mode);
 }
 
-/** In another user's directory, creates an empty private file unless it exists. If that fails, the caller's own open reports the cause. */
+/**
+ * In another user's directory, creates an empty private file unless it exists. If that fails, the caller's own open
+ * reports the cause.
+ */
 export async function prepareFile(path: string): Promise<void> {
   await forOwner(path, async (pinned, owner) => {
     if (await exists(pinned)) return;

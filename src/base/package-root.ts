@@ -1,4 +1,6 @@
-/** Finds the package's root: the nearest parent folder with a package.json. Built files may lie at any depth below it. */
+/**
+ * Finds the package's root: the nearest parent folder with a package.json. Built files may lie at any depth below it.
+ */
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -14,9 +16,15 @@ function find(from: string): string | undefined {
 }
 
 /** The absolute path of the package's folder. */
-export const packageRoot: string = must(find(dirname(fileURLToPath(import.meta.url))), 'package.json not found above the program');
+export const packageRoot: string = must(
+  find(dirname(fileURLToPath(import.meta.url))),
+  'package.json not found above the program',
+);
 
-/** Reads the installed version. If the build knew its commit, that follows as SemVer's build metadata, as in `1.2.3+0123abcd`. */
+/**
+ * Reads the installed version. If the build knew its commit, that follows as SemVer's build metadata, as in
+ * `1.2.3+0123abcd`.
+ */
 export async function packageVersion(): Promise<string> {
   const { version } = JSON.parse(await readFile(join(packageRoot, 'package.json'), 'utf8')) as { version: string };
   const commit = (await readFile(join(packageRoot, 'dist/commit'), 'utf8').catch(orElse(''))).trim();

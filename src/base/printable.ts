@@ -4,7 +4,10 @@ import { Buffer, isUtf8 } from 'node:buffer';
 /** Control characters, line separators, the marks that reorder bidirectional text, and surrogates without a partner. */
 const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\p{Cs}]/gu;
 
-/** As in Python's "surrogateescape", the byte B that is not part of valid UTF-8 is represented by the code unit RAW_BYTE_BASE + B. */
+/**
+ * As in Python's "surrogateescape", the byte B that is not part of valid UTF-8 is represented by the code unit
+ * RAW_BYTE_BASE + B.
+ */
 const RAW_BYTE_BASE = 0xdc00;
 const UTF8_BYTES_MAX = 4;
 
@@ -23,7 +26,9 @@ export function printable(text: string): string {
 
 /** Escapes the unprintable characters that JSON.stringify leaves alone. The text parses to the same value as before. */
 export function printableJson(json: string): string {
-  return json.replace(UNPRINTABLE, (found) => (found === '\n' ? found : `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`));
+  return json.replace(UNPRINTABLE, (found) =>
+    found === '\n' ? found : `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
 }
 
 /** Decodes a file name as UTF-8. Invalid bytes are not lost: `printable` shows their values. */
@@ -48,5 +53,7 @@ export function unescapeName(escaped: string): string {
 /** Quotes a word for the shell if it needs it, so that a command in a message can be copied as it is shown. */
 export function shellWord(word: string): string {
   if (/^[\p{L}\p{N}_@%+=:,./-]+$/u.test(word)) return word;
-  return printable(word) === word ? `'${word.replaceAll("'", "'\\''")}'` : `$'${printable(word.replace(/[\\']/g, '\\$&'))}'`;
+  return printable(word) === word
+    ? `'${word.replaceAll("'", "'\\''")}'`
+    : `$'${printable(word.replace(/[\\']/g, '\\$&'))}'`;
 }

@@ -33,7 +33,10 @@ function homeOf(uid: number): string {
   }
 }
 
-/** Returns a user's directories: $OSTRAKA_{CONFIG,STATE,RUN}_DIR if set, else the system directories for root, else the XDG ones. */
+/**
+ * Returns a user's directories: $OSTRAKA_{CONFIG,STATE,RUN}_DIR if set, else the system directories for root, else the
+ * XDG ones.
+ */
 export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
   const root = uid === 0;
   // Evaluated lazily, because a user who is not in passwd(5) has no home directory.
@@ -41,21 +44,34 @@ export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
   const xdgRun = absolute(env.XDG_RUNTIME_DIR);
   return {
     config:
-      given(env.OSTRAKA_CONFIG_DIR) ?? (root ? '/etc/ostraka' : join(absolute(env.XDG_CONFIG_HOME) ?? join(home(), '.config'), 'ostraka')),
+      given(env.OSTRAKA_CONFIG_DIR) ??
+      (root ? '/etc/ostraka' : join(absolute(env.XDG_CONFIG_HOME) ?? join(home(), '.config'), 'ostraka')),
     state:
       given(env.OSTRAKA_STATE_DIR) ??
       (root ? '/var/lib/ostraka' : join(absolute(env.XDG_STATE_HOME) ?? join(home(), '.local', 'state'), 'ostraka')),
-    run: given(env.OSTRAKA_RUN_DIR) ?? (root ? '/run/ostraka' : xdgRun === undefined ? `/tmp/ostraka-${uid}` : join(xdgRun, 'ostraka')),
+    run:
+      given(env.OSTRAKA_RUN_DIR) ??
+      (root ? '/run/ostraka' : xdgRun === undefined ? `/tmp/ostraka-${uid}` : join(xdgRun, 'ostraka')),
   };
 }
 
-/** Returns the files with which a host proves that it belongs to a cluster. src/cluster/hosts/README.md describes them. */
+/**
+ * Returns the files with which a host proves that it belongs to a cluster. src/cluster/hosts/README.md describes them.
+ */
 export function hostFiles({ config }: Folders, cluster: string) {
   const folder = join(config, `${cluster}.host`);
   const at = (name: string): string => join(folder, name);
   return {
-    folder, settings: at('host.json'), hosts: at('hosts.json'), members: at('members'), invitation: at('invitation'),
-    authority: at('ca.crt'), authorityKey: at('ca.key'), cert: at('host.crt'), key: at('host.key'), revoked: at('revoked.crl'),
+    folder,
+    settings: at('host.json'),
+    hosts: at('hosts.json'),
+    members: at('members'),
+    invitation: at('invitation'),
+    authority: at('ca.crt'),
+    authorityKey: at('ca.key'),
+    cert: at('host.crt'),
+    key: at('host.key'),
+    revoked: at('revoked.crl'),
   };
 }
 export type HostFiles = ReturnType<typeof hostFiles>;

@@ -1,5 +1,8 @@
 #!/usr/bin/env node
-/** The entry point of the `ostraka` command. It loads the requested verb, runs it, and turns an error into a message and an exit code. */
+/**
+ * The entry point of the `ostraka` command. It loads the requested verb, runs it, and turns an error into a message and
+ * an exit code.
+ */
 import { CommanderError } from 'commander';
 import '../base/async/limit-imports.js';
 import { mayHaveStraySockets } from '../base/async/stray-sockets.js';
@@ -18,7 +21,7 @@ async function main(): Promise<void> {
   };
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
-  for (const stream of [process.stdout, process.stderr])
+  for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {
       // The reader of the output may stop reading, as head(1) does.
       if (error.code === 'EPIPE') return;
@@ -27,6 +30,7 @@ async function main(): Promise<void> {
       output.error(failure);
       process.exit(exitCodeOf(failure));
     });
+  }
   try {
     await runCommand({ folders: ownFolders(), output }, process.argv.slice(2));
   } catch (error) {

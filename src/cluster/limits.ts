@@ -1,8 +1,14 @@
 /** The limits and intervals of a cluster, with the reasons for their values. */
 
-/** A request to etcd that has waited this long makes the client probe the members. Healthy members answer within milliseconds. */
+/**
+ * A request to etcd that has waited this long makes the client probe the members. Healthy members answer within
+ * milliseconds.
+ */
 export const ETCD_SUSPECT_MS = 400;
-/** How long the current member may take for a probe before the others are asked, and again after one of them has answered. */
+/**
+ * How long the current member may take for a probe before the others are asked, and again after one of them has
+ * answered.
+ */
 export const ETCD_GRACE_MS = 300;
 /** A watch cannot tell a hung member from a quiet one, so the client probes the member at this interval. */
 export const ETCD_WATCH_PROBE_MS = 700;
@@ -18,11 +24,17 @@ export const ETCD_RETRY_PAUSE_MS = 100;
 export const LEADERSHIP_CONFIRM_MS = 1000;
 /** After a failure the certificates and the password are read again, but not more often than this. */
 export const ETCD_REREAD_MS = 500;
-/** Once a full etcd has refused a transaction that only reads, none is sent for this long. Each refusal makes etcd write to its log. */
+/**
+ * Once a full etcd has refused a transaction that only reads, none is sent for this long. Each refusal makes etcd write
+ * to its log.
+ */
 export const ETCD_FULL_MS = 10_000;
 /** The replicas of a node move to others once it has been away for this long. Even a large server reboots in less. */
 export const NODE_GONE_MS = 15 * 60_000;
-/** A node whose disk was full gets no replica for this long, because the room may come only from the replicas that it has given up. */
+/**
+ * A node whose disk was full gets no replica for this long, because the room may come only from the replicas that it
+ * has given up.
+ */
 export const FULL_NODE_REST_MS = 60 * 60_000;
 /** After the loss of etcd, an operator is expected to join all nodes again within this time. */
 export const REJOIN_SECONDS = 24 * 3600;
@@ -30,7 +42,10 @@ export const REJOIN_SECONDS = 24 * 3600;
 export const LOG_ETCDS_REREAD_MS = 5000;
 /** A leader whose log is in a further etcd checks this often that the first one has not gone back in time. */
 export const STAMP_CHECK_MS = 2000;
-/** Such a leader asks the first etcd about the accounts at least this often. A change waits twice as long if a further etcd is down. */
+/**
+ * Such a leader asks the first etcd about the accounts at least this often. A change waits twice as long if a further
+ * etcd is down.
+ */
 export const ACCOUNTS_TRUST_MS = 1500;
 /** A client reads the file that lists etcd's members this often. */
 export const ETCD_MEMBERS_REREAD_MS = 1000;

@@ -1,4 +1,7 @@
-/** Runs the console that a pool's definition asks for, and answers its requests to the daemon. The server is loaded only if it is enabled. */
+/**
+ * Runs the console that a pool's definition asks for, and answers its requests to the daemon. The server is loaded only
+ * if it is enabled.
+ */
 import { shareObject } from '../admin/access/operations.js';
 import { OperatorAccount } from '../admin/access/operator-account.js';
 import type { LoginReport } from '../admin/api/host.js';
@@ -15,7 +18,12 @@ import type { S3Report } from '../admin/monitoring/api/server-report.js';
 import type { StatusReport } from '../admin/monitoring/api/status-report.js';
 import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
 import type { Caller } from '../admin/monitoring/audit/caller.js';
-import { type ConsoleRunnerOptions, ConsoleRunner, hostNamesOf, OPERATOR_SERVICE } from '../admin/servers/console-runner.js';
+import {
+  type ConsoleRunnerOptions,
+  ConsoleRunner,
+  hostNamesOf,
+  OPERATOR_SERVICE,
+} from '../admin/servers/console-runner.js';
 import type { PartitionFront } from '../cluster/node/partition/front.js';
 import type { Pool } from '../pool/pool.js';
 import { Readiness } from './readiness.js';
@@ -33,7 +41,10 @@ export interface ConsoleServiceOptions extends ConsoleRunnerOptions {
   readonly front?: PartitionFront | undefined;
 }
 
-/** The daemon of a cluster's partition serves its part of the console on a Unix socket. The nodes listen for it if they are told to. */
+/**
+ * The daemon of a cluster's partition serves its part of the console on a Unix socket. The nodes listen for it if they
+ * are told to.
+ */
 const BEHIND_NODES: ConsoleSettings = { host: '127.0.0.1', port: 0 };
 
 const callerOf = (actor: Actor): Caller => ({ ...actor, uid: actor.uid ?? ownUid() });
@@ -41,8 +52,11 @@ const callerOf = (actor: Actor): Caller => ({ ...actor, uid: actor.uid ?? ownUid
 /** Returns the partition on whose socket a request of the console's operator is sent. @throws OperatingError EINVAL */
 function partitionFor({ operation: { route }, request }: Call, chosen: number): number {
   // Only partition 0 applies such a change to all partitions, and a store may have another number there.
-  if (route === 'stores' && chosen !== 0)
-    throw new OperatingError('EINVAL', 'the stores belong to the whole cluster', { hint: 'Choose partition 0 to change them.' });
+  if (route === 'stores' && chosen !== 0) {
+    throw new OperatingError('EINVAL', 'the stores belong to the whole cluster', {
+      hint: 'Choose partition 0 to change them.',
+    });
+  }
   // Only partition 0 chooses the place of a new bucket.
   return typeof route === 'object' && 'bucket' in route && route.bucket(request) !== undefined ? 0 : chosen;
 }
@@ -90,7 +104,12 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       log,
       audit,
       backend: this.#backend(
-        new ApiServer({ table, index: pool.index, clock: systemClock, control: (call, name) => this.#controlPool(call, name) }),
+        new ApiServer({
+          table,
+          index: pool.index,
+          clock: systemClock,
+          control: (call, name) => this.#controlPool(call, name),
+        }),
       ),
     });
   }
@@ -99,14 +118,18 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
   async #controlPool(call: Call, name: string | undefined): Promise<unknown> {
     const { definition, front, control } = this.#options;
     const partition = name === undefined || name === definition.name ? 0 : front?.partitionNamed(name, definition.name);
-    if (partition === undefined)
-      throw new OperatingError('ENOENT', `this server has no pool "${name}"`, { hint: `Its pool is "${definition.name}".` });
+    if (partition === undefined) {
+      throw new OperatingError('ENOENT', `this server has no pool "${name}"`, {
+        hint: `Its pool is "${definition.name}".`,
+      });
+    }
     if (front === undefined) return control(call);
     // The request would reach the node that leads partition 0, and not the one that the caller has addressed.
-    if (call.operation.on === 'service' && call.operation.anyNode !== true && isChange(call))
+    if (call.operation.on === 'service' && call.operation.anyNode !== true && isChange(call)) {
       throw new OperatingError('ENOTSUP', `"${call.operation.name}" concerns one node of the cluster`, {
         hint: 'Run the command on that node.',
       });
+    }
     return (await front.node.clientOf(partition, call)).forward(call.request);
   }
 
@@ -118,29 +141,38 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       operator: this.operator,
       control: async (message, connection, actor, chosen) => {
         const call = { ...table.parse(message), connection, caller: callerOf(actor) };
-        if (!ACCESS[call.operation.access].console)
+        if (!ACCESS[call.operation.access].console) {
           throw new OperatingError('EACCES', `the console cannot send the request "${call.request.verb}"`, {
             hint: 'Use the ostraka command.',
           });
+        }
         if (front === undefined) return control(call);
         return (await front.node.clientOf(partitionFor(call, front.existing(chosen)), call)).forward(call.request);
       },
       delegate: front?.delegate.bind(front),
       share: ({ keyId, web }, wanted) => {
-        const signer = web === undefined ? { accessKey: keyId } : { accessKey: web.claims.keyId, sessionToken: web.text };
+        const signer =
+          web === undefined ? { accessKey: keyId } : { accessKey: web.claims.keyId, sessionToken: web.text };
         const local = (): Promise<unknown> =>
           shareObject(
             { store: front?.ranges.store ?? pool.namespace.objects, server: s3.report, clock: systemClock },
             { ...wanted, ...signer },
           );
-        return (front?.control(table.parse({ verb: 'share', ...wanted, ...signer }), local) ?? local()).catch(concealExistence);
+        return (front?.control(table.parse({ verb: 'share', ...wanted, ...signer }), local) ?? local()).catch(
+          concealExistence,
+        );
       },
       forward: front && ((request, signer, target) => front.forward(request, signer, target, region())),
-      record: (actor, { operation, details, failure }) => audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),
+      record: (actor, { operation, details, failure }) =>
+        audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),
       metrics,
       isServing: () => this.#readiness.isServing(),
       metricsTokenSha256: () => this.settings?.metricsTokenSha256,
-      s3Settings: () => ({ region: region(), blockPublicAccess: s3.report?.block_public_access, compat: s3.report?.compat }),
+      s3Settings: () => ({
+        region: region(),
+        blockPublicAccess: s3.report?.block_public_access,
+        compat: s3.report?.compat,
+      }),
     };
   }
 }

@@ -1,14 +1,15 @@
 /**
- * The daemon of one pool: the open pool, its mount (`mount-session.ts`), its S3 server (`s3-service.ts`) and the control socket. `start`
- * resolves when they are usable. `stop` unmounts, makes everything durable and releases the disks.
+ * The daemon of one pool: the open pool, its mount (`mount-session.ts`), its S3 server (`s3-service.ts`) and the
+ * control socket. `start` resolves when they are usable. `stop` unmounts, makes everything durable and releases the
+ * disks.
  *
  *   starting ──▶ serving ──stop()──▶ unmounting ──▶ closing ──▶ stopped
  *                   ▲                    │ EBUSY (not lazy)
  *                   └────────────────────┘
  *   serving ──external unmount──▶ closing
  *
- * For `ostraka serve` there is no mount, and all else is the same. For any other command, such as `ostraka check`, the daemon serves only
- * the control socket, and closes when that command has ended and no other is connected.
+ * For `ostraka serve` there is no mount, and all else is the same. For any other command, such as `ostraka check`, the
+ * daemon serves only the control socket, and closes when that command has ended and no other is connected.
  */
 import { rm } from 'node:fs/promises';
 import { Deferred } from '../base/async/waiting.js';
@@ -101,7 +102,8 @@ export class Daemon {
     const { readOnly } = mountOptions;
     const paths = poolPaths(folders, definition.name);
     await ensureFolder(folders.run, true);
-    const environment = this.#options.environment ?? nativeEnvironment(folders, definition, log, { keys, workingFailed });
+    const environment =
+      this.#options.environment ?? nativeEnvironment(folders, definition, log, { keys, workingFailed });
     const pool = await openDaemonPool(this.#options, this.#session, this.#lasting, {
       environment,
       onInvalidate: (ino) => {
@@ -110,8 +112,11 @@ export class Daemon {
     });
     this.#pool = pool;
     const { objects, rangeDependencies: dependencies } = pool.namespace;
-    const store = this.#options.front?.wholeStore({ dependencies, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ?? objects;
-    objects.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
+    const store =
+      this.#options.front?.wholeStore({ dependencies, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ??
+      objects;
+    objects.changes.isMountAway = () =>
+      mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
     const audit = new AuditLog({
       folder: paths.audit,
       cipher: cipherFor('audit', environment),
@@ -120,27 +125,63 @@ export class Daemon {
       sizeBytes: () => pool.settings.auditBytes,
       keyExists: (id) => store.accounts.accessKey(id) !== undefined,
     });
-this.#audit = audit;
+    this.#audit = audit;
     const { front, table = operations, sharedS3Settings, listeners } = this.#options;
-    const shared = { folders, definition, encrypted: keys !== undefined, log, audit, front, listeners, handsOver: () => this.handsOver };
-    const s3 = new S3Service({ ...shared, store, sharedS3Settings, consoleSettings: () => this.#monitoring?.web.settings });
-this.#s3 = s3;
+    const shared = {
+      folders,
+      definition,
+      encrypted: keys !== undefined,
+      log,
+      audit,
+      front,
+      listeners,
+      handsOver: () => this.handsOver,
+    };
+    const s3 = new S3Service({
+      ...shared,
+      store,
+      sharedS3Settings,
+      consoleSettings: () => this.#monitoring?.web.settings,
+    });
+    this.#s3 = s3;
     const recorder = new ControlAudit(audit.admin);
     const control = (call: Call): Promise<unknown> =>
       recorder.run(call, () => front?.control(call, (request) => local({ ...call, request })) ?? local(call));
     const status = (): Promise<StatusReport> => this.status();
-const mounted = (): Mount | undefined => this.#session.mount;
+    const mounted = (): Mount | undefined => this.#session.mount;
     const monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted });
-this.#monitoring = monitoring;
+    this.#monitoring = monitoring;
     const schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front);
-this.#schedules = schedules;
-    const services = { ...schedules, audit, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
+    this.#schedules = schedules;
+    const services = {
+      ...schedules,
+      audit,
+      tasks: this.#tasks,
+      events: monitoring.events,
+      metrics: monitoring,
+      cluster: front,
+    };
     const own = { status, operator: monitoring.web.operator, isServer: definition.server !== undefined };
-    const fixed = { ...services, ...own, pool, store, clock: systemClock, log, scopes: scopeNames(table), checkNewDisk };
-    const service = withServer(this.#service(pool, s3, monitoring), { folders, definition, pool, operator: own.operator });
+    const fixed = {
+      ...services,
+      ...own,
+      pool,
+      store,
+      clock: systemClock,
+      log,
+      scopes: scopeNames(table),
+      checkNewDisk,
+    };
+    const service = withServer(this.#service(pool, s3, monitoring), {
+      folders,
+      definition,
+      pool,
+      operator: own.operator,
+    });
     const local = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
-      if (this.#closing !== undefined && operation.whileStopping !== true)
+      if (this.#closing !== undefined && operation.whileStopping !== true) {
         throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
+      }
       if (operation.on === 'service') return operation.run(service, request, origin);
       return operation.run({ ...fixed, mount: mounted(), server: s3.report }, request, origin);
     };
@@ -157,14 +198,17 @@ this.#schedules = schedules;
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
     await writePid(folders, definition.name).catch(readOnly || this.#session.takesOver ? ignoreFailure : undefined);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
-    for (const path of new Set([mountpoint, definition.lastMountpoint]))
-      if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)
+    for (const path of new Set([mountpoint, definition.lastMountpoint])) {
+      if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0) {
         log('info', 'the mount of a dead daemon was removed', { path });
+      }
+    }
     this.#control = await ControlServer.open(paths.socket, table, control);
     if (!this.#isPartition) await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
-    if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
-    else {
+    if (mountpoint === undefined) {
+      log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
+    } else {
       const mount = await this.#session.mountAt(mountpoint, pool, status, () => this.#tasks.runs('restore'));
       // After any unmount, ours or an external one, nothing is left to serve.
       void mount.closed.then(() => this.#close().catch(ignoreFailure));
@@ -181,7 +225,9 @@ this.#schedules = schedules;
   async #startObjectChanges(): Promise<void> {
     this.#schedules?.lifecycle.task.start();
     void this.#schedules?.targets.start();
-    if (!this.#options.mountOptions.readOnly) for (const each of [this.#schedules?.backups, this.#schedules?.scrubs]) each?.start();
+    if (!this.#options.mountOptions.readOnly) {
+      for (const each of [this.#schedules?.backups, this.#schedules?.scrubs]) each?.start();
+    }
     this.#schedules?.migrations.start();
     await this.#s3?.start();
     await this.#monitoring?.startServing();
@@ -224,7 +270,10 @@ this.#schedules = schedules;
   /** Too few data disks are online to store or read a blob. */
   get lacksDisks(): boolean {
     const { diskSet } = must(this.#pool, 'the pool is open');
-    return diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk !== undefined).length < diskSet.membership.k;
+    return (
+      diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk !== undefined).length <
+      diskSet.membership.k
+    );
   }
 
   /** Names the settings on which the pool's definition and its disks disagreed. */
@@ -254,10 +303,17 @@ this.#schedules = schedules;
       frontEnd: this.#session.mount === undefined ? null : reportFrontEnd(this.#session.mount, loopDelay()),
     });
     const uploads = summariseUploads((await pool.namespace.objects.uploads.totals()).values());
-    return { ...(this.#monitoring?.events.annotate(report) ?? report), ...start, uploads, console: this.#monitoring?.web.report ?? null };
+    return {
+      ...(this.#monitoring?.events.annotate(report) ?? report),
+      ...start,
+      uploads,
+      console: this.#monitoring?.web.report ?? null,
+    };
   }
 
-  /** Sends a request through the mount, and hangs as long as that request does. Resolves at once if nothing is mounted. */
+  /**
+   * Sends a request through the mount, and hangs as long as that request does. Resolves at once if nothing is mounted.
+   */
   async probe(): Promise<void> {
     const mount = this.#session.mount;
     const place = this.#closing === undefined ? await mount?.place() : undefined;
@@ -270,7 +326,10 @@ this.#schedules = schedules;
     return this.#options.work ?? 'something';
   }
 
-  /** Tells a daemon without a mount that the command that started it is finished. It closes when the last connection ends. */
+  /**
+   * Tells a daemon without a mount that the command that started it is finished. It closes when the last connection
+   * ends.
+   */
   release(): void {
     if (this.#released || this.#lasting) return;
     this.#released = true;
@@ -280,11 +339,13 @@ this.#schedules = schedules;
   /**
    * Unmounts, makes everything durable and releases the disks.
    * @param lazy unmount even if files are open: the mount disappears at once, and programs get some time to finish
-   * @throws OperatingError EBUSY if files are open, in which case the daemon keeps serving; or the error that kept changes from becoming
-   * durable
+   * @throws OperatingError EBUSY if files are open, in which case the daemon keeps serving; or the error that kept
+   * changes from becoming durable
    */
   async stop(lazy: boolean): Promise<void> {
-    if (this.handsOver) throw new OperatingError('EBUSY', 'the daemon is being replaced', { hint: 'Try again in a moment.' });
+    if (this.handsOver) {
+      throw new OperatingError('EBUSY', 'the daemon is being replaced', { hint: 'Try again in a moment.' });
+    }
     // A non-lazy unmount that is in progress may still be refused.
     if (lazy) await this.#stopping?.catch(ignoreFailure);
     this.#stopping ??= this.#unmount(lazy).finally(() => {
@@ -302,8 +363,14 @@ this.#schedules = schedules;
   async handOver(command: readonly string[]): Promise<void> {
     if (!this.#served) this.#needMount();
     const mount = this.#session.mount;
-    if ((mount === undefined && !this.#served) || this.#stopping !== undefined || this.#closing !== undefined || this.handsOver)
+    if (
+      (mount === undefined && !this.#served) ||
+      this.#stopping !== undefined ||
+      this.#closing !== undefined ||
+      this.handsOver
+    ) {
       throw new OperatingError('EBUSY', 'the daemon is starting or stopping');
+    }
     if (mount === undefined) {
       this.#handedOver = { connection: undefined, command };
       return this.#close();
@@ -331,7 +398,10 @@ this.#schedules = schedules;
     await this.#close();
   }
 
-  /** Like `handOver`. A mount that cannot be handed over is unmounted, for the next daemon to mount it again. @throws OperatingError EBUSY */
+  /**
+   * Like `handOver`. A mount that cannot be handed over is unmounted, for the next daemon to mount it again.
+   * @throws OperatingError EBUSY
+   */
   async reopen(command: readonly string[]): Promise<void> {
     try {
       if (this.#served || this.#session.state !== undefined) return await this.handOver(command);
@@ -387,24 +457,32 @@ this.#schedules = schedules;
       await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.task.stop()]);
       await this.#options.front?.drain();
       // After a handover, and in a cluster, the next daemon is waiting and writes the backup itself.
-      if (this.#started && this.#lasting && !this.handsOver && !this.#isPartition) await this.#pool?.backupSchedule?.finish();
+      if (this.#started && this.#lasting && !this.handsOver && !this.#isPartition) {
+        await this.#pool?.backupSchedule?.finish();
+      }
       await this.#monitoring?.events.stop();
       await this.#pool?.close();
-      if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');
-      else if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');
+      if (this.#pool?.log.hasUndurable === true) {
+        log('warn', 'the disks are released, but the latest changes are not durable');
+      } else if (this.#pool !== undefined) {
+        log('info', 'everything is durable, the disks are released');
+      }
     } finally {
       if (this.#pool !== undefined && this.#handedOver === undefined) {
         await rm(paths.pid, { force: true });
         if (!this.#isPartition) await unlinkSocket(folders, definition);
         // If this daemon failed before it served the inherited mount, keep the state for the next one.
-        if (!this.#session.takesOver || this.#session.mount !== undefined) await removeMountState(folders, definition).catch(ignoreFailure);
+        if (!this.#session.takesOver || this.#session.mount !== undefined) {
+          await removeMountState(folders, definition).catch(ignoreFailure);
+        }
       }
     }
   }
 
   /** Completes the audit log, sends the pending answers and closes the control connections. */
   async endControl(): Promise<void> {
-    // The FUSE connection ends before umount(2) returns, by seconds on a busy machine. The answer to a stop waits for both.
+    // The FUSE connection ends before umount(2) returns, by seconds on a busy machine. The answer to a stop waits for
+    // both.
     await this.#stopping?.catch(ignoreFailure);
     await this.#audit?.close();
     await this.#control?.close();
@@ -443,11 +521,14 @@ this.#schedules = schedules;
       },
       stopProgress: () => ({
         step: this.#closing !== undefined ? 'closing' : this.#stopping !== undefined ? 'unmounting' : 'serving',
-        opened_for: mountpoint !== undefined ? 'mount' : served ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
+        opened_for:
+          mountpoint !== undefined ? 'mount' : served ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
         ...reportUnwritten(pool),
       }),
       configureS3: async (settings) => {
-        if (settings?.compat !== undefined && s3.settings?.compat === undefined) await checkNoLeadingSlashes(pool.namespace.objects);
+        if (settings?.compat !== undefined && s3.settings?.compat === undefined) {
+          await checkNoLeadingSlashes(pool.namespace.objects);
+        }
         await s3.configure(settings);
         return s3.report;
       },

@@ -1,10 +1,11 @@
 /**
- * The entry point of the daemon's process. Its arguments are NAME MOUNTPOINT OPTIONS, or NAME "" OPTIONS VERB to open the pool without a
- * mount for the command VERB, such as "serve". `process/launch.ts` starts it, and learns over the IPC channel when the pool is usable.
- * As a service it also notifies systemd (`process/service-manager.ts`).
+ * The entry point of the daemon's process. Its arguments are NAME MOUNTPOINT OPTIONS, or NAME "" OPTIONS VERB to open
+ * the pool without a mount for the command VERB, such as "serve". `process/launch.ts` starts it, and learns over the
+ * IPC channel when the pool is usable. As a service it also notifies systemd (`process/service-manager.ts`).
  *
- * The exit code is 0 after a clean stop (a signal, a stop request or an external unmount), 1 if the start failed or something could not be
- * made durable, and 70 after a bug. A bug ends the process at once, because recovery is safe and continuing would not be.
+ * The exit code is 0 after a clean stop (a signal, a stop request or an external unmount), 1 if the start failed or
+ * something could not be made durable, and 70 after a bug. A bug ends the process at once, because recovery is safe and
+ * continuing would not be.
  */
 import { systemClock } from '../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../base/async/descriptors.js';
@@ -48,7 +49,10 @@ const HAND_OVER_POLL_MS = 1000;
 /** Sends a message to the command that started the daemon. */
 const notifyLauncher: (message: LaunchMessage) => Promise<void> = sendToParent;
 
-/** Exits at once. systemd or the keeper starts the next daemon, which takes over the mount if the kernel can resend unanswered requests. */
+/**
+ * Exits at once. systemd or the keeper starts the next daemon, which takes over the mount if the kernel can resend
+ * unanswered requests.
+ */
 function die(log: Log, why: string, detail?: Readonly<Record<string, unknown>>): never {
   log('error', `${why}: the daemon exits, and the next one recovers the pool`, detail);
   // An ordinary exit waits for the other threads, and one of them may hang on a disk.
@@ -56,8 +60,9 @@ function die(log: Log, why: string, detail?: Readonly<Record<string, unknown>>):
 }
 
 /**
- * Handles stop signals, and defers them until a daemon can unmount. A process that is taking over a mount must not exit earlier, or the
- * mount would be left dead. A process that is handing its mount over passes the request on to the next daemon.
+ * Handles stop signals, and defers them until a daemon can unmount. A process that is taking over a mount must not exit
+ * earlier, or the mount would be left dead. A process that is handing its mount over passes the request on to the next
+ * daemon.
  */
 class StopRequests {
   /** A stop was requested and has not begun yet. */
@@ -74,10 +79,11 @@ class StopRequests {
 
   #listen(): void {
     this.#listens = true;
-    for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const)
+    for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
       process.on(signal, () => {
         this.#stop(signal);
       });
+    }
   }
 
   #stop(why: string): void {
@@ -202,18 +208,26 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);
     const progress = progressReporter(manager);
-    if (definition.cluster !== undefined && (work === 'check' || work === 'index import'))
-      lead = await (await import('../cluster/node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, log);
-    else if (definition.cluster !== undefined) {
+    if (definition.cluster !== undefined && (work === 'check' || work === 'index import')) {
+      lead = await (
+        await import('../cluster/node/partition/lead-offline.js')
+      ).leadDefinedPartition(folders, definition, keys, log);
+    } else if (definition.cluster !== undefined) {
       const { cluster } = definition;
       if (work === undefined) {
         const { runNodeMount } = await import('./mount-main.js');
         const attended = process.connected;
-        return await runNodeMount({ folders, pool: name, cluster, mountpoint, mountOptions, attended, log }, { manager, notifyLauncher });
+        return await runNodeMount(
+          { folders, pool: name, cluster, mountpoint, mountOptions, attended, log },
+          { manager, notifyLauncher },
+        );
       }
       if (work !== SERVE || cluster.partition !== 0) throw nodeNotRunning(definition.name, cluster);
       const { runNode } = await import('./node-main.js');
-      return await runNode({ folders, definition, cluster, keys, attended: process.connected, log, progress }, { manager, notifyLauncher });
+      return await runNode(
+        { folders, definition, cluster, keys, attended: process.connected, log, progress },
+        { manager, notifyLauncher },
+      );
     }
     daemon = new Daemon({
       folders,

@@ -70,7 +70,9 @@ export class Monitoring {
 
   async history(after: number | undefined): Promise<TrafficHistory> {
     await this.#options.front?.openConsole?.();
-    return (await (this.#metrics ?? refuse('ENOTCONN', 'the traffic is sampled only while the console runs'))).history(after);
+    return (await (this.#metrics ?? refuse('ENOTCONN', 'the traffic is sampled only while the console runs'))).history(
+      after,
+    );
   }
 
   /** Returns the text of /metrics. */
@@ -81,8 +83,10 @@ export class Monitoring {
   #startMetrics(): Promise<PoolMetrics> {
     const { definition, pool, status, mount, s3 } = this.#options;
     const sources = { name: definition.name, pool, status, mount, clock: systemClock, s3Counters: () => s3.counters };
-    this.#metrics ??= import('../admin/monitoring/metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources));
-return this.#metrics;
+    this.#metrics ??= import('../admin/monitoring/metrics/pool-metrics.js').then(
+      (module) => new module.PoolMetrics(sources),
+    );
+    return this.#metrics;
   }
 
   async #stopMetrics(): Promise<void> {

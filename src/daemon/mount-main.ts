@@ -6,14 +6,20 @@ import { NodeMount, type NodeMountOptions } from '../cluster/node/node-mount.js'
 import { startWatchdog } from '../pool/process/liveness.js';
 
 /** Resolves with the exit code when the partition has been unmounted. @throws OperatingError if it cannot be mounted */
-export async function runNodeMount(options: NodeMountOptions, { manager, notifyLauncher }: NodeProcess): Promise<number> {
+export async function runNodeMount(
+  options: NodeMountOptions,
+  { manager, notifyLauncher }: NodeProcess,
+): Promise<number> {
   const { mountpoint, log } = options;
   const mount = new NodeMount(options);
   const { ended } = await mount.start();
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const)
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
     process.on(signal, () => {
-      mount.stop(true).catch((error: unknown) => log('error', `the unmount failed: ${asOperatingError(error).message}`));
+      mount
+        .stop(true)
+        .catch((error: unknown) => log('error', `the unmount failed: ${asOperatingError(error).message}`));
     });
+  }
   const summary = `Mounted at ${mountpoint}`;
   await manager?.ready(systemClock, summary);
   await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: [] } });

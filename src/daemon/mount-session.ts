@@ -1,6 +1,7 @@
 /**
- * A daemon's mount: creating it or taking it over from the last daemon (process/takeover.ts), probing it, and unmounting it. `Daemon` calls
- * `openState` while the pool opens, and `mountAt` once it is open. A daemon without a mount point calls neither.
+ * A daemon's mount: creating it or taking it over from the last daemon (process/takeover.ts), probing it, and
+ * unmounting it. `Daemon` calls `openState` while the pool opens, and `mountAt` once it is open. A daemon without a
+ * mount point calls neither.
  */
 import { closeSync } from 'node:fs';
 import { systemClock } from '../base/async/clock.js';
@@ -22,12 +23,20 @@ import { LAZY_LIMIT_MS } from '../pool/process/limits.js';
 import type { Pool } from '../pool/pool.js';
 import { changeDefinition, type PoolDefinition } from '../pool/config/pool-definition.js';
 import type { StatusReport } from '../admin/monitoring/api/status-report.js';
-import { openMountState, takeGhosts, viewChanged, type RecoveredState, type Takeover } from '../pool/process/takeover.js';
+import {
+  openMountState,
+  takeGhosts,
+  viewChanged,
+  type RecoveredState,
+  type Takeover,
+} from '../pool/process/takeover.js';
 import { describeInode } from '../admin/files/where.js';
 
 /** A daemon that has run this long has survived the requests that the kernel resent to it. */
 const SETTLED_MS = 1000;
-/** After this many daemons in a row died before `SETTLED_MS`, resent requests fail with EIO instead of being run again. */
+/**
+ * After this many daemons in a row died before `SETTLED_MS`, resent requests fail with EIO instead of being run again.
+ */
 const HASTY_DEATHS_MAX = 2;
 
 export interface MountSessionOptions {
@@ -89,8 +98,8 @@ export class MountSession {
   }
 
   /**
-   * Maps the mount's shared state, once the pool's log is recovered. An inherited mount that cannot be continued is removed here, so that
-   * `mountAt` creates a new one.
+   * Maps the mount's shared state, once the pool's log is recovered. An inherited mount that cannot be continued is
+   * removed here, so that `mountAt` creates a new one.
    */
   async openState(recovered: RecoveredState): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'inherited'>> {
     const { folders, definition, log, keys } = this.#options;
@@ -105,8 +114,9 @@ export class MountSession {
     if (this.#takeover !== undefined && (this.#state?.complete !== true || outdated)) {
       // The kernel would show its cached state for a week.
       log('error', 'the mount of the previous daemon cannot be taken over, so the pool is mounted again', { outdated });
-      for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint]))
+      for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint])) {
         if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(ignoreFailure);
+      }
       closeSync(this.#takeover.connection);
       this.#takeover = undefined;
       this.#options.mountLost?.();
@@ -125,7 +135,12 @@ export class MountSession {
    * @param status provides the contents of `/.ostraka`
    * @param isRestoring returns true while a snapshot is being restored
    */
-  async mountAt(mountpoint: string, pool: Pool, status: () => Promise<StatusReport>, isRestoring: () => boolean): Promise<Mount> {
+  async mountAt(
+    mountpoint: string,
+    pool: Pool,
+    status: () => Promise<StatusReport>,
+    isRestoring: () => boolean,
+  ): Promise<Mount> {
     const { folders, definition, mountOptions, log } = this.#options;
     const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, writeThrough } = mountOptions;
     const options = {
@@ -133,7 +148,8 @@ export class MountSession {
       namespace: pool.namespace,
       objectChanges: pool.namespace.objects.changes,
       source: definition.name,
-      // Without a majority the daemon refuses changes itself: the kernel's flag could not be cleared when the voters return.
+      // Without a majority the daemon refuses changes itself: the kernel's flag could not be cleared when the voters
+      // return.
       readOnly: readOnly || pool.damage !== undefined,
       noExec,
       noAtime,
@@ -145,7 +161,11 @@ export class MountSession {
       ...(allowOther !== undefined && { allowOther }),
       busyWord: nativeIo().busyWord,
       describe: (ino: number, attribute: string) => describeInode(pool, ino, attribute),
-      control: { files: controlFiles({ status, settings: () => pool.settings }), snapshots: pool.namespace.snapshots, isRestoring },
+      control: {
+        files: controlFiles({ status, settings: () => pool.settings }),
+        snapshots: pool.namespace.snapshots,
+        isRestoring,
+      },
       clock: systemClock,
       log,
       ...(this.#state !== undefined && { state: this.#state }),
@@ -191,7 +211,10 @@ export class MountSession {
   async whereabouts(): Promise<{ mountpoint: string | undefined; detachedFrom?: string | undefined }> {
     if (this.#mount === undefined) return { mountpoint: this.takesOver ? this.#options.mountpoint : undefined };
     const mountpoint = await this.#mount.place();
-    return { mountpoint, detachedFrom: mountpoint !== undefined || this.#unmounting ? undefined : this.#mount.mountpoint };
+    return {
+      mountpoint,
+      detachedFrom: mountpoint !== undefined || this.#unmounting ? undefined : this.#mount.mountpoint,
+    };
   }
 
   /** Sends a statfs(2) through the mount at `place`. Concurrent calls share one request. */
@@ -228,13 +251,18 @@ export class MountSession {
     // Have the kernel write back the files that stay open before the connection is aborted.
     for (const ino of writers()) mount.forget(ino);
     await Promise.race([mount.forgotten(), systemClock.sleep(LAZY_LIMIT_MS)]);
-    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', { mountpoint: mount.mountpoint });
+    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', {
+      mountpoint: mount.mountpoint,
+    });
     mount.abort();
     await mount.closed;
   }
 }
 
-/** Only logs a failed update of the pool's definition: the disks hold the membership, and the definition just helps to find them. */
+/**
+ * Only logs a failed update of the pool's definition: the disks hold the membership, and the definition just helps to
+ * find them.
+ */
 export async function warnUnlessWritten(log: Log, written: Promise<unknown>): Promise<void> {
   await written.catch((error: unknown) => {
     log('warn', `the pool's definition could not be updated: ${asOperatingError(error).message}`);

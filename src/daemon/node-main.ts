@@ -18,12 +18,13 @@ export async function runNode(options: NodeOptions, { manager, notifyLauncher }:
   const node = new ClusterNode(options);
   await node.start();
   let signalled = false;
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const)
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
     process.on(signal, () => {
       log('info', `stopping: ${signal}`);
       signalled = true;
       node.stop().catch(ignoreFailure);
     });
+  }
   await manager?.ready(systemClock, node.summary);
   await notifyLauncher({ ready: { readOnlyReason: null, messages: [], endpoint: node.endpoint } });
   const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(node.summary) };

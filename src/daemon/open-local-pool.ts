@@ -1,4 +1,7 @@
-/** Opens a daemon's pool, and handles the failures whose cause is this machine: its system disk, or files that belong to root. */
+/**
+ * Opens a daemon's pool, and handles the failures whose cause is this machine: its system disk, or files that belong to
+ * root.
+ */
 import { openWhenFree } from '../admin/client/pool-status.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
@@ -15,14 +18,20 @@ import type { RecoveredState } from '../pool/process/takeover.js';
 import { warnUnlessWritten, type MountSession } from './mount-session.js';
 import type { DaemonOptions } from './options.js';
 
-/** SQLite does not always say why it cannot create its files. With less than this, the system disk is taken for the cause. */
+/**
+ * SQLite does not always say why it cannot create its files. With less than this, the system disk is taken for the
+ * cause.
+ */
 const FREE_BYTES_MIN = 1 * MiB;
 const FREE_INODES_MIN = 8;
 
 async function isSystemDiskError({ code, path }: OperatingError, folder: string): Promise<boolean> {
   if (['ENOSPC', 'EDQUOT', 'EROFS'].includes(code) && path?.startsWith(folder) === true) return true;
   const state = code === 'EBUSY' || code === 'ENXIO' ? undefined : await fileSystemState(folder);
-  return state !== undefined && (state.readOnly || state.freeBytes < FREE_BYTES_MIN || (state.freeInodes ?? Infinity) < FREE_INODES_MIN);
+  return (
+    state !== undefined &&
+    (state.readOnly || state.freeBytes < FREE_BYTES_MIN || (state.freeInodes ?? Infinity) < FREE_INODES_MIN)
+  );
 }
 
 interface Start {
@@ -30,8 +39,15 @@ interface Start {
   readonly workingFailed: (() => void) | undefined;
 }
 
-/** Works like `openPool`. A pool that is opened read-only, or for a mount that is waiting, does without the system disk if it has to. */
-async function openLocalPool(folders: Folders, options: PoolOptions, { takesOver, workingFailed }: Start): Promise<Pool> {
+/**
+ * Works like `openPool`. A pool that is opened read-only, or for a mount that is waiting, does without the system disk
+ * if it has to.
+ */
+async function openLocalPool(
+  folders: Folders,
+  options: PoolOptions,
+  { takesOver, workingFailed }: Start,
+): Promise<Pool> {
   const { definition, environment, log } = options;
   if (definition.cluster !== undefined) return openPool(options);
   try {
@@ -43,7 +59,8 @@ async function openLocalPool(folders: Folders, options: PoolOptions, { takesOver
     if (error.code !== 'EBUSY') await refuseFilesOfRoot(folders, definition);
     if (!(await isSystemDiskError(error, folders.state))) throw error;
     if (!options.readOnly && !takesOver) {
-      const hint = `${error.hint ?? ''} While ${folders.state} is full or read-only, the pool can still be mounted with -o ro.`.trim();
+      const hint =
+        `${error.hint ?? ''} While ${folders.state} is full or read-only, the pool can still be mounted with -o ro.`.trim();
       throw new OperatingError(error.code, error.message, { path: error.path, hint, cause: error });
     }
     log('warn', `the working replica is kept in shared memory: ${error.message}`);
@@ -62,13 +79,21 @@ export function openDaemonPool(
   given: Pick<PoolOptions, 'environment' | 'onInvalidate'>,
 ): Promise<Pool> {
   const options: PoolOptions = {
-    ...given, definition, log, progress, readOnly: mountOptions.readOnly, salvage: mountOptions.salvage,
+    ...given,
+    definition,
+    log,
+    progress,
+    readOnly: mountOptions.readOnly,
+    salvage: mountOptions.salvage,
     ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => session.openState(recovered) }),
     membershipChanged: (...now) => warnUnlessWritten(log, followMembership(folders, definition.name, ...now)),
     firstSettings: newPoolSettings,
     caches: ownCaches(),
   };
   const open = (): Promise<Pool> => openLocalPool(folders, options, { takesOver: session.takesOver, workingFailed });
-  // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
-  return session.takesOver || definition.cluster !== undefined ? open() : openWhenFree(folders, definition, staysOpen, open);
+  // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition
+  // has a lease.
+  return session.takesOver || definition.cluster !== undefined
+    ? open()
+    : openWhenFree(folders, definition, staysOpen, open);
 }

@@ -27,7 +27,10 @@ export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOption
 
 /** A mount that waits for the next daemon. */
 export interface HandedOver {
-  /** The FUSE connection, with no request in progress. Undefined if nothing is mounted; the next daemon then starts as the first did. */
+  /**
+   * The FUSE connection, with no request in progress. Undefined if nothing is mounted; the next daemon then starts as
+   * the first did.
+   */
   readonly connection: number | undefined;
   /** The command that starts the next daemon: program, options and main module. */
   readonly command: readonly string[];

@@ -1,8 +1,10 @@
 /**
- * The entry point of the daemon of one partition. A node starts it in advance (`node/standby.ts`), and assigns it a partition that it has
- * won. It then runs an ordinary `Daemon` whose log is on etcd, and which offers its services only to the node.
+ * The entry point of the daemon of one partition. A node starts it in advance (`node/standby.ts`), and assigns it a
+ * partition that it has won. It then runs an ordinary `Daemon` whose log is on etcd, and which offers its services only
+ * to the node.
  *
- * The process exits at once when its leadership ends or its node dies, because nothing that it could still do would take effect.
+ * The process exits at once when its leadership ends or its node dies, because nothing that it could still do would
+ * take effect.
  */
 import { once } from 'node:events';
 import * as v from 'valibot';
@@ -32,7 +34,13 @@ import { readDefinition } from '../pool/config/pool-definition.js';
 import { partitionEnvironment } from '../cluster/node/partition/environment.js';
 import { PartitionFront } from '../cluster/node/partition/front.js';
 import { takeLocalLock } from '../cluster/node/partition/local-lock.js';
-import { assignmentSchema, EXIT_REOPEN, HEARTBEAT_MS, type Assignment, type PartitionMessage } from '../cluster/node/partition/messages.js';
+import {
+  assignmentSchema,
+  EXIT_REOPEN,
+  HEARTBEAT_MS,
+  type Assignment,
+  type PartitionMessage,
+} from '../cluster/node/partition/messages.js';
 import { partitionKeys } from '../cluster/node/partition/partition-keys.js';
 import { sharedWithLeader, withSharedSettings } from '../cluster/node/partition/shared-settings.js';
 import { concealedLog } from '../pool/process/concealed-log.js';
@@ -49,7 +57,10 @@ import { templatesOf } from '../cluster/node/growth/template.js';
 
 const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
-/** How long a daemon whose node has died tries to give up its leadership, so that the others need not wait for the lease. */
+/**
+ * How long a daemon whose node has died tries to give up its leadership, so that the others need not wait for the
+ * lease.
+ */
 const RESIGN_MS = 1000;
 /** A daemon that has had too few stores for this long lets another node try. */
 const WITHOUT_STORES_MS = 20_000;
@@ -77,12 +88,17 @@ class FullEtcd implements FullEtcdHandler {
   }
 }
 
-/** The cause may lie on this machine, as wrong credentials do. If it does not, the nodes take turns ever more rarely (`node/partition-role.ts`). */
+/**
+ * The cause may lie on this machine, as wrong credentials do. If it does not, the nodes take turns ever more rarely
+ * (`node/partition-role.ts`).
+ */
 function leaveWithoutStores(daemon: Daemon, hasSuccessor: () => boolean, log: Log): Cancel {
   let lackedMs = 0;
   return repeatEvery(systemClock, HEARTBEAT_MS, () => {
     lackedMs = daemon.lacksDisks ? lackedMs + HEARTBEAT_MS : 0;
-    if (lackedMs >= WITHOUT_STORES_MS && hasSuccessor()) die(log, 'too few stores can be reached from this node', EXIT_FAILED);
+    if (lackedMs >= WITHOUT_STORES_MS && hasSuccessor()) {
+      die(log, 'too few stores can be reached from this node', EXIT_FAILED);
+    }
   });
 }
 
@@ -113,7 +129,17 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const workingFailed = (): never => die(log, 'the working replica of the index has failed', EXIT_FAILED);
   const whenFull = new FullEtcd();
   const logBytesMax = (): number => LOGS_BYTES_MAX / partitionsSharing(view.registry, partition);
-  const environment = await partitionEnvironment({ folders, definition, kv, leadership, keys, log, workingFailed, whenFull, logBytesMax });
+  const environment = await partitionEnvironment({
+    folders,
+    definition,
+    kv,
+    leadership,
+    keys,
+    log,
+    workingFailed,
+    whenFull,
+    logBytesMax,
+  });
   const socketOf = (service: string): string => serviceSocket(folders, pool, service);
   const front = new PartitionFront({
     cluster: name,
@@ -131,7 +157,12 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   // It is fixed for this leadership, so that a node that joins does not restart the servers of all partitions.
   const workers = defaultWorkers(Math.ceil(view.registry.config.partitions / Math.max(view.registry.nodes.size, 1)));
   const daemon = new Daemon({
-    folders, definition, keys, log, environment, front,
+    folders,
+    definition,
+    keys,
+    log,
+    environment,
+    front,
     templatesOf: (pool) => templatesOf(pool, front),
     sharedS3Settings: () => ({ workers, ...withSharedSettings(UNUSED_ADDRESS, view.registry) }),
     mountpoint: undefined,
@@ -144,7 +175,10 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const starting = daemon.start();
   void whenFull.reopening.then(async () => {
     await starting.then(() => front.drain()).catch(ignoreFailure);
-    log('info', `the partition is opened again, because etcd ${whenFull.refusal === undefined ? 'refuses' : 'accepts'} changes`);
+    log(
+      'info',
+      `the partition is opened again, because etcd ${whenFull.refusal === undefined ? 'refuses' : 'accepts'} changes`,
+    );
     nativeIo().exitAtOnce(EXIT_REOPEN);
   });
   await starting;
@@ -166,7 +200,10 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   }
 }
 
-/** Loads the remaining code, and waits until the node needs this process. Resolves with undefined if the node ends first. */
+/**
+ * Loads the remaining code, and waits until the node needs this process. Resolves with undefined if the node ends
+ * first.
+ */
 async function awaitAssignment(): Promise<Assignment | undefined> {
   await import('../data/disk/s3/s3-client.js');
   if (!process.connected) return undefined;
@@ -179,7 +216,9 @@ async function awaitAssignment(): Promise<Assignment | undefined> {
     ];
     Promise.all(modules).catch(ignoreFailure);
   });
-  const [message] = (await Promise.race([once(process, 'message'), once(process, 'disconnect')]).finally(cancel)) as unknown[];
+  const [message] = (await Promise.race([once(process, 'message'), once(process, 'disconnect')]).finally(
+    cancel,
+  )) as unknown[];
   return message === undefined ? undefined : v.parse(assignmentSchema, message);
 }
 

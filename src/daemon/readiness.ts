@@ -1,4 +1,7 @@
-/** Answers /healthz from the pool's status. Anyone can ask, so the requests share one status, which is at most a second old. */
+/**
+ * Answers /healthz from the pool's status. Anyone can ask, so the requests share one status, which is at most a second
+ * old.
+ */
 import type { Clock } from '../base/async/clock.js';
 import type { StatusReport } from '../admin/monitoring/api/status-report.js';
 import { SharedStatus } from '../admin/monitoring/health/shared-status.js';

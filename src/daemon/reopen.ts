@@ -1,6 +1,7 @@
 /**
- * Makes a pool that was mounted without a majority writable when its voters return. Every layer needs a new epoch for that, so the daemon
- * replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that it has not shown (process/takeover.ts).
+ * Makes a pool that was mounted without a majority writable when its voters return. Every layer needs a new epoch for
+ * that, so the daemon replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that
+ * it has not shown (process/takeover.ts).
  */
 import type { Clock } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';
@@ -14,7 +15,12 @@ const POLL_MS = 2000;
  * Watches the daemon's pool until the daemon closes.
  * @param command starts the next daemon: program, options, main module
  */
-export async function reopenWhenWritable(daemon: Daemon, command: readonly string[], clock: Clock, log: Log): Promise<void> {
+export async function reopenWhenWritable(
+  daemon: Daemon,
+  command: readonly string[],
+  clock: Clock,
+  log: Log,
+): Promise<void> {
   const state = { closed: false };
   void daemon.closing.then(() => (state.closed = true));
   let lastFailure = '';

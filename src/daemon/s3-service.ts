@@ -1,6 +1,6 @@
 /**
- * Runs the S3 server that a pool's definition asks for. `Daemon` calls `start` once the pool is usable, and `stop` before it closes. The
- * requests are served by worker processes, so a fault in that code cannot end the daemon.
+ * Runs the S3 server that a pool's definition asks for. `Daemon` calls `start` once the pool is usable, and `stop`
+ * before it closes. The requests are served by worker processes, so a fault in that code cannot end the daemon.
  */
 import { availableParallelism } from 'node:os';
 import { systemClock, systemRandom } from '../base/async/clock.js';
@@ -26,7 +26,11 @@ const SHARED_SETTINGS_MS = 500;
 const DEFAULT_WORKERS_MAX = 8;
 
 /** @param daemons the number of daemons that share the processors and the memory */
-export function defaultWorkers(daemons = 1, processors = availableParallelism(), memoryBytes = ownMemoryBytes()): number {
+export function defaultWorkers(
+  daemons = 1,
+  processors = availableParallelism(),
+  memoryBytes = ownMemoryBytes(),
+): number {
   return Math.min(Math.ceil(processors / daemons / 2), workersWithin(memoryBytes / daemons), DEFAULT_WORKERS_MAX);
 }
 
@@ -54,7 +58,10 @@ export interface S3ServiceOptions extends S3RunnerOptions {
   readonly audit?: RequestAudit | undefined;
   /** It starts the server if the pool is a partition of a cluster. */
   readonly front?: Pick<PartitionFront, 'startS3'> | undefined;
-  /** Returns the settings that a partition takes from its cluster instead of its definition. The server follows their changes. */
+  /**
+   * Returns the settings that a partition takes from its cluster instead of its definition. The server follows their
+   * changes.
+   */
   readonly sharedS3Settings?: (() => S3Settings) | undefined;
   /** Has the sockets of the last daemon, and gets those for the next while `handsOver` returns true. */
   readonly listeners?: KeptListeners | undefined;
@@ -100,13 +107,26 @@ export class S3Service extends S3Runner {
       },
     };
     const fitting = workersWithin(ownMemoryBytes());
-    if ((settings.workers ?? 0) > fitting)
-      log('warn', `the daemon's memory is enough for ${plural(fitting, 'S3 worker')}; with more, the kernel may kill it under load`);
+    if ((settings.workers ?? 0) > fitting) {
+      log(
+        'warn',
+        `the daemon's memory is enough for ${plural(fitting, 'S3 worker')}; with more, the kernel may kill it under load`,
+      );
+    }
     const processes = {
       workers: workersFor(settings),
       launch: (descriptors: readonly number[]) => launchWorker('s3', definition.name, descriptors),
     };
-    const options = { ...settings, ...processes, store, encrypted, clock: systemClock, random: systemRandom, log, audit };
+    const options = {
+      ...settings,
+      ...processes,
+      store,
+      encrypted,
+      clock: systemClock,
+      random: systemRandom,
+      log,
+      audit,
+    };
     const start = (cluster: Pick<S3ServerOptions, 'partition' | 'others'>): Promise<S3Server> =>
       startWorkerServer({ ...options, ...cluster });
     return front?.startS3(settings, start) ?? startWorkerServer({ ...options, keeper: keeperOf(service, settings) });

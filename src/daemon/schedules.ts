@@ -12,12 +12,16 @@ import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
 import { MigrationService, type MigrationOptions } from '../copies/migration/migration-service.js';
 import { TargetService } from '../copies/targets/target-service.js';
 
-export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & { readonly scrubs: Task };
+export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & {
+  readonly scrubs: Task;
+};
 
 export function createSchedules(
   { pool, clock, random, log }: MigrationOptions,
   audit: Pick<AuditLog, 'recordLifecycle'>,
-  s3Settings: () => { readonly region?: string | undefined; readonly blockPublicAccess?: boolean | undefined } | undefined,
+  s3Settings: () =>
+    | { readonly region?: string | undefined; readonly blockPublicAccess?: boolean | undefined }
+    | undefined,
   front?: PartitionFront,
 ): Schedules {
   const { objects, snapshots, tasks, gate } = pool.namespace;
@@ -41,7 +45,11 @@ export function createSchedules(
       bases: () => sentBases(pool.index),
     }),
     scrubs: tasks.group(parts).add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => pool.settings })),
-    backups: new BackupService({ ...parts, cluster: front, blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true }),
+    backups: new BackupService({
+      ...parts,
+      cluster: front,
+      blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true,
+    }),
     targets: new TargetService({ ...parts, region: () => s3Settings()?.region ?? DEFAULT_REGION }),
     migrations: new MigrationService(parts),
   };

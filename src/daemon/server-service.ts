@@ -1,6 +1,7 @@
 /**
- * Starts the servers for `ostraka server`, and keeps a copy of their settings and of the alert receivers in the index. A machine that has
- * only the disks takes them from there, once. From then on its own files count, and every change of them is copied before it is answered.
+ * Starts the servers for `ostraka server`, and keeps a copy of their settings and of the alert receivers in the index.
+ * A machine that has only the disks takes them from there, once. From then on its own files count, and every change of
+ * them is copied before it is answered.
  */
 import { statfs } from 'node:fs/promises';
 import * as v from 'valibot';
@@ -53,24 +54,28 @@ class Server implements ServerControl {
   async start(user: string, password: string, options: ServerOptions): Promise<string[]> {
     const { folders, definition, pool, operator } = this.dependencies;
     const warnings: string[] = [];
-    const warn = (what: string) => (thrown: unknown) => void warnings.push(`${what}: ${asOperatingError(thrown).message}`);
+    const warn = (what: string) => (thrown: unknown) =>
+      void warnings.push(`${what}: ${asOperatingError(thrown).message}`);
     warnings.push(...(await setRoot(pool.index, pool.namespace.objects.accounts, operator, user, password)));
     await this.#setDefaults().catch(warn('the scrub schedule was not stored'));
     const own = await readDefinition(folders, definition.name);
     const isNew = own.server !== undefined && own.server.restored !== true;
-    const copy = isNew ? await this.#readCopy().catch(warn('the settings on the disks cannot be read, so the defaults apply')) : undefined;
+    const copy = isNew
+      ? await this.#readCopy().catch(warn('the settings on the disks cannot be read, so the defaults apply'))
+      : undefined;
     if (copy?.alerts !== undefined) await restoreReceivers(folders, definition.name, copy.alerts);
     const wanted = withServerOptions({ s3: own.s3 ?? copy?.s3, console: own.console ?? copy?.console }, options);
     await this.service.configureS3(wanted.s3);
     await this.service.configureConsole(wanted.console);
     const website = own.website ?? copy?.website;
     if (website !== undefined) await this.service.configureWebsites(website).catch(warn('the websites are not served'));
-    if (isNew)
+    if (isNew) {
       await changeDefinition(folders, definition.name, (now) => ({
         ...now,
         website,
         server: now.server && { ...now.server, restored: true },
       }));
+    }
     await this.store().catch((thrown: unknown) => void warnings.push(asOperatingError(thrown).message));
     return warnings;
   }
@@ -90,7 +95,10 @@ class Server implements ServerControl {
     if (definition.server === undefined) return Promise.resolve();
     return this.#storing.enqueue(copy).catch((thrown: unknown) => {
       const { code, message } = asOperatingError(thrown);
-      throw new OperatingError(code, `the settings apply, but are not on the disks, so a new container would lack them: ${message}`);
+      throw new OperatingError(
+        code,
+        `the settings apply, but are not on the disks, so a new container would lack them: ${message}`,
+      );
     });
   }
 
@@ -120,7 +128,7 @@ class Server implements ServerControl {
 /** Returns the service with `server`, and with changes that reach the disks. */
 export function withServer(service: Service, dependencies: Dependencies): Service {
   const server = new Server(service, dependencies);
-const alerts = must(service.alerts, 'a daemon has receivers of its own');
+  const alerts = must(service.alerts, 'a daemon has receivers of its own');
   const stored =
     <In, Out>(change: (wanted: In) => Promise<Out>) =>
     async (wanted: In): Promise<Out> => {

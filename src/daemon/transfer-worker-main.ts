@@ -1,4 +1,6 @@
-/** The entry point of a node's transfer worker (frontend/s3/direct/README.md). Its argument is the name of the cluster. */
+/**
+ * The entry point of a node's transfer worker (frontend/s3/direct/README.md). Its argument is the name of the cluster.
+ */
 import { Socket } from 'node:net';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import { repeatEvery } from '../base/async/repeat-every.js';
@@ -13,7 +15,10 @@ import { DESCRIPTORS } from '../frontend/s3/workers/protocol.js';
 import { becomeWorker } from './worker-setup.js';
 
 const exit = (): void => nativeIo().exitAtOnce(0);
-const node = channelOver<NodeCalls>(new Socket({ fd: DESCRIPTORS.channel }).on('error', exit).on('close', exit), systemClock);
+const node = channelOver<NodeCalls>(
+  new Socket({ fd: DESCRIPTORS.channel }).on('error', exit).on('close', exit),
+  systemClock,
+);
 const log: Log = (level, message, detail) => node.notify('log', level, message, detail);
 await becomeWorker('transfer-worker', (error) => {
   log('error', 'internal error in a transfer worker', { error });

@@ -11,7 +11,10 @@ const EXIT_BUG = 70;
 const OOM_SCORE = '/proc/self/oom_score_adj';
 
 /** Makes the process end with its parent, and after a bug. @param reportBug runs just before that exit */
-export async function becomeWorker(name: 's3-worker' | 'transfer-worker', reportBug: (error: unknown) => void): Promise<void> {
+export async function becomeWorker(
+  name: 's3-worker' | 'transfer-worker',
+  reportBug: (error: unknown) => void,
+): Promise<void> {
   const io = nativeIo();
   io.endWithParent();
   process.title = `ostraka ${name} ${process.argv[2] ?? ''}`;
@@ -21,7 +24,10 @@ export async function becomeWorker(name: 's3-worker' | 'transfer-worker', report
     reportBug(error);
     return io.exitAtOnce(EXIT_BUG);
   });
-  // A service shields the parent when memory runs out. The kernel should rather take a worker. A user's service has a positive score.
-  if (Number(await readFile(OOM_SCORE, 'utf8').catch(ignoreFailure)) < 0) await writeFile(OOM_SCORE, '0').catch(ignoreFailure);
+  // A service shields the parent when memory runs out. The kernel should rather take a worker. A user's service has a
+  // positive score.
+  if (Number(await readFile(OOM_SCORE, 'utf8').catch(ignoreFailure)) < 0) {
+    await writeFile(OOM_SCORE, '0').catch(ignoreFailure);
+  }
   keepMemory(systemClock, name === 'transfer-worker' ? CLUSTER_GARBAGE_BYTES_MAX : undefined);
 }

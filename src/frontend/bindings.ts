@@ -4,8 +4,8 @@ import type { Binding, Mount } from './api/mount.js';
 
 /**
  * Mounts `options.namespace` and resolves when the mount is usable.
- * @throws OperatingError ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; ENOSYS if the binding is not installed; other codes if
- * mounting itself fails
+ * @throws OperatingError ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; ENOSYS if the binding is not
+ * installed; other codes if mounting itself fails
  */
 export async function mountBy(binding: Binding, options: MountOptions): Promise<Mount> {
   if (binding === 'channel') return mountFuse(options);

@@ -1,4 +1,7 @@
-/** Describes the table of operations in TypeScript's notation: as a page of the manual, and as the types of the exported client. */
+/**
+ * Describes the table of operations in TypeScript's notation: as a page of the manual, and as the types of the exported
+ * client.
+ */
 import * as v from 'valibot';
 import { accessText, jsonSchemaOf, queryTypes } from '../admin/http/openapi.js';
 import { isOverHttp } from '../admin/api/operation.js';
@@ -7,13 +10,14 @@ import { API_PATH } from '../frontend/console/api/messages.js';
 
 type Schema = ReturnType<typeof jsonSchemaOf> | boolean;
 
-const comment = (text: string, indent: string): string => (text === '' ? '' : `${indent}/** ${text.replaceAll('*/', '* /')} */\n`);
+const comment = (text: string, indent: string): string =>
+  text === '' ? '' : `${indent}/** ${text.replaceAll('*/', '* /')} */\n`;
 
 function typeOf(schema: Schema, indent: string): string {
   if (typeof schema === 'boolean') return 'unknown';
   const { type, anyOf, items = true, properties, required = [], additionalProperties: rest } = schema;
   const values = schema.enum ?? (schema.const === undefined ? undefined : [schema.const]);
-const inner = `${indent}  `;
+  const inner = `${indent}  `;
   if (values !== undefined) return values.map((each) => JSON.stringify(each)).join(' | ');
   if (anyOf !== undefined) return anyOf.map((each) => typeOf(each, indent)).join(' | ');
   if (type === 'array') return `ReadonlyArray<${typeOf(Array.isArray(items) ? { anyOf: items } : items, indent)}>`;
@@ -27,7 +31,8 @@ const inner = `${indent}  `;
   return fields.length === 0 ? 'Record<string, never>' : `{\n${fields.join('')}${indent}}`;
 }
 
-const requestOf = (fields: v.ObjectEntries, indent: string): string => typeOf(jsonSchemaOf(v.strictObject(fields)), indent);
+const requestOf = (fields: v.ObjectEntries, indent: string): string =>
+  typeOf(jsonSchemaOf(v.strictObject(fields)), indent);
 
 export function apiPage(): string[] {
   return [
@@ -39,7 +44,8 @@ export function apiPage(): string[] {
       .join('\n'),
     ...operations.all.filter(isOverHttp).flatMap((operation) => {
       const { name, summary, request, answer, steps } = operation;
-      const stepText = steps === undefined || steps.verb === name ? '' : `Its later steps are [\`${steps.verb}\`](#${steps.verb}).`;
+      const stepText =
+        steps === undefined || steps.verb === name ? '' : `Its later steps are [\`${steps.verb}\`](#${steps.verb}).`;
       return [
         `## ${name}`,
         `\`${queryTypes(operation) === undefined ? 'POST' : 'GET'} ${API_PATH}${name}\`: ${summary}.`,
@@ -50,10 +56,15 @@ export function apiPage(): string[] {
   ];
 }
 
-/** The result imports nothing, so that a program can use it without this package's sources and development dependencies. */
+/**
+ * The result imports nothing, so that a program can use it without this package's sources and development dependencies.
+ */
 export function clientDeclarations(): string {
   const entries = operations.all.filter(isOverHttp).map(({ name, summary, request, answer, closesServers }) => {
-    const answerType = typeOf(jsonSchemaOf(answer), '    ').replace(/( \| null)?$/, closesServers === true ? ' | null' : '$&');
+    const answerType = typeOf(jsonSchemaOf(answer), '    ').replace(
+      /( \| null)?$/,
+      closesServers === true ? ' | null' : '$&',
+    );
     return `${comment(`${summary}.`, '  ')}  '${name}': {\n    request: ${requestOf(request, '    ')};\n    answer: ${answerType};\n  };\n`;
   });
   return `// "npm run docs" generates this file from the code. Do not edit it. docs/guides/api.md describes the client.

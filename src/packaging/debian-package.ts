@@ -1,4 +1,7 @@
-/** Builds the Debian package: adds the documentation, the completion scripts and the control files to the tree, and runs dpkg-deb. */
+/**
+ * Builds the Debian package: adds the documentation, the completion scripts and the control files to the tree, and runs
+ * dpkg-deb.
+ */
 import { mkdir, mkdtemp, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -39,9 +42,14 @@ async function addCommandHelp(tree: Tree, program: Command, { date }: Release): 
   await tree.write('/usr/share/fish/vendor_completions.d/ostraka.fish', completionScript(program, 'fish'));
 }
 
-async function addDocuments(tree: Tree, { version, maintainer, date }: Release, licences: readonly Licence[]): Promise<void> {
-  for (const file of ['README.md', ...(await filesBelow(join(packageRoot, 'docs'))).map((name) => `docs/${name}`)])
+async function addDocuments(
+  tree: Tree,
+  { version, maintainer, date }: Release,
+  licences: readonly Licence[],
+): Promise<void> {
+  for (const file of ['README.md', ...(await filesBelow(join(packageRoot, 'docs'))).map((name) => `docs/${name}`)]) {
     await tree.copy(join(packageRoot, file), `${DOCUMENTS}/${file}`);
+  }
   await tree.writeCompressed(`${DOCUMENTS}/changelog`, await readFile(join(packageRoot, 'CHANGELOG.md'), 'utf8'));
   const signature = ` -- ${maintainer}  ${date.toUTCString().replace('GMT', '+0000')}`;
   const entry = `ostraka (${version}) unstable; urgency=medium\n\n  * See changelog.gz for the changes.\n\n${signature}\n`;
@@ -59,7 +67,12 @@ async function libraryPackages(work: string, architecture: string, binaries: rea
   return (await runTool('dpkg-shlibdeps', ['-O', '--warnings=0', ...binaries], work)).replace('shlibs:Depends=', '');
 }
 
-async function addControlFiles(tree: Tree, { version, maintainer }: Release, architecture: string, libraries: string): Promise<void> {
+async function addControlFiles(
+  tree: Tree,
+  { version, maintainer }: Release,
+  architecture: string,
+  libraries: string,
+): Promise<void> {
   const files = await filesBelow(tree.root);
   let sizeKiB = 0;
   for (const file of files) sizeKiB += Math.ceil((await stat(join(tree.root, file))).size / 1024);
@@ -78,9 +91,15 @@ async function addControlFiles(tree: Tree, { version, maintainer }: Release, arc
   };
   const lines = Object.entries(fields).map(([name, value]) => `${name}: ${value}\n`);
   await tree.write('/DEBIAN/control', lines.join(''));
-  const source = (name: string): Promise<string> => readFile(join(packageRoot, 'src/packaging/debian', `${name}.sh`), 'utf8');
-  for (const name of ['postinst', 'prerm', 'postrm'])
-    await tree.write(`/DEBIAN/${name}`, `#!/bin/sh\nset -e\nversion=${version}\n\n${await source('common')}\n${await source(name)}`, 0o755);
+  const source = (name: string): Promise<string> =>
+    readFile(join(packageRoot, 'src/packaging/debian', `${name}.sh`), 'utf8');
+  for (const name of ['postinst', 'prerm', 'postrm']) {
+    await tree.write(
+      `/DEBIAN/${name}`,
+      `#!/bin/sh\nset -e\nversion=${version}\n\n${await source('common')}\n${await source(name)}`,
+      0o755,
+    );
+  }
 }
 
 /** Returns the release of this checkout. The variables are those of Debian's own tools. */
@@ -99,7 +118,12 @@ export async function releaseOf(revision: string, env: NodeJS.ProcessEnv): Promi
  * Writes the package into a folder, and returns its path.
  * @param program the command with all verbs
  */
-export async function buildPackage(program: Command, release: Release, node: PackagedNode, folder: string): Promise<string> {
+export async function buildPackage(
+  program: Command,
+  release: Release,
+  node: PackagedNode,
+  folder: string,
+): Promise<string> {
   const architecture = await runTool('dpkg', ['--print-architecture']);
   const path = join(folder, `ostraka_${release.version}_${architecture}.deb`);
   await mkdir(folder, { recursive: true });

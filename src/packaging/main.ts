@@ -14,8 +14,16 @@ import { identifyNode, supportWarning } from './packaged-node.js';
 const { out, revision, node } = new Command('npm run package --')
   .description('build the Debian package')
   .option('--out <DIR>', 'the directory for the package', join(packageRoot, 'dist'))
-  .option('--revision <REVISION>', 'the part of the version after the dash; raise it for another build of one version', '1')
-  .option('--node <FILE>', 'the Node that the package contains, such as bin/node of an official archive', process.execPath)
+  .option(
+    '--revision <REVISION>',
+    'the part of the version after the dash; raise it for another build of one version',
+    '1',
+  )
+  .option(
+    '--node <FILE>',
+    'the Node that the package contains, such as bin/node of an official archive',
+    process.execPath,
+  )
   .addHelpText('after', '\nExample:\n  npm run package -- --node /opt/node-24/bin/node --revision 2\n')
   .parse()
   .opts<{ out: string; revision: string; node: string }>();
@@ -24,10 +32,11 @@ const output = new Output();
 // The package's directories must be readable by all users.
 process.umask(0o022);
 try {
-  if (!/^\d[A-Za-z0-9+.]*$/.test(revision))
+  if (!/^\d[A-Za-z0-9+.]*$/.test(revision)) {
     throw new OperatingError('EINVAL', `"${revision}" is not a revision`, {
       hint: 'Give a digit, then digits, letters, dots or plus signs.',
     });
+  }
   // npm runs this script in the project's folder, and names the user's working directory in INIT_CWD.
   const { INIT_CWD: cwd = '.' } = process.env;
   const packaged = await identifyNode(resolve(cwd, node));

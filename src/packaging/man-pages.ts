@@ -1,4 +1,7 @@
-/** Generates the man pages from the command tree: ostraka(1), a page for each verb with its sub-commands, and mount.ostraka(8). */
+/**
+ * Generates the man pages from the command tree: ostraka(1), a page for each verb with its sub-commands, and
+ * mount.ostraka(8).
+ */
 import type { Command } from 'commander';
 import { must } from '../base/assert.js';
 import { exitCodes } from '../cli/shared/exit-codes.js';
@@ -22,7 +25,8 @@ export function roff(text: string): string {
     '~': '\\(ti',
     '^': '\\(ha',
   };
-  const unicode = (character: string): string => `\\[u${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0')}]`;
+  const unicode = (character: string): string =>
+    `\\[u${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0')}]`;
   return text.replace(/[\\\-'"`~^]|[^\n -~]/gu, (found) => special[found] ?? unicode(found)).replace(/^\./gm, '\\&.');
 }
 
@@ -51,7 +55,7 @@ export function nameOf(command: Command): string {
 /** Returns the text that the help prints after the options. commander offers it only as a part of the help's output. */
 export function textAfterHelp(command: Command): string {
   const help = command.configureHelp();
-const output = command.configureOutput();
+  const output = command.configureOutput();
   let text = '';
   command.configureHelp({ formatHelp: () => '' }).configureOutput({ writeOut: (part) => (text += part) });
   command.outputHelp();
@@ -98,7 +102,9 @@ export function parametersOf(command: Command): (readonly [string, string])[] {
   const help = command.createHelp();
   return [
     ...help.visibleArguments(command).map((each) => [help.argumentTerm(each), help.argumentDescription(each)] as const),
-    ...help.visibleOptions(command).map((each) => [each.flags, help.optionDescription(each).replace(' (default: [])', '')] as const),
+    ...help
+      .visibleOptions(command)
+      .map((each) => [each.flags, help.optionDescription(each).replace(' (default: [])', '')] as const),
   ];
 }
 
@@ -176,17 +182,27 @@ function mainPage(program: Command, title: string): ManPage {
       Object.values(exitCodes).flatMap(({ code, meaning }) => item(String(code), meaning)),
     ),
     ...section('.SH', 'ENVIRONMENT', [
-      ...item('OSTRAKA_CONFIG_DIR', 'the directory of pool definitions (default: /etc/ostraka for root, otherwise ~/.config/ostraka)'),
+      ...item(
+        'OSTRAKA_CONFIG_DIR',
+        'the directory of pool definitions (default: /etc/ostraka for root, otherwise ~/.config/ostraka)',
+      ),
       ...item(
         'OSTRAKA_STATE_DIR',
         'the directory of logs and local state (default: /var/lib/ostraka for root, otherwise ~/.local/state/ostraka)',
       ),
-      ...item('OSTRAKA_RUN_DIR', 'the directory of sockets (default: /run/ostraka for root, otherwise $XDG_RUNTIME_DIR/ostraka)'),
+      ...item(
+        'OSTRAKA_RUN_DIR',
+        'the directory of sockets (default: /run/ostraka for root, otherwise $XDG_RUNTIME_DIR/ostraka)',
+      ),
       ...item('OSTRAKA_TOKEN', 'the token for --endpoint'),
       ...item('NO_COLOR', 'turns colours off'),
     ]),
     ...section('.SH', 'EXAMPLE', notes.blocks.get('Example') ?? []),
-    ...section('.SH', 'SEE ALSO', [...references(['mount.ostraka(8)']), '.PP', 'The manual is in /usr/share/doc/ostraka.']),
+    ...section('.SH', 'SEE ALSO', [
+      ...references(['mount.ostraka(8)']),
+      '.PP',
+      'The manual is in /usr/share/doc/ostraka.',
+    ]),
   ]);
   return { file: 'ostraka.1', links: [], text };
 }
@@ -212,14 +228,25 @@ function helperPage(program: Command, title: string): ManPage {
       roff('NAME is a pool, and DIR is its mount point. "ostraka systemd fstab" prints the line for /etc/fstab.'),
       ...helpers.flatMap(([verb, name]) => subsection(verb, name)),
     ]),
-    ...section('.SH', 'EXIT STATUS', [...item('0', 'success'), ...item('32', 'the pool could not be mounted or unmounted')]),
+    ...section('.SH', 'EXIT STATUS', [
+      ...item('0', 'success'),
+      ...item('32', 'the pool could not be mounted or unmounted'),
+    ]),
     ...section('.SH', 'SEE ALSO', references(['ostraka-mount(1)', 'ostraka-systemd(1)', 'fstab(5)', 'mount(8)'])),
   ]);
-  return { file: 'mount.ostraka.8', links: ['mount.fuse.ostraka.8', 'umount.ostraka.8', 'umount.fuse.ostraka.8'], text };
+  return {
+    file: 'mount.ostraka.8',
+    links: ['mount.fuse.ostraka.8', 'umount.ostraka.8', 'umount.fuse.ostraka.8'],
+    text,
+  };
 }
 
 /** @param date the date in the pages' footer */
 export function manPages(program: Command, date: Date): ManPage[] {
   const title = `${date.toISOString().slice(0, 10)} "Ostraka ${roff(program.version() ?? '')}" "Ostraka Manual"`;
-  return [mainPage(program, title), ...childrenOf(program).map((verb) => verbPage(verb, title)), helperPage(program, title)];
+  return [
+    mainPage(program, title),
+    ...childrenOf(program).map((verb) => verbPage(verb, title)),
+    helperPage(program, title),
+  ];
 }

@@ -64,8 +64,14 @@ const generators: Readonly<Record<string, () => string[] | Promise<string[]>>> =
 export async function referencePages(): Promise<{ path: string; text: string }[]> {
   const pages = await Promise.all(
     Object.entries(generators).map(async ([name, generate]) => {
-      const paragraphs = ['<!-- "npm run docs" generates this page from the code. Do not edit it. -->', ...(await generate())];
-      return { path: `docs/reference/generated/${name}.md`, text: `${paragraphs.filter((each) => each !== '').join('\n\n')}\n` };
+      const paragraphs = [
+        '<!-- "npm run docs" generates this page from the code. Do not edit it. -->',
+        ...(await generate()),
+      ];
+      return {
+        path: `docs/reference/generated/${name}.md`,
+        text: `${paragraphs.filter((each) => each !== '').join('\n\n')}\n`,
+      };
     }),
   );
   return [...pages, { path: 'types/client.d.ts', text: clientDeclarations() }];

@@ -1,4 +1,7 @@
-/** Generates the files that connect the program to the system: its launchers, the helpers for mount(8), and the systemd units. */
+/**
+ * Generates the files that connect the program to the system: its launchers, the helpers for mount(8), and the systemd
+ * units.
+ */
 import { pathToFileURL } from 'node:url';
 import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/debian-layout.js';
 import { packageRoot } from '../base/package-root.js';
@@ -10,7 +13,10 @@ import { daemonCommand } from '../pool/process/launch.js';
 import { FILES } from './program-files.js';
 import type { Tree } from './tree.js';
 
-/** Returns a script that runs Node with these arguments. It resolves the link once, so that all files come from one version. */
+/**
+ * Returns a script that runs Node with these arguments. It resolves the link once, so that all files come from one
+ * version.
+ */
 function launcher(args: readonly string[]): string {
   return `#!/bin/sh
 root=$(command -p readlink -e ${DEBIAN_FOLDER}/current) || {
@@ -37,26 +43,38 @@ export function templateUnits(): Unit[] {
     user: false,
     key: {},
   });
-  const head = '# "ostraka systemd install" writes a unit for one pool, which takes precedence over this template.\n[Unit]\n';
+  const head =
+    '# "ostraka systemd install" writes a unit for one pool, which takes precedence over this template.\n[Unit]\n';
   const { service, scrub } = unitNames(pool);
   return units.map(({ name, text }) => {
     let body = text.slice(text.indexOf('[Unit]\n') + '[Unit]\n'.length);
     if (name === service) body = `After=local-fs.target\n${body}`;
     // A scrub of an unmounted pool locks its disks, which could make a mount from /etc/fstab fail at boot.
-    if (name === scrub) body = body.replace('ExecStart=', `ExecCondition=findmnt --types fuse.ostraka --source ${pool}\n$&`);
-    return { name: name.replace(pool, ''), text: `${head}Documentation=man:ostraka-systemd(1)\n${body.replaceAll(pool, '%i')}` };
+    if (name === scrub) {
+      body = body.replace('ExecStart=', `ExecCondition=findmnt --types fuse.ostraka --source ${pool}\n$&`);
+    }
+    return {
+      name: name.replace(pool, ''),
+      text: `${head}Documentation=man:ostraka-systemd(1)\n${body.replaceAll(pool, '%i')}`,
+    };
   });
 }
 
-/** The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the environment names. */
+/**
+ * The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the
+ * environment names.
+ */
 const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/src/pool/process/print-heap-option.js" || echo ${heapOption(0)})`;
 
 export async function addSystemFiles(tree: Tree): Promise<void> {
   await tree.write(DEBIAN_COMMAND, launcher(['$root/dist/src/cli/main.js']), 0o755);
   const inCopy = (word: string): string =>
-    word.startsWith(HEAP_OPTION) ? HEAP_AT_START : word.replace(pathToFileURL(packageRoot).href, '$root').replace(packageRoot, '$root');
+    word.startsWith(HEAP_OPTION)
+      ? HEAP_AT_START
+      : word.replace(pathToFileURL(packageRoot).href, '$root').replace(packageRoot, '$root');
   await tree.write(`${FILES}/daemon`, launcher(daemonCommand().slice(1).map(inCopy)), 0o755);
-  for (const [name, verb] of Object.entries(HELPERS))
+  for (const [name, verb] of Object.entries(HELPERS)) {
     await tree.write(`/usr/sbin/${name}`, `#!/bin/sh\n${PACKAGE_MARK}\nexec ${DEBIAN_COMMAND} ${verb} "$@"\n`, 0o755);
+  }
   for (const { name, text } of templateUnits()) await tree.write(`/lib/systemd/system/${name}`, text);
 }

@@ -43,10 +43,17 @@ export class Tree {
 export function runTool(program: string, args: readonly string[], cwd?: string): Promise<string> {
   return new Promise((resolve, reject) => {
     execFile(program, args, { cwd }, (error, stdout, stderr) => {
-      if (error === null) resolve(stdout.trim());
-      else if (error.code === 'ENOENT')
-        reject(new OperatingError('ENOENT', `there is no ${program}`, { hint: 'Build on Debian, after "apt-get install dpkg-dev".' }));
-      else reject(new OperatingError('EIO', `${program} failed: ${stderr.trim()}`));
+      if (error === null) {
+        resolve(stdout.trim());
+      } else if (error.code === 'ENOENT') {
+        reject(
+          new OperatingError('ENOENT', `there is no ${program}`, {
+            hint: 'Build on Debian, after "apt-get install dpkg-dev".',
+          }),
+        );
+      } else {
+        reject(new OperatingError('EIO', `${program} failed: ${stderr.trim()}`));
+      }
     });
   });
 }

@@ -1,10 +1,11 @@
 /**
- * The mark of a clean stop. While it is present, no records can be stranded on the disks, and a start need not search for them (I10).
+ * The mark of a clean stop. While it is present, no records can be stranded on the disks, and a start need not search
+ * for them (I10).
  *
  *   unclean ──clean stop──▶ search again ──clean stop──▶ clean ──▶ clean …      (any other stop ──▶ unclean)
  *
- * It takes two clean stops in a row. When another host takes the pool over, the old process may keep running for a while and write records
- * after the new owner's search. The next start finds those.
+ * It takes two clean stops in a row. When another host takes the pool over, the old process may keep running for a
+ * while and write records after the new owner's search. The next start finds those.
  */
 import { OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
@@ -18,7 +19,9 @@ export type LastStop = 'unclean' | 'search again' | 'clean';
 const CLEAN = encodeSetting('yes');
 const SEARCH_AGAIN = encodeSetting('search again');
 
-/** Returns how the last session ended. It durably removes the mark before anything is written that a crash could strand. */
+/**
+ * Returns how the last session ended. It durably removes the mark before anything is written that a crash could strand.
+ */
 export async function takeCleanStop(index: IndexStore, readOnly: boolean): Promise<LastStop> {
   const mark = await index.get(cleanStopKey());
   if (mark === undefined) return 'unclean';
@@ -33,7 +36,8 @@ export async function takeCleanStop(index: IndexStore, readOnly: boolean): Promi
 }
 
 /**
- * Writes the mark, after the namespace's last write. A failure is only logged, because it merely costs the next start a search.
+ * Writes the mark, after the namespace's last write. A failure is only logged, because it merely costs the next start a
+ * search.
  * @param last how the previous session ended
  */
 export async function markCleanStop(

@@ -1,6 +1,7 @@
 /**
- * Everything that a pool needs from the outside: clock, randomness, disks, stripe I/O, replicas, journal and process identity. `openPool`
- * gets these only from here, so the same code runs on a real machine (`nativeEnvironment`) and in a seeded simulation (test/simulation).
+ * Everything that a pool needs from the outside: clock, randomness, disks, stripe I/O, replicas, journal and process
+ * identity. `openPool` gets these only from here, so the same code runs on a real machine (`nativeEnvironment`) and in
+ * a seeded simulation (test/simulation).
  */
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -86,7 +87,8 @@ export interface PoolEnvironment {
   /** Changes the pool's definition on this machine. A simulated pool has no such file. */
   readonly changeDefinition?: (change: (definition: PoolDefinition) => PoolDefinition) => Promise<unknown>;
   /**
-   * Returns the disks that the operator took offline. It is called before any disk is touched. A simulated pool has none.
+   * Returns the disks that the operator took offline. It is called before any disk is touched. A simulated pool has
+   * none.
    * @throws OperatingError ENXIO if the pool is partly destroyed
    */
   readonly loadOutages?: () => Promise<PlannedOutages>;
@@ -133,7 +135,12 @@ export interface NativeOptions {
 }
 
 /** Returns the real environment for a pool. */
-export function nativeEnvironment(folders: Folders, definition: PoolDefinition, log: Log, options: NativeOptions = {}): PoolEnvironment {
+export function nativeEnvironment(
+  folders: Folders,
+  definition: PoolDefinition,
+  log: Log,
+  options: NativeOptions = {},
+): PoolEnvironment {
   const { keys, workingFailed } = options;
   const { name, poolId, code } = definition;
   const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
@@ -141,7 +148,10 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
     ...creationEnvironment(log, keys),
     stripeIo: new MixedStripeIo(new NativeStripeIo(code)),
     chunkCodec: threadedCodec,
-    machineShare: { ...machineShareFile(machineSharePath(folders, poolId)), isTemporary: definition.server !== undefined },
+    machineShare: {
+      ...machineShareFile(machineSharePath(folders, poolId)),
+      isTemporary: definition.server !== undefined,
+    },
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),
     async loadOutages() {
@@ -150,7 +160,8 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
     },
     sharedDevices: (diskSet) => membersSharingDevices(diskSet, folders.state),
     async makeWitness(number) {
-      // The state directory of a server lies on one of its disks, which would get a second vote and a second share of the key.
+      // The state directory of a server lies on one of its disks, which would get a second vote and a second share of
+      // the key.
       if (definition.server !== undefined) return undefined;
       // An earlier pool of this name may have left one with this number.
       const directory = `${poolPaths(folders, name).witness}-${number}-${poolId.slice(0, 8)}`;
@@ -161,7 +172,14 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
     async openWorkingReplica() {
       await ensureFolder(folders.state, false);
       const directory = join(poolPaths(folders, name).working, poolId);
-      return openWorkingReplica({ directory, bootId: await currentBootId(), clock: systemClock, log, keys, onFailed: workingFailed });
+      return openWorkingReplica({
+        directory,
+        bootId: await currentBootId(),
+        clock: systemClock,
+        log,
+        keys,
+        onFailed: workingFailed,
+      });
     },
     async openJournal() {
       // A daemon of another version may have left a journal of another size, whose entries must be kept.

@@ -1,7 +1,9 @@
 /** The limits of an open pool and its jobs, each with the reason for its size. */
 import { MiB } from '../base/limits.js';
 
-/** The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory. */
+/**
+ * The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory.
+ */
 export const JOURNAL_BYTES = 4 * MiB;
 
 /** The length in JSON of a run's options, which are stored in its row. It has room for the longest path. */
@@ -25,36 +27,57 @@ export const DISK_CONTENTS_SHARE = 0.02;
 /** How long a status request waits for a count of shards before it uses the previous one. */
 export const DISK_CONTENTS_WAIT_MS = 3_000;
 
-/** How often to retry a membership change that had to wait, because voters were missing or a failed disk still had shards. */
+/**
+ * How often to retry a membership change that had to wait, because voters were missing or a failed disk still had
+ * shards.
+ */
 export const MEMBERS_RETRY_MS = 30_000;
 
 /** How often the daemon checks whether an index backup is due. */
 export const BACKUP_POLL_MS = 600_000;
-/** The first check comes sooner, because the pool may be mounted only briefly. The mount and the first reads go before it. */
+/**
+ * The first check comes sooner, because the pool may be mounted only briefly. The mount and the first reads go before
+ * it.
+ */
 export const BACKUP_FIRST_MS = 10_000;
-/** How long an unmount waits for a backup that is due. systemd allows five minutes for all of it. The next daemon writes what is cut short. */
+/**
+ * How long an unmount waits for a backup that is due. systemd allows five minutes for all of it. The next daemon writes
+ * what is cut short.
+ */
 export const BACKUP_STOP_MS = 60_000;
 
 /** How often it checks whether moves of data call for an earlier one. */
 export const RENEWAL_POLL_MS = 5000;
 
-/** Blobs are kept for an index backup for this long, or until they take this share of the free space. A new backup then releases them. */
+/**
+ * Blobs are kept for an index backup for this long, or until they take this share of the free space. A new backup then
+ * releases them.
+ */
 export const KEPT_BLOBS_MS = 3_600_000;
 export const KEPT_FREE_SHARE = 0.25;
 /** If the index has disks of its own, the blobs wait for the daily backup instead. */
 export const KEPT_BLOBS_PLACED_MS = 25 * 3_600_000;
 
-/** After such a backup, the next waits for this long, and for this multiple of its duration. Only a write that needs the space does not. */
+/**
+ * After such a backup, the next waits for this long, and for this multiple of its duration. Only a write that needs the
+ * space does not.
+ */
 export const RENEWAL_PAUSE_MS = 30_000;
 export const RENEWAL_PAUSE_FACTOR = 20;
 
 /** The next index backup is expected to be this much larger than the newest. */
 export const BACKUP_GROWTH = 1.25;
-/** It is expected to take at least this much for each inode, and this share of the data, which allows 160 bytes for each full blob. */
+/**
+ * It is expected to take at least this much for each inode, and this share of the data, which allows 160 bytes for each
+ * full blob.
+ */
 export const BACKUP_BYTES_PER_INODE = 100;
 export const BACKUP_SHARE_OF_DATA = 1 / 50_000;
 
-/** A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the longer time. */
+/**
+ * A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the
+ * longer time.
+ */
 export const CONVERT_RETRY_SECONDS = 600;
 export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
 
@@ -70,17 +93,28 @@ export const SECRETS_POLL_MS = 30_000;
 
 /** A pool counts as idle for deduplication if nothing was read or changed for this long. */
 export const DEDUP_IDLE_MS = 10_000;
-/** A pool that is never idle is deduplicated after this time, at the pace of a scrub. Data that had to wait is retried as often. */
+/**
+ * A pool that is never idle is deduplicated after this time, at the pace of a scrub. Data that had to wait is retried
+ * as often.
+ */
 export const DEDUP_OVERDUE_MS = 3_600_000;
-/** Each run and each count scans all extents, so the next one waits this many times as long as a scan takes, and at least this time. */
+/**
+ * Each run and each count scans all extents, so the next one waits this many times as long as a scan takes, and at
+ * least this time.
+ */
 export const DEDUP_PAUSE_FACTOR = 50;
 export const DEDUP_PAUSE_MS = 30_000;
 
 /** How often the daemon looks at the disks that are out of use. */
 export const OUTAGE_POLL_MS = 5000;
-/** How often it records how long they have been. That matters only on a machine whose date does not survive a restart. */
+/**
+ * How often it records how long they have been. That matters only on a machine whose date does not survive a restart.
+ */
 export const OUTAGE_SAVE_MS = 300_000;
-/** An outage is forgotten once its disk has worked for this long. The outages of a disk that comes and goes add up until then. */
+/**
+ * An outage is forgotten once its disk has worked for this long. The outages of a disk that comes and goes add up until
+ * then.
+ */
 export const OUTAGE_FORGET_MS = 600_000;
 /** After a start, a disk gets this long to appear, even if `rebuild-after` has passed while the pool was closed. */
 export const OUTAGE_GRACE_MS = 120_000;
@@ -88,10 +122,15 @@ export const OUTAGE_GRACE_MS = 120_000;
 export const REBUILD_PLAN_MS = 30_000;
 /** How often the daemon looks for room that a nearly full pool cannot use, because too few disks have it. */
 export const UNEVEN_POLL_MS = 60_000;
-/** A rebalance reads the rows of all blobs, so it starts by itself only if it may gain this share of the usable space. */
+/**
+ * A rebalance reads the rows of all blobs, so it starts by itself only if it may gain this share of the usable space.
+ */
 export const UNEVEN_SHARE_MIN = 0.02;
 /** A write may search all blobs in vain for shards to move. No other write then does so for this many times as long. */
 export const SPREAD_REST_FACTOR = 20;
 
-/** How often the error counts of the disks are recorded, if they have changed. A crash forgets the errors of at most this time. */
+/**
+ * How often the error counts of the disks are recorded, if they have changed. A crash forgets the errors of at most
+ * this time.
+ */
 export const DISK_ERRORS_SAVE_MS = 10_000;

@@ -4,8 +4,9 @@
  *   find, lock and sync the disks ─▶ recover the log (dropping entries whose data is missing)
  *     ─▶ index ─▶ storage ─▶ namespace ─▶ services
  *
- * Closing goes in the reverse order. The disks are locked first and released last (I9). A disk is recorded as offline in the index before
- * the storage layer omits a shard for it (I2). Every change of a disk's state is passed on to the layers (I8).
+ * Closing goes in the reverse order. The disks are locked first and released last (I9). A disk is recorded as offline
+ * in the index before the storage layer omits a shard for it (I2). Every change of a disk's state is passed on to the
+ * layers (I8).
  */
 import { must } from '../base/assert.js';
 import { cipherFor } from '../base/crypto/message-cipher.js';
@@ -53,7 +54,13 @@ import { Services } from './jobs/services.js';
 import { BackupJobs } from './jobs/index-backup-job.js';
 import { IndexBackupSchedule } from './jobs/index-backup-schedule.js';
 import type { RecoveredState } from './process/takeover.js';
-import { effectiveSettings, LiveSettings, type Settings, type StoredSettings, type CachePlan } from './config/settings.js';
+import {
+  effectiveSettings,
+  LiveSettings,
+  type Settings,
+  type StoredSettings,
+  type CachePlan,
+} from './config/settings.js';
 import { closeAll, poolOf, type Closing, type Pool } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
 import { PoolSecrets } from './secrets/pool-secrets.js';
@@ -79,8 +86,8 @@ export interface PoolOptions {
   /** Called when the kernel's cached state of an inode is no longer valid. */
   readonly onInvalidate: (ino: number) => void;
   /**
-   * Returns the state with which a later daemon can take over the mount, and what an earlier one left. It is called once the disks are
-   * locked.
+   * Returns the state with which a later daemon can take over the mount, and what an earlier one left. It is called
+   * once the disks are locked.
    */
   readonly mountState?: (state: RecoveredState) => Promise<Pick<NamespaceOptions, 'unsaved' | 'inherited'>>;
   /** Called for each log entry that recovery discards. See `QuorumOptions`. */
@@ -93,7 +100,8 @@ export interface PoolOptions {
 
 /**
  * Opens a pool, and recovers from a crash if there was one.
- * @throws OperatingError ENXIO if none of its disks is found; EBUSY if another process owns it; EIO if no voter is left to recover from
+ * @throws OperatingError ENXIO if none of its disks is found; EBUSY if another process owns it; EIO if no voter is left
+ * to recover from
  */
 export async function openPool(options: PoolOptions): Promise<Pool> {
   const closing: Closing[] = [];
@@ -116,7 +124,10 @@ interface MembersDependencies {
   readonly deadDisks: DeadDisks;
 }
 
-/** A voter's disk that is gone or hangs also goes offline for shards. For other errors, such as a full disk, a probe decides. */
+/**
+ * A voter's disk that is gone or hangs also goes offline for shards. For other errors, such as a full disk, a probe
+ * decides.
+ */
 function voterFailed(diskSet: DiskSet, number: DiskNumber, error: OperatingError): void {
   if (['ENODEV', 'ENXIO', 'ESTALE', 'ETIMEDOUT', 'ENOTCONN'].includes(error.code)) diskSet.reportFailure(number, error);
   else void diskSet.probeNow();
@@ -165,7 +176,9 @@ class PoolOpener {
     // Record these before any other entry, because recovery does not verify entries that the next barrier covers.
     if (quorum.writable && doubtful.size > 0) {
       await recordEndangered(index, doubtful);
-      log('info', `${plural(doubtful.size, 'blob lacks', 'blobs lack')} shards that were not synced`, { blobs: doubtful.size });
+      log('info', `${plural(doubtful.size, 'blob lacks', 'blobs lack')} shards that were not synced`, {
+        blobs: doubtful.size,
+      });
     }
     const settingsStore = await PoolSettings.open({ index, definition, log, firstSettings, caches, changeDefinition });
     const settings = settingsStore.effective;
@@ -182,7 +195,10 @@ class PoolOpener {
     diskSet.onChange((number, disk) => {
       if (disk !== undefined) void offlineDisks.returned(number);
     });
-    const sealing = keySlots === undefined ? await PoolSecrets.open({ index, quorum, diskSet, features, environment, log }) : undefined;
+    const sealing =
+      keySlots === undefined
+        ? await PoolSecrets.open({ index, quorum, diskSet, features, environment, log })
+        : undefined;
     const below = { index, storage, quorum, sealing };
     const { namespace, damage } = await this.#openNamespace(below, features, inForce, readOnly || !quorum.writable);
     /** The pool is read-only, for whatever reason. */
@@ -213,7 +229,16 @@ class PoolOpener {
       const { external } = quorum;
       external?.allowIncrements(() => features.require(['incremental-checkpoints']));
       const strandedPossible = lastStop !== 'clean';
-      const services = new Services({ ...common, namespace, jobs, metadata, backups, external, deadDisks, strandedPossible });
+      const services = new Services({
+        ...common,
+        namespace,
+        jobs,
+        metadata,
+        backups,
+        external,
+        deadDisks,
+        strandedPossible,
+      });
       wiring.services = services;
       this.#closing.push(() => services.stop());
       services.start();
@@ -228,10 +253,25 @@ class PoolOpener {
       ? undefined
       : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks, deadDisks }, sealing);
     const { services } = wiring;
-    if (members !== undefined && services !== undefined) this.#watchDisks({ ...common, namespace, deadDisks, jobs }, members, services);
+    if (members !== undefined && services !== undefined) {
+      this.#watchDisks({ ...common, namespace, deadDisks, jobs }, members, services);
+    }
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
-    const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
+    const parts = {
+      diskSet,
+      log: quorum,
+      index,
+      storage,
+      namespace,
+      jobs,
+      contents,
+      services,
+      members,
+      check,
+      settings,
+      damage,
+    };
     wiring.pool = poolOf(
       { ...parts, backups, backupSchedule, deadDisks, diskErrors, settingsStore, traffic, outages, keySlots, sealing },
       this.#closing,
@@ -239,7 +279,11 @@ class PoolOpener {
     return wiring.pool;
   }
 
-  #watchDisks(parts: UnevenDisksOptions & Pick<Pool, 'namespace' | 'deadDisks'>, members: MembershipChanger, services: Services): void {
+  #watchDisks(
+    parts: UnevenDisksOptions & Pick<Pool, 'namespace' | 'deadDisks'>,
+    members: MembershipChanger,
+    services: Services,
+  ): void {
     const { namespace, deadDisks } = parts;
     const { environment, log } = this.#options;
     const tasks = namespace.tasks.group({ clock: environment.clock, log });
@@ -286,7 +330,8 @@ class PoolOpener {
         return blobsThatNeed(index, clock, diskSet, disk);
       },
       changed: (membership) => membershipChanged?.(membership, namespace.classes.defined.get()) ?? Promise.resolve(),
-      moved: async ({ id }, directory) => environment.changeDefinition?.((definition) => withDirectoryOf(definition, id, directory)),
+      moved: async ({ id }, directory) =>
+        environment.changeDefinition?.((definition) => withDirectoryOf(definition, id, directory)),
       leaving: async (disk) => sealing?.shares.release(disk),
       left: (disk) => offlineDisks.returned(disk),
     });
@@ -295,7 +340,10 @@ class PoolOpener {
     return members;
   }
 
-  /** Finds, locks and syncs the pool's disks. The sync ensures that a later power cut cannot lose what recovery has read. */
+  /**
+   * Finds, locks and syncs the pool's disks. The sync ensures that a later power cut cannot lose what recovery has
+   * read.
+   */
   async #openDisks(): Promise<PoolDisks & Pick<Pool, 'traffic' | 'outages'>> {
     const { definition, environment, log, progress } = this.#options;
     progress(`Looking for the disks of pool "${definition.name}"…`);
@@ -377,16 +425,27 @@ class PoolOpener {
   }
 
   #report({ cutEntries, journalEntries, recovered: point, log: quorum }: OpenedLog, shownPosition: number): void {
-    this.#recovered = { point, writable: quorum.writable, lostChanges: cutEntries > 0 || point.position < shownPosition };
+    this.#recovered = {
+      point,
+      writable: quorum.writable,
+      lostChanges: cutEntries > 0 || point.position < shownPosition,
+    };
     const { log } = this.#options;
     const { position } = quorum.head;
-    log('info', 'the log is open', { epoch: quorum.epoch, position, writable: quorum.writable, journalEntries, cutEntries });
-    if (cutEntries > 0 && quorum.writable)
+    log('info', 'the log is open', {
+      epoch: quorum.epoch,
+      position,
+      writable: quorum.writable,
+      journalEntries,
+      cutEntries,
+    });
+    if (cutEntries > 0 && quorum.writable) {
       log(
         'warn',
         `discarded ${plural(cutEntries, 'change that was', 'changes that were')} not durable, because the data was not on the disks`,
         { cutEntries },
       );
+    }
     if (!quorum.writable) log('warn', `the pool is read-only: ${quorum.readOnlyReason ?? ''}`);
   }
 
@@ -399,7 +458,12 @@ class PoolOpener {
   }
 
   #openStorage(
-    { index, quorum, diskSet, offlineDisks }: Pick<MembersDependencies, 'index' | 'quorum' | 'diskSet' | 'offlineDisks'>,
+    {
+      index,
+      quorum,
+      diskSet,
+      offlineDisks,
+    }: Pick<MembersDependencies, 'index' | 'quorum' | 'diskSet' | 'offlineDisks'>,
     wiring: Wiring,
     features: OptionalFeatures,
     inForce: () => Settings,
@@ -425,7 +489,9 @@ class PoolOpener {
       onDiskOut: (disk) => offlineDisks.declare(disk),
       onMoved: (old, now) => wiring.moved(old, now),
       onDamage: (report) => {
-        log('warn', `shard ${report.shard} of blob ${report.blob} on disk ${report.disk} cannot be used`, { ...report });
+        log('warn', `shard ${report.shard} of blob ${report.blob} on disk ${report.disk} cannot be used`, {
+          ...report,
+        });
         wiring.services?.damaged(report);
       },
       onFileGone: () => wiring.services?.fileGone(),
@@ -433,7 +499,12 @@ class PoolOpener {
   }
 
   async #openNamespace(
-    { index, storage, quorum, sealing }: Pick<MembersDependencies, 'index' | 'quorum'> & Pick<Pool, 'storage' | 'sealing'>,
+    {
+      index,
+      storage,
+      quorum,
+      sealing,
+    }: Pick<MembersDependencies, 'index' | 'quorum'> & Pick<Pool, 'storage' | 'sealing'>,
     features: OptionalFeatures,
     inForce: () => Settings,
     readOnly: boolean,

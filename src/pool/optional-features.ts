@@ -1,7 +1,8 @@
 /**
- * Keeps the optional features that a pool's index uses on its superblocks. A release that does not know their rows would free the data of
- * snapshots and uploads, or ignore locks. It refuses a pool if any disk that it finds lists such a feature, and it needs a majority of the
- * voters to change anything. A feature is therefore on such a majority before its first row is written.
+ * Keeps the optional features that a pool's index uses on its superblocks. A release that does not know their rows
+ * would free the data of snapshots and uploads, or ignore locks. It refuses a pool if any disk that it finds lists such
+ * a feature, and it needs a majority of the voters to change anything. A feature is therefore on such a majority before
+ * its first row is written.
  */
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
@@ -32,17 +33,24 @@ export class OptionalFeatures {
     });
   }
 
-  /** Adds features to all disks that are online, durably. @throws OperatingError unless a majority of the voters has them */
+  /**
+   * Adds features to all disks that are online, durably.
+   * @throws OperatingError unless a majority of the voters has them
+   */
   async require(features: readonly OptionalFeature[]): Promise<void> {
     if (features.length === 0) return;
     const { voters, failure } = await this.#addToAll(features);
-    if (voters < votersNeeded(this.#diskSet.membership))
-      throw failure ?? new OperatingError('EROFS', `too few voters are online to record that the pool uses ${features.join(' and ')}`);
+    if (voters < votersNeeded(this.#diskSet.membership)) {
+      throw (
+        failure ??
+        new OperatingError('EROFS', `too few voters are online to record that the pool uses ${features.join(' and ')}`)
+      );
+    }
   }
 
   /**
-   * Returns a function that records a feature on the disks and in the index, unless it has done so before. The function resolves to false
-   * if the feature cannot be recorded now, and tries again at its next call.
+   * Returns a function that records a feature on the disks and in the index, unless it has done so before. The function
+   * resolves to false if the feature cannot be recorded now, and tries again at its next call.
    */
   recorder(index: IndexStore, feature: OptionalFeature): () => Promise<boolean> {
     let recording: Promise<boolean> | undefined;
@@ -61,7 +69,10 @@ export class OptionalFeatures {
       }));
   }
 
-  /** Brings the disks up to date with an index that already has such rows. A disk that cannot be written is tried at the next start. */
+  /**
+   * Brings the disks up to date with an index that already has such rows. A disk that cannot be written is tried at the
+   * next start.
+   */
   async follow(index: IndexStore): Promise<void> {
     const features = await featuresOf(index);
     if (features.length > 0) await this.#addToAll(features);
@@ -72,7 +83,9 @@ export class OptionalFeatures {
     await Promise.all(this.#writing);
   }
 
-  async #addToAll(features: readonly OptionalFeature[]): Promise<{ voters: number; failure: OperatingError | undefined }> {
+  async #addToAll(
+    features: readonly OptionalFeature[],
+  ): Promise<{ voters: number; failure: OperatingError | undefined }> {
     for (const feature of features) this.#required.add(feature);
     const outcomes = await Promise.all(
       this.#diskSet.members().map(async ({ member, disk }) => {
@@ -80,7 +93,10 @@ export class OptionalFeatures {
         return { counts: member.voter && disk !== undefined && failure === undefined, failure };
       }),
     );
-    return { voters: outcomes.filter(({ counts }) => counts).length, failure: outcomes.find(({ failure }) => failure)?.failure };
+    return {
+      voters: outcomes.filter(({ counts }) => counts).length,
+      failure: outcomes.find(({ failure }) => failure)?.failure,
+    };
   }
 
   /** Resolves with the error, if there is one. */
@@ -89,13 +105,18 @@ export class OptionalFeatures {
     try {
       const { features = [] } = await readSuperblock(disk);
       // After a failed sync, the page cache may show a feature that is not on the disk.
-      if (required.some((feature) => !features.includes(feature)) || this.#failed.has(disk.directory)) await addFeatures(disk, required);
+      if (required.some((feature) => !features.includes(feature)) || this.#failed.has(disk.directory)) {
+        await addFeatures(disk, required);
+      }
       this.#failed.delete(disk.directory);
       return undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);
       this.#failed.add(disk.directory);
-      this.#log('warn', `the feature "${required.join('", "')}" could not be recorded on ${disk.directory}: ${error.message}`);
+      this.#log(
+        'warn',
+        `the feature "${required.join('", "')}" could not be recorded on ${disk.directory}: ${error.message}`,
+      );
       return error;
     }
   }

@@ -1,4 +1,7 @@
-/** Finds and opens the disks of a defined pool. Disks from another history of the pool do not affect its membership, and stay closed. */
+/**
+ * Finds and opens the disks of a defined pool. Disks from another history of the pool do not affect its membership, and
+ * stay closed.
+ */
 import { OperatingError } from '../base/errors.js';
 import type { Uuid } from '../base/data/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
@@ -37,8 +40,9 @@ export async function findForeignDisks(
 }
 
 /**
- * Returns the superblocks of the pool's own history, and their newest membership. Members are searched for in the definition's directories,
- * because the directory that a superblock records may hold the disk from which this one was copied.
+ * Returns the superblocks of the pool's own history, and their newest membership. Members are searched for in the
+ * definition's directories, because the directory that a superblock records may hold the disk from which this one was
+ * copied.
  * @throws OperatingError ENXIO if no disk is found; ENOTSUP if a disk needs a newer release
  */
 export async function findOwnPool(
@@ -51,7 +55,9 @@ export async function findOwnPool(
   const own = directories.filter((directory) => !foreign.has(directory));
   const { pools, failures } = await findPools(opener, own);
   // The other disks may not have been marked yet, and the pool would be misread through them.
-  for (const { error } of failures) if (error.code === 'ENOTSUP') throw error;
+  for (const { error } of failures) {
+    if (error.code === 'ENOTSUP') throw error;
+  }
   const found = pools.find(({ membership }) => membership.poolId === definition.poolId);
   if (found !== undefined) {
     const { membership, superblocks } = found;
@@ -87,8 +93,16 @@ export async function openPoolDisks(
   for (let tries = 0; ; tries++) {
     const { membership: found, superblocks } = await findOwnPool(opener, definition, lineage);
     checkKeys(definition, superblocks, keys);
-    const diskSet = await openWatchedDiskSet({ opener, clock, membership: wanted ?? found, searchDirectories, gate: lineage, log });
-    // Disks that could not be read at first may have outvoted one that is open by now. If that keeps happening, the pool opens read-only.
+    const diskSet = await openWatchedDiskSet({
+      opener,
+      clock,
+      membership: wanted ?? found,
+      searchDirectories,
+      gate: lineage,
+      log,
+    });
+    // Disks that could not be read at first may have outvoted one that is open by now. If that keeps happening, the
+    // pool opens read-only.
     if (!lineage.admittedForeign || tries >= MEMBERSHIP_TRIES_MAX) {
       lineage.attach(diskSet, random);
       return { diskSet, lineage };

@@ -27,7 +27,14 @@ import {
 } from '../metadata/index/schema/pool-rows.js';
 import { tableRange, TABLES } from '../metadata/index/schema/tables.js';
 import type { PoolDefinition } from './config/pool-definition.js';
-import { effectiveSettings, settingKeys, type StoredSettings, settingsInForce, type CachePlan, type Settings } from './config/settings.js';
+import {
+  effectiveSettings,
+  settingKeys,
+  type StoredSettings,
+  settingsInForce,
+  type CachePlan,
+  type Settings,
+} from './config/settings.js';
 
 type Revised = NonNullable<PoolDefinition['synced']>;
 
@@ -59,13 +66,18 @@ export class PoolSettings {
     this.#mergeNotices = notices;
   }
 
-  /** Merges the definition's settings with those on the disks, and stores the result on both sides if the index is writable. */
+  /**
+   * Merges the definition's settings with those on the disks, and stores the result on both sides if the index is
+   * writable.
+   */
   static async open(options: PoolSettingsOptions): Promise<PoolSettings> {
     const { index, definition, log, firstSettings } = options;
     const { merged: known, notices } = merge(await readRows(index, log), definition);
     // The root directory is written after the settings, so a crash during the first opening cannot lose them.
     const isNew = firstSettings !== undefined && (await index.scan(tableRange(TABLES.inode, 1))).length === 0;
-    const merged = isNew ? { revision: Math.max(1, known.revision), settings: { ...firstSettings, ...known.settings } } : known;
+    const merged = isNew
+      ? { revision: Math.max(1, known.revision), settings: { ...firstSettings, ...known.settings } }
+      : known;
     for (const notice of notices) log('warn', notice);
     const settings = new PoolSettings(options, merged, notices);
     if (index.writable && merged.revision > 0) {
@@ -93,17 +105,23 @@ export class PoolSettings {
   /** One sentence for each setting that is too large for this machine. */
   get lowered(): string[] {
     const wanted = { ...this.effective, ...this.stored };
-const effective = this.effective;
+    const effective = this.effective;
     return settingKeys
       .filter(({ field }) => wanted[field] !== effective[field])
-      .map((key) => `The setting ${key.key} is ${key.format(wanted)}, but the daemon's memory allows only ${key.format(effective)}.`);
+      .map(
+        (key) =>
+          `The setting ${key.key} is ${key.format(wanted)}, but the daemon's memory allows only ${key.format(effective)}.`,
+      );
   }
 
   get notices(): string[] {
     return [...this.#mergeNotices, ...this.lowered];
   }
 
-  /** Resolves when the change is durable on the disks. @throws OperatingError EROFS, or whatever keeps it from being durable */
+  /**
+   * Resolves when the change is durable on the disks.
+   * @throws OperatingError EROFS, or whatever keeps it from being durable
+   */
   async change(changed: StoredSettings): Promise<void> {
     if (Object.keys(changed).length === 0) return;
     await this.#changing.enqueue(async () => {
@@ -124,7 +142,11 @@ const effective = this.effective;
       await changeDefinition?.((definition) => {
         const edited = settingKeys
           .map(({ field }) => field)
-          .filter((field) => ![undefined, this.#inDefinition[field]].includes(definition.settings[field]) && changed[field] === undefined);
+          .filter(
+            (field) =>
+              ![undefined, this.#inDefinition[field]].includes(definition.settings[field]) &&
+              changed[field] === undefined,
+          );
         const edits = Object.fromEntries(edited.map((field) => [field, definition.settings[field]]));
         return { ...definition, settings: { ...synced.settings, ...edits }, synced };
       });
@@ -143,22 +165,28 @@ function merge(disks: Revised, { settings: local, synced }: PoolDefinition): { m
   let edited = false;
   for (const key of settingKeys) {
     const here = local[key.field];
-const there = disks.settings[key.field];
-const before = base.settings[key.field];
+    const there = disks.settings[key.field];
+    const before = base.settings[key.field];
     if (here === undefined || here === there) continue;
     const ours = key.format(effectiveSettings(local));
-const theirs = key.format(effectiveSettings(disks.settings));
+    const theirs = key.format(effectiveSettings(disks.settings));
     if (there !== undefined && there !== before && !disksAreOlder) {
-      notices.push(`The setting ${key.key} is ${theirs}, as stored on the disks. This machine's pool definition had ${ours}.`);
+      notices.push(
+        `The setting ${key.key} is ${theirs}, as stored on the disks. This machine's pool definition had ${ours}.`,
+      );
       continue;
     }
-    if (there !== undefined)
+    if (there !== undefined) {
       notices.push(`The setting ${key.key} is ${ours}, as in this machine's pool definition. The disks had ${theirs}.`);
+    }
     Object.assign(settings, { [key.field]: here });
     edited ||= here !== before;
   }
   const revision = Math.max(disks.revision, base.revision) + (edited ? 1 : 0);
-  return { merged: { revision: Object.keys(settings).length > 0 ? Math.max(1, revision) : revision, settings }, notices };
+  return {
+    merged: { revision: Object.keys(settings).length > 0 ? Math.max(1, revision) : revision, settings },
+    notices,
+  };
 }
 
 /** Rows that this version does not know, or cannot read, are skipped and stay as they are. */
@@ -168,7 +196,10 @@ async function readRows(index: IndexStore, log: Log): Promise<Revised> {
   for (const { key, value } of rows) {
     const name = parseSettingKey(key);
     try {
-      Object.assign(settings, settingKeys.find((each) => (each.alias ?? each.key) === name)?.parse(decodeSetting(value)));
+      Object.assign(
+        settings,
+        settingKeys.find((each) => (each.alias ?? each.key) === name)?.parse(decodeSetting(value)),
+      );
     } catch (thrown) {
       log('warn', `the setting ${name} in the index cannot be used`, { error: asOperatingError(thrown).message });
     }
@@ -184,6 +215,8 @@ async function writeRows(index: IndexStore, { revision, settings }: Revised): Pr
     .map((key) => ({ key: rowKey(key.alias ?? key.key), value: encodeSetting(key.format(effective)) }));
   rows.push({ key: settingsRevisionKey(), value: encodeSetting(String(revision)) });
   await index.transact(async (tx) => {
-    for (const { key, value } of rows) if ((await tx.get(key))?.equals(value) !== true) tx.put(key, value);
+    for (const { key, value } of rows) {
+      if ((await tx.get(key))?.equals(value) !== true) tx.put(key, value);
+    }
   });
 }

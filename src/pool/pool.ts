@@ -1,6 +1,6 @@
 /**
- * An open pool without a mount: its layers, services and settings. `openPool` (open-pool.ts) creates it. The daemon mounts its namespace,
- * and tests use it directly.
+ * An open pool without a mount: its layers, services and settings. `openPool` (open-pool.ts) creates it. The daemon
+ * mounts its namespace, and tests use it directly.
  */
 import { UNSEALED, type StoredSecrets } from '../base/crypto/stored-secrets.js';
 import { crashOnBug } from '../base/errors.js';
@@ -65,7 +65,10 @@ export interface Pool {
   readonly damage: string | undefined;
   /** Why the pool is read-only, apart from a read-only mount that the operator asked for. */
   readonly readOnlyReason: string | undefined;
-  /** Stores changed settings in the index, and applies those that can change now. Returns those that wait for the next mount. */
+  /**
+   * Stores changed settings in the index, and applies those that can change now. Returns those that wait for the next
+   * mount.
+   */
   changeSettings(changed: StoredSettings): Promise<SettingKey[]>;
   /**
    * Makes everything durable and releases the disks.
@@ -74,7 +77,10 @@ export interface Pool {
   close(): Promise<void>;
 }
 
-export function poolOf(parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' | 'readOnlyReason'>, closing: readonly Closing[]): Pool {
+export function poolOf(
+  parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' | 'readOnlyReason'>,
+  closing: readonly Closing[],
+): Pool {
   return {
     ...parts,
     secrets: parts.sealing ?? UNSEALED,
@@ -85,8 +91,12 @@ export function poolOf(parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' 
     async changeSettings(changed: StoredSettings): Promise<SettingKey[]> {
       await this.settingsStore.change(changed);
       const { effective } = this.settingsStore;
-      const differing = settingKeys.filter(({ field }) => changed[field] !== undefined && effective[field] !== this.settings[field]);
-      for (const { field } of differing.filter(({ live }) => live)) this.settings = { ...this.settings, [field]: effective[field] };
+      const differing = settingKeys.filter(
+        ({ field }) => changed[field] !== undefined && effective[field] !== this.settings[field],
+      );
+      for (const { field } of differing.filter(({ live }) => live)) {
+        this.settings = { ...this.settings, [field]: effective[field] };
+      }
       return differing.filter(({ live }) => !live);
     },
     close: () => closeAll(closing),
@@ -96,12 +106,13 @@ export function poolOf(parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' 
 /** Closes all parts in reverse order of opening, even if some fail, and then throws the first error. */
 export async function closeAll(closing: readonly Closing[]): Promise<void> {
   const errors: unknown[] = [];
-  for (const close of [...closing].reverse())
+  for (const close of [...closing].reverse()) {
     try {
       await close();
     } catch (error) {
       crashOnBug(error);
       errors.push(error);
     }
+  }
   if (errors.length > 0) throw errors[0];
 }

@@ -1,6 +1,6 @@
 /**
- * Verifies, during the recovery of the log, that the data which an entry points to is on the disks (I4). This happens before the pool has
- * its new epoch, so it uses a separate, read-only instance of the storage layer.
+ * Verifies, during the recovery of the log, that the data which an entry points to is on the disks (I4). This happens
+ * before the pool has its new epoch, so it uses a separate, read-only instance of the storage layer.
  */
 import { OperatingError } from '../base/errors.js';
 import type { BlobId } from '../base/data/ids.js';
@@ -20,17 +20,25 @@ const READING_EPOCH = 1;
 
 export interface RecoveredData {
   /**
-   * Returns the unverified shards of the blobs that are kept. They were not synced before the power cut, and are damaged, missing or on an
-   * offline disk. They must be recorded as endangered before a barrier covers their entries (I2).
+   * Returns the unverified shards of the blobs that are kept. They were not synced before the power cut, and are
+   * damaged, missing or on an offline disk. They must be recorded as endangered before a barrier covers their entries
+   * (I2).
    */
   doubtful(): ReadonlyMap<BlobId, readonly number[]>;
   verifyEntry(entry: LogEntry): Promise<boolean>;
-  /** Returns why the pool must wait, if more than m disks are offline and may hold data that an entry needs. Otherwise undefined. */
+  /**
+   * Returns why the pool must wait, if more than m disks are offline and may hold data that an entry needs. Otherwise
+   * undefined.
+   */
   mayReturn(): string | undefined;
   close(): Promise<void>;
 }
 
-export async function openRecoveredData(diskSet: DiskSet, environment: PoolEnvironment, log: Log): Promise<RecoveredData> {
+export async function openRecoveredData(
+  diskSet: DiskSet,
+  environment: PoolEnvironment,
+  log: Log,
+): Promise<RecoveredData> {
   const { clock, random, stripeIo } = environment;
   const refuse = async (): Promise<never> => {
     throw new OperatingError('EROFS', 'recovery changes no data');
@@ -60,7 +68,9 @@ export async function openRecoveredData(diskSet: DiskSet, environment: PoolEnvir
     );
   };
   const away = (): number =>
-    diskSet.members().filter(({ member, disk }) => member.role === 'data' && member.state !== 'failed' && disk === undefined).length;
+    diskSet
+      .members()
+      .filter(({ member, disk }) => member.role === 'data' && member.state !== 'failed' && disk === undefined).length;
   let undecided = false;
   return {
     mayReturn: () =>

@@ -25,7 +25,10 @@ export class Wiring {
   }
 
   async moved(old: Location, now: StoredBlob): Promise<void> {
-    await must(this.namespace, 'data moves only after the namespace wrote it').metadataStore.locations.swap(old, now.location);
+    await must(this.namespace, 'data moves only after the namespace wrote it').metadataStore.locations.swap(
+      old,
+      now.location,
+    );
   }
 
   /**
@@ -37,6 +40,8 @@ export class Wiring {
       quorum.setVoterDisk(number, disk);
     });
     // Catch up on the changes that happened while the log was opening.
-    for (const { number, disk } of known) if (this.#diskSet.disk(number) !== disk) quorum.setVoterDisk(number, this.#diskSet.disk(number));
+    for (const { number, disk } of known) {
+      if (this.#diskSet.disk(number) !== disk) quorum.setVoterDisk(number, this.#diskSet.disk(number));
+    }
   }
 }

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Bundles the console's browser application into dist/web. The sign-in page is one script and one style sheet, which the server inlines.
+# Bundles the console's browser application into dist/web. The sign-in page is one script and one style sheet, which the
+# server inlines.
 set -eu
 cd "$(dirname "$0")/../.."
 

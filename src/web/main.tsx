@@ -17,7 +17,13 @@ const PAGES: readonly PageEntry[] = [
     load: async () => (await import('./cluster/page.js')).ClusterPage,
   },
 
-  { id: 'disks', label: 'Disks', icon: 'disk', ofPartition: true, load: async () => (await import('./disks/page.js')).DisksPage },
+  {
+    id: 'disks',
+    label: 'Disks',
+    icon: 'disk',
+    ofPartition: true,
+    load: async () => (await import('./disks/page.js')).DisksPage,
+  },
 
   {
     id: 'files',
@@ -46,11 +52,23 @@ const PAGES: readonly PageEntry[] = [
 
   { id: 'alerts', label: 'Alerts', icon: 'bell', load: async () => (await import('./alerts/page.js')).AlertsPage },
 
-  { id: 'buckets', label: 'Buckets', icon: 'bucket', forUsers: true, load: async () => (await import('./buckets/page.js')).BucketsPage },
+  {
+    id: 'buckets',
+    label: 'Buckets',
+    icon: 'bucket',
+    forUsers: true,
+    load: async () => (await import('./buckets/page.js')).BucketsPage,
+  },
 
   { id: 'access', label: 'Access', icon: 'key', load: async () => (await import('./access/page.js')).AccessPage },
 
-  { id: 'quotas', label: 'Quotas', icon: 'activity', ofPartition: true, load: async () => (await import('./quotas/page.js')).QuotasPage },
+  {
+    id: 'quotas',
+    label: 'Quotas',
+    icon: 'activity',
+    ofPartition: true,
+    load: async () => (await import('./quotas/page.js')).QuotasPage,
+  },
   { id: 'targets', label: 'Targets', icon: 'link', load: async () => (await import('./targets/page.js')).TargetsPage },
 ];
 

@@ -3,7 +3,15 @@ import type { FunctionComponent } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import type { StatusReport } from '../admin/monitoring/api/status-report.js';
 import type { ClusterStatus } from '../admin/monitoring/api/whole-cluster.js';
-import { ApiError, chosenPartition, currentSession, inPartition, leave, type Session, controlWith } from './api/client.js';
+import {
+  ApiError,
+  chosenPartition,
+  currentSession,
+  inPartition,
+  leave,
+  type Session,
+  controlWith,
+} from './api/client.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';
 import { Select } from './ui/field.js';
@@ -47,12 +55,23 @@ const THEMES = {
   dark: { icon: 'moon', next: 'system' },
 } as const;
 
-const fetchStatus = (): Promise<StatusReport> => controlWith({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status' });
-const fetchCluster = (): Promise<ClusterStatus> => controlWith({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status-all' });
+const fetchStatus = (): Promise<StatusReport> =>
+  controlWith({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status' });
+const fetchCluster = (): Promise<ClusterStatus> =>
+  controlWith({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status-all' });
 
-function PartitionChoice({ whole, entry }: { readonly whole: ClusterStatus | undefined; readonly entry: PageEntry | undefined }) {
+function PartitionChoice({
+  whole,
+  entry,
+}: {
+  readonly whole: ClusterStatus | undefined;
+  readonly entry: PageEntry | undefined;
+}) {
   if (whole === undefined || whole.partitions.length === 1 || entry?.ofPartition !== true) return null;
-  const options = whole.partitions.map(({ partition, pool }) => ({ value: String(partition), label: `Partition ${partition} (${pool})` }));
+  const options = whole.partitions.map(({ partition, pool }) => ({
+    value: String(partition),
+    label: `Partition ${partition} (${pool})`,
+  }));
   const choose = (value: string) => location.assign(inPartition(Number(value), href([entry.id])));
   return (
     <div class="partition-choice">
@@ -101,8 +120,8 @@ function Banner({ error }: { readonly error: unknown }) {
     <div class="banner">
       <Notice tone="danger">
         <p>
-          <strong>{status === 0 ? 'The daemon cannot be reached.' : errorText(error)}</strong> This page may be out of date. The console
-          keeps trying.
+          <strong>{status === 0 ? 'The daemon cannot be reached.' : errorText(error)}</strong> This page may be out of
+          date. The console keeps trying.
         </p>
       </Notice>
     </div>
@@ -114,7 +133,7 @@ function Content({ entry, ...props }: PageProps & { readonly entry: PageEntry })
   const [crash] = useErrorBoundary() as [unknown, unknown];
   const error = crash ?? code.error;
   // A browser remembers that a module failed to load, so only a reload can try again.
-  if (error !== undefined)
+  if (error !== undefined) {
     return (
       <ErrorState
         title="This page could not be shown"
@@ -124,6 +143,7 @@ function Content({ entry, ...props }: PageProps & { readonly entry: PageEntry })
         }}
       />
     );
+  }
   return code.data === undefined ? <Loading /> : <code.data {...props} />;
 }
 
@@ -138,8 +158,14 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
   );
   const status = poll as Load<StatusReport>;
   const isCluster = operator && session.cluster === true;
-  const whole = useLoad(async () => (isCluster ? fetchCluster() : undefined), [isCluster], isCluster ? CLUSTER_EVERY_MS : undefined);
-  const visible = pages.filter((page) => (operator || page.forUsers === true) && (page.forClusters !== true || session.cluster === true));
+  const whole = useLoad(
+    async () => (isCluster ? fetchCluster() : undefined),
+    [isCluster],
+    isCluster ? CLUSTER_EVERY_MS : undefined,
+  );
+  const visible = pages.filter(
+    (page) => (operator || page.forUsers === true) && (page.forClusters !== true || session.cluster === true),
+  );
   const isLink = route.page.startsWith('login=');
   useEffect(() => {
     // A sign-in link that is opened in this tab changes only the fragment, so the browser does not load the page again.
@@ -185,7 +211,11 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
           {entry === undefined ? (
             <Page title="Page not found">
               <Card>
-                <Empty icon="search" title="There is no such page" action={<Button href="#/">Go to the first page</Button>}>
+                <Empty
+                  icon="search"
+                  title="There is no such page"
+                  action={<Button href="#/">Go to the first page</Button>}
+                >
                   The address is wrong, or only the operator may see this page.
                 </Empty>
               </Card>
@@ -204,5 +234,7 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
 }
 
 export function Application({ pages }: { readonly pages: readonly PageEntry[] }) {
-  return <Loaded load={useLoad(() => currentSession(), [])}>{(session) => <Shell session={session} pages={pages} />}</Loaded>;
+  return (
+    <Loaded load={useLoad(() => currentSession(), [])}>{(session) => <Shell session={session} pages={pages} />}</Loaded>
+  );
 }

@@ -15,14 +15,25 @@ export function callOf(request: object, caller?: Caller, connection = new AbortC
 }
 
 /** @param parts those that the operation needs */
-export async function askHost<R extends ControlRequest>(parts: Partial<Host>, request: R): Promise<AnswerOf<R['verb']>> {
+export async function askHost<R extends ControlRequest>(
+  parts: Partial<Host>,
+  request: R,
+): Promise<AnswerOf<R['verb']>> {
   const call = callOf(request);
   const operation = must(call.operation.on === 'pool' ? call.operation : undefined, 'the operation needs no daemon');
-  const answer = await operation.run({ clock: systemClock, server: null, checkNewDisk, ...parts } as Host, call.request, call);
+  const answer = await operation.run(
+    { clock: systemClock, server: null, checkNewDisk, ...parts } as Host,
+    call.request,
+    call,
+  );
   v.parse(operation.answer, answer);
   return answer as AnswerOf<R['verb']>;
 }
 
-export function ask<R extends ControlRequest>(pool: Pool, request: R, parts: Partial<Host> = {}): Promise<AnswerOf<R['verb']>> {
+export function ask<R extends ControlRequest>(
+  pool: Pool,
+  request: R,
+  parts: Partial<Host> = {},
+): Promise<AnswerOf<R['verb']>> {
   return askHost({ pool, store: pool.namespace.objects, ...parts }, request);
 }

@@ -1,4 +1,6 @@
-/** Compares the table of operations with the requests of release 0.2.0, which programs and running commands still send. */
+/**
+ * Compares the table of operations with the requests of release 0.2.0, which programs and running commands still send.
+ */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -16,7 +18,9 @@ t.test('each released request is accepted with the same fields, and by the conso
   t.ok(lines.length > 80, `${lines.length} requests`);
   for (const [verb, sender, ...fields] of lines.map((line) => line.split(' '))) {
     const { request = {}, access } = operations.get(verb) ?? {};
-    const required = Object.entries(request).flatMap(([name, { type }]) => (type === 'optional' || type === 'nullish' ? [] : name));
+    const required = Object.entries(request).flatMap(([name, { type }]) =>
+      type === 'optional' || type === 'nullish' ? [] : name,
+    );
     const found = {
       console: access && ACCESS[access].console,
       unknown: fields.filter((field) => !(field.replace('?', '') in request)),

@@ -7,25 +7,29 @@ import { join } from 'node:path';
 import { MiB } from '../../src/base/limits.js';
 import { checkRoom } from '../../src/base/free-space.js';
 
-t.test('root has what is kept from others', { skip: process.getuid?.() !== 0 && 'mounting a small file system needs root' }, (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'ostraka-room-'));
-  const image = join(folder, 'image');
-const there = join(folder, 'there');
-  mkdirSync(there);
-  execFileSync('truncate', ['-s', '16M', image]);
-  execFileSync('mkfs.ext4', ['-qF', '-m', '50', image]);
-  execFileSync('mount', ['-o', 'loop', image, there]);
-  t.teardown(() => {
-    execFileSync('umount', ['-l', there]);
-    rmSync(folder, { recursive: true });
-  });
-  const { bavail, bsize } = statfsSync(there);
-  checkRoom(there, bavail * bsize + 4 * MiB);
-  t.throws(
-    () => {
-      checkRoom(there, 16 * MiB);
-    },
-    { code: 'ENOSPC', message: /^16 MiB are needed, and 1\d MiB are free/ },
-  );
-  t.end();
-});
+t.test(
+  'root has what is kept from others',
+  { skip: process.getuid?.() !== 0 && 'mounting a small file system needs root' },
+  (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'ostraka-room-'));
+    const image = join(folder, 'image');
+    const there = join(folder, 'there');
+    mkdirSync(there);
+    execFileSync('truncate', ['-s', '16M', image]);
+    execFileSync('mkfs.ext4', ['-qF', '-m', '50', image]);
+    execFileSync('mount', ['-o', 'loop', image, there]);
+    t.teardown(() => {
+      execFileSync('umount', ['-l', there]);
+      rmSync(folder, { recursive: true });
+    });
+    const { bavail, bsize } = statfsSync(there);
+    checkRoom(there, bavail * bsize + 4 * MiB);
+    t.throws(
+      () => {
+        checkRoom(there, 16 * MiB);
+      },
+      { code: 'ENOSPC', message: /^16 MiB are needed, and 1\d MiB are free/ },
+    );
+    t.end();
+  },
+);

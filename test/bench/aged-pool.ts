@@ -1,6 +1,7 @@
 /**
- * Measures scrub, heal and drain on an aged pool of rotating disks. Eight writers have filled the pool three times with large and small
- * files, and half of the files were deleted after each time. Each job meets the shards that the earlier ones have moved.
+ * Measures scrub, heal and drain on an aged pool of rotating disks. Eight writers have filled the pool three times with
+ * large and small files, and half of the files were deleted after each time. Each job meets the shards that the earlier
+ * ones have moved.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -32,18 +33,22 @@ export async function age(pool: TestPool, mebibytes: number): Promise<void> {
     const write = (name: string, fileMiB: number, share: number) =>
       run('streams', join(folder, name), Math.ceil((mebibytes * share) / fileMiB), fileMiB, 4, '-', 0, 0, 0, 0);
     await Promise.all([write('large', 64, 0.55), write('medium', 3, 0.1), run('create', folder, 0, mebibytes, 0)]);
-    for (const name of await readdir(folder)) if (/[13579]$/.test(name)) await rm(join(folder, name));
+    for (const name of await readdir(folder)) {
+      if (/[13579]$/.test(name)) await rm(join(folder, name));
+    }
   }
 }
 
-const moved = (disks: readonly DiskCounts[]): number => disks.reduce((sum, disk) => sum + disk.readBytes + disk.writtenBytes, 0);
+const moved = (disks: readonly DiskCounts[]): number =>
+  disks.reduce((sum, disk) => sum + disk.readBytes + disk.writtenBytes, 0);
 
 /** Leaves out the start of the commands and their final checks, which take as long for a full disk. */
 export async function watched(disks: RotatingDisks, job: string, work: () => Promise<void>): Promise<JobFigures> {
   const before = await disks.counts();
   const startBytes = await disks.movedBytes();
   const samples: { ms: number; bytes: number }[] = [];
-  const sample = async (): Promise<void> => void samples.push({ bytes: (await disks.movedBytes()) - startBytes, ms: performance.now() });
+  const sample = async (): Promise<void> =>
+    void samples.push({ bytes: (await disks.movedBytes()) - startBytes, ms: performance.now() });
   const timer = setInterval(() => void sample(), SAMPLE_MS);
   await work().finally(() => clearInterval(timer));
   await sample();
@@ -54,7 +59,7 @@ export async function watched(disks: RotatingDisks, job: string, work: () => Pro
       'the last one has all',
     );
   const first = reached(0.03);
-const last = reached(0.97);
+  const last = reached(0.97);
   const seconds = ((last.ms - first.ms) / 1000) * (total / (last.bytes - first.bytes));
   return { job, seconds, disks: countsSince(before, await disks.counts()) };
 }
@@ -62,7 +67,12 @@ const last = reached(0.97);
 /** @param mebibytes about the data that the pool holds in the end */
 export async function measureAgedPool(t: Teardown, mebibytes: number, program?: string): Promise<JobFigures[]> {
   const disks = new RotatingDisks(t);
-  const pool = await TestPool.create(t, { disks: 9, raw: true, prepare: disks.attach, ...(program !== undefined && { program }) });
+  const pool = await TestPool.create(t, {
+    disks: 9,
+    raw: true,
+    prepare: disks.attach,
+    ...(program !== undefined && { program }),
+  });
   const spare = (i: number): string => must(pool.disks[i], 'there are nine');
   const ostraka = (...args: string[]) => pool.ostraka(args, { limitMs: LIMIT_SECONDS * 1000 });
   await ostraka('init', pool.name, ...pool.disks.slice(0, 6).flatMap((disk) => ['--disk', disk]));
@@ -93,12 +103,22 @@ export async function measureAgedPool(t: Teardown, mebibytes: number, program?: 
 /** A job's rate is that of the disk that writes most, or for a scrub of the disk that reads most. */
 export function agedPoolTable(figures: readonly JobFigures[]): string {
   return markdownTable(
-    ['job', 'MB on one disk', 'MB/s', "× a disk's rate", 'MB for a seek, reading', 'MB for a seek, writing', 'most flushes'],
+    [
+      'job',
+      'MB on one disk',
+      'MB/s',
+      "× a disk's rate",
+      'MB for a seek, reading',
+      'MB for a seek, writing',
+      'most flushes',
+    ],
     figures.map(({ job, seconds, disks }) => {
       const most = (field: keyof DiskCounts): number => Math.max(...disks.map((disk) => disk[field]));
       const perSeek = (field: 'readBytes' | 'writtenBytes'): string => {
         const busy = disks.filter((disk) => disk[field] > moved([disk]) / 2 && disk[field] > moved(disks) / 100);
-        return busy.length === 0 ? '–' : (moved(busy) / 1e6 / busy.reduce((sum, { seeks }) => sum + seeks, 0)).toFixed(1);
+        return busy.length === 0
+          ? '–'
+          : (moved(busy) / 1e6 / busy.reduce((sum, { seeks }) => sum + seeks, 0)).toFixed(1);
       };
       const megabytes = most(job === 'scrub' ? 'readBytes' : 'writtenBytes') / 1e6;
       const rate = megabytes / seconds;

@@ -1,6 +1,6 @@
 /**
- * Measures what it costs to keep a pool full. Each workload of the ageing test runs alone on a 4+2 pool, first to age it and then to be
- * measured. The image also runs in a pool with plenty of room, and is read before and after.
+ * Measures what it costs to keep a pool full. Each workload of the ageing test runs alone on a 4+2 pool, first to age
+ * it and then to be measured. The image also runs in a pool with plenty of room, and is read before and after.
  */
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -15,7 +15,11 @@ import { S3Pool } from '../support/s3-pool.js';
 import { markdownTable } from './reports/markdown.js';
 
 const { values } = parseArgs({
-  options: { 'disk-mib': { type: 'string', default: '512' }, only: { type: 'string' }, fills: { type: 'string', default: '50,90' } },
+  options: {
+    'disk-mib': { type: 'string', default: '512' },
+    only: { type: 'string' },
+    fills: { type: 'string', default: '50,90' },
+  },
 });
 const DISKS = 6;
 const SECTOR_BYTES = 512;
@@ -47,18 +51,30 @@ async function readRate(pool: TestPool): Promise<number> {
   await TestPool.dropCaches();
   const startMs = performance.now();
   let bytes = 0;
-  for await (const piece of createReadStream(pool.at('image'), { highWaterMark: MiB })) bytes += (piece as Buffer).length;
+  for await (const piece of createReadStream(pool.at('image'), { highWaterMark: MiB })) {
+    bytes += (piece as Buffer).length;
+  }
   return bytes / MiB / ((performance.now() - startMs) / 1000);
 }
 
 async function measure({ workload, fill, diskBytes, scale = 1 }: Run): Promise<string[]> {
   const teardowns: (() => Promise<void> | void)[] = [];
   try {
-    const s3 = await S3Pool.create({ teardown: (action) => teardowns.push(action) }, { disks: DISKS, loopBytes: scale * diskBytes });
+    const s3 = await S3Pool.create(
+      { teardown: (action) => teardowns.push(action) },
+      { disks: DISKS, loopBytes: scale * diskBytes },
+    );
     const { pool } = s3;
     const drive = await mountedDrive(s3);
     const capacityBytes = (await s3.status()).free_bytes;
-    const options = { seed: 1, capacityBytes, fill: fill / scale, shares: { [workload]: 1 }, takesSnapshots: false, stepBytes: 4 * MiB };
+    const options = {
+      seed: 1,
+      capacityBytes,
+      fill: fill / scale,
+      shares: { [workload]: 1 },
+      takesSnapshots: false,
+      stepBytes: 4 * MiB,
+    };
     const history = new AgeingHistory(drive, options);
     // An image keeps its size. The others delete more as the index grows.
     const followIndex = async (): Promise<void> => {
@@ -68,11 +84,13 @@ async function measure({ workload, fill, diskBytes, scale = 1 }: Run): Promise<s
     let steps = 0;
     const pause = async (): Promise<void> => {
       steps++;
-if (steps % STATUS_STEPS === 0) await followIndex();
+      if (steps % STATUS_STEPS === 0) await followIndex();
     };
     const write = async (share: number): Promise<number> => {
       const fromBytes = history.model.writtenBytes;
-      while (history.model.writtenBytes < fromBytes + (share * capacityBytes) / scale) await pause().then(() => history.step());
+      while (history.model.writtenBytes < fromBytes + (share * capacityBytes) / scale) {
+        await pause().then(() => history.step());
+      }
       return history.model.writtenBytes - fromBytes;
     };
     await history.begin(pause);
@@ -97,7 +115,16 @@ const diskBytes = Number(values['disk-mib']) * MiB;
 const rows: string[][] = [];
 for (const workload of (values.only?.split(',') ?? Object.keys(WORKLOADS)) as WorkloadName[]) {
   if (workload === 'image') rows.push(await measure({ workload, fill: 0.9, diskBytes, scale: ROOMY }));
-  for (const percent of values.fills.split(',')) rows.push(await measure({ workload, fill: Number(percent) / 100, diskBytes }));
+  for (const percent of values.fills.split(',')) {
+    rows.push(await measure({ workload, fill: Number(percent) / 100, diskBytes }));
+  }
 }
-const header = ['workload', 'full', 'disk bytes for each byte', 'written, MiB/s', 'read when new, MiB/s', 'read when aged, MiB/s'];
+const header = [
+  'workload',
+  'full',
+  'disk bytes for each byte',
+  'written, MiB/s',
+  'read when new, MiB/s',
+  'read when aged, MiB/s',
+];
 process.stdout.write(`${markdownTable(header, rows)}\n`);

@@ -1,6 +1,6 @@
 /**
- * Runs the parts of the benchmark on tiny inputs. Checks its report, that it reports a failed step, and that it leaves nothing behind even
- * when it is killed.
+ * Runs the parts of the benchmark on tiny inputs. Checks its report, that it reports a failed step, and that it leaves
+ * nothing behind even when it is killed.
  */
 import { spawn } from 'node:child_process';
 import { mkdir, readFile } from 'node:fs/promises';
@@ -49,8 +49,24 @@ const made: Report = {
   ],
   leftOut: [],
   samples: [
-    { subject: 'ostraka', figure: 'create', round: 1, value: 100, operations: 1000, daemonSeconds: 0.5, afterSeconds: 0.1 },
-    { subject: 'ostraka', figure: 'create', round: 2, value: 300, operations: 1000, daemonSeconds: 0.3, afterSeconds: 0.1 },
+    {
+      subject: 'ostraka',
+      figure: 'create',
+      round: 1,
+      value: 100,
+      operations: 1000,
+      daemonSeconds: 0.5,
+      afterSeconds: 0.1,
+    },
+    {
+      subject: 'ostraka',
+      figure: 'create',
+      round: 2,
+      value: 300,
+      operations: 1000,
+      daemonSeconds: 0.3,
+      afterSeconds: 0.1,
+    },
     { subject: 'bindfs', figure: 'create', round: 1, value: 200 },
     { subject: 'bindfs', figure: 'create', round: 2, value: 200 },
     { subject: 'ostraka', figure: 'untar', round: 1, value: 2, operations: 8000, partial: '1 of 2' },
@@ -81,7 +97,14 @@ t.test('the picture', async (t) => {
 t.test('a run of everything', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
   const svg = join(folder, 'ratios.svg');
-  const { code, stdout, stderr } = await bench(folder, '--degraded', '--subjects', 'ostraka,null,ext4', '--picture', svg);
+  const { code, stdout, stderr } = await bench(
+    folder,
+    '--degraded',
+    '--subjects',
+    'ostraka,null,ext4',
+    '--picture',
+    svg,
+  );
   t.equal(code, 0, `${stderr.slice(-3000)}\n${stdout.slice(-3000)}`);
   const report = await reportOf(folder);
   t.match(report, { format: REPORT_FORMAT, size: 'tiny', rounds: 1, tree: { files: 40 }, leftOut: [] });
@@ -99,15 +122,19 @@ t.test('a run of everything', { skip: longOnly || noRoot }, async (t) => {
     ),
   );
   t.same(report.samples.map(({ subject, figure }) => `${subject} ${figure}`).sort(), wanted.sort());
-  for (const { subject, figure, value = 0, operations = 0, daemonSeconds = -1 } of report.samples)
+  for (const { subject, figure, value = 0, operations = 0, daemonSeconds = -1 } of report.samples) {
     t.ok(value > 0 && operations > 0 && daemonSeconds >= 0, `${subject} ${figure}`);
+  }
   const create = report.samples.find(({ subject, figure }) => subject === 'ostraka' && figure === 'create');
   t.ok((create?.daemonSeconds ?? 0) > 0, 'a create costs the daemon something');
   t.match(stdout, /^\| big write, fsync, MB\/s .*\n/m);
   t.match(stdout, /^\| create \+ 4K \+ close: each .*\n/m);
   const drawn = await readFile(svg, 'utf8');
   t.match(drawn, /<\/svg>\n$/);
-  t.equal(report.command, 'npm run bench -- --tiny --images ' + join(folder, 'tmp') + ' --degraded --subjects ostraka,null,ext4');
+  t.equal(
+    report.command,
+    'npm run bench -- --tiny --images ' + join(folder, 'tmp') + ' --degraded --subjects ostraka,null,ext4',
+  );
   const again = await bench(folder, '--from', join(folder, 'report.json'), '--picture', svg);
   t.equal(again.stdout, stdout, 'the same again from the JSON');
   t.equal(await readFile(svg, 'utf8'), drawn);
@@ -159,10 +186,14 @@ t.test('words that it does not know, subjects that are not here', { skip: longOn
 
 t.test('killed, it leaves nothing behind', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
-  const child = spawn(process.execPath, [...command(folder), '--only', 'fsync', '--rounds', '1000', '--subjects', 'ostraka,ext4'], {
-    stdio: ['ignore', 'ignore', 'pipe'],
-    env: { ...process.env, TMPDIR: join(folder, 'tmp') },
-  });
+  const child = spawn(
+    process.execPath,
+    [...command(folder), '--only', 'fsync', '--rounds', '1000', '--subjects', 'ostraka,ext4'],
+    {
+      stdio: ['ignore', 'ignore', 'pipe'],
+      env: { ...process.env, TMPDIR: join(folder, 'tmp') },
+    },
+  );
   t.teardown(() => child.kill('SIGKILL'));
   let said = '';
   child.stderr.setEncoding('utf8').on('data', (text: string) => (said += text));

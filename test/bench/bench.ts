@@ -1,7 +1,7 @@
 /**
- * `npm run bench` compares Ostraka with other file systems on the same workloads in one run (see README.md). It sets up the subjects,
- * alternates between them in each round of each group, and tears them down. It prints tables, writes JSON and an optional chart, and exits
- * with 1 if a step failed.
+ * `npm run bench` compares Ostraka with other file systems on the same workloads in one run (see README.md). It sets up
+ * the subjects, alternates between them in each round of each group, and tears them down. It prints tables, writes JSON
+ * and an optional chart, and exits with 1 if a step failed.
  */
 import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { cpus, release, tmpdir, totalmem } from 'node:os';
@@ -67,14 +67,22 @@ function say(line: string): void {
 
 /** Groups with the steps that were asked for, and those that these need. */
 function chosenGroups(): Group[] {
-  const usual = groups.filter(({ name, losesDisks }) => losesDisks !== true && (name === 'streams' || !options.rotating));
+  const usual = groups.filter(
+    ({ name, losesDisks }) => losesDisks !== true && (name === 'streams' || !options.rotating),
+  );
   const asked = new Set(options.only?.split(',') ?? usual.map(({ name }) => name));
   if (options.degraded) asked.add('degraded');
   const known = new Set(groups.flatMap(({ name, steps }) => [name, ...steps.map(({ figure }) => figure)]));
-  for (const word of asked) if (!known.has(word)) throw new Error(`no such group or figure: ${word} (there are ${[...known].join(', ')})`);
+  for (const word of asked) {
+    if (!known.has(word)) throw new Error(`no such group or figure: ${word} (there are ${[...known].join(', ')})`);
+  }
   return groups.flatMap((group) => {
-    const wanted = new Set(group.steps.map(({ figure }) => figure).filter((figure) => asked.has(group.name) || asked.has(figure)));
-    for (const { figure, needs } of [...group.steps].reverse()) if (wanted.has(figure) && needs !== undefined) wanted.add(needs);
+    const wanted = new Set(
+      group.steps.map(({ figure }) => figure).filter((figure) => asked.has(group.name) || asked.has(figure)),
+    );
+    for (const { figure, needs } of [...group.steps].reverse()) {
+      if (wanted.has(figure) && needs !== undefined) wanted.add(needs);
+    }
     return wanted.size === 0 ? [] : [{ ...group, steps: group.steps.filter(({ figure }) => wanted.has(figure)) }];
   });
 }
@@ -103,7 +111,7 @@ class Runner {
     const client = await buildClient(this.#root, options.compressible);
     const tree = await makeTree(this.#root, sizes[size].treeFiles);
     await this.#bringUp();
-    for (let round = 1; round <= rounds; round++)
+    for (let round = 1; round <= rounds; round++) {
       for (const [g, group] of chosen.entries()) {
         say(`${new Date().toISOString().slice(11, 19)} round ${round} of ${rounds}: ${group.name}`);
         for (const subject of rotated(this.#subjects, round + g)) {
@@ -115,6 +123,7 @@ class Runner {
           if (group.losesDisks === true) await this.#renew(subject);
         }
       }
+    }
     for (const subject of this.#subjects) await this.#attempt(`${subject.name} down`, () => subject.down());
     const report: Report = {
       format: REPORT_FORMAT,
@@ -181,7 +190,9 @@ class Runner {
 /** How to do the same again; without where results went. */
 function commandLine(): string {
   const words = process.argv.slice(2);
-  const kept = words.filter((word, i) => !/^--(json|picture)$/.test(word) && !/^--(json|picture)$/.test(words[i - 1] ?? ''));
+  const kept = words.filter(
+    (word, i) => !/^--(json|picture)$/.test(word) && !/^--(json|picture)$/.test(words[i - 1] ?? ''),
+  );
   return ['npm run bench', ...(kept.length > 0 ? ['--', ...kept] : [])].join(' ');
 }
 
@@ -204,25 +215,33 @@ async function show(report: Report): Promise<void> {
 async function main(): Promise<void> {
   if (options.help) return void process.stdout.write(HELP);
   if (options.from !== undefined) return show(JSON.parse(await readFile(options.from, 'utf8')) as Report);
-  if (process.geteuid?.() !== 0) throw new Error('the benchmark drops caches, mounts and uses loop devices: it needs root');
-  if (options.rotating && options.folders) throw new Error('--rotating needs loop devices, so it cannot be used with --folders');
+  if (process.geteuid?.() !== 0) {
+    throw new Error('the benchmark drops caches, mounts and uses loop devices: it needs root');
+  }
+  if (options.rotating && options.folders) {
+    throw new Error('--rotating needs loop devices, so it cannot be used with --folders');
+  }
   const chosen = chosenGroups();
-  const images = await mkdtemp(join(options.images ?? (options.rotating ? '/dev/shm' : '/var/tmp'), 'ostraka-bench-images-'));
+  const images = await mkdtemp(
+    join(options.images ?? (options.rotating ? '/dev/shm' : '/var/tmp'), 'ostraka-bench-images-'),
+  );
   const root = await mkdtemp(join(tmpdir(), 'ostraka-bench-'));
   const janitor = new Janitor();
   janitor.watch(root, images);
-  for (const signal of ['SIGINT', 'SIGTERM'] as const)
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.once(signal, () => {
       say(`${signal}: cleaning up`);
       void janitor.finish().then(() => process.exit(130));
     });
+  }
   try {
     const { report, failures } = await new Runner(root, images).run(chosen);
     await save(options.json, JSON.stringify(report, undefined, 1) + '\n');
     await show(report);
     const broken = report.samples.filter(({ error }) => error !== undefined);
-    for (const { subject, figure, round, error } of broken)
+    for (const { subject, figure, round, error } of broken) {
       process.stdout.write(`failed: ${subject}, ${figure}, round ${round}: ${error ?? ''}\n`);
+    }
     if (broken.length + failures.length > 0) process.exitCode = 1;
   } finally {
     await janitor.finish();

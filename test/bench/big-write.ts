@@ -1,7 +1,7 @@
 /**
- * `npm run bench:write` shows where the CPU time of a large write goes. It writes and syncs the same amount of data to Ostraka, to the null
- * file system on the same FUSE channel, and directly to the disks (six files of a quarter each), and also encodes it. It prints CPU seconds
- * and Ostraka's overhead over the sum of those parts.
+ * `npm run bench:write` shows where the CPU time of a large write goes. It writes and syncs the same amount of data to
+ * Ostraka, to the null file system on the same FUSE channel, and directly to the disks (six files of a quarter each),
+ * and also encodes it. It prints CPU seconds and Ostraka's overhead over the sum of those parts.
  *
  * `--svg FILE` draws a flame graph of the daemon, which needs perf (Debian package linux-perf).
  */
@@ -70,7 +70,19 @@ async function draw(ostraka: Ostraka, client: string, root: string, file: string
   if (why !== undefined) throw new Error(why);
   const pids = await ostraka.pids();
   const data = join(root, 'perf.data');
-  const args = ['record', '-q', '-e', 'cpu-clock', '-F', String(SAMPLES_PER_SECOND), '-g', '-p', pids.join(), '-o', data];
+  const args = [
+    'record',
+    '-q',
+    '-e',
+    'cpu-clock',
+    '-F',
+    String(SAMPLES_PER_SECOND),
+    '-g',
+    '-p',
+    pids.join(),
+    '-o',
+    data,
+  ];
   const perf = spawn('perf', args, { stdio: 'ignore' });
   const ended = new Promise((resolve) => perf.once('close', resolve));
   await sleep(1000);
@@ -114,7 +126,11 @@ async function main(): Promise<void> {
       encode: [] as number[],
       files: [] as number[],
     };
-    const write = async (folder: string, pids: readonly number[], size: number): Promise<{ own: number; daemons: number }> => {
+    const write = async (
+      folder: string,
+      pids: readonly number[],
+      size: number,
+    ): Promise<{ own: number; daemons: number }> => {
       const path = join(folder, 'big-write');
       const before = await processorSeconds(pids);
       const { clientSeconds } = await measure(client, [], LIMIT_SECONDS, ['write', path, String(size)]);
@@ -155,7 +171,10 @@ async function main(): Promise<void> {
     await ostraka.down();
     await nothing.down();
     await mkdir(join(json, '..'), { recursive: true });
-    await writeFile(json, JSON.stringify({ when: new Date().toISOString(), mebibytes, seconds, ratio }, undefined, 1) + '\n');
+    await writeFile(
+      json,
+      JSON.stringify({ when: new Date().toISOString(), mebibytes, seconds, ratio }, undefined, 1) + '\n',
+    );
   } finally {
     await janitor.finish();
   }

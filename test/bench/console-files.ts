@@ -1,6 +1,7 @@
 /**
- * `npm run bench:console` fills one directory, restarts the daemon, and measures how long the console takes to open that directory: the
- * request alone, and in Chromium from the click to the rows on the screen. A small directory is measured for comparison.
+ * `npm run bench:console` fills one directory, restarts the daemon, and measures how long the console takes to open
+ * that directory: the request alone, and in Chromium from the click to the rows on the screen. A small directory is
+ * measured for comparison.
  */
 import { closeSync, mkdirSync, openSync } from 'node:fs';
 import { parseArgs } from 'node:util';
@@ -45,7 +46,10 @@ try {
   }
   await pool.ostraka(['snapshot', 'create', pool.name, 'past']);
   await pool.remount();
-  const browser = await chromium.launch({ executablePath: options.chromium, args: ['--disable-background-networking'] });
+  const browser = await chromium.launch({
+    executablePath: options.chromium,
+    args: ['--disable-background-networking'],
+  });
   cleanUps.unshift(() => browser.close());
   const page = await browser.newPage();
   await page.goto(((await pool.json(['console', 'login', pool.name])) as { url: string }).url);
@@ -57,12 +61,18 @@ try {
       await page.locator(`a[href="#/files/${folder}"]`).waitFor();
       return Number(await page.evaluate(timeClick(folder)));
     });
-    const queries = { 'first page': {}, 'later page': { after: 'file-7' }, filter: { prefix: 'file-99' }, snapshot: { snapshot: 'past' } };
-    for (const [name, query] of Object.entries(queries))
+    const queries = {
+      'first page': {},
+      'later page': { after: 'file-7' },
+      filter: { prefix: 'file-99' },
+      snapshot: { snapshot: 'past' },
+    };
+    for (const [name, query] of Object.entries(queries)) {
       await report(
         `${count} files, ${name}`,
         timed(() => files.list(folder, query)),
       );
+    }
   }
 } finally {
   for (const cleanUp of cleanUps) await cleanUp();

@@ -1,10 +1,11 @@
 /**
- * `npm run bench:durability [-- --quick] [--heal-only]` measures the 99th percentile latency of 4 KiB reads that reach the daemon and of
- * creating a 4 KiB file, alternately with and without a scrub. It also compares the rebuild rate of a lost disk with the write rate of one
- * disk (heal.ts). The pool uses six directories on one real disk, and the figures are printed and written to bench-results/durability.json.
+ * `npm run bench:durability [-- --quick] [--heal-only]` measures the 99th percentile latency of 4 KiB reads that reach
+ * the daemon and of creating a 4 KiB file, alternately with and without a scrub. It also compares the rebuild rate of a
+ * lost disk with the write rate of one disk (heal.ts). The pool uses six directories on one real disk, and the figures
+ * are printed and written to bench-results/durability.json.
  *
- * With `--rotating [--checkout DIRECTORY]` it measures scrub, heal and drain on an aged pool instead (aged-pool.ts). With
- * `--rotating --users` it measures scrub and drain beside light and heavy readers on such a pool (paced-jobs.ts).
+ * With `--rotating [--checkout DIRECTORY]` it measures scrub, heal and drain on an aged pool instead (aged-pool.ts).
+ * With `--rotating --users` it measures scrub and drain beside light and heavy readers on such a pool (paced-jobs.ts).
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -39,9 +40,13 @@ async function dataOf(pool: TestPool, verb: string): Promise<{ state: string; do
 async function onDirectories(t: Teardown): Promise<object> {
   const pool = await TestPool.create(t);
   await pool.mount();
-  await run('dd', ['if=/dev/urandom', `of=${pool.at('big')}`, 'bs=1M', `count=${bigMiB}`, 'conv=fsync', 'status=none'], {
-    limitMs: 600_000,
-  });
+  await run(
+    'dd',
+    ['if=/dev/urandom', `of=${pool.at('big')}`, 'bs=1M', `count=${bigMiB}`, 'conv=fsync', 'status=none'],
+    {
+      limitMs: 600_000,
+    },
+  );
   const without: Sample = { readMs: [], createMs: [] };
   const under: Sample = { readMs: [], createMs: [] };
   let scrubbedBytes = 0;
@@ -109,7 +114,11 @@ async function onRotatingDisks(t: Teardown): Promise<object> {
   return { jobs };
 }
 
-const report = { when: new Date().toISOString(), bigMiB, ...(await withTeardown(values.rotating ? onRotatingDisks : onDirectories)) };
+const report = {
+  when: new Date().toISOString(),
+  bigMiB,
+  ...(await withTeardown(values.rotating ? onRotatingDisks : onDirectories)),
+};
 const results = join(packageRoot, 'bench-results');
 await mkdir(results, { recursive: true });
 await writeFile(join(results, 'durability.json'), JSON.stringify(report, null, 1) + '\n');

@@ -1,7 +1,7 @@
 /**
- * Compares the encoding speed of a call from TypeScript with that of a direct ISA-L call in the same process (4+2, shards of 1 MiB). The
- * two alternate and their medians are compared, so a busy machine slows both. The figures are printed and written to
- * bench-results/encode.json.
+ * Compares the encoding speed of a call from TypeScript with that of a direct ISA-L call in the same process (4+2,
+ * shards of 1 MiB). The two alternate and their medians are compared, so a busy machine slows both. The figures are
+ * printed and written to bench-results/encode.json.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** `npm run bench:flood` measures a legitimate client, the mount and the daemon's memory, with and without a flood of the S3 server. */
+/**
+ * `npm run bench:flood` measures a legitimate client, the mount and the daemon's memory, with and without a flood of
+ * the S3 server.
+ */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
@@ -37,7 +40,7 @@ function percentile(values: readonly number[], share: number): number {
 /** Returns the certificate. */
 async function enableTls(s3: S3Pool): Promise<Buffer> {
   const cert = join(s3.pool.root, 's3.crt');
-const key = join(s3.pool.root, 's3.key');
+  const key = join(s3.pool.root, 's3.key');
   const request =
     'req -x509 -nodes -days 2 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=flood -addext subjectAltName=IP:127.0.0.1';
   await run('openssl', [...request.split(' '), '-out', cert, '-keyout', key]);
@@ -57,7 +60,11 @@ async function busyKey(s3: S3Pool, ca: Buffer | undefined): Promise<FloodSize> {
     return pathOf(await getSignedUrl(client, new GetObjectCommand({ Bucket, Key })));
   };
   const upload = pathOf(await getSignedUrl(client, new PutObjectCommand({ Bucket, Key: 'upload' })));
-  return { slow: 0, senders: 0, busy: { small: await stored('small', 4096), large: await stored('large', 64 * MiB), upload } };
+  return {
+    slow: 0,
+    senders: 0,
+    busy: { small: await stored('small', 4096), large: await stored('large', 64 * MiB), upload },
+  };
 }
 
 async function measure(t: Teardown): Promise<unknown> {
@@ -69,23 +76,34 @@ async function measure(t: Teardown): Promise<unknown> {
     for (const endMs = performance.now() + 1000 * seconds; performance.now() < endMs;) await legitimate.round(timings);
   };
   const quiet = noTimings();
-const flooded = noTimings();
+  const flooded = noTimings();
   await work(WARM_UP_SECONDS, noTimings());
   await work(options.seconds / 2, quiet);
   const quietBytes = (await s3.pool.memory()).peakBytes;
   const flood = await Flood.start(t, s3, size);
   await work(options.seconds, flooded);
   const counts = await flood.counts();
-const load = (await s3.status()).s3?.load;
+  const load = (await s3.status()).s3?.load;
   await flood.stop();
-  await until('the connections are closed', async () => ((await s3.status()).s3?.load?.connections ?? Infinity) < 10, 120_000);
+  await until(
+    'the connections are closed',
+    async () => ((await s3.status()).s3?.load?.connections ?? Infinity) < 10,
+    120_000,
+  );
   await work(options.seconds / 2, quiet);
   const { peakBytes } = await s3.pool.memory();
 
   const latencies = ACTORS.map((actor) => {
     const both = (share: number): number[] => [quiet, flooded].map((timings) => percentile(timings[actor], share));
     const [quietMs = NaN, floodedMs = NaN] = both(0.99);
-    return { actor, operations: flooded[actor].length, mediansMs: both(0.5), quietMs, floodedMs, ratio: floodedMs / quietMs };
+    return {
+      actor,
+      operations: flooded[actor].length,
+      mediansMs: both(0.5),
+      quietMs,
+      floodedMs,
+      ratio: floodedMs / quietMs,
+    };
   });
   const rows = latencies.map(({ actor, operations, mediansMs, quietMs, floodedMs, ratio }) => [
     actor,
@@ -93,7 +111,10 @@ const load = (await s3.status()).s3?.load;
     ...[...mediansMs, quietMs, floodedMs, ratio].map((value) => value.toFixed(2)),
   ]);
   const lines = [
-    markdownTable(['ms', 'operations', 'median quiet', 'median flooded', 'p99 quiet', 'p99 flooded', 'p99 ratio'], rows),
+    markdownTable(
+      ['ms', 'operations', 'median quiet', 'median flooded', 'p99 quiet', 'p99 flooded', 'p99 ratio'],
+      rows,
+    ),
     `The daemon's peak memory was ${Math.round(quietBytes / MiB)} MiB before the flood, and ${Math.round(peakBytes / MiB)} MiB with it.`,
     `The flood opened ${counts.opened} connections, and got these answers: ${JSON.stringify(counts.answers)}`,
     `At its end the server had ${load?.connections} connections and ${load?.requests} requests in flight.`,

@@ -1,7 +1,8 @@
 /**
- * Compares the rebuild rate of a lost disk with the write rate of one disk. Each round writes and syncs a file as large as the data to
- * rebuild, and then replaces a disk of the pool with an empty one on the same device. The rate covers the time from the start of the
- * rebuild until it is durable; the total time, which includes moving votes and the final count, is reported separately.
+ * Compares the rebuild rate of a lost disk with the write rate of one disk. Each round writes and syncs a file as large
+ * as the data to rebuild, and then replaces a disk of the pool with an empty one on the same device. The rate covers
+ * the time from the start of the rebuild until it is durable; the total time, which includes moving votes and the final
+ * count, is reported separately.
  */
 import { mkdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -33,9 +34,15 @@ interface Rebuilt {
   readonly ms: number;
 }
 
-/** Looks on until `done`; what the first run of heal rebuilt, from its begin until it counts, which is when all is durable. */
+/**
+ * Looks on until `done`; what the first run of heal rebuilt, from its begin until it counts, which is when all is
+ * durable.
+ */
 async function watch(pool: TestPool, done: () => boolean): Promise<Rebuilt> {
-  const client = must(await ControlClient.connect(join(must(pool.env.OSTRAKA_RUN_DIR, 'set'), `${pool.name}.sock`)), 'it is mounted');
+  const client = must(
+    await ControlClient.connect(join(must(pool.env.OSTRAKA_RUN_DIR, 'set'), `${pool.name}.sock`)),
+    'it is mounted',
+  );
   let begin: number | undefined;
   let end: number | undefined;
   let bytes = 0;
@@ -51,10 +58,15 @@ async function watch(pool: TestPool, done: () => boolean): Promise<Rebuilt> {
   return { bytes, ms: must(end, 'it was seen to end') - must(begin, 'it was seen at work') };
 }
 
-/** Content like that of records, which nothing between here and the platters can make smaller. In memory, so that reading it costs little. */
+/**
+ * Content like that of records, which nothing between here and the platters can make smaller. In memory, so that
+ * reading it costs little.
+ */
 async function randomSource(bytes: number): Promise<string> {
   const path = `/dev/shm/ostraka-bench-${process.pid}`;
-  await run('dd', ['if=/dev/urandom', `of=${path}`, 'bs=1M', `count=${Math.ceil(bytes / MiB)}`, 'status=none'], { limitMs: 600_000 });
+  await run('dd', ['if=/dev/urandom', `of=${path}`, 'bs=1M', `count=${Math.ceil(bytes / MiB)}`, 'status=none'], {
+    limitMs: 600_000,
+  });
   return path;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Measures the main-thread cost of a create transaction (six reads and five writes) on the SQLite working replica, and how fast a durable
- * replica follows. The log is a test double, so the copy into the journal is not included. Run it with `node dist/test/bench/index.js
- * [creates]`.
+ * Measures the main-thread cost of a create transaction (six reads and five writes) on the SQLite working replica, and
+ * how fast a durable replica follows. The log is a test double, so the copy into the journal is not included. Run it
+ * with `node dist/test/bench/index.js [creates]`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -31,7 +31,9 @@ const DATA = 4;
 const inode = (number: number): Buffer => keyOf(INODE).number(number).end();
 
 function report(what: string, sinceMs: number, count: number): void {
-  process.stdout.write(`${what.padEnd(48)} ${(((performance.now() - sinceMs) * 1000) / count).toFixed(1).padStart(8)} µs each\n`);
+  process.stdout.write(
+    `${what.padEnd(48)} ${(((performance.now() - sinceMs) * 1000) / count).toFixed(1).padStart(8)} µs each\n`,
+  );
 }
 
 /** Five voters that follow in step, as those of a 4+2 pool do, in batches as the log gives them. */
@@ -63,7 +65,12 @@ async function five(entries: readonly LogEntry[], bytesMax: number): Promise<voi
 }
 
 try {
-  const working = await openWorkingReplica({ directory: join(folder, 'state'), bootId: 'b', clock: systemClock, log: silent });
+  const working = await openWorkingReplica({
+    directory: join(folder, 'state'),
+    bootId: 'b',
+    clock: systemClock,
+    log: silent,
+  });
   await working.rebuildFrom(undefined);
   const log = new FakeLog(working);
   const store = createIndexStore(log, working);
@@ -100,12 +107,13 @@ try {
     for (let i = 0; i < creates; i++) await store.get(inode(base + 1000 + ((i * 7919) % creates)));
     report('get', start, creates);
     start = performance.now();
-    for (let i = 0; i < 1000; i++)
+    for (let i = 0; i < 1000; i++) {
       await store.scan(
         keyOf(ENTRY)
           .number(1 + (i % 50))
           .range(100),
       );
+    }
     report('scan of 100 rows', start, 1000);
     // Renumber the entries, because a new replica has nothing that they could follow.
     const entries: LogEntry[] = [];

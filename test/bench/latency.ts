@@ -1,8 +1,8 @@
 /**
- * `npm run bench:latency [-- --quick] [--only write,scrub] [--json FILE]` measures the 99th percentile latency of a 4 KiB read and of creating a 4 KiB file on
- * an idle pool and during a large write, a scrub, a heal and a collection. It also reports how long the daemon's event loop was blocked,
- * from the histogram that `status --verbose` shows. The pool uses six directories on one real disk, and the figures are printed and written
- * to bench-results/latency.json.
+ * `npm run bench:latency [-- --quick] [--only write,scrub] [--json FILE]` measures the 99th percentile latency of a 4
+ * KiB read and of creating a 4 KiB file on an idle pool and during a large write, a scrub, a heal and a collection. It
+ * also reports how long the daemon's event loop was blocked, from the histogram that `status --verbose` shows. The pool
+ * uses six directories on one real disk, and the figures are printed and written to bench-results/latency.json.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -32,7 +32,10 @@ const bigMiB = values.quick ? 256 : 2048;
 const turns = Number(values.turns ?? (values.quick ? 1 : 4));
 const TURN_MS = values.quick ? 1500 : 8000;
 
-/** Background work of a pool. It lasts until `end` resolves, and the measurement stops early when `goesOn` returns false. */
+/**
+ * Background work of a pool. It lasts until `end` resolves, and the measurement stops early when `goesOn` returns
+ * false.
+ */
 interface Burden {
   readonly goesOn?: () => boolean;
   readonly writtenBytes?: () => Promise<number>;
@@ -42,7 +45,9 @@ interface Burden {
 const nothing: Burden = { end: () => Promise.resolve() };
 
 async function dd(pool: TestPool, name: string, mib: number): Promise<void> {
-  await run('dd', ['if=/dev/urandom', `of=${pool.at(name)}`, 'bs=1M', `count=${mib}`, 'conv=fsync', 'status=none'], { limitMs: 600_000 });
+  await run('dd', ['if=/dev/urandom', `of=${pool.at(name)}`, 'bs=1M', `count=${mib}`, 'conv=fsync', 'status=none'], {
+    limitMs: 600_000,
+  });
 }
 
 function bigWrite(pool: TestPool): Burden {
@@ -51,7 +56,14 @@ function bigWrite(pool: TestPool): Burden {
   let files = 0;
   const write = async (): Promise<void> => {
     while (!over) {
-      const args = ['if=/dev/zero', `of=${pool.at('written')}`, 'bs=1M', `count=${bigMiB}`, 'conv=fsync', 'status=none'];
+      const args = [
+        'if=/dev/zero',
+        `of=${pool.at('written')}`,
+        'bs=1M',
+        `count=${bigMiB}`,
+        'conv=fsync',
+        'status=none',
+      ];
       writer = spawn('dd', args, { stdio: 'ignore' });
       await once(writer, 'exit');
       files++;
@@ -132,7 +144,9 @@ class LoopTicks {
 
   /** Adds those that a report tells of, or takes them away. */
   add({ loop_delay, loop_stalls }: Required<FrontEndReport>, sign: 1 | -1): void {
-    for (const [at, count] of loop_delay.histogram.entries()) this.#buckets[at] = (this.#buckets[at] ?? 0) + sign * count;
+    for (const [at, count] of loop_delay.histogram.entries()) {
+      this.#buckets[at] = (this.#buckets[at] ?? 0) + sign * count;
+    }
     this.#stalls += sign * loop_stalls.count;
     this.#ownStalls += sign * loop_stalls.own;
   }
@@ -153,10 +167,14 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
   const pool = await TestPool.create({ teardown: (action) => void teardowns.push(action) });
   await pool.mount();
   await dd(pool, 'big', bigMiB);
-  const chosen = Object.entries(burdens).filter(([name]) => values.only?.split(',').some((word) => name.endsWith(word)) ?? true);
-  const found = new Map(chosen.map(([name]) => [name, { sample: { readMs: [], createMs: [] }, loop: new LoopTicks() }]));
+  const chosen = Object.entries(burdens).filter(
+    ([name]) => values.only?.split(',').some((word) => name.endsWith(word)) ?? true,
+  );
+  const found = new Map(
+    chosen.map(([name]) => [name, { sample: { readMs: [], createMs: [] }, loop: new LoopTicks() }]),
+  );
   const writeRates: number[] = [];
-  for (let turn = 0; turn < turns; turn++)
+  for (let turn = 0; turn < turns; turn++) {
     for (const [name, begin] of chosen) {
       process.stderr.write(`turn ${turn + 1} of ${turns}: ${name}\n`);
       const { sample, loop } = must(found.get(name), 'made above');
@@ -164,10 +182,13 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
       loop.add(await frontEnd(pool), -1);
       const [startMs, startBytes = 0] = [performance.now(), await burden.writtenBytes?.()];
       await load(pool, sample, `turn-${name}-${turn}`, TURN_MS, burden.goesOn);
-      if (burden.writtenBytes) writeRates.push(((await burden.writtenBytes()) - startBytes) / (performance.now() - startMs) / 1000);
+      if (burden.writtenBytes) {
+        writeRates.push(((await burden.writtenBytes()) - startBytes) / (performance.now() - startMs) / 1000);
+      }
       loop.add(await frontEnd(pool), 1);
       await burden.end();
     }
+  }
   await pool.unmount();
   const rows = [...found].map(([under, { sample, loop }]) => ({
     under,
@@ -180,13 +201,20 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
   const heads = ['under', 'read 4 KiB, ms: p50', 'p99', 'create 4 KiB, ms: p50', 'p99', 'samples', ...ofLoop];
   const cells = rows.map(({ under, samples, readMs, createMs, loop }) => {
     const times = [readMs.p50, readMs.p99, createMs.p50, createMs.p99].map((ms) => ms.toFixed(2));
-    return [under, ...times, samples, loop.count, loop.stalls, loop.ownStalls, `< ${Math.ceil(loop.belowMs)}`].map(String);
+    return [under, ...times, samples, loop.count, loop.stalls, loop.ownStalls, `< ${Math.ceil(loop.belowMs)}`].map(
+      String,
+    );
   });
   process.stdout.write(markdownTable(heads, cells));
-  if (writeRates.length > 0) process.stdout.write(`\nThe big write, MB/s: ${writeRates.map((rate) => rate.toFixed(0)).join(', ')}\n`);
+  if (writeRates.length > 0) {
+    process.stdout.write(`\nThe big write, MB/s: ${writeRates.map((rate) => rate.toFixed(0)).join(', ')}\n`);
+  }
   const results = values.json ?? join(packageRoot, 'bench-results', 'latency.json');
   await mkdir(dirname(results), { recursive: true });
-  await writeFile(results, JSON.stringify({ when: new Date().toISOString(), bigMiB, turns, rows, writeRates }, null, 1) + '\n');
+  await writeFile(
+    results,
+    JSON.stringify({ when: new Date().toISOString(), bigMiB, turns, rows, writeRates }, null, 1) + '\n',
+  );
 }
 
 const teardowns: (() => Promise<void> | void)[] = [];

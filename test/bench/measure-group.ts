@@ -1,4 +1,7 @@
-/** Runs one group of steps on one subject, and records each step's result or failure and its cost to the subject's daemons. */
+/**
+ * Runs one group of steps on one subject, and records each step's result or failure and its cost to the subject's
+ * daemons.
+ */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sleep } from '../support/pool.js';
@@ -7,7 +10,15 @@ import { measure, type Measurement } from './workloads/client.js';
 import { countsSince, type DiskCounts } from './subjects/rotating.js';
 import type { Subject } from './subjects/subject.js';
 import type { Tree } from './workloads/tree-input.js';
-import { dropKernelCaches, freshFolder, valueOf, type Bench, type Group, type Sizes, type Step } from './workloads/workloads.js';
+import {
+  dropKernelCaches,
+  freshFolder,
+  valueOf,
+  type Bench,
+  type Group,
+  type Sizes,
+  type Step,
+} from './workloads/workloads.js';
 
 /** One step on one subject in one round. */
 export interface Sample {
@@ -82,7 +93,11 @@ export async function rest(pids: readonly number[], leastMs: number): Promise<vo
   }
 }
 
-async function measureStep(step: Step, bench: Bench, conditions: Conditions): Promise<Omit<Sample, 'subject' | 'round' | 'figure'>> {
+async function measureStep(
+  step: Step,
+  bench: Bench,
+  conditions: Conditions,
+): Promise<Omit<Sample, 'subject' | 'round' | 'figure'>> {
   const counts = async (): Promise<DiskCounts[]> => (await bench.subject.diskCounts?.()) ?? [];
   let before = await counts();
   const found = await step.run({
@@ -100,7 +115,15 @@ async function measureStep(step: Step, bench: Bench, conditions: Conditions): Pr
   const operations = step.operations?.(bench) ?? found.operations;
   const cut = found.operations < asked && seconds > conditions.limitSeconds * 0.95;
   const disks = before.length === 0 ? {} : { disks: countsSince(before, await counts()) };
-  const sample = { value: valueOf(step, found), operations, seconds, clientSeconds, daemonSeconds, afterSeconds, ...disks };
+  const sample = {
+    value: valueOf(step, found),
+    operations,
+    seconds,
+    clientSeconds,
+    daemonSeconds,
+    afterSeconds,
+    ...disks,
+  };
   return cut ? { ...sample, partial: `${found.operations} of ${asked}` } : sample;
 }
 
@@ -135,13 +158,18 @@ export async function measureGroup(subject: Subject, group: Group, conditions: C
             }))
           : { error: `left out: ${failed.figure} failed` };
       samples.push({ subject: subject.name, figure: step.figure, round, ...outcome });
-      const shown = outcome.value === undefined ? `FAILED: ${outcome.error ?? ''}` : `${outcome.value.toPrecision(4)} ${step.unit}`;
-      say(`  ${subject.name.padEnd(12)} ${step.figure.padEnd(16)} ${shown}${outcome.partial === undefined ? '' : ` (${outcome.partial})`}`);
+      const shown =
+        outcome.value === undefined ? `FAILED: ${outcome.error ?? ''}` : `${outcome.value.toPrecision(4)} ${step.unit}`;
+      say(
+        `  ${subject.name.padEnd(12)} ${step.figure.padEnd(16)} ${shown}${outcome.partial === undefined ? '' : ` (${outcome.partial})`}`,
+      );
     }
   } catch (thrown) {
     // What every step of the group needs is not there.
     const error = thrown instanceof Error ? thrown.message : String(thrown);
-    for (const { figure } of group.steps.slice(samples.length)) samples.push({ subject: subject.name, figure, round, error });
+    for (const { figure } of group.steps.slice(samples.length)) {
+      samples.push({ subject: subject.name, figure, round, error });
+    }
     say(`  ${subject.name}: ${error}`);
   }
   await run('rm', ['-rf', folder], { mayFail: true, limitMs: 300_000 }).catch(() => undefined);

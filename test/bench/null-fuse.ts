@@ -1,7 +1,7 @@
 /**
- * Measures the FUSE channel alone and the fuse-native binding. A child process mounts an in-memory namespace (null-namespace.ts), and the
- * figures are printed and written to bench-results/null-fuse.json. With `--serve` it only mounts the namespace, for use by the main
- * benchmark.
+ * Measures the FUSE channel alone and the fuse-native binding. A child process mounts an in-memory namespace
+ * (null-namespace.ts), and the figures are printed and written to bench-results/null-fuse.json. With `--serve` it only
+ * mounts the namespace, for use by the main benchmark.
  *
  *   node null-fuse.js [MiB of the large file, default 512] [small files, default 5000]
  */
@@ -102,9 +102,13 @@ function measure(folder: string, mebibytes: number, files: number): Record<strin
 
 async function run(variant: Variant, mebibytes: number, files: number): Promise<Record<string, number>> {
   const folder = mkdtempSync(join(tmpdir(), 'ostraka-null-'));
-  const child = spawn(process.execPath, [...process.execArgv, fileURLToPath(import.meta.url), '--serve', folder, JSON.stringify(variant)], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
+  const child = spawn(
+    process.execPath,
+    [...process.execArgv, fileURLToPath(import.meta.url), '--serve', folder, JSON.stringify(variant)],
+    {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    },
+  );
   const exited = new Promise((resolve) => child.once('exit', resolve));
   try {
     const ready = await Promise.race([
@@ -135,5 +139,8 @@ if (process.argv[2] === '--serve') {
     console.log(variant.name, results[variant.name]);
   }
   mkdirSync(join(packageRoot, 'bench-results'), { recursive: true });
-  writeFileSync(join(packageRoot, 'bench-results', 'null-fuse.json'), `${JSON.stringify({ mebibytes, files, results }, undefined, 2)}\n`);
+  writeFileSync(
+    join(packageRoot, 'bench-results', 'null-fuse.json'),
+    `${JSON.stringify({ mebibytes, files, results }, undefined, 2)}\n`,
+  );
 }

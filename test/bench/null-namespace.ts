@@ -1,6 +1,6 @@
 /**
- * Provides an in-memory namespace that costs almost nothing, for measuring the FUSE channel alone. Files keep their content up to a size
- * limit and read as zeros beyond it.
+ * Provides an in-memory namespace that costs almost nothing, for measuring the FUSE channel alone. Files keep their
+ * content up to a size limit and read as zeros beyond it.
  */
 import { MiB } from '../../src/base/limits.js';
 import { MemoryNamespace } from '../frontend/memory-namespace.js';
@@ -23,7 +23,9 @@ export class NullNamespace extends MemoryNamespace {
   }
 
   async #grow(ino: number, end: number): Promise<void> {
-    if (end > (this.#large.get(ino) ?? 0)) await this.setattr(ino, { size: Math.max(end, (await this.getattr(ino)).size) });
+    if (end > (this.#large.get(ino) ?? 0)) {
+      await this.setattr(ino, { size: Math.max(end, (await this.getattr(ino)).size) });
+    }
   }
 
   override async setattr(ino: number, change: AttributeChange): Promise<Attributes> {

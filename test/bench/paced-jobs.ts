@@ -1,6 +1,7 @@
 /**
- * Measures how scrub and drain share an aged pool of rotating disks with its users: each job alone, beside a light reader, and beside
- * readers that never pause. The readers fetch random blocks of 4 KiB from the large files, and bypass the kernel's cache.
+ * Measures how scrub and drain share an aged pool of rotating disks with its users: each job alone, beside a light
+ * reader, and beside readers that never pause. The readers fetch random blocks of 4 KiB from the large files, and
+ * bypass the kernel's cache.
  */
 import { constants } from 'node:fs';
 import { open, readdir, stat } from 'node:fs/promises';
@@ -80,13 +81,24 @@ async function beside(
   const readsPerSecond = (1000 * latencies.length) / (performance.now() - beganMs);
   await reading;
   for (const handle of handles) await handle.close();
-  return { users: users.name, jobMBps, readsPerSecond, medianMs: percentile(latencies, 0.5), p99Ms: percentile(latencies, 0.99) };
+  return {
+    users: users.name,
+    jobMBps,
+    readsPerSecond,
+    medianMs: percentile(latencies, 0.5),
+    p99Ms: percentile(latencies, 0.99),
+  };
 }
 
 /** @param mebibytes about the data that the pool holds */
 export async function measurePacedJobs(t: Teardown, mebibytes: number, program?: string): Promise<PacedFigures[]> {
   const disks = new RotatingDisks(t);
-  const pool = await TestPool.create(t, { disks: 7, raw: true, prepare: disks.attach, ...(program !== undefined && { program }) });
+  const pool = await TestPool.create(t, {
+    disks: 7,
+    raw: true,
+    prepare: disks.attach,
+    ...(program !== undefined && { program }),
+  });
   const ostraka = (...args: string[]) => pool.ostraka(args, { limitMs: LIMIT_MS });
   await ostraka('init', pool.name, ...pool.disks.slice(0, 6).flatMap((disk) => ['--disk', disk]));
   await pool.mount();
@@ -111,12 +123,18 @@ export async function measurePacedJobs(t: Teardown, mebibytes: number, program?:
   };
   // Each drain fills the disk that the one before it has emptied.
   let drained = 0;
-  for (const kind of ['scrub', 'drain'])
+  for (const kind of ['scrub', 'drain']) {
     for (const users of [NOBODY, LIGHT, HEAVY]) {
       const command = kind === 'scrub' ? ['scrub', pool.name] : ['disk', 'drain', pool.name, String(++drained)];
       const whole = async (): Promise<number> => {
-        const { seconds, disks: counts } = await watched(disks, kind, async () => void (await ostraka(...command, '--watch')));
-        return Math.max(...counts.map((disk) => (kind === 'scrub' ? disk.readBytes : disk.writtenBytes))) / 1e6 / seconds;
+        const { seconds, disks: counts } = await watched(
+          disks,
+          kind,
+          async () => void (await ostraka(...command, '--watch')),
+        );
+        return (
+          Math.max(...counts.map((disk) => (kind === 'scrub' ? disk.readBytes : disk.writtenBytes))) / 1e6 / seconds
+        );
       };
       const part = async (begin: () => void): Promise<number> => {
         await ostraka(...command);
@@ -130,6 +148,7 @@ export async function measurePacedJobs(t: Teardown, mebibytes: number, program?:
       await measure(kind, users, users === HEAVY ? part : whole);
       await ostraka(...command, '--cancel');
     }
+  }
   for (const users of [LIGHT, HEAVY]) await measure('none', users, () => sleep(WINDOW_MS).then(() => undefined));
   await pool.unmount();
   return figures;

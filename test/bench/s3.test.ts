@@ -11,10 +11,14 @@ t.test('every part measures, and cleans up', { skip: longOnly }, async (t) => {
   const folder = await place(t);
   const json = join(folder, 'report.json');
   const sizes = '--rounds 1 --small 50 --large 1 --keys 1500 --put-mib 70 --parallel-mib 1'.split(' ');
-  const { stdout } = await run(process.execPath, [fileURLToPath(new URL('./s3.js', import.meta.url)), ...sizes, '--json', json], {
-    env: { ...process.env, TMPDIR: join(folder, 'tmp') },
-    limitMs: 380_000,
-  });
+  const { stdout } = await run(
+    process.execPath,
+    [fileURLToPath(new URL('./s3.js', import.meta.url)), ...sizes, '--json', json],
+    {
+      env: { ...process.env, TMPDIR: join(folder, 'tmp') },
+      limitMs: 380_000,
+    },
+  );
   t.comment(stdout);
   const report = JSON.parse(await readFile(json, 'utf8')) as { rates: Record<string, { ostraka: number[] }> };
   t.equal(Object.values(report.rates).filter(({ ostraka: [rate = 0] }) => rate > 0).length, 11);

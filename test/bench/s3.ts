@@ -1,4 +1,7 @@
-/** `npm run bench:s3` compares Ostraka's S3 server with MinIO and SeaweedFS, and measures its listing pages, memory, authorisation and events. */
+/**
+ * `npm run bench:s3` compares Ostraka's S3 server with MinIO and SeaweedFS, and measures its listing pages, memory,
+ * authorisation and events.
+ */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
@@ -31,7 +34,12 @@ const serverNames = among([...SERVER_NAMES, 'ostraka@CHECKOUT'], (name) => serve
 
 const options = new Command('npm run bench:s3 --')
   .option('--only <PART,...>', 'what to measure', among(PARTS), PARTS)
-  .option('--servers <NAME,...>', 'the servers to compare; ostraka@CHECKOUT is another checkout', serverNames, SERVER_NAMES)
+  .option(
+    '--servers <NAME,...>',
+    'the servers to compare; ostraka@CHECKOUT is another checkout',
+    serverNames,
+    SERVER_NAMES,
+  )
   .option('--rows <ROW,...>', 'the rows of the comparison', among(ROWS), [...ROWS])
   .option('--rounds <N>', 'rounds of the comparison', within(1, 20), 3)
   .option('--small <N>', 'objects of 4 KiB in a round', within(1, 100_000), 4000)
@@ -89,8 +97,9 @@ async function memory(t: Teardown): Promise<unknown> {
   note('measuring memory');
   const s3 = await S3Pool.create(t, { mounted: false });
   const results: { uploads: number; mib: number; peakBytes: number }[] = [];
-  for (const [uploads, mib] of [[1, options.putMib] as const, [64, options.parallelMib] as const])
+  for (const [uploads, mib] of [[1, options.putMib] as const, [64, options.parallelMib] as const]) {
     results.push({ uploads, mib, peakBytes: await measureMemory(s3, uploads, mib * MiB) });
+  }
   print(
     ['PUT, then GET', 'Peak memory of all processes, MiB'],
     results.map(({ uploads, mib, peakBytes }) => [`${uploads} × ${rounded(mib)} MiB`, rounded(peakBytes / MiB)]),
@@ -104,7 +113,9 @@ async function access(t: Teardown): Promise<unknown> {
   print(
     ['GET 4 KiB, allowed by', 'Per second', 'Ratio', 'Authorisation, µs', 'Share of a GET, %'],
     results.map(({ allowedBy, rate, ratio, decisionMicroseconds: time }) => [
-      allowedBy, rounded(rate), ratio.toFixed(2),
+      allowedBy,
+      rounded(rate),
+      ratio.toFixed(2),
       ...(time === undefined ? ['', ''] : [time.toFixed(1), ((time * rate) / 10_000).toFixed(1)]),
     ]),
   );
@@ -121,7 +132,8 @@ async function webhook(t: Teardown): Promise<unknown> {
   return results;
 }
 
-for (const [part, measure] of Object.entries({ rates, pages, memory, access, webhook }))
+for (const [part, measure] of Object.entries({ rates, pages, memory, access, webhook })) {
   if (options.only.includes(part)) report[part] = await withTeardown<unknown>(measure);
+}
 await mkdir(dirname(options.json), { recursive: true });
 await writeFile(options.json, `${JSON.stringify(report, undefined, 2)}\n`);

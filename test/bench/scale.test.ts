@@ -16,9 +16,13 @@ t.test('many files', { skip: longOnly || noRoot }, async (t) => {
     env: { ...process.env, TMPDIR: join(folder, 'tmp') },
     limitMs: 350_000,
   });
-  for (const layout of ['directory', 'tree', 'turns'])
+  for (const layout of ['directory', 'tree', 'turns']) {
     t.match(stdout, new RegExp(`^\\| ${layout}: unlink, /s +\\| +\\d+ \\| +\\d+ \\| +[\\d.]+ \\|$`, 'm'));
-  t.match(stdout, /^unmount [\d.]+ s · mount after it [\d.]+ s · mount after kill -9 [\d.]+ s · at rest after a mount \d+ MiB$/m);
+  }
+  t.match(
+    stdout,
+    /^unmount [\d.]+ s · mount after it [\d.]+ s · mount after kill -9 [\d.]+ s · at rest after a mount \d+ MiB$/m,
+  );
   const { layouts, mounts } = JSON.parse(await readFile(join(folder, 'report.json'), 'utf8')) as ScaleReport;
   t.match(
     layouts.map(({ layout, few, many }) => [layout, few.files, many.files]),

@@ -1,8 +1,8 @@
 /**
- * `npm run bench:scale` measures the cost of many files: in one directory, in a tree filled directory by directory, and in a tree filled
- * round-robin. It prints, and writes to bench-results/scale.json, the rates with few and with all files present, the index and log bytes
- * for each file, idle memory, and the mount time after a clean stop and after a crash. With `--mounts 100000,225000` it only grows one pool
- * to these sizes and prints the mount time at each.
+ * `npm run bench:scale` measures the cost of many files: in one directory, in a tree filled directory by directory, and
+ * in a tree filled round-robin. It prints, and writes to bench-results/scale.json, the rates with few and with all
+ * files present, the index and log bytes for each file, idle memory, and the mount time after a clean stop and after a
+ * crash. With `--mounts 100000,225000` it only grows one pool to these sizes and prints the mount time at each.
  */
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -37,7 +37,10 @@ const files = mountSizes?.at(-1) ?? Number(options.files);
 /** Rates are those of so many: the first ones, and the last ones. */
 const sample = Math.min(10_000, Math.floor(files / 4));
 const FILES_PER_DIRECTORY = Math.min(1000, Math.ceil(files / 10));
-/** How many directories the client spreads files over, or below 0 how many files it puts into one before it begins the next. */
+/**
+ * How many directories the client spreads files over, or below 0 how many files it puts into one before it begins the
+ * next.
+ */
 const SPREAD: Readonly<Record<string, number>> = {
   directory: 0,
   tree: -FILES_PER_DIRECTORY,
@@ -103,9 +106,11 @@ function say(line: string): void {
 
 async function allocated(folder: string, pattern: RegExp): Promise<number> {
   let bytes = 0;
-  for (const entry of await readdir(folder, { recursive: true, withFileTypes: true }).catch(() => []))
-    if (entry.isFile() && pattern.test(join(entry.parentPath, entry.name)))
+  for (const entry of await readdir(folder, { recursive: true, withFileTypes: true }).catch(() => [])) {
+    if (entry.isFile() && pattern.test(join(entry.parentPath, entry.name))) {
       bytes += (await stat(join(entry.parentPath, entry.name)).catch(() => ({ blocks: 0 }))).blocks * 512;
+    }
+  }
   return bytes;
 }
 
@@ -228,7 +233,10 @@ class Scale {
       await rm(join(subject.site.root, 'state', 'working'), { recursive: true });
       rows.push([...row, await mount('without a working replica', true)]);
     }
-    return markdownTable(['files', 'after kill -9, cold', 'after unmount, cold', 'after unmount, cached', 'after a reboot'], rows);
+    return markdownTable(
+      ['files', 'after kill -9, cold', 'after unmount, cold', 'after unmount, cached', 'after a reboot'],
+      rows,
+    );
   }
 
   async mounts(): Promise<Mounts> {
@@ -291,7 +299,12 @@ async function main(): Promise<void> {
   janitor.watch(root, images);
   try {
     const client = await buildClient(root);
-    const site = { root: join(root, 's0'), images: join(images, 's0'), diskBytes: DISK_BYTES, folders: options.folders };
+    const site = {
+      root: join(root, 's0'),
+      images: join(images, 's0'),
+      diskBytes: DISK_BYTES,
+      folders: options.folders,
+    };
     await mkdir(site.root);
     const subject = new Ostraka(site, { name: 'ostraka' });
     await subject.up();
@@ -305,7 +318,14 @@ async function main(): Promise<void> {
     for (const layout of options.layouts.split(',')) layouts.push(await scale.layout(layout));
     const mounts = await scale.mounts();
     await subject.down();
-    const report: ScaleReport = { when: new Date().toISOString(), files, bytes: Number(options.bytes), sample, layouts, mounts };
+    const report: ScaleReport = {
+      when: new Date().toISOString(),
+      files,
+      bytes: Number(options.bytes),
+      sample,
+      layouts,
+      mounts,
+    };
     await mkdir(join(options.json, '..'), { recursive: true });
     await writeFile(options.json, JSON.stringify(report, undefined, 1) + '\n');
     const seconds = (value: number): string => `${value.toFixed(1)} s`;

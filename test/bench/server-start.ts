@@ -1,4 +1,6 @@
-/** Measures the time from the start of `ostraka server` on three empty directories to its first authenticated answer. */
+/**
+ * Measures the time from the start of `ostraka server` on three empty directories to its first authenticated answer.
+ */
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
 import { freePort } from '../data/disk/s3/test-store.js';
 import { TestServer } from '../e2e/starting/rig.js';
@@ -13,7 +15,8 @@ for (let round = 0; round < 5; round++) {
     server.endpoint = `http://${listen}`;
     const start = performance.now();
     server.spawn([...server.place.disks, '--listen', listen]);
-    const answers = (): Promise<boolean> => server.s3((client) => client.send(new ListBucketsCommand({}))).then(Boolean, () => false);
+    const answers = (): Promise<boolean> =>
+      server.s3((client) => client.send(new ListBucketsCommand({}))).then(Boolean, () => false);
     await until('the server answers', answers, 60_000, 40);
     times.push(performance.now() - start);
     await server.stop();

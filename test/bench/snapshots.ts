@@ -1,7 +1,8 @@
 /**
- * `npm run bench:snapshots` grows a pool, and at each size measures how long it takes to make a snapshot and to list a small change. It
- * talks to the daemon directly, because the start of the command would take longer than the work. At the end it removes a tenth of the
- * files, restores them, and deletes the snapshot. With `--ratios` it compares reads and deletions with those of live files instead.
+ * `npm run bench:snapshots` grows a pool, and at each size measures how long it takes to make a snapshot and to list a
+ * small change. It talks to the daemon directly, because the start of the command would take longer than the work. At
+ * the end it removes a tenth of the files, restores them, and deletes the snapshot. With `--ratios` it compares reads
+ * and deletions with those of live files instead.
  */
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -54,11 +55,13 @@ async function finish(
 
 async function measureAt(subject: Ostraka, daemon: ControlClient, files: number): Promise<void> {
   const creates: number[] = [];
-const diffs: number[] = [];
+  const diffs: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     await rest(await subject.pids(), 2000);
     creates.push(await timedMs(() => daemon.request({ verb: 'snapshot-create', name: 'round' })));
-    for (let at = 0; at < CHANGED_FILES; at++) await writeFile(join(subject.folder, `changed${at}`), `${files} ${round}`);
+    for (let at = 0; at < CHANGED_FILES; at++) {
+      await writeFile(join(subject.folder, `changed${at}`), `${files} ${round}`);
+    }
     diffs.push(
       await timedMs(async () => {
         const lines = await finish(daemon, { verb: 'snapshot-diff', from: 'round' });
@@ -67,7 +70,9 @@ const diffs: number[] = [];
     );
     await finish(daemon, { verb: 'snapshot-delete', name: 'round' });
   }
-  process.stdout.write(`${files} files: snapshot ${median(creates)} ms, diff of ${CHANGED_FILES} changed files ${median(diffs)} ms\n`);
+  process.stdout.write(
+    `${files} files: snapshot ${median(creates)} ms, diff of ${CHANGED_FILES} changed files ${median(diffs)} ms\n`,
+  );
 }
 
 async function measureRemoval(subject: Ostraka, daemon: ControlClient, client: string, files: number): Promise<void> {
@@ -82,8 +87,9 @@ async function measureRemoval(subject: Ostraka, daemon: ControlClient, client: s
     restore: () => finish(daemon, { verb: 'snapshot-restore', name: 'last', path: ['removed'], to: ['removed'] }),
     'delete the snapshot': () => finish(daemon, { verb: 'snapshot-delete', name: 'last' }),
   };
-  for (const [name, step] of Object.entries(steps))
+  for (const [name, step] of Object.entries(steps)) {
     process.stdout.write(`${name}: ${Math.round((1000 * files) / (await timedMs(step)))} files/s (${files} files)\n`);
+  }
 }
 
 if (process.geteuid?.() !== 0) throw new Error('the benchmark mounts and uses loop devices: it needs root');
@@ -94,15 +100,29 @@ janitor.watch(root, images);
 try {
   const client = await buildClient(root);
   const most = Math.max(...sizes);
-  const site = { root: join(root, 's0'), images: join(images, 's0'), diskBytes: 2 * 1024 ** 3 + most * 16_384, folders: false };
+  const site = {
+    root: join(root, 's0'),
+    images: join(images, 's0'),
+    diskBytes: 2 * 1024 ** 3 + most * 16_384,
+    folders: false,
+  };
   await mkdir(site.root);
-  const subject = new Ostraka(site, { name: 'ostraka', ...(options.checkout !== undefined && { checkout: options.checkout }) });
+  const subject = new Ostraka(site, {
+    name: 'ostraka',
+    ...(options.checkout !== undefined && { checkout: options.checkout }),
+  });
   await subject.up();
   await subject.withDaemon(async (daemon) => {
     if (options.ratios) return measureRatios(subject, daemon, { client, files: most, bigMiB: BIG_MIB, rounds: ROUNDS });
     for (const [at, files] of sizes.entries()) {
       const from = sizes[at - 1] ?? 0;
-      await measure(client, [], LIMIT_SECONDS, ['create', subject.folder, `${from}`, `${files - from}`, `${-FILES_PER_DIRECTORY}`]);
+      await measure(client, [], LIMIT_SECONDS, [
+        'create',
+        subject.folder,
+        `${from}`,
+        `${files - from}`,
+        `${-FILES_PER_DIRECTORY}`,
+      ]);
       await measureAt(subject, daemon, files);
     }
     await measureRemoval(subject, daemon, client, Math.ceil(most / 10));

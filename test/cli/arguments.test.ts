@@ -1,4 +1,7 @@
-/** Tests naming pools by their mount points and disks by any path, and that one damaged definition affects no other pool. */
+/**
+ * Tests naming pools by their mount points and disks by any path, and that one damaged definition affects no other
+ * pool.
+ */
 import { mkdir, readFile, rename, symlink, writeFile } from 'node:fs/promises';
 import { basename, join, relative } from 'node:path';
 import type { Command } from 'commander';
@@ -29,7 +32,8 @@ process.chdir(pool.root);
 let warnings = '';
 const sink = { write: (text: string) => (warnings += text) };
 const context = { folders, output: new Output(sink, sink) };
-const verbsOf = (command: Command): Command[] => (command.commands.length === 0 ? [command] : command.commands.flatMap(verbsOf));
+const verbsOf = (command: Command): Command[] =>
+  command.commands.length === 0 ? [command] : command.commands.flatMap(verbsOf);
 const verbs = verbsOf(await buildProgram(context));
 
 async function resolved(verb: Command | string, ...args: string[]): Promise<unknown[]> {
@@ -51,8 +55,16 @@ t.test('every verb that takes a pool or a disk resolves it', async (t) => {
 });
 
 t.test('a pool', async (t) => {
-  for (const text of [pool.name, pool.mountpoint, `${pool.mountpoint}/`, basename(pool.mountpoint), './link/', 'link/inside/..'])
+  for (const text of [
+    pool.name,
+    pool.mountpoint,
+    `${pool.mountpoint}/`,
+    basename(pool.mountpoint),
+    './link/',
+    'link/inside/..',
+  ]) {
     t.same(await resolved('status', text), [pool.name], text);
+  }
   t.same(await resolved('status', 'unknown'), ['unknown'], 'the verb reports an unknown name');
   await t.rejects(resolved('status', at('nowhere', 'x')), { code: 'ENOENT', message: /no known pool/ });
   await t.rejects(resolved('unmount', 'link/inside'), { code: 'ENOENT', hint: `inside pool "${pool.name}"` });
@@ -63,8 +75,9 @@ t.test('a pool', async (t) => {
 t.test('a disk', async (t) => {
   const { members } = await readDefinition(folders, pool.name);
   const disk = async (text: string): Promise<unknown> => (await resolved('drain', pool.name, text))[1];
-  for (const text of [second, `${second}/`, relative(pool.root, second), 'disk-link', at('disk-link')])
+  for (const text of [second, `${second}/`, relative(pool.root, second), 'disk-link', at('disk-link')]) {
     t.equal(await disk(text), second, text);
+  }
   for (const text of ['1', members[0]?.id.slice(0, 8) ?? '', 'unknown']) t.equal(await disk(text), text);
 
   const directories = [at('2'), at('disk-link'), at('dangling')];
@@ -79,13 +92,18 @@ t.test('a disk', async (t) => {
 });
 
 t.test('the daemon gets the disk, and a damaged definition is only reported', async (t) => {
-  const { stdout } = await pool.ostraka(['disk', 'drain', 'link', 'disk-link', '--cancel', '--json'], { cwd: pool.root });
+  const { stdout } = await pool.ostraka(['disk', 'drain', 'link', 'disk-link', '--cancel', '--json'], {
+    cwd: pool.root,
+  });
   t.match(JSON.parse(stdout), { disk: { number: 2 } });
   t.match((await pool.status()).disks[1], { zone: 'left' });
   const list = await pool.ostraka(['list']);
   t.match(list.stdout, pool.name);
   t.match(list.stderr, /broken.*line\s+2,\s+column\s+16/s);
-  t.match((await pool.ostraka(['systemd', 'fstab', pool.mountpoint, pool.mountpoint])).stdout, new RegExp(`^${pool.name} `));
+  t.match(
+    (await pool.ostraka(['systemd', 'fstab', pool.mountpoint, pool.mountpoint])).stdout,
+    new RegExp(`^${pool.name} `),
+  );
 });
 
 t.test('a hung mount is not entered', { skip: longOnly }, async (t) => {

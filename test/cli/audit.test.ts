@@ -48,16 +48,28 @@ t.test("a client's text stays text, and addresses match by network", async (t) =
   const text = await ostraka('audit', 'photos', '--address', '192.0.2.0/24');
   t.equal(
     text.replace(/^.* A1 +/, ''),
-    String.raw`failed    192.0.2.7 alice GetObject $'photos/a\x1b[2J\x00[31m\nb status=200' status=404 error=NoSuchKey` + '\n',
+    String.raw`failed    192.0.2.7 alice GetObject $'photos/a\x1b[2J\x00[31m\nb status=200' status=404 error=NoSuchKey` +
+      '\n',
   );
   t.match(await ostraka('audit', 'photos', '--address', '2001:DB8:0::7', '--last', '5'), /^[^\n]* A2 [^\n]*\n$/);
 });
 
 t.test('invalid options', async (t) => {
-  const invalid = ['--since=soon', '--since=5', '--last=x', '--address=host', '--address=10.0.0.0/33', '--since=1h --until=2h'];
-  for (const options of invalid) await t.rejects(ostraka('audit', 'photos', ...options.split(' ')), { code: 'EINVAL' }, options);
+  const invalid = [
+    '--since=soon',
+    '--since=5',
+    '--last=x',
+    '--address=host',
+    '--address=10.0.0.0/33',
+    '--since=1h --until=2h',
+  ];
+  for (const options of invalid) {
+    await t.rejects(ostraka('audit', 'photos', ...options.split(' ')), { code: 'EINVAL' }, options);
+  }
   await t.rejects(ostraka('audit', 'other'), { code: 'ENOENT' });
-  for (const text of ['2h', '-2h', '2 hours ago', 'now-2h', '1970-01-01T01:00Z']) t.equal(parsePast(text, 3 * 3_600_000), 3_600_000, text);
+  for (const text of ['2h', '-2h', '2 hours ago', 'now-2h', '1970-01-01T01:00Z']) {
+    t.equal(parsePast(text, 3 * 3_600_000), 3_600_000, text);
+  }
 });
 
 t.test('destroy removes the log', async (t) => {

@@ -1,4 +1,7 @@
-/** The cluster commands accept the usual spellings of etcd's addresses, and refuse bad input before they contact anything. */
+/**
+ * The cluster commands accept the usual spellings of etcd's addresses, and refuse bad input before they contact
+ * anything.
+ */
 import t from 'tap';
 import { etcdSettingsOf, etcdWarnings } from '../../src/cli/commands/cluster/etcd-options.js';
 import { TestPool } from '../support/pool.js';
@@ -18,7 +21,11 @@ t.test('the addresses of etcd', (t) => {
   t.throws(() => etcdSettingsOf({ etcd: ['http://h1'], etcdCa: '/ca' }), /need URLs that begin with https/);
   t.throws(() => etcdSettingsOf({ etcd: ['h1/v3'] }), /not a valid value/);
   t.throws(() => etcdSettingsOf({ etcd: ['h1'], etcdUser: 'u' }), /must be given together/);
-  const counts = [{ endpoints: ['http://127.0.0.1:1'] }, { endpoints: ['https://h1'] }, { endpoints: ['https://h1'], user: 'u' }];
+  const counts = [
+    { endpoints: ['http://127.0.0.1:1'] },
+    { endpoints: ['https://h1'] },
+    { endpoints: ['https://h1'], user: 'u' },
+  ];
   t.same(
     counts.map((settings) => etcdWarnings(settings).length),
     [0, 1, 0],
@@ -36,5 +43,7 @@ t.test('bad command lines', async (t) => {
     [['join', 'big', '--etcd', '127.0.0.1:1', '--advertise', '0.0.0.0'], 2, /wildcard address/],
     [['status', 'big'], 3, /not a node of a cluster/],
   ];
-  for (const [words, code, stderr] of cases) t.match(await pool.ostraka(['cluster', ...words], { mayFail: true }), { code, stderr });
+  for (const [words, code, stderr] of cases) {
+    t.match(await pool.ostraka(['cluster', ...words], { mayFail: true }), { code, stderr });
+  }
 });

@@ -11,8 +11,10 @@ const silent = { write: () => true };
 const program = await buildProgram({ folders: foldersOf({}, 0), output: new Output(silent, silent) });
 
 const withDescendants = (command: Command): Command[] => [command, ...command.commands.flatMap(withDescendants)];
-const nameOf = (command: Command): string => (command.parent === null ? command.name() : `${nameOf(command.parent)} ${command.name()}`);
-const hasOption = (command: Command, flag: string): boolean => flag === '--help' || command.options.some(({ long }) => long === flag);
+const nameOf = (command: Command): string =>
+  command.parent === null ? command.name() : `${nameOf(command.parent)} ${command.name()}`;
+const hasOption = (command: Command, flag: string): boolean =>
+  flag === '--help' || command.options.some(({ long }) => long === flag);
 
 function helpOf(command: Command): string {
   let help = '';
@@ -26,10 +28,12 @@ t.test('every command has --json, an example, and help that fits 80 columns', as
   const faults: string[] = [];
   for (const command of commands) {
     const name = nameOf(command);
-const help = helpOf(command);
+    const help = helpOf(command);
     if (command.commands.length === 0 && !hasOption(command, '--json')) faults.push(`${name} has no --json`);
     if (!/^Examples?:\n {2}\S/m.test(help)) faults.push(`${name} has no example`);
-    for (const line of help.split('\n')) if (line.length > 80) faults.push(`${name} has a wide line: ${line}`);
+    for (const line of help.split('\n')) {
+      if (line.length > 80) faults.push(`${name} has a wide line: ${line}`);
+    }
   }
   t.same(faults, []);
 });
@@ -55,7 +59,10 @@ t.test('the commands and options that hints and examples name exist', async (t) 
   const suggestion = /(?:"|: |; |&& |^ {2}|\\n {2})ostraka ([a-z](?:(?! {2}|\\n)[^"'`|&;>\n])*)/gm;
   const helps = withDescendants(program).map((command) => ({ path: nameOf(command), text: textAfterHelp(command) }));
   const found = [...(await readSources('src', ['.ts'])), ...helps].flatMap(({ path, text }) =>
-    [...text.matchAll(suggestion)].map(([, line = '']) => ({ path, fault: faultOf(line.replace(/[.,]$/, '').split(' ')) })),
+    [...text.matchAll(suggestion)].map(([, line = '']) => ({
+      path,
+      fault: faultOf(line.replace(/[.,]$/, '').split(' ')),
+    })),
   );
   t.ok(found.length > 100, 'the pattern finds them');
   t.same(

@@ -16,7 +16,8 @@ const asRoot = { skip: process.geteuid?.() !== 0 && 'needs root' };
 
 const verb = (pool: TestPool, name: string, ...more: string[]): Promise<RunResult> =>
   pool.ostraka([name, pool.name, ...more], { mayFail: true });
-const report = async (pool: TestPool): Promise<StatusReport> => (await pool.json(['status', pool.name])) as StatusReport;
+const report = async (pool: TestPool): Promise<StatusReport> =>
+  (await pool.json(['status', pool.name])) as StatusReport;
 const healthFile = (pool: TestPool): Promise<string> => readFile(pool.at('.ostraka', 'health'), 'utf8');
 
 t.test('a disk is moved away from a mounted pool', async (t) => {
@@ -55,14 +56,21 @@ t.test('a disk is moved away from a mounted pool', async (t) => {
 
 t.test('a pool that is not mounted', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
-  t.match(await verb(pool, 'status', '--check'), { code: FOUND, stdout: /health {2}unknown/ }, 'what was not checked is not healthy');
+  t.match(
+    await verb(pool, 'status', '--check'),
+    { code: FOUND, stdout: /health {2}unknown/ },
+    'what was not checked is not healthy',
+  );
   t.match(await report(pool), { warnings: [/on one file system/] });
   await rm(must(pool.disks[0], 'a disk'), { recursive: true });
   t.match(await report(pool), { health: 'degraded', problems: [{ code: 'disks-missing' }, { code: 'disk-offline' }] });
   await rm(must(pool.disks[1], 'a disk'), { recursive: true });
   t.match(await report(pool), { health: 'failing', problems: [{ code: 'disks-missing' }, { code: 'no-quorum' }] });
   t.match(await verb(pool, 'check'), { code: FOUND, stdout: /The pool is read-only[^]*Pool health: failing/ });
-  const none = await pool.ostraka(['status', '--check'], { mayFail: true, env: { ...pool.env, OSTRAKA_CONFIG_DIR: pool.scratch() } });
+  const none = await pool.ostraka(['status', '--check'], {
+    mayFail: true,
+    env: { ...pool.env, OSTRAKA_CONFIG_DIR: pool.scratch() },
+  });
   t.equal(none.code, FOUND, 'a machine that has lost its pool definitions is not healthy either');
 });
 
@@ -92,14 +100,20 @@ t.test('btrfs subvolumes share one device and its space', { skip: longOnly || as
   const device = must(pool.disks[0], 'the file system');
   const subvolumes = ['a', 'b', 'c', 'd'].map((name) => join(device, name));
   for (const path of subvolumes) await run('btrfs', ['subvolume', 'create', path]);
-  t.match((await verb(pool, 'init', '--disk', ...subvolumes.slice(0, 3))).stderr, /on one file system and fail together: .*a, .*b, .*c\./);
+  t.match(
+    (await verb(pool, 'init', '--disk', ...subvolumes.slice(0, 3))).stderr,
+    /on one file system and fail together: .*a, .*b, .*c\./,
+  );
   await pool.mount();
   const available = async (path: string): Promise<number> =>
     Number((await run('df', ['--output=avail', path])).stdout.trim().split('\n').at(-1));
   const offered = await available(pool.mountpoint);
-const real = await available(device);
+  const real = await available(device);
   t.ok(offered > 0 && offered < real, `df offers ${offered} KiB of ${real} KiB`);
-  t.match((await pool.ostraka(['disk', 'add', pool.name, must(subvolumes[3], 'the fourth')])).stderr, /fail together: .*c, .*d\./);
+  t.match(
+    (await pool.ostraka(['disk', 'add', pool.name, must(subvolumes[3], 'the fourth')])).stderr,
+    /fail together: .*c, .*d\./,
+  );
   t.match(await report(pool), { warnings: [/fail together/] });
   await pool.unmount();
 });

@@ -39,7 +39,12 @@ export class Place {
   }
 
   ostraka(args: readonly string[], env: NodeJS.ProcessEnv = {}, cwd: string = this.root): Promise<RunResult> {
-    return run(process.execPath, [mainProgram, ...args], { env: { ...this.env, ...env }, cwd, mayFail: true, limitMs: 60_000 });
+    return run(process.execPath, [mainProgram, ...args], {
+      env: { ...this.env, ...env },
+      cwd,
+      mayFail: true,
+      limitMs: 60_000,
+    });
   }
 
   /** Every path below the place with its content, to see whether anything changed. */
@@ -47,7 +52,10 @@ export class Place {
     const found = new Map<string, string>();
     for (const entry of await readdir(this.root, { recursive: true, withFileTypes: true })) {
       const path = join(entry.parentPath, entry.name);
-      found.set(path.slice(this.root.length), entry.isFile() ? (await readFile(path)).toString('base64') : 'not a file');
+      found.set(
+        path.slice(this.root.length),
+        entry.isFile() ? (await readFile(path)).toString('base64') : 'not a file',
+      );
     }
     return found;
   }

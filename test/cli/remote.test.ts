@@ -19,7 +19,11 @@ let errors = '';
 async function ostraka(env: NodeJS.ProcessEnv, line: string[]): Promise<string> {
   let text = '';
   errors = '';
-  const output = new Output({ write: (more: string) => (text += more) }, { write: (more: string) => (errors += more) }, { COLUMNS: '300' });
+  const output = new Output(
+    { write: (more: string) => (text += more) },
+    { write: (more: string) => (errors += more) },
+    { COLUMNS: '300' },
+  );
   await runCommand({ folders: foldersOf(env, 0), output }, line);
   return text;
 }
@@ -43,7 +47,9 @@ t.test('a token is printed alone, and allows only its scope', async (t) => {
   t.equal(errors, '', 'loopback gets no warning');
   t.match(await json(remote(`quota set ${name} / --inodes 500 --no-wait --json`)), { inodes_limit: 500 });
   await t.rejects(remote(`bucket list ${name}`), { code: 'EACCES' });
-  t.match(await json(there(`token list ${name} --json`)), [{ name: 'narrow', scope: ['user-*', 'quota-set'], expires_at: Number }]);
+  t.match(await json(there(`token list ${name} --json`)), [
+    { name: 'narrow', scope: ['user-*', 'quota-set'], expires_at: Number },
+  ]);
   await there(`token delete ${name} narrow`);
   await t.rejects(remote(`user list ${name}`), { code: 'EACCES' });
   process.env.OSTRAKA_TOKEN = (await there(`token create ${name} all`)).trim();
@@ -51,7 +57,11 @@ t.test('a token is printed alone, and allows only its scope', async (t) => {
 
 t.test('paths start at the root of the pool, with and without --endpoint', async (t) => {
   await remote(`bucket create ${name} docs --versioning`);
-  t.match(await json(there(`quota set ${name} /docs --bytes 1M --json`)), { path: '/docs', bytes_limit: 1 << 20, state: 'active' });
+  t.match(await json(there(`quota set ${name} /docs --bytes 1M --json`)), {
+    path: '/docs',
+    bytes_limit: 1 << 20,
+    state: 'active',
+  });
   t.match(await json(remote(`quota show --pool ${name} docs --json`)), [{ path: '/docs' }, { path: '/' }]);
   t.match(await json(remote(`quota clear ${name} /docs --json`)), { pool: name, path: '/docs', directory: Number });
   t.match(await json(remote(`lock ${name} /docs --json`)), { locked: false });
@@ -84,13 +94,24 @@ t.test('the reports are those of the other machine', async (t) => {
 });
 
 t.test('other commands and options refuse --endpoint, and nothing here has changed', async (t) => {
-  const refused = [`destroy ${name} --confirm ${name}`, `stop ${name}`, `alert list ${name}`, `audit ${name} --follow`, 'quota show /'];
-  for (const line of [...refused, `user list ${name} --key-file key`])
+  const refused = [
+    `destroy ${name} --confirm ${name}`,
+    `stop ${name}`,
+    `alert list ${name}`,
+    `audit ${name} --follow`,
+    'quota show /',
+  ];
+  for (const line of [...refused, `user list ${name} --key-file key`]) {
     for (const words of [`--endpoint ${url} ${line}`, `${line} --endpoint=${url}`]) {
       await t.rejects(here(words), { code: 'commander.error' }, words);
       t.match(errors, /--endpoint/);
     }
-  await t.rejects(ostraka(place.env, ['--endpoint', '', 'user', 'list', name]), { code: 'EINVAL' }, 'an unset variable');
+  }
+  await t.rejects(
+    ostraka(place.env, ['--endpoint', '', 'user', 'list', name]),
+    { code: 'EINVAL' },
+    'an unset variable',
+  );
   await t.rejects(remote(`disk add ${name} relative`), { code: 'EINVAL' });
   // This sends no request.
   remotePools(new Output(undefined, { write: (text: string) => (errors = text) }), 'http://nas.invalid');

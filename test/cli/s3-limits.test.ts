@@ -8,11 +8,27 @@ import { s3Report } from '../../src/admin/monitoring/api/server-report.js';
 import { noRefusals } from '../../src/frontend/s3/api/load.js';
 
 t.test('arguments', async (t) => {
-  t.strictSame(parseLimits(['key-rate=1', 'key_rate=2k', 'Connections = 1,000']), { key_rate: 2000, connections: 1000 });
-  for (const text of ['', 'rate', 'speed=1', 'rate=0', 'rate=-1', 'rate=1.5', 'rate=none', 'connections=1M', '__proto__=1'])
+  t.strictSame(parseLimits(['key-rate=1', 'key_rate=2k', 'Connections = 1,000']), {
+    key_rate: 2000,
+    connections: 1000,
+  });
+  for (const text of [
+    '',
+    'rate',
+    'speed=1',
+    'rate=0',
+    'rate=-1',
+    'rate=1.5',
+    'rate=none',
+    'connections=1M',
+    '__proto__=1',
+  ]) {
     t.throws(() => parseLimits([text]), { code: 'EINVAL' }, text);
+  }
   for (const text of ['127.0.0.1', '10.0.0.0/8', 'fd00::/8']) t.equal(parseProxy(text), text);
-  for (const text of ['', 'proxy.example', '10.0.0.0/33', '10.0.0.0/']) t.throws(() => parseProxy(text), { code: 'EINVAL' }, text);
+  for (const text of ['', 'proxy.example', '10.0.0.0/33', '10.0.0.0/']) {
+    t.throws(() => parseProxy(text), { code: 'EINVAL' }, text);
+  }
 });
 
 t.test('stored settings, and their status', async (t) => {
@@ -29,5 +45,7 @@ t.test('stored settings, and their status', async (t) => {
     ['s3 load', '2 connections, 1 request in flight'],
     ['s3 refused', 'key-rate 7'],
   ]);
-  for (const wrong of [{ limits: { rate: 0 } }, { trustedProxies: ['proxy'] }]) t.notOk(v.is(s3SettingsSchema, { ...plain, ...wrong }));
+  for (const wrong of [{ limits: { rate: 0 } }, { trustedProxies: ['proxy'] }]) {
+    t.notOk(v.is(s3SettingsSchema, { ...plain, ...wrong }));
+  }
 });

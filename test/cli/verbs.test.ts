@@ -29,7 +29,10 @@ t.test('help', async (t) => {
   t.equal(help.code, 0);
   t.match(help.stdout, /Exit codes:/);
   for (const { code, meaning } of Object.values(exitCodes)) t.match(help.stdout, `${code}  ${meaning}`);
-  for (const verb of byTier(['init'], ['init', 'mount', 'unmount', 'status', 'list', 'import', 'sync', 'quota', 'settings'])) {
+  for (const verb of byTier(
+    ['init'],
+    ['init', 'mount', 'unmount', 'status', 'list', 'import', 'sync', 'quota', 'settings'],
+  )) {
     const { code, stdout } = await place.ostraka([verb, '--help']);
     t.equal(code, 0, verb);
     t.match(stdout, /Example:\n {2}ostraka /, verb);
@@ -41,7 +44,10 @@ t.test('help', async (t) => {
 
 t.test('output that has no room', async (t) => {
   const { env } = await Place.create(t);
-  const { code, stderr } = await run('sh', ['-c', '"$@" >/dev/full', 'sh', process.execPath, mainProgram, 'list'], { env, mayFail: true });
+  const { code, stderr } = await run('sh', ['-c', '"$@" >/dev/full', 'sh', process.execPath, mainProgram, 'list'], {
+    env,
+    mayFail: true,
+  });
   t.equal(code, bad.code);
   t.match(stderr, /^ostraka: the output cannot be written: ENOSPC.*\n$/);
 });
@@ -64,17 +70,33 @@ t.test('refusals', async (t) => {
   await refused(['mount', 'photos', place.at('none')], missing.code, /mount point does not exist/);
   await refused(['mount', 'photos', place.at('taken')], busy.code, /mount point is not empty/);
   await refused(['mount', 'photos', '/proc'], busy.code, /already mounted here/);
-  await refused(['mount', 'photos', mountpoint, '-o', 'ro,sideways'], usage.code, /"sideways" is not a supported mount option/);
-  await refused(['mount', 'photos', place.root, '-o', 'nonempty'], busy.code, /would hide .*d1, a disk of pool "photos"/);
+  await refused(
+    ['mount', 'photos', mountpoint, '-o', 'ro,sideways'],
+    usage.code,
+    /"sideways" is not a supported mount option/,
+  );
+  await refused(
+    ['mount', 'photos', place.root, '-o', 'nonempty'],
+    busy.code,
+    /would hide .*d1, a disk of pool "photos"/,
+  );
   await refused(['unmount', 'photos'], missing.code, /pool "photos" is not mounted/);
   await refused(['settings', 'photos', 'colour=red'], usage.code, /no setting "colour"/);
-  await refused(['settings', 'photos', 'durability=close', 'read-cache=none'], usage.code, /"none" is not a valid value/);
+  await refused(
+    ['settings', 'photos', 'durability=close', 'read-cache=none'],
+    usage.code,
+    /"none" is not a valid value/,
+  );
   if (!longOnly) {
     await refused(['mount', 'nobody', mountpoint], missing.code, /no pool "nobody" is defined on this machine/);
     await refused(['mount', 'photos', place.at('file')], missing.code, /mount point is not a directory/);
     await refused(['unmount', mountpoint], missing.code, /no known pool is mounted/);
     await refused(['sync', 'photos'], missing.code, /not mounted/);
-    await refused(['settings', 'photos', 'durability=often'], usage.code, /"often" is not a valid value for durability/);
+    await refused(
+      ['settings', 'photos', 'durability=often'],
+      usage.code,
+      /"often" is not a valid value for durability/,
+    );
     await refused(['settings', 'nobody'], missing.code, /no pool "nobody"/);
   }
 });
@@ -117,7 +139,9 @@ t.test(
 t.test('sync: a file that cannot be read keeps no other from the disks', async (t) => {
   const { place } = await withPool(t);
   const [mountpoint = ''] = await place.folders('mnt', 'run');
-  for (const name of ['first', 'hidden', 'last']) await writeFile(join(mountpoint, name), '', { mode: name === 'hidden' ? 0 : 0o600 });
+  for (const name of ['first', 'hidden', 'last']) {
+    await writeFile(join(mountpoint, name), '', { mode: name === 'hidden' ? 0 : 0o600 });
+  }
   const asked: string[] = [];
   const daemon = await ControlServer.open(place.at('run/photos.sock'), operations, ({ request: { verb } }) => {
     asked.push(verb);
@@ -126,7 +150,8 @@ t.test('sync: a file that cannot be read keeps no other from the disks', async (
   t.teardown(() => daemon.close());
   const command = [process.execPath, mainProgram, 'sync', 'photos'];
   // Root may read everything, unless it gives that up.
-  const bounded = process.geteuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override,-dac_read_search', ...command] : command;
+  const bounded =
+    process.geteuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override,-dac_read_search', ...command] : command;
   const { code, stdout, stderr } = await run('env', bounded, { env: place.env, mayFail: true });
   t.equal(code, exitCodes.permission.code, stderr);
   t.match(stderr, /may not be durable: EACCES[^]*path: .*\/hidden\n[^]*All other writes are durable/);
@@ -165,12 +190,19 @@ t.test('disk replace --watch: until the old disk is empty, also where something 
   t.same(drains, []);
   emptyDisks.pop();
   drains.push('done');
-  t.match(await place.ostraka(replace), { code: 1, stderr: /before the disk was found empty/ }, 'the drain was cancelled');
+  t.match(
+    await place.ostraka(replace),
+    { code: 1, stderr: /before the disk was found empty/ },
+    'the drain was cancelled',
+  );
 });
 
 t.test('settings', { skip: longOnly }, async (t) => {
   const { place } = await withPool(t);
-  t.match(JSON.parse((await place.ostraka(['settings', 'photos', '--json'])).stdout), { durability: 'interval', 'commit-interval': '1s' });
+  t.match(JSON.parse((await place.ostraka(['settings', 'photos', '--json'])).stdout), {
+    durability: 'interval',
+    'commit-interval': '1s',
+  });
   t.equal((await place.ostraka(['settings', 'photos', 'durability=close', 'commit-interval=200ms'])).code, 0);
   t.equal((await place.ostraka(['settings', 'photos', 'durability'])).stdout, 'close\n');
   t.match((await place.ostraka(['settings', 'photos'])).stdout, /commit-interval +200ms +1s/);
@@ -194,15 +226,22 @@ t.test('import', async (t) => {
   // Disks at other places, one of them moved.
   await rename(paths[0] ?? '', place.at('moved'));
   await place.ostraka(['import', ...disks([place.at('moved'), ...paths.slice(1)])], elsewhere);
-  t.match(JSON.parse(await readFile(place.at('config2/photos.json'), 'utf8')), { members: [{ directory: place.at('moved') }] });
-  t.match(JSON.parse((await place.ostraka(['status', 'photos', '--json'])).stdout), { disks: [{ state: 'offline' }, { state: 'online' }] });
+  t.match(JSON.parse(await readFile(place.at('config2/photos.json'), 'utf8')), {
+    members: [{ directory: place.at('moved') }],
+  });
+  t.match(JSON.parse((await place.ostraka(['status', 'photos', '--json'])).stdout), {
+    disks: [{ state: 'offline' }, { state: 'online' }],
+  });
 
   const [other = ''] = await place.folders('other');
   await place.ostraka(['init', 'other', '--disk', other]);
   const mixed = await place.ostraka(['import', ...disks([...paths.slice(1), other])], elsewhere);
   t.equal(mixed.code, usage.code);
   t.match(mixed.stderr, /2 pools/);
-  const foreign = await place.ostraka(['import', ...disks([...(await place.folders('empty')), ...paths.slice(1)])], elsewhere);
+  const foreign = await place.ostraka(
+    ['import', ...disks([...(await place.folders('empty')), ...paths.slice(1)])],
+    elsewhere,
+  );
   t.equal(foreign.code, missing.code);
   t.match(foreign.stderr, /empty is not a disk of a pool/);
 

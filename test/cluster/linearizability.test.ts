@@ -12,7 +12,8 @@ const swap = (expected: Value, value: string, startMs: number, endMs: number, re
 
 t.test('known histories', async (t) => {
   const passes = (name: string, ...history: Operation[]): boolean => t.equal(findViolation(history), undefined, name);
-  const failsAtLast = (name: string, ...history: Operation[]): boolean => t.equal(findViolation(history), history.at(-1), name);
+  const failsAtLast = (name: string, ...history: Operation[]): boolean =>
+    t.equal(findViolation(history), history.at(-1), name);
   passes('a concurrent read sees either value', write('a', 0, 9), get(null, 1, 2), get('a', 3, 4));
   failsAtLast('a read goes back in time', write('a', 0, 9), get('a', 1, 2), get(null, 3, 4));
   failsAtLast('an acknowledged write is lost', write('a', 0, 1), write('b', 2, 3), get('a', 4, 5));
@@ -20,9 +21,21 @@ t.test('known histories', async (t) => {
   failsAtLast('two creations win', swap(null, 'a', 0, 3), swap(null, 'b', 1, 4));
   failsAtLast('a condition is refused wrongly', write('a', 0, 1), swap('a', 'b', 2, 3, true));
   failsAtLast('a refused write takes effect', swap('x', 'a', 0, 1, true), get('a', 2, 3));
-  passes('an unknown write takes effect late', write('a', 0, UNKNOWN), write('b', 1, 2), get('b', 3, 4), get('a', 5, 6));
+  passes(
+    'an unknown write takes effect late',
+    write('a', 0, UNKNOWN),
+    write('b', 1, 2),
+    get('b', 3, 4),
+    get('a', 5, 6),
+  );
   passes('an unseen write explains a refusal', write('a', 0, UNKNOWN), swap(null, 'b', 1, 2, true));
-  failsAtLast('an unknown write takes effect twice', write('a', 0, UNKNOWN), get('a', 1, 2), write('b', 3, 4), get('a', 5, 6));
+  failsAtLast(
+    'an unknown write takes effect twice',
+    write('a', 0, UNKNOWN),
+    get('a', 1, 2),
+    write('b', 3, 4),
+    get('a', 5, 6),
+  );
   failsAtLast('an unknown write takes effect before it began', write('a', 5, UNKNOWN), get('a', 1, 2));
 });
 
@@ -49,7 +62,11 @@ t.test('it agrees with a search through all orders', async (t) => {
       const startMs = random.below(12);
       const endMs = startMs + random.below(5);
       const maybe = random.below(2) === 0 ? UNKNOWN : endMs;
-      const choices = [get(some(), startMs, endMs), write(some(), startMs, maybe), swap(some(), some() ?? 'd', startMs, maybe)];
+      const choices = [
+        get(some(), startMs, endMs),
+        write(some(), startMs, maybe),
+        swap(some(), some() ?? 'd', startMs, maybe),
+      ];
       return choices[random.below(4)] ?? swap(some(), 'e', startMs, endMs, true);
     });
     const expected = hasOrder(history, null);
@@ -59,13 +76,16 @@ t.test('it agrees with a search through all orders', async (t) => {
   t.ok(counts.passed > 1000 && counts.failed > 1000, JSON.stringify(counts));
 });
 
-/** Runs operations on a real register, and blurs their times. A tenth of the writes get no answer, and half of those no effect. */
+/**
+ * Runs operations on a real register, and blurs their times. A tenth of the writes get no answer, and half of those no
+ * effect.
+ */
 function simulate(random: Random, count: number): Operation[] {
   let value: Value = null;
   let seen: Value = null;
   return Array.from({ length: count }, (_, index): Operation => {
     const own = `v${index}`;
-const kind = random.below(8);
+    const kind = random.below(8);
     const refused = seen !== value;
     const action: Action =
       kind < 3

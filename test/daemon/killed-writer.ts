@@ -1,4 +1,7 @@
-/** This child process writes and closes files in the pool of a `PoolRig`, prints their names, and is killed before they are durable. */
+/**
+ * This child process writes and closes files in the pool of a `PoolRig`, prints their names, and is killed before they
+ * are durable.
+ */
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { nativeEnvironment } from '../../src/pool/environment.js';

@@ -1,6 +1,6 @@
 /**
- * Tests the command on a mounted pool: the effect of each verb on a running daemon, busy mounts, signals, and unmounting by another
- * program.
+ * Tests the command on a mounted pool: the effect of each verb on a running daemon, busy mounts, signals, and
+ * unmounting by another program.
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
@@ -26,7 +26,14 @@ t.test('verbs', async (t) => {
   t.equal((await stat(socket)).mode & 0o777, 0o600);
   t.equal((await stat(join(pool.root, 'run'))).mode & 0o777, 0o700);
   const status = await pool.status();
-  t.match(status, { pool: pool.name, state: 'mounted', code: '4+2', mountpoint: pool.mountpoint, endangered_blobs: 0, objects: 1 });
+  t.match(status, {
+    pool: pool.name,
+    state: 'mounted',
+    code: '4+2',
+    mountpoint: pool.mountpoint,
+    endangered_blobs: 0,
+    objects: 1,
+  });
   t.equal(Number(await readFile(join(pool.root, 'run', `${pool.name}.pid`), 'utf8')), status.daemon_pid);
   t.match((await pool.ostraka(['status'])).stdout, /health {2}good/);
   t.match((await pool.ostraka(['list'])).stdout, new RegExp(`${pool.name} +mounted +4\\+2 +6 +${pool.mountpoint}`));
@@ -43,9 +50,16 @@ t.test('verbs', async (t) => {
   await pool.mount();
   t.equal(await readFile(join(folder, 'open'), 'utf8'), 'not closed');
 
-  t.match((await pool.ostraka(['settings', pool.name, 'upload-memory=16M'])).stdout, /upload-memory: takes effect at the next mount/);
+  t.match(
+    (await pool.ostraka(['settings', pool.name, 'upload-memory=16M'])).stdout,
+    /upload-memory: takes effect at the next mount/,
+  );
   t.equal((await pool.ostraka(['settings', pool.name, 'upload-memory=default'])).stdout, '', 'as it is in force');
-  t.equal((await pool.ostraka(['settings', pool.name, 'commit-interval=300ms', 'read-cache=2M'])).stdout, '', 'in force at once');
+  t.equal(
+    (await pool.ostraka(['settings', pool.name, 'commit-interval=300ms', 'read-cache=2M'])).stdout,
+    '',
+    'in force at once',
+  );
   await pool.ostraka(['settings', pool.name, 'durability=close']);
   const position = async (): Promise<number[]> => {
     const { log } = (await pool.status()) as unknown as { log: { position: number; durable_position: number } };
@@ -85,7 +99,7 @@ t.test('a busy mount', async (t) => {
 t.test('a folder above the mount point gets another name', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const before = join(pool.root, 'before');
-const after = join(pool.root, 'after');
+  const after = join(pool.root, 'after');
   await mkdir(join(before, 'mnt'), { recursive: true });
   await pool.ostraka(['mount', pool.name, join(before, 'mnt')]);
   const file = await open(join(before, 'mnt/file'), 'w');
@@ -117,7 +131,10 @@ t.test('a mount that is mounted elsewhere, too', { skip: longOnly }, async (t) =
     else await run('umount', [other, pool.mountpoint]);
     await until('unmounted', async () => (await pool.status()).state === 'unmounted', 60_000);
   }
-  t.match(await readFile(join(other, 'file')).catch((error: NodeJS.ErrnoException) => error.code), /ENOTCONN|ECONNABORTED/);
+  t.match(
+    await readFile(join(other, 'file')).catch((error: NodeJS.ErrnoException) => error.code),
+    /ENOTCONN|ECONNABORTED/,
+  );
   await run('umount', [other]);
 });
 
@@ -163,7 +180,7 @@ t.test('unmounted from outside: the daemon makes everything durable and ends', a
   await pool.unmount();
 });
 
-for (const signal of byTier<('SIGINT' | 'SIGKILL')[]>(['SIGINT'], ['SIGINT', 'SIGKILL']))
+for (const signal of byTier<('SIGINT' | 'SIGKILL')[]>(['SIGINT'], ['SIGINT', 'SIGKILL'])) {
   t.test(`in the foreground, until ${signal}`, async (t) => {
     const pool = await TestPool.create(t);
     const child = spawn(process.execPath, [mainProgram, 'mount', pool.name, pool.mountpoint, '--foreground'], {
@@ -187,6 +204,7 @@ for (const signal of byTier<('SIGINT' | 'SIGKILL')[]>(['SIGINT'], ['SIGINT', 'SI
     t.equal(await readFile(pool.at('file'), 'utf8'), signal);
     await pool.unmount();
   });
+}
 
 t.test('a dead daemon', async (t) => {
   const pool = await TestPool.create(t);

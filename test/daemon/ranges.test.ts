@@ -89,7 +89,9 @@ t.test('through the kernel', async (t) => {
   const { used_bytes: after } = await pool.status();
   t.ok(after - before >= content.length, 'what is shared counts for each file');
   const raw = Number(
-    (await run('du', ['-sc', '-B1', ...pool.disks.map((disk) => join(disk, 'segments'))])).stdout.match(/(\d+)\s+total/)?.[1],
+    (await run('du', ['-sc', '-B1', ...pool.disks.map((disk) => join(disk, 'segments'))])).stdout.match(
+      /(\d+)\s+total/,
+    )?.[1],
   );
   t.ok(raw < content.length * 1.5 * 1.5, `40 MiB are on the disks once, coded (${raw} bytes)`);
   // Still writable where they share.

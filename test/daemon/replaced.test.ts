@@ -1,6 +1,6 @@
 /**
- * Tests names that are replaced continually, as by `ln -sfn`, editors and deployments. A caller must get the old file or the new one, and
- * never an error.
+ * Tests names that are replaced continually, as by `ln -sfn`, editors and deployments. A caller must get the old file
+ * or the new one, and never an error.
  */
 import t from 'tap';
 import { mkdir } from 'node:fs/promises';

@@ -44,26 +44,31 @@ t.test('each registered task', async (t) => {
   }
 });
 
-t.test('packing, a quota count, a release and events fail on the index, and finish without a further request', async (t) => {
-  const { pool, health } = await open(t);
-  const { namespace } = pool;
-  const { metadataStore, snapshots, tasks, outbox } = namespace;
-  const names = ['packing', 'quota-count', 'snapshot-release', 'file-events'];
-  const chosen = tasks.all().filter(({ spec }) => names.includes(spec.name));
-  for (const task of chosen) await task.stop();
-  const bucket = await namespace.objects.buckets.create({ name: 'bucket', owner: 'main', creator: caller });
-  await outbox.setRules(bucket, () => ({ notification: [{ id: '', target: 'hook', events: ['s3:*'], prefix: '', suffix: '' }] }));
-  for (let file = 0; file < 100; file++) await writeFile(pool, `f${file}`, Buffer.alloc(4000, file));
-  await writeAt(namespace, bucket.directory, 'object', Buffer.alloc(10));
-  await snapshots.delete((await snapshots.create('old')).name);
-  await namespace.quotas.set(1, { inodesMax: 50 });
+t.test(
+  'packing, a quota count, a release and events fail on the index, and finish without a further request',
+  async (t) => {
+    const { pool, health } = await open(t);
+    const { namespace } = pool;
+    const { metadataStore, snapshots, tasks, outbox } = namespace;
+    const names = ['packing', 'quota-count', 'snapshot-release', 'file-events'];
+    const chosen = tasks.all().filter(({ spec }) => names.includes(spec.name));
+    for (const task of chosen) await task.stop();
+    const bucket = await namespace.objects.buckets.create({ name: 'bucket', owner: 'main', creator: caller });
+    await outbox.setRules(bucket, () => ({
+      notification: [{ id: '', target: 'hook', events: ['s3:*'], prefix: '', suffix: '' }],
+    }));
+    for (let file = 0; file < 100; file++) await writeFile(pool, `f${file}`, Buffer.alloc(4000, file));
+    await writeAt(namespace, bucket.directory, 'object', Buffer.alloc(10));
+    await snapshots.delete((await snapshots.create('old')).name);
+    await namespace.quotas.set(1, { inodesMax: 50 });
 
-  Object.assign(metadataStore, { change: failing, cleanUp: failing });
-  for (const task of chosen) task.start(0);
-  await until('all have failed', async () => chosen.every(({ failure }) => failure !== undefined));
-  t.same(await health(), ['degraded', ...chosen.map(({ spec }) => spec.what)]);
-  for (const name of ['change', 'cleanUp']) Reflect.deleteProperty(metadataStore, name);
-  await until('all have recovered', async () => tasks.failing().length === 0);
-  t.same([snapshots.deleting, outbox.delayed], [0, 0]);
-  await t.rejects(writeFile(pool, 'more', Buffer.alloc(1)), { code: 'EDQUOT' });
-});
+    Object.assign(metadataStore, { change: failing, cleanUp: failing });
+    for (const task of chosen) task.start(0);
+    await until('all have failed', async () => chosen.every(({ failure }) => failure !== undefined));
+    t.same(await health(), ['degraded', ...chosen.map(({ spec }) => spec.what)]);
+    for (const name of ['change', 'cleanUp']) Reflect.deleteProperty(metadataStore, name);
+    await until('all have recovered', async () => tasks.failing().length === 0);
+    t.same([snapshots.deleting, outbox.delayed], [0, 0]);
+    await t.rejects(writeFile(pool, 'more', Buffer.alloc(1)), { code: 'EDQUOT' });
+  },
+);

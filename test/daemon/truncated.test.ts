@@ -1,4 +1,7 @@
-/** Opens files with O_TRUNC while other processes append to them, and checks that the kernel and the pool agree on the result. */
+/**
+ * Opens files with O_TRUNC while other processes append to them, and checks that the kernel and the pool agree on the
+ * result.
+ */
 import t from 'tap';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -28,7 +31,9 @@ t.test('O_TRUNC beside appends', { skip: await cannotRun() }, async (t) => {
   await pool.remount();
   const next = await contents();
   t.same(
-    next.flatMap((content, i) => (content === seen[i] ? [] : [`${i}: ${seen[i]?.length} bytes became ${content.length}`])),
+    next.flatMap((content, i) =>
+      content === seen[i] ? [] : [`${i}: ${seen[i]?.length} bytes became ${content.length}`],
+    ),
     [],
     'the next mount shows the same',
   );

@@ -1,6 +1,6 @@
 /**
- * Tests a daemon without a mount. It starts for a command, is identified by name and pid when others are refused, and exits when the last
- * command disconnects.
+ * Tests a daemon without a mount. It starts for a command, is identified by name and pid when others are refused, and
+ * exits when the last command disconnects.
  */
 import t from 'tap';
 import { readFile } from 'node:fs/promises';
@@ -20,8 +20,9 @@ const silent = { write: () => true };
 /** The pool's folders stand in this process's environment, where the daemons that it starts find them. */
 async function prepare(t: Teardown): Promise<{ pool: TestPool; context: { folders: Folders; output: Output } }> {
   const pool = await TestPool.create(t, { disks: 3 });
-  for (const name of ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'])
+  for (const name of ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR']) {
     process.env[name] = must(pool.env[name], 'set by TestPool');
+  }
   return { pool, context: { folders: foldersOf(pool.env, 0), output: new Output(silent, silent) } };
 }
 
@@ -91,24 +92,28 @@ t.test('it ends when its command fails, and when it is killed', { skip: longOnly
 async function said(command: ChildProcess, pattern: RegExp): Promise<string> {
   let text = '';
   for await (const piece of must(command.stderr, 'a pipe')) {
-text += String(piece);
-if (pattern.test(text)) return text;
-}
+    text += String(piece);
+    if (pattern.test(text)) return text;
+  }
   return text;
 }
 
-t.test('commands that open the pool at one moment work together, and the next mount finds it free', { skip: longOnly }, async (t) => {
-  const { pool } = await prepare(t);
-  const asked = [
-    ['heal', pool.name],
-    ['scrub', pool.name],
-    ['disk', 'drain', pool.name, '1', '--cancel'],
-  ];
-  const all = await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true })));
-  for (const [i, { code, stderr }] of all.entries()) t.equal(code, 0, `${asked[i]?.join(' ')}: ${stderr}`);
-  t.match(all[0], { stdout: /All 0 blobs are intact/ }, 'a command that joined stayed until it was done');
-  await pool.mount();
-});
+t.test(
+  'commands that open the pool at one moment work together, and the next mount finds it free',
+  { skip: longOnly },
+  async (t) => {
+    const { pool } = await prepare(t);
+    const asked = [
+      ['heal', pool.name],
+      ['scrub', pool.name],
+      ['disk', 'drain', pool.name, '1', '--cancel'],
+    ];
+    const all = await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true })));
+    for (const [i, { code, stderr }] of all.entries()) t.equal(code, 0, `${asked[i]?.join(' ')}: ${stderr}`);
+    t.match(all[0], { stdout: /All 0 blobs are intact/ }, 'a command that joined stayed until it was done');
+    await pool.mount();
+  },
+);
 
 t.test('of commands that find the pool closed at one moment, one starts its daemon', { skip: longOnly }, async (t) => {
   const { pool, context } = await prepare(t);
@@ -118,18 +123,26 @@ t.test('of commands that find the pool closed at one moment, one starts its daem
     await until('all are let in', () => Promise.resolve(there === 4));
   };
   await Promise.all(Array.from({ length: 4 }, () => withPool(context, pool.name, 'heal', work)));
-  t.notMatch(await readFile(poolPaths(context.folders, pool.name).log, 'utf8'), /not opened/, 'no other one was started in vain');
-});
-
-t.test('a command that joins another one knows that nobody else goes on with its work', { skip: longOnly }, async (t) => {
-  const { pool, context } = await prepare(t);
-  await withPool(context, pool.name, 'heal', () =>
-    withPool(context, pool.name, 'scrub', async (client, { unmounted }) => {
-      t.ok(unmounted);
-      t.match(await client.request({ verb: 'status' }), { work: 'heal' });
-    }),
+  t.notMatch(
+    await readFile(poolPaths(context.folders, pool.name).log, 'utf8'),
+    /not opened/,
+    'no other one was started in vain',
   );
 });
+
+t.test(
+  'a command that joins another one knows that nobody else goes on with its work',
+  { skip: longOnly },
+  async (t) => {
+    const { pool, context } = await prepare(t);
+    await withPool(context, pool.name, 'heal', () =>
+      withPool(context, pool.name, 'scrub', async (client, { unmounted }) => {
+        t.ok(unmounted);
+        t.match(await client.request({ verb: 'status' }), { work: 'heal' });
+      }),
+    );
+  },
+);
 
 t.test('what changes the pool waits for a check, and says so; others may read meanwhile', async (t) => {
   const { pool, context } = await prepare(t);
@@ -138,7 +151,10 @@ t.test('what changes the pool waits for a check, and says so; others may read me
     pool.name,
     'check',
     async () => {
-      const command = spawn(process.execPath, [mainProgram, 'heal', pool.name], { env: pool.env, stdio: ['ignore', 'ignore', 'pipe'] });
+      const command = spawn(process.execPath, [mainProgram, 'heal', pool.name], {
+        env: pool.env,
+        stdio: ['ignore', 'ignore', 'pipe'],
+      });
       t.match(await said(command, /waiting/), /in use by "ostraka check", process \d+: waiting/);
       t.match(await pool.ostraka(['quota', 'list', pool.name]), { code: 0 });
       return command;
@@ -153,11 +169,16 @@ t.test('a command that is killed while it waits for the disks leaves no daemon',
   const { pool, context } = await prepare(t);
   const disk = await openNativeDirectory(must(pool.disks[0], 'it has disks'));
   await disk.lock();
-  const command = spawn(process.execPath, [mainProgram, 'heal', pool.name], { env: pool.env, stdio: ['ignore', 'ignore', 'pipe'] });
+  const command = spawn(process.execPath, [mainProgram, 'heal', pool.name], {
+    env: pool.env,
+    stdio: ['ignore', 'ignore', 'pipe'],
+  });
   await said(command, /Looking for the disks/);
   command.kill('SIGKILL');
   await disk.close();
   const { log, pid } = poolPaths(context.folders, pool.name);
-  await until('its daemon has opened the pool', async () => (await readFile(log, 'utf8')).includes('open without a mount'));
+  await until('its daemon has opened the pool', async () =>
+    (await readFile(log, 'utf8')).includes('open without a mount'),
+  );
   await until('and ended', async () => !(await exists(pid)));
 });

@@ -1,4 +1,7 @@
-/** Tests what an operator sees of the space of overwritten data, and that `ostraka compact` frees it without harming the index backup. */
+/**
+ * Tests what an operator sees of the space of overwritten data, and that `ostraka compact` frees it without harming the
+ * index backup.
+ */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { open, readFile, rm, statfs, writeFile } from 'node:fs/promises';
@@ -42,13 +45,19 @@ t.test('overwritten data is history, then reclaimable, then free', async (t) => 
   const { space, free_bytes: freeBytes, usable_bytes: usableBytes } = await statusOf(pool);
   t.equal(freeBytes, space.free_bytes + space.reclaimable_bytes);
   t.equal(space.live_bytes + space.history_bytes + space.other_bytes + freeBytes, usableBytes, 'the parts add up');
-  t.match((await pool.ostraka(['status', pool.name])).stdout, /usage +32(\.\d+)? MiB live, 0 B history, .* other, [\d.]+ MiB reclaimable/);
+  t.match(
+    (await pool.ostraka(['status', pool.name])).stdout,
+    /usage +32(\.\d+)? MiB live, 0 B history, .* other, [\d.]+ MiB reclaimable/,
+  );
 
   // The next daemon must keep the old blobs for this backup until it has written another.
   await pool.ostraka(['index', 'backup', pool.name]);
   await pool.remount();
   const before = await statusOf(pool);
-  t.match((await pool.ostraka(['compact', pool.name, '--watch'])).stdout, /Compact freed [\d.]+ MiB and copied 24(\.0)? MiB/);
+  t.match(
+    (await pool.ostraka(['compact', pool.name, '--watch'])).stdout,
+    /Compact freed [\d.]+ MiB and copied 24(\.0)? MiB/,
+  );
   t.same(await useOf(pool), [32, 0, 0]);
   t.ok((await statusOf(pool)).space.free_bytes > before.space.free_bytes + 4 * MiB, 'the disks have the space');
   t.match((await pool.ostraka(['compact', pool.name, '--watch'])).stdout, /Compact freed no space/);
@@ -58,7 +67,10 @@ t.test('overwritten data is history, then reclaimable, then free', async (t) => 
   await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes']);
   await pool.mount();
   t.ok((await readFile(pool.at('image'))).equals(content), 'the newest index backup still leads to the data (I14)');
-  t.match(await pool.ostraka(['compact', pool.name, '--watch'], { mayFail: true }), { code: 5, stderr: /discard-unknown/ });
+  t.match(await pool.ostraka(['compact', pool.name, '--watch'], { mayFail: true }), {
+    code: 5,
+    stderr: /discard-unknown/,
+  });
 });
 
 t.test('an index backup gets all its copies on disks that have only their reserve left', async (t) => {

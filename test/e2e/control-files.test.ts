@@ -1,4 +1,7 @@
-/** Tests `/.ostraka` on a real mount. Programs can open and read it by name, but cannot change it and do not see it in listings. */
+/**
+ * Tests `/.ostraka` on a real mount. Programs can open and read it by name, but cannot change it and do not see it in
+ * listings.
+ */
 import {
   link,
   mkdir,
@@ -22,7 +25,8 @@ import { run, type RunResult } from '../support/run.js';
 const pool = await TestPool.create(t, { disks: 3, initArguments: ['--code', '2+1'] });
 await pool.mount();
 const control = pool.at('.ostraka');
-const program = (name: string, ...args: string[]): Promise<RunResult> => run(name, args, { mayFail: true, limitMs: 60_000 });
+const program = (name: string, ...args: string[]): Promise<RunResult> =>
+  run(name, args, { mayFail: true, limitMs: 60_000 });
 
 /** The code of the error that `action` fails with. */
 async function codeOf(action: () => Promise<unknown>): Promise<string> {
@@ -123,7 +127,10 @@ t.test('nothing can be changed there, or made in its place', async (t) => {
   t.match((await program('setfattr', '-n', 'user.a', '-v', 'b', control)).stderr, /Operation not permitted/);
   t.match((await program('mkdir', control)).stderr, /File exists/);
   t.equal(await codeOf(() => rename(pool.at('file'), control)), 'EISDIR');
-  t.equal((await run('stat', ['-c', '%i', pool.mountpoint])).stdout, (await run('stat', ['-c', '%i', `${control}/..`])).stdout);
+  t.equal(
+    (await run('stat', ['-c', '%i', pool.mountpoint])).stdout,
+    (await run('stat', ['-c', '%i', `${control}/..`])).stdout,
+  );
   t.equal(await readFile(pool.at('file'), 'utf8'), 'x'.repeat(1000), 'what was to be moved there is where it was');
   const other = await program('setpriv', '--reuid=65534', '--regid=65534', '--clear-groups', 'cat', file);
   t.match(other.stderr, /Permission denied/, 'others may not look');
@@ -134,8 +141,9 @@ t.test('nothing can be changed there, or made in its place', async (t) => {
 t.test('many open at one time are refused, and are let go of', async (t) => {
   const handles: FileHandle[] = [];
   let code = 'none';
-  while (code === 'none' && handles.length <= CONTROL_HANDLES_MAX)
+  while (code === 'none' && handles.length <= CONTROL_HANDLES_MAX) {
     code = await codeOf(async () => handles.push(await open(`${control}/health`, 'r')));
+  }
   t.equal(code, 'EMFILE');
   for (const handle of handles) await handle.close();
   t.equal((await readFile(`${control}/health`, 'utf8')).split('\n')[0], 'good');

@@ -1,6 +1,7 @@
 /**
- * This module is loaded into a daemon with `NODE_OPTIONS=--import=…`. After serving some requests, the daemon hits a simulated bug when it
- * has executed a batch but not yet replied. The daemon that takes over does the same at another point.
+ * This module is loaded into a daemon with `NODE_OPTIONS=--import=…`. After serving some requests, the daemon hits a
+ * simulated bug when it has executed a batch but not yet replied. The daemon that takes over does the same at another
+ * point.
  */
 import { FuseFrontEnd } from '../../src/frontend/fuse/front-end.js';
 

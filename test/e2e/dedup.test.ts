@@ -1,4 +1,7 @@
-/** Deduplicates real trees with the command, and checks its options and what the status, the events and the audit log show. */
+/**
+ * Deduplicates real trees with the command, and checks its options and what the status, the events and the audit log
+ * show.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rename, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -18,7 +21,8 @@ type Result = Record<'read_bytes' | 'freed_bytes' | 'saved_bytes', number>;
 
 const dedup = async (pool: TestPool, ...more: string[]): Promise<Result> =>
   ((await pool.json(['dedup', pool.name, ...more])) as { job: { result: Result } }).job.result;
-const statusOf = async (pool: TestPool): Promise<StatusReport> => (await pool.json(['status', pool.name])) as StatusReport;
+const statusOf = async (pool: TestPool): Promise<StatusReport> =>
+  (await pool.json(['status', pool.name])) as StatusReport;
 const isNear = (found: number, wanted: number): boolean => Math.abs(found - wanted) < wanted / 10;
 
 async function printed(pool: TestPool, verb: string, ...more: string[]): Promise<string> {
@@ -37,7 +41,9 @@ async function usedBytes(path: string): Promise<number> {
 
 /** Returns the space of all files on the disks, without their fixed reserves. */
 async function diskBytes(pool: TestPool): Promise<number> {
-  return Number(/(\d+)\ttotal/.exec((await run('du', ['-sc', '-B1', '--exclude=*.reserve', ...pool.disks])).stdout)?.[1]);
+  return Number(
+    /(\d+)\ttotal/.exec((await run('du', ['-sc', '-B1', '--exclude=*.reserve', ...pool.disks])).stdout)?.[1],
+  );
 }
 
 async function writeTwice(pool: TestPool, directory: string): Promise<void> {
@@ -46,7 +52,7 @@ async function writeTwice(pool: TestPool, directory: string): Promise<void> {
   for (const name of ['one', 'two']) await writeFile(pool.at(directory, name), content);
 }
 
-for (const kept of byTier(['c'], COPIES))
+for (const kept of byTier(['c'], COPIES)) {
   void t.test(`five copies take the space of one, and copy ${kept} outlives the others and two disks`, async (t) => {
     const pool = await TestPool.create(t, { encrypt: true, loopBytes: 512 * MiB });
     const sources = [process.execPath, ...PACKAGES.map((name) => join(packageRoot, 'node_modules', name))];
@@ -66,7 +72,7 @@ for (const kept of byTier(['c'], COPIES))
     const times = async (): Promise<string> =>
       (await run('find', [...COPIES.map((name) => pool.at(name)), '-printf', '%i %T@ %C@\n'])).stdout;
     const tree = await describeTree(pool.at(kept));
-const timesBefore = await times();
+    const timesBefore = await times();
 
     const predicted = await dedup(pool, '--dry-run');
     const five = await df();
@@ -87,7 +93,9 @@ const timesBefore = await times();
     t.equal(await times(), timesBefore);
     t.match(await statusOf(pool), { health: 'good', dedup: { enabled: false, saved_bytes: saved } });
     t.match(await readFile(pool.at('.ostraka', 'stats'), 'utf8'), `dedup_saved_bytes ${saved}\n`);
-    for (const name of COPIES) if (name !== kept) await rm(pool.at(name), { recursive: true });
+    for (const name of COPIES) {
+      if (name !== kept) await rm(pool.at(name), { recursive: true });
+    }
     // A run also frees the space of what was deleted.
     await dedup(pool, '--watch');
     t.match(await printed(pool, 'status'), /dedup +off; shared data saves/);
@@ -97,56 +105,69 @@ const timesBefore = await times();
     await pool.mount();
     t.same(differences(tree, await describeTree(pool.at(kept))), []);
   });
+}
 
-void t.test('--path takes the usual spellings, on a mounted, a closed and a served pool', { skip: longOnly }, async (t) => {
-  const pool = await TestPool.create(t);
-  await pool.mount();
-  t.match(await printed(pool, 'dedup', '--status'), 'never been deduplicated');
-  t.notMatch(await printed(pool, 'status'), 'dedup');
-  for (const name of ['été 1', 'closed', 'served']) await writeTwice(pool, name);
-  await pool.ostraka(['snapshot', 'create', pool.name, 'old']);
-  for (const path of ['été 1', '/été 1/', `${pool.at('été 1')}/`])
-    t.match(await printed(pool, 'dedup', '--dry-run', '--path', path), 'would free 2.0 MiB', path);
-  t.match(await printed(pool, 'dedup', '--dry-run', '--path', pool.mountpoint), 'would free 6.0 MiB');
-  t.match((await pool.ostraka(['dedup', pool.name, '--watch', '--path', '.'], { cwd: pool.at('été 1') })).stdout, 'freed 2.0 MiB');
-  t.match(await refusal(pool, '--path', '/gone'), 'no such directory');
-  t.match(await refusal(pool, '--path', ''), 'the path is empty');
-  t.match(await refusal(pool, '--path', '/closed/one'), 'is not a directory');
-  t.match(await refusal(pool, '--path', pool.at('.ostraka/snapshots/old')), 'not part of the present files');
-  t.match(await refusal(pool, '--resume', '--dry-run'), 'cannot be used with');
-  await pool.unmount();
-  t.match(await printed(pool, 'dedup', '--path', '/closed'), 'freed 2.0 MiB');
-  await pool.ostraka(['serve', pool.name]);
-  t.match(await dedup(pool, '--watch'), { freed_bytes: 2 * MiB, saved_bytes: 6 * MiB });
-  t.match(await printed(pool, 'dedup', '--watch'), 'no new data');
-  t.match(await printed(pool, 'dedup', '--status'), /FREED[^]*dry run: would free 6/);
-});
+void t.test(
+  '--path takes the usual spellings, on a mounted, a closed and a served pool',
+  { skip: longOnly },
+  async (t) => {
+    const pool = await TestPool.create(t);
+    await pool.mount();
+    t.match(await printed(pool, 'dedup', '--status'), 'never been deduplicated');
+    t.notMatch(await printed(pool, 'status'), 'dedup');
+    for (const name of ['été 1', 'closed', 'served']) await writeTwice(pool, name);
+    await pool.ostraka(['snapshot', 'create', pool.name, 'old']);
+    for (const path of ['été 1', '/été 1/', `${pool.at('été 1')}/`]) {
+      t.match(await printed(pool, 'dedup', '--dry-run', '--path', path), 'would free 2.0 MiB', path);
+    }
+    t.match(await printed(pool, 'dedup', '--dry-run', '--path', pool.mountpoint), 'would free 6.0 MiB');
+    t.match(
+      (await pool.ostraka(['dedup', pool.name, '--watch', '--path', '.'], { cwd: pool.at('été 1') })).stdout,
+      'freed 2.0 MiB',
+    );
+    t.match(await refusal(pool, '--path', '/gone'), 'no such directory');
+    t.match(await refusal(pool, '--path', ''), 'the path is empty');
+    t.match(await refusal(pool, '--path', '/closed/one'), 'is not a directory');
+    t.match(await refusal(pool, '--path', pool.at('.ostraka/snapshots/old')), 'not part of the present files');
+    t.match(await refusal(pool, '--resume', '--dry-run'), 'cannot be used with');
+    await pool.unmount();
+    t.match(await printed(pool, 'dedup', '--path', '/closed'), 'freed 2.0 MiB');
+    await pool.ostraka(['serve', pool.name]);
+    t.match(await dedup(pool, '--watch'), { freed_bytes: 2 * MiB, saved_bytes: 6 * MiB });
+    t.match(await printed(pool, 'dedup', '--watch'), 'no new data');
+    t.match(await printed(pool, 'dedup', '--status'), /FREED[^]*dry run: would free 6/);
+  },
+);
 
-void t.test('a run that is cancelled, unfinished or automatic leaves health and events alone', { skip: longOnly }, async (t) => {
-  const pool = await TestPool.create(t);
-  await pool.mount();
-  await writeTwice(pool, 'first');
-  t.match(await printed(pool, 'dedup', '--rate', '1K'), '--status --watch');
-  t.match(await refusal(pool, '--dry-run'), 'in progress');
-  await printed(pool, 'dedup', '--pause');
-  await until('the run pauses', async () => /dedup .*paused/.test(await printed(pool, 'status')));
-  t.match(await printed(pool, 'dedup', '--cancel'), 'was cancelled');
-  t.match(await refusal(pool, '--resume'), 'no dedup is running');
+void t.test(
+  'a run that is cancelled, unfinished or automatic leaves health and events alone',
+  { skip: longOnly },
+  async (t) => {
+    const pool = await TestPool.create(t);
+    await pool.mount();
+    await writeTwice(pool, 'first');
+    t.match(await printed(pool, 'dedup', '--rate', '1K'), '--status --watch');
+    t.match(await refusal(pool, '--dry-run'), 'in progress');
+    await printed(pool, 'dedup', '--pause');
+    await until('the run pauses', async () => /dedup .*paused/.test(await printed(pool, 'status')));
+    t.match(await printed(pool, 'dedup', '--cancel'), 'was cancelled');
+    t.match(await refusal(pool, '--resume'), 'no dedup is running');
 
-  await writeTwice(pool, 'second');
-  await pool.unmount();
-  const [disk = ''] = pool.disks;
-  await rename(disk, `${disk}.away`);
-  t.match(await refusal(pool), 'missing disks');
-  await rename(`${disk}.away`, disk);
-  await pool.mount();
-  await until('the pool is healthy', async () => (await statusOf(pool)).health === 'good');
-  t.match(await printed(pool, 'status'), 'the last run failed');
+    await writeTwice(pool, 'second');
+    await pool.unmount();
+    const [disk = ''] = pool.disks;
+    await rename(disk, `${disk}.away`);
+    t.match(await refusal(pool), 'missing disks');
+    await rename(`${disk}.away`, disk);
+    await pool.mount();
+    await until('the pool is healthy', async () => (await statusOf(pool)).health === 'good');
+    t.match(await printed(pool, 'status'), 'the last run failed');
 
-  await printed(pool, 'settings', 'dedup=on');
-  const audited = await printed(pool, 'audit');
-  await until('the setting takes effect', async () => (await statusOf(pool)).dedup?.saved_bytes === 4 * MiB, 180_000);
-  t.equal(await printed(pool, 'audit'), audited);
-  await pool.unmount();
-  t.notMatch(await printed(pool, 'events'), 'The dedup');
-});
+    await printed(pool, 'settings', 'dedup=on');
+    const audited = await printed(pool, 'audit');
+    await until('the setting takes effect', async () => (await statusOf(pool)).dedup?.saved_bytes === 4 * MiB, 180_000);
+    t.equal(await printed(pool, 'audit'), audited);
+    await pool.unmount();
+    t.notMatch(await printed(pool, 'events'), 'The dedup');
+  },
+);

@@ -1,4 +1,7 @@
-/** Tests the keys of encrypted pools through the command: unlocking, wrong keys, passing the key to the next daemon, and changing keys. */
+/**
+ * Tests the keys of encrypted pools through the command: unlocking, wrong keys, passing the key to the next daemon, and
+ * changing keys.
+ */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { chmod, mkdir, readdir, readFile, readlink, rename, rm, writeFile } from 'node:fs/promises';
@@ -36,7 +39,10 @@ function typing(pool: TestPool, answers: readonly string[], ...args: readonly st
 }
 
 function piping(pool: TestPool, input: string, ...args: readonly string[]): Promise<RunResult> {
-  return run('sh', ['-c', 'printf "%s\\n" "$0" | "$@"', input, process.execPath, mainProgram, ...args], { env: pool.env, mayFail: true });
+  return run('sh', ['-c', 'printf "%s\\n" "$0" | "$@"', input, process.execPath, mainProgram, ...args], {
+    env: pool.env,
+    mayFail: true,
+  });
 }
 
 function attempt(pool: TestPool, ...args: readonly string[]): Promise<RunResult> {
@@ -50,11 +56,15 @@ async function keyFile(pool: TestPool, name: string, content: Buffer | string = 
 
 /** Lists the name, time and checksum of every file of the disks and of the configuration, state and run directories. */
 async function allFiles({ root }: TestPool): Promise<string> {
-  return (await run('sh', ['-c', "find . -printf '%p %T@\\n' | sort; find . -type f -exec cksum {} + | sort"], { cwd: root })).stdout;
+  return (
+    await run('sh', ['-c', "find . -printf '%p %T@\\n' | sort; find . -type f -exec cksum {} + | sort"], { cwd: root })
+  ).stdout;
 }
 
 async function keyDescriptors(pid: number): Promise<number> {
-  const links = await Promise.all((await readdir(`/proc/${pid}/fd`)).map((fd) => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')));
+  const links = await Promise.all(
+    (await readdir(`/proc/${pid}/fd`)).map((fd) => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')),
+  );
   return links.filter((link) => link.includes('ostraka-key')).length;
 }
 
@@ -94,22 +104,42 @@ t.test('a missing, wrong or unusable key changes nothing', { skip: longOnly }, a
     ['encryption', name, 'replace-recovery-key'],
   ];
   for (const command of commands) {
-    t.match(await attempt(pool, ...command), { code: DENIED, stderr: /is encrypted, and no key was given/ }, command.join(' '));
-    t.match(await attempt(pool, ...command, '--key-file', wrong), { code: DENIED, stderr: /wrong key or passphrase/ }, command.join(' '));
+    t.match(
+      await attempt(pool, ...command),
+      { code: DENIED, stderr: /is encrypted, and no key was given/ },
+      command.join(' '),
+    );
+    t.match(
+      await attempt(pool, ...command, '--key-file', wrong),
+      { code: DENIED, stderr: /wrong key or passphrase/ },
+      command.join(' '),
+    );
   }
-  for (const [cause, file] of Object.entries(unusable))
+  for (const [cause, file] of Object.entries(unusable)) {
     t.match(await attempt(pool, 'check', name, '--key-file', file), { code: exitCodes.usage.code, stderr: cause });
+  }
   t.match(await attempt(pool, 'check', name, '--key-file', `${wrong}.none`), { code: exitCodes.missing.code });
   t.match((await pool.ostraka(['status', name])).stdout, /encrypted +yes/);
-  t.match(await pool.json(['encryption', name, 'status']), { encrypted: true, slots: [{ kind: 'key-file' }, { kind: 'recovery' }] });
+  t.match(await pool.json(['encryption', name, 'status']), {
+    encrypted: true,
+    slots: [{ kind: 'key-file' }, { kind: 'recovery' }],
+  });
   t.equal(await allFiles(pool), before);
 
   const daemon = [process.execPath, mainProgram.replace('cli/main', 'daemon/main'), name, '', '', 'check'];
-  const inherited = await run('sh', ['-c', 'head -c 32 "$0" >"$0.32"; OSTRAKA_KEY_FD=5 "$@" 5<"$0.32"', wrong, ...daemon], {
-    env: pool.env,
-    mayFail: true,
-  });
-  t.match(inherited, { code: 1, stderr: /the master key does not belong to pool/ }, 'the daemon verifies an inherited key');
+  const inherited = await run(
+    'sh',
+    ['-c', 'head -c 32 "$0" >"$0.32"; OSTRAKA_KEY_FD=5 "$@" 5<"$0.32"', wrong, ...daemon],
+    {
+      env: pool.env,
+      mayFail: true,
+    },
+  );
+  t.match(
+    inherited,
+    { code: 1, stderr: /the master key does not belong to pool/ },
+    'the daemon verifies an inherited key',
+  );
 
   await chmod(pool.keyFile, 0o644);
   t.match((await pool.mount('-o', `key-file=${pool.keyFile}`)).stderr, /other users can read the key file/);
@@ -119,7 +149,11 @@ t.test('a missing, wrong or unusable key changes nothing', { skip: longOnly }, a
   await rename(pool.keyFile, pool.scratch(`ostraka-${name}`));
   await pool.ostraka(['check', name], { env: { ...pool.env, CREDENTIALS_DIRECTORY: pool.scratch() } });
   const destroy = ['destroy', name, '--confirm', name];
-  t.match(await attempt(pool, ...destroy), { code: DENIED, stderr: /may have held snapshots/ }, 'omitting the key bypasses no hold');
+  t.match(
+    await attempt(pool, ...destroy),
+    { code: DENIED, stderr: /may have held snapshots/ },
+    'omitting the key bypasses no hold',
+  );
   await pool.ostraka([...destroy, '--ignore-locks']);
 });
 
@@ -128,7 +162,10 @@ t.test('disks that claim to be unencrypted are refused', { skip: longOnly }, asy
   for (const disk of pool.disks) {
     const slot = decodeSlot((await readFile(join(disk, SUPERBLOCK_FILE))).subarray(0, 65_536));
     const superblock = must(slot.state === 'good' ? slot.superblock : undefined, 'it is intact');
-    await writeFile(join(disk, SUPERBLOCK_FILE), encodeSlot({ ...superblock, features: undefined, keySlots: undefined }, 9));
+    await writeFile(
+      join(disk, SUPERBLOCK_FILE),
+      encodeSlot({ ...superblock, features: undefined, keySlots: undefined }, 9),
+    );
   }
   const refused = { code: exitCodes.disks.code, stderr: /its disks claim that it is not/ };
   t.match(await attempt(pool, 'mount', pool.name, pool.mountpoint), refused);
@@ -145,7 +182,10 @@ t.test('passphrases and the recovery key', { skip: longOnly }, async (t) => {
   const { name } = pool;
   const init = ['init', name, '--encrypt', '--disk', ...pool.disks];
   t.match(await attempt(pool, ...init), { code: exitCodes.usage.code, stderr: /no terminal/ });
-  t.match(await typing(pool, ['one passphrase', 'another one'], ...init), { code: exitCodes.usage.code, stdout: /differ/ });
+  t.match(await typing(pool, ['one passphrase', 'another one'], ...init), {
+    code: exitCodes.usage.code,
+    stdout: /differ/,
+  });
   const created = await typing(pool, ['caf\u00e9 au lait, hot', 'cafe\u0301 au lait, hoX\x7ft'], ...init);
   t.equal(created.code, 0);
   t.notMatch(created.stdout, /lait/, 'the terminal shows no passphrase');
@@ -161,19 +201,33 @@ t.test('passphrases and the recovery key', { skip: longOnly }, async (t) => {
 
   const passphrase = await keyFile(pool, 'passphrase', 'the second passphrase\n');
   const replace = [process.execPath, mainProgram, 'encryption', name, 'replace-recovery-key', '--key-file', passphrase];
-  for (const script of ['"$@" | true', '"$@" >/dev/full'])
+  for (const script of ['"$@" | true', '"$@" >/dev/full']) {
     await run('sh', ['-c', script, 'sh', ...replace], { env: pool.env, mayFail: true });
+  }
   t.equal(
     (await piping(pool, recoveryKey, 'check', name, '--key-file', '-')).code,
     0,
     'a recovery key stays until its successor is printed',
   );
-  const replaced = await piping(pool, 'the second passphrase', 'encryption', name, 'replace-recovery-key', '--key-file', '-', '--json');
+  const replaced = await piping(
+    pool,
+    'the second passphrase',
+    'encryption',
+    name,
+    'replace-recovery-key',
+    '--key-file',
+    '-',
+    '--json',
+  );
   const { recovery_key: next } = JSON.parse(replaced.stdout) as { recovery_key: string };
   for (const folder of ['config', 'state']) await rm(join(pool.root, folder), { recursive: true });
-  const importing = (key: string): Promise<RunResult> => piping(pool, key, 'import', '--key-file', '-', '--disk', ...pool.disks.slice(2));
+  const importing = (key: string): Promise<RunResult> =>
+    piping(pool, key, 'import', '--key-file', '-', '--disk', ...pool.disks.slice(2));
   t.match(await importing(recoveryKey), { code: DENIED, stderr: /has been replaced/ });
-  t.match(await importing(`${next.startsWith('A') ? 'B' : 'A'}${next.slice(1)}`), { code: DENIED, stderr: /typing error/ });
+  t.match(await importing(`${next.startsWith('A') ? 'B' : 'A'}${next.slice(1)}`), {
+    code: DENIED,
+    stderr: /typing error/,
+  });
   t.equal((await importing(next.replaceAll('-', ' '))).code, 0);
   await pool.mount('--key-file', passphrase);
   t.equal(await readFile(pool.at('file'), 'utf8'), 'content');
@@ -187,27 +241,43 @@ t.test('keys change without two disks, and survive new disks and a recovery', { 
     for (const disk of disks) await rename(disk + from, disk + to);
   };
   const states = async (): Promise<string> =>
-    ((await pool.json(['encryption', 'status', name])) as { disks: { state: string }[] }).disks.map(({ state }) => state[0]).join('');
+    ((await pool.json(['encryption', 'status', name])) as { disks: { state: string }[] }).disks
+      .map(({ state }) => state[0])
+      .join('');
   const onDisk = await keyFile(pool, 'disk0/key');
-  t.match(await attempt(pool, 'encryption', name, 'add-key', '--new-key-file', onDisk), { stderr: /is on a disk of the pool/ });
+  t.match(await attempt(pool, 'encryption', name, 'add-key', '--new-key-file', onDisk), {
+    stderr: /is on a disk of the pool/,
+  });
   await rm(onDisk);
   await move(pool.disks.slice(0, 2), '', '.away');
   await pool.mount();
   await writeFile(pool.at('file'), 'content');
   t.match(await pool.json(['encryption', name, 'add-key', '--new-key-file', second]), { added_slots: [3] });
-  t.match(await attempt(pool, 'encryption', name, 'add-key', '--new-key-file', second), { stderr: /already in slot 3/ });
-  t.equal((await attempt(pool, 'encryption', name, 'remove-key')).code, DENIED, 'the remembered file does not select itself');
+  t.match(await attempt(pool, 'encryption', name, 'add-key', '--new-key-file', second), {
+    stderr: /already in slot 3/,
+  });
+  t.equal(
+    (await attempt(pool, 'encryption', name, 'remove-key')).code,
+    DENIED,
+    'the remembered file does not select itself',
+  );
   const removed = await pool.ostraka(['encryption', 'remove-key', name, '1']);
   t.match(removed.stderr, /2 disks still hold the old key slots[^]*remembered key file .* no longer unlocks/);
   await pool.ostraka(['encryption', name, 'remember-key-file', '--key-file', second]);
   t.match((await pool.ostraka(['encryption', name, 'remove-key', '2'])).stderr, /no recovery key now/);
-  t.match(await attempt(pool, 'encryption', name, 'remove-key', '3'), { code: exitCodes.refused.code, stderr: /last key/ });
+  t.match(await attempt(pool, 'encryption', name, 'remove-key', '3'), {
+    code: exitCodes.refused.code,
+    stderr: /last key/,
+  });
   t.match((await pool.ostraka(['audit', name])).stdout, /encryption-add-key[^]*encryption-remove-key/);
   await pool.unmount();
 
   await move(pool.disks.slice(0, 2), '.away', '');
   t.equal(await states(), 'oocccc');
-  t.match(await attempt(pool, 'check', name, '--key-file', pool.keyFile), { code: DENIED, stderr: /this key was removed/ });
+  t.match(await attempt(pool, 'check', name, '--key-file', pool.keyFile), {
+    code: DENIED,
+    stderr: /this key was removed/,
+  });
   t.match(await attempt(pool, 'check', name), { code: exitCodes.found.code, stdout: /key slots are outdated/ });
   await attempt(pool, 'check', name, '--repair');
   t.equal(await states(), 'cccccc');
@@ -215,22 +285,28 @@ t.test('keys change without two disks, and survive new disks and a recovery', { 
   await pool.ostraka(['disk', 'add', name, pool.scratch('disk')]);
   await pool.ostraka(['heal', name]);
   await pool.ostraka(['index', 'backup', name]);
-  for (const disk of [...pool.disks, pool.scratch('disk')]) await rm(join(disk, 'quorum'), { recursive: true, force: true });
+  for (const disk of [...pool.disks, pool.scratch('disk')]) {
+    await rm(join(disk, 'quorum'), { recursive: true, force: true });
+  }
   await pool.ostraka(['recover', name, '--from-index-backup', 'latest', '--yes']);
   t.equal(await states(), 'ccccccc');
   await pool.mount();
   t.equal(await readFile(pool.at('file'), 'utf8'), 'content');
 });
 
-t.test('a daemon without a majority reopens the pool without the key file', { skip: longOnly || cannotResend() }, async (t) => {
-  const pool = await TestPool.create(t, { encrypt: true });
-  const away = pool.disks.slice(0, 3);
-  for (const disk of away) await rename(disk, `${disk}.away`);
-  t.match((await pool.mount()).stdout, /read-only/);
-  const refused = await attempt(pool, 'encryption', pool.name, 'remove-key', '2');
-  t.match(refused, { code: exitCodes.disks.code, stderr: /must reach a majority/ });
-  await rm(pool.keyFile);
-  for (const disk of away) await rename(`${disk}.away`, disk);
-  await until('the pool is writable', () => writeFile(pool.at('file'), 'content').then(() => true), 120_000);
-  t.equal(await readFile(pool.at('file'), 'utf8'), 'content');
-});
+t.test(
+  'a daemon without a majority reopens the pool without the key file',
+  { skip: longOnly || cannotResend() },
+  async (t) => {
+    const pool = await TestPool.create(t, { encrypt: true });
+    const away = pool.disks.slice(0, 3);
+    for (const disk of away) await rename(disk, `${disk}.away`);
+    t.match((await pool.mount()).stdout, /read-only/);
+    const refused = await attempt(pool, 'encryption', pool.name, 'remove-key', '2');
+    t.match(refused, { code: exitCodes.disks.code, stderr: /must reach a majority/ });
+    await rm(pool.keyFile);
+    for (const disk of away) await rename(`${disk}.away`, disk);
+    await until('the pool is writable', () => writeFile(pool.at('file'), 'content').then(() => true), 120_000);
+    t.equal(await readFile(pool.at('file'), 'utf8'), 'content');
+  },
+);

@@ -1,4 +1,7 @@
-/** Runs programs on a real pool mounted with `--binding fuse-native`, and checks the result through a mount with the default binding. */
+/**
+ * Runs programs on a real pool mounted with `--binding fuse-native`, and checks the result through a mount with the
+ * default binding.
+ */
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -29,7 +32,11 @@ t.test('cp, rsync, git and SQLite, and the same by our own channel', { skip: lon
   const want = await describe(tree);
   await run('cp', ['-a', tree, pool.at('cp')]);
   await run('rsync', ['-a', `${tree}/`, pool.at('rsync')]);
-  t.equal((await run('rsync', ['-ain', '--modify-window=1', `${tree}/`, pool.at('rsync')])).stdout, '', 'nothing to copy again');
+  t.equal(
+    (await run('rsync', ['-ain', '--modify-window=1', `${tree}/`, pool.at('rsync')])).stdout,
+    '',
+    'nothing to copy again',
+  );
   const big = pool.scratch('big');
   const digest = await randomFile(big, 20 * 1024 ** 2 + 17);
   await run('cp', [big, pool.at('big')]);
@@ -56,8 +63,17 @@ t.test('cp, rsync, git and SQLite, and the same by our own channel', { skip: lon
     t.equal(await sha256(pool.at('big')), digest, `a large file ${about}`);
     await git('fsck', '--strict');
     await git('diff', '--quiet', 'HEAD');
-    const asked = ['-I', '-c', 'import sqlite3, sys; print(*[sqlite3.connect(sys.argv[1]).execute(q).fetchone() for q in sys.argv[2:]])'];
-    const { stdout } = await run('/usr/bin/python3', [...asked, pool.at('db'), 'pragma integrity_check', 'select count(*) from t']);
+    const asked = [
+      '-I',
+      '-c',
+      'import sqlite3, sys; print(*[sqlite3.connect(sys.argv[1]).execute(q).fetchone() for q in sys.argv[2:]])',
+    ];
+    const { stdout } = await run('/usr/bin/python3', [
+      ...asked,
+      pool.at('db'),
+      'pragma integrity_check',
+      'select count(*) from t',
+    ]);
     t.equal(stdout.trim(), "('ok',) (5000,)", `SQLite ${about}`);
   };
   await pool.unmount();
@@ -96,7 +112,10 @@ t.test('where the package is missing, or the name is wrong', { skip: longOnly },
   ];
   await writeFile(hook, lines.join('\n'));
   const mount = ['mount', pool.name, pool.mountpoint];
-  const missing = await pool.ostraka([...mount, ...NATIVE], { mayFail: true, env: { ...pool.env, NODE_OPTIONS: `--require ${hook}` } });
+  const missing = await pool.ostraka([...mount, ...NATIVE], {
+    mayFail: true,
+    env: { ...pool.env, NODE_OPTIONS: `--require ${hook}` },
+  });
   t.not(missing.code, 0);
   t.match(missing.stderr, /fuse-native binding cannot be loaded: Cannot find module/);
   t.match(missing.stderr, /npm install fuse-native@2\.2\.6/);

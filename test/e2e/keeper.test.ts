@@ -1,4 +1,6 @@
-/** Tests the keeper (native/fuse/keeper.cc) with a stand-in for the daemon. restart.test.ts tests it with real daemons. */
+/**
+ * Tests the keeper (native/fuse/keeper.cc) with a stand-in for the daemon. restart.test.ts tests it with real daemons.
+ */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,7 @@
-/** Tests locks on a real mount, as root and with ordinary programs: `ostraka lock`, chattr(1), earlier descriptors and mappings. */
+/**
+ * Tests locks on a real mount, as root and with ordinary programs: `ostraka lock`, chattr(1), earlier descriptors and
+ * mappings.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFile, mkdir, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
@@ -28,13 +31,18 @@ t.test('ostraka lock protects a tree from root, and keeps the dirty pages of an 
   await writeFile(pool.at('other'), 'other');
   const early = await open(pool.at('top/tree/open'), 'w+');
   await early.write('before');
-  // Starting a program closes its copies of our descriptors, which writes their files back. The pages of another process stay dirty.
+  // Starting a program closes its copies of our descriptors, which writes their files back. The pages of another
+  // process stay dirty.
   const cat = spawn('sh', ['-c', 'exec cat >>"$0"', pool.at('top/tree/f')]);
   const exited = once(cat, 'exit');
   t.teardown(() => void cat.stdin.end());
   cat.stdin.write(', ');
   await until('cat has written', async () => (await stat(pool.at('top/tree/f'))).size === 6);
-  t.match(await pool.json(['lock', pool.at('top/tree'), '--until', '1h']), { locked: true, retention: { mode: 'governance' }, changed: 4 });
+  t.match(await pool.json(['lock', pool.at('top/tree'), '--until', '1h']), {
+    locked: true,
+    retention: { mode: 'governance' },
+    changed: 4,
+  });
   t.equal((await stat(pool.at('top/tree/open'))).size, 6);
   await t.rejects(early.write('after'), EPERM);
   await t.rejects(early.truncate(0), EPERM);
@@ -56,8 +64,9 @@ t.test('ostraka lock protects a tree from root, and keeps the dirty pages of an 
     'setfattr -n user.a F',
     'mv top moved',
     'rm -rf top',
-  ])
+  ]) {
     t.match(await shell(command.replace('F', 'top/tree/f')), DENIED, command);
+  }
   t.equal(
     await shell(
       'chattr +i top/tree/f && chattr -i top/tree/f && echo new >top/tree/new && rm top/tree/new && sync -f . && cat top/tree/f top/tree/open && ls top/tree',
@@ -66,7 +75,10 @@ t.test('ostraka lock protects a tree from root, and keeps the dirty pages of an 
   );
   t.match(await refusal('lock', pool.at('top/tree'), '--until', '1min'), /only be extended.*--bypass-governance/);
   t.match(await refusal('lock', pool.at('other'), '--until', '2001-01-01', '--compliance'), /not in the future/);
-  t.match(await pool.json(['lock', pool.at('top/tree'), '--clear', '--bypass-governance']), { locked: false, holds_locks: false });
+  t.match(await pool.json(['lock', pool.at('top/tree'), '--clear', '--bypass-governance']), {
+    locked: false,
+    holds_locks: false,
+  });
   t.equal(await shell('mv top moved && rm -r moved'), '');
 });
 
@@ -107,31 +119,40 @@ t.test('chattr +a and +i work on files and directories, for root only', async (t
   await appendFile(pool.at('log'), 'x'.repeat(10_000));
   await logger.write('three\n');
   await logger.close();
-  for (const command of ['echo x >log', 'rm log', 'touch -d 2001-01-01 log']) t.match(await shell(command), DENIED, command);
+  for (const command of ['echo x >log', 'rm log', 'touch -d 2001-01-01 log']) {
+    t.match(await shell(command), DENIED, command);
+  }
   await pool.remount();
   t.equal(await readFile(pool.at('log'), 'latin1'), `one\ntwo\n${'x'.repeat(10_000)}three\n`);
-  t.match(await shell('mkdir d && echo 1 >d/f && chattr +i d && echo 2 >d/f && lsattr -d d && ! touch d/g'), /^----i-+ d\n.*not permitted/);
+  t.match(
+    await shell('mkdir d && echo 1 >d/f && chattr +i d && echo 2 >d/f && lsattr -d d && ! touch d/g'),
+    /^----i-+ d\n.*not permitted/,
+  );
   t.match(await shell('chattr -i +a d && touch d/g && ls d && rm d/g'), /^f\ng\n.*not permitted/);
   t.match(await shell('chown 1000 other && setpriv --reuid=1000 chattr +i other'), DENIED);
   t.equal(await shell('chattr -a d log && rm -r d log'), '');
 });
 
-t.test('a lock survives kill -9 and the loss of two disks, and destroy refuses the pool', { skip: longOnly }, async (t) => {
-  const file = pool.at('records/f');
-  await mkdir(pool.at('records'));
-  await writeFile(file, Buffer.alloc(1 << 20, 7));
-  await pool.ostraka(['lock', file, '--until', '1d', '--compliance']);
-  await pool.kill9();
-  for (const disk of pool.disks.slice(0, 2)) await rename(disk, `${disk}.gone`);
-  await pool.mount();
-  await t.rejects(rm(file), EPERM);
-  await t.rejects(rename(pool.at('records'), pool.at('moved')), EPERM);
-  t.ok((await readFile(file)).equals(Buffer.alloc(1 << 20, 7)));
-  t.match(await refusal('lock', file, '--clear', '--bypass-governance'), /compliance mode/);
-  t.match(await pool.json(['lock', pool.at('other'), '--legal-hold', 'on']), { legal_hold: true });
-  await t.rejects(rm(pool.at('other')), EPERM);
-  await pool.unmount();
-  t.match(await refusal('destroy', pool.name, '--confirm', pool.name), /locked without an end.*--ignore-locks/);
-  t.match(await refusal('index', 'import', pool.name, pool.scratch('export'), '--yes'), /locked without an end/);
-  t.equal(await refusal('destroy', pool.name, '--confirm', pool.name, '--ignore-locks'), 'accepted');
-});
+t.test(
+  'a lock survives kill -9 and the loss of two disks, and destroy refuses the pool',
+  { skip: longOnly },
+  async (t) => {
+    const file = pool.at('records/f');
+    await mkdir(pool.at('records'));
+    await writeFile(file, Buffer.alloc(1 << 20, 7));
+    await pool.ostraka(['lock', file, '--until', '1d', '--compliance']);
+    await pool.kill9();
+    for (const disk of pool.disks.slice(0, 2)) await rename(disk, `${disk}.gone`);
+    await pool.mount();
+    await t.rejects(rm(file), EPERM);
+    await t.rejects(rename(pool.at('records'), pool.at('moved')), EPERM);
+    t.ok((await readFile(file)).equals(Buffer.alloc(1 << 20, 7)));
+    t.match(await refusal('lock', file, '--clear', '--bypass-governance'), /compliance mode/);
+    t.match(await pool.json(['lock', pool.at('other'), '--legal-hold', 'on']), { legal_hold: true });
+    await t.rejects(rm(pool.at('other')), EPERM);
+    await pool.unmount();
+    t.match(await refusal('destroy', pool.name, '--confirm', pool.name), /locked without an end.*--ignore-locks/);
+    t.match(await refusal('index', 'import', pool.name, pool.scratch('export'), '--yes'), /locked without an end/);
+    t.equal(await refusal('destroy', pool.name, '--confirm', pool.name, '--ignore-locks'), 'accepted');
+  },
+);

@@ -31,18 +31,22 @@ t.test('a second mount of a mounted pool is refused with the owner’s pid', asy
   await pool.unmount();
 });
 
-t.test('the run folder goes, as it does when a user logs out: commands find the daemon again', { skip: longOnly }, async (t) => {
-  const pool = await TestPool.create(t);
-  await pool.mount();
-  const { daemon_pid: pid } = await pool.status();
-  const folder = pool.env.OSTRAKA_RUN_DIR ?? '';
-  await rm(folder, { recursive: true });
-  await until('it is found', async () => (await pool.status()).daemon_pid === pid);
-  t.same((await readdir(folder)).sort(), [`${pool.name}.pid`, `${pool.name}.sock`]);
-  await writeFile(pool.at('file'), 'content');
-  await pool.unmount();
-  t.same(await readdir(folder), []);
-});
+t.test(
+  'the run folder goes, as it does when a user logs out: commands find the daemon again',
+  { skip: longOnly },
+  async (t) => {
+    const pool = await TestPool.create(t);
+    await pool.mount();
+    const { daemon_pid: pid } = await pool.status();
+    const folder = pool.env.OSTRAKA_RUN_DIR ?? '';
+    await rm(folder, { recursive: true });
+    await until('it is found', async () => (await pool.status()).daemon_pid === pid);
+    t.same((await readdir(folder)).sort(), [`${pool.name}.pid`, `${pool.name}.sock`]);
+    await writeFile(pool.at('file'), 'content');
+    await pool.unmount();
+    t.same(await readdir(folder), []);
+  },
+);
 
 t.test(
   'commands with another run folder, as in cron, find the daemon; where they cannot, they do not say that nothing is open',
@@ -75,29 +79,34 @@ t.test('pools of one name in two configuration folders are not taken for each ot
   const disk = join(pool.root, 'another');
   await mkdir(disk);
   await pool.ostraka(['init', pool.name, '--disk', disk], { env });
-  for (const verb of ['sync', 'unmount'])
+  for (const verb of ['sync', 'unmount']) {
     t.match(await pool.ostraka([verb, pool.name], { env, mayFail: true }), { stdout: '', stderr: /is not mounted/ });
+  }
   t.equal((await pool.status()).state, 'mounted');
   await pool.unmount();
 });
 
-t.test('a daemon that does not answer hides no other pool, and does later nothing that was given up', { skip: longOnly }, async (t) => {
-  const pool = await TestPool.create(t);
-  const other = join(pool.root, 'other');
-  await mkdir(other);
-  await pool.ostraka(['init', 'other', '--disk', other]);
-  await pool.mount();
-  const pid = await pool.pid();
-  const silent = new RegExp(`process ${pid}, does not answer[^]*what to do: `);
-  process.kill(pid, 'SIGSTOP');
-  const asked = [['list'], ['status'], ['disk', 'list', pool.name], ['unmount', pool.name], ['sync', pool.name]];
-  const [list, status, ...others] = await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true })));
-  process.kill(pid, 'SIGCONT');
-  t.match(list, { code: 0, stdout: /other +unmounted/, stderr: silent });
-  t.match(status, { code: 1, stdout: /pool +other/, stderr: silent });
-  for (const result of others) t.match(result, { code: 1, stderr: silent });
-  t.match(await pool.status(), { state: 'mounted', daemon_pid: pid });
-});
+t.test(
+  'a daemon that does not answer hides no other pool, and does later nothing that was given up',
+  { skip: longOnly },
+  async (t) => {
+    const pool = await TestPool.create(t);
+    const other = join(pool.root, 'other');
+    await mkdir(other);
+    await pool.ostraka(['init', 'other', '--disk', other]);
+    await pool.mount();
+    const pid = await pool.pid();
+    const silent = new RegExp(`process ${pid}, does not answer[^]*what to do: `);
+    process.kill(pid, 'SIGSTOP');
+    const asked = [['list'], ['status'], ['disk', 'list', pool.name], ['unmount', pool.name], ['sync', pool.name]];
+    const [list, status, ...others] = await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true })));
+    process.kill(pid, 'SIGCONT');
+    t.match(list, { code: 0, stdout: /other +unmounted/, stderr: silent });
+    t.match(status, { code: 1, stdout: /pool +other/, stderr: silent });
+    for (const result of others) t.match(result, { code: 1, stderr: silent });
+    t.match(await pool.status(), { state: 'mounted', daemon_pid: pid });
+  },
+);
 
 t.test('mount refuses what cannot work, and nothing is lost', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);

@@ -1,6 +1,6 @@
 /**
- * Tests disks that can only be read, like a worn-out SSD. Data with no other copy is read and healed from them. They do not vote, and they
- * can be drained.
+ * Tests disks that can only be read, like a worn-out SSD. Data with no other copy is read and healed from them. They do
+ * not vote, and they can be drained.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, rename } from 'node:fs/promises';
@@ -28,7 +28,8 @@ async function whileReadOnly(directory: string, work: () => Promise<void>): Prom
   }
 }
 
-const report = (pool: Pool): Promise<StatusReport> => reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
+const report = (pool: Pool): Promise<StatusReport> =>
+  reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
 
 async function replace(rig: PoolRig, pool: Pool, disk: number): Promise<{ voter: boolean }> {
   const directory = `${rig.root}/new`;
@@ -64,7 +65,7 @@ t.test(
     const rig = await PoolRig.create(t, 3);
     let pool = await rig.open();
     const away = `${rig.root}/added1`;
-const old = `${rig.root}/added2`;
+    const old = `${rig.root}/added2`;
     for (const directory of [away, old]) {
       await mkdir(directory);
       await ask(pool, { verb: 'disk-add', directory, zone: null });
@@ -107,26 +108,31 @@ t.test('a disk that can only be read gets no vote, and keeps no other from it', 
   });
 });
 
-t.test('a disk that can only be read is drained when it is replaced: what is damaged elsewhere is good there', async (t) => {
-  const rig = await PoolRig.create(t, 6);
-  const [one = '', two = '', old = ''] = rig.disks(3);
-  let pool = await rig.open();
-  await writeFile(pool, 'f', content);
-  await rig.close(pool);
-  for (const disk of [one, two])
-    for (const name of await readdir(`${disk}/segments`)) {
-      const file = await open(`${disk}/segments/${name}`, 'r+');
-      const { size } = await file.stat();
-      for (let at = 40_960; at < size; at += 65_536) await file.write(Buffer.from('rot'), 0, 3, at);
-      await file.close();
-    }
-  await whileReadOnly(old, async () => {
-    pool = await rig.open();
-    t.equal(pool.diskSet.disk(3), undefined, 'the others are enough, as far as anybody knows');
-    await replace(rig, pool, 3);
-    const isGone = async (): Promise<boolean> => (await ask(pool, { verb: 'disk-remove', disk: '3', force: false })).gone;
-    await until('it is empty, and goes', isGone, 120_000);
-    t.ok((await readFile(pool, 'f')).equals(content), 'from the others');
+t.test(
+  'a disk that can only be read is drained when it is replaced: what is damaged elsewhere is good there',
+  async (t) => {
+    const rig = await PoolRig.create(t, 6);
+    const [one = '', two = '', old = ''] = rig.disks(3);
+    let pool = await rig.open();
+    await writeFile(pool, 'f', content);
     await rig.close(pool);
-  });
-});
+    for (const disk of [one, two]) {
+      for (const name of await readdir(`${disk}/segments`)) {
+        const file = await open(`${disk}/segments/${name}`, 'r+');
+        const { size } = await file.stat();
+        for (let at = 40_960; at < size; at += 65_536) await file.write(Buffer.from('rot'), 0, 3, at);
+        await file.close();
+      }
+    }
+    await whileReadOnly(old, async () => {
+      pool = await rig.open();
+      t.equal(pool.diskSet.disk(3), undefined, 'the others are enough, as far as anybody knows');
+      await replace(rig, pool, 3);
+      const isGone = async (): Promise<boolean> =>
+        (await ask(pool, { verb: 'disk-remove', disk: '3', force: false })).gone;
+      await until('it is empty, and goes', isGone, 120_000);
+      t.ok((await readFile(pool, 'f')).equals(content), 'from the others');
+      await rig.close(pool);
+    });
+  },
+);

@@ -1,7 +1,8 @@
 /**
- * Tests that the pools, backup stores and streams of commit 7e19a934 stay usable. That commit wrote `golden/pool-backups-*.tar.xz`. Each
- * holds a pool, the three points of its backup in `store/backup`, and streams of the first and the third point. The third point lacks the
- * end of /damaged, which the pool had given up. Never regenerate the archives with a later version.
+ * Tests that the pools, backup stores and streams of commit 7e19a934 stay usable. That commit wrote
+ * `golden/pool-backups-*.tar.xz`. Each holds a pool, the three points of its backup in `store/backup`, and streams of
+ * the first and the third point. The third point lacks the end of /damaged, which the pool had given up. Never
+ * regenerate the archives with a later version.
  */
 import { lacksOwnNetwork } from '../support/cluster/rig/own-network.js';
 import { once } from 'node:events';
@@ -14,7 +15,15 @@ import t, { type Test } from 'tap';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { inspectDisk } from '../../src/pool/members/inspect.js';
 import { BUCKET, TestStore } from '../data/disk/s3/test-store.js';
-import { contentOf, expectAttributes, expectClean, filled, fillStore, STORE_ADDRESS, unpackPool } from '../support/golden.js';
+import {
+  contentOf,
+  expectAttributes,
+  expectClean,
+  filled,
+  fillStore,
+  STORE_ADDRESS,
+  unpackPool,
+} from '../support/golden.js';
 import { lacking } from '../support/place.js';
 import { mainProgram, TestPool, until } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
@@ -23,8 +32,21 @@ import { longOnly } from '../support/tier.js';
 import { describeTree } from '../support/tree.js';
 
 const FEATURES = [
-  'classes', 'compression', 'full-snapshots', 'key-policies', 'lineage', 'locks', 'lost-data', 'outbox', 'owner-quotas', 'replicas',
-  's3', 'shard-digests', 'single-sign-on', 'snapshots', 'versions',
+  'classes',
+  'compression',
+  'full-snapshots',
+  'key-policies',
+  'lineage',
+  'locks',
+  'lost-data',
+  'outbox',
+  'owner-quotas',
+  'replicas',
+  's3',
+  'shard-digests',
+  'single-sign-on',
+  'snapshots',
+  'versions',
 ];
 const OWN_FEATURES = { encrypted: ['encryption', 'stores'], plain: ['sealed-secrets'] };
 const WEBHOOK_PORT = 9300;
@@ -35,7 +57,9 @@ const READER = { accessKeyId: 'reader', secretAccessKey: 'secret-9' };
 
 interface Answers {
   readonly admin: Credentials;
-  /** The versions of vault/report: one under retention, one under a legal hold, and one that follows the delete marker. */
+  /**
+   * The versions of vault/report: one under retention, one under a legal hold, and one that follows the delete marker.
+   */
   readonly versions: readonly string[];
   readonly marker: string;
   /** What `describeTree` found in /tree at each point. */
@@ -51,7 +75,9 @@ const treeAt = async (path: string): Promise<object> => Object.fromEntries(await
 const keyOf = ({ pool }: Fixture): string[] => ['--backup-key-file', join(pool.root, 'backup.key')];
 
 async function deleteObjects(store: TestStore, keys: Iterable<string>): Promise<void> {
-  for (const Key of keys) await store.withClient((client) => client.send(new DeleteObjectCommand({ Bucket: BUCKET, Key })));
+  for (const Key of keys) {
+    await store.withClient((client) => client.send(new DeleteObjectCommand({ Bucket: BUCKET, Key })));
+  }
 }
 
 async function unpack(t: Test, store: TestStore, kind: string): Promise<Fixture> {
@@ -74,13 +100,18 @@ async function expectNewest(t: Test, s3: S3Pool, { admin, versions, marker, tree
   t.same(await treeAt(s3.pool.at('replica')), trees[0]);
   await expectAttributes(t, s3.pool.at('tree'));
   const client = s3.clientFor(admin);
-const reader = s3.clientFor(READER);
-const report = { Bucket: 'vault', Key: 'report' };
-  for (const [at, VersionId] of versions.entries())
-    t.ok((await contentOf(client, { ...report, VersionId })).equals(filled(120_000, `version ${at + 1}`)), `version ${at + 1}`);
+  const reader = s3.clientFor(READER);
+  const report = { Bucket: 'vault', Key: 'report' };
+  for (const [at, VersionId] of versions.entries()) {
+    t.ok(
+      (await contentOf(client, { ...report, VersionId })).equals(filled(120_000, `version ${at + 1}`)),
+      `version ${at + 1}`,
+    );
+  }
   await t.rejects(contentOf(client, { ...report, VersionId: marker }), { name: 'MethodNotAllowed' });
-  for (const VersionId of versions.slice(0, 2))
+  for (const VersionId of versions.slice(0, 2)) {
     await t.rejects(client.send(new DeleteObjectCommand({ ...report, VersionId })), { name: 'AccessDenied' });
+  }
   t.equal((await contentOf(reader, report)).length, 120_000);
   await t.rejects(reader.send(new PutObjectCommand({ ...report, Body: 'new' })), { name: 'AccessDenied' });
   await expectClean(t, s3.pool);
@@ -123,7 +154,10 @@ async function receiveStreams(t: Test, fixture: Fixture): Promise<void> {
   const { pool } = s3;
   const command = [process.execPath, mainProgram, 'receive', pool.name, '--into', '/', '--accounts'];
   const receive = (file: string, mayFail: boolean): Promise<RunResult> =>
-    run('sh', ['-c', '"$@" <"$0"', join(fixture.pool.root, file), ...command], { env: { ...pool.env, NODE_OPTIONS: '' }, mayFail });
+    run('sh', ['-c', '"$@" <"$0"', join(fixture.pool.root, file), ...command], {
+      env: { ...pool.env, NODE_OPTIONS: '' },
+      mayFail,
+    });
   await receive('whole.stream', false);
   t.same(await treeAt(pool.at('tree')), fixture.trees[0]);
   await expectLoss(t, pool, await receive('incremental.stream', true));
@@ -145,10 +179,15 @@ async function openPool(t: Test, fixture: Fixture): Promise<void> {
   const s3 = S3Pool.around(t, pool, true);
   await s3.start();
   await expectNewest(t, s3, fixture);
-  for (const [at, name] of ['first', 'second'].entries()) t.same(await treeAt(pool.at('.ostraka/snapshots', name, 'tree')), trees[at]);
+  for (const [at, name] of ['first', 'second'].entries()) {
+    t.same(await treeAt(pool.at('.ostraka/snapshots', name, 'tree')), trees[at]);
+  }
   await expectDamaged(t, pool);
   await t.rejects(writeFile(pool.at('replica/new'), ''), { code: 'EROFS' });
-  t.match((await pool.ostraka(['quota', 'list', pool.name])).stdout, /limited.*10\.0 MiB[^]*uid 1234 +391 KiB +1\.0 GiB/);
+  t.match(
+    (await pool.ostraka(['quota', 'list', pool.name])).stdout,
+    /limited.*10\.0 MiB[^]*uid 1234 +391 KiB +1\.0 GiB/,
+  );
   t.match((await pool.ostraka(['sso', 'list', pool.name])).stdout, '127.0.0.1:9200/realm');
   t.match((await pool.ostraka(['where', pool.at('tree/cold/archive')])).stdout, /\(1\+1\).*class COLD/);
   t.match((await pool.ostraka(['dedup', pool.name, '--status'])).stdout, /saves [1-9]/);
@@ -174,7 +213,7 @@ async function continueBackup(t: Test, fixture: Fixture): Promise<void> {
 t.test('what the release wrote', { skip: lacksOwnNetwork || (await lacking()) }, async (t) => {
   await run('ip', ['link', 'set', 'lo', 'up']);
   const store = await TestStore.create(t, { listen: STORE_ADDRESS });
-  for (const [kind, own] of Object.entries(OWN_FEATURES))
+  for (const [kind, own] of Object.entries(OWN_FEATURES)) {
     await t.test(kind, { skip: kind === 'plain' && longOnly }, async (t) => {
       const fixture = await unpack(t, store, kind);
       const { root } = fixture.pool;
@@ -187,4 +226,5 @@ t.test('what the release wrote', { skip: lacksOwnNetwork || (await lacking()) },
       await t.test('its next run is an increment that mends the store', (t) => continueBackup(t, fixture));
       await t.test('the older points still restore', { skip: longOnly }, (t) => restoreOlder(t, fixture));
     });
+  }
 });

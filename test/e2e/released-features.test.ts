@@ -1,7 +1,8 @@
 /**
- * Tests that pools with every format feature open intact. Commit 89bcf40b wrote `golden/pool-features-*.tar.xz` under /tmp/golden-KIND.
- * Each holds the disks, the definition, an export, and `answers.json` with the keys and ids that the release gave to its clients. The
- * encrypted pool also has a store, whose objects are in `store/`. Never regenerate them with a later version.
+ * Tests that pools with every format feature open intact. Commit 89bcf40b wrote `golden/pool-features-*.tar.xz` under
+ * /tmp/golden-KIND. Each holds the disks, the definition, an export, and `answers.json` with the keys and ids that the
+ * release gave to its clients. The encrypted pool also has a store, whose objects are in `store/`. Never regenerate
+ * them with a later version.
  */
 import { lstat, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,7 +10,15 @@ import * as aws from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { inspectDisk } from '../../src/pool/members/inspect.js';
 import { TestStore } from '../data/disk/s3/test-store.js';
-import { contentOf, editDefinition, expectAttributes, expectClean, filled, fillStore, unpackPool } from '../support/golden.js';
+import {
+  contentOf,
+  editDefinition,
+  expectAttributes,
+  expectClean,
+  filled,
+  fillStore,
+  unpackPool,
+} from '../support/golden.js';
 import type { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { S3Pool, type Credentials } from '../support/s3-pool.js';
@@ -32,7 +41,11 @@ interface Answers {
 
 const large = filled(1_500_000, 'a large file');
 const firstMedium = filled(200_000, 'the first medium file');
-const medium = Buffer.concat([firstMedium.subarray(0, 50_000), filled(100_000, 'an overwritten range'), firstMedium.subarray(150_000)]);
+const medium = Buffer.concat([
+  firstMedium.subarray(0, 50_000),
+  filled(100_000, 'an overwritten range'),
+  firstMedium.subarray(150_000),
+]);
 const deleted = filled(300_000, 'a deleted file');
 const multipart = Buffer.concat([filled(PART_BYTES, 'part 1 of multipart'), filled(1000, 'part 2 of multipart')]);
 
@@ -42,7 +55,10 @@ const FILES: ReadonlyMap<string, Buffer> = new Map([
   ['large', large],
   ['docs/link', large],
   ['docs/medium', medium],
-  ...Array.from({ length: 11 }, (_, at) => [`docs/small/${at + 1}`, filled((at + 1) * 2000, `small file ${at + 1}`)] as const),
+  ...Array.from(
+    { length: 11 },
+    (_, at) => [`docs/small/${at + 1}`, filled((at + 1) * 2000, `small file ${at + 1}`)] as const,
+  ),
   ['docs/renamed', filled(24_000, 'small file 12')],
   ['cold/archive', filled(400_000, 'a converted file')],
   ['records/tax', filled(250_000, 'a locked file')],
@@ -72,16 +88,24 @@ async function unpack(t: Test, kind: Kind): Promise<{ pool: TestPool; answers: A
 
 async function expectFiles(t: Test, pool: TestPool): Promise<void> {
   const wrong: string[] = [];
-  for (const [name, content] of FILES) if (!(await readFile(pool.at(name))).equals(content)) wrong.push(name);
+  for (const [name, content] of FILES) {
+    if (!(await readFile(pool.at(name))).equals(content)) wrong.push(name);
+  }
   t.same(wrong, []);
   await expectAttributes(t, pool.mountpoint);
-  await t.rejects(writeFile(pool.at('limited/excess'), Buffer.alloc(11 * 2 ** 20, 1), { flush: true }), /EDQUOT|error -122/);
+  await t.rejects(
+    writeFile(pool.at('limited/excess'), Buffer.alloc(11 * 2 ** 20, 1), { flush: true }),
+    /EDQUOT|error -122/,
+  );
 }
 
 async function expectObjects(t: Test, s3: S3Pool, answers: Answers): Promise<void> {
   const client = s3.clientFor(answers.admin);
   const object = { Bucket: 'plain', Key: 'a/object' };
-  t.match(await client.send(new aws.HeadObjectCommand(object)), { ContentType: 'text/plain', Metadata: { colour: 'blue' } });
+  t.match(await client.send(new aws.HeadObjectCommand(object)), {
+    ContentType: 'text/plain',
+    Metadata: { colour: 'blue' },
+  });
   t.same((await client.send(new aws.GetObjectTaggingCommand(object))).TagSet, [{ Key: 'kind', Value: 'test' }]);
   const parted = { Bucket: 'plain', Key: 'multipart', ChecksumMode: 'ENABLED' } as const;
   t.has(await client.send(new aws.HeadObjectCommand(parted)), answers.multipart);
@@ -90,13 +114,21 @@ async function expectObjects(t: Test, s3: S3Pool, answers: Answers): Promise<voi
   t.match(Rules, [{ ID: 'old-logs', Expiration: { Days: 90 } }]);
 
   const report = { Bucket: 'vault', Key: 'report' };
-  for (const [at, VersionId] of answers.versions.entries())
-    t.ok((await contentOf(client, { ...report, VersionId })).equals(filled(120_000, `version ${at + 1}`)), `version ${VersionId}`);
+  for (const [at, VersionId] of answers.versions.entries()) {
+    t.ok(
+      (await contentOf(client, { ...report, VersionId })).equals(filled(120_000, `version ${at + 1}`)),
+      `version ${VersionId}`,
+    );
+  }
   await t.rejects(contentOf(client, { ...report, VersionId: answers.marker }), { name: 'MethodNotAllowed' });
-  await t.rejects(client.send(new aws.DeleteObjectCommand({ ...report, VersionId: answers.versions[0] })), { name: 'AccessDenied' });
+  await t.rejects(client.send(new aws.DeleteObjectCommand({ ...report, VersionId: answers.versions[0] })), {
+    name: 'AccessDenied',
+  });
 
   const upload = { Bucket: 'plain', Key: 'unfinished', UploadId: answers.uploadId };
-  await client.send(new aws.UploadPartCommand({ ...upload, PartNumber: 2, Body: 'the end', ChecksumAlgorithm: 'SHA256' }));
+  await client.send(
+    new aws.UploadPartCommand({ ...upload, PartNumber: 2, Body: 'the end', ChecksumAlgorithm: 'SHA256' }),
+  );
   const { Parts = [] } = await client.send(new aws.ListPartsCommand(upload));
   const parts = Parts.map(({ PartNumber, ETag, ChecksumSHA256 }) => ({ PartNumber, ETag, ChecksumSHA256 }));
   await client.send(new aws.CompleteMultipartUploadCommand({ ...upload, MultipartUpload: { Parts: parts } }));
@@ -105,13 +137,20 @@ async function expectObjects(t: Test, s3: S3Pool, answers: Answers): Promise<voi
 
   const alice = s3.clientFor(answers.alice);
   t.equal((await contentOf(alice, object)).length, 150_000, "the policy of a user's group allows reading");
-  await t.rejects(alice.send(new aws.DeleteObjectCommand(object)), { name: 'AccessDenied' }, 'and a stored policy forbids deleting');
+  await t.rejects(
+    alice.send(new aws.DeleteObjectCommand(object)),
+    { name: 'AccessDenied' },
+    'and a stored policy forbids deleting',
+  );
 }
 
 /** It does not see into index backups, which are compressed. */
 async function hasSecrets(pool: TestPool, { admin, alice }: Answers): Promise<boolean> {
   const secrets = [admin, alice].flatMap(({ secretAccessKey }) => ['-e', secretAccessKey]);
-  return (await run('grep', ['-rlF', '--exclude=ostraka.reserve', ...secrets, ...pool.disks], { mayFail: true })).stdout !== '';
+  return (
+    (await run('grep', ['-rlF', '--exclude=ostraka.reserve', ...secrets, ...pool.disks], { mayFail: true })).stdout !==
+    ''
+  );
 }
 
 for (const kind of ['encrypted', 'plain'] as const) {
@@ -121,7 +160,17 @@ for (const kind of ['encrypted', 'plain'] as const) {
     async (t) => {
       const { pool, answers } = await unpack(t, kind);
       const own = kind === 'plain' ? [] : ['encryption', 'stores'];
-      const features = ['classes', 'compression', 'lineage', 'locks', 's3', 'shard-digests', 'snapshots', 'versions', ...own];
+      const features = [
+        'classes',
+        'compression',
+        'lineage',
+        'locks',
+        's3',
+        'shard-digests',
+        'snapshots',
+        'versions',
+        ...own,
+      ];
       t.same((await inspectDisk(pool.disks[0] ?? '')).superblock.features?.toSorted(), features.sort());
       t.equal(await hasSecrets(pool, answers), kind === 'plain');
       const s3 = S3Pool.around(t, pool, true);
@@ -140,7 +189,7 @@ for (const kind of ['encrypted', 'plain'] as const) {
     },
   );
 
-  for (const source of ['latest', 'export.ostraka'])
+  for (const source of ['latest', 'export.ostraka']) {
     await t.test(
       `the ${kind} pool recovers from ${source}`,
       { skip: skip || ((kind === 'encrypted' || source !== 'latest') && longOnly) },
@@ -148,7 +197,10 @@ for (const kind of ['encrypted', 'plain'] as const) {
         const { pool, answers } = await unpack(t, kind);
         for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true });
         const from = source === 'latest' ? source : join(pool.root, source);
-        t.match((await pool.ostraka(['recover', pool.name, '--from-snapshot', from, '--yes'])).stdout, 'No file has lost data.');
+        t.match(
+          (await pool.ostraka(['recover', pool.name, '--from-snapshot', from, '--yes'])).stdout,
+          'No file has lost data.',
+        );
         const s3 = S3Pool.around(t, pool, true);
         await s3.start();
         await expectFiles(t, pool);
@@ -158,4 +210,5 @@ for (const kind of ['encrypted', 'plain'] as const) {
         await pool.unmount();
       },
     );
+  }
 }

@@ -1,6 +1,6 @@
 /**
- * Tests that a pool of format version 1 opens intact. `golden/pool-format-1.tar.gz` holds the disks and the definition of a 4+2 pool that
- * commit 0fb6daf wrote under /mnt. Never regenerate it with a later version.
+ * Tests that a pool of format version 1 opens intact. `golden/pool-format-1.tar.gz` holds the disks and the definition
+ * of a 4+2 pool that commit 0fb6daf wrote under /mnt. Never regenerate it with a later version.
  */
 import { lstat, mkdir, readFile, readlink, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -39,7 +39,9 @@ async function expectFiles(t: Test, pool: TestPool): Promise<void> {
   ]);
   for (let i = 1; i <= 40; i++) expected.set(`docs/deep/small${i}`, Buffer.alloc(i * 100, `small file ${i}\n`));
   const wrong: string[] = [];
-  for (const [name, content] of expected) if (!(await readFile(pool.at(name))).equals(content)) wrong.push(name);
+  for (const [name, content] of expected) {
+    if (!(await readFile(pool.at(name))).equals(content)) wrong.push(name);
+  }
   t.same(wrong, []);
   t.match(await lstat(pool.at('docs/medium')), { mode: 0o100640, uid: 1234, gid: 5678, mtimeMs: 1_700_000_000_000 });
   t.equal((await lstat(pool.at('large'))).nlink, 2);
@@ -72,14 +74,21 @@ t.test('it opens without two disks, which join when they return', { skip }, asyn
   await expectFiles(t, pool);
   await mkdir(pool.at('new'));
   for (const disk of away) await rename(`${disk}.away`, disk);
-  await until('all voters are online', async () => (await pool.status()).voters.every(({ state }) => state === 'online'), 60_000, 500);
+  await until(
+    'all voters are online',
+    async () => (await pool.status()).voters.every(({ state }) => state === 'online'),
+    60_000,
+    500,
+  );
   await pool.unmount();
   t.same(await features(pool), Array(6).fill(['lineage', 'shard-digests']));
 });
 
 t.test('a feature of a later release on one disk refuses the whole pool, by name', { skip }, async (t) => {
   const pool = await unpack(t);
-  await withDirectory(nativeOpener(systemClock), pool.disks[3] ?? '', (directory) => addFeatures(directory, ['time-travel']));
+  await withDirectory(nativeOpener(systemClock), pool.disks[3] ?? '', (directory) =>
+    addFeatures(directory, ['time-travel']),
+  );
   const before = await Promise.all(pool.disks.map(fingerprint));
   for (const command of [
     ['mount', pool.name, pool.mountpoint],

@@ -1,7 +1,7 @@
 /**
- * Tests that programs notice only a pause when a mount's daemon is replaced on request, hits a bug or is killed. The keeper or a service
- * manager holds the connection to the kernel meanwhile. Here the keeper stands in for the service manager;
- * `long/operations/systemd.test.ts` uses a real one.
+ * Tests that programs notice only a pause when a mount's daemon is replaced on request, hits a bug or is killed. The
+ * keeper or a service manager holds the connection to the kernel meanwhile. Here the keeper stands in for the service
+ * manager; `long/operations/systemd.test.ts` uses a real one.
  */
 import t, { type Test } from 'tap';
 import { foldersOf } from '../../src/pool/config/folders.js';
@@ -145,7 +145,9 @@ t.test('killed', { skip }, async (t) => {
   holder.goOn();
   t.equal(await holder.said(), 'well');
   await pool.remount();
-  for (const [i, pid] of pids.entries()) t.equal(await readFile(pool.at(`f${i}`), 'utf8'), `written by ${pid}'s successor`);
+  for (const [i, pid] of pids.entries()) {
+    t.equal(await readFile(pool.at(`f${i}`), 'utf8'), `written by ${pid}'s successor`);
+  }
   t.equal(await readFile(pool.at('held/log'), 'utf8'), 'one\ntwo\n');
   // That is not for ever.
   for (let i = 0; (await pool.status()).state !== 'dead'; i++) {
@@ -184,7 +186,9 @@ t.test('killed while a file is being written', { skip }, async (t) => {
   await pool.unmount();
 });
 
-/** The daemon has asked the kernel to write back and waits for its own replies, which could make it impossible to kill. */
+/**
+ * The daemon has asked the kernel to write back and waits for its own replies, which could make it impossible to kill.
+ */
 t.test('killed while the kernel writes back for it', { skip: longOnly || skip }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
@@ -194,7 +198,10 @@ t.test('killed while the kernel writes back for it', { skip: longOnly || skip },
   for (let i = 0; i < 2; i++) {
     const pid = await pool.pid();
     await pool.killPid(pid);
-    await until('another one serves', async () => (await pool.pid()) !== pid && (await pool.status()).state === 'mounted');
+    await until(
+      'another one serves',
+      async () => (await pool.pid()) !== pid && (await pool.status()).state === 'mounted',
+    );
   }
   seeking.goOn();
   t.equal(await seeking.said(), 'well');
@@ -202,7 +209,10 @@ t.test('killed while the kernel writes back for it', { skip: longOnly || skip },
   await pool.unmount();
 });
 
-/** The daemon as a service: `mount --foreground` becomes the daemon, and the keeper is its service manager (sd_notify(3)). */
+/**
+ * The daemon as a service: `mount --foreground` becomes the daemon, and the keeper is its service manager
+ * (sd_notify(3)).
+ */
 async function service(t: Test, pool: TestPool): Promise<ChildProcess> {
   const keeper = join(packageRoot, 'native/fuse/build/Release/ostraka-keeper');
   const command = [process.execPath, mainProgram, 'mount', pool.name, pool.mountpoint, '--foreground'];
@@ -218,8 +228,8 @@ t.test('killed under a service manager', { skip: longOnly || skip }, async (t) =
   const source = join(pool.root, 'busy');
   await writeFile(source, pattern(3_000_000, 1));
   for (let i = 0; i < 3; i++) {
-    // Pending requests keep waiting. The copy runs in a child: a process with a file open on the mount cannot start a program until the
-    // mount is served again, because doing so closes the file.
+    // Pending requests keep waiting. The copy runs in a child: a process with a file open on the mount cannot start a
+    // program until the mount is served again, because doing so closes the file.
     const busy = run('cp', [source, pool.at(`busy${i}`)], { mayFail: true });
     const pid = await pool.pid();
     manager.kill('SIGSTOP');
@@ -231,16 +241,20 @@ t.test('killed under a service manager', { skip: longOnly || skip }, async (t) =
         ['import', '--disk', ...pool.disks],
       ];
       // No other command can take the pool meanwhile.
-      for (const refused of await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true }))))
+      for (const refused of await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true })))) {
         t.match(refused, { code: 4, stderr: /its daemon is being replaced/ });
+      }
     }
     const check = i > 0 ? undefined : pool.ostraka(['check', pool.name]);
     manager.kill('SIGCONT');
     await until('started again', async () => (await pool.pid()) !== pid && (await pool.status()).state === 'mounted');
     await check;
     const { code, stderr } = await busy;
-    if (code !== 0) t.match(stderr, /Input\/output error/, 'of a file that is just being written, something may be lost');
-    else t.ok((await readFile(pool.at(`busy${i}`))).equals(pattern(3_000_000, 1)));
+    if (code !== 0) {
+      t.match(stderr, /Input\/output error/, 'of a file that is just being written, something may be lost');
+    } else {
+      t.ok((await readFile(pool.at(`busy${i}`))).equals(pattern(3_000_000, 1)));
+    }
   }
   holder.goOn();
   t.equal(await holder.said(), 'well');
@@ -263,25 +277,38 @@ t.test('what the last daemon left says nothing to the next one', { skip: longOnl
   await writeFile(state, Buffer.from(Float64Array.of(2).buffer), { flag: 'r+' });
   const pid = await pool.pid();
   await pool.killPid(pid);
-  await until('it is mounted again', async () => (await pool.pid()) !== pid && (await readFile(pool.at('f'), 'utf8')) === 'content');
-  await t.rejects(file.stat(), { code: /ENOTCONN|ECONNABORTED/ }, 'a program with an open file gets an error, and does not wait');
+  await until(
+    'it is mounted again',
+    async () => (await pool.pid()) !== pid && (await readFile(pool.at('f'), 'utf8')) === 'content',
+  );
+  await t.rejects(
+    file.stat(),
+    { code: /ENOTCONN|ECONNABORTED/ },
+    'a program with an open file gets an error, and does not wait',
+  );
   await file.close().catch(() => undefined);
   manager.kill('SIGTERM');
   await once(manager, 'close');
   t.equal(manager.exitCode, 0);
 });
 
-/** A daemon that ends between its work and its answer: what the kernel sends again must not be done twice, or refused because it was done. */
+/**
+ * A daemon that ends between its work and its answer: what the kernel sends again must not be done twice, or refused
+ * because it was done.
+ */
 t.test('a bug in the daemon', { skip: longOnly || skip || (await cannotRun()) }, async (t) => {
   const stress = await buildAgent(t, 'stress');
   const pool = await TestPool.create(t);
   await chmod(pool.root, 0o755);
   const local = await ext4(t, 256 * 1024 ** 2);
-  const bugs = async (): Promise<number> => (await pool.daemonLog()).filter((line) => line.includes('a bug of the test')).length;
+  const bugs = async (): Promise<number> =>
+    (await pool.daemonLog()).filter((line) => line.includes('a bug of the test')).length;
   let lost = 0;
   let seed = 1;
   for (const wanted of BUGS) {
-    await pool.ostraka(['mount', pool.name, pool.mountpoint], { env: { ...pool.env, NODE_OPTIONS: `--import=${crashing}` } });
+    await pool.ostraka(['mount', pool.name, pool.mountpoint], {
+      env: { ...pool.env, NODE_OPTIONS: `--import=${crashing}` },
+    });
     for (; (await bugs()) < wanted; seed++) {
       const results: string[][] = [];
       for (const parent of [local, pool.mountpoint]) {

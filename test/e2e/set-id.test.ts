@@ -1,4 +1,7 @@
-/** Set-id bits that a change of the file has cleared are never shown afterwards (xfstests generic/355, 683, 684 and 685). */
+/**
+ * Set-id bits that a change of the file has cleared are never shown afterwards (xfstests generic/355, 683, 684 and
+ * 685).
+ */
 import { chmod, chown, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { TestPool } from '../support/pool.js';
@@ -32,7 +35,8 @@ t.test('stat shows the new mode at once', { skip: process.geteuid?.() !== 0 && '
   await pool.mount();
   await writeFile(pool.at('source'), Buffer.alloc(4096, 1));
   let files = 0;
-  // stat(1) asks for the mode alone, which the kernel answers from its cache even when it knows that the size has changed.
+  // stat(1) asks for the mode alone, which the kernel answers from its cache even when it knows that the size has
+  // changed.
   const modeAfter = async (command: string, uid: number, mode: number, gid: number): Promise<string> => {
     const path = pool.at(`file-${files++}`);
     await writeFile(path, Buffer.alloc(192 * 1024, 'X'));
@@ -43,7 +47,9 @@ t.test('stat shows the new mode at once', { skip: process.geteuid?.() !== 0 && '
     return (await run('setpriv', [...user, 'sh', '-c', script, path, pool.at('source')])).stdout.trim();
   };
   for (const [what, command] of Object.entries(changes)) {
-    for (const [mode, gid, left] of modes) t.equal(await modeAfter(command, NOBODY, mode, gid), left, `${what}, ${mode.toString(8)}`);
+    for (const [mode, gid, left] of modes) {
+      t.equal(await modeAfter(command, NOBODY, mode, gid), left, `${what}, ${mode.toString(8)}`);
+    }
     t.equal(await modeAfter(command, 0, 0o6777, 0), '6777', `${what} by root keeps the bits`);
   }
   t.equal(await modeAfter('chown 5 "$0"', 0, 0o6777, 0), '777', 'chown');

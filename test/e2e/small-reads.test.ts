@@ -1,4 +1,7 @@
-/** Tests that opening a small file puts the right content into the kernel's cache, even if the file changes at that moment. */
+/**
+ * Tests that opening a small file puts the right content into the kernel's cache, even if the file changes at that
+ * moment.
+ */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { appendFile, readFile, stat, truncate, writeFile } from 'node:fs/promises';
@@ -24,8 +27,9 @@ async function coldFiles(prefix: string): Promise<{ path: string; content: Buffe
 
 async function wrongOf(files: readonly { path: string; content: Buffer }[]): Promise<string[]> {
   const wrong: string[] = [];
-  for (const { path, content } of files)
+  for (const { path, content } of files) {
     if (!(await readFile(path)).equals(content) || (await stat(path)).size !== content.length) wrong.push(path);
+  }
   return wrong;
 }
 

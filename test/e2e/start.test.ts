@@ -1,6 +1,6 @@
 /**
- * Tests that `npm start` creates and mounts the demo pool, stays in the foreground and unmounts on Ctrl-C, and that a second start finds
- * the same files.
+ * Tests that `npm start` creates and mounts the demo pool, stays in the foreground and unmounts on Ctrl-C, and that a
+ * second start finds the same files.
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
@@ -57,13 +57,30 @@ t.test('npm start, twice', async (t) => {
           output,
         ) ?? [];
       if (endpoint === '') throw new Error(`no aws command is printed:\n${output}`);
-      const client = new S3Client({ endpoint, region: 'us-east-1', forcePathStyle: true, credentials: { accessKeyId, secretAccessKey } });
+      const client = new S3Client({
+        endpoint,
+        region: 'us-east-1',
+        forcePathStyle: true,
+        credentials: { accessKeyId, secretAccessKey },
+      });
       await client.send(new PutObjectCommand({ Bucket: 'demo', Key: 'key', Body: accessKeyId }));
       client.destroy();
-      t.equal(await readFile(join(mountpoint, 'demo', 'key'), 'utf8'), accessKeyId, 'the printed key works, on another port');
+      t.equal(
+        await readFile(join(mountpoint, 'demo', 'key'), 'utf8'),
+        accessKeyId,
+        'the printed key works, on another port',
+      );
       const [, origin = '', link] = /(http:\/\/127\.0\.0\.1:\d+)\/#login=(\S+)/.exec(output) ?? [];
-      const signIn = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ link }) };
-      t.match(await (await fetch(`${origin}/api/session`, signIn)).json(), { role: 'operator' }, 'so does the link to the console');
+      const signIn = {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify({ link }),
+      };
+      t.match(
+        await (await fetch(`${origin}/api/session`, signIn)).json(),
+        { role: 'operator' },
+        'so does the link to the console',
+      );
       await work();
       process.kill(group, 'SIGINT');
       await ended;
@@ -82,12 +99,19 @@ t.test('npm start, twice', async (t) => {
   const first = await session(async () => writeFile(join(mountpoint, 'hello'), 'hello'));
   t.match(first, /protect/i, 'it says what six folders of one disk are worth');
   t.match(await readFile(join(root, 'state', 'demo.log'), 'utf8'), /"msg":"mounted"/);
-  const disks = (await run('find', [join(root, 'data'), '-name', 'ostraka.superblock'])).stdout.trim().split('\n').sort();
+  const disks = (await run('find', [join(root, 'data'), '-name', 'ostraka.superblock'])).stdout
+    .trim()
+    .split('\n')
+    .sort();
   t.equal(disks.length, 6);
   const lost = join(disks[1] ?? '', '..');
   await rename(lost, `${lost}.gone`);
   await session(async () => {
-    t.equal(await readFile(join(mountpoint, 'hello'), 'utf8'), 'hello', 'the second start finds the file again, with one folder gone');
+    t.equal(
+      await readFile(join(mountpoint, 'hello'), 'utf8'),
+      'hello',
+      'the second start finds the file again, with one folder gone',
+    );
   });
   t.notOk(await exists(lost), 'what is missing is not created again');
 });

@@ -1,4 +1,7 @@
-/** Compares the file locations from `ostraka where` and from the virtual extended attributes with the contents of the disks. */
+/**
+ * Compares the file locations from `ostraka where` and from the virtual extended attributes with the contents of the
+ * disks.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -23,7 +26,9 @@ interface Where {
 const pool = await TestPool.create(t, { disks: 4, initArguments: ['--code', '2+2'] });
 await pool.mount();
 const attribute = async (name: string, file: string): Promise<string> => {
-  const { code, stdout, stderr } = await run('getfattr', ['--only-values', '--absolute-names', '-n', name, file], { mayFail: true });
+  const { code, stdout, stderr } = await run('getfattr', ['--only-values', '--absolute-names', '-n', name, file], {
+    mayFail: true,
+  });
   return code === 0 ? stdout : stderr;
 };
 
@@ -107,7 +112,8 @@ t.test('nobody trips over the attributes', async (t) => {
 });
 
 t.test('what cannot be asked', async (t) => {
-  const failure = async (file: string): Promise<string> => (await pool.ostraka(['where', file], { mayFail: true })).stderr;
+  const failure = async (file: string): Promise<string> =>
+    (await pool.ostraka(['where', file], { mayFail: true })).stderr;
   t.match(await failure('/etc/passwd'), /not on an Ostraka pool/);
   t.match(await failure(pool.at('missing')), /ENOENT|no such file/i);
   await rm(pool.at('film'));

@@ -1,4 +1,7 @@
-/** Runs memory-daemon.js in a child process and controls it. The mount, the child and the directory are always removed after the test. */
+/**
+ * Runs memory-daemon.js in a child process and controls it. The mount, the child and the directory are always removed
+ * after the test.
+ */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { access, constants, mkdtemp, rmdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -60,12 +63,13 @@ export class MemoryDaemon {
       stdio: ['pipe', 'pipe', 'inherit'],
     });
     this.exited = new Promise((resolve) => this.child.once('exit', resolve));
-    if (this.child.stdout !== null)
+    if (this.child.stdout !== null) {
       createInterface({ input: this.child.stdout }).on('line', (line) => {
         const event = JSON.parse(line) as DaemonEvent;
         (event.event === 'log' ? this.logs : this.#events).push(event);
         this.#wake();
       });
+    }
   }
 
   /** Starts a daemon and waits for the event `expect` (default `ready`). */
@@ -76,7 +80,9 @@ export class MemoryDaemon {
     const daemon = new MemoryDaemon(mountpoint, options, options.mountpoint === undefined);
     t.teardown(() => daemon.destroy());
     const event = await daemon.event(options.expect ?? 'ready', 'failed');
-    if (event.event === 'failed' && options.expect !== 'failed') throw new Error(`${String(event.code)}: ${String(event.message)}`);
+    if (event.event === 'failed' && options.expect !== 'failed') {
+      throw new Error(`${String(event.code)}: ${String(event.message)}`);
+    }
     return daemon;
   }
 
@@ -86,7 +92,9 @@ export class MemoryDaemon {
     for (;;) {
       const index = this.#events.findIndex((event) => names.includes(event.event));
       if (index >= 0) return this.#events.splice(index, 1)[0] as DaemonEvent;
-      if (performance.now() > limit) throw new Error(`no event ${names.join(', ')}; there are ${JSON.stringify(this.#events)}`);
+      if (performance.now() > limit) {
+        throw new Error(`no event ${names.join(', ')}; there are ${JSON.stringify(this.#events)}`);
+      }
       const timer = setTimeout(() => {
         this.#wake();
       }, 500);
@@ -106,7 +114,9 @@ export class MemoryDaemon {
     return join(this.mountpoint, ...parts);
   }
 
-  /** Kills the child and takes its mount away: only a mount of ours, only an empty folder, whatever path the test gave. */
+  /**
+   * Kills the child and takes its mount away: only a mount of ours, only an empty folder, whatever path the test gave.
+   */
   async destroy(): Promise<void> {
     if (this.child.exitCode === null && this.child.signalCode === null) {
       this.child.kill('SIGKILL');
@@ -117,7 +127,10 @@ export class MemoryDaemon {
   }
 }
 
-/** Unmounts `mountpoint` only if it is one of our mounts. Tests run as root on a shared machine and must touch nothing else. */
+/**
+ * Unmounts `mountpoint` only if it is one of our mounts. Tests run as root on a shared machine and must touch nothing
+ * else.
+ */
 export async function removeMount(mountpoint: string): Promise<void> {
   for (let i = 0; i < 4; i++) {
     const top = await mountsAt(mountpoint).catch(() => []);

@@ -1,6 +1,7 @@
 /**
- * `node memory-daemon.js MOUNTPOINT [JSON]` serves a MemoryNamespace until SIGTERM. Tests run it as a child because a process must not do
- * blocking I/O on its own mount. It reads commands from stdin and writes events to stdout, as JSON lines.
+ * `node memory-daemon.js MOUNTPOINT [JSON]` serves a MemoryNamespace until SIGTERM. Tests run it as a child because a
+ * process must not do blocking I/O on its own mount. It reads commands from stdin and writes events to stdout, as JSON
+ * lines.
  */
 import { createInterface } from 'node:readline';
 import { AssertionError } from '../../src/base/assert.js';
@@ -11,7 +12,9 @@ import { FuseMount, type MountOptions } from '../../src/frontend/fuse/mount.js';
 import type { Binding } from '../../src/frontend/api/mount.js';
 import { MemoryNamespace } from './memory-namespace.js';
 
-interface DaemonOptions extends Partial<Pick<MountOptions, 'readOnly' | 'allowOther' | 'source' | 'byHelper' | 'protocolMinorMax'>> {
+interface DaemonOptions extends Partial<
+  Pick<MountOptions, 'readOnly' | 'allowOther' | 'source' | 'byHelper' | 'protocolMinorMax'>
+> {
   /** Become this user and group before mounting. */
   readonly user?: number;
   readonly binding?: Binding;

@@ -1,6 +1,6 @@
 /**
- * Implements a POSIX namespace in plain Maps, as the reference model for tests of the front ends and the real namespace. It has no faults
- * of its own, but `failWrites` makes writes to one inode fail.
+ * Implements a POSIX namespace in plain Maps, as the reference model for tests of the front ends and the real
+ * namespace. It has no faults of its own, but `failWrites` makes writes to one inode fail.
  */
 import { systemClock, type Clock, type Time } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
@@ -124,7 +124,20 @@ export class MemoryNamespace implements Namespace {
 
   #attributes(node: Node): Attributes {
     const { ino, mode, links, uid, gid, rdev, size, atime, mtime, ctime, btime } = node;
-    return { ino, mode, links, uid, gid, rdev, size, blocks: Math.ceil(node.data.length / 512), atime, mtime, ctime, btime };
+    return {
+      ino,
+      mode,
+      links,
+      uid,
+      gid,
+      rdev,
+      size,
+      blocks: Math.ceil(node.data.length / 512),
+      atime,
+      mtime,
+      ctime,
+      btime,
+    };
   }
 
   #known(node: Node): Attributes {
@@ -260,14 +273,22 @@ export class MemoryNamespace implements Namespace {
     this.#drop(directory, name, node);
   }
 
-  async rename(parentIno: Ino, name: string, newParentIno: Ino, newName: string, flags: RenameFlags): Promise<readonly Ino[]> {
+  async rename(
+    parentIno: Ino,
+    name: string,
+    newParentIno: Ino,
+    newName: string,
+    flags: RenameFlags,
+  ): Promise<readonly Ino[]> {
     const parent = this.#directory(parentIno);
     const newParent = this.#directory(newParentIno);
     const node = this.#child(parent, name);
     const targetEntry = newParent.entries.get(newName);
     const target = targetEntry === undefined ? undefined : this.#node(targetEntry.ino);
     const isDirectory = (of: Node): boolean => (of.mode & S_IFMT) === S_IFDIR;
-    for (let up = newParentIno; isDirectory(node) && up !== 1; up = this.#node(up).parent) if (up === node.ino) fail('EINVAL');
+    for (let up = newParentIno; isDirectory(node) && up !== 1; up = this.#node(up).parent) {
+      if (up === node.ino) fail('EINVAL');
+    }
     if (target !== undefined && flags.noReplace) fail('EEXIST');
     if (flags.exchange) {
       if (target === undefined) fail('ENOENT');
@@ -349,7 +370,12 @@ export class MemoryNamespace implements Namespace {
     return { attributes: this.#known(node), handle: this.#handle(node) };
   }
 
-  async read(ino: Ino, handle: Handle, offset: number, bytes: number): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
+  async read(
+    ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+  ): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
     if (this.gateIno === undefined || this.gateIno === ino) await this.gate;
     const node = this.#node(ino);
     if (this.#open.get(handle) !== ino) fail('EBADF');
@@ -383,7 +409,12 @@ export class MemoryNamespace implements Namespace {
     return data.length;
   }
 
-  async createUnnamed(parent: Ino, mode: number, _flags: number, caller: Caller): Promise<{ attributes: Attributes; handle: Handle }> {
+  async createUnnamed(
+    parent: Ino,
+    mode: number,
+    _flags: number,
+    caller: Caller,
+  ): Promise<{ attributes: Attributes; handle: Handle }> {
     this.#directory(parent);
     const node = this.#make(this.#nextIno++, S_IFREG | (mode & 0o7777 & ~(caller.umask ?? 0)), caller);
     node.links = 0;
@@ -406,7 +437,9 @@ export class MemoryNamespace implements Namespace {
   async allocate(ino: Ino, _handle: Handle, offset: number, bytes: number, mode: AllocateMode): Promise<void> {
     const node = this.#node(ino);
     const end = offset + bytes;
-    if ((mode.punch || mode.zero) && offset < node.data.length) node.data.fill(0, offset, Math.min(end, node.data.length));
+    if ((mode.punch || mode.zero) && offset < node.data.length) {
+      node.data.fill(0, offset, Math.min(end, node.data.length));
+    }
     if (!mode.keepSize && end > node.size) this.#resize(node, end);
     this.#touch(node, true);
   }
@@ -438,7 +471,9 @@ export class MemoryNamespace implements Namespace {
     };
     if (!offer('.', ino, 1) || !offer('..', directory.parent, 2)) return;
     // A Map keeps insertion order, and a name that is added again goes to the end, so positions only grow.
-    for (const [name, entry] of directory.entries) if (!offer(name, entry.ino, entry.position)) return;
+    for (const [name, entry] of directory.entries) {
+      if (!offer(name, entry.ino, entry.position)) return;
+    }
   }
 
   async fsyncdir(): Promise<void> {}

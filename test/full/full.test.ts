@@ -1,6 +1,6 @@
 /**
- * Runs every operation of the mount, the S3 API and the console's file routes against full quotas and a full pool. What adds must be
- * refused and leave nothing behind, and all else must work.
+ * Runs every operation of the mount, the S3 API and the console's file routes against full quotas and a full pool. What
+ * adds must be refused and leave nothing behind, and all else must work.
  */
 import { S3ServiceException } from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
@@ -24,7 +24,8 @@ interface Limit {
   readonly impose: (pool: Pool) => Promise<unknown> | number;
 }
 
-const used = ({ namespace }: Pool): ReturnType<typeof usageOf> => usageOf(must(namespace.metadataStore.quotas.get(ROOT), 'it is set'));
+const used = ({ namespace }: Pool): ReturnType<typeof usageOf> =>
+  usageOf(must(namespace.metadataStore.quotas.get(ROOT), 'it is set'));
 
 const LIMITS = {
   'a quota full of bytes': {
@@ -53,7 +54,9 @@ interface Variant {
 
 const CASES = [MOUNT_CASES, S3_CASES, CONSOLE_CASES, COMMAND_CASES]
   .flatMap((table) => Object.entries(table))
-  .flatMap(([operation, cases]) => Object.entries(cases).map(([name, each]) => [`${operation} ${name}`.trim(), each] as const));
+  .flatMap(([operation, cases]) =>
+    Object.entries(cases).map(([name, each]) => [`${operation} ${name}`.trim(), each] as const),
+  );
 
 const S3_CODES: Readonly<Record<string, string>> = { QuotaExceeded: 'EDQUOT', InsufficientStorage: 'ENOSPC' };
 
@@ -70,10 +73,14 @@ async function outcomeOf(operation: () => unknown): Promise<string> {
 
 function expectedOf({ needs, versioned = [] }: Case, limit: Limit, variant: Variant): string {
   const refused = [...limit.refuses, ...(variant.snapshot && limit.refuses.includes('index') ? ['saved'] : [])];
-  return [...needs, ...(variant.versioned ? versioned : [])].some((need) => refused.includes(need)) ? limit.code : 'works';
+  return [...needs, ...(variant.versioned ? versioned : [])].some((need) => refused.includes(need))
+    ? limit.code
+    : 'works';
 }
 
-/** Returns all that the pool holds. A refused operation may use up inode numbers, which are in the row of the counters. */
+/**
+ * Returns all that the pool holds. A refused operation may use up inode numbers, which are in the row of the counters.
+ */
 async function holdings(pool: Pool, { mayChange }: Case): Promise<string> {
   await pool.namespace.idle();
   await collect(pool);
@@ -84,13 +91,15 @@ async function holdings(pool: Pool, { mayChange }: Case): Promise<string> {
   if (mayChange !== undefined) return totals;
   const tables = await rowsByTable(pool.index);
   tables.delete(String.fromCharCode(TABLES.counters));
-  const rows = [...tables.values()].flat().map(({ key, value }) => `${key.toString('latin1')}=${value.toString('latin1')}`);
+  const rows = [...tables.values()]
+    .flat()
+    .map(({ key, value }) => `${key.toString('latin1')}=${value.toString('latin1')}`);
   return [totals, ...rows].join('\n');
 }
 
 async function lift({ namespace, storage }: Pool): Promise<void> {
   storage.capacityBytes = 2 ** 40;
-storage.indexRoom = Infinity;
+  storage.indexRoom = Infinity;
   await namespace.space.refresh();
   await namespace.setQuota(ROOT, { bytesMax: null, inodesMax: null });
   await namespace.quotas.settled();
@@ -113,13 +122,21 @@ async function runCases(t: Test, limit: Limit, variant: Variant): Promise<void> 
     const expected = expectedOf(each, limit, variant);
     const before = expected === 'works' ? undefined : await holdings(pool, each);
     const outcome = await outcomeOf(operation);
-    if (outcome !== expected) wrong.push(`${name}: ${outcome}, and not ${expected}`);
-    else if (before !== undefined && before !== (await holdings(pool, each))) wrong.push(`${name}: it has left something behind`);
+    if (outcome !== expected) {
+      wrong.push(`${name}: ${outcome}, and not ${expected}`);
+    } else if (before !== undefined && before !== (await holdings(pool, each))) {
+      wrong.push(`${name}: it has left something behind`);
+    }
   }
   t.strictSame(wrong, []);
   await namespace.idle();
   await checkRows(pool.index);
-  const reopened = await openPool(t, { storage: pool.storage.copy(), entries: pool.log.entries, epoch: 2, readOnly: true });
+  const reopened = await openPool(t, {
+    storage: pool.storage.copy(),
+    entries: pool.log.entries,
+    epoch: 2,
+    readOnly: true,
+  });
   t.strictSame(used(reopened), used(pool), 'a new daemon finds the same usage');
 }
 
@@ -131,9 +148,13 @@ t.test('every route has a case', async (t) => {
 
 const EVERYDAY = ['an exceeded quota', 'a full pool, with versioning, under a snapshot'];
 
-for (const [name, limit] of Object.entries(LIMITS))
-  for (const versioned of [false, true])
+for (const [name, limit] of Object.entries(LIMITS)) {
+  for (const versioned of [false, true]) {
     for (const snapshot of [false, true]) {
       const title = `${name}${versioned ? ', with versioning' : ''}${snapshot ? ', under a snapshot' : ''}`;
-      t.test(title, { skip: !EVERYDAY.includes(title) && longOnly }, (t) => runCases(t, limit, { versioned, snapshot }));
+      t.test(title, { skip: !EVERYDAY.includes(title) && longOnly }, (t) =>
+        runCases(t, limit, { versioned, snapshot }),
+      );
     }
+  }
+}

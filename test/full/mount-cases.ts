@@ -21,10 +21,18 @@ const writing = (offset: number) => (place: Place) =>
 
 const allocating = (offset: number, mode: Partial<AllocateMode>) => (place: Place) =>
   place.opened(place.file, (handle) =>
-    place.namespace.allocate(place.file, handle, offset, CONTENT.length, { keepSize: false, punch: false, zero: false, ...mode }, root),
+    place.namespace.allocate(
+      place.file,
+      handle,
+      offset,
+      CONTENT.length,
+      { keepSize: false, punch: false, zero: false, ...mode },
+      root,
+    ),
   );
 
-const renaming = (to: string) => (place: Place) => place.namespace.rename(place.directory, 'file', place.directory, to, PLAIN_RENAME, root);
+const renaming = (to: string) => (place: Place) =>
+  place.namespace.rename(place.directory, 'file', place.directory, to, PLAIN_RENAME, root);
 
 const link: Case = {
   needs: ['space'],
@@ -37,7 +45,15 @@ const link: Case = {
 
 /** `close` ends the pool, and the others only tell of the state in memory. */
 type NoOperation =
-  'close' | 'full' | 'showsOldState' | 'forget' | 'openForWriting' | 'distrustsCache' | 'staleFile' | 'startsNearQuota' | 'contentAtHand';
+  | 'close'
+  | 'full'
+  | 'showsOldState'
+  | 'forget'
+  | 'openForWriting'
+  | 'distrustsCache'
+  | 'staleFile'
+  | 'startsNearQuota'
+  | 'contentAtHand';
 
 export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>, Cases>> = {
   lookup: works(({ namespace, directory }) => namespace.lookup(directory, 'file', root)),
@@ -79,9 +95,15 @@ export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>,
   setattr: {
     mode: simply(['saved'], ({ namespace, file }) => namespace.setattr(file, { mode: 0o600 }, root)),
     'size 0': simply([], ({ namespace, file }) => namespace.setattr(file, { size: 0 }, root), KEPT_COPY),
-    'a larger size': simply(['saved'], ({ namespace, file }) => namespace.setattr(file, { size: 1e6 }, root), KEPT_AND_CHANGED),
+    'a larger size': simply(
+      ['saved'],
+      ({ namespace, file }) => namespace.setattr(file, { size: 1e6 }, root),
+      KEPT_AND_CHANGED,
+    ),
   },
-  symlink: { '': simply(NEW_INODE, ({ namespace, directory }) => namespace.symlink(directory, 'new', Buffer.from('file'), root)) },
+  symlink: {
+    '': simply(NEW_INODE, ({ namespace, directory }) => namespace.symlink(directory, 'new', Buffer.from('file'), root)),
+  },
   mknod: { '': simply(NEW_INODE, ({ namespace, directory }) => namespace.mknod(directory, 'new', 0o10644, 0, root)) },
   mkdir: { '': simply(NEW_INODE, ({ namespace, directory }) => namespace.mkdir(directory, 'new', 0o755, root)) },
   create: {
@@ -128,13 +150,20 @@ export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>,
           place.opened(place.file, (from) =>
             place.opened(place.other, (to) => {
               const target = { ino: place.other, handle: to, offset: CONTENT.length };
-              return place.namespace.copyRange({ ino: place.file, handle: from, offset: 0 }, target, CONTENT.length, root);
+              return place.namespace.copyRange(
+                { ino: place.file, handle: from, offset: 0 },
+                target,
+                CONTENT.length,
+                root,
+              );
             }),
           ),
         OLD_VERSION,
       ),
     ),
   },
-  setxattr: { '': simply(['space'], ({ namespace, file }) => namespace.setxattr(file, 'user.a', Buffer.from('b'), 0, root)) },
+  setxattr: {
+    '': simply(['space'], ({ namespace, file }) => namespace.setxattr(file, 'user.a', Buffer.from('b'), 0, root)),
+  },
   removexattr: { '': simply(['saved'], ({ namespace, file }) => namespace.removexattr(file, 'user.s3.tags', root)) },
 };

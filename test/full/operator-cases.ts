@@ -40,16 +40,29 @@ function consoleOf({ namespace, bucket }: Place): Send {
   };
 }
 
-const request = (line: string, needs: readonly Need[], query: (place: Place) => Parameters<Send>[1], versioned?: readonly Need[]): Case =>
-  simply(needs, (place) => consoleOf(place)(line, query(place)), versioned);
+const request = (
+  line: string,
+  needs: readonly Need[],
+  query: (place: Place) => Parameters<Send>[1],
+  versioned?: readonly Need[],
+): Case => simply(needs, (place) => consoleOf(place)(line, query(place)), versioned);
 
 const BEGIN = 'POST /api/files/upload';
 const WRITE = 'PUT /api/files/upload';
 const FINISH = 'POST /api/files/finish';
 const CANCEL = 'DELETE /api/files/upload';
 
-/** Returns a case that takes the first `before` of the steps of an upload while there is room, and the others afterwards. */
-function uploading(path: string, steps: readonly string[], before: number, needs: readonly Need[], versioned?: readonly Need[]): Case {
+/**
+ * Returns a case that takes the first `before` of the steps of an upload while there is room, and the others
+ * afterwards.
+ */
+function uploading(
+  path: string,
+  steps: readonly string[],
+  before: number,
+  needs: readonly Need[],
+  versioned?: readonly Need[],
+): Case {
   const prepare = async (place: Place): Promise<() => unknown> => {
     const send = consoleOf(place);
     const query = { path, size: CONTENT.length, overwrite: 'true', offset: 0, id: '' };
@@ -79,16 +92,23 @@ export const CONSOLE_CASES: Readonly<Record<string, Cases>> = {
   },
   'GET /api/files/archive': { '': request('GET /api/files/archive', [], () => ({ path: 'folder' })) },
   'GET /api/files/archive-check': { '': request('GET /api/files/archive-check', [], () => ({ path: 'folder' })) },
-  [BEGIN]: { new: uploading('a/new', UPLOAD, 0, NEW_FILE), 'over a file': uploading('file', UPLOAD, 0, ['space'], OLD_VERSION) },
+  [BEGIN]: {
+    new: uploading('a/new', UPLOAD, 0, NEW_FILE),
+    'over a file': uploading('file', UPLOAD, 0, ['space'], OLD_VERSION),
+  },
   [WRITE]: { '': uploading('new', UPLOAD, 1, NEW_FILE) },
   [FINISH]: { '': uploading('new', UPLOAD, 2, NEW_FILE) },
   [CANCEL]: { '': uploading('new', [BEGIN, WRITE, CANCEL], 2, []) },
-  'POST /api/files/directory': { '': request('POST /api/files/directory', ['inodes', 'space'], () => ({ path: 'a/new' })) },
+  'POST /api/files/directory': {
+    '': request('POST /api/files/directory', ['inodes', 'space'], () => ({ path: 'a/new' })),
+  },
   'POST /api/files/rename': {
-    '': request('POST /api/files/rename', ['saved'], ({ bucket, file }) => ({ path: 'file', ino: file, to: `${bucket.name}/new` }), [
-      ...OLD_VERSION,
-      'space',
-    ]),
+    '': request(
+      'POST /api/files/rename',
+      ['saved'],
+      ({ bucket, file }) => ({ path: 'file', ino: file, to: `${bucket.name}/new` }),
+      [...OLD_VERSION, 'space'],
+    ),
   },
   'DELETE /api/files/entry': {
     file: request('DELETE /api/files/entry', ['saved'], ({ file }) => ({ path: 'file', ino: file })),
@@ -103,7 +123,11 @@ export const CONSOLE_CASES: Readonly<Record<string, Cases>> = {
 };
 
 /** Returns a case with a snapshot of its own, after which `file` was overwritten. */
-function withSnapshot(needs: readonly Need[], run: (place: Place, snapshot: Snapshot) => unknown, versioned?: readonly Need[]): Case {
+function withSnapshot(
+  needs: readonly Need[],
+  run: (place: Place, snapshot: Snapshot) => unknown,
+  versioned?: readonly Need[],
+): Case {
   const prepare = async (place: Place): Promise<() => unknown> => {
     const snapshot = await place.namespace.snapshots.create(place.bucket.name);
     await place.put('file', Buffer.alloc(CONTENT.length));
@@ -115,7 +139,9 @@ function withSnapshot(needs: readonly Need[], run: (place: Place, snapshot: Snap
 const restoring =
   (from: string, to: string) =>
   ({ namespace, bucket }: Place, snapshot: Snapshot) =>
-    namespace.snapshots.restore(snapshot, [bucket.name, from], [bucket.name, to], { onFailure: (_path, reason) => refuse('EIO', reason) });
+    namespace.snapshots.restore(snapshot, [bucket.name, from], [bucket.name, to], {
+      onFailure: (_path, reason) => refuse('EIO', reason),
+    });
 
 export const COMMAND_CASES: Readonly<Record<string, Cases>> = {
   'snapshot create': { '': simply(['space'], ({ namespace, bucket }) => namespace.snapshots.create(bucket.name)) },

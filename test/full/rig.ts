@@ -20,7 +20,10 @@ export interface Case {
   /** What it needs besides in a versioned bucket, which keeps the old content. */
   readonly versioned?: readonly Need[];
   readonly onlyVersioned?: true;
-  /** Names what an earlier step may have changed when the operation is refused. It must still have added no inode and no data. */
+  /**
+   * Names what an earlier step may have changed when the operation is refused. It must still have added no inode and no
+   * data.
+   */
   readonly mayChange?: string;
   /** Runs while there is room, and returns the operation. */
   readonly prepare: (place: Place) => Promise<() => unknown> | (() => unknown);
@@ -38,7 +41,10 @@ export function simply(needs: readonly Need[], run: (place: Place) => unknown, v
   return { needs, versioned, prepare: (place) => () => run(place) };
 }
 
-/** A bucket with the objects `file` and `other`, the object `folder/` with `folder/file` in it, and the directory `empty`. */
+/**
+ * A bucket with the objects `file` and `other`, the object `folder/` with `folder/file` in it, and the directory
+ * `empty`.
+ */
 export class Place {
   file = 0;
   other = 0;
@@ -50,7 +56,10 @@ export class Place {
 
   static async create(served: ServedRig, name: string, isVersioned: boolean): Promise<Place> {
     const versioning = isVersioned ? ({ state: 'enabled', objectLock: true } as const) : undefined;
-    const place = new Place(served, await served.objects.store.buckets.create({ name, owner: 'main', creator: owner, versioning }));
+    const place = new Place(
+      served,
+      await served.objects.store.buckets.create({ name, owner: 'main', creator: owner, versioning }),
+    );
     const { namespace, directory } = place;
     for (const key of ['file', 'other', 'folder/file']) await place.put(key);
     await place.put('folder/', Buffer.alloc(0));
@@ -77,7 +86,9 @@ export class Place {
     const draft = await objects.draft(this.bucket, key, data.length);
     try {
       await draft.write(data);
-      return (await objects.put(this.bucket, key, draft, { owner, etag: md5(data), metadata: new Map([['tags', 'a=b']]) })).version;
+      return (
+        await objects.put(this.bucket, key, draft, { owner, etag: md5(data), metadata: new Map([['tags', 'a=b']]) })
+      ).version;
     } finally {
       await draft.close();
     }

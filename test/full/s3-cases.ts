@@ -15,13 +15,21 @@ interface Name {
 
 const nameIn = ({ bucket }: Place, Key = 'file'): Name => ({ Bucket: bucket.name, Key });
 
-const call = (needs: readonly Need[], send: (s3: S3, name: Name) => Promise<unknown>, versioned?: readonly Need[]): Case =>
-  simply(needs, (place) => send(place.served.s3, nameIn(place)), versioned);
+const call = (
+  needs: readonly Need[],
+  send: (s3: S3, name: Name) => Promise<unknown>,
+  versioned?: readonly Need[],
+): Case => simply(needs, (place) => send(place.served.s3, nameIn(place)), versioned);
 
-/** The settings of buckets have a small limit of their own. Their owner needs them to free space and to shut clients out. */
+/**
+ * The settings of buckets have a small limit of their own. Their owner needs them to free space and to shut clients
+ * out.
+ */
 const setting = (send: (s3: S3, name: Name) => Promise<unknown>): Cases => ({ '': call([], send) });
 
-const locking = (send: (s3: S3, name: Name) => Promise<unknown>): Cases => ({ '': { ...call(['saved'], send), onlyVersioned: true } });
+const locking = (send: (s3: S3, name: Name) => Promise<unknown>): Cases => ({
+  '': { ...call(['saved'], send), onlyVersioned: true },
+});
 
 /** A read must get the answer that it gets while there is room. */
 function reading(name: string): Cases {
@@ -39,7 +47,8 @@ function reading(name: string): Cases {
   return { '': { needs: [], prepare } };
 }
 
-const READS = `ListBuckets HeadBucket GetBucketLocation GetBucketTagging GetBucketCors GetBucketVersioning GetObjectLockConfiguration
+const READS =
+  `ListBuckets HeadBucket GetBucketLocation GetBucketTagging GetBucketCors GetBucketVersioning GetObjectLockConfiguration
   GetBucketEncryption GetBucketLifecycleConfiguration GetBucketAcl GetBucketPolicy GetBucketPolicyStatus GetPublicAccessBlock
   GetBucketOwnershipControls ListObjects ListObjectsV2 ListObjectVersions ListMultipartUploads GetObject HeadObject GetObjectAttributes
   GetObjectAcl GetObjectTagging GetObjectRetention GetObjectLegalHold GetBucketAccelerateConfiguration GetBucketLogging
@@ -59,7 +68,7 @@ function withUpload(
 ): Case {
   const prepare = async (place: Place): Promise<() => unknown> => {
     const { s3 } = place.served;
-const name = nameIn(place, key);
+    const name = nameIn(place, key);
     const upload = { ...name, UploadId: (await s3.createMultipartUpload(name)).UploadId };
     await s3.uploadPart({ ...upload, PartNumber: 1, Body: CONTENT });
     await first?.(s3, upload);
@@ -69,10 +78,14 @@ const name = nameIn(place, key);
 }
 
 /** Returns a case that deletes the version whose id `find` returns. */
-function deletingVersion(needs: readonly Need[], key: string, find: (s3: S3, name: Name) => Promise<{ VersionId?: string }>): Case {
+function deletingVersion(
+  needs: readonly Need[],
+  key: string,
+  find: (s3: S3, name: Name) => Promise<{ VersionId?: string }>,
+): Case {
   const prepare = async (place: Place): Promise<() => unknown> => {
     const { s3 } = place.served;
-const name = nameIn(place, key);
+    const name = nameIn(place, key);
     const { VersionId } = await find(s3, name);
     return () => s3.deleteObject({ ...name, VersionId: must(VersionId, 'the bucket has versions') });
   };
@@ -86,7 +99,9 @@ async function postForm(s3: S3, name: Name): Promise<void> {
   body.append('file', new Blob([new Uint8Array(CONTENT)]));
   const response = await fetch(url, { method: 'POST', body });
   const text = await response.text();
-  if (!response.ok) refuse(text.includes('QuotaExceeded') ? 'EDQUOT' : text.includes('InsufficientStorage') ? 'ENOSPC' : 'EIO', text);
+  if (!response.ok) {
+    refuse(text.includes('QuotaExceeded') ? 'EDQUOT' : text.includes('InsufficientStorage') ? 'ENOSPC' : 'EIO', text);
+  }
 }
 
 /** Returns a case that sends a bucket's changes to a new target, whose ARN `send` gets. */
@@ -101,7 +116,9 @@ function withDestination(kind: 'webhook' | 's3', send: (s3: S3, name: Name, arn:
 }
 
 /** The response to a listener never ends, so this calls the store as the route does. */
-const listening: Cases = { '': simply([], async ({ namespace, bucket }) => (await namespace.outbox.listen(bucket, () => undefined))()) };
+const listening: Cases = {
+  '': simply([], async ({ namespace, bucket }) => (await namespace.outbox.listen(bucket, () => undefined))()),
+};
 
 const Tagging = { TagSet: [{ Key: 'c', Value: 'd' }] };
 const sourceOf = ({ Bucket }: Name): { CopySource: string } => ({ CopySource: `${Bucket}/file` });
@@ -124,10 +141,15 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
   PutBucketTagging: setting((s3, name) => s3.putBucketTagging({ ...name, Tagging })),
   DeleteBucketTagging: setting((s3, name) => s3.deleteBucketTagging(name)),
   PutBucketCors: setting((s3, name) =>
-    s3.putBucketCors({ ...name, CORSConfiguration: { CORSRules: [{ AllowedMethods: ['GET'], AllowedOrigins: ['*'] }] } }),
+    s3.putBucketCors({
+      ...name,
+      CORSConfiguration: { CORSRules: [{ AllowedMethods: ['GET'], AllowedOrigins: ['*'] }] },
+    }),
   ),
   DeleteBucketCors: setting((s3, name) => s3.deleteBucketCors(name)),
-  PutBucketWebsite: setting((s3, name) => s3.putBucketWebsite({ ...name, WebsiteConfiguration: { IndexDocument: { Suffix: 'a' } } })),
+  PutBucketWebsite: setting((s3, name) =>
+    s3.putBucketWebsite({ ...name, WebsiteConfiguration: { IndexDocument: { Suffix: 'a' } } }),
+  ),
   DeleteBucketWebsite: setting((s3, name) => s3.deleteBucketWebsite(name)),
   PutBucketNotificationConfiguration: withDestination('webhook', (s3, name, QueueArn) =>
     s3.putBucketNotificationConfiguration({
@@ -136,15 +158,22 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
     }),
   ),
   PutBucketReplication: withDestination('s3', (s3, name, Bucket) =>
-    s3.putBucketReplication({ ...name, ReplicationConfiguration: { Role: '', Rules: [{ Status: 'Enabled', Destination: { Bucket } }] } }),
+    s3.putBucketReplication({
+      ...name,
+      ReplicationConfiguration: { Role: '', Rules: [{ Status: 'Enabled', Destination: { Bucket } }] },
+    }),
   ),
   DeleteBucketReplication: setting((s3, name) => s3.deleteBucketReplication(name)),
   ListenBucketNotification: listening,
   ListenNotification: listening,
-  PutBucketVersioning: setting((s3, name) => s3.putBucketVersioning({ ...name, VersioningConfiguration: { Status: 'Enabled' } })),
+  PutBucketVersioning: setting((s3, name) =>
+    s3.putBucketVersioning({ ...name, VersioningConfiguration: { Status: 'Enabled' } }),
+  ),
   PutObjectLockConfiguration: {
     '': {
-      ...call([], (s3, name) => s3.putObjectLockConfiguration({ ...name, ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled' } })),
+      ...call([], (s3, name) =>
+        s3.putObjectLockConfiguration({ ...name, ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled' } }),
+      ),
       onlyVersioned: true,
     },
   },
@@ -164,7 +193,9 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
   DeleteBucketLifecycle: setting((s3, name) => s3.deleteBucketLifecycle(name)),
   PutBucketAcl: setting((s3, name) => s3.putBucketAcl({ ...name, ACL: 'private' })),
   PutBucketPolicy: setting((s3, { Bucket }) => {
-    const Statement = [{ Effect: 'Deny', Principal: '*', Action: 's3:PutObject', Resource: `arn:aws:s3:::${Bucket}/*` }];
+    const Statement = [
+      { Effect: 'Deny', Principal: '*', Action: 's3:PutObject', Resource: `arn:aws:s3:::${Bucket}/*` },
+    ];
     return s3.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
   }),
   DeleteBucketPolicy: setting((s3, name) => s3.deleteBucketPolicy(name)),
@@ -173,7 +204,10 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
   ),
   DeletePublicAccessBlock: setting((s3, name) => s3.deletePublicAccessBlock(name)),
   PutBucketOwnershipControls: setting((s3, name) =>
-    s3.putBucketOwnershipControls({ ...name, OwnershipControls: { Rules: [{ ObjectOwnership: 'BucketOwnerEnforced' }] } }),
+    s3.putBucketOwnershipControls({
+      ...name,
+      OwnershipControls: { Rules: [{ ObjectOwnership: 'BucketOwnerEnforced' }] },
+    }),
   ),
   DeleteBucketOwnershipControls: setting((s3, name) => s3.deleteBucketOwnershipControls(name)),
 
@@ -181,7 +215,11 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
     new: call(NEW_FILE, (s3, name) => s3.putObject({ ...name, Key: 'a/b/new', Body: CONTENT })),
     empty: call(['inodes', 'space'], (s3, name) => s3.putObject({ ...name, Key: 'new', Body: Buffer.alloc(0) })),
     folder: call(['inodes', 'space'], (s3, name) => s3.putObject({ ...name, Key: 'new/', Body: Buffer.alloc(0) })),
-    larger: call(['bytes', 'space'], (s3, name) => s3.putObject({ ...name, Body: Buffer.concat([CONTENT, CONTENT]) }), OLD_VERSION),
+    larger: call(
+      ['bytes', 'space'],
+      (s3, name) => s3.putObject({ ...name, Body: Buffer.concat([CONTENT, CONTENT]) }),
+      OLD_VERSION,
+    ),
     'of the same size': call(['space'], (s3, name) => s3.putObject({ ...name, Body: CONTENT }), OLD_VERSION),
     'during a download': simply(
       ['space'],
@@ -195,8 +233,16 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
   PostObject: { '': call(NEW_FILE, postForm) },
   CopyObject: {
     new: call(NEW_FILE, (s3, name) => s3.copyObject({ ...name, ...sourceOf(name), Key: 'new' })),
-    'over an object': call(['space'], (s3, name) => s3.copyObject({ ...name, ...sourceOf(name), Key: 'other' }), OLD_VERSION),
-    'onto itself': call(['space'], (s3, name) => s3.copyObject({ ...name, ...sourceOf(name), MetadataDirective: 'REPLACE' }), OLD_VERSION),
+    'over an object': call(
+      ['space'],
+      (s3, name) => s3.copyObject({ ...name, ...sourceOf(name), Key: 'other' }),
+      OLD_VERSION,
+    ),
+    'onto itself': call(
+      ['space'],
+      (s3, name) => s3.copyObject({ ...name, ...sourceOf(name), MetadataDirective: 'REPLACE' }),
+      OLD_VERSION,
+    ),
   },
   DeleteObject: {
     '': call(['saved'], (s3, name) => s3.deleteObject(name)),
@@ -215,28 +261,41 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
   },
   DeleteObjects: {
     '': call(['saved'], async (s3, name) => {
-      const { Errors: [error] = [] } = await s3.deleteObjects({ ...name, Delete: { Objects: [{ Key: 'folder/' }, { Key: 'file' }] } });
+      const { Errors: [error] = [] } = await s3.deleteObjects({
+        ...name,
+        Delete: { Objects: [{ Key: 'folder/' }, { Key: 'file' }] },
+      });
       if (error !== undefined) refuse(error.Code === 'InsufficientStorage' ? 'ENOSPC' : 'EIO', String(error.Code));
     }),
   },
   PutObjectAcl: {
-    public: { ...call(['space'], (s3, name) => s3.putObjectAcl({ ...name, ACL: 'public-read' })), mayChange: "the bucket's note of ACLs" },
+    public: {
+      ...call(['space'], (s3, name) => s3.putObjectAcl({ ...name, ACL: 'public-read' })),
+      mayChange: "the bucket's note of ACLs",
+    },
     private: call(['saved'], (s3, name) => s3.putObjectAcl({ ...name, ACL: 'private' })),
   },
   PutObjectTagging: { '': call(['space'], (s3, name) => s3.putObjectTagging({ ...name, Tagging })) },
   DeleteObjectTagging: { '': call(['saved'], (s3, name) => s3.deleteObjectTagging(name)) },
   PutObjectRetention: locking((s3, name) =>
-    s3.putObjectRetention({ ...name, Retention: { Mode: 'GOVERNANCE', RetainUntilDate: new Date(Date.now() + 3_600_000) } }),
+    s3.putObjectRetention({
+      ...name,
+      Retention: { Mode: 'GOVERNANCE', RetainUntilDate: new Date(Date.now() + 3_600_000) },
+    }),
   ),
   PutObjectLegalHold: locking((s3, name) => s3.putObjectLegalHold({ ...name, LegalHold: { Status: 'ON' } })),
 
   CreateMultipartUpload: { '': call(['space'], (s3, name) => s3.createMultipartUpload(name)) },
   UploadPart: {
-    new: withUpload('file', ['bytes', 'space'], (s3, upload) => s3.uploadPart({ ...upload, PartNumber: 2, Body: CONTENT })),
+    new: withUpload('file', ['bytes', 'space'], (s3, upload) =>
+      s3.uploadPart({ ...upload, PartNumber: 2, Body: CONTENT }),
+    ),
     again: withUpload('new', ['space'], (s3, upload) => s3.uploadPart({ ...upload, PartNumber: 1, Body: CONTENT })),
   },
   UploadPartCopy: {
-    '': withUpload('new', ['bytes', 'space'], (s3, upload) => s3.uploadPartCopy({ ...upload, ...sourceOf(upload), PartNumber: 2 })),
+    '': withUpload('new', ['bytes', 'space'], (s3, upload) =>
+      s3.uploadPartCopy({ ...upload, ...sourceOf(upload), PartNumber: 2 }),
+    ),
   },
   ListParts: { '': withUpload('new', [], (s3, upload) => s3.listParts(upload)) },
   CompleteMultipartUpload: {

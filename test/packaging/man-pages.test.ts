@@ -49,7 +49,10 @@ t.test('each verb has a page with its arguments, options and example', async (t)
     t.match(shown, /example.* ostraka /i);
     t.match(index.shown, `ostraka-${verb.name()}(1)`);
   }
-  t.match(await format(must(pages.at(-1), 'there are pages')), { warnings: /^$/, shown: /SYNOPSIS mount\.ostraka .* umount\.ostraka / });
+  t.match(await format(must(pages.at(-1), 'there are pages')), {
+    warnings: /^$/,
+    shown: /SYNOPSIS mount\.ostraka .* umount\.ostraka /,
+  });
 });
 
 t.test('text that means something to roff stays text, and an alias gets a link', async (t) => {

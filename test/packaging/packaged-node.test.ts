@@ -3,9 +3,13 @@ import t from 'tap';
 import { identifyNode, supportWarning } from '../../src/packaging/packaged-node.js';
 
 t.test('only an LTS release before its end of life is packaged without a warning', async (t) => {
-  const warning = (version: string, lts: boolean, day: string): unknown => supportWarning({ path: '', version, lts }, new Date(day));
+  const warning = (version: string, lts: boolean, day: string): unknown =>
+    supportWarning({ path: '', version, lts }, new Date(day));
   t.equal(warning('20.20.2', true, '2026-04-30T23:59Z'), undefined);
-  t.match(warning('20.20.2', true, '2026-05-01'), /Node 20\.20\.2, which reached its end of life on 2026-04-30.*--node FILE/);
+  t.match(
+    warning('20.20.2', true, '2026-05-01'),
+    /Node 20\.20\.2, which reached its end of life on 2026-04-30.*--node FILE/,
+  );
   t.equal(warning('24.11.0', true, '2026-05-01'), undefined);
   t.match(warning('24.11.0', true, '2028-05-01'), /end of life on 2028-04-30/);
   t.match(warning('24.0.0', false, '2025-06-01'), /not an LTS release/);

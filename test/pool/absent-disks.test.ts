@@ -19,7 +19,7 @@ async function givenUp({ folders }: PoolRig): Promise<readonly string[]> {
   return givenUpPaths;
 }
 
-for (const away of [2, 3])
+for (const away of [2, 3]) {
   t.test(`${away} of six disks are not there yet`, async (t) => {
     const rig = await PoolRig.create(t);
     const written = await run(process.execPath, [writer, rig.root], { mayFail: true });
@@ -37,7 +37,10 @@ for (const away of [2, 3])
     const pool = await rig.open();
     t.equal(pool.readOnlyReason, undefined);
     const lost: string[] = [];
-    for (const name of names) if ((await pool.namespace.lookup(1, name)) === undefined) lost.push(name);
+    for (const name of names) {
+      if ((await pool.namespace.lookup(1, name)) === undefined) lost.push(name);
+    }
     t.same(lost, []);
     await rig.close(pool);
   });
+}

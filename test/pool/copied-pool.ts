@@ -40,7 +40,14 @@ export class CopiedPool {
       await rm(pool.root, { recursive: true, force: true });
     });
     for (const disk of pool.disks) await mkdir(disk, { recursive: true });
-    await createPool({ folders: pool.folders, name: pool.name, disks: pool.disks, code: undefined, witnesses: [], zones: [] });
+    await createPool({
+      folders: pool.folders,
+      name: pool.name,
+      disks: pool.disks,
+      code: undefined,
+      witnesses: [],
+      zones: [],
+    });
     return pool;
   }
 
@@ -70,7 +77,14 @@ export class CopiedPool {
     const definition = await readDefinition(this.folders, this.name);
     const native = nativeEnvironment(this.folders, definition, quiet);
     const environment = this.legacy ? { ...native, layers: { openQuorumLog: withoutLineage } } : native;
-    const pool = await openPool({ environment, definition, readOnly: false, log: quiet, progress: quiet, onInvalidate: quiet });
+    const pool = await openPool({
+      environment,
+      definition,
+      readOnly: false,
+      log: quiet,
+      progress: quiet,
+      onInvalidate: quiet,
+    });
     try {
       return await use(pool);
     } finally {
@@ -85,7 +99,13 @@ export class CopiedPool {
 
   async recover(): Promise<void> {
     const definition = await readDefinition(this.folders, this.name);
-    const recovery = new Recovery({ folders: this.folders, definition, source: { kind: 'survivor' }, log: quiet, progress: quiet });
+    const recovery = new Recovery({
+      folders: this.folders,
+      definition,
+      source: { kind: 'survivor' },
+      log: quiet,
+      progress: quiet,
+    });
     await recovery.plan();
     await recovery.carryOut();
   }

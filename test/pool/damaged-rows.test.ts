@@ -1,6 +1,7 @@
 /**
- * Damages each of the rows that are read when a pool opens. The pool must still open for reading and report the damage if it refuses
- * changes, and a check must repair it without losing a file. Nothing that such a row protects may be freed.
+ * Damages each of the rows that are read when a pool opens. The pool must still open for reading and report the damage
+ * if it refuses changes, and a check must repair it without losing a file. Nothing that such a row protects may be
+ * freed.
  */
 import t, { type Test } from 'tap';
 import { rename } from 'node:fs/promises';
@@ -50,7 +51,10 @@ const cases: readonly Case[] = [
   { name: 'the counters', keys: [countersKey()] },
   { name: 'counters that are gone', keys: [countersKey()], missing: true },
   { name: 'a cut that is not finished', keys: [garbageKey(2, 0)] },
-  { name: 'contents to be dropped, and the key of one', keys: [garbageKey(2, 7), garbageKey(99, 0), raw(TABLES.garbage)] },
+  {
+    name: 'contents to be dropped, and the key of one',
+    keys: [garbageKey(2, 7), garbageKey(99, 0), raw(TABLES.garbage)],
+  },
   {
     name: 'rows that nothing has to wait for',
     keys: [
@@ -86,7 +90,7 @@ async function repaired(rig: PoolRig): Promise<CheckResult> {
   return result as CheckResult;
 }
 
-for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), cases))
+for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), cases)) {
   void t.test(name, async (t) => {
     const rig = await PoolRig.create(t, 3);
     let pool = await rig.open();
@@ -96,9 +100,10 @@ for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), 
     // Where nothing else writes: what is damaged now is what the next start finds.
     pool = await rig.open(true);
     await pool.index.transact(async (tx) => {
-      for (const key of keys)
+      for (const key of keys) {
         if (missing === true) tx.delete(key);
         else tx.put(key, GARBAGE);
+      }
     });
     await pool.index.durable();
     await rig.close(pool);
@@ -106,8 +111,9 @@ for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), 
     pool = await rig.open();
     const report = await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
     t.ok((await readFile(pool, 'file')).equals(content), 'everything can be read');
-    if (writable === true) await writeFile(pool, 'more', content);
-    else {
+    if (writable === true) {
+      await writeFile(pool, 'more', content);
+    } else {
       t.equal(report.state, 'read-only');
       t.match(report.messages.join(), /The pool is read-only: a row of the index is damaged .*ostraka check --repair/);
       await t.rejects(writeFile(pool, 'more', content), { code: 'EROFS' });
@@ -128,6 +134,7 @@ for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), 
     await then?.(pool, t);
     await rig.close(pool);
   });
+}
 
 void t.test('counters are recounted, past every number that something is left of', async (t) => {
   const rig = await PoolRig.create(t, 3);

@@ -1,4 +1,7 @@
-/** Disks from a copy of the pool that was opened separately: they are recognised and left untouched, and the pool keeps its own history. */
+/**
+ * Disks from a copy of the pool that was opened separately: they are recognised and left untouched, and the pool keeps
+ * its own history.
+ */
 import { mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -24,10 +27,14 @@ function refused(pool: Pool): number[] {
 
 /** Checks that the pool is writable, has exactly these files, and refuses exactly these disks without touching them. */
 async function expectPool(t: Test, subject: CopiedPool, files: string[], foreign: number[]): Promise<void> {
-  const fingerprints = (): Promise<string[][]> => Promise.all(foreign.map((number) => fingerprint(subject.disk(number))));
+  const fingerprints = (): Promise<string[][]> =>
+    Promise.all(foreign.map((number) => fingerprint(subject.disk(number))));
   const before = await fingerprints();
   await subject.use(async (pool) => {
-    t.same({ reason: pool.readOnlyReason, files: await names(pool), foreign: refused(pool) }, { reason: undefined, files, foreign });
+    t.same(
+      { reason: pool.readOnlyReason, files: await names(pool), foreign: refused(pool) },
+      { reason: undefined, files, foreign },
+    );
     for (const name of files) t.ok((await readFile(pool, name)).equals(contentOf(name)), `${name} reads right`);
   });
   if (foreign.length > 0) t.same(await fingerprints(), before, 'the foreign disks are untouched');
@@ -77,7 +84,11 @@ t.test("the copy's newer membership is not adopted", async (t) => {
   await copy.use(async (pool) => pool.members?.add({ directory, zone: undefined }));
   await original.swapIn(copy, 1);
   const again = { folders: original.folders, directories: original.disks, name: 'again' };
-  await t.rejects(importPool(again), { code: 'ESTALE', message: /disk1 holds a disk from another history/ }, 'nor by import');
+  await t.rejects(
+    importPool(again),
+    { code: 'ESTALE', message: /disk1 holds a disk from another history/ },
+    'nor by import',
+  );
   await expectPool(t, original, ['ours'], [1]);
   t.equal(await original.use(async (pool) => pool.diskSet.membership.members.length), 6);
 });
@@ -155,16 +166,20 @@ t.test('a disk of a copy that was recovered is refused', { skip: longOnly }, asy
   await expectPool(t, original, ['ours'], [1]);
 });
 
-t.test('a recovered copy with a majority of its own does not replace the majority of the original', { skip: longOnly }, async (t) => {
-  const [original, copy] = await diverge(t, ['ours'], ['theirs']);
-  await copy.takeAway(3, 4, 5);
-  await copy.recover();
-  await original.swapIn(copy, 1, 2);
-  await original.use(async (pool) => {
-    t.match(pool.readOnlyReason, /conflicting histories/);
-    t.same([await names(pool), refused(pool)], [['ours'], [1, 2]]);
-  });
-});
+t.test(
+  'a recovered copy with a majority of its own does not replace the majority of the original',
+  { skip: longOnly },
+  async (t) => {
+    const [original, copy] = await diverge(t, ['ours'], ['theirs']);
+    await copy.takeAway(3, 4, 5);
+    await copy.recover();
+    await original.swapIn(copy, 1, 2);
+    await original.use(async (pool) => {
+      t.match(pool.readOnlyReason, /conflicting histories/);
+      t.same([await names(pool), refused(pool)], [['ours'], [1, 2]]);
+    });
+  },
+);
 
 const divergences = [
   ['as often', ['ours'], ['theirs']],
@@ -172,7 +187,7 @@ const divergences = [
   ['less often', ['ours', 'ours too'], ['theirs']],
 ] as const;
 
-for (const [title, ours, theirs] of byTier(divergences.slice(0, 1), [...divergences]))
+for (const [title, ours, theirs] of byTier(divergences.slice(0, 1), [...divergences])) {
   t.test(`a voter of a copy that format version 1 opened ${title} is recognised by its log`, async (t) => {
     const [original, copy] = await diverge(t, [...ours], [...theirs], true);
     await original.swapIn(copy, 1);
@@ -180,3 +195,4 @@ for (const [title, ours, theirs] of byTier(divergences.slice(0, 1), [...divergen
     await original.bringBack(1);
     await expectPool(t, original, [...ours], []);
   });
+}

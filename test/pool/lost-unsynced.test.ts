@@ -1,6 +1,6 @@
 /**
- * Tests the loss of more than m disks at once while they hold unsynced records, as when an enclosure loses power. No later change can
- * become durable (I4), so the pool must refuse changes and report why (I8).
+ * Tests the loss of more than m disks at once while they hold unsynced records, as when an enclosure loses power. No
+ * later change can become durable (I4), so the pool must refuse changes and report why (I8).
  */
 import { randomBytes } from 'node:crypto';
 import { readdir, rename, rm } from 'node:fs/promises';
@@ -39,18 +39,27 @@ function holdSyncs(t: Test, { storage }: Pool): () => void {
 
 async function unplug(pool: Pool, disks: readonly string[]): Promise<void> {
   for (const disk of disks) await rename(disk, `${disk}.away`);
-  for (const { member } of pool.diskSet.members())
-    if (disks.includes(member.directory)) pool.diskSet.reportFailure(member.number, new OperatingError('ESTALE', 'it was unplugged'));
+  for (const { member } of pool.diskSet.members()) {
+    if (disks.includes(member.directory)) {
+      pool.diskSet.reportFailure(member.number, new OperatingError('ESTALE', 'it was unplugged'));
+    }
+  }
 }
 
 async function loseNewSegments({ log }: Pool, disks: readonly string[]): Promise<void> {
-  for (const folder of disks.map((disk) => join(`${disk}.away`, 'segments')))
-    for (const name of await readdir(folder)) if (name.startsWith(`${log.epoch}-`)) await rm(join(folder, name));
+  for (const folder of disks.map((disk) => join(`${disk}.away`, 'segments'))) {
+    for (const name of await readdir(folder)) {
+      if (name.startsWith(`${log.epoch}-`)) await rm(join(folder, name));
+    }
+  }
 }
 
 async function plugIn(pool: Pool, disks: readonly string[]): Promise<void> {
   for (const disk of disks) await rename(`${disk}.away`, disk);
-  await until('all are back', async () => pool.log.writable && pool.diskSet.members().every(({ disk }) => disk !== undefined));
+  await until(
+    'all are back',
+    async () => pool.log.writable && pool.diskSet.members().every(({ disk }) => disk !== undefined),
+  );
 }
 
 t.test('they come back without the records', async (t) => {
@@ -70,8 +79,16 @@ t.test('they come back without the records', async (t) => {
   release();
   await t.rejects(pool.index.durable(), { code: 'EIO' });
   await t.rejects(writeFile(pool, 'later', small), { code: 'EROFS' }, 'what the next start would give up is not taken');
-  await t.rejects(async () => namespace.flush(attributes.ino, handle), { code: 'EROFS' }, 'nor of a file that was open');
-  await t.rejects(async () => namespace.flush(little.attributes.ino, little.handle), { code: 'EROFS' }, 'nor what needs no blob');
+  await t.rejects(
+    async () => namespace.flush(attributes.ino, handle),
+    { code: 'EROFS' },
+    'nor of a file that was open',
+  );
+  await t.rejects(
+    async () => namespace.flush(little.attributes.ino, little.handle),
+    { code: 'EROFS' },
+    'nor what needs no blob',
+  );
   t.equal(pool.storage.unsyncedBytes, 0, 'and no space goes to it');
   t.match(await report(pool), {
     state: 'read-only',

@@ -74,10 +74,13 @@ t.test('a large file, read page by page where it fails, as the kernel does', asy
   const handle = await pool.namespace.open(ino, 0, caller);
   const lost: number[] = [];
   const step = 128 << 10;
-  for (let at = 0; at < content.length; at += step)
-    if (!(await isRead(pool, ino, handle, at, content.subarray(at, at + step))))
-      for (let page = at; page < at + step; page += 4096)
+  for (let at = 0; at < content.length; at += step) {
+    if (!(await isRead(pool, ino, handle, at, content.subarray(at, at + step)))) {
+      for (let page = at; page < at + step; page += 4096) {
         if (!(await isRead(pool, ino, handle, page, content.subarray(page, page + 4096)))) lost.push(page);
+      }
+    }
+  }
   t.ok(lost.length > 0 && lost.length <= 4, `one frame: ${lost.join(', ')}`);
   await pool.namespace.release(ino, handle);
   await rig.close(pool);
@@ -88,8 +91,9 @@ t.test('a scrub ends although heal keeps missing the same segment files', async 
   const first = await rig.open();
   await writeFile(first, 'lost', pattern(300_000, 1));
   await rig.close(first);
-  for (const segments of rig.disks(3).map((disk) => join(disk, 'segments')))
+  for (const segments of rig.disks(3).map((disk) => join(disk, 'segments'))) {
     for (const name of await readdir(segments)) await rm(join(segments, name));
+  }
   const { jobs } = await rig.open();
   await jobs.start('scrub');
   await until('the scrub ends', async () => !jobs.isActive('scrub'), 60_000);

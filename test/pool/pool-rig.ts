@@ -42,8 +42,18 @@ export class PoolRig {
     });
     const directories = rig.disks(disks);
     for (const directory of directories) await mkdir(directory);
-    const encryption = encrypt ? { secrets: () => Promise.resolve([{ kind: 'key-file' as const, secret: rig.secret }]) } : undefined;
-    const options = { folders: rig.folders, name: 'p', disks: directories, code: undefined, witnesses: [], zones: [], encryption };
+    const encryption = encrypt
+      ? { secrets: () => Promise.resolve([{ kind: 'key-file' as const, secret: rig.secret }]) }
+      : undefined;
+    const options = {
+      folders: rig.folders,
+      name: 'p',
+      disks: directories,
+      code: undefined,
+      witnesses: [],
+      zones: [],
+      encryption,
+    };
     rig.keys = (await createPool(options)).keys;
     return rig;
   }
@@ -77,8 +87,9 @@ export class PoolRig {
 
 export async function writeFile(pool: Pool, name: string, content: Buffer): Promise<number> {
   const { attributes, handle } = await pool.namespace.create(1, name, 0o644, O_RDWR, caller);
-  for (let at = 0; at < content.length; at += 1 << 20)
+  for (let at = 0; at < content.length; at += 1 << 20) {
     await pool.namespace.write(attributes.ino, handle, at, content.subarray(at, at + (1 << 20)), caller);
+  }
   await pool.namespace.flush(attributes.ino, handle);
   await pool.namespace.release(attributes.ino, handle);
   return attributes.ino;

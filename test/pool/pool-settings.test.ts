@@ -18,7 +18,8 @@ async function opened<T>(rig: PoolRig, work: (pool: Pool) => Promise<T>): Promis
   return work(pool).finally(() => rig.close(pool));
 }
 
-const change = (rig: PoolRig, settings: StoredSettings): Promise<unknown> => opened(rig, (pool) => pool.changeSettings(settings));
+const change = (rig: PoolRig, settings: StoredSettings): Promise<unknown> =>
+  opened(rig, (pool) => pool.changeSettings(settings));
 
 /** Returns the settings in force after an open, with the messages of its status. */
 const inForce = (rig: PoolRig): Promise<unknown> =>
@@ -28,7 +29,10 @@ const inForce = (rig: PoolRig): Promise<unknown> =>
   });
 
 const edit = (rig: PoolRig, settings: StoredSettings): Promise<unknown> =>
-  changeDefinition(rig.folders, 'p', (definition) => ({ ...definition, settings: { ...definition.settings, ...settings } }));
+  changeDefinition(rig.folders, 'p', (definition) => ({
+    ...definition,
+    settings: { ...definition.settings, ...settings },
+  }));
 
 async function forgetDefinition(rig: PoolRig): Promise<void> {
   await rm(rig.folders.config, { recursive: true });
@@ -51,7 +55,11 @@ t.test('a stale definition does not overwrite newer settings', async (t) => {
     },
     'an edit of another setting is kept',
   );
-  t.match(await inForce(rig), { durability: 'close', snapshotKeep: 4, told: /^$/ }, 'the definition is up to date afterwards');
+  t.match(
+    await inForce(rig),
+    { durability: 'close', snapshotKeep: 4, told: /^$/ },
+    'the definition is up to date afterwards',
+  );
 
   await writeDefinition(rig.folders, { ...stale, synced: undefined });
   t.match(await inForce(rig), { durability: 'close', snapshotKeep: 4 }, 'nor does one that an older version wrote');
@@ -103,7 +111,13 @@ t.test('restoring the index keeps the newest settings', async (t) => {
   };
   const restore = async (source: RecoverySource): Promise<void> => {
     const definition = await readDefinition(rig.folders, 'p');
-    const recovery = new Recovery({ folders: rig.folders, definition, source, log: () => undefined, progress: () => undefined });
+    const recovery = new Recovery({
+      folders: rig.folders,
+      definition,
+      source,
+      log: () => undefined,
+      progress: () => undefined,
+    });
     await recovery.plan();
     await recovery.carryOut();
     await recovery.forget();
@@ -113,7 +127,7 @@ t.test('restoring the index keeps the newest settings', async (t) => {
   };
   await change(rig, { durability: 'interval' });
   const older = await exportTo('older');
-const stale = await readDefinition(rig.folders, 'p');
+  const stale = await readDefinition(rig.folders, 'p');
   await change(rig, { durability: 'close' });
   const newer = await exportTo('newer');
 

@@ -1,5 +1,6 @@
 /**
- * Tests an open pool without a mount: the order of recovery, read-only mode, disks that leave and return, and settings stored on the disks.
+ * Tests an open pool without a mount: the order of recovery, read-only mode, disks that leave and return, and settings
+ * stored on the disks.
  */
 import t from 'tap';
 import { readdir, rename, rm, writeFile as putFile } from 'node:fs/promises';
@@ -71,17 +72,21 @@ t.test(
   async (t) => {
     const rig = await PoolRig.create(t);
     const pool = await rig.open();
-    const disks = async (): Promise<DiskReport[]> => [...(await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false })).disks];
+    const disks = async (): Promise<DiskReport[]> => [
+      ...(await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false })).disks,
+    ];
     for (const disk of await disks()) t.match(disk, { shards: 0, shard_bytes: 0, level: 0 });
     await writeFile(pool, 'big', big);
     await pool.namespace.syncAll();
     const located = new Map<number, { shards: number; bytes: number }>();
-    for await (const { blobs } of surveyBlobs(pool.index, systemClock))
-      for (const { location } of blobs)
+    for await (const { blobs } of surveyBlobs(pool.index, systemClock)) {
+      for (const { location } of blobs) {
         for (const { disk } of location.shards) {
           const { shards = 0, bytes = 0 } = located.get(disk) ?? {};
           located.set(disk, { shards: shards + 1, bytes: bytes + recordBytesOf(location.bytes, location.k) });
         }
+      }
+    }
     await until('it is recounted', async () => (await disks()).every(({ shards }) => shards !== 0));
     for (const disk of await disks()) {
       const { shards, bytes } = must(located.get(disk.number), 'every disk has a shard');
@@ -91,7 +96,9 @@ t.test(
       t.ok((disk.counted_at ?? 0) > 0);
     }
     await pool.namespace.unlink(1, 'big');
-    await until('nothing is there any more', async () => (await disks()).every(({ shard_bytes: bytes }) => bytes === 0));
+    await until('nothing is there any more', async () =>
+      (await disks()).every(({ shard_bytes: bytes }) => bytes === 0),
+    );
     await rig.close(pool);
   },
 );
@@ -196,11 +203,12 @@ t.test('opened as often as can be: it warns, then it can be read', { skip: longO
   const { poolId } = pool.diskSet.membership;
   const voters = pool.log.voters().map(({ number }) => number);
   await rig.close(pool);
-  for (const voter of voters)
+  for (const voter of voters) {
     await putFile(
       join(must(rig.disks()[voter - 1], 'its disk'), QUORUM_DIRECTORY, promiseName(EPOCH_MAX - 1)),
       encodePromise({ poolId, voter }, EPOCH_MAX - 1),
     );
+  }
   const report = async (): Promise<readonly string[]> =>
     (await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false })).messages;
   pool = await rig.open();
@@ -219,7 +227,10 @@ t.test('opened as often as can be: it warns, then it can be read', { skip: longO
 t.test('no disk is there', async (t) => {
   const rig = await PoolRig.create(t);
   for (const disk of rig.disks()) await rename(disk, `${disk}.away`);
-  await t.rejects(rig.open(), { code: 'ENXIO', message: /no disk of pool "p" can be found \(6 directories searched\)/ });
+  await t.rejects(rig.open(), {
+    code: 'ENXIO',
+    message: /no disk of pool "p" can be found \(6 directories searched\)/,
+  });
   t.same(
     (await readdir(rig.root)).filter((name) => /^disk\d$/.test(name)),
     [],
@@ -256,7 +267,7 @@ t.test('an export is not answered with one to another file', async (t) => {
   const pool = await rig.open(true);
   const { jobs } = pool;
   const one = join(rig.root, 'one');
-const other = join(rig.root, 'other');
+  const other = join(rig.root, 'other');
   await jobs.start('export', { path: one });
   await t.rejects(jobs.start('export', { path: other }), { code: 'EBUSY', message: /^an export to another file/ });
   await until('it ends', async () => !jobs.isActive('export'));
@@ -269,8 +280,9 @@ t.test('a caller that asks for another check than the one under way is not answe
   const pool = await rig.open(true);
   const { jobs } = pool;
   await jobs.start('check', { depth: 'none' });
-  for (const options of [{ depth: 'frames' }, { depth: 'none', repair: true }])
+  for (const options of [{ depth: 'frames' }, { depth: 'none', repair: true }]) {
     await t.rejects(jobs.start('check', options), { code: 'EBUSY', message: /^a check with different options/ });
+  }
   await jobs.start('check', { depth: 'none' });
   await until('it ends', async () => !jobs.isActive('check'));
   await jobs.start('check', { depth: 'frames' });
@@ -286,7 +298,10 @@ t.test('names of inodes', async (t) => {
   const deep = await pool.namespace.mkdir(folder.ino, 'd\xc3\xa4ep', 0o755, caller);
   const { attributes } = await pool.namespace.create(deep.ino, 'file', 0o644, O_RDWR, caller);
   const top = await writeFile(pool, 'top', Buffer.from('x'));
-  t.same((await pathsOf(pool.index, systemClock, [attributes.ino, top, 999])).sort(), ['folder/d\xc3\xa4ep/file', 'top']);
+  t.same((await pathsOf(pool.index, systemClock, [attributes.ino, top, 999])).sort(), [
+    'folder/d\xc3\xa4ep/file',
+    'top',
+  ]);
   t.same(pool.namespace.writers(), [attributes.ino], 'only one is still open for writing');
   await rig.close(pool);
 });
@@ -297,12 +312,16 @@ t.test('counting much holds nobody up', { skip: longOnly }, async (t) => {
   const extents = 10 * EXTENT_RANGE_ROWS;
   const { attributes, handle } = await pool.namespace.create(1, 'holes', 0o644, O_RDWR, caller);
   const { ino } = attributes;
-  for (let number = 0; number < extents; number++) await pool.namespace.write(ino, handle, number * 8192, Buffer.from('x'), caller);
+  for (let number = 0; number < extents; number++) {
+    await pool.namespace.write(ino, handle, number * 8192, Buffer.from('x'), caller);
+  }
   await pool.namespace.flush(ino, handle);
   await pool.namespace.release(ino, handle);
   const endangered = 10 * SURVEY_ROWS;
   await pool.index.transact((tx) => {
-    for (let number = 1; number <= endangered; number++) tx.put(endangeredKey(makeBlobId(1, number)), encodeEndangered([1]));
+    for (let number = 1; number <= endangered; number++) {
+      tx.put(endangeredKey(makeBlobId(1, number)), encodeEndangered([1]));
+    }
   });
   const described = await turnsDuring(async () => t.equal(await describeInode(pool, ino, 'extents'), String(extents)));
   t.ok(described >= 9, `${described} event-loop ticks for the extents of a file`);

@@ -10,7 +10,8 @@ async function hasFeature(disk: string): Promise<boolean> {
   return /"features":\[[^\]]*"s3"/.test(await readFile(join(disk, 'ostraka.superblock'), 'latin1'));
 }
 
-const marked = async (disks: readonly string[]): Promise<number> => (await Promise.all(disks.map(hasFeature))).filter(Boolean).length;
+const marked = async (disks: readonly string[]): Promise<number> =>
+  (await Promise.all(disks.map(hasFeature))).filter(Boolean).length;
 
 t.test('the feature reaches disks that are offline or join later', async (t) => {
   const pool = await TestPool.create(t);

@@ -33,7 +33,15 @@ const target = {
   key: { store: newUuid(systemRandom), master: '5e'.repeat(32) },
   credentials: { accessKeyId: 'store-user', secretAccessKey: 'the-secret-of-the-store' },
 };
-const backup: Backup = { name: 'copy', target, path: [], accounts: false, expiresOthers: false, createdSeconds: 0, snapshots: [] };
+const backup: Backup = {
+  name: 'copy',
+  target,
+  path: [],
+  accounts: false,
+  expiresOthers: false,
+  createdSeconds: 0,
+  snapshots: [],
+};
 
 const accountsOf = (pool: Pool): Pool['namespace']['objects']['accounts'] => pool.namespace.objects.accounts;
 const secretsOf = async (pool: Pool): Promise<unknown> => [
@@ -92,7 +100,9 @@ t.test('no file holds a secret, and the secrets survive two lost disks on a new 
   const rig = await PoolRig.create(t);
   let pool = await rig.open();
   const secrets = await store(pool);
-  const key = Buffer.from(must([...(pool.sealing?.shares.keys.values() ?? [])][0], 'the pool has a key').reveal()).toString('hex');
+  const key = Buffer.from(
+    must([...(pool.sealing?.shares.keys.values() ?? [])][0], 'the pool has a key').reveal(),
+  ).toString('hex');
   t.equal(await filesWith(rig, [...secrets, key]), '', 'in the log');
   t.match(await filesWith(rig, ['KEY']), /quorum/, 'the search finds what is there');
   // Index backups and exports compress these rows, so a search of their files would prove nothing.
@@ -154,10 +164,18 @@ t.test('secrets in the clear are sealed at the start, and leave nothing behind',
   let pool = await rig.open();
   await pool.sealing?.close();
   await accountsOf(pool).edit((edit) => edit.putUser(user));
-  const row = { secret: SECRET, user: 'ann', createdSeconds: 0, disabled: false, expiresSeconds: undefined, tokenSecret: 'for-tokens' };
+  const row = {
+    secret: SECRET,
+    user: 'ann',
+    createdSeconds: 0,
+    disabled: false,
+    expiresSeconds: undefined,
+    tokenSecret: 'for-tokens',
+  };
   // So many rows make SQLite move them between pages.
-  for (const id of ['KEY', ...Array.from({ length: 300 }, (_, at) => `KEY${(at * 7919) % 1000}`)])
+  for (const id of ['KEY', ...Array.from({ length: 300 }, (_, at) => `KEY${(at * 7919) % 1000}`)]) {
     await pool.index.transact((tx) => tx.put(accessKeyKey(id), encodeAccessKey({ ...row, id })));
+  }
   await new Definitions(pool.index, UNSEALED).put(backup);
   await rig.close(pool);
   const secrets = [SECRET, row.tokenSecret, target.key.master, target.credentials.secretAccessKey];
@@ -187,7 +205,9 @@ t.test('the check finds a bad share, a scrub repairs it, and a new disk gets one
     share.replace(/ ./, (found) => (found === ' 0' ? ' 1' : ' 0')),
   );
   await rm(shareOf(second));
-  t.match(await runJob<CheckResult>(pool, 'check', {}), { metadata: { damaged: 2, problems: [{ message: /share of the key/ }] } });
+  t.match(await runJob<CheckResult>(pool, 'check', {}), {
+    metadata: { damaged: 2, problems: [{ message: /share of the key/ }] },
+  });
   t.match(await runJob(pool, 'scrub', {}), { metadata: { damaged: 0, repaired: 2 } });
   t.equal(await readFile(shareOf(first), 'utf8'), share);
   await mkdir(added);
@@ -225,7 +245,15 @@ t.test('old secrets stay as they are until every disk can take a share', { skip:
   let pool = await rig.open();
   await pool.sealing?.close();
   await accountsOf(pool).edit((edit) => edit.putUser(user));
-  const row = { id: 'KEY', secret: SECRET, user: 'ann', createdSeconds: 0, disabled: false, expiresSeconds: undefined, tokenSecret: '' };
+  const row = {
+    id: 'KEY',
+    secret: SECRET,
+    user: 'ann',
+    createdSeconds: 0,
+    disabled: false,
+    expiresSeconds: undefined,
+    tokenSecret: '',
+  };
   await pool.index.transact((tx) => tx.put(accessKeyKey('KEY'), encodeAccessKey(row)));
   await new Definitions(pool.index, UNSEALED).put(backup);
   await rig.close(pool);
@@ -306,10 +334,16 @@ t.test('destroying a copy of a pool with one disk leaves the share of the machin
 t.test('the status names a device with two shares, and a share that a pool cannot do without', async (t) => {
   const unused = (): Promise<never> => Promise.reject(new Error('the file is not needed'));
   const machine = { name: '/etc/p.share', read: unused, write: unused, fileSystem: () => Promise.resolve('system') };
-  const member = (directory: string, fileSystem: string) => ({ directory, fileSystem, isWitness: directory === '/witness' });
+  const member = (directory: string, fileSystem: string) => ({
+    directory,
+    fileSystem,
+    isWitness: directory === '/witness',
+  });
   const risks = (...members: ReturnType<typeof member>[]): Promise<string[]> => shareRisks(members, machine);
   t.same(await risks(member('/a', 'a'), member('/b', 'b'), member('/witness', 'system')), []);
-  t.match(await risks(member('/a', 'a'), member('/b', 'b'), member('/witness', 'b')), [/^\/witness and \/b are on one device/]);
+  t.match(await risks(member('/a', 'a'), member('/b', 'b'), member('/witness', 'b')), [
+    /^\/witness and \/b are on one device/,
+  ]);
   t.match(await risks(member('/a', 'system'), member('/b', 'b')), [/^\/etc\/p.share and \/a are on one device/]);
   t.match(await risks(member('/a', 'a')), [/only one disk.*\/etc\/p.share/]);
 });

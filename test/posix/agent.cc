@@ -1,17 +1,17 @@
-// This program acts as a user for the conformance suite, with the given uid, gid and groups. It reads one command on each line, executes
-// exactly that system call and answers with one line. It does not know the expected results.
+// This program acts as a user for the conformance suite, with the given uid, gid and groups. It reads one command on
+// each line, executes exactly that system call and answers with one line. It does not know the expected results.
 //
 //   agent UID GID [GROUP,...]     agent pause (does nothing until it is killed)
 //
 //   call NAME ARGUMENT...     =RESULT [HEX...] | !ERRNO       HEX: what came back in o, r, m and V arguments
-//   tree PATH                 =LINES HEX                     one line for each file below, sorted, with all that stat tells but atime and device
-//   peek ADDRESS BYTES        =0 HEX | !SIGBUS               memory, for mappings
-//   poke ADDRESS HEX          =0 | !SIGBUS
-//   spawn sPATH sARGUMENT...  =PID | !ERRNO                  fork and execve; ends with wait4 as any child
-//   write FD BYTES SEED       =BYTES | !ERRNO                a large write of a pattern
+//   tree PATH                 =LINES HEX                     one line for each file below, sorted, with all that stat
+//   tells but atime and device peek ADDRESS BYTES        =0 HEX | !SIGBUS               memory, for mappings poke
+//   ADDRESS HEX          =0 | !SIGBUS spawn sPATH sARGUMENT...  =PID | !ERRNO                  fork and execve; ends
+//   with wait4 as any child write FD BYTES SEED       =BYTES | !ERRNO                a large write of a pattern
 //
-// Arguments: iN number · sTEXT string (%XX escapes) · hHEX bytes · mHEX bytes that come back · oN room for N bytes that come back · rN the same, of which as many
-// come back as the result says · fN zeros · vHEX,HEX iovec · VN,N iovec of room · n NULL · x an address that is not mapped
+// Arguments: iN number · sTEXT string (%XX escapes) · hHEX bytes · mHEX bytes that come back · oN room for N bytes that
+// come back · rN the same, of which as many come back as the result says · fN zeros · vHEX,HEX iovec · VN,N iovec of
+// room · n NULL · x an address that is not mapped
 #include <cerrno>
 #include <csetjmp>
 #include <csignal>
@@ -35,14 +35,87 @@
 namespace {
 
 const std::map<std::string, long> kCalls = {
-#define C(name) {#name, SYS_##name}
-    C(openat), C(close), C(read), C(write), C(pread64), C(pwrite64), C(readv), C(writev), C(preadv2), C(pwritev2), C(lseek), C(ftruncate), C(truncate),
-    C(fallocate), C(fsync), C(fdatasync), C(syncfs), C(sync_file_range), C(mkdirat), C(mknodat), C(unlinkat), C(linkat), C(symlinkat), C(readlinkat),
-    C(renameat2), C(fchmodat), C(fchmod), C(fchownat), C(fchown), C(utimensat), C(faccessat), C(faccessat2), C(statx), C(statfs), C(fstatfs),
-    C(getdents64), C(chdir), C(fchdir), C(umask), C(dup), C(fcntl), C(flock), C(ioctl), C(mmap), C(munmap), C(msync), C(mremap), C(madvise), C(setxattr),
-    C(lsetxattr), C(fsetxattr), C(getxattr), C(lgetxattr), C(fgetxattr), C(listxattr), C(llistxattr), C(flistxattr), C(removexattr), C(lremovexattr),
-    C(fremovexattr), C(copy_file_range), C(sendfile), C(splice), C(pipe2), C(kill), C(wait4), C(socket), C(bind), C(listen), C(connect), C(getpid),
-    C(fadvise64), C(name_to_handle_at), C(inotify_init1), C(inotify_add_watch), C(openat2), C(chroot), C(close_range), C(prlimit64),
+#define C(name) \
+  { #name, SYS_##name }
+    C(openat),
+    C(close),
+    C(read),
+    C(write),
+    C(pread64),
+    C(pwrite64),
+    C(readv),
+    C(writev),
+    C(preadv2),
+    C(pwritev2),
+    C(lseek),
+    C(ftruncate),
+    C(truncate),
+    C(fallocate),
+    C(fsync),
+    C(fdatasync),
+    C(syncfs),
+    C(sync_file_range),
+    C(mkdirat),
+    C(mknodat),
+    C(unlinkat),
+    C(linkat),
+    C(symlinkat),
+    C(readlinkat),
+    C(renameat2),
+    C(fchmodat),
+    C(fchmod),
+    C(fchownat),
+    C(fchown),
+    C(utimensat),
+    C(faccessat),
+    C(faccessat2),
+    C(statx),
+    C(statfs),
+    C(fstatfs),
+    C(getdents64),
+    C(chdir),
+    C(fchdir),
+    C(umask),
+    C(dup),
+    C(fcntl),
+    C(flock),
+    C(ioctl),
+    C(mmap),
+    C(munmap),
+    C(msync),
+    C(mremap),
+    C(madvise),
+    C(setxattr),
+    C(lsetxattr),
+    C(fsetxattr),
+    C(getxattr),
+    C(lgetxattr),
+    C(fgetxattr),
+    C(listxattr),
+    C(llistxattr),
+    C(flistxattr),
+    C(removexattr),
+    C(lremovexattr),
+    C(fremovexattr),
+    C(copy_file_range),
+    C(sendfile),
+    C(splice),
+    C(pipe2),
+    C(kill),
+    C(wait4),
+    C(socket),
+    C(bind),
+    C(listen),
+    C(connect),
+    C(getpid),
+    C(fadvise64),
+    C(name_to_handle_at),
+    C(inotify_init1),
+    C(inotify_add_watch),
+    C(openat2),
+    C(chroot),
+    C(close_range),
+    C(prlimit64),
 #undef C
     {"fchmodat2", 452},
 };
@@ -65,14 +138,16 @@ std::string hex(const void* data, size_t bytes) {
 
 std::string unhex(const std::string& text) {
   std::string bytes;
-  for (size_t i = 0; i + 1 < text.size(); i += 2) bytes.push_back(static_cast<char>(std::stoi(text.substr(i, 2), nullptr, 16)));
+  for (size_t i = 0; i + 1 < text.size(); i += 2)
+    bytes.push_back(static_cast<char>(std::stoi(text.substr(i, 2), nullptr, 16)));
   return bytes;
 }
 
 std::string unescape(const std::string& text) {
   std::string bytes;
   for (size_t i = 0; i < text.size(); i++) {
-    if (text[i] != '%') bytes.push_back(text[i]);
+    if (text[i] != '%')
+      bytes.push_back(text[i]);
     else {
       bytes.push_back(static_cast<char>(std::stoi(text.substr(i + 1, 2), nullptr, 16)));
       i += 2;
@@ -111,13 +186,12 @@ void parse(const std::string& text, Argument* argument) {
   const std::string rest = text.substr(1);
   switch (text[0]) {
     case 'i':
-      argument->value = static_cast<long>(rest[0] == '-' ? std::strtoll(rest.c_str(), nullptr, 10) : static_cast<long long>(std::strtoull(rest.c_str(), nullptr, 10)));
+      argument->value =
+          static_cast<long>(rest[0] == '-' ? std::strtoll(rest.c_str(), nullptr, 10)
+                                           : static_cast<long long>(std::strtoull(rest.c_str(), nullptr, 10)));
       return;
-    case 'n':
-      return;
-    case 'x':
-      argument->value = 8;
-      return;
+    case 'n': return;
+    case 'x': argument->value = 8; return;
     case 'v':
     case 'V':
       for (const std::string& piece : split(rest, ',')) {
@@ -129,9 +203,12 @@ void parse(const std::string& text, Argument* argument) {
       return;
     default: {
       std::string bytes;
-      if (text[0] == 's') bytes = unescape(rest) + '\0';
-      else if (text[0] == 'h' || text[0] == 'm') bytes = unhex(rest);
-      else bytes = std::string(std::stoul(rest), '\0');
+      if (text[0] == 's')
+        bytes = unescape(rest) + '\0';
+      else if (text[0] == 'h' || text[0] == 'm')
+        bytes = unhex(rest);
+      else
+        bytes = std::string(std::stoul(rest), '\0');
       // One byte more, so that there is an address where there is nothing.
       argument->bytes.assign(bytes.begin(), bytes.end());
       argument->bytes.push_back(0);
@@ -145,7 +222,8 @@ std::string results(const std::vector<Argument>& arguments, long result) {
   for (const Argument& argument : arguments) {
     const size_t room = argument.bytes.empty() ? 0 : argument.bytes.size() - 1;
     if (argument.kind == 'o' || argument.kind == 'm') text += " " + hex(argument.bytes.data(), room);
-    if (argument.kind == 'r') text += " " + hex(argument.bytes.data(), std::min(room, static_cast<size_t>(std::max(0L, result))));
+    if (argument.kind == 'r')
+      text += " " + hex(argument.bytes.data(), std::min(room, static_cast<size_t>(std::max(0L, result))));
     if (argument.kind == 'V') {
       std::string all;
       for (const auto& piece : argument.pieces) all.append(piece.data(), piece.size());
@@ -203,16 +281,19 @@ void describe(int folder, const std::string& name, const std::string& path, std:
     return;
   }
   const bool isDir = S_ISDIR(s.st_mode);
-  std::snprintf(text, sizeof text, " %o links %lu owner %u:%u size %lld rdev %lx m %lld.%09ld c %lld.%09ld", s.st_mode, static_cast<unsigned long>(s.st_nlink),
-                s.st_uid, s.st_gid, isDir ? 0LL : static_cast<long long>(s.st_size), static_cast<unsigned long>(s.st_rdev), static_cast<long long>(s.st_mtim.tv_sec),
-                s.st_mtim.tv_nsec, static_cast<long long>(s.st_ctim.tv_sec), s.st_ctim.tv_nsec);
+  std::snprintf(text, sizeof text, " %o links %lu owner %u:%u size %lld rdev %lx m %lld.%09ld c %lld.%09ld", s.st_mode,
+                static_cast<unsigned long>(s.st_nlink), s.st_uid, s.st_gid,
+                isDir ? 0LL : static_cast<long long>(s.st_size), static_cast<unsigned long>(s.st_rdev),
+                static_cast<long long>(s.st_mtim.tv_sec), s.st_mtim.tv_nsec, static_cast<long long>(s.st_ctim.tv_sec),
+                s.st_ctim.tv_nsec);
   std::string line = (path.empty() ? "." : path) + text;
   if (S_ISLNK(s.st_mode)) {
     char target[4096];
     const ssize_t got = readlinkat(folder, name.c_str(), target, sizeof target);
     line += " -> " + hex(target, static_cast<size_t>(std::max<ssize_t>(0, got)));
   }
-  if (S_ISREG(s.st_mode)) line += " content " + std::to_string(digest(folder, name.c_str(), static_cast<uint64_t>(s.st_size)));
+  if (S_ISREG(s.st_mode))
+    line += " content " + std::to_string(digest(folder, name.c_str(), static_cast<uint64_t>(s.st_size)));
   lines->push_back(line);
   if (isDir) describe_below(folder, name, path, lines);
 }
@@ -240,8 +321,10 @@ std::string memory(const std::vector<std::string>& words, bool write) {
   faultExpected = 1;
   const int number = sigsetjmp(fault, 1);
   if (number == 0) {
-    if (write) std::memcpy(address, bytes.data(), bytes.size());
-    else std::memcpy(bytes.data(), address, bytes.size());
+    if (write)
+      std::memcpy(address, bytes.data(), bytes.size());
+    else
+      std::memcpy(bytes.data(), address, bytes.size());
   }
   faultExpected = 0;
   if (number != 0) return number == SIGBUS ? "!SIGBUS" : "!SIGSEGV";

@@ -1,4 +1,7 @@
-/** Runs the suite on ext4, which validates the cases, and on Ostraka. The quick tests run a subset, and the long tests run everything. */
+/**
+ * Runs the suite on ext4, which validates the cases, and on Ostraka. The quick tests run a subset, and the long tests
+ * run everything.
+ */
 import { chmod } from 'node:fs/promises';
 import type { Test } from 'tap';
 import { TestPool } from '../support/pool.js';
@@ -16,8 +19,8 @@ import { User } from './user.js';
 const EXT4_BYTES = 512 * 1024 ** 2;
 
 /**
- * Describes each file that the suite left by its stat fields. Times are omitted, because the kernel shows its own until it forgets the
- * inode.
+ * Describes each file that the suite left by its stat fields. Times are omitted, because the kernel shows its own until
+ * it forgets the inode.
  */
 async function describe(agent: string, directory: string): Promise<Map<string, string>> {
   const process = new Process(agent, ROOT);
@@ -61,7 +64,11 @@ export async function onOstraka(t: Test, every: number, name: keyof typeof MOUNT
   const seen = await describe(agent, pool.mountpoint);
   await pool.unmount();
   await pool.mount(...options);
-  t.same(differences(seen, await describe(agent, pool.mountpoint)), [], 'what the kernel had cached is what another mount shows');
+  t.same(
+    differences(seen, await describe(agent, pool.mountpoint)),
+    [],
+    'what the kernel had cached is what another mount shows',
+  );
   t.equal((await pool.ostraka(['check', pool.name], { mayFail: true })).code, 0, 'and it checks');
 
   const remount = async (): Promise<void> => {

@@ -1,6 +1,6 @@
 /**
- * The cases in which a file system deliberately differs from the suite, how they fail, and why. src/frontend/fuse/README.md lists
- * Ostraka's differences, and table.test.ts checks that both lists agree.
+ * The cases in which a file system deliberately differs from the suite, how they fail, and why.
+ * src/frontend/fuse/README.md lists Ostraka's differences, and table.test.ts checks that both lists agree.
  */
 import type { Exception } from './suite.js';
 
@@ -9,7 +9,8 @@ export const ext4Exceptions: readonly Exception[] = [];
 
 export const ostrakaExceptions: readonly Exception[] = [
   {
-    cases: /^(kinds of files: open (?!O_PATH).* on a (character|block) device by .*: (ok|ENXIO)$|mknod: a device may be used)/,
+    cases:
+      /^(kinds of files: open (?!O_PATH).* on a (character|block) device by .*: (ok|ENXIO)$|mknod: a device may be used)/,
     says: /got EACCES, want (ok|ENXIO)/,
     operation: 'Opening a device node',
     does: 'Fails with EACCES. Creating, moving and listing one works.',
@@ -24,7 +25,8 @@ export const ostrakaExceptions: readonly Exception[] = [
       'Only overlayfs uses it, and the error makes overlayfs refuse a pool as its upper layer. On FUSE it would show stale modes after `cp -a`, and ESTALE for a file that has lost another name. Podman falls back to fuse-overlayfs, which works.',
   },
   {
-    cases: /^access times \(relatime\): (read moves|mmap moves|execve moves|reading a directory|readlink moves|atime that is newer)/,
+    cases:
+      /^access times \(relatime\): (read moves|mmap moves|execve moves|reading a directory|readlink moves|atime that is newer)/,
     says: /: atime moved$|^atime moved$/,
     operation: 'Access times',
     does: 'Reading does not update them; the mount is `noatime`.',

@@ -1,6 +1,7 @@
 /**
- * Runs seeded random operations on one file and compares every read with a shadow copy in memory. The operations are reads and writes
- * (plain and mapped), truncation, holes, zeroed and copied ranges, syncs, closes, dropped caches and remounts.
+ * Runs seeded random operations on one file and compares every read with a shadow copy in memory. The operations are
+ * reads and writes (plain and mapped), truncation, holes, zeroed and copied ranges, syncs, closes, dropped caches and
+ * remounts.
  */
 import type { Random } from '../../src/base/async/clock.js';
 import * as c from './constants.js';
@@ -23,7 +24,9 @@ export interface ExerciserTarget {
   readonly remount: (() => Promise<void>) | undefined;
   /** Makes two of three writes compressible. */
   readonly compressible?: boolean;
-  /** Is called between operations at regular intervals, while the file is open. It must not change what the file holds. */
+  /**
+   * Is called between operations at regular intervals, while the file is open. It must not change what the file holds.
+   */
   readonly disturb?: () => Promise<void>;
 }
 
@@ -75,8 +78,9 @@ export class Exerciser {
 
   async #do(call: Promise<Answer>, want?: number): Promise<Answer> {
     const answer = await call;
-    if (answer.error !== undefined || (want !== undefined && answer.value !== want))
+    if (answer.error !== undefined || (want !== undefined && answer.value !== want)) {
       throw new Error(`${answer.call}: got ${answer.error ?? answer.value}, want ${want ?? 'success'}`);
+    }
     return answer;
   }
 
@@ -124,22 +128,36 @@ export class Exerciser {
 
   async #step(): Promise<void> {
     const kind = this.#random.below(1000);
-    if (kind < 250) await this.#write();
-    else if (kind < 450) await this.#read();
-    else if (kind < 520) await this.#truncate();
-    else if (kind < 600) await this.#mapped(true);
-    else if (kind < 680) await this.#mapped(false);
-    else if (kind < 760) await this.#hole();
-    else if (kind < 840) await this.#copy();
-    else if (kind < 880) await this.#allocate();
-    else if (kind < 920) await this.#seek();
-    else if (kind < 960) await this.#sync();
-    else if (kind < 985) {
+    if (kind < 250) {
+      await this.#write();
+    } else if (kind < 450) {
+      await this.#read();
+    } else if (kind < 520) {
+      await this.#truncate();
+    } else if (kind < 600) {
+      await this.#mapped(true);
+    } else if (kind < 680) {
+      await this.#mapped(false);
+    } else if (kind < 760) {
+      await this.#hole();
+    } else if (kind < 840) {
+      await this.#copy();
+    } else if (kind < 880) {
+      await this.#allocate();
+    } else if (kind < 920) {
+      await this.#seek();
+    } else if (kind < 960) {
+      await this.#sync();
+    } else if (kind < 985) {
       this.#note('close and open');
       await this.#reopen();
-    } else if (kind < 997) await this.#verify();
-    else if (kind < 999) await this.#forget();
-    else await this.#mountAgain();
+    } else if (kind < 997) {
+      await this.#verify();
+    } else if (kind < 999) {
+      await this.#forget();
+    } else {
+      await this.#mountAgain();
+    }
   }
 
   #bytes(count: number): Buffer {
@@ -185,20 +203,24 @@ export class Exerciser {
     const length = Math.min(this.#length(), this.#shadow.length - first * c.PAGE);
     this.#note(`${write ? 'write' : 'read'} ${length} at ${first * c.PAGE} by mmap`);
     const mapped = Math.ceil(length / c.PAGE) * c.PAGE;
-    const { value: address } = await this.#do(this.#user.mmap(this.#fd, mapped, c.PROT_READ | c.PROT_WRITE, c.MAP_SHARED, first * c.PAGE));
+    const { value: address } = await this.#do(
+      this.#user.mmap(this.#fd, mapped, c.PROT_READ | c.PROT_WRITE, c.MAP_SHARED, first * c.PAGE),
+    );
     if (write) {
       const data = this.#bytes(length);
       await this.#do(this.#user.poke(address, data.toString('latin1')));
       this.#put(first * c.PAGE, data);
       if (this.#random.below(2) === 0) await this.#do(this.#user.msync(address, mapped), 0);
-    } else this.#same((await this.#do(this.#user.peek(address, length))).out[0], first * c.PAGE, length, 'mmap');
+    } else {
+      this.#same((await this.#do(this.#user.peek(address, length))).out[0], first * c.PAGE, length, 'mmap');
+    }
     await this.#do(this.#user.munmap(address, mapped), 0);
   }
 
   async #hole(): Promise<void> {
     const zero = this.#random.below(2) === 0;
     const offset = this.#offset();
-const bytes = this.#length();
+    const bytes = this.#length();
     this.#note(`${zero ? 'zero' : 'punch'} ${bytes} at ${offset}`);
     const mode = c.FALLOC_FL_KEEP_SIZE | (zero ? c.FALLOC_FL_ZERO_RANGE : c.FALLOC_FL_PUNCH_HOLE);
     await this.#do(this.#user.fallocate(this.#fd, mode, offset, bytes), 0);
@@ -207,7 +229,7 @@ const bytes = this.#length();
 
   async #allocate(): Promise<void> {
     const offset = this.#offset();
-const bytes = this.#length();
+    const bytes = this.#length();
     this.#note(`allocate ${bytes} at ${offset}`);
     await this.#do(this.#user.fallocate(this.#fd, 0, offset, bytes), 0);
     if (offset + bytes > this.#shadow.length) this.#resize(offset + bytes);
@@ -215,7 +237,7 @@ const bytes = this.#length();
 
   async #copy(): Promise<void> {
     const from = this.#offset();
-const to = this.#offset();
+    const to = this.#offset();
     let bytes = Math.max(0, Math.min(this.#length(), this.#shadow.length - from));
     // The ranges must not overlap.
     bytes = Math.min(bytes, Math.abs(from - to));
@@ -273,7 +295,12 @@ const to = this.#offset();
     const step = 1_000_000;
     for (let at = 0; at < size; at += step) {
       const bytes = Math.min(step, size - at);
-      this.#same((await this.#do(this.#user.pread(this.#fd, bytes, at), bytes)).out[0], at, bytes, 'a look at everything');
+      this.#same(
+        (await this.#do(this.#user.pread(this.#fd, bytes, at), bytes)).out[0],
+        at,
+        bytes,
+        'a look at everything',
+      );
     }
   }
 }

@@ -1,6 +1,7 @@
 /**
- * The cases that a mount with the fuse-native binding fails, and why. src/frontend/fuse-native/README.md lists the same differences,
- * and table.test.ts checks that both lists agree. The suite mounts with `allow_other` to admit its test users.
+ * The cases that a mount with the fuse-native binding fails, and why. src/frontend/fuse-native/README.md lists the same
+ * differences, and table.test.ts checks that both lists agree. The suite mounts with `allow_other` to admit its test
+ * users.
  */
 import { ostrakaExceptions } from './exceptions.js';
 import type { Exception } from './suite.js';

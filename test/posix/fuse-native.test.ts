@@ -1,4 +1,7 @@
-/** Runs a subset of the conformance suite on a mount with the fuse-native binding. test/long/posix/fuse-native.test.ts runs all of it. */
+/**
+ * Runs a subset of the conformance suite on a mount with the fuse-native binding. test/long/posix/fuse-native.test.ts
+ * runs all of it.
+ */
 import t from 'tap';
 import { longOnly } from '../support/tier.js';
 import { onOstraka } from './conformance.js';

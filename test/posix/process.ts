@@ -1,6 +1,6 @@
 /**
- * Controls one process (agent.cc) that executes system calls with a given uid, gid and groups. A caller may start calls without waiting for
- * earlier ones, and they run in that order.
+ * Controls one process (agent.cc) that executes system calls with a given uid, gid and groups. A caller may start calls
+ * without waiting for earlier ones, and they run in that order.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
@@ -58,7 +58,9 @@ export class Process {
     });
     const end = (why: string): void => {
       this.#ended = why;
-      for (const { call, reject } of this.#waiting.splice(0)) reject(new Error(`${who.name}'s process ended (${why}) in ${call}`));
+      for (const { call, reject } of this.#waiting.splice(0)) {
+        reject(new Error(`${who.name}'s process ended (${why}) in ${call}`));
+      }
     };
     this.#child.on('error', (error) => {
       end(error.message);
@@ -67,11 +69,12 @@ export class Process {
       end(`exit ${code ?? signal ?? ''}`);
     });
     this.#child.stdin?.on('error', () => undefined);
-    if (this.#child.stdout !== null)
+    if (this.#child.stdout !== null) {
       createInterface({ input: this.#child.stdout, crlfDelay: Infinity }).on('line', (line) => {
         const waiting = this.#waiting.shift();
         waiting?.resolve(parse(line, waiting.call));
       });
+    }
   }
 
   get pid(): number {
@@ -84,7 +87,9 @@ export class Process {
 
   /** Sends a command; `call` is what messages name it. */
   send(command: string, call: string): Promise<Answer> {
-    if (this.#ended !== undefined) return Promise.reject(new Error(`${this.who.name}'s process has ended: ${this.#ended}`));
+    if (this.#ended !== undefined) {
+      return Promise.reject(new Error(`${this.who.name}'s process has ended: ${this.#ended}`));
+    }
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.kill();

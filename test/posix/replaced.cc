@@ -2,7 +2,8 @@
 //
 //   replaced DIRECTORY COUNT
 //
-// It prints the errors that each kind of call met in COUNT tries, such as "open ESTALE 3", and exits with 0 if there were none.
+// It prints the errors that each kind of call met in COUNT tries, such as "open ESTALE 3", and exits with 0 if there
+// were none.
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
@@ -30,7 +31,8 @@ void require(bool fine, const char* what) {
 // Each new file is complete, with one byte and one attribute, before it gets the name.
 void make_file(const char* name) {
   const int fd = open(name, O_CREAT | O_EXCL | O_WRONLY, 0666);
-  require(fd >= 0 && write(fd, &kByte, 1) == 1 && fsetxattr(fd, "user.kept", "v", 1, 0) == 0 && close(fd) == 0, "making a file");
+  require(fd >= 0 && write(fd, &kByte, 1) == 1 && fsetxattr(fd, "user.kept", "v", 1, 0) == 0 && close(fd) == 0,
+          "making a file");
 }
 
 void make_link(const char* name) { require(symlink("target", name) == 0, "making a link"); }
@@ -80,8 +82,13 @@ struct Call {
   bool (*run)();
 };
 
-constexpr Call kCalls[] = {{"read", read_file},      {"chmod", change_mode},  {"utimensat", change_times}, {"setxattr", set_attribute},
-                           {"getxattr", get_attribute}, {"readlink", read_link}, {"open through a link", through_link}};
+constexpr Call kCalls[] = {{"read", read_file},
+                           {"chmod", change_mode},
+                           {"utimensat", change_times},
+                           {"setxattr", set_attribute},
+                           {"getxattr", get_attribute},
+                           {"readlink", read_link},
+                           {"open through a link", through_link}};
 
 template <typename Work>
 pid_t fork_off(Work work) {

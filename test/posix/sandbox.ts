@@ -1,6 +1,6 @@
 /**
- * Gives a case its own directory on the target, and users whose working directory it is. Its assertion helpers throw a Mismatch, and a case
- * may use any number of them.
+ * Gives a case its own directory on the target, and users whose working directory it is. Its assertion helpers throw a
+ * Mismatch, and a case may use any number of them.
  */
 import {
   AT_SYMLINK_NOFOLLOW,
@@ -21,18 +21,23 @@ import { decodeEntries, decodeStat, User, type Entry, type Path, type Stat } fro
 /** The target did something else than what was stated. */
 export class Mismatch extends Error {}
 
-/** A tick of the kernel's coarse clock and then some: what it shows as ctime of a file, and what the daemon wrote down, may be so far apart. */
+/**
+ * A tick of the kernel's coarse clock and then some: what it shows as ctime of a file, and what the daemon wrote down,
+ * may be so far apart.
+ */
 const CTIME_SLACK_SECONDS = 0.05;
 const CTIME = / c (-?\d+\.\d+)/;
 
 /**
- * Returns a file's `tree` line, with the earlier line's ctime if the two differ by at most a tick. The kernel may have fetched the
- * attributes again in between.
+ * Returns a file's `tree` line, with the earlier line's ctime if the two differ by at most a tick. The kernel may have
+ * fetched the attributes again in between.
  */
 function withinTick(line: string, earlier: string | undefined): string {
   const ctime = (text: string): string => CTIME.exec(text)?.[1] ?? '';
   const old = ctime(earlier ?? '');
-  return old !== '' && Math.abs(Number(old) - Number(ctime(line))) < CTIME_SLACK_SECONDS ? line.replace(CTIME, ` c ${old}`) : line;
+  return old !== '' && Math.abs(Number(old) - Number(ctime(line))) < CTIME_SLACK_SECONDS
+    ? line.replace(CTIME, ` c ${old}`)
+    : line;
 }
 
 /** Device numbers: /dev/null, and a block device that no driver serves. */
@@ -225,7 +230,9 @@ export class Sandbox {
       .sort();
   }
 
-  /** One of each kind of file, by the name of its kind, in the working directory or below `folder`; owned by `owner`. */
+  /**
+   * One of each kind of file, by the name of its kind, in the working directory or below `folder`; owned by `owner`.
+   */
   async kind(kind: Kind, path: string, owner: Who = ROOT): Promise<void> {
     const { root } = this;
     const special: Partial<Record<Kind, [mode: number, rdev: number]>> = {
@@ -249,12 +256,16 @@ export class Sandbox {
     if (kind === 'file') regular(path);
     if (kind === 'directory') calls.push(root.mkdir(path, 0o755), root.chown(path, owner.uid, owner.gid));
     if (kind === 'link to a file') regular(`${path}.file`);
-    if (kind === 'link to a directory') calls.push(root.mkdir(`${path}.dir`, 0o755), root.chown(`${path}.dir`, owner.uid, owner.gid));
+    if (kind === 'link to a directory') {
+      calls.push(root.mkdir(`${path}.dir`, 0o755), root.chown(`${path}.dir`, owner.uid, owner.gid));
+    }
     if (target !== undefined) {
       const base = target.slice(target.lastIndexOf('/') + 1);
       calls.push(root.symlink(base, path), root.chown(path, owner.uid, owner.gid, AT_SYMLINK_NOFOLLOW));
     }
-    if (found !== undefined) calls.push(root.mknod(path, found[0] | 0o644, found[1]), root.chown(path, owner.uid, owner.gid));
+    if (found !== undefined) {
+      calls.push(root.mknod(path, found[0] | 0o644, found[1]), root.chown(path, owner.uid, owner.gid));
+    }
     for (const call of calls) await this.expect(call, 0);
   }
 }

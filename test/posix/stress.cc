@@ -1,11 +1,12 @@
-// Runs seeded random operations on the names, attributes and contents of one tree, like fsstress. Several processes may share a tree. A
-// single process gets the same results on every file system that behaves like ext4.
+// Runs seeded random operations on the names, attributes and contents of one tree, like fsstress. Several processes may
+// share a tree. A single process gets the same results on every file system that behaves like ext4.
 //
 //   stress DIRECTORY SEED COUNT FLAGS
 //
-// With COUNT 0 it runs until SIGTERM. FLAGS may contain l (print each operation and its result) and h (keep descriptors open), or be - for
-// neither. Run it as root: each operation runs as root or as one of two users. It prints a message and exits with 3 after an errno that no
-// local file system returns, and with 4 when the file system is gone because the daemon was killed.
+// With COUNT 0 it runs until SIGTERM. FLAGS may contain l (print each operation and its result) and h (keep descriptors
+// open), or be - for neither. Run it as root: each operation runs as root or as one of two users. It prints a message
+// and exits with 3 after an errno that no local file system returns, and with 4 when the file system is gone because
+// the daemon was killed.
 #include <algorithm>
 #include <cerrno>
 #include <csetjmp>
@@ -95,7 +96,10 @@ string any() { return dice.one_in(3) ? directory() : dice.one_in(8) ? link_name(
 
 long size() {
   const long kind = dice.below(20);
-  return number(kind < 6 ? dice.below(200) : kind < 12 ? dice.below(9000) : kind < 19 ? dice.below(100000) : dice.below(1500000));
+  return number(kind < 6    ? dice.below(200)
+                : kind < 12 ? dice.below(9000)
+                : kind < 19 ? dice.below(100000)
+                            : dice.below(1500000));
 }
 
 long offset() { return number(dice.one_in(20) ? dice.below(20000000) : dice.one_in(3) ? 0 : dice.below(300000)); }
@@ -195,8 +199,8 @@ string do_copy(int fd) {
 string do_stat(int fd) {
   struct stat s;
   if (fstat(fd, &s) != 0) return result(-1);
-  return std::to_string(s.st_mode) + " " + std::to_string(s.st_nlink) + " " + std::to_string(s.st_uid) + " " + std::to_string(s.st_gid) +
-         (S_ISDIR(s.st_mode) ? "" : " " + std::to_string(s.st_size));
+  return std::to_string(s.st_mode) + " " + std::to_string(s.st_nlink) + " " + std::to_string(s.st_uid) + " " +
+         std::to_string(s.st_gid) + (S_ISDIR(s.st_mode) ? "" : " " + std::to_string(s.st_size));
 }
 
 string do_sync(int fd) { return result(dice.one_in(2) ? fsync(fd) : fdatasync(fd)); }
@@ -214,7 +218,8 @@ string do_append(int fd) {
 
 string op_create() {
   const string path = file();
-  const int flags = O_RDWR | O_CREAT | (dice.one_in(3) ? O_EXCL : 0) | (dice.one_in(3) ? O_TRUNC : 0) | (dice.one_in(6) ? O_NOFOLLOW : 0);
+  const int flags = O_RDWR | O_CREAT | (dice.one_in(3) ? O_EXCL : 0) | (dice.one_in(3) ? O_TRUNC : 0) |
+                    (dice.one_in(6) ? O_NOFOLLOW : 0);
   number(flags);
   return with_file(path, flags, do_write);
 }
@@ -290,8 +295,9 @@ string op_chown() {
 
 string op_times() {
   const string path = any();
-  const timespec times[2] = {{number(dice.below(4000000000) - 1000000000), number(dice.below(1000000000))},
-                             {number(dice.below(4000000000) - 1000000000), dice.one_in(4) ? UTIME_NOW : number(dice.below(1000000000))}};
+  const timespec times[2] = {
+      {number(dice.below(4000000000) - 1000000000), number(dice.below(1000000000))},
+      {number(dice.below(4000000000) - 1000000000), dice.one_in(4) ? UTIME_NOW : number(dice.below(1000000000))}};
   return result(utimensat(AT_FDCWD, path.c_str(), times, AT_SYMLINK_NOFOLLOW));
 }
 
@@ -321,7 +327,8 @@ string op_attributes() {
   string all;
   for (const string& name : names) {
     const long length = lgetxattr(path.c_str(), name.c_str(), bytes.data(), 4096);
-    all += name + "=" + (length < 0 ? result(length) : std::to_string(digest(bytes.data(), static_cast<size_t>(length)))) + " ";
+    all += name + "=" +
+           (length < 0 ? result(length) : std::to_string(digest(bytes.data(), static_cast<size_t>(length)))) + " ";
   }
   return all;
 }
@@ -336,11 +343,12 @@ string op_acl() {
   };
   const auto permissions = [] { return static_cast<uint16_t>(number(dice.below(8))); };
   const uint32_t none = 0xffffffff;
-  const Entry entries[] = {{1, permissions(), none},  {2, permissions(), 1001}, {4, permissions(), none},
+  const Entry entries[] = {{1, permissions(), none},         {2, permissions(), 1001},  {4, permissions(), none},
                            {8, permissions(), kSharedGroup}, {16, permissions(), none}, {32, permissions(), none}};
   char value[4 + sizeof entries] = {2, 0, 0, 0};
   std::memcpy(value + 4, entries, sizeof entries);
-  return result(setxattr(path.c_str(), inherited ? "system.posix_acl_default" : "system.posix_acl_access", value, sizeof value, 0));
+  return result(setxattr(path.c_str(), inherited ? "system.posix_acl_default" : "system.posix_acl_access", value,
+                         sizeof value, 0));
 }
 
 string op_stat() {
@@ -357,7 +365,8 @@ string op_list() {
   if (listing == nullptr) return result(-1);
   std::vector<string> names;
   errno = 0;
-  while (const dirent* entry = readdir(listing)) names.push_back(entry->d_name + string(":") + std::to_string(entry->d_type));
+  while (const dirent* entry = readdir(listing))
+    names.push_back(entry->d_name + string(":") + std::to_string(entry->d_type));
   const string said = errno == 0 ? "" : result(-1);
   closedir(listing);
   std::sort(names.begin(), names.end());
@@ -381,7 +390,8 @@ string op_hold() {
 string op_held() {
   const int fd = handles[number(dice.below(kHandles))];
   using Operation = string (*)(int);
-  static const Operation operations[] = {do_write, do_write, do_read, do_read, do_truncate, do_allocate, do_map, do_copy, do_stat, do_sync};
+  static const Operation operations[] = {do_write,    do_write, do_read, do_read, do_truncate,
+                                         do_allocate, do_map,   do_copy, do_stat, do_sync};
   return operations[number(dice.below(std::size(operations)))](fd);
 }
 
@@ -389,7 +399,8 @@ string op_held_link() {
   const int fd = handles[number(dice.below(kHandles))];
   const string to = file();
   const string self = "/proc/self/fd/" + std::to_string(fd);
-  // With FUSE, the kernel keeps set-id bits that a write has cleared until the next stat, and protects such files from hard links.
+  // With FUSE, the kernel keeps set-id bits that a write has cleared until the next stat, and protects such files from
+  // hard links.
   struct stat asked;
   if (fd >= 0) fstat(fd, &asked);
   return fd < 0 ? "nothing" : result(linkat(AT_FDCWD, self.c_str(), AT_FDCWD, to.c_str(), AT_SYMLINK_FOLLOW));
@@ -402,13 +413,36 @@ struct Operation {
 };
 
 const Operation kOperations[] = {
-    {"create", 12, op_create}, {"write", 8, op_write}, {"append", 5, op_append}, {"read", 6, op_read}, {"mmap", 4, op_map},
-    {"fallocate", 5, op_allocate}, {"copy_file_range", 4, op_copy}, {"sync", 2, op_sync}, {"O_TRUNC", 2, op_open_truncate},
-    {"truncate", 4, op_truncate}, {"mkdir", 8, op_mkdir}, {"mkfifo", 1, op_fifo}, {"symlink", 3, op_symlink}, {"link", 5, op_link},
-    {"rename", 10, op_rename}, {"unlink", 6, op_unlink}, {"rmdir", 3, op_rmdir}, {"O_TMPFILE", 3, op_unnamed}, {"chmod", 4, op_chmod},
-    {"chown", 4, op_chown}, {"utimensat", 4, op_times}, {"setxattr", 5, op_set_attribute}, {"removexattr", 2, op_remove_attribute},
-    {"getxattr", 3, op_attributes}, {"acl", 2, op_acl}, {"stat", 5, op_stat}, {"readdir", 3, op_list}, {"hold", 4, op_hold},
-    {"held", 10, op_held}, {"held link", 1, op_held_link},
+    {"create", 12, op_create},
+    {"write", 8, op_write},
+    {"append", 5, op_append},
+    {"read", 6, op_read},
+    {"mmap", 4, op_map},
+    {"fallocate", 5, op_allocate},
+    {"copy_file_range", 4, op_copy},
+    {"sync", 2, op_sync},
+    {"O_TRUNC", 2, op_open_truncate},
+    {"truncate", 4, op_truncate},
+    {"mkdir", 8, op_mkdir},
+    {"mkfifo", 1, op_fifo},
+    {"symlink", 3, op_symlink},
+    {"link", 5, op_link},
+    {"rename", 10, op_rename},
+    {"unlink", 6, op_unlink},
+    {"rmdir", 3, op_rmdir},
+    {"O_TMPFILE", 3, op_unnamed},
+    {"chmod", 4, op_chmod},
+    {"chown", 4, op_chown},
+    {"utimensat", 4, op_times},
+    {"setxattr", 5, op_set_attribute},
+    {"removexattr", 2, op_remove_attribute},
+    {"getxattr", 3, op_attributes},
+    {"acl", 2, op_acl},
+    {"stat", 5, op_stat},
+    {"readdir", 3, op_list},
+    {"hold", 4, op_hold},
+    {"held", 10, op_held},
+    {"held link", 1, op_held_link},
 };
 
 const Operation& choose() {
@@ -444,7 +478,9 @@ int step(long count, bool log) {
     std::fflush(stdout);
   }
   const bool gone = says(said, {"ENOTCONN", "ECONNABORTED"});
-  if (!gone && !says(said, {"EIO", "ENOSYS", "EPROTO", "ESTALE", "EREMOTEIO", "EUCLEAN", "EFAULT", "EINTR", "ENOMEM", "ENOSPC", "EFBIG"})) return 0;
+  if (!gone && !says(said, {"EIO", "ENOSYS", "EPROTO", "ESTALE", "EREMOTEIO", "EUCLEAN", "EFAULT", "EINTR", "ENOMEM",
+                            "ENOSPC", "EFBIG"}))
+    return 0;
   std::fprintf(stderr, "%ld %u %s%s = %s\n", count, uid, operation.name, about.c_str(), said.c_str());
   return gone ? 4 : 3;
 }

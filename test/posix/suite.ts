@@ -1,6 +1,7 @@
 /**
- * Runs the cases against a target, which is a directory on some file system. Every case must pass, except that the target's listed
- * exceptions must fail with the listed message. At the end, the suite describes the remaining files for comparison after a remount.
+ * Runs the cases against a target, which is a directory on some file system. Every case must pass, except that the
+ * target's listed exceptions must fail with the listed message. At the end, the suite describes the remaining files for
+ * comparison after a remount.
  */
 import type { Test } from 'tap';
 import { Mismatch, Processes, Sandbox } from './sandbox.js';
@@ -107,14 +108,17 @@ export async function runSuite(t: Test, target: Target, families: readonly Famil
   } finally {
     await processes.end();
   }
-  if (only === undefined && target.every === 1)
-    for (const [{ operation, does }, times] of needed) t.ok(times > 0, `the exception is needed: ${operation}: ${does} (${times} cases)`);
+  if (only === undefined && target.every === 1) {
+    for (const [{ operation, does }, times] of needed) {
+      t.ok(times > 0, `the exception is needed: ${operation}: ${does} (${times} cases)`);
+    }
+  }
   return count;
 }
 
 /**
- * Runs cases of a mount that is read-only: `prepare` fills one directory, `remount` makes the file system read-only, and the cases share what is there. Exceptions
- * hold as in `runSuite`.
+ * Runs cases of a mount that is read-only: `prepare` fills one directory, `remount` makes the file system read-only,
+ * and the cases share what is there. Exceptions hold as in `runSuite`.
  */
 export async function runReadOnly(
   t: Test,
@@ -134,8 +138,14 @@ export async function runReadOnly(
     await remount();
     processes = new Processes(target.agent);
     await t.test('a read-only mount', async (t) => {
-      for (const theCase of cases)
-        judge(t, `a read-only mount: ${theCase.name}`, await outcomeOf(theCase, new Sandbox(path, processes)), new Map());
+      for (const theCase of cases) {
+        judge(
+          t,
+          `a read-only mount: ${theCase.name}`,
+          await outcomeOf(theCase, new Sandbox(path, processes)),
+          new Map(),
+        );
+      }
     });
   } finally {
     await processes.end();

@@ -18,9 +18,10 @@ function listItems(markdown: string, heading: string): string[] {
   return lines.filter((line) => line.startsWith('- '));
 }
 
-for (const { page, exceptions } of pages)
+for (const { page, exceptions } of pages) {
   t.test(`the list of differences in ${page}`, async (t) => {
     const listed = listItems(await readFile(join(packageRoot, page), 'utf8'), 'Differences from ext4');
     const wanted = exceptions.map(({ operation, does, reason }) => `- **${operation}:** ${does} ${reason}`);
     t.same(listed, wanted, 'each exception of the suite is an item, and nothing else is');
   });
+}

@@ -1,6 +1,6 @@
 /**
- * Provides the suite's targets, which are directories on real file systems and are always removed after the test. It also provides the
- * agent program that acts as a user.
+ * Provides the suite's targets, which are directories on real file systems and are always removed after the test. It
+ * also provides the agent program that acts as a user.
  */
 import { chmod, mkdir, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -12,7 +12,9 @@ import { run } from '../support/run.js';
 
 /** Why the suite cannot run here; false: it can. */
 export async function cannotRun(): Promise<string | false> {
-  if (process.platform !== 'linux' || process.geteuid?.() !== 0) return 'the suite acts as three users and mounts: it needs root on Linux';
+  if (process.platform !== 'linux' || process.geteuid?.() !== 0) {
+    return 'the suite acts as three users and mounts: it needs root on Linux';
+  }
   if ((await stat('/dev/fuse').catch(() => undefined)) === undefined) return 'there is no /dev/fuse';
   return false;
 }
@@ -34,7 +36,10 @@ export async function buildAgent(t: Teardown, name = 'agent'): Promise<string> {
   return program;
 }
 
-/** An ext4 of this size on a loop device, with ACLs, attributes of up to 64 KiB and nanoseconds. Resolves with its mount point. */
+/**
+ * An ext4 of this size on a loop device, with ACLs, attributes of up to 64 KiB and nanoseconds. Resolves with its mount
+ * point.
+ */
 export async function ext4(t: Teardown, bytes: number): Promise<string> {
   const root = await folder(t, 'ext4');
   const image = join(root, 'image');

@@ -1,4 +1,5 @@
-// Opens files with O_TRUNC while they are appended to concurrently. Each file must end up empty or hold only the appended data.
+// Opens files with O_TRUNC while they are appended to concurrently. Each file must end up empty or hold only the
+// appended data.
 //
 //   truncated DIRECTORY COUNT       leaves files 0 to COUNT-1
 #include <atomic>
@@ -24,7 +25,8 @@ void require(bool fine, const char* what) {
 // Both processes reach this point of a round before either continues.
 void meet(std::atomic<long>& arrived, long target) {
   arrived.fetch_add(1);
-  while (arrived.load() < target);
+  while (arrived.load() < target)
+    ;
 }
 
 }  // namespace
@@ -41,7 +43,8 @@ int main(int argc, char** argv) {
   for (long i = 0; i < count; i++) {
     const int fd = open(std::to_string(i).c_str(), O_CREAT | O_EXCL | O_WRONLY, 0666);
     const std::string old(kOldBytes, 'o');
-    require(fd >= 0 && write(fd, old.data(), old.size()) == static_cast<ssize_t>(old.size()) && close(fd) == 0, "making a file");
+    require(fd >= 0 && write(fd, old.data(), old.size()) == static_cast<ssize_t>(old.size()) && close(fd) == 0,
+            "making a file");
   }
   const pid_t child = fork();
   require(child >= 0, "fork");
@@ -53,7 +56,8 @@ int main(int argc, char** argv) {
     meet(arrived, 2 * i + 2);
     // By and by from before the opening to after it.
     if (appends) {
-      for (volatile long wait = 0; wait < (i % 100) * 2000; wait = wait + 1);
+      for (volatile long wait = 0; wait < (i % 100) * 2000; wait = wait + 1)
+        ;
       require(write(fd, added.data(), added.size()) == static_cast<ssize_t>(added.size()), "write");
     } else
       fd = open(name.c_str(), O_WRONLY | O_TRUNC);

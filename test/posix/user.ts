@@ -1,5 +1,6 @@
 /**
- * Wraps the system calls of one process as methods with the usual names and argument order. Relative paths start at the case's directory.
+ * Wraps the system calls of one process as methods with the usual names and argument order. Relative paths start at the
+ * case's directory.
  */
 import * as c from './constants.js';
 import type { Answer, Process } from './process.js';
@@ -116,13 +117,14 @@ export function decodeStat(buffer: Buffer): Stat {
 
 export function decodeEntries(buffer: Buffer): Entry[] {
   const entries: Entry[] = [];
-  for (let at = 0; at < buffer.length; at += buffer.readUInt16LE(at + 16))
+  for (let at = 0; at < buffer.length; at += buffer.readUInt16LE(at + 16)) {
     entries.push({
       ino: buffer.readBigUInt64LE(at),
       offset: buffer.readBigInt64LE(at + 8),
       type: buffer.readUInt8(at + 18),
       name: buffer.toString('latin1', at + 19, buffer.indexOf(0, at + 19)),
     });
+  }
   return entries;
 }
 
@@ -148,17 +150,24 @@ export class User {
   }
 
   #fd(name: string, fd: number, ...args: readonly (number | string)[]): Promise<Answer> {
-    return this.call(name, number(fd), ...args.map((argument) => (typeof argument === 'number' ? number(argument) : argument)));
+    return this.call(
+      name,
+      number(fd),
+      ...args.map((argument) => (typeof argument === 'number' ? number(argument) : argument)),
+    );
   }
 
-  open = (at: Path, flags: number, mode = 0, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('openat', dirfd, at, flags, mode);
+  open = (at: Path, flags: number, mode = 0, dirfd = c.AT_FDCWD): Promise<Answer> =>
+    this.#at('openat', dirfd, at, flags, mode);
   close = (fd: number): Promise<Answer> => this.#fd('close', fd);
   read = (fd: number, count: number): Promise<Answer> => this.#fd('read', fd, `r${count}`, count);
-  pread = (fd: number, count: number, offset: number): Promise<Answer> => this.#fd('pread64', fd, `r${count}`, count, offset);
+  pread = (fd: number, count: number, offset: number): Promise<Answer> =>
+    this.#fd('pread64', fd, `r${count}`, count, offset);
   write = (fd: number, data: Uint8Array | string): Promise<Answer> => this.#fd('write', fd, bytes(data), data.length);
   pwrite = (fd: number, data: Uint8Array | string, offset: number | bigint): Promise<Answer> =>
     this.#fd('pwrite64', fd, bytes(data), data.length, number(offset));
-  lseek = (fd: number, offset: number | bigint, whence: number): Promise<Answer> => this.#fd('lseek', fd, number(offset), whence);
+  lseek = (fd: number, offset: number | bigint, whence: number): Promise<Answer> =>
+    this.#fd('lseek', fd, number(offset), whence);
   truncate = (at: Path, size: number | bigint): Promise<Answer> => this.call('truncate', path(at), number(size));
   ftruncate = (fd: number, size: number | bigint): Promise<Answer> => this.#fd('ftruncate', fd, number(size));
   fallocate = (fd: number, mode: number, offset: number, count: number | bigint): Promise<Answer> =>
@@ -167,18 +176,22 @@ export class User {
   fdatasync = (fd: number): Promise<Answer> => this.#fd('fdatasync', fd);
 
   mkdir = (at: Path, mode = 0o777, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('mkdirat', dirfd, at, mode);
-  mknod = (at: Path, mode: number, rdev = 0, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('mknodat', dirfd, at, mode, rdev);
+  mknod = (at: Path, mode: number, rdev = 0, dirfd = c.AT_FDCWD): Promise<Answer> =>
+    this.#at('mknodat', dirfd, at, mode, rdev);
   unlink = (at: Path, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('unlinkat', dirfd, at, 0);
   rmdir = (at: Path, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('unlinkat', dirfd, at, c.AT_REMOVEDIR);
   link = (from: Path, to: Path, flags = 0, fromFd = c.AT_FDCWD, toFd = c.AT_FDCWD): Promise<Answer> =>
     this.call('linkat', number(fromFd), path(from), number(toFd), path(to), number(flags));
-  symlink = (target: Path, at: Path, dirfd = c.AT_FDCWD): Promise<Answer> => this.call('symlinkat', path(target), number(dirfd), path(at));
-  readlink = (at: Path, room = 4096, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('readlinkat', dirfd, at, `r${room}`, room);
+  symlink = (target: Path, at: Path, dirfd = c.AT_FDCWD): Promise<Answer> =>
+    this.call('symlinkat', path(target), number(dirfd), path(at));
+  readlink = (at: Path, room = 4096, dirfd = c.AT_FDCWD): Promise<Answer> =>
+    this.#at('readlinkat', dirfd, at, `r${room}`, room);
   rename = (from: Path, to: Path, flags = 0, fromFd = c.AT_FDCWD, toFd = c.AT_FDCWD): Promise<Answer> =>
     this.call('renameat2', number(fromFd), path(from), number(toFd), path(to), number(flags));
 
   chmod = (at: Path, mode: number, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('fchmodat', dirfd, at, mode);
-  lchmod = (at: Path, mode: number, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('fchmodat2', dirfd, at, mode, c.AT_SYMLINK_NOFOLLOW);
+  lchmod = (at: Path, mode: number, dirfd = c.AT_FDCWD): Promise<Answer> =>
+    this.#at('fchmodat2', dirfd, at, mode, c.AT_SYMLINK_NOFOLLOW);
   fchmod = (fd: number, mode: number): Promise<Answer> => this.#fd('fchmod', fd, mode);
   chown = (at: Path, uid: number, gid: number, flags = 0, dirfd = c.AT_FDCWD): Promise<Answer> =>
     this.#at('fchownat', dirfd, at, uid, gid, flags);
@@ -186,8 +199,10 @@ export class User {
   /** Without times: both the present. */
   utimens = (at: Path, times?: readonly [Moment, Moment], flags = 0, dirfd = c.AT_FDCWD): Promise<Answer> =>
     this.#at('utimensat', dirfd, at, times === undefined ? 'n' : bytes(timespecs(times)), flags);
-  access = (at: Path, mode: number, flags = 0, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('faccessat2', dirfd, at, mode, flags);
-  statx = (at: Path, flags = 0, dirfd = c.AT_FDCWD): Promise<Answer> => this.#at('statx', dirfd, at, flags, STATX_BASIC, `o${STAT_BYTES}`);
+  access = (at: Path, mode: number, flags = 0, dirfd = c.AT_FDCWD): Promise<Answer> =>
+    this.#at('faccessat2', dirfd, at, mode, flags);
+  statx = (at: Path, flags = 0, dirfd = c.AT_FDCWD): Promise<Answer> =>
+    this.#at('statx', dirfd, at, flags, STATX_BASIC, `o${STAT_BYTES}`);
   statfs = (at: Path): Promise<Answer> => this.call('statfs', path(at), 'o120');
   chdir = (at: Path): Promise<Answer> => this.call('chdir', path(at));
   umask = (mask: number): Promise<Answer> => this.call('umask', number(mask));
@@ -197,7 +212,8 @@ export class User {
     this.call(call, path(at), path(name), bytes(value), number(value.length), number(flags));
   getxattr = (at: Path, name: Path, room = 65_536, call = 'getxattr'): Promise<Answer> =>
     this.call(call, path(at), path(name), `r${room}`, number(room));
-  listxattr = (at: Path, room = 65_536, call = 'listxattr'): Promise<Answer> => this.call(call, path(at), `r${room}`, number(room));
+  listxattr = (at: Path, room = 65_536, call = 'listxattr'): Promise<Answer> =>
+    this.call(call, path(at), `r${room}`, number(room));
   removexattr = (at: Path, name: Path, call = 'removexattr'): Promise<Answer> => this.call(call, path(at), path(name));
 
   flock = (fd: number, operation: number): Promise<Answer> => this.#fd('flock', fd, operation);
@@ -207,7 +223,14 @@ export class User {
   ioctl = (fd: number, command: number, value: number): Promise<Answer> => this.#fd('ioctl', fd, command, value);
   dup = (fd: number): Promise<Answer> => this.#fd('dup', fd);
 
-  copyRange = (from: number, fromOffset: number, to: number, toOffset: number, count: number | bigint, flags = 0): Promise<Answer> =>
+  copyRange = (
+    from: number,
+    fromOffset: number,
+    to: number,
+    toOffset: number,
+    count: number | bigint,
+    flags = 0,
+  ): Promise<Answer> =>
     this.call(
       'copy_file_range',
       number(from),
@@ -223,7 +246,8 @@ export class User {
   munmap = (address: number, length: number): Promise<Answer> => this.call('munmap', number(address), number(length));
   msync = (address: number, length: number, flags = c.MS_SYNC): Promise<Answer> =>
     this.call('msync', number(address), number(length), number(flags));
-  peek = (address: number, count: number): Promise<Answer> => this.process.send(`peek ${address} ${count}`, `reading memory`);
+  peek = (address: number, count: number): Promise<Answer> =>
+    this.process.send(`peek ${address} ${count}`, `reading memory`);
   poke = (address: number, data: string): Promise<Answer> =>
     this.process.send(`poke ${address} ${Buffer.from(data, 'latin1').toString('hex')}`, `writing memory`);
 

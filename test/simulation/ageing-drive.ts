@@ -11,9 +11,16 @@ const NO_LOCK = { retention: undefined, legalHold: false };
 
 export async function simulatedDrive(namespace: PoolNamespace): Promise<Drive> {
   const { objects, snapshots, metadataStore } = namespace;
-  const bucket = await objects.buckets.create({ name: 'objects', owner: 'main', creator: owner, versioning: { state: 'enabled' } });
+  const bucket = await objects.buckets.create({
+    name: 'objects',
+    owner: 'main',
+    creator: owner,
+    versioning: { state: 'enabled' },
+  });
   const inoOf = async (path: string): Promise<Ino> =>
-    path === '.' ? ROOT : must(await metadataStore.dirent(await inoOf(dirname(path)), basename(path)), `${path} exists`).ino;
+    path === '.'
+      ? ROOT
+      : must(await metadataStore.dirent(await inoOf(dirname(path)), basename(path)), `${path} exists`).ino;
   const placeOf = async (path: string): Promise<[Ino, string]> => [await inoOf(dirname(path)), basename(path)];
   const readSnapshot = async (path: string, name: string): Promise<Buffer> => {
     const tree = snapshots.tree(must(snapshots.get(name), `${name} exists`));
@@ -51,7 +58,8 @@ export async function simulatedDrive(namespace: PoolNamespace): Promise<Drive> {
       await namespace.rename(...(await placeOf(from)), ...(await placeOf(to)), { noReplace: false, exchange: false });
     },
     unlink: async (path) => namespace.unlink(...(await placeOf(path))),
-    read: async (path, snapshot) => (snapshot === undefined ? contentOf(namespace, await inoOf(path)) : readSnapshot(path, snapshot)),
+    read: async (path, snapshot) =>
+      snapshot === undefined ? contentOf(namespace, await inoOf(path)) : readSnapshot(path, snapshot),
     put: async (key, data) => String((await putObject(objects, bucket, key, data, NO_LOCK)).version),
     async get(key, version) {
       const reader = must(await objects.open(bucket, key, Number(version)), `${key} has version ${version}`);

@@ -1,9 +1,11 @@
 /**
- * Runs a calm: a phase without faults in which all disks return and the pool must become fully healthy in time. Hidden damage is found as
- * an operator would find it, by a restart (recovery reads every voter's log) and a scrub. After that, no fault excuses any damage.
+ * Runs a calm: a phase without faults in which all disks return and the pool must become fully healthy in time. Hidden
+ * damage is found as an operator would find it, by a restart (recovery reads every voter's log) and a scrub. After
+ * that, no fault excuses any damage.
  *
  * 1. Faults end, the operator's requests are answered, and jobs continue.
- * 2. Disks that do not return are replaced. If `rebuild-after` is short and the code fits, the pool must first rebuild them by itself.
+ * 2. Disks that do not return are replaced. If `rebuild-after` is short and the code fits, the pool must first rebuild
+ *    them by itself.
  * 3. After the restart and the scrub, everything must be intact, also on the media.
  * 4. Drained disks must be empty, and are removed.
  * 5. Deduplication must succeed, in a history that has duplicates.
@@ -48,7 +50,8 @@ export class Calm {
 
   /**
    * @param strandedPossible disks were offline, so the next start must find the records that were freed meanwhile
-   * @param isEmptied all files are deleted, and the calm does not wait an hour for the blobs that are kept for an index backup
+   * @param isEmptied all files are deleted, and the calm does not wait an hour for the blobs that are kept for an index
+   * backup
    */
   async reach(strandedPossible: boolean, isEmptied = false): Promise<void> {
     const silent = this.#faults.silent.size > 0;
@@ -63,8 +66,13 @@ export class Calm {
     await this.#giveUpDead();
     if (silent) await this.#job('scrub', this.#pool.diskSet.membership.members.length);
     await this.#convert();
-    if (isEmptied)
-      await this.#world.within(must(this.#pool.services, 'it is writable').renewal.releaseNow(), CALM_MS, 'releasing kept blobs');
+    if (isEmptied) {
+      await this.#world.within(
+        must(this.#pool.services, 'it is writable').renewal.releaseNow(),
+        CALM_MS,
+        'releasing kept blobs',
+      );
+    }
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
     await this.#removeDrained();
     if (this.#world.shape.duplicates === true) await this.#dedup();
@@ -73,7 +81,11 @@ export class Calm {
     const { result } = await this.#job('check', 0, { depth: 'frames' });
     const { counts, total } = result as CheckResult;
     const { findings } = this.#pool.check.findings('found', 0);
-    expect(total === 0, 'rows', () => `check found ${JSON.stringify(counts)}: ${findings[0]?.message ?? ''}${this.#world.describe()}`);
+    expect(
+      total === 0,
+      'rows',
+      () => `check found ${JSON.stringify(counts)}: ${findings[0]?.message ?? ''}${this.#world.describe()}`,
+    );
     this.#faults.clear();
   }
 
@@ -102,7 +114,9 @@ export class Calm {
     const untilMs = time.nowMs + CALM_MS;
     for (let pauseMs = 500; ; pauseMs = Math.min(2 * pauseMs, 60_000)) {
       const what = lacking();
-      for (const { failure } of [this.#world.watch, this.#operator]) if (failure !== undefined) throw failure;
+      for (const { failure } of [this.#world.watch, this.#operator]) {
+        if (failure !== undefined) throw failure;
+      }
       if (what === undefined) return;
       expect(
         time.nowMs < untilMs,
@@ -116,8 +130,9 @@ export class Calm {
   async #resume(): Promise<void> {
     const { jobs } = this.#pool;
     // One that was told to pause runs on to its next checkpoint.
-    for (const { kind } of jobs.all())
+    for (const { kind } of jobs.all()) {
       if (jobs.isActive(kind)) await this.#world.within(jobs.request(kind, 'resume'), CALM_MS, `resuming ${kind}`);
+    }
   }
 
   #underWay(): string | undefined {
@@ -133,12 +148,16 @@ export class Calm {
     const { metadataStore } = this.#pool.namespace;
     // A blob with an earlier code may need more disks than any class has now.
     if (dead().length === 0 || metadataStore.features.has('classes')) return;
-    const others = world.membership.members.filter((each) => each.role === 'data' && each.state === 'active' && !isDead(each));
+    const others = world.membership.members.filter(
+      (each) => each.role === 'data' && each.state === 'active' && !isDead(each),
+    );
     const { k, m } = world.shape.code;
     if (others.length < k + m || others.some(({ number }) => this.#faults.isSilent(number))) return;
     await this.#until('heal', () => {
       const locations = locationsIn(must(world.process?.working, 'an open pool').rows(), 'b');
-      const holder = dead().find(({ number }) => locations.some(({ shards }) => shards.some(({ disk }) => disk === number)));
+      const holder = dead().find(({ number }) =>
+        locations.some(({ shards }) => shards.some(({ disk }) => disk === number)),
+      );
       const hasSpare = world.membership.members.some((each) => each.state === 'active' && !each.voter && !isDead(each));
       const voter = dead().find((each) => each.voter && hasSpare);
       return (holder && `dead disk ${holder.number} has shards`) ?? (voter && `dead disk ${voter.number} votes`);
@@ -153,9 +172,12 @@ export class Calm {
     await this.#until('members', () => {
       const late = this.#world.time.nowMs > fromMs + RETURN_MS;
       const out = this.#pool.diskSet.members().filter(({ disk }) => disk === undefined);
-      for (const { member } of out)
+      for (const { member } of out) {
         if (dead.has(member.number) || (late && this.#faults.isSilent(member.number))) this.#operator.giveUp(member);
-      return out.map(({ member, reason }) => `disk ${member.number} is ${member.state} and out: ${reason?.message ?? ''}`)[0];
+      }
+      return out.map(
+        ({ member, reason }) => `disk ${member.number} is ${member.state} and out: ${reason?.message ?? ''}`,
+      )[0];
     });
   }
 
@@ -165,11 +187,18 @@ export class Calm {
     return members.filter(({ id, voter }) => voter && this.#world.replicas.isRotten(id)).map(({ number }) => number);
   }
 
-  /** Before the restart, after which the background verification would find it too. Other damage may still make this scrub fail, but it must not give a false all-clear. */
+  /**
+   * Before the restart, after which the background verification would find it too. Other damage may still make this
+   * scrub fail, but it must not give a false all-clear.
+   */
   async #scrubRotten(): Promise<void> {
     const { state } = await this.#runOnce('scrub', {});
     const left = this.#rotten();
-    expect(state !== 'done' || left.length === 0, 'I8 loud', () => `scrub is done, and the replicas of ${left.join()} are rotten`);
+    expect(
+      state !== 'done' || left.length === 0,
+      'I8 loud',
+      () => `scrub is done, and the replicas of ${left.join()} are rotten`,
+    );
     if (left.length === 0) this.#world.count('a scrub repaired rotten replicas');
   }
 
@@ -202,8 +231,9 @@ export class Calm {
     const { log, working } = must(world.process, 'a process');
     const { diskSet } = this.#pool;
     if (log === undefined || working === undefined) return 'the pool is not open';
-    for (const { member, disk, reason } of diskSet.members())
+    for (const { member, disk, reason } of diskSet.members()) {
       if (disk === undefined) return `disk ${member.number} is ${member.state} and out: ${reason?.message ?? ''}`;
+    }
     const votes = diskSet.membership.members.flatMap(({ number, voter }) => (voter ? [number] : [])).join();
     const counted = log
       .voters()
@@ -213,21 +243,29 @@ export class Calm {
     if (votes !== counted) return `${votes} vote, and the log counts ${counted}`;
     const step = nextVoterStep(diskSet.membership, (number) => diskSet.disk(number) !== undefined);
     if (step !== undefined && !('witness' in step)) return `votes are to move: ${JSON.stringify(step)}`;
-    for (const voter of log.voters()) if (voter.state !== 'online') return `voter ${voter.number} is ${voter.state}: ${voter.reason ?? ''}`;
+    for (const voter of log.voters()) {
+      if (voter.state !== 'online') return `voter ${voter.number} is ${voter.state}: ${voter.reason ?? ''}`;
+    }
     if (this.#rotten().length > 0) return `the replicas of ${this.#rotten().join()} are rotten`;
     if (log.durablePosition < log.head.position - 1) return 'something is not durable';
     const rows = working.rows();
-    for (const table of ['m', 'f', 'g']) if (has(rows, table)) return `there are rows in table ${table}`;
+    for (const table of ['m', 'f', 'g']) {
+      if (has(rows, table)) return `there are rows in table ${table}`;
+    }
     const bad = badShards(world, rows);
     const [first] = bad;
-    if (first !== undefined)
+    if (first !== undefined) {
       return `${bad.length} shards are not there: shard ${first.shard} of blob ${first.blob} on disk ${first.disk} ${first.why}`;
+    }
     const stranded = strandedRecords(world, rows);
     if (stranded.length > 0) return `${stranded.length} records are stranded, such as ${stranded[0] ?? ''}`;
     return undefined;
   }
 
-  /** Everything that does not match its class must already be queued. A blob with an old code may need this before it can be healed. */
+  /**
+   * Everything that does not match its class must already be queued. A blob with an old code may need this before it
+   * can be healed.
+   */
   async #convert(): Promise<void> {
     if (!this.#pool.namespace.metadataStore.features.has('classes')) return;
     const rows = (): Rows => must(this.#world.process?.working, 'an open pool').rows();
@@ -242,9 +280,15 @@ export class Calm {
   async #dedup(): Promise<void> {
     const measure = (): number => distinctBytes(must(this.#world.process?.working, 'an open pool').rows());
     // A run with a result has only left data for later. The operator may also remove a disk while a blob is written.
-    const failed = this.#pool.jobs.history('dedup').find(({ outcome, result }) => outcome === 'failed' && result === null);
+    const failed = this.#pool.jobs
+      .history('dedup')
+      .find(({ outcome, result }) => outcome === 'failed' && result === null);
     const isExcused = this.#world.counts.faults > 0 || this.#world.tally.has('step: disks');
-    expect(failed === undefined || isExcused, 'jobs', () => `dedup has failed without a fault: ${failed?.message ?? ''}`);
+    expect(
+      failed === undefined || isExcused,
+      'jobs',
+      () => `dedup has failed without a fault: ${failed?.message ?? ''}`,
+    );
     const before = measure();
     await this.#job('dedup', 0);
     this.#world.count('dedup: bytes that extents came to share in calm periods', before - measure());
@@ -253,12 +297,18 @@ export class Calm {
   /** What was drained is empty, and may go. */
   async #removeDrained(): Promise<void> {
     const { members } = this.#pool.diskSet.membership;
-    const draining = members.filter(({ role, state }) => role === 'data' && state === 'draining').map(({ number }) => number);
+    const draining = members
+      .filter(({ role, state }) => role === 'data' && state === 'draining')
+      .map(({ number }) => number);
     if (draining.length === 0) return;
     await this.#job('drain', TRIES_MAX);
     for (const disk of draining) {
       const left = recordsOn(this.#world, disk);
-      expect(left.length === 0, 'jobs', () => `disk ${disk} was drained, and ${left.length} records are on it, such as ${left[0] ?? ''}`);
+      expect(
+        left.length === 0,
+        'jobs',
+        () => `disk ${disk} was drained, and ${left.length} records are on it, such as ${left[0] ?? ''}`,
+      );
       this.#operator.remove(disk);
       await this.#until('members', () => {
         if (this.#operator.busy) return `the removal of disk ${disk} was not answered`;

@@ -11,9 +11,12 @@ const HOUR_MS = 3_600_000;
 /** The simulation writes small blobs, whose headers a repack gains too. */
 const OVERHEAD_BYTES = MiB / 2;
 
-for (const trimmed of ['text', 'noise'])
+for (const trimmed of ['text', 'noise']) {
   await t.test(`the ${trimmed} of an image is trimmed`, async (t) => {
-    const world = new World({ disks: 3, code: { k: 2, m: 1 }, shardKiB: 1024, encoded: true, durability: 'interval' }, 2);
+    const world = new World(
+      { disks: 3, code: { k: 2, m: 1 }, shardKiB: 1024, encoded: true, durability: 'interval' },
+      2,
+    );
     await world.create();
     const pool = await world.start();
     const { namespace } = pool;
@@ -25,7 +28,14 @@ for (const trimmed of ['text', 'noise'])
       await pool.changeSettings({ compressionLevel: 0 });
       const handle = await namespace.open(ino, O_RDWR, root);
       for (let piece = trimmed === 'text' ? 0 : 1; piece < PIECES; piece += 2) {
-        await namespace.allocate(ino, handle, piece * PIECE_BYTES, PIECE_BYTES, { keepSize: true, punch: true, zero: false }, root);
+        await namespace.allocate(
+          ino,
+          handle,
+          piece * PIECE_BYTES,
+          PIECE_BYTES,
+          { keepSize: true, punch: true, zero: false },
+          root,
+        );
         content.fill(0, piece * PIECE_BYTES, (piece + 1) * PIECE_BYTES);
       }
       await namespace.release(ino, handle);
@@ -39,7 +49,10 @@ for (const trimmed of ['text', 'noise'])
       const after = await namespace.space.totalsOf();
       const freedBytes = before.liveDiskBytes + before.sparseDiskBytes - after.liveDiskBytes - after.sparseDiskBytes;
       const expectedBytes = trimmed === 'text' ? 0 : 3 * MiB;
-      t.ok(Math.abs(before.sparseDiskBytes - expectedBytes) < OVERHEAD_BYTES, `${before.sparseDiskBytes} bytes are promised`);
+      t.ok(
+        Math.abs(before.sparseDiskBytes - expectedBytes) < OVERHEAD_BYTES,
+        `${before.sparseDiskBytes} bytes are promised`,
+      );
       t.ok(Math.abs(freedBytes - expectedBytes) < OVERHEAD_BYTES, `${freedBytes} bytes are freed`);
       t.equal(gainedBytes, freedBytes);
       t.ok(content.equals(await readFile(pool, 'image')));
@@ -47,3 +60,4 @@ for (const trimmed of ['text', 'noise'])
     await world.within(use(), HOUR_MS, 'the repack');
     await world.stop();
   });
+}

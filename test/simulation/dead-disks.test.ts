@@ -25,7 +25,10 @@ class Scene {
   private constructor(readonly world: World) {}
 
   static async create(shape: Partial<Shape> = {}, files = 12): Promise<Scene> {
-    const world = new World({ disks: 5, code: { k: 2, m: 1 }, durability: 'interval', rebuildAfterMs: MINUTE_MS, ...shape }, 2);
+    const world = new World(
+      { disks: 5, code: { k: 2, m: 1 }, durability: 'interval', rebuildAfterMs: MINUTE_MS, ...shape },
+      2,
+    );
     await world.create();
     await world.start();
     const scene = new Scene(world);
@@ -90,7 +93,10 @@ class Scene {
     return this.pool.deadDisks.rebuildOf(disk, await this.within(this.pool.contents.current()));
   }
 
-  /** A simulated power cut undoes unsynced holes even if their space is used again, and a full disk then holds more than its size. */
+  /**
+   * A simulated power cut undoes unsynced holes even if their space is used again, and a full disk then holds more than
+   * its size.
+   */
   syncHoles(): void {
     for (const { number } of this.world.membership.members) this.world.medium(number).syncAll();
   }
@@ -100,12 +106,14 @@ class Scene {
     this.world.crash(true);
     await this.world.start();
     const names: string[] = [];
-    for (const [name, content] of this.files) if (!content.equals(await this.within(readFile(this.pool, name)))) names.push(name);
+    for (const [name, content] of this.files) {
+      if (!content.equals(await this.within(readFile(this.pool, name)))) names.push(name);
+    }
     return names;
   }
 }
 
-for (const encoded of [false, true])
+for (const encoded of [false, true]) {
   await t.test(`three disks of a${encoded ? 'n encrypted' : ''} 2+1 pool die one after the other`, async (t) => {
     const scene = await Scene.create({ encoded });
     await scene.within(scene.pool.jobs.start('snapshot'));
@@ -123,13 +131,21 @@ for (const encoded of [false, true])
     }
     const online = scene.pool.diskSet.members().flatMap(({ disk }) => disk ?? []);
     const copies = await scene.within(backupCopies(online, scene.world.clockOf(scene.pool).now().seconds, undefined));
-    t.ok(encoded || copies.filter(({ name }) => name === copies[0]?.name).length === 2, 'the newest index backup has its copies again');
+    t.ok(
+      encoded || copies.filter(({ name }) => name === copies[0]?.name).length === 2,
+      'the newest index backup has its copies again',
+    );
     scene.pull(2);
     await scene.pass(2);
     t.same(await scene.rebuildOf(2), { state: 'blocked', reason: 'code 2+1 needs 3 disks, and 2 would be left' });
     t.same(await scene.unreadable(), []);
-    t.same(await scene.rebuildOf(1), { state: 'blocked', reason: 'code 2+1 needs 3 disks, and 2 would be left' }, 'new data lacks a shard');
+    t.same(
+      await scene.rebuildOf(1),
+      { state: 'blocked', reason: 'code 2+1 needs 3 disks, and 2 would be left' },
+      'new data lacks a shard',
+    );
   });
+}
 
 await t.test('a scrub misses an absent disk only until that is rebuilt', async (t) => {
   const scene = await Scene.create();
@@ -178,22 +194,25 @@ await t.test('the time counts across restarts, and a change of the date does not
   t.equal(scene.shardsOn(4), 0);
 });
 
-await t.test('a week without power counts only for a disk that was dead before, and gives it time to appear', async (t) => {
-  const scene = await Scene.create({ disks: 6, code: { k: 2, m: 2 }, rebuildAfterMs: 60 * MINUTE_MS });
-  const { world } = scene;
-  scene.pull(4);
-  await scene.pass(0.5);
-  await world.stop();
-  scene.pull(5);
-  world.time.shiftSeconds += 7 * DAY_SECONDS;
-  await world.start();
-  await scene.pass(1);
-  t.match(await scene.rebuildOf(4), { state: 'waiting' });
-  await scene.pass(2);
-  t.same(await scene.rebuildOf(4), { state: 'rebuilt' });
-  t.match(await scene.rebuildOf(5), { state: 'waiting' });
-  t.ok(scene.shardsOn(5) > 0);
-});
+await t.test(
+  'a week without power counts only for a disk that was dead before, and gives it time to appear',
+  async (t) => {
+    const scene = await Scene.create({ disks: 6, code: { k: 2, m: 2 }, rebuildAfterMs: 60 * MINUTE_MS });
+    const { world } = scene;
+    scene.pull(4);
+    await scene.pass(0.5);
+    await world.stop();
+    scene.pull(5);
+    world.time.shiftSeconds += 7 * DAY_SECONDS;
+    await world.start();
+    await scene.pass(1);
+    t.match(await scene.rebuildOf(4), { state: 'waiting' });
+    await scene.pass(2);
+    t.same(await scene.rebuildOf(4), { state: 'rebuilt' });
+    t.match(await scene.rebuildOf(5), { state: 'waiting' });
+    t.ok(scene.shardsOn(5) > 0);
+  },
+);
 
 await t.test('the outages of a disk that comes and goes add up, until it has worked for a while', async (t) => {
   const scene = await Scene.create({ rebuildAfterMs: 3 * MINUTE_MS });
@@ -224,18 +243,22 @@ await t.test('the setting switches the rebuild off and on', async (t) => {
   t.notOk(scene.world.membership.members.some(({ number }) => number === 1));
 });
 
-for (const restarts of [false, true])
-  await t.test(`a disk that returns ${restarts ? 'to a closed' : 'to an open'} pool gets its share of the data`, async (t) => {
-    const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 40);
-    scene.pull(4);
-    await scene.pass(2);
-    t.equal(scene.shardsOn(4), 0);
-    if (restarts) await scene.world.stop();
-    scene.plug(4);
-    if (restarts) await scene.world.start();
-    await scene.pass(3);
-    t.ok(scene.shardsOn(4) > 20, `${scene.shardsOn(4)} of 120 shards`);
-  });
+for (const restarts of [false, true]) {
+  await t.test(
+    `a disk that returns ${restarts ? 'to a closed' : 'to an open'} pool gets its share of the data`,
+    async (t) => {
+      const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 40);
+      scene.pull(4);
+      await scene.pass(2);
+      t.equal(scene.shardsOn(4), 0);
+      if (restarts) await scene.world.stop();
+      scene.plug(4);
+      if (restarts) await scene.world.start();
+      await scene.pass(3);
+      t.ok(scene.shardsOn(4) > 20, `${scene.shardsOn(4)} of 120 shards`);
+    },
+  );
+}
 
 await t.test('a pool that has filled up while a disk was away makes that disk usable', async (t) => {
   const scene = await Scene.create({ disks: 4, capacityMiB: 16, rebuildAfterMs: 0 }, 0);
@@ -294,7 +317,14 @@ await t.test('an emptied disk is no loss for a class that fits, although a wider
   await scene.pass(0.3);
   const counted = await scene.within(scene.pool.contents.current({ waits: true }));
   const damaged = { endangered: 0, lost: 0, spare: new Map<number, number>() };
-  const survival = new PoolSurvival(scene.pool, { lost: [1, 2], shared: [], counted, damaged, borrowedLack: 0, isConverting: false });
+  const survival = new PoolSurvival(scene.pool, {
+    lost: [1, 2],
+    shared: [],
+    counted,
+    damaged,
+    borrowedLack: 0,
+    isConverting: false,
+  });
   const weakest = scene.pool.namespace.classes.defined.all().map((row) => survival.weakestOf(row));
   t.same(weakest, [
     { m: 1, lost: 1 },
@@ -325,7 +355,10 @@ await t.test('a rebuild that would fill the pool waits until there is room', asy
   t.match((await scene.within(scene.pool.deadDisks.outlook()))?.get(4), [{ lacks: 'room' }]);
   scene.pull(4);
   await scene.pass(2);
-  t.match(await scene.rebuildOf(4), { state: 'blocked', reason: /^the other disks lack about .* of room for code 2\+1$/ });
+  t.match(await scene.rebuildOf(4), {
+    state: 'blocked',
+    reason: /^the other disks lack about .* of room for code 2\+1$/,
+  });
   t.equal(scene.shardsOn(4), shards);
   await scene.write();
   for (const name of [...scene.files.keys()].slice(0, 10)) {
@@ -346,11 +379,12 @@ await t.test('a rebuild stops when the disks fill up meanwhile', async (t) => {
   await scene.pass(0.1);
   const shards = scene.shardsOn(4);
   // Only the reserves are left, which heal could otherwise use.
-  for (const disk of [1, 2, 3])
+  for (const disk of [1, 2, 3]) {
     while (scene.pool.storage.roomBytes().has(disk)) {
       world.medium(disk).capacityBytes -= 64 * KiB;
       await scene.within(scene.pool.storage.capacity(true));
     }
+  }
   await scene.within(scene.pool.jobs.request('heal', 'resume'));
   await scene.pass(1);
   t.equal(scene.shardsOn(4), shards);
@@ -393,7 +427,7 @@ await t.test('crashes and power cuts during a rebuild lose nothing, and it goes 
     const before = scene.shardsOn(1);
     t.ok(await world.time.run(() => scene.shardsOn(1) <= Math.max(0, before - 25), 3 * MINUTE_MS));
     cuts++;
-world.crash(cuts % 3 === 1);
+    world.crash(cuts % 3 === 1);
     await world.start();
   }
   await scene.pass(1);
@@ -407,7 +441,9 @@ await t.test('random histories in which disks die keep all invariants', async (t
   let rebuilds = 0;
   for (let seed = 1; seed <= byTier(6, 60); seed++) {
     const history = withQuickRebuilds(historyOf(3 * seed));
-    const steps = history.steps.map((step): Step => (step.kind === 'fault' && step.seed % 2 === 0 ? { ...step, fault: 'dies' } : step));
+    const steps = history.steps.map((step): Step =>
+      step.kind === 'fault' && step.seed % 2 === 0 ? { ...step, fault: 'dies' } : step,
+    );
     const { error, tally } = await run({ ...history, steps });
     t.equal(error?.message, undefined, `seed ${3 * seed}`);
     rebuilds += tally.get('a dead disk was rebuilt without a command') ?? 0;

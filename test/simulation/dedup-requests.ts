@@ -10,7 +10,16 @@ import type { Pool } from '../../src/pool/pool.js';
 import type { Rows } from './world/replicas.js';
 import { inTable } from './clients/class-requests.js';
 
-export type DedupRequest = 'run' | 'slowRun' | 'dryRun' | 'runInDirectory' | 'pause' | 'resume' | 'cancel' | 'on' | 'off';
+export type DedupRequest =
+  | 'run'
+  | 'slowRun'
+  | 'dryRun'
+  | 'runInDirectory'
+  | 'pause'
+  | 'resume'
+  | 'cancel'
+  | 'on'
+  | 'off';
 
 export const dedupWeights: readonly (readonly [DedupRequest, number])[] = [
   ['run', 6],
@@ -35,7 +44,9 @@ export function requestDedup(pool: Pool, rows: Rows, request: DedupRequest, rand
     case 'runInDirectory': {
       const inodes = inTable(rows, TABLES.inode).map(({ key, value }) => decodeInode(parseNumberKey(key), value));
       const directories = inodes.filter(({ mode }) => isDirectory(mode));
-      return pool.jobs.start('dedup', { directory: must(directories[random.below(directories.length)], 'there is a root').ino });
+      return pool.jobs.start('dedup', {
+        directory: must(directories[random.below(directories.length)], 'there is a root').ino,
+      });
     }
     case 'pause':
     case 'resume':
@@ -52,7 +63,9 @@ export function distinctBytes(rows: Rows): number {
   const extents = inTable(rows, TABLES.extent).map(({ value }) => decodeExtent(0, value));
   const reached = new Map<BlobId, number>();
   let sum = extents.reduce((inline, { kind, bytes }) => inline + (kind === 'inline' ? bytes : 0), 0);
-  for (const { blob, blobOffset, bytes } of extents.filter((each) => each.kind === 'blob').sort((a, b) => a.blobOffset - b.blobOffset)) {
+  for (const { blob, blobOffset, bytes } of extents
+    .filter((each) => each.kind === 'blob')
+    .sort((a, b) => a.blobOffset - b.blobOffset)) {
     const start = Math.max(blobOffset, reached.get(blob) ?? 0);
     const end = Math.max(start, blobOffset + bytes);
     sum += end - start;

@@ -19,6 +19,7 @@ t.test('a pool that grows from one disk survives every loss that its status allo
     'changes of the index that were cut short',
     'index-place',
     'disk-remove',
-  ])
+  ]) {
     t.ok(tally.has(what), `${what}: ${tally.get(what)}`);
+  }
 });

@@ -1,6 +1,7 @@
 /**
- * Tests what the status claims by destruction (I15). A pool grows from one disk through a random history. At random moments the test reads
- * how many disks and zones may fail, cuts the power of a copy, takes away that many in every combination, and reads every file.
+ * Tests what the status claims by destruction (I15). A pool grows from one disk through a random history. At random
+ * moments the test reads how many disks and zones may fail, cuts the power of a copy, takes away that many in every
+ * combination, and reads every file.
  */
 import { must } from '../../src/base/assert.js';
 import { type Random, seededRandom } from '../../src/base/async/clock.js';
@@ -27,7 +28,9 @@ const LIMIT_MS = 30 * 60_000;
 const quiet = (): void => undefined;
 
 export function combinations<T>(all: readonly T[], count: number): T[][] {
-  return count === 0 ? [[]] : all.flatMap((first, at) => combinations(all.slice(at + 1), count - 1).map((rest) => [first, ...rest]));
+  return count === 0
+    ? [[]]
+    : all.flatMap((first, at) => combinations(all.slice(at + 1), count - 1).map((rest) => [first, ...rest]));
 }
 
 export class Destruction {
@@ -78,7 +81,9 @@ export class Destruction {
   async #write(): Promise<void> {
     const pool = this.#pool;
     const content = this.world.content(this.#random.bytes(this.#pick([1, 40, 150]) * KiB));
-    const ino = await this.#within(writeFile(pool, `file-${this.#files.size}-${this.#steps.length}`, content).catch(ignoreFailure));
+    const ino = await this.#within(
+      writeFile(pool, `file-${this.#files.size}-${this.#steps.length}`, content).catch(ignoreFailure),
+    );
     await this.#within(pool.namespace.syncAll());
     if (ino !== undefined) this.#files.set(ino, content);
   }
@@ -89,29 +94,50 @@ export class Destruction {
     const active = data.filter(({ state }) => state === 'active');
     const draining = data.find(({ state }) => state === 'draining');
     const disk = String(this.#pick(active).number);
-const group = this.#pick(['', 'g', 'g']);
-const dice = this.#random.below(12);
+    const group = this.#pick(['', 'g', 'g']);
+    const dice = this.#random.below(12);
     const zone = this.seed % 3 === 0 ? this.#pick(['a', 'b', 'c', 'd']) : null;
-    if (data.length < 2 || (dice < 3 && data.length < DISKS_MAX))
+    if (data.length < 2 || (dice < 3 && data.length < DISKS_MAX)) {
       return { verb: 'disk-add', directory: this.world.newDisk(1), zone, group };
-    if (dice < 4)
-      return draining ? { verb: 'disk-remove', disk: String(draining.number), force: false } : { verb: 'disk-drain', disk, on: true };
+    }
+    if (dice < 4) {
+      return draining
+        ? { verb: 'disk-remove', disk: String(draining.number), force: false }
+        : { verb: 'disk-drain', disk, on: true };
+    }
     if (dice === 4) return { verb: 'class-group', group, disks: [disk] };
     if (dice === 5) return { verb: 'index-place', group };
-    if (dice === 6) return { verb: 'job', kind: this.#pick(['rebalance', 'convert']), action: this.#pick(['start', 'pause'] as const) };
-    if (dice === 7)
-      return { verb: 'class-set', ino: this.#pick([...this.#files.keys()]), name: this.#pick(namespace.classes.defined.names()) };
+    if (dice === 6) {
+      return {
+        verb: 'job',
+        kind: this.#pick(['rebalance', 'convert']),
+        action: this.#pick(['start', 'pause'] as const),
+      };
+    }
+    if (dice === 7) {
+      return {
+        verb: 'class-set',
+        ino: this.#pick([...this.#files.keys()]),
+        name: this.#pick(namespace.classes.defined.names()),
+      };
+    }
     const disks = this.#pick(['', '', 'g']);
-    const count = Math.max(2, active.filter(({ number }) => disks === '' || namespace.classes.defined.groupOf(number) === disks).length);
+    const count = Math.max(
+      2,
+      active.filter(({ number }) => disks === '' || namespace.classes.defined.groupOf(number) === disks).length,
+    );
     const m = Math.min(count - 1, this.#pick([1, 2, 2]));
     const name = this.seed % 2 === 0 ? 'STANDARD' : this.#pick(['STANDARD', 'STANDARD', 'A']);
     return { verb: 'class-define', name, code: `${Math.max(1, count - m - this.#random.below(2))}+${m}`, disks };
   }
 
-  /** A request may be refused. Most of those that change the index's parity or place are cut short by a crash or a power cut. */
+  /**
+   * A request may be refused. Most of those that change the index's parity or place are cut short by a crash or a power
+   * cut.
+   */
   async #request(request: ControlRequest): Promise<void> {
     const { world } = this;
-const pool = this.#pool;
+    const pool = this.#pool;
     const risesTo = request.verb === 'class-define' ? Number(request.code?.split('+')[1]) : 0;
     const changesIndex = request.verb === 'index-place' || risesTo > pool.diskSet.membership.m;
     const crashes = this.#away === undefined && this.#random.below(10) < (changesIndex ? 7 : 1);
@@ -132,7 +158,10 @@ const pool = this.#pool;
     const { world } = this;
     const { members } = world.membership;
     if (this.#away !== undefined) world.machine.comeBack(world.medium(this.#away));
-    const mayLose = this.#away === undefined && (await this.#claim()).disks_may_fail > 0 && members.filter(({ voter }) => voter).length > 2;
+    const mayLose =
+      this.#away === undefined &&
+      (await this.#claim()).disks_may_fail > 0 &&
+      members.filter(({ voter }) => voter).length > 2;
     this.#away = mayLose ? this.#pick(members.filter(({ state }) => state === 'active')).number : undefined;
     this.#steps.push(`disk ${this.#away ?? 'none'} is away`);
     if (this.#away !== undefined) world.machine.vanish(world.medium(this.#away));
@@ -143,9 +172,16 @@ const pool = this.#pool;
   async #claim(): Promise<Awaited<ReturnType<typeof reportClasses>>['status']> {
     const pool = this.#pool;
     const report = async () => {
-      const lost = pool.diskSet.members().flatMap(({ member, disk }) => (member.role === 'data' && !disk ? member.number : []));
+      const lost = pool.diskSet
+        .members()
+        .flatMap(({ member, disk }) => (member.role === 'data' && !disk ? member.number : []));
       const counted = await pool.contents.current();
-      const damaged = await countDamagedBlobs(pool.namespace.metadataStore, pool.storage, this.world.clockOf(pool), new Set(lost));
+      const damaged = await countDamagedBlobs(
+        pool.namespace.metadataStore,
+        pool.storage,
+        this.world.clockOf(pool),
+        new Set(lost),
+      );
       return reportClasses(pool, { lost, shared: [], counted, damaged });
     };
     return (await this.#within(report())).status;
@@ -158,7 +194,10 @@ const pool = this.#pool;
     const zoneLosses = survival?.zones_may_fail ? combinations(zones, survival.zones_may_fail) : [];
     this.world.count(`claims of ${disks}`);
     this.world.count('losses of zones', zoneLosses.length);
-    const losses = [...combinations(members, disks), ...zoneLosses.map((lost) => members.filter((m) => lost.includes(m.zone ?? m.number)))];
+    const losses = [
+      ...combinations(members, disks),
+      ...zoneLosses.map((lost) => members.filter((m) => lost.includes(m.zone ?? m.number))),
+    ];
     for (const lost of losses) await this.#readWithout(lost.map(({ directory }) => directory));
   }
 
@@ -178,8 +217,9 @@ const pool = this.#pool;
             progress: quiet,
             onInvalidate: quiet,
           });
-          for (const [ino, content] of this.#files)
+          for (const [ino, content] of this.#files) {
             if (!content.equals(await contentOf(pool.namespace, ino))) return `inode ${ino} differs`;
+          }
           return void (await pool.close());
         };
         const failure = await read().catch((thrown: unknown) => asOperatingError(thrown).message);
@@ -196,13 +236,17 @@ const pool = this.#pool;
   /** A claim of 0 would always be true. Once the work has ended, it must be what the classes promise. */
   async #checkSettled(): Promise<void> {
     const { world } = this;
-const pool = this.#pool;
-    for (const kind of ['rebalance', 'convert']) await this.#within(pool.jobs.request(kind, 'resume', {}).catch(ignoreFailure));
+    const pool = this.#pool;
+    for (const kind of ['rebalance', 'convert']) {
+      await this.#within(pool.jobs.request(kind, 'resume', {}).catch(ignoreFailure));
+    }
     await world.time.pass(60_000);
     const parities = pool.namespace.classes.defined.all().map(({ m }) => m);
     const { disks_may_fail: disks, index } = await this.#claim();
     const online = pool.diskSet.members().flatMap(({ disk }) => disk ?? []);
-    const copies = await this.#within(backupCopies(online, world.clockOf(pool).now().seconds, cipherFor('export', world)));
+    const copies = await this.#within(
+      backupCopies(online, world.clockOf(pool).now().seconds, cipherFor('export', world)),
+    );
     const spare = Math.min(
       index?.survives_now ?? 0,
       copies.length === 0 ? Infinity : copies.filter(({ name }) => name === copies[0]?.name).length - 1,

@@ -1,4 +1,7 @@
-/** Runs a history step by step on a world and its clients, and checks the invariants after each crash, in each calm and at the end. */
+/**
+ * Runs a history step by step on a world and its clients, and checks the invariants after each crash, in each calm and
+ * at the end.
+ */
 import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
@@ -81,7 +84,10 @@ class Driver {
   #failure: Error | undefined;
   readonly #calmer: Calm;
   #ghostFailure: unknown;
-  /** Records may be stranded until the next start, because disks were offline or a replaced process wrote after this one's search. */
+  /**
+   * Records may be stranded until the next start, because disks were offline or a replaced process wrote after this
+   * one's search.
+   */
   #strandedPossible = false;
 
   constructor(
@@ -131,7 +137,9 @@ class Driver {
   }
 
   async #allOthers(action: (client: OtherClient) => Promise<void>): Promise<void> {
-    for (const client of this.#others) await this.world.within(action(client), READ_ALL_MS, `what the client "${client.name}" does`);
+    for (const client of this.#others) {
+      await this.world.within(action(client), READ_ALL_MS, `what the client "${client.name}" does`);
+    }
   }
 
   async #recover(position: number): Promise<void> {
@@ -146,7 +154,9 @@ class Driver {
 
   #checkClients(): void {
     if (this.#failure !== undefined) throw this.#failure;
-    for (const { failure } of [this.world.watch, ...this.clients, ...this.#others, this.operator]) if (failure !== undefined) throw failure;
+    for (const { failure } of [this.world.watch, ...this.clients, ...this.#others, this.operator]) {
+      if (failure !== undefined) throw failure;
+    }
   }
 
   async #step(step: Step): Promise<void> {
@@ -246,15 +256,25 @@ class Driver {
         this.world.count('sparse packs packed anew', sparsePacks);
       },
       (error: unknown) => {
-        if (!(error instanceof OperatingError)) this.#failure ??= error instanceof Error ? error : new Error(String(error));
+        if (!(error instanceof OperatingError)) {
+          this.#failure ??= error instanceof Error ? error : new Error(String(error));
+        }
       },
     );
   }
 
-  async #crash({ power, enclosure = false, onceDurable, losses = [], again }: Extract<Step, { kind: 'crash' }>): Promise<void> {
+  async #crash({
+    power,
+    enclosure = false,
+    onceDurable,
+    losses = [],
+    again,
+  }: Extract<Step, { kind: 'crash' }>): Promise<void> {
     const { world } = this;
     const { log } = world.process ?? {};
-    if (onceDurable === true && log !== undefined) await world.time.run(() => log.durablePosition >= log.head.position, PATIENCE_MS);
+    if (onceDurable === true && log !== undefined) {
+      await world.time.run(() => log.durablePosition >= log.head.position, PATIENCE_MS);
+    }
     world.checkMirrors();
     if (world.process?.pool?.jobs.isActive('convert') === true) world.count('crashes during a conversion');
     if (world.process?.pool?.jobs.isActive('dedup') === true) world.count('dedup: crashes during a run');
@@ -309,10 +329,11 @@ class Driver {
     const { world } = this;
     const old = world.takeOver();
     this.#disconnect();
-    if (old.pool !== undefined)
+    if (old.pool !== undefined) {
       void writeOn(old.pool.namespace, String(world.time.count), writes, world.random).catch(
         (error: unknown) => (this.#ghostFailure = error),
       );
+    }
     await this.#openBesideRival();
     const position = world.takeLeftPosition();
     await this.#recover(position);
@@ -327,7 +348,7 @@ class Driver {
   /** Opening is refused while another process changes the members, so the caller retries. */
   async #openBesideRival(): Promise<void> {
     const { world } = this;
-    for (let tries = 0; ; tries++)
+    for (let tries = 0; ; tries++) {
       try {
         await world.within(world.open().opening, READ_ALL_MS, 'the takeover');
         return;
@@ -335,6 +356,7 @@ class Driver {
         if (!(error instanceof OperatingError) || error.code !== 'ESTALE' || tries === TAKEOVERS_MAX) throw error;
         world.count('a takeover that met a change of members');
       }
+    }
   }
 
   async #restart(): Promise<void> {
@@ -366,9 +388,17 @@ class Driver {
       await world.time.run(() => !pool.jobs.isActive('check'), READ_ALL_MS);
       const { state, message, result } = pool.jobs.status('check');
       const done = state === 'done' ? (result as CheckResult) : undefined;
-      expect(done !== undefined || world.counts.faults > 0, 'jobs', () => `a repair is ${state}: ${message ?? ''}${world.describe()}`);
+      expect(
+        done !== undefined || world.counts.faults > 0,
+        'jobs',
+        () => `a repair is ${state}: ${message ?? ''}${world.describe()}`,
+      );
       const { findings } = pool.check.findings('found', 0);
-      expect(done === undefined || done.total === 0 || world.counts.faults > 0, 'rows', () => `check found ${findings[0]?.message ?? ''}`);
+      expect(
+        done === undefined || done.total === 0 || world.counts.faults > 0,
+        'rows',
+        () => `check found ${findings[0]?.message ?? ''}`,
+      );
       if (done !== undefined) world.count(done.repaired > 0 ? 'repairs of something' : 'repairs of nothing');
     }
     await this.#stop();
@@ -377,7 +407,10 @@ class Driver {
 
   /** All operations under way are answered. */
   async #idle(): Promise<void> {
-    const idle = await this.world.time.run(() => [...this.clients, ...this.#others].every(({ busy }) => busy === undefined), READ_ALL_MS);
+    const idle = await this.world.time.run(
+      () => [...this.clients, ...this.#others].every(({ busy }) => busy === undefined),
+      READ_ALL_MS,
+    );
     this.#checkClients();
     expect(idle, 'progress', () => `operations have not come back${this.world.describe()}`);
   }
@@ -407,13 +440,18 @@ class Driver {
     await this.#all((client) => client.removeAll());
     await this.#allOthers((client) => client.removeAll());
     this.#others.length = 0;
-    await world.within(removeGhosts(must(world.process?.pool, 'it is open').namespace), READ_ALL_MS, 'deleting what ghosts left');
+    await world.within(
+      removeGhosts(must(world.process?.pool, 'it is open').namespace),
+      READ_ALL_MS,
+      'deleting what ghosts left',
+    );
     await this.#calm(true);
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();
-    for (const table of 'berpuzxABCEFGIJKLMNOPQRSTUVWXYZ234#=')
+    for (const table of 'berpuzxABCEFGIJKLMNOPQRSTUVWXYZ234#=') {
       expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
+    }
     await this.#calmer.reachEmptiness();
     this.operator.countRuns();
     await world.stop();

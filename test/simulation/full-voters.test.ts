@@ -1,4 +1,7 @@
-/** The voters' disks are nearly full while other disks have room. The index may not grow, deletions commit, and a power cut loses nothing. */
+/**
+ * The voters' disks are nearly full while other disks have room. The index may not grow, deletions commit, and a power
+ * cut loses nothing.
+ */
 import t from 'tap';
 import { asOperatingError } from '../../src/base/errors.js';
 import { KiB, MiB } from '../../src/base/limits.js';
@@ -10,10 +13,11 @@ const LIMIT_MS = 10 * 60_000;
 for (const [full, refusal] of [
   [1, undefined],
   [2, 'ENOSPC'],
-] as const)
+] as const) {
   t.test(`${full} of 3 voters are nearly full`, async (t) => {
     const world = new World({ disks: 6, code: { k: 2, m: 1 }, durability: 'interval' }, full);
-    const within = <T>(work: () => T | Promise<T>): Promise<T> => world.within((async () => work())(), LIMIT_MS, 'a call');
+    const within = <T>(work: () => T | Promise<T>): Promise<T> =>
+      world.within((async () => work())(), LIMIT_MS, 'a call');
     const codeOf = (work: () => unknown): Promise<string | undefined> =>
       within(work).then(
         () => undefined,
@@ -40,9 +44,14 @@ for (const [full, refusal] of [
     await within(() => namespace.unlink(1, 'other'));
     await within(() => namespace.syncAll());
     for (const medium of fillers) medium.capacityBytes = capacityBytes;
-    t.equal(await codeOf(() => namespace.mkdir(1, 'later', 0o755, caller)), undefined, 'it grows again as soon as there is room');
+    t.equal(
+      await codeOf(() => namespace.mkdir(1, 'later', 0o755, caller)),
+      undefined,
+      'it grows again as soon as there is room',
+    );
     world.crash(true);
     const next = await world.start();
     t.match(await within(() => next.namespace.lookup(1, 'file')), { size: 0 });
     t.equal(await within(() => next.namespace.lookup(1, 'other')), undefined);
   });
+}

@@ -1,7 +1,7 @@
 /**
- * Takes a copy of the simulated pool back to its newest index backup, with the steps of `ostraka recover`, and then forward again (I14).
- * Every file that has not changed since the backup must be readable. The older index must reuse no number, and must free nothing that the
- * newer one needs, even if its files are deleted.
+ * Takes a copy of the simulated pool back to its newest index backup, with the steps of `ostraka recover`, and then
+ * forward again (I14). Every file that has not changed since the backup must be readable. The older index must reuse no
+ * number, and must free nothing that the newer one needs, even if its files are deleted.
  */
 import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
@@ -38,7 +38,9 @@ export async function goBack(world: World): Promise<void> {
     const paths = world.machine.mounted(world.directory(number))?.paths() ?? [];
     return paths.some((path) => path.startsWith(`${BACKUP_DIRECTORY}/`) && path.endsWith('.ostraka'));
   };
-  if (world.membership.members.some(hasBackup)) await onCopy(world, seededRandom(world.seed), (environment) => travel(world, environment));
+  if (world.membership.members.some(hasBackup)) {
+    await onCopy(world, seededRandom(world.seed), (environment) => travel(world, environment));
+  }
 }
 
 async function travel(world: World, environment: PoolEnvironment): Promise<void> {
@@ -47,7 +49,10 @@ async function travel(world: World, environment: PoolEnvironment): Promise<void>
   const open = (readOnly: boolean): Promise<Pool> =>
     openPool({ environment, definition: world.definition, readOnly, log: quiet, progress: quiet, onInvalidate: quiet });
   const restore = async (pool: Pool, pieces: AsyncIterable<Buffer>): Promise<readonly BlobId[]> => {
-    await restoreRows({ index: pool.index, clock, progress: quiet }, await ExportReader.open(pieces, 'the source', cipher));
+    await restoreRows(
+      { index: pool.index, clock, progress: quiet },
+      await ExportReader.open(pieces, 'the source', cipher),
+    );
     const { lostBlobs } = await relocate({ ...pool, clock, progress: quiet });
     await finishRestore(pool.index, pool.log.epoch);
     return lostBlobs;
@@ -58,8 +63,9 @@ async function travel(world: World, environment: PoolEnvironment): Promise<void>
   const present = await inodesOf(pool);
   const view = pool.index.view();
   const newer: Buffer[] = [];
-  for await (const piece of exportRows(view, aboutView(view, pool.diskSet, clock), async () => undefined, cipher))
+  for await (const piece of exportRows(view, aboutView(view, pool.diskSet, clock), async () => undefined, cipher)) {
     newer.push(Buffer.from(piece));
+  }
   view.close();
   const disks = pool.diskSet.members().flatMap(({ disk }) => disk ?? []);
   const { disk, name } = must((await backupCopies(disks, clock.now().seconds, cipher))[0], 'there is a backup');
@@ -68,7 +74,11 @@ async function travel(world: World, environment: PoolEnvironment): Promise<void>
   await pool.close();
 
   pool = await open(false);
-  expect(pool.namespace.metadataStore.counters.nextIno >= nextIno, 'I14 going back', `numbers below ${nextIno} are handed out again`);
+  expect(
+    pool.namespace.metadataStore.counters.nextIno >= nextIno,
+    'I14 going back',
+    `numbers below ${nextIno} are handed out again`,
+  );
   for (const { key } of await pool.index.scan(tableRange(TABLES.dirent, DELETED_NAMES_MAX))) {
     const reader = new KeyReader(key);
     // Directories and locked files stay.
@@ -79,7 +89,11 @@ async function travel(world: World, environment: PoolEnvironment): Promise<void>
 
   pool = await open(true);
   const lost = await restore(pool, piecesOf(newer));
-  expect(lost.length === 0, 'I14 going back', `the older index has freed blob ${lost[0] ?? ''}, which the newer one needs`);
+  expect(
+    lost.length === 0,
+    'I14 going back',
+    `the older index has freed blob ${lost[0] ?? ''}, which the newer one needs`,
+  );
   await pool.close();
   world.count('returns to an index backup');
 }
@@ -95,23 +109,41 @@ async function inodesOf(pool: Pool): Promise<Map<number, InodeRow | undefined>> 
 }
 
 function isUnchanged(before: InodeRow, now: InodeRow | undefined): boolean {
-  if (now === undefined || now.links === 0 || now.generation !== before.generation || now.size !== before.size) return false;
+  if (now === undefined || now.links === 0 || now.generation !== before.generation || now.size !== before.size) {
+    return false;
+  }
   // A client that dates content itself can change it without a new time.
   return now.changes === before.changes && sameTime(now.mtime, before.mtime) && sameTime(now.ctime, before.ctime);
 }
 
-async function readUnchanged(world: World, pool: Pool, present: ReadonlyMap<number, InodeRow | undefined>): Promise<void> {
+async function readUnchanged(
+  world: World,
+  pool: Pool,
+  present: ReadonlyMap<number, InodeRow | undefined>,
+): Promise<void> {
   const restored = await inodesOf(pool);
   for await (const { ino, generation, extent } of extents(reading(pool))) {
     const row = restored.get(ino);
-    if (extent.kind !== 'blob' || row?.generation !== generation || extent.offset >= row.size || !isUnchanged(row, present.get(ino)))
+    if (
+      extent.kind !== 'blob' ||
+      row?.generation !== generation ||
+      extent.offset >= row.size ||
+      !isUnchanged(row, present.get(ino))
+    ) {
       continue;
+    }
     const location = must(locationIn(must(await pool.index.get(blobKey(extent.blob)), 'a blob')), 'an intact row');
-    const failure = await pool.storage.read(location, extent.blobOffset, Buffer.alloc(extent.bytes)).catch((error: unknown) => {
-      if (!(error instanceof OperatingError)) throw error;
-      return error.message;
-    });
-    expect(failure === undefined, 'I14 going back', `inode ${ino} has not changed since the backup, and is lost: ${failure ?? ''}`);
+    const failure = await pool.storage
+      .read(location, extent.blobOffset, Buffer.alloc(extent.bytes))
+      .catch((error: unknown) => {
+        if (!(error instanceof OperatingError)) throw error;
+        return error.message;
+      });
+    expect(
+      failure === undefined,
+      'I14 going back',
+      `inode ${ino} has not changed since the backup, and is lost: ${failure ?? ''}`,
+    );
     world.count('extents read after a return to an index backup');
   }
 }

@@ -1,4 +1,7 @@
-/** Simulates complete pools. Some histories must keep all invariants, and running one seed twice must produce the same calls. */
+/**
+ * Simulates complete pools. Some histories must keep all invariants, and running one seed twice must produce the same
+ * calls.
+ */
 import t from 'tap';
 import { byTier } from '../support/tier.js';
 import { run } from './driver.js';
@@ -19,7 +22,7 @@ await t.test('so do some on disks that can free only whole files', async (test) 
 
 await t.test('and some in which workers are killed while they have drafts and readers open', async (test) => {
   let killed = 0;
-let digest = '';
+  let digest = '';
   for (let seed = byTier(1, 20); seed >= 1; seed--) {
     const result = await run(killedWorkers(seed));
     test.equal(result.error?.message, undefined, `seed ${seed}`);
@@ -33,8 +36,14 @@ let digest = '';
 await t.test('deduplication shares data, whether the operator or the setting starts it', async (test) => {
   const { error, tally } = await run(profiles.duplicates(1));
   test.equal(error?.message, undefined);
-  for (const what of ['found by dry runs', 'freed by the setting', 'freed by the operator', 'that extents came to share in calm periods'])
+  for (const what of [
+    'found by dry runs',
+    'freed by the setting',
+    'freed by the operator',
+    'that extents came to share in calm periods',
+  ]) {
     test.ok(tally.has(`dedup: bytes ${what}`), what);
+  }
 });
 
 await t.test('the same seed does the same, whatever ran before it', async (test) => {

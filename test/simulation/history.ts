@@ -1,6 +1,6 @@
 /**
- * Generates histories, which are lists of steps, from a seed. Each step has its own seed, so a failing history can be shrunk by leaving
- * steps out.
+ * Generates histories, which are lists of steps, from a seed. Each step has its own seed, so a failing history can be
+ * shrunk by leaving steps out.
  */
 import { must } from '../../src/base/assert.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
@@ -17,7 +17,13 @@ import type { Shape } from './world/shape.js';
 
 export type Step =
   /** One operation of a client; the next step comes `afterMs` later, answered or not. */
-  | { readonly kind: 'operation'; readonly client: number; readonly operation: Operation; readonly seed: number; readonly afterMs: number }
+  | {
+      readonly kind: 'operation';
+      readonly client: number;
+      readonly operation: Operation;
+      readonly seed: number;
+      readonly afterMs: number;
+    }
   /** One operation of the S3 client. */
   | { readonly kind: 'objects'; readonly seed: number; readonly afterMs: number }
   /** One change of the users, groups, roles, policies and keys. */
@@ -28,10 +34,18 @@ export type Step =
   /** The operator defines, removes or sets a storage class, or groups disks. */
   | { readonly kind: 'classes'; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'dedup'; readonly request: DedupRequest; readonly seed: number; readonly afterMs: number }
-  | { readonly kind: 'snapshots'; readonly operation: SnapshotOperation; readonly seed: number; readonly afterMs: number }
+  | {
+      readonly kind: 'snapshots';
+      readonly operation: SnapshotOperation;
+      readonly seed: number;
+      readonly afterMs: number;
+    }
   | { readonly kind: 'versions'; readonly operation: VersionOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'fault'; readonly fault: Fault; readonly seed: number }
-  /** The daemon dies, or the power goes, and takes disks with it for a while; so it does again while it recovers, after so many ms each. */
+  /**
+   * The daemon dies, or the power goes, and takes disks with it for a while; so it does again while it recovers, after
+   * so many ms each.
+   */
   | {
       readonly kind: 'crash';
       readonly power: boolean;
@@ -43,7 +57,13 @@ export type Step =
       readonly again: readonly { readonly afterMs: number; readonly power: boolean }[];
     }
   /** The operator starts a job, or pauses, resumes or cancels one. */
-  | { readonly kind: 'job'; readonly job: JobName; readonly action: JobAction; readonly rate?: number; readonly afterMs: number }
+  | {
+      readonly kind: 'job';
+      readonly job: JobName;
+      readonly action: JobAction;
+      readonly rate?: number;
+      readonly afterMs: number;
+    }
   /** The operator changes the disks of the pool. */
   | { readonly kind: 'disks'; readonly change: DiskChangeName; readonly seed: number; readonly afterMs: number }
   /** What is left in sparse blobs and in many pieces is put in order, as it is now and then. */
@@ -73,8 +93,8 @@ export interface History {
 export const STEPS = 120;
 
 /**
- * One of so many seeds has a long history in which little goes wrong: mistakes that only many operations lead to show there, and what drifts slowly. An odd number, for
- * the world of every other seed is another one.
+ * One of so many seeds has a long history in which little goes wrong: mistakes that only many operations lead to show
+ * there, and what drifts slowly. An odd number, for the world of every other seed is another one.
  */
 const LONG_EVERY = 21;
 export const LONG_STEPS = 1000;
@@ -169,13 +189,30 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
   while (made.length < steps) {
     const next = step(random, weighted(random, kinds), clients);
     // What is committed and not durable is lost with the caches of disks: there shall be some.
-    if (next.kind === 'crash' && next.enclosure === true)
-      for (let client = 0; client < clients; client++)
-        made.push({ kind: 'operation', client, operation: 'save', seed: random.below(2 ** 31), afterMs: 10 + random.below(50) });
+    if (next.kind === 'crash' && next.enclosure === true) {
+      for (let client = 0; client < clients; client++) {
+        made.push({
+          kind: 'operation',
+          client,
+          operation: 'save',
+          seed: random.below(2 ** 31),
+          afterMs: 10 + random.below(50),
+        });
+      }
+    }
     made.push(next);
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
-  const additions = [withVersions, withReplicas, withAccounts, withClasses, withEncoding, withBackups, withDedup, withDestinations];
+  const additions = [
+    withVersions,
+    withReplicas,
+    withAccounts,
+    withClasses,
+    withEncoding,
+    withBackups,
+    withDedup,
+    withDestinations,
+  ];
   const plain = { seed, shape, clients, steps: mixed, workers: seed % 2 === 0 };
   return additions.reduce<History>((history, add) => add(history), seed % 7 === 5 ? withQuickRebuilds(plain) : plain);
 }
@@ -186,15 +223,25 @@ export const AUTOMATIC_DEDUP_MS = DEDUP_PAUSE_MS + DEDUP_IDLE_MS;
 /** The seeds in regressions.test.ts have other remainders, and so keep the timing for which they were chosen. */
 const hasDedup = (seed: number): boolean => seed % 5 === 2;
 
-/** In every fifth history, makes content repeat and adds requests about deduplication. A run starts just before half of the crashes. */
+/**
+ * In every fifth history, makes content repeat and adds requests about deduplication. A run starts just before half of
+ * the crashes.
+ */
 function withDedup(history: History): History {
   if (!hasDedup(history.seed)) return history;
   const random = seededRandom(Math.imul(history.seed, 0x7feb352d) ^ 0x428a2f98);
-  const ask = (request: DedupRequest, afterMs: number): Step => ({ kind: 'dedup', request, seed: random.below(2 ** 31), afterMs });
+  const ask = (request: DedupRequest, afterMs: number): Step => ({
+    kind: 'dedup',
+    request,
+    seed: random.below(2 ** 31),
+    afterMs,
+  });
   const steps = history.steps.flatMap((each): readonly Step[] => {
     // A run that reaches its end writes a new backup.
     if (each.kind === 'goBack') return [ask('slowRun', 1000), ask('cancel', 0), each];
-    if (each.kind === 'crash' || each.kind === 'takeOver') return random.below(2) === 0 ? [ask('run', random.below(100)), each] : [each];
+    if (each.kind === 'crash' || each.kind === 'takeOver') {
+      return random.below(2) === 0 ? [ask('run', random.below(100)), each] : [each];
+    }
     if (each.kind !== 'operation') return [each];
     if (each.operation === 'create' || each.operation === 'save') return [{ ...each, operation: 'duplicate' }];
     if (random.below(isLong(history.seed) ? 50 : 10) !== 0) return [each];
@@ -207,10 +254,16 @@ function withDedup(history: History): History {
 /** Gives a history a spare disk, and a `rebuild-after` that ordinary faults outlast. */
 export function withQuickRebuilds(history: History): History {
   const { shape } = history;
-  return { ...history, shape: { ...shape, disks: Math.max(shape.disks, shape.code.k + shape.code.m + 1), rebuildAfterMs: 1000 } };
+  return {
+    ...history,
+    shape: { ...shape, disks: Math.max(shape.disks, shape.code.k + shape.code.m + 1), rebuildAfterMs: 1000 },
+  };
 }
 
-/** In every fourth history, adds changes that go to targets. One comes just before each crash, and a few are followed by an hour. */
+/**
+ * In every fourth history, adds changes that go to targets. One comes just before each crash, and a few are followed by
+ * an hour.
+ */
 function withDestinations(history: History): History {
   if (history.seed % 4 !== 2) return history;
   const random = seededRandom(Math.imul(history.seed, 0x1b873593) ^ 0x5be0cd19);
@@ -223,7 +276,10 @@ function withDestinations(history: History): History {
   return { ...history, steps };
 }
 
-/** In a history that rewrites data, adds an index backup after a third of the steps, and a return to it after two thirds. */
+/**
+ * In a history that rewrites data, adds an index backup after a third of the steps, and a return to it after two
+ * thirds.
+ */
 function withBackups(history: History): History {
   const { steps } = history;
   if (!hasDedup(history.seed) && !steps.some(({ kind }) => kind === 'classes' || kind === 'repack')) return history;
@@ -232,21 +288,27 @@ function withBackups(history: History): History {
   return { ...history, steps: steps.toSpliced(2 * third, 0, { kind: 'goBack' }).toSpliced(third, 0, backup) };
 }
 
-/** Encrypts and compresses the pool of about every other history, and of each one that has both classes and snapshots. */
+/**
+ * Encrypts and compresses the pool of about every other history, and of each one that has both classes and snapshots.
+ */
 function withEncoding(history: History): History {
   const random = seededRandom(Math.imul(history.seed, 0x3243f6a9) ^ 0x1f83d9ab);
   const hasBoth = ['classes', 'snapshots'].every((wanted) => history.steps.some(({ kind }) => kind === wanted));
   return hasBoth || random.below(9) < 4 ? { ...history, shape: { ...history.shape, encoded: true } } : history;
 }
 
-/** In every third history, adds requests about storage classes and their conversion. One comes just before each crash. */
+/**
+ * In every third history, adds requests about storage classes and their conversion. One comes just before each crash.
+ */
 function withClasses(history: History): History {
   const random = seededRandom(Math.imul(history.seed, 0x2545f491) ^ 0x510e527f);
   if (random.below(3) !== 0) return history;
   const steps = history.steps.flatMap((each): readonly Step[] => {
     if (each.kind !== 'crash' && random.below(isLong(history.seed) ? 40 : 8) !== 0) return [each];
     const afterMs = random.below(random.below(2) === 0 ? 30 : 300);
-    if (random.below(8) === 0) return [{ kind: 'job', job: 'convert', action: weighted(random, actionWeights), afterMs }, each];
+    if (random.below(8) === 0) {
+      return [{ kind: 'job', job: 'convert', action: weighted(random, actionWeights), afterMs }, each];
+    }
     return [{ kind: 'classes', seed: random.below(2 ** 31), afterMs }, each];
   });
   return { ...history, steps };
@@ -258,18 +320,27 @@ function withAccounts(history: History): History {
   if (random.below(4) !== 0) return history;
   const steps = history.steps.flatMap((each): readonly Step[] => {
     if (each.kind !== 'crash' && random.below(isLong(history.seed) ? 30 : 8) !== 0) return [each];
-    return [{ kind: 'accounts', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 10 : 100) }, each];
+    return [
+      { kind: 'accounts', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 10 : 100) },
+      each,
+    ];
   });
   return { ...history, steps };
 }
 
-/** In half of the histories without another user of snapshots, adds transfers into a replica. One comes just before each crash. */
+/**
+ * In half of the histories without another user of snapshots, adds transfers into a replica. One comes just before each
+ * crash.
+ */
 function withReplicas(history: History): History {
   const random = seededRandom(Math.imul(history.seed, 0x27d4eb2f) ^ 0x3c6ef372);
   if (random.below(2) !== 0 || history.steps.some(({ kind }) => kind === 'snapshots')) return history;
   const steps = history.steps.flatMap((each): readonly Step[] => {
     if (each.kind !== 'crash' && random.below(isLong(history.seed) ? 60 : 15) !== 0) return [each];
-    return [{ kind: 'replicas', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 100 : 400) }, each];
+    return [
+      { kind: 'replicas', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 100 : 400) },
+      each,
+    ];
   });
   return { ...history, steps };
 }
@@ -280,7 +351,10 @@ const bucketWeights: readonly (readonly [BucketKind, number])[] = [
   ['locked', 3],
 ];
 
-/** In every third history, adds operations on versions and locks. One comes just before each crash, and each change of disks. */
+/**
+ * In every third history, adds operations on versions and locks. One comes just before each crash, and each change of
+ * disks.
+ */
 function withVersions(history: History): History {
   const random = seededRandom(Math.imul(history.seed, 0x61c88647) ^ 0x3c6ef372);
   if (random.below(3) !== 0) return history;
@@ -288,7 +362,10 @@ function withVersions(history: History): History {
   const steps = history.steps.flatMap((each): readonly Step[] => {
     if (each.kind === 'operation' && random.below(isLong(history.seed) ? 8 : 2) !== 0) return [each];
     const afterMs = random.below(random.below(2) === 0 ? 10 : 100);
-    return [{ kind: 'versions', operation: weighted(random, versionWeights), seed: random.below(2 ** 31), afterMs }, each];
+    return [
+      { kind: 'versions', operation: weighted(random, versionWeights), seed: random.below(2 ** 31), afterMs },
+      each,
+    ];
   });
   return { ...history, steps, bucket };
 }
@@ -307,7 +384,10 @@ function withSnapshots(seed: number, steps: readonly Step[]): readonly Step[] {
   return steps.flatMap((each): readonly Step[] => {
     if (each.kind === 'operation' && random.below(isLong(seed) ? 20 : 5) !== 0) return [each];
     const afterMs = random.below(random.below(2) === 0 ? 10 : 100);
-    return [{ kind: 'snapshots', operation: weighted(random, snapshotWeights), seed: random.below(2 ** 31), afterMs }, each];
+    return [
+      { kind: 'snapshots', operation: weighted(random, snapshotWeights), seed: random.below(2 ** 31), afterMs },
+      each,
+    ];
   });
 }
 
@@ -317,18 +397,29 @@ function withObjects(seed: number, steps: readonly Step[]): readonly Step[] {
   if (random.below(3) !== 0) return steps;
   return steps.flatMap((each): readonly Step[] => {
     if (each.kind !== 'crash' && random.below(isLong(seed) ? 10 : 3) !== 0) return [each];
-    return [{ kind: 'objects', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 10 : 100) }, each];
+    return [
+      { kind: 'objects', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 10 : 100) },
+      each,
+    ];
   });
 }
 
-/** In some histories quotas are set and cleared instead of some operations. What else is in a history does not depend on it. */
+/**
+ * In some histories quotas are set and cleared instead of some operations. What else is in a history does not depend on
+ * it.
+ */
 function withQuotas(seed: number, steps: readonly Step[]): readonly Step[] {
   const random = seededRandom(Math.imul(seed, 0x85ebca6b) ^ 0x51ed270b);
   if (random.below(isLong(seed) ? 2 : 4) !== 0) return steps;
-  return steps.map((each) => (each.kind === 'operation' && random.below(12) === 0 ? { ...each, operation: 'quota' } : each));
+  return steps.map((each) =>
+    each.kind === 'operation' && random.below(12) === 0 ? { ...each, operation: 'quota' } : each,
+  );
 }
 
-/** In some histories, replaces some operations with writing files in many small pieces and defragmenting them while the rest continue. */
+/**
+ * In some histories, replaces some operations with writing files in many small pieces and defragmenting them while the
+ * rest continue.
+ */
 function withPieces(seed: number, steps: readonly Step[]): readonly Step[] {
   const random = seededRandom(Math.imul(seed, 0xc2b2ae35) ^ 0x27d4eb2f);
   if (random.below(3) !== 0) return steps;
@@ -336,13 +427,14 @@ function withPieces(seed: number, steps: readonly Step[]): readonly Step[] {
     if (each.kind !== 'operation') return [each];
     const dice = random.below(isLong(seed) ? 100 : 20);
     // By the same seed the same file is written to before and meanwhile.
-    if (dice === 0)
+    if (dice === 0) {
       return [
         { ...each, operation: 'scatter', afterMs: random.below(50) },
         { kind: 'repack', afterMs: random.below(6) },
         { ...each, operation: random.below(2) === 0 ? 'overwrite' : 'truncate', afterMs: random.below(4) },
         each,
       ];
+    }
     return [dice < 4 ? { ...each, operation: 'scatter' } : each];
   });
 }

@@ -1,6 +1,6 @@
 /**
- * All disks lose the unsynced records of a file that has been deleted. The pool continues (I8), and a power cut at any moment leaves a
- * prefix of the history in which no row points to the lost records (I2, I4).
+ * All disks lose the unsynced records of a file that has been deleted. The pool continues (I8), and a power cut at any
+ * moment leaves a prefix of the history in which no row points to the lost records (I2, I4).
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
@@ -27,7 +27,10 @@ const ways: Record<string, Way> = {
   unlinked: { blobs: 2, remove: unlink },
   'unlinked, with too many extents for one transaction': { blobs: CHANGE_STEP_ROWS + 1, remove: unlink },
   truncated: { blobs: 2, remove: ({ namespace }, ino) => namespace.setattr(ino, { size: 0 }, caller) },
-  replaced: { blobs: 2, remove: ({ namespace }) => namespace.rename(1, 'spare', 1, 'lost', { noReplace: false, exchange: false }) },
+  replaced: {
+    blobs: 2,
+    remove: ({ namespace }) => namespace.rename(1, 'spare', 1, 'lost', { noReplace: false, exchange: false }),
+  },
   overwritten: {
     blobs: 1,
     async remove({ namespace }, ino) {
@@ -67,11 +70,16 @@ async function writeUnsynced(seed: number, blobs: number): Promise<Scene> {
 function loseSegments({ world, pool }: Scene): void {
   for (const { member } of pool.diskSet.members()) {
     const medium = world.medium(member.number);
-    for (const path of medium.paths()) if (path.startsWith('segments/')) medium.unlink(path);
+    for (const path of medium.paths()) {
+      if (path.startsWith('segments/')) medium.unlink(path);
+    }
   }
 }
 
-/** Returns what the file "lost" holds after a power cut. `World` checks that the index is a prefix with all that was durable. */
+/**
+ * Returns what the file "lost" holds after a power cut. `World` checks that the index is a prefix with all that was
+ * durable.
+ */
 async function afterPowerCut(world: World): Promise<Buffer | undefined> {
   world.crash(true);
   const pool = await world.start();
@@ -79,7 +87,7 @@ async function afterPowerCut(world: World): Promise<Buffer | undefined> {
   return found && world.within(readFile(pool, 'lost'), LIMIT_MS, 'a read');
 }
 
-for (const [name, { blobs, remove }] of Object.entries(ways))
+for (const [name, { blobs, remove }] of Object.entries(ways)) {
   t.test(`the file was ${name}`, async (t) => {
     const scene = await writeUnsynced(2, blobs);
     const { world, pool } = scene;
@@ -104,6 +112,7 @@ for (const [name, { blobs, remove }] of Object.entries(ways))
     const later = await world.within(readFile(must(world.process?.pool, 'it is open'), 'later'), LIMIT_MS, 'a read');
     t.ok(later.equals(scene.content.subarray(0, 64 * KiB)), 'what was written later is durable');
   });
+}
 
 t.test('the file is deleted after the flush has begun, and the power fails at any moment', async (t) => {
   const outcomes = new Set<string>();
@@ -126,7 +135,9 @@ t.test('the file is deleted after the flush has begun, and the power fails at an
     }, cutAfterMs);
     const wasDurable = pool.index.durablePosition >= deletion;
     const found = await afterPowerCut(world);
-    outcomes.add(between ? 'a barrier before the deletion' : (found?.length ?? 0) > 0 ? 'content' : wasDurable ? 'durable' : 'cut');
+    outcomes.add(
+      between ? 'a barrier before the deletion' : (found?.length ?? 0) > 0 ? 'content' : wasDurable ? 'durable' : 'cut',
+    );
   }
   t.same([...outcomes].sort(), ['cut', 'durable']);
 });

@@ -64,7 +64,9 @@ async function report(history: History, { error, lines }: Result): Promise<void>
   const { seed, shape, clients } = history;
   const { code, disks, durability, encoded } = shape;
   print(`\nseed ${seed} fails: ${error?.stack ?? ''}`);
-  if (values.verbose === true) for (const line of lines) print(line);
+  if (values.verbose === true) {
+    for (const line of lines) print(line);
+  }
   print(
     `\n${disks} disks, ${code.k}+${code.m}, durability=${durability}, ${clients} clients${encoded === true ? ', encrypted and compressed' : ''}`,
   );
@@ -79,9 +81,11 @@ async function report(history: History, { error, lines }: Result): Promise<void>
 /** Yields the seeds to run. */
 function* seeds(): Generator<number> {
   const range = /^(\d+)-(\d+)$/.exec(values.seeds ?? '');
-  if (values.seed !== undefined) yield Number(values.seed);
-  else if (range !== null) for (let seed = Number(range[1]); seed <= Number(range[2]); seed++) yield seed;
-  else {
+  if (values.seed !== undefined) {
+    yield Number(values.seed);
+  } else if (range !== null) {
+    for (let seed = Number(range[1]); seed <= Number(range[2]); seed++) yield seed;
+  } else {
     const count = values.fresh ?? (values.minutes === undefined ? '1' : 'Infinity');
     for (let at = 0; at < Number(count); at++) yield randomBytes(4).readUInt32LE(0);
   }
@@ -108,7 +112,9 @@ async function main(): Promise<number> {
       await report(history, await run(history));
       if (values['keep-going'] !== true) return 1;
     }
-    if (values.verbose === true) for (const line of result.lines) print(line);
+    if (values.verbose === true) {
+      for (const line of result.lines) print(line);
+    }
   }
   const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
   print(`${done} histories in ${seconds} s: ${[...totals].map(([name, count]) => `${count} ${name}`).join(', ')}`);

@@ -8,7 +8,14 @@ const FILE_BYTES = 512 * KiB;
 const HOUR_MS = 3_600_000;
 
 await t.test('every fifth file is replaced, so that no segment becomes empty', async (t) => {
-  const shape = { disks: 3, code: { k: 2, m: 1 }, capacityMiB: 48, shardKiB: 256, segmentKiB: 1024 * 1024, wholeFiles: true };
+  const shape = {
+    disks: 3,
+    code: { k: 2, m: 1 },
+    capacityMiB: 48,
+    shardKiB: 256,
+    segmentKiB: 1024 * 1024,
+    wholeFiles: true,
+  };
   const world = new World({ ...shape, durability: 'interval' }, 2);
   await world.create();
   const pool = await world.start();

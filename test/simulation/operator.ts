@@ -1,6 +1,7 @@
 /**
- * Simulates an operator, who starts, pauses and cancels jobs and changes disks with the same requests as the command. An answer may be
- * late, or never come if the daemon dies. A change that was confirmed must survive any later fault (I4, I7).
+ * Simulates an operator, who starts, pauses and cancels jobs and changes disks with the same requests as the command.
+ * An answer may be late, or never come if the daemon dies. A change that was confirmed must survive any later fault
+ * (I4, I7).
  */
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
@@ -119,14 +120,20 @@ export class Operator {
     const pool = this.#world.process?.pool;
     if (pool === undefined || this.#changing) return;
     const disk = String(number);
-    if (role === 'witness') this.#askRequest(pool, { verb: 'disk-remove', disk, force: true });
-    else if (state === 'active') this.#askRequest(pool, { verb: 'disk-replace', disk, directory: this.#world.newDisk(1), force: false });
-    else if (state === 'draining') this.#askRequest(pool, { verb: 'disk-remove', disk, force: true });
+    if (role === 'witness') {
+      this.#askRequest(pool, { verb: 'disk-remove', disk, force: true });
+    } else if (state === 'active') {
+      this.#askRequest(pool, { verb: 'disk-replace', disk, directory: this.#world.newDisk(1), force: false });
+    } else if (state === 'draining') {
+      this.#askRequest(pool, { verb: 'disk-remove', disk, force: true });
+    }
   }
 
   remove(number: DiskNumber): void {
     const pool = this.#world.process?.pool;
-    if (pool !== undefined && !this.#changing) this.#askRequest(pool, { verb: 'disk-remove', disk: String(number), force: false });
+    if (pool !== undefined && !this.#changing) {
+      this.#askRequest(pool, { verb: 'disk-remove', disk: String(number), force: false });
+    }
   }
 
   #diskRequest(pool: Pool, change: DiskChangeName, random: Random): DiskRequest | undefined {
@@ -139,7 +146,9 @@ export class Operator {
     const times = SIZES[random.below(SIZES.length)] ?? 1;
     switch (change) {
       case 'add':
-        return data.length >= DISKS_MAX ? undefined : { verb: 'disk-add', directory: this.#world.newDisk(times), zone: null };
+        return data.length >= DISKS_MAX
+          ? undefined
+          : { verb: 'disk-add', directory: this.#world.newDisk(times), zone: null };
       case 'drain':
       case 'cancelDrain': {
         const disk = pick(change === 'drain' ? active : draining);
@@ -208,10 +217,13 @@ export class Operator {
     work()
       .catch((error: unknown) => {
         if (life !== this.#life) return;
-        if (!(error instanceof OperatingError)) this.failure ??= error instanceof Error ? error : new Error(String(error));
-        else if (!(world.counts.faults > 0 ? excused : refusals).has(error.code))
+        if (!(error instanceof OperatingError)) {
+          this.failure ??= error instanceof Error ? error : new Error(String(error));
+        } else if (!(world.counts.faults > 0 ? excused : refusals).has(error.code)) {
           this.failure ??= new Error(`${what}: ${error.code} ${error.message}${world.describe()}`);
-        else world.count(`refused: ${what.split(' ')[0] ?? ''} ${error.code}`);
+        } else {
+          world.count(`refused: ${what.split(' ')[0] ?? ''} ${error.code}`);
+        }
       })
       .finally(() => {
         if (life !== this.#life) return;
@@ -235,17 +247,26 @@ export class Operator {
   /** Counts how the runs that are remembered ended, and which of them had something to do. */
   countRuns(): void {
     const { jobs } = this.#world.process?.pool ?? {};
-    for (const { kind } of jobs?.all() ?? [])
+    for (const { kind } of jobs?.all() ?? []) {
       for (const { outcome, result } of jobs?.history(kind) ?? []) {
         this.#world.count(`runs: ${kind} ${outcome}`);
-        const { movedShards = 0, repairedRecords = 0, healedBlobs = 0, bytes = 0 } = (result ?? {}) as Readonly<Record<string, number>>;
-        if (movedShards + repairedRecords + healedBlobs + (kind === 'convert' ? bytes : 0) > 0)
+        const {
+          movedShards = 0,
+          repairedRecords = 0,
+          healedBlobs = 0,
+          bytes = 0,
+        } = (result ?? {}) as Readonly<Record<string, number>>;
+        if (movedShards + repairedRecords + healedBlobs + (kind === 'convert' ? bytes : 0) > 0) {
           this.#world.count(`runs with something to do: ${kind}`);
+        }
       }
+    }
   }
 
   /** A job under way; undefined: none is. */
   underWay(): Job | undefined {
-    return this.#world.process?.pool?.jobs.all().find(({ kind }) => this.#world.process?.pool?.jobs.isActive(kind) === true);
+    return this.#world.process?.pool?.jobs
+      .all()
+      .find(({ kind }) => this.#world.process?.pool?.jobs.isActive(kind) === true);
   }
 }

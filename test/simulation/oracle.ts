@@ -1,6 +1,6 @@
 /**
- * Compares the simulated media directly with an index. Every shard that a row refers to must be present and intact, and every record must
- * be known to a row. It shares only the formats with the code that it checks.
+ * Compares the simulated media directly with an index. Every shard that a row refers to must be present and intact, and
+ * every record must be known to a row. It shares only the formats with the code that it checks.
  */
 import { strict as assert } from 'node:assert';
 import { must } from '../../src/base/assert.js';
@@ -14,9 +14,20 @@ import { parseBackupName, BACKUP_DIRECTORY } from '../../src/engine/durability/r
 import { ExportReader } from '../../src/metadata/index/export.js';
 import { decodeLocationRow } from '../../src/metadata/index/schema/blob-rows.js';
 import { usageOf } from '../../src/engine/namespace/transactions/quotas.js';
-import { decodeHeader, encodePrefix, geometryOf, looksLikeRecord, recordSeed } from '../../src/data/storage/format/record.js';
+import {
+  decodeHeader,
+  encodePrefix,
+  geometryOf,
+  looksLikeRecord,
+  recordSeed,
+} from '../../src/data/storage/format/record.js';
 import { decodeLocation } from '../../src/data/storage/format/location-codec.js';
-import { parseSegmentName, segmentPath, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES } from '../../src/data/storage/format/segment-format.js';
+import {
+  parseSegmentName,
+  segmentPath,
+  SEGMENT_DIRECTORY,
+  SEGMENT_HEADER_BYTES,
+} from '../../src/data/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../src/data/storage/limits.js';
 import type { Rows } from './world/replicas.js';
 import { checkRows } from '../engine/namespace/check.js';
@@ -43,11 +54,17 @@ function shardFault(world: World, location: Location, shard: number): string | u
   const record = medium.file(path).read(place.offset, RECORD_HEADER_BYTES + shardBytes);
   if (record.length < RECORD_HEADER_BYTES + shardBytes) return 'the segment ends before it';
   const header = record.subarray(0, RECORD_HEADER_BYTES);
-  if (!header.subarray(0, RECORD_PREFIX_BYTES).equals(encodePrefix(world.membership.poolId, location, shard)))
+  if (!header.subarray(0, RECORD_PREFIX_BYTES).equals(encodePrefix(world.membership.poolId, location, shard))) {
     return 'the header is another';
-  const crcs = nativeIo().frameCrcs(record.subarray(RECORD_HEADER_BYTES), recordSeed(world.membership.poolId, location.blob, shard), 0);
-  for (let frame = 0; frame * FRAME_BYTES < shardBytes; frame++)
+  }
+  const crcs = nativeIo().frameCrcs(
+    record.subarray(RECORD_HEADER_BYTES),
+    recordSeed(world.membership.poolId, location.blob, shard),
+    0,
+  );
+  for (let frame = 0; frame * FRAME_BYTES < shardBytes; frame++) {
     if (crcs[frame] !== header.readUInt32LE(RECORD_PREFIX_BYTES + 4 * frame)) return `frame ${frame} is damaged`;
+  }
   if (location.digests === undefined) return 'has no digest';
   if (nativeIo().crc32c(new Uint8Array(crcs.buffer), 0) !== location.digests[shard]) return 'does not match its digest';
   return undefined;
@@ -56,26 +73,32 @@ function shardFault(world: World, location: Location, shard: number): string | u
 export function locationsIn(rows: Rows, table: string): Location[] {
   const prefix = Buffer.from(table).toString('hex');
   const found: Location[] = [];
-  for (const [key, value] of rows) if (key.startsWith(prefix)) found.push(decodeLocation(decodeLocationRow(value)));
+  for (const [key, value] of rows) {
+    if (key.startsWith(prefix)) found.push(decodeLocation(decodeLocationRow(value)));
+  }
   return found;
 }
 
 /** Shards of blobs in use that are missing or bad. */
 export function badShards(world: World, rows: Rows): BadShard[] {
   const bad: BadShard[] = [];
-  for (const location of locationsIn(rows, 'b'))
+  for (const location of locationsIn(rows, 'b')) {
     for (let shard = 0; shard < location.shards.length; shard++) {
       const why = shardFault(world, location, shard);
       if (why !== undefined) bad.push({ blob: location.blob, shard, disk: location.shards[shard]?.disk ?? 0, why });
     }
+  }
   return bad;
 }
 
 /** Records on the media that no row knows of (I10). */
 export function strandedRecords(world: World, rows: Rows): string[] {
   const known = new Set<string>();
-  for (const location of [...locationsIn(rows, 'b'), ...locationsIn(rows, 'f')])
-    location.shards.forEach(({ disk, segment, offset }, shard) => known.add(`${disk}/${segment}/${offset}/${location.blob}/${shard}`));
+  for (const location of [...locationsIn(rows, 'b'), ...locationsIn(rows, 'f')]) {
+    location.shards.forEach(({ disk, segment, offset }, shard) =>
+      known.add(`${disk}/${segment}/${offset}/${location.blob}/${shard}`),
+    );
+  }
   return world.membership.members.flatMap(({ number }) => recordsOn(world, number).filter((name) => !known.has(name)));
 }
 
@@ -85,7 +108,9 @@ export function recordsOn(world: World, disk: DiskNumber): string[] {
   if (medium === undefined || medium.gone) return [];
   const found: string[] = [];
   for (const path of medium.paths()) {
-    const segment = path.startsWith(`${SEGMENT_DIRECTORY}/`) ? parseSegmentName(path.slice(SEGMENT_DIRECTORY.length + 1)) : undefined;
+    const segment = path.startsWith(`${SEGMENT_DIRECTORY}/`)
+      ? parseSegmentName(path.slice(SEGMENT_DIRECTORY.length + 1))
+      : undefined;
     if (segment === undefined) continue;
     const content = medium.file(path).read(0, 2 ** 30);
     for (let offset = SHARD_ALIGN_BYTES; offset + RECORD_HEADER_BYTES <= content.length; offset += SHARD_ALIGN_BYTES) {
@@ -110,7 +135,9 @@ export function leftSegments(world: World, disk: DiskNumber, epoch: number): str
   const medium = world.machine.mounted(world.directory(disk));
   if (medium === undefined || medium.gone) return [];
   return medium.paths().flatMap((path) => {
-    const segment = path.startsWith(`${SEGMENT_DIRECTORY}/`) ? parseSegmentName(path.slice(SEGMENT_DIRECTORY.length + 1)) : undefined;
+    const segment = path.startsWith(`${SEGMENT_DIRECTORY}/`)
+      ? parseSegmentName(path.slice(SEGMENT_DIRECTORY.length + 1))
+      : undefined;
     if (segment === undefined) return [];
     const filled = (): boolean =>
       medium
@@ -131,7 +158,9 @@ export async function checkBackups(world: World, wasDamaged: (disk: DiskNumber) 
   for (const { number } of world.membership.members) {
     const medium = world.medium(number);
     for (const path of medium.paths()) {
-      const backup = path.startsWith(`${BACKUP_DIRECTORY}/`) ? parseBackupName(path.slice(BACKUP_DIRECTORY.length + 1)) : undefined;
+      const backup = path.startsWith(`${BACKUP_DIRECTORY}/`)
+        ? parseBackupName(path.slice(BACKUP_DIRECTORY.length + 1))
+        : undefined;
       if (backup === undefined) continue;
       count++;
       const rows = new Map<string, Buffer>();
@@ -141,8 +170,9 @@ export async function checkBackups(world: World, wasDamaged: (disk: DiskNumber) 
           path,
           cipherFor('export', world),
         );
-        for await (const chunk of reader.rows())
+        for await (const chunk of reader.rows()) {
           for (const { key, value } of chunk) rows.set(Buffer.from(key).toString('hex'), Buffer.from(value));
+        }
       } catch (error) {
         if (wasDamaged(number) && error instanceof OperatingError && error.code === 'EBADMSG') continue;
         throw new Violation('index backups', `${path} on disk ${number}: ${String(error)}`);
@@ -169,7 +199,9 @@ export function heldAtRest(world: World): string | undefined {
     activeInodes: activeInodes - namespace.ghosts().length,
     unsyncedBytes: storage.unsyncedBytes,
   };
-  for (const [what, count] of Object.entries(held)) if (count !== 0) return `${what} is ${count}`;
+  for (const [what, count] of Object.entries(held)) {
+    if (count !== 0) return `${what} is ${count}`;
+  }
   const { quotas } = namespace.metadataStore;
   for (const [quota] of quotas.all()) {
     const left = Math.min(...quotas.chain(quota).map(([, row]) => (row.bytesMax ?? Infinity) - usageOf(row).bytes));
@@ -177,17 +209,24 @@ export function heldAtRest(world: World): string | undefined {
     if (bytes !== Math.max(0, left)) return `quota ${quota} has room for ${bytes} bytes, of ${left}`;
   }
   const { ownerQuotas } = namespace.metadataStore;
-  for (const [owner, { usedBytes, bytesMax = Infinity }] of ownerQuotas.rows)
-    if (ownerQuotas.usage(owner).bytes !== usedBytes || ownerQuotas.refusal([owner], bytesMax - usedBytes) !== undefined)
+  for (const [owner, { usedBytes, bytesMax = Infinity }] of ownerQuotas.rows) {
+    if (
+      ownerQuotas.usage(owner).bytes !== usedBytes ||
+      ownerQuotas.refusal([owner], bytesMax - usedBytes) !== undefined
+    ) {
       return `the quota of ${owner} still has reserved or exempt bytes`;
-  // Records that were damaged, as by a power cut, or freed while their disk was offline are miscounted until their segment is next
-  // examined.
+    }
+  }
+  // Records that were damaged, as by a power cut, or freed while their disk was offline are miscounted until their
+  // segment is next examined.
   if (world.counts.faults + world.counts.powerCuts > 0) return undefined;
   for (const { number } of world.membership.members) {
     const records = recordsOn(world, number);
     for (const { segment, liveRecords } of storage.segments(number)) {
       const found = records.filter((name) => name.startsWith(`${number}/${segment}/`)).length;
-      if (found !== liveRecords) return `segment ${segment} of disk ${number} counts ${liveRecords} records, there are ${found}`;
+      if (found !== liveRecords) {
+        return `segment ${segment} of disk ${number} counts ${liveRecords} records, there are ${found}`;
+      }
     }
   }
   return undefined;

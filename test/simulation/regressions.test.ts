@@ -48,8 +48,8 @@ const histories: Readonly<Record<string, History>> = {
     clients: 1,
     steps: [{ kind: 'repair' }],
   },
-  // The entry was kept because k shards were present. The others were unsynced on the disks that left, and their loss went unnoticed when
-  // those disks returned.
+  // The entry was kept because k shards were present. The others were unsynced on the disks that left, and their loss
+  // went unnoticed when those disks returned.
   'what was not synced on a disk that leaves with a crash is not known to be missing': {
     seed: 24,
     shape: { ...shape, code: { k: 2, m: 2 } },
@@ -74,14 +74,16 @@ const histories: Readonly<Record<string, History>> = {
   },
 };
 
-for (const [name, history] of Object.entries(histories))
+for (const [name, history] of Object.entries(histories)) {
   void t.test(name, async (test) => {
     const { error, counts } = await run(history);
     test.equal(error?.message, undefined);
     test.equal(counts.failed, 0, 'no call is refused');
   });
+}
 
-// This was a bug in the model. A quota refused a write during a copy, and the copy committed between the two reads that checked the result.
+// This was a bug in the model. A quota refused a write during a copy, and the copy committed between the two reads that
+// checked the result.
 void t.test('a file is judged while a copy into it is under way', async (test) => {
   const history = historyOf(3315697035);
   // Further clients or encoded blobs would change the timing.
@@ -91,7 +93,8 @@ void t.test('a file is judged while a copy into it is under way', async (test) =
   test.equal((await run({ ...history, shape: { ...history.shape, encoded: false }, steps })).error?.message, undefined);
 });
 
-// This was a bug in the model. Entries that are not durable reached the replica of a voter that the next leader could not see.
+// This was a bug in the model. Entries that are not durable reached the replica of a voter that the next leader could
+// not see.
 void t.test('a leader that was succeeded rebuilds a replica from its working one', async (test) => {
   test.equal((await run(historyOf(4202465611))).error?.message, undefined);
 });

@@ -1,4 +1,7 @@
-/** More than m shards of a blob rot, each in another frame. Every read stays right, and the pool repairs all of them (I19). */
+/**
+ * More than m shards of a blob rot, each in another frame. Every read stays right, and the pool repairs all of them
+ * (I19).
+ */
 import t from 'tap';
 import type { Operation } from './clients/client.js';
 import { run } from './driver.js';
@@ -11,7 +14,7 @@ const CODES = [
 ];
 const WRITES: readonly Operation[] = ['create', 'save', 'write', 'save', 'write', 'save', 'write', 'save', 'fsync'];
 
-for (const [index, code] of CODES.entries())
+for (const [index, code] of CODES.entries()) {
   t.test(`${code.k}+${code.m}`, async (t) => {
     let dealt = 0;
     for (let seed = 10 * index + 1; seed <= 10 * index + 3; seed++) {
@@ -37,3 +40,4 @@ for (const [index, code] of CODES.entries())
     }
     t.ok(dealt > 0, 'the fault was dealt');
   });
+}

@@ -1,6 +1,6 @@
 /**
- * Runs the daemon's schedulers through seeded weeks with crashes, power cuts and wrong years. No object expires and no lock or hold ends
- * before its true time, and all of them do once that has come.
+ * Runs the daemon's schedulers through seeded weeks with crashes, power cuts and wrong years. No object expires and no
+ * lock or hold ends before its true time, and all of them do once that has come.
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
@@ -76,7 +76,9 @@ class Scene {
   async make(name: string): Promise<void> {
     const { namespace, day } = this;
     const untilMs = this.#startMs + (day + DAYS) * DAY_MS;
-    for (const bucket of ['logs', 'vault']) await writeFile(namespace, this.bucket(bucket).directory, name, Buffer.from(name));
+    for (const bucket of ['logs', 'vault']) {
+      await writeFile(namespace, this.bucket(bucket).directory, name, Buffer.from(name));
+    }
     await namespace.locker.set(
       await writeFile(namespace, 1, name, Buffer.from(name)),
       { parent: 1, name },
@@ -100,10 +102,10 @@ class Scene {
   }
 }
 
-for (const seed of [1, 2, 3])
+for (const seed of [1, 2, 3]) {
   t.test(`seed ${seed}`, async (t) => {
     const scene = new Scene(seed);
-const random = seededRandom(seed);
+    const random = seededRandom(seed);
     const { world } = scene;
     await scene.create();
     for (let step = 0; step < 12; step++) {
@@ -116,11 +118,20 @@ const random = seededRandom(seed);
       if (reboots) await scene.boot();
       if (wrongDays <= 0) await scene.within(() => scene.make(`s${step}`));
       await world.time.pass(ROUND_MS);
-      t.equal(scene.namespace.tasks.failing().length, wrongDays === 0 ? 0 : 1, `the clock is wrong by ${wrongDays} days`);
-      for (const [name, { day }] of scene.made)
+      t.equal(
+        scene.namespace.tasks.failing().length,
+        wrongDays === 0 ? 0 : 1,
+        `the clock is wrong by ${wrongDays} days`,
+      );
+      for (const [name, { day }] of scene.made) {
         if (scene.day < day + DAYS) t.same(await scene.within(() => scene.left(name)), [true, true, true, true], name);
+      }
     }
-    t.equal(scene.namespace.snapshots.all().filter(({ scheduled }) => scheduled).length, 3, 'the schedule has taken and pruned');
+    t.equal(
+      scene.namespace.snapshots.all().filter(({ scheduled }) => scheduled).length,
+      3,
+      'the schedule has taken and pruned',
+    );
 
     // The clock is right again, and then the machine is really off for a year.
     scene.setClock(0);
@@ -132,5 +143,8 @@ const random = seededRandom(seed);
     t.equal(scene.schedules.lifecycle.task.status().state, 'held');
     await scene.within(() => scene.namespace.metadataStore.clockWatch.trust());
     await world.time.pass(ROUND_MS);
-    for (const name of scene.made.keys()) t.same(await scene.within(() => scene.left(name)), [false, false, false, false], name);
+    for (const name of scene.made.keys()) {
+      t.same(await scene.within(() => scene.left(name)), [false, false, false, false], name);
+    }
   });
+}

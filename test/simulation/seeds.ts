@@ -23,7 +23,13 @@ export async function testSeeds(t: Pick<Test, 'test'>, first: number, last: numb
     test.ok([...seen].some((what) => what.startsWith('workers: killed')));
     test.ok(seen.has('extents read after a return to an index backup'));
     const dedup = ['dedup: bytes freed by the operator', 'dedup: crashes during a run'];
-    for (const what of [...blobs, ...dedup, 'pools: encoded with classes and snapshots', 'crashes during a conversion'])
+    for (const what of [
+      ...blobs,
+      ...dedup,
+      'pools: encoded with classes and snapshots',
+      'crashes during a conversion',
+    ]) {
       test.ok(seen.has(what), what);
+    }
   });
 }

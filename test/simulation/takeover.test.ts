@@ -1,4 +1,7 @@
-/** Tests that the records which a replaced process writes after its successor's search for stranded data are still freed (I10). */
+/**
+ * Tests that the records which a replaced process writes after its successor's search for stranded data are still freed
+ * (I10).
+ */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
@@ -7,7 +10,8 @@ import { strandedRecords } from './oracle.js';
 import { World } from './world/world.js';
 
 /**
- * By then the search for stranded records has finished. An idle process writes nothing more, so it does not notice that it was replaced.
+ * By then the search for stranded records has finished. An idle process writes nothing more, so it does not notice that
+ * it was replaced.
  */
 const QUIET_MS = 10_000;
 
@@ -21,7 +25,11 @@ t.test('the next start finds it; the one after that has nothing to search for', 
   const successor = await world.start();
   await world.time.pass(QUIET_MS);
   test.equal(successor.services?.strandedPossible, false, 'it has searched');
-  await world.within(writeOn(must(old.pool, 'it is open').namespace, 'late', 1, seededRandom(1)), QUIET_MS, 'a late write');
+  await world.within(
+    writeOn(must(old.pool, 'it is open').namespace, 'late', 1, seededRandom(1)),
+    QUIET_MS,
+    'a late write',
+  );
   world.endFenced(old);
   test.ok(stranded() > 0, 'the late write is on the disks');
   await world.stop();

@@ -1,4 +1,6 @@
-/** Defines the error that a simulation throws for a broken guarantee. Any other error from a simulation is also a bug. */
+/**
+ * Defines the error that a simulation throws for a broken guarantee. Any other error from a simulation is also a bug.
+ */
 
 /** The invariants of a pool, as src/README.md numbers them, and what else is checked. */
 export type Rule =

@@ -1,6 +1,6 @@
 /**
- * Observes running processes for violations that the final state would not show: where they write in segments (I1), and what their entries
- * record about missing shards (I2). The driver throws its findings after each step.
+ * Observes running processes for violations that the final state would not show: where they write in segments (I1), and
+ * what their entries record about missing shards (I2). The driver throws its findings after each step.
  */
 import { segmentEpoch } from '../../src/base/data/ids.js';
 import { MiB } from '../../src/base/limits.js';
@@ -33,7 +33,10 @@ export class Watch {
   readonly #written = new WeakMap<SimulatedMedium, Map<string, Written[]>>();
   /** The process that declared a disk offline or found one full, whatever happened to that disk later. */
   #excused: PoolProcess | undefined;
-  /** The shards that a row has lacked, as BLOB/SHARD. A drain may rewrite such a row after the offline disk has left the pool. */
+  /**
+   * The shards that a row has lacked, as BLOB/SHARD. A drain may rewrite such a row after the offline disk has left the
+   * pool.
+   */
   readonly #lacked = new Set<string>();
 
   #broken(rule: Rule, message: string): void {
@@ -65,11 +68,12 @@ export class Watch {
           if (data.toString('latin1', 0, 8) === 'OSTKFREE') return file.write(offset, buffers);
           this.#write(disk.medium, file.path, offset, data);
           const epoch = process.log?.epoch ?? 0;
-          if (segmentEpoch(segment) !== epoch)
+          if (segmentEpoch(segment) !== epoch) {
             this.#broken(
               'I1 written once',
               `epoch ${epoch} writes to ${file.path} of disk ${disk.directory}, which is of epoch ${segmentEpoch(segment)}`,
             );
+          }
           return file.write(offset, buffers).catch((error: unknown) => {
             // A segment without its header is removed and created again.
             if (offset === 0) this.#written.get(disk.medium)?.delete(file.path);
@@ -87,8 +91,12 @@ export class Watch {
     files.set(path, written);
     const to = offset + data.length;
     const before = written.find((each) => each.from < to && each.to > offset);
-    if (before !== undefined)
-      this.#broken('I1 written once', `${path}: ${offset} to ${to} is written, after ${before.from} to ${before.to} was`);
+    if (before !== undefined) {
+      this.#broken(
+        'I1 written once',
+        `${path}: ${offset} to ${to} is written, after ${before.from} to ${before.to} was`,
+      );
+    }
     // A zero in front of records to come makes the file as long as what is allocated.
     if (data.some((byte) => byte !== 0)) written.push({ from: offset, to });
   }
@@ -105,7 +113,9 @@ export class Watch {
       for (const shard of missing) this.#lacked.add(`${location.blob}/${shard}`);
       if (missing.length === 0 || this.#excused === process) return;
       const table = TABLES.diskOut.toString(16);
-      for (const each of rows().keys()) if (each.startsWith(table)) return;
+      for (const each of rows().keys()) {
+        if (each.startsWith(table)) return;
+      }
       this.#broken(
         'I2 data before pointer',
         `blob ${location.blob} lacks shards ${missing.join(', ')}, and no disk was declared out, nor full`,

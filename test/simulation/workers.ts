@@ -27,23 +27,31 @@ async function runIn(child: ChildProcess, history: History): Promise<Result> {
   }
 }
 
-/** Runs them in so many processes; the results come as they are there. One that fails has lost the class of its error on the way. */
+/**
+ * Runs them in so many processes; the results come as they are there. One that fails has lost the class of its error on
+ * the way.
+ */
 export async function* runAll(histories: Iterator<History>, processes: number): AsyncGenerator<Ran, void, undefined> {
   if (processes <= 1) {
-    for (let next = histories.next(); next.done !== true; next = histories.next())
+    for (let next = histories.next(); next.done !== true; next = histories.next()) {
       yield { history: next.value, result: await run(next.value) };
+    }
     return;
   }
-  const children = Array.from({ length: processes }, () => fork(WORKER, { serialization: 'advanced', execArgv: process.execArgv }));
+  const children = Array.from({ length: processes }, () =>
+    fork(WORKER, { serialization: 'advanced', execArgv: process.execArgv }),
+  );
   const running = new Map<ChildProcess, Promise<Ran & { readonly child: ChildProcess }>>();
   const begin = (child: ChildProcess): void => {
     const next = histories.next();
-    if (next.done === true) running.delete(child);
-    else
+    if (next.done === true) {
+      running.delete(child);
+    } else {
       running.set(
         child,
         runIn(child, next.value).then((result) => ({ history: next.value, result, child })),
       );
+    }
   };
   try {
     children.forEach(begin);

@@ -4,7 +4,9 @@ import { readSource } from './sources.js';
 /** Returns the blocks of one language below a heading of the second level, and throws if there are none. */
 export async function codeBlocks(page: string, heading: string, language: string): Promise<string[]> {
   const section = (await readSource(page)).text.split(/^## /m).find((each) => each.startsWith(`${heading}\n`)) ?? '';
-  const blocks = [...section.matchAll(/^```(\w+)\n([^]*?)^```/gm)].flatMap(([, name, code = '']) => (name === language ? [code] : []));
+  const blocks = [...section.matchAll(/^```(\w+)\n([^]*?)^```/gm)].flatMap(([, name, code = '']) =>
+    name === language ? [code] : [],
+  );
   if (blocks.length === 0) throw new Error(`${page} has no block of ${language} under "${heading}"`);
   return blocks;
 }

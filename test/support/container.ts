@@ -1,10 +1,23 @@
 /**
- * Boots a real systemd in a Debian tree from debootstrap, using systemd-nspawn without a service manager on the host. The tree is built
- * once (in $OSTRAKA_TEST_CACHE, $XDG_CACHE_HOME or /var/cache), and each container writes to its own overlay, which survives its reboots.
- * By default, the project and Node are mounted read-only at their host paths. The container is always removed after the test.
+ * Boots a real systemd in a Debian tree from debootstrap, using systemd-nspawn without a service manager on the host.
+ * The tree is built once (in $OSTRAKA_TEST_CACHE, $XDG_CACHE_HOME or /var/cache), and each container writes to its own
+ * overlay, which survives its reboots. By default, the project and Node are mounted read-only at their host paths. The
+ * container is always removed after the test.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { access, mkdir, mkdtemp, readFile, readdir, realpath, rename, rm, rmdir, stat, writeFile } from 'node:fs/promises';
+import {
+  access,
+  mkdir,
+  mkdtemp,
+  readFile,
+  readdir,
+  realpath,
+  rename,
+  rm,
+  rmdir,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { packageRoot } from '../../src/base/package-root.js';
 import { sleep, until, type Teardown } from './pool.js';
@@ -31,16 +44,21 @@ async function isFile(path: string): Promise<boolean> {
 export async function cannotBoot(): Promise<string | undefined> {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return 'booting a container needs root on Linux';
   if (!(await isFile('/dev/fuse'))) return 'there is no /dev/fuse';
-  for (const program of PROGRAMS)
-    if ((await run('sh', ['-c', `command -v ${program}`], { mayFail: true })).code !== 0)
+  for (const program of PROGRAMS) {
+    if ((await run('sh', ['-c', `command -v ${program}`], { mayFail: true })).code !== 0) {
       return `there is no ${program}: run "sh native/setup.sh service" (Debian packages debootstrap, systemd-container)`;
+    }
+  }
   let tree: string;
   try {
     tree = await debianTree();
   } catch (error) {
     return `debootstrap did not work: ${error instanceof Error ? error.message.slice(-600) : String(error)}`;
   }
-  const probe = await run('sh', nspawn(['--directory', tree, '--read-only', '/bin/true']), { mayFail: true, env: nspawnEnvironment() });
+  const probe = await run('sh', nspawn(['--directory', tree, '--read-only', '/bin/true']), {
+    mayFail: true,
+    env: nspawnEnvironment(),
+  });
   await removeAllGroups();
   return probe.code === 0 ? undefined : `systemd-nspawn does not work here: ${probe.stderr.slice(-600)}`;
 }
@@ -48,7 +66,8 @@ export async function cannotBoot(): Promise<string | undefined> {
 /** Returns arguments for sh(1) that run systemd-nspawn in a private control group, which can be removed afterwards. */
 function nspawn(args: readonly string[]): string[] {
   const enter = HIERARCHIES.map(
-    (path) => `if [ -f ${path}/cgroup.procs ]; then mkdir -p ${path}/${GROUP}; echo $$ >${path}/${GROUP}/cgroup.procs; fi`,
+    (path) =>
+      `if [ -f ${path}/cgroup.procs ]; then mkdir -p ${path}/${GROUP}; echo $$ >${path}/${GROUP}/cgroup.procs; fi`,
   );
   return ['-c', `${enter.join('; ')}; exec systemd-nspawn --quiet --register=no --keep-unit "$@"`, 'sh', ...args];
 }
@@ -136,15 +155,22 @@ export class Container {
     const child = spawn(
       'sh',
       nspawn([
-        '--boot', '--console=pipe', '--capability=all', '--machine=ostraka-test', '--directory', this.#root, '--bind=/dev/fuse',
+        '--boot',
+        '--console=pipe',
+        '--capability=all',
+        '--machine=ostraka-test',
+        '--directory',
+        this.#root,
+        '--bind=/dev/fuse',
         ...[...readOnly].map((path) => `--bind-ro=${path}`),
         ...binds.map(({ from, to }) => `--bind=${from}:${to}`),
       ]),
       { stdio: ['ignore', 'pipe', 'pipe'], env: nspawnEnvironment() },
     );
     this.#nspawn = child;
-    for (const stream of [child.stdout, child.stderr])
+    for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding('utf8').on('data', (text: string) => (this.#console = (this.#console + text).slice(-10_000)));
+    }
     try {
       await until('the machine has booted', () => this.#hasBooted(), BOOT_LIMIT_MS);
     } catch (error) {
@@ -163,7 +189,10 @@ export class Container {
   }
 
   /** Runs a program in the container. */
-  run(command: readonly string[], options: { mayFail?: boolean; limitMs?: number; env?: NodeJS.ProcessEnv } = {}): Promise<RunResult> {
+  run(
+    command: readonly string[],
+    options: { mayFail?: boolean; limitMs?: number; env?: NodeJS.ProcessEnv } = {},
+  ): Promise<RunResult> {
     if (this.#leader === undefined) throw new Error('the machine is not up');
     return run('nsenter', ['-t', String(this.#leader), '-a', '--wd', ...command], {
       ...options,
@@ -224,15 +253,18 @@ async function removeAllGroups(): Promise<void> {
 /** Removes control groups, innermost first. */
 async function removeGroups(path: string): Promise<void> {
   if (!(await stat(path).catch(() => undefined))?.isDirectory()) return;
-  for (const entry of await readdir(path, { withFileTypes: true })) if (entry.isDirectory()) await removeGroups(join(path, entry.name));
+  for (const entry of await readdir(path, { withFileTypes: true })) {
+    if (entry.isDirectory()) await removeGroups(join(path, entry.name));
+  }
   for (let i = 0; i < 20; i++) {
     if (
       await rmdir(path).then(
         () => true,
         () => false,
       )
-    )
+    ) {
       return;
+    }
     await sleep(100);
   }
 }

@@ -8,7 +8,10 @@ import { BUCKET, type TestStore } from '../data/disk/s3/test-store.js';
 import { TestPool } from './pool.js';
 import { run } from './run.js';
 
-/** Superblocks and indexes name this address and the profile of a process's first store. A test needs its own network to use it. */
+/**
+ * Superblocks and indexes name this address and the profile of a process's first store. A test needs its own network to
+ * use it.
+ */
 export const STORE_ADDRESS = '127.0.0.1:9100';
 
 export const filled = (bytes: number, line: string): Buffer => Buffer.alloc(bytes, `${line}\n`);
@@ -35,8 +38,10 @@ export function fillStore(store: TestStore, folder: string, prefix = ''): Promis
   return store.withClient(async (client) => {
     for (const name of await readdir(folder, { recursive: true })) {
       const path = join(folder, name);
-const Key = join(prefix, name);
-      if ((await lstat(path)).isFile()) await client.send(new PutObjectCommand({ Bucket: BUCKET, Key, Body: await readFile(path) }));
+      const Key = join(prefix, name);
+      if ((await lstat(path)).isFile()) {
+        await client.send(new PutObjectCommand({ Bucket: BUCKET, Key, Body: await readFile(path) }));
+      }
     }
   });
 }
@@ -52,8 +57,13 @@ export async function expectAttributes(t: Test, tree: string): Promise<void> {
   t.has(await lstat(join(tree, 'large')), { nlink: 2, ino: (await lstat(join(tree, 'docs/link'))).ino });
   t.equal(await readlink(join(tree, 'symlink')), 'docs/medium');
   t.equal((await run('getfattr', ['--only-values', '-n', 'user.note', medium])).stdout, 'kept');
-  t.match((await run('getfacl', ['-n', medium, join(tree, 'docs')])).stdout, /^user:4321:r--$[^]*^default:group:8765:r-x$/m);
-  for (const name of ['tax', 'held', 'immutable']) await t.rejects(rm(join(tree, 'records', name)), { code: 'EPERM' }, name);
+  t.match(
+    (await run('getfacl', ['-n', medium, join(tree, 'docs')])).stdout,
+    /^user:4321:r--$[^]*^default:group:8765:r-x$/m,
+  );
+  for (const name of ['tax', 'held', 'immutable']) {
+    await t.rejects(rm(join(tree, 'records', name)), { code: 'EPERM' }, name);
+  }
 }
 
 export async function expectClean(t: Test, pool: TestPool): Promise<void> {

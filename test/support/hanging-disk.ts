@@ -1,6 +1,6 @@
 /**
- * Makes a disk really hang by freezing its file system (fsfreeze), so that reads work and writes block. It also checks the pool's state
- * afterwards.
+ * Makes a disk really hang by freezing its file system (fsfreeze), so that reads work and writes block. It also checks
+ * the pool's state afterwards.
  */
 import type { Test } from 'tap';
 import { open } from 'node:fs/promises';
@@ -12,7 +12,10 @@ export const MiB = 1024 ** 2;
 /** The disk to freeze. The first disk both holds data and votes. */
 export const HUNG = 0;
 
-/** Freezes a disk's file system and returns a function that thaws it. The test's teardown also thaws it, before removing the pool. */
+/**
+ * Freezes a disk's file system and returns a function that thaws it. The test's teardown also thaws it, before removing
+ * the pool.
+ */
 export async function freeze(t: Teardown, pool: TestPool, i: number): Promise<() => Promise<void>> {
   const directory = pool.disks[i] ?? '';
   const thaw = async (): Promise<void> => void (await run('fsfreeze', ['-u', directory], { mayFail: true }));
@@ -21,7 +24,8 @@ export async function freeze(t: Teardown, pool: TestPool, i: number): Promise<()
   return thaw;
 }
 
-export const stateOf = async (pool: TestPool, i: number): Promise<string | undefined> => (await pool.status()).disks[i]?.state;
+export const stateOf = async (pool: TestPool, i: number): Promise<string | undefined> =>
+  (await pool.status()).disks[i]?.state;
 
 /** Writes a file and returns when it is durable. */
 export async function writeDurably(pool: TestPool, name: string, want: Map<string, string>): Promise<void> {
@@ -35,7 +39,12 @@ export async function writeDurably(pool: TestPool, name: string, want: Map<strin
 }
 
 /** Writes many small files to make the log grow, and syncs every hundredth. */
-export async function writeSmall(pool: TestPool, prefix: string, count: number, want: Map<string, string>): Promise<void> {
+export async function writeSmall(
+  pool: TestPool,
+  prefix: string,
+  count: number,
+  want: Map<string, string>,
+): Promise<void> {
   for (let n = 0; n < count; n++) {
     const name = `${prefix}-${n}`;
     const file = await open(pool.at(name), 'w');
@@ -57,11 +66,18 @@ export async function filled(pool: TestPool): Promise<Map<string, string>> {
   return digests(pool.mountpoint);
 }
 
-/** Waits until all disks and voters are online and every blob is intact, then checks that the pool works without two other disks. */
+/**
+ * Waits until all disks and voters are online and every blob is intact, then checks that the pool works without two
+ * other disks.
+ */
 export async function wholeAgain(t: Test, pool: TestPool, want: Map<string, string>): Promise<void> {
   const well = async (): Promise<boolean> => {
     const { disks, voters, endangered_blobs } = await pool.status();
-    return disks.every(({ state }) => state === 'online') && voters.every(({ state }) => state === 'online') && endangered_blobs === 0;
+    return (
+      disks.every(({ state }) => state === 'online') &&
+      voters.every(({ state }) => state === 'online') &&
+      endangered_blobs === 0
+    );
   };
   await until('disks and voters are back, everything is healed', well, 180_000, 500);
   await pool.ostraka(['sync', pool.name]);

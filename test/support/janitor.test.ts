@@ -22,9 +22,11 @@ const KILLED = `
   setInterval(() => undefined, 1000);
 `;
 
-for (const signal of ['SIGTERM', 'SIGKILL'] as const)
+for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
   void t.test(`a test that ends by ${signal}`, async (t) => {
-    const child = spawn(process.execPath, ['--input-type=module', '-e', KILLED], { stdio: ['ignore', 'pipe', 'inherit'] });
+    const child = spawn(process.execPath, ['--input-type=module', '-e', KILLED], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     t.teardown(() => child.kill('SIGKILL'));
     const [line] = (await once(createInterface({ input: child.stdout }), 'line')) as [string];
     const { root, loops, images } = JSON.parse(line) as Pick<TestPool, 'root' | 'loops' | 'images'>;
@@ -45,3 +47,4 @@ for (const signal of ['SIGTERM', 'SIGKILL'] as const)
     t.notOk(await exists(journal), 'nothing is left in shared memory');
     await until('its images are gone', async () => (await Promise.all(images.map(exists))).every((there) => !there));
   });
+}

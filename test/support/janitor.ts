@@ -1,6 +1,6 @@
 /**
- * Cleans up after a test or benchmark when it exits, even by `kill -9`. The janitor is a separate process that reads the directories to
- * clean from stdin, one on each line, and acts when stdin closes.
+ * Cleans up after a test or benchmark when it exits, even by `kill -9`. The janitor is a separate process that reads
+ * the directories to clean from stdin, one on each line, and acts when stdin closes.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { readdir, readFile, rm } from 'node:fs/promises';
@@ -22,7 +22,9 @@ export class Janitor {
     this.#finished = new Promise((resolve) => this.#child.once('close', resolve).once('error', resolve));
   }
 
-  /** Adds directories to remove at the end, with their mounts, processes and loop devices. Their names must be unique. */
+  /**
+   * Adds directories to remove at the end, with their mounts, processes and loop devices. Their names must be unique.
+   */
   watch(...folders: readonly string[]): void {
     for (const folder of folders) this.#child.stdin?.write(`${folder}\n`);
   }
@@ -72,7 +74,9 @@ export async function pidsOf(folders: readonly string[]): Promise<number[]> {
   for (const name of await readdir('/proc')) {
     if (!/^\d+$/.test(name) || Number(name) === process.pid) continue;
     const environment = await readFile(`/proc/${name}/environ`, 'utf8').catch(() => '');
-    if (environment.split('\0').some((line) => isWithin(line.slice(line.indexOf('=') + 1), folders))) found.push(Number(name));
+    if (environment.split('\0').some((line) => isWithin(line.slice(line.indexOf('=') + 1), folders))) {
+      found.push(Number(name));
+    }
   }
   return found;
 }
@@ -86,22 +90,27 @@ async function loopsOf(folders: readonly string[]): Promise<string[]> {
     .map(([name = '']) => name);
 }
 
-/** Deletes the journals that killed daemons left in shared memory. `config` is the directory of their pool definitions. */
+/**
+ * Deletes the journals that killed daemons left in shared memory. `config` is the directory of their pool definitions.
+ */
 export async function forgetJournals(config: string): Promise<void> {
   for (const name of await readdir(config).catch(() => [])) {
     if (!name.endsWith('.json')) continue;
     const poolId = /"poolId": *"(\w+)"/.exec(await readFile(join(config, name), 'utf8'))?.[1];
     if (poolId === undefined) continue;
     const folder = `/dev/shm/ostraka-${process.geteuid?.() ?? 0}`;
-    for (const file of await readdir(folder).catch(() => []))
+    for (const file of await readdir(folder).catch(() => [])) {
       if (file.endsWith(`-${poolId}`)) await rm(join(folder, file), { recursive: true, force: true });
+    }
   }
 }
 
 /** Removes everything. A step that fails must not prevent the others. */
 async function clean(folders: readonly string[]): Promise<void> {
   const unmountAll = async (): Promise<void> => {
-    for (const place of await mountsOf(folders)) await run('umount', ['-l', place], { mayFail: true, limitMs: 20_000 }).catch(String);
+    for (const place of await mountsOf(folders)) {
+      await run('umount', ['-l', place], { mayFail: true, limitMs: 20_000 }).catch(String);
+    }
   };
   await unmountAll();
   for (let round = 0; round < 50; round++) {
@@ -111,13 +120,18 @@ async function clean(folders: readonly string[]): Promise<void> {
     await setTimeout(100);
   }
   await unmountAll();
-  for (const folder of folders)
-    for (const name of ['.', ...(await readdir(folder).catch(() => []))]) await forgetJournals(join(folder, name, 'config')).catch(String);
+  for (const folder of folders) {
+    for (const name of ['.', ...(await readdir(folder).catch(() => []))]) {
+      await forgetJournals(join(folder, name, 'config')).catch(String);
+    }
+  }
   // A file system that was unmounted lazily lets go of its device a moment later.
   for (let round = 0; round < 20; round++) {
     const devices = await loopsOf(folders);
     if (devices.length === 0) break;
-    for (const device of devices) await run('losetup', ['-d', device], { mayFail: true, limitMs: 20_000 }).catch(String);
+    for (const device of devices) {
+      await run('losetup', ['-d', device], { mayFail: true, limitMs: 20_000 }).catch(String);
+    }
     await setTimeout(round === 0 ? 0 : 250);
   }
   for (const folder of folders) await rm(folder, { recursive: true, force: true, maxRetries: 5 }).catch(String);

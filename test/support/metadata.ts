@@ -1,4 +1,7 @@
-/** Builds and describes trees with all their metadata: owners, modes, times, devices, hard links, extended attributes, ACLs and holes. */
+/**
+ * Builds and describes trees with all their metadata: owners, modes, times, devices, hard links, extended attributes,
+ * ACLs and holes.
+ */
 import { lstat, readdir, readlink, stat } from 'node:fs/promises';
 import { run } from './run.js';
 import { sha256 } from './tree.js';
@@ -13,15 +16,17 @@ function paragraphs(text: string): Map<string, string> {
   const found = new Map<string, string>();
   for (const paragraph of text.split('\n\n')) {
     const [first = '', ...lines] = paragraph.split('\n');
-    if (first.startsWith('# file: '))
+    if (first.startsWith('# file: ')) {
       found.set(plainName(first.slice('# file: '.length)), lines.filter((line) => line !== '').sort().join(' ')); // prettier-ignore
+    }
   }
   return found;
 }
 
 /**
- * Describes each path under a directory in one line, with bytes decoded as latin1: type and mode, owner, mtime (ns), device, size, link
- * target or SHA-256, first hard link, link count, extended attributes and ACL. `allTimes` adds ctime and atime.
+ * Describes each path under a directory in one line, with bytes decoded as latin1: type and mode, owner, mtime (ns),
+ * device, size, link target or SHA-256, first hard link, link count, extended attributes and ACL. `allTimes` adds ctime
+ * and atime.
  */
 export async function describeFully(root: string, allTimes = false): Promise<Map<string, string>> {
   const limits = { cwd: root, limitMs: 120_000 };
@@ -35,7 +40,13 @@ export async function describeFully(root: string, allTimes = false): Promise<Map
     for (const name of [...names, ...(await readdir(bytesOf(root, folder), { encoding: 'latin1' })).sort()]) {
       const path = name === '.' || folder === '.' ? name : `${folder}/${name}`;
       const s = await lstat(bytesOf(root, path), { bigint: true });
-      const parts = [s.mode.toString(8), `${s.uid}:${s.gid}`, `mtime ${s.mtimeNs}`, `links ${s.nlink}`, `device ${s.rdev}`];
+      const parts = [
+        s.mode.toString(8),
+        `${s.uid}:${s.gid}`,
+        `mtime ${s.mtimeNs}`,
+        `links ${s.nlink}`,
+        `device ${s.rdev}`,
+      ];
       if (allTimes) parts.push(`ctime ${s.ctimeNs} atime ${s.atimeNs}`);
       if (s.isSymbolicLink()) parts.push(`-> ${await readlink(bytesOf(root, path), { encoding: 'latin1' })}`);
       if (s.isFile()) parts.push(`size ${s.size}`, await sha256(bytesOf(root, path)));

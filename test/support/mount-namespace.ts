@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { shellWord } from '../../src/base/printable.js';
 
 /**
- * Returns the shell command with which a new mount namespace drops its copies of other tests' mounts. They would keep those pools from
- * being unmounted, and their loop devices busy.
+ * Returns the shell command with which a new mount namespace drops its copies of other tests' mounts. They would keep
+ * those pools from being unmounted, and their loop devices busy.
  * @param own the mounts below this directory stay
  */
 export function detachOtherMounts(own?: string): string {

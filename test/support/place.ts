@@ -1,6 +1,6 @@
 /**
- * Provides a directory for a program's data on a pool of six loop disks. With OSTRAKA_PLACE=ext4 it is on plain ext4 instead, which
- * separates faults of the test from faults of Ostraka.
+ * Provides a directory for a program's data on a pool of six loop disks. With OSTRAKA_PLACE=ext4 it is on plain ext4
+ * instead, which separates faults of the test from faults of Ostraka.
  */
 import { chmod, mkdir, readFile, readdir, readlink } from 'node:fs/promises';
 import { release } from 'node:os';
@@ -23,7 +23,10 @@ export class Place {
   /** Creates the place. `diskBytes` is the size of each of the six disks; a plain ext4 is four times as large. */
   static async create(t: Teardown, diskBytes = 512 * MiB): Promise<Place> {
     const plain = process.env.OSTRAKA_PLACE === 'ext4';
-    const pool = await TestPool.create(t, plain ? { disks: 1, loopBytes: 4 * diskBytes, raw: true } : { loopBytes: diskBytes });
+    const pool = await TestPool.create(
+      t,
+      plain ? { disks: 1, loopBytes: 4 * diskBytes, raw: true } : { loopBytes: diskBytes },
+    );
     const root = plain ? (pool.disks[0] ?? '') : pool.mountpoint;
     if (!plain) await pool.mount();
     const place = new Place(plain ? undefined : pool, root, pool.scratch());
@@ -68,7 +71,9 @@ export class Place {
       if (!/^\d+$/.test(name)) continue;
       const links = await Promise.all(['cwd', 'exe'].map((link) => readlink(`/proc/${name}/${link}`).catch(() => '')));
       const zombie = (await readFile(`/proc/${name}/stat`, 'utf8').catch(() => ') Z')).includes(') Z');
-      if (!zombie && links.some((path) => path === this.root || path.startsWith(`${this.root}/`))) found.push(Number(name));
+      if (!zombie && links.some((path) => path === this.root || path.startsWith(`${this.root}/`))) {
+        found.push(Number(name));
+      }
     }
     return found;
   }
@@ -88,9 +93,11 @@ export class Place {
 /** Returns a reason to skip a test that runs these programs on a mount, or false if it can run. */
 export async function lacking(...programs: readonly string[]): Promise<string | false> {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return 'mounting loop devices needs root on Linux';
-  for (const program of programs)
-    if ((await run('sh', ['-c', `command -v ${program}`], { mayFail: true })).code !== 0)
+  for (const program of programs) {
+    if ((await run('sh', ['-c', `command -v ${program}`], { mayFail: true })).code !== 0) {
       return `there is no ${program}: run "sh native/setup.sh long"`;
+    }
+  }
   return false;
 }
 

@@ -1,6 +1,7 @@
 /**
- * Provides a pool for end-to-end tests, with directories or loop devices as disks and private configuration, state and run directories. It
- * runs the real command in child processes. Its mounts, loop devices, processes and files are always removed after the test.
+ * Provides a pool for end-to-end tests, with directories or loop devices as disks and private configuration, state and
+ * run directories. It runs the real command in child processes. Its mounts, loop devices, processes and files are
+ * always removed after the test.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, mkdir, rename, rm, readFile, writeFile, stat, statfs } from 'node:fs/promises';
@@ -126,10 +127,13 @@ export class TestPool {
     return pool;
   }
 
-  /** Puts disk `i` on a loop device with its own file system. The image is in memory if there is room, which is faster. */
+  /**
+   * Puts disk `i` on a loop device with its own file system. The image is in memory if there is room, which is faster.
+   */
   async attach(i: number, bytes: number, fileSystem: FileSystem = 'ext4'): Promise<void> {
     const memory = await statfs('/dev/shm').catch(() => undefined);
-    const inMemory = memory !== undefined && memory.bavail * memory.bsize > MEMORY_LEFT_BYTES + 2 * (bytes + this.#memoryBytes);
+    const inMemory =
+      memory !== undefined && memory.bavail * memory.bsize > MEMORY_LEFT_BYTES + 2 * (bytes + this.#memoryBytes);
     if (inMemory) {
       this.#memoryBytes += bytes;
       if (this.#memory === undefined) {
@@ -157,9 +161,9 @@ export class TestPool {
   }
 
   /**
-   * Simulates a power cut on loop disks. It kills the daemon and immediately copies each disk's image, which loses the file systems'
-   * unwritten data, the journal in shared memory and the working replica. It then mounts the copies, as after a boot. A disk's volatile
-   * cache is not simulated, so everything that reached a device survives.
+   * Simulates a power cut on loop disks. It kills the daemon and immediately copies each disk's image, which loses the
+   * file systems' unwritten data, the journal in shared memory and the working replica. It then mounts the copies, as
+   * after a boot. A disk's volatile cache is not simulated, so everything that reached a device survives.
    */
   async cutPower({ daemonRuns = true } = {}): Promise<void> {
     if (daemonRuns) await this.kill9();
@@ -188,7 +192,10 @@ export class TestPool {
   ): Promise<RunResult> {
     const { NODE_OPTIONS = '' } = options.env ?? this.env;
     const own = NODE_OPTIONS.split(' ').filter((option) => !option.includes('@tapjs'));
-    return run('env', [`NODE_OPTIONS=${own.join(' ')}`, process.execPath, this.program, ...args], { env: this.env, ...options });
+    return run('env', [`NODE_OPTIONS=${own.join(' ')}`, process.execPath, this.program, ...args], {
+      env: this.env,
+      ...options,
+    });
   }
 
   async init(more: readonly string[] = []): Promise<RunResult> {
@@ -233,7 +240,9 @@ export class TestPool {
   /** Kills the daemon, and the process that would restart it, with SIGKILL. Waits until both have exited. */
   async kill9(): Promise<void> {
     const pid = await this.pid();
-    const parent = Number(/^PPid:\s+(\d+)$/m.exec(await readFile(`/proc/${pid}/status`, 'utf8').catch(() => ''))?.[1] ?? '0');
+    const parent = Number(
+      /^PPid:\s+(\d+)$/m.exec(await readFile(`/proc/${pid}/status`, 'utf8').catch(() => ''))?.[1] ?? '0',
+    );
     const name = await readFile(`/proc/${parent}/comm`, 'utf8').catch(() => '');
     if (name.trim() === 'ostraka-keeper') await this.killPid(parent);
     await this.killPid(pid);
@@ -256,8 +265,11 @@ export class TestPool {
   /** Returns the pids of this pool's running daemons. */
   private async starting(): Promise<number[]> {
     const found: number[] = [];
-    for (const pid of await pidsOf([this.root]))
-      if (/daemon\/main\.js|^ostraka /.test(await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => ''))) found.push(pid);
+    for (const pid of await pidsOf([this.root])) {
+      if (/daemon\/main\.js|^ostraka /.test(await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => ''))) {
+        found.push(pid);
+      }
+    }
     return found;
   }
 
@@ -292,7 +304,8 @@ export class TestPool {
   async memory(): Promise<{ peakBytes: number; residentBytes: number }> {
     const pid = (await this.status()).daemon_pid;
     const text = await readFile(`/proc/${pid ?? 0}/status`, 'utf8');
-    const field = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(text)?.[1] ?? '0') * 1024;
+    const field = (name: string): number =>
+      Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(text)?.[1] ?? '0') * 1024;
     return { peakBytes: field('VmHWM'), residentBytes: field('VmRSS') };
   }
 
@@ -305,10 +318,14 @@ export class TestPool {
   async destroy(): Promise<void> {
     const mayFail = { mayFail: true, limitMs: 20_000 };
     // What the test itself may only have seen as a lost connection.
-    for (const line of await this.daemonLog()) if (line.includes('internal error')) process.stderr.write(`${line}\n`);
+    for (const line of await this.daemonLog()) {
+      if (line.includes('internal error')) process.stderr.write(`${line}\n`);
+    }
     await run('umount', ['-l', this.mountpoint], mayFail);
     // Some are started again by others.
-    for (let round = 0; round < 3; round++) for (const pid of await pidsOf([this.root])) await this.killPid(pid).catch(() => undefined);
+    for (let round = 0; round < 3; round++) {
+      for (const pid of await pidsOf([this.root])) await this.killPid(pid).catch(() => undefined);
+    }
     await run('umount', ['-l', this.mountpoint], mayFail);
     for (const [i, device] of this.loops.entries()) {
       await run('umount', ['-l', this.disks[i] ?? ''], mayFail);
@@ -329,18 +346,24 @@ const POLL_PAUSE_MS_MAX = 2000;
 
 /**
  * Polls until `condition` holds, and throws with its last error after `limitMs`.
- * Without `everyMs`, a slow condition, such as one that runs `ostraka status`, is polled less often as the wait gets longer. Otherwise
- * it would occupy a core. Give `everyMs` to catch a state that passes.
+ * Without `everyMs`, a slow condition, such as one that runs `ostraka status`, is polled less often as the wait gets
+ * longer. Otherwise it would occupy a core. Give `everyMs` to catch a state that passes.
  */
-export async function until(what: string, condition: () => Promise<boolean>, limitMs = 30_000, everyMs?: number): Promise<void> {
+export async function until(
+  what: string,
+  condition: () => Promise<boolean>,
+  limitMs = 30_000,
+  everyMs?: number,
+): Promise<void> {
   const startMs = performance.now();
   for (;;) {
     const askedMs = performance.now();
     const outcome = await condition().catch(String);
     if (outcome === true) return;
     const nowMs = performance.now();
-    if (nowMs - startMs > limitMs)
+    if (nowMs - startMs > limitMs) {
       throw new Error(`did not come true within ${limitMs} ms: ${what}${outcome === false ? '' : ` (${outcome})`}`);
+    }
     const backoffMs = Math.min(8 * (nowMs - askedMs), (askedMs - startMs) / 4, POLL_PAUSE_MS_MAX);
     await sleep(everyMs ?? Math.max(POLL_PAUSE_MS_MIN, backoffMs));
   }

@@ -1,4 +1,7 @@
-/** Makes the damage that checksums cannot see: records with other content and valid checksums, and locations without digests. */
+/**
+ * Makes the damage that checksums cannot see: records with other content and valid checksums, and locations without
+ * digests.
+ */
 import { RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import type { Location } from '../../src/base/data/location.js';
 import { nativeIo } from '../../src/base/native/native-io.js';

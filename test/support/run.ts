@@ -1,6 +1,6 @@
 /**
- * Runs programs for tests without a shell and with a time limit. It never blocks, because the test's process may be serving or probing the
- * file system that the program waits for.
+ * Runs programs for tests without a shell and with a time limit. It never blocks, because the test's process may be
+ * serving or probing the file system that the program waits for.
  */
 import { spawn } from 'node:child_process';
 
@@ -30,14 +30,22 @@ const OUTPUT_LENGTH_MAX = 256 * 1024 * 1024;
 export function run(command: string, args: readonly string[], options: RunOptions = {}): Promise<RunResult> {
   return new Promise((resolve, reject) => {
     const limitMs = options.limitMs ?? 120_000;
-    const child = spawn(command, args, { cwd: options.cwd, env: options.env ?? process.env, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(command, args, {
+      cwd: options.cwd,
+      env: options.env ?? process.env,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     let stdout = '';
     let stderr = '';
     let late = false;
     const bound = (): void => {
       if (stdout.length + stderr.length <= OUTPUT_LENGTH_MAX) return;
       child.kill('SIGKILL');
-      reject(new Error(`${command} ${args.join(' ')}: an output without end: ${stdout.slice(-4000)}\n${stderr.slice(-4000)}`));
+      reject(
+        new Error(
+          `${command} ${args.join(' ')}: an output without end: ${stdout.slice(-4000)}\n${stderr.slice(-4000)}`,
+        ),
+      );
     };
     child.stdout.setEncoding('utf8').on('data', (text: string) => {
       stdout += text;
@@ -61,10 +69,17 @@ export function run(command: string, args: readonly string[], options: RunOption
     });
     child.on('close', (code, signal) => {
       clearTimeout(timer);
-      if (late) reject(new Error(`${command} ${args.join(' ')}: no end within ${limitMs} ms\n${stdout}\n${stderr}`));
-      else if (code !== 0 && options.mayFail !== true)
-        reject(new Error(`${command} ${args.join(' ')}: exit ${code ?? signal ?? '?'}\n${stdout.slice(-4000)}\n${stderr.slice(-4000)}`));
-      else resolve({ code, signal, stdout, stderr });
+      if (late) {
+        reject(new Error(`${command} ${args.join(' ')}: no end within ${limitMs} ms\n${stdout}\n${stderr}`));
+      } else if (code !== 0 && options.mayFail !== true) {
+        reject(
+          new Error(
+            `${command} ${args.join(' ')}: exit ${code ?? signal ?? '?'}\n${stdout.slice(-4000)}\n${stderr.slice(-4000)}`,
+          ),
+        );
+      } else {
+        resolve({ code, signal, stdout, stderr });
+      }
     });
   });
 }

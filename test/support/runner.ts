@@ -1,8 +1,10 @@
 /**
- * Runs the built test files for `npm test` and `npm run test:long`, each in a process of its own, and prints one line for each file.
+ * Runs the built test files for `npm test` and `npm run test:long`, each in a process of its own, and prints one line
+ * for each file.
  *
- * The tests are written with tap, and `npx tap FILE` runs them too. This program exists because the `tap` command installs module
- * loaders in every Node process and worker thread that a test starts, which triples the time of the tests that open a pool.
+ * The tests are written with tap, and `npx tap FILE` runs them too. This program exists because the `tap` command
+ * installs module loaders in every Node process and worker thread that a test starts, which triples the time of the
+ * tests that open a pool.
  */
 import { spawnSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
@@ -68,10 +70,14 @@ const label = ({ name, long }: TestRun): string => (long && !name.startsWith('lo
 /** The runs that the command line asks for, in its order. */
 function select(all: readonly TestRun[]): TestRun[] {
   if (share !== undefined) {
-    if (values.long || values.all || positionals.length > 0) refuse('--share cannot be combined with names, --all or --long.');
+    if (values.long || values.all || positionals.length > 0) {
+      refuse('--share cannot be combined with names, --all or --long.');
+    }
     return shares(all)[share - 1] ?? [];
   }
-  if (positionals.length === 0) return values.long || values.all ? all.filter(({ long }) => long === values.long) : quickTier(all);
+  if (positionals.length === 0) {
+    return values.long || values.all ? all.filter(({ long }) => long === values.long) : quickTier(all);
+  }
   const selected = positionals.flatMap((argument) => {
     const wanted = argument.replace(/^(dist\/)?test\//, '').replace(/(\.test\.[jt]s|\/)$/, '');
     const found = all.filter(({ name }) => name === wanted || name.startsWith(`${wanted}/`));
@@ -84,19 +90,27 @@ function select(all: readonly TestRun[]): TestRun[] {
 
 function install(runs: readonly TestRun[]): void {
   const groups = new Set(['test', ...runs.flatMap(({ needs }) => needs)]);
-  if (spawnSync('sh', ['native/setup.sh', ...groups], { cwd: packageRoot, stdio: 'inherit' }).status !== 0)
+  if (spawnSync('sh', ['native/setup.sh', ...groups], { cwd: packageRoot, stdio: 'inherit' }).status !== 0) {
     refuse('The set-up has failed.');
+  }
 }
 
 function execute({ name, long, seconds }: TestRun): Promise<Outcome> {
-  const env: NodeJS.ProcessEnv = { ...(share !== undefined && SHARE_ENVIRONMENT), ...process.env, OSTRAKA_LONG: long ? '1' : '0' };
+  const env: NodeJS.ProcessEnv = {
+    ...(share !== undefined && SHARE_ENVIRONMENT),
+    ...process.env,
+    OSTRAKA_LONG: long ? '1' : '0',
+  };
   // Node needs 70 ms at every start to load extra certificates. Only tests in test/long/ download anything.
   if (!name.startsWith('long/')) delete env.NODE_EXTRA_CA_CERTS;
   const timeoutSeconds = Math.max(long ? LONG_TIMEOUT_SECONDS : TIMEOUT_SECONDS, TIMEOUT_FACTOR * seconds);
   return runTestFile(join(packageRoot, 'dist/test', `${name}.test.js`), env, timeoutSeconds);
 }
 
-/** Prints an outcome, and returns whether it counts as passed. In CI and in a share, a skip that the set-up could avoid is a failure. */
+/**
+ * Prints an outcome, and returns whether it counts as passed. In CI and in a share, a skip that the set-up could avoid
+ * is a failure.
+ */
 function report(run: TestRun, { passed, seconds, stdout, stderr }: Outcome): boolean {
   const reasons = skipReasons(stdout);
   const mustRun = share !== undefined || process.env.CI === 'true';
@@ -115,7 +129,9 @@ async function main(): Promise<void> {
   const runs = select(all);
   const jobs = Number(values.jobs ?? (share !== undefined ? SHARE_JOBS : runs.some(({ long }) => long) ? 1 : JOBS));
   if (!Number.isInteger(jobs) || jobs < 1) refuse('--jobs needs a positive whole number.');
-  if (share !== undefined) print(`Share ${share} of ${SHARES}. To repeat it at this commit: npm test -- --share ${share}`);
+  if (share !== undefined) {
+    print(`Share ${share} of ${SHARES}. To repeat it at this commit: npm test -- --share ${share}`);
+  }
   if (values.list) {
     for (const run of runs) print(`${label(run)} (${[`${run.seconds} s`, ...run.needs].join(', ')})`);
     return;
@@ -136,7 +152,9 @@ async function main(): Promise<void> {
   if (values.record) await recordDurations(all, measured);
   if (failed.length > 0) print(`\nFailed: ${failed.join(' ')}`);
   const total = runs.length;
-  print(`\n${total} test files in ${(performance.now() / 1000).toFixed(0)} s: ${total - failed.length} passed, ${failed.length} failed`);
+  print(
+    `\n${total} test files in ${(performance.now() / 1000).toFixed(0)} s: ${total - failed.length} passed, ${failed.length} failed`,
+  );
   process.exitCode = failed.length === 0 ? 0 : 1;
 }
 

@@ -1,4 +1,7 @@
-/** A `TestPool` whose daemon serves S3 on a free port of the loopback address, with an admin's key and a client of the AWS SDK. */
+/**
+ * A `TestPool` whose daemon serves S3 on a free port of the loopback address, with an admin's key and a client of the
+ * AWS SDK.
+ */
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
 import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool, type PoolOptions, type Teardown } from './pool.js';
@@ -68,7 +71,7 @@ export class S3Pool {
     const { s3, state } = await this.status();
     if (typeof s3?.endpoint !== 'string') throw new Error(`S3 is not served: ${s3?.error ?? state}`);
     this.endpoint = s3.endpoint;
-return this.endpoint;
+    return this.endpoint;
   }
 
   /** @param more extra arguments for `ostraka key create` */

@@ -28,9 +28,12 @@ const pathsOf = (runs: readonly TestRun[], long: boolean): string[] =>
 
 t.test('a few shares in a row complete the everyday tier, and all shares the long one', async (t) => {
   const everyday = files.map(({ path }) => path).filter((path) => !path.startsWith('test/long/'));
-  for (let first = 0; first < SHARES; first += FREQUENT_PERIOD)
+  for (let first = 0; first < SHARES; first += FREQUENT_PERIOD) {
     t.same(pathsOf([...quick, ...parts.slice(first, first + FREQUENT_PERIOD).flat()], false), everyday);
-  const long = files.filter(({ path, text }) => path.startsWith('test/long/') || /^import .*\b(byTier|longOnly)\b/m.test(text));
+  }
+  const long = files.filter(
+    ({ path, text }) => path.startsWith('test/long/') || /^import .*\b(byTier|longOnly)\b/m.test(text),
+  );
   t.same(
     [...new Set(pathsOf(parts.flat(), true))],
     long.map(({ path }) => path),
@@ -64,7 +67,9 @@ t.test('the expected times fit', async (t) => {
     [],
     'otherwise split the slowest file, or add shares',
   );
-  const slow = Object.values(await readDurations()).flatMap((table) => Object.entries(table).filter(([, seconds]) => seconds >= 30));
+  const slow = Object.values(await readDurations()).flatMap((table) =>
+    Object.entries(table).filter(([, seconds]) => seconds >= 30),
+  );
   t.same(
     slow.filter(([name]) => !all.some((run) => run.name === name)),
     [],

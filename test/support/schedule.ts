@@ -1,6 +1,6 @@
 /**
- * Decides which test files run when. `npm test` runs the quick tier, and each CI run adds one share of all other tests. Both follow from
- * the times in durations.json.
+ * Decides which test files run when. `npm test` runs the quick tier, and each CI run adds one share of all other tests.
+ * Both follow from the times in durations.json.
  */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -29,17 +29,26 @@ const DURATIONS = 'test/support/durations.json';
 const DEFAULT_SECONDS = { everyday: 3, long: 200 };
 /** With four files at a time, this is just under ten minutes. */
 export const QUICK_SECONDS_MAX = 2350;
-/** This is about 20 minutes, because most of it are everyday runs, which were measured four at a time. All of CI may take 45. */
+/**
+ * This is about 20 minutes, because most of it are everyday runs, which were measured four at a time. All of CI may
+ * take 45.
+ */
 export const SHARE_SECONDS_MAX = 3600;
 export const SHARES = 60;
 /** The other everyday runs and FREQUENT_LONG are in one of this many shares. The number divides SHARES. */
 export const FREQUENT_PERIOD = 6;
 /** These long files guard against loss of data. */
 const FREQUENT_LONG = /^long\/(operations\/upgrade|cluster\/short|faults\/(kill|replace-and-lose|power-cut))$/;
-/** Files are also essential if src/README.md names them or if they read golden files. `data/storage/simulated` runs the suite of I1. */
+/**
+ * Files are also essential if src/README.md names them or if they read golden files. `data/storage/simulated` runs the
+ * suite of I1.
+ */
 const ESSENTIAL = new Set(['docs', 'layers', 'tidy', 'data/storage/simulated', 'support/schedule']);
 
-/** A long run needs a group of native/setup.sh if its path or its text matches. A share fails if a program is missing all the same. */
+/**
+ * A long run needs a group of native/setup.sh if its path or its text matches. A share fails if a program is missing
+ * all the same.
+ */
 const NEEDS = {
   service: /\/container\.js'|systemd-analyze/,
   backup: /^test\/long\/(backups|targets)\/|\/sshd\.js'|'minio'|\brestic\b/,
@@ -85,11 +94,20 @@ export async function allRuns(): Promise<TestRun[]> {
     const alone = /\/container\.js';$/m.test(text) || NEEDS.container.test(path);
     if (!isLong) {
       const essential = ESSENTIAL.has(name) || architecture.includes(path) || text.includes('golden');
-      runs.push({ name, long: false, seconds: durations.everyday[name] ?? DEFAULT_SECONDS.everyday, alone, essential, needs: [] });
+      runs.push({
+        name,
+        long: false,
+        seconds: durations.everyday[name] ?? DEFAULT_SECONDS.everyday,
+        alone,
+        essential,
+        needs: [],
+      });
     }
     if (isLong || hasLongCases) {
       const seconds = durations.long[name] ?? durations.longEstimates[name] ?? DEFAULT_SECONDS.long;
-      const needs = Object.entries(NEEDS).flatMap(([group, pattern]) => (pattern.test(`${path}\n${text}`) ? [group] : []));
+      const needs = Object.entries(NEEDS).flatMap(([group, pattern]) =>
+        pattern.test(`${path}\n${text}`) ? [group] : [],
+      );
       runs.push({ name, long: true, seconds, alone, essential: false, needs });
     }
   }
@@ -104,16 +122,18 @@ export function totalSeconds(runs: readonly TestRun[]): number {
 /** Returns the essential runs, and as many of the fastest other everyday runs as fit. */
 export function quickTier(all: readonly TestRun[]): TestRun[] {
   const chosen = all.filter(({ essential }) => essential);
-  for (const run of all.toReversed())
+  for (const run of all.toReversed()) {
     if (!run.long && !run.essential && totalSeconds(chosen) + run.seconds <= QUICK_SECONDS_MAX) chosen.push(run);
+  }
   return all.filter((run) => chosen.includes(run));
 }
 
 /** Adds each run to the part that has the least work so far. */
 function divide(runs: readonly TestRun[], count: number): TestRun[][] {
   const parts = Array.from({ length: count }, (): TestRun[] => []);
-  for (const run of runs.toSorted((a, b) => totalSeconds([b]) - totalSeconds([a])))
+  for (const run of runs.toSorted((a, b) => totalSeconds([b]) - totalSeconds([a]))) {
     parts.reduce((least, part) => (totalSeconds(part) < totalSeconds(least) ? part : least)).push(run);
+  }
   return parts;
 }
 
@@ -123,7 +143,9 @@ export function shares(all: readonly TestRun[]): TestRun[][] {
   const rare = all.filter(({ long, name }) => long && !FREQUENT_LONG.test(name));
   const others = all.filter((run) => !quick.includes(run) && !rare.includes(run));
   const frequent = divide(others, FREQUENT_PERIOD);
-  return divide(rare, SHARES).map((part, at) => all.filter((run) => part.includes(run) || frequent[at % FREQUENT_PERIOD]?.includes(run)));
+  return divide(rare, SHARES).map((part, at) =>
+    all.filter((run) => part.includes(run) || frequent[at % FREQUENT_PERIOD]?.includes(run)),
+  );
 }
 
 /** Turns a share's number, counted from 1, or a commit id into a share's number. */

@@ -13,9 +13,10 @@ const bodies = {
   'runs no test': '',
 };
 
-for (const [name, body] of Object.entries(bodies))
+for (const [name, body] of Object.entries(bodies)) {
   t.test(`a file that ${name}`, async (t) => {
     const folder = t.testdir({ 'case.mjs': `import t from '${import.meta.resolve('tap')}';\n${body}\n` });
     const { passed, stdout } = await runTestFile(join(folder, 'case.mjs'), { PATH: process.env.PATH }, 100);
     t.equal(passed, name === 'passes', 'the verdict', { stdout });
   });
+}

@@ -1,6 +1,7 @@
 /**
- * Lets one test file serve both tiers: the everyday tier runs a few of its cases, and `npm run test:long` runs all of them.
- * The runner adds a test file to the long tier if that file imports this module, so only test files may import it.
+ * Lets one test file serve both tiers: the everyday tier runs a few of its cases, and `npm run test:long` runs all of
+ * them. The runner adds a test file to the long tier if that file imports this module, so only test files may import
+ * it.
  */
 
 const isLong = process.env.OSTRAKA_LONG === '1';

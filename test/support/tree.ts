@@ -1,4 +1,7 @@
-/** Provides real input trees for end-to-end tests, which exist on every machine with a compiler and npm, and compares trees in full. */
+/**
+ * Provides real input trees for end-to-end tests, which exist on every machine with a compiler and npm, and compares
+ * trees in full.
+ */
 import { lstat, readdir, readlink, mkdir } from 'node:fs/promises';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -16,7 +19,9 @@ export const realTrees: readonly string[] = [
 /** A small real tree for tests that repeat it often. */
 export const smallTree = join(packageRoot, 'node_modules', 'zod');
 
-/** Describes each file, link and directory in one line: type, mode, owner, mtime (ns), size, link target and SHA-256. */
+/**
+ * Describes each file, link and directory in one line: type, mode, owner, mtime (ns), size, link target and SHA-256.
+ */
 export async function describeTree(root: string): Promise<Map<string, string>> {
   const lines = new Map<string, string>();
   const folders = [''];
@@ -29,8 +34,11 @@ export async function describeTree(root: string): Promise<Map<string, string>> {
       if (s.isDirectory()) {
         folders.push(path);
         lines.set(path, `${common} ${s.mtimeNs}`);
-      } else if (s.isSymbolicLink()) lines.set(path, `${common} -> ${await readlink(full)}`);
-      else lines.set(path, `${common} ${s.mtimeNs} ${s.size} ${await sha256(full)}`);
+      } else if (s.isSymbolicLink()) {
+        lines.set(path, `${common} -> ${await readlink(full)}`);
+      } else {
+        lines.set(path, `${common} ${s.mtimeNs} ${s.size} ${await sha256(full)}`);
+      }
     }
   }
   return lines;
@@ -39,8 +47,12 @@ export async function describeTree(root: string): Promise<Map<string, string>> {
 /** Returns at most 20 lines of differences between two descriptions. */
 export function differences(want: ReadonlyMap<string, string>, got: ReadonlyMap<string, string>): string[] {
   const out: string[] = [];
-  for (const [path, line] of want) if (got.get(path) !== line) out.push(`${path}: want ${line}, got ${got.get(path) ?? 'nothing'}`);
-  for (const path of got.keys()) if (!want.has(path)) out.push(`${path}: not wanted`);
+  for (const [path, line] of want) {
+    if (got.get(path) !== line) out.push(`${path}: want ${line}, got ${got.get(path) ?? 'nothing'}`);
+  }
+  for (const path of got.keys()) {
+    if (!want.has(path)) out.push(`${path}: not wanted`);
+  }
   return out.slice(0, 20);
 }
 
@@ -59,7 +71,14 @@ export function sha256(path: string | Buffer): Promise<string> {
 /** Writes `bytes` random bytes to a file and returns their SHA-256. */
 export async function randomFile(path: string, bytes: number): Promise<string> {
   await mkdir(dirname(path), { recursive: true });
-  await run('dd', ['if=/dev/urandom', `of=${path}`, 'bs=1M', 'iflag=fullblock,count_bytes', `count=${bytes}`, 'status=none']);
+  await run('dd', [
+    'if=/dev/urandom',
+    `of=${path}`,
+    'bs=1M',
+    'iflag=fullblock,count_bytes',
+    `count=${bytes}`,
+    'status=none',
+  ]);
   return sha256(path);
 }
 

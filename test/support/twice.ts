@@ -16,10 +16,17 @@ export interface Twice {
 }
 
 /**
- * Runs a script in a new directory on each file system, and asserts that it prints the same. `$1` is the shared `input` directory.
+ * Runs a script in a new directory on each file system, and asserts that it prints the same. `$1` is the shared `input`
+ * directory.
  * @returns the two directories
  */
-export async function runTwice(checks: Pick<typeof t, 'equal'>, place: Place, name: string, script: string, input: string): Promise<Twice> {
+export async function runTwice(
+  checks: Pick<typeof t, 'equal'>,
+  place: Place,
+  name: string,
+  script: string,
+  input: string,
+): Promise<Twice> {
   const both = { ours: place.at(name), local: place.beside(name) };
   const said: string[] = [];
   for (const folder of [both.local, both.ours]) {
@@ -33,7 +40,16 @@ export async function runTwice(checks: Pick<typeof t, 'equal'>, place: Place, na
 /** Asserts that modes, owners, links, attributes, ACLs and content are equal, except for paths that match `unless`. */
 export async function sameTrees(checks: Pick<typeof t, 'same'>, { ours, local }: Twice, unless = /^$/): Promise<void> {
   const [want, got] = [await describeFully(local), await describeFully(ours)].map(
-    (tree) => new Map([...tree].filter(([path]) => !unless.test(path)).map(([path, line]) => [path, line.replace(/ mtime -?\d+/, '')])),
+    (tree) =>
+      new Map(
+        [...tree]
+          .filter(([path]) => !unless.test(path))
+          .map(([path, line]) => [path, line.replace(/ mtime -?\d+/, '')]),
+      ),
   );
-  checks.same(differences(want ?? new Map<string, string>(), got ?? new Map<string, string>()), [], `${want?.size} files and folders`);
+  checks.same(
+    differences(want ?? new Map<string, string>(), got ?? new Map<string, string>()),
+    [],
+    `${want?.size} files and folders`,
+  );
 }

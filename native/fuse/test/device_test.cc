@@ -1,5 +1,6 @@
-// The device without Node and without a kernel: a SOCK_SEQPACKET socket keeps message boundaries as /dev/fuse does. Built with the address and
-// undefined-behaviour sanitizers by test/native/fuse/sanitizer.test.ts; prints what failed and exits 1.
+// The device without Node and without a kernel: a SOCK_SEQPACKET socket keeps message boundaries as /dev/fuse does.
+// Built with the address and undefined-behaviour sanitizers by test/native/fuse/sanitizer.test.ts; prints what failed
+// and exits 1.
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -19,12 +20,12 @@
 using namespace ostraka::fuse;
 
 static int failures = 0;
-#define CHECK(condition)                                             \
-  do {                                                               \
-    if (!(condition)) {                                              \
-      printf("line %d: not so: %s\n", __LINE__, #condition);         \
-      failures++;                                                    \
-    }                                                                \
+#define CHECK(condition)                                     \
+  do {                                                       \
+    if (!(condition)) {                                      \
+      printf("line %d: not so: %s\n", __LINE__, #condition); \
+      failures++;                                            \
+    }                                                        \
   } while (0)
 
 struct Header {
@@ -54,7 +55,9 @@ struct Pair {
   ~Pair() {
     if (kernel >= 0) close(kernel);
   }
-  void send(const std::string& message) { CHECK(write(kernel, message.data(), message.size()) == static_cast<ssize_t>(message.size())); }
+  void send(const std::string& message) {
+    CHECK(write(kernel, message.data(), message.size()) == static_cast<ssize_t>(message.size()));
+  }
 };
 
 static void batches() {
@@ -69,7 +72,8 @@ static void batches() {
   size_t lastEnd = 0;
   const size_t wanted[] = {40, 4096, 4097, 60};
   for (uint32_t i = 0; i < count; i++) {
-    const uint32_t start = device.control()[Device::kBatchWord + 2 * i], length = device.control()[Device::kBatchWord + 2 * i + 1];
+    const uint32_t start = device.control()[Device::kBatchWord + 2 * i],
+                   length = device.control()[Device::kBatchWord + 2 * i + 1];
     CHECK(length == wanted[i]);
     CHECK(start >= lastEnd && (start + Device::kWriteHeaders) % Device::kPage == 0);
     CHECK(start + length <= device.region()->bytes());

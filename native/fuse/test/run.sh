@@ -1,5 +1,6 @@
 #!/bin/sh
-# Builds the module's plain C++ with a sanitizer and runs its tests. run.sh [address,undefined | thread]; the build goes to a temporary folder.
+# Builds the module's plain C++ with a sanitizer and runs its tests. run.sh [address,undefined | thread]; the build goes
+# to a temporary folder.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 sanitizer=${1:-address,undefined}

@@ -1,4 +1,5 @@
-// See codec-check.h. The expected results follow the definitions in src/data/storage/README.md and share no code with codec.cc.
+// See codec-check.h. The expected results follow the definitions in src/data/storage/README.md and share no code with
+// codec.cc.
 #include "codec/codec-check.h"
 
 #include <isa-l/crc.h>
@@ -15,7 +16,8 @@ using Shard = std::vector<uint8_t>;
 // A set of shards or of parity rows, one bit each.
 using Mask = uint64_t;
 
-// Shorter than a vector register, exactly the widest one, and several of them with a remainder: ISA-L has a path for each.
+// Shorter than a vector register, exactly the widest one, and several of them with a remainder: ISA-L has a path for
+// each.
 constexpr size_t kLengths[] = {13, 64, 333};
 // Up to this many members every subset is tested. Beyond it their number would delay the start.
 constexpr int kExhaustiveMax = 6;
@@ -61,7 +63,8 @@ std::vector<Shard> stripeOf(const Code& code, size_t bytes) {
   return shards;
 }
 
-// Non-empty subsets of `count` members with at most `most` of them. Of many members: each alone, and runs of every length with and without a gap.
+// Non-empty subsets of `count` members with at most `most` of them. Of many members: each alone, and runs of every
+// length with and without a gap.
 std::set<Mask> subsets(int count, int most) {
   std::set<Mask> masks;
   const Mask all = (Mask{1} << count) - 1;
@@ -90,7 +93,8 @@ class Outputs {
   std::string compare(const std::vector<Shard>& expected, const std::string& action) const {
     for (size_t shard = 0; shard < expected.size(); shard++)
       if (pointers[shard] != nullptr && shards_[shard] != expected[shard])
-        return action + " " + std::to_string(expected[shard].size()) + " bytes of shard " + std::to_string(shard) + " gave a wrong result";
+        return action + " " + std::to_string(expected[shard].size()) + " bytes of shard " + std::to_string(shard) +
+               " gave a wrong result";
     return "";
   }
 
@@ -114,7 +118,8 @@ std::string checkReconstruction(const Code& code, const std::vector<Shard>& shar
   for (size_t shard = 0; shard < shards.size(); shard++)
     if ((lost >> shard & 1) == 0) sources[shard] = shards[shard].data();
   const Outputs outputs(lost, shards[0].size());
-  if (!code.rebuild(shards[0].size(), sources.data(), outputs.pointers.data())) return "the encoding matrix has no inverse";
+  if (!code.rebuild(shards[0].size(), sources.data(), outputs.pointers.data()))
+    return "the encoding matrix has no inverse";
   return outputs.compare(shards, "reconstructing");
 }
 
@@ -128,7 +133,8 @@ std::string checkCrc(const std::string& name, uint32_t polynomial, Compute compu
     expected ^= bytes[count - 1];
     for (int bit = 0; bit < 8; bit++) expected = expected >> 1 ^ ((expected & 1) != 0 ? polynomial : 0);
     const bool tested = count <= 300 || count == kHeaderCrcAt || count % kShardAlignBytes == 0;
-    if (tested && compute(bytes.data(), count, seed) != expected) return "the " + name + " of " + std::to_string(count) + " bytes is wrong";
+    if (tested && compute(bytes.data(), count, seed) != expected)
+      return "the " + name + " of " + std::to_string(count) + " bytes is wrong";
   }
   return "";
 }
@@ -138,7 +144,9 @@ std::string checkCrc(const std::string& name, uint32_t polynomial, Compute compu
 std::string checkCodec(const Code& code) {
   std::string failure = checkCrc("CRC32C", 0x82f63b78u, crc32c);
   // The rows of the index use this one.
-  const auto crc32 = [](const uint8_t* bytes, size_t count, uint32_t seed) { return ~crc32_gzip_refl(~seed, bytes, count); };
+  const auto crc32 = [](const uint8_t* bytes, size_t count, uint32_t seed) {
+    return ~crc32_gzip_refl(~seed, bytes, count);
+  };
   if (failure.empty()) failure = checkCrc("CRC32", 0xedb88320u, crc32);
   for (const size_t bytes : kLengths) {
     const std::vector<Shard> shards = stripeOf(code, bytes);

@@ -1,12 +1,12 @@
 // See codec.h. ISA-L and xxHash do the bulk arithmetic.
 //
-// ISA-L's tables are opaque. `ec_init_tables` expands coefficients into tables whose layout depends on the version and the processor: 32
-// bytes per coefficient in most routines, 8 in the GFNI routines of version 2.31. This file never slices or joins tables. For a subset of
-// the parity rows it makes new tables from those rows' coefficients.
+// ISA-L's tables are opaque. `ec_init_tables` expands coefficients into tables whose layout depends on the version and
+// the processor: 32 bytes per coefficient in most routines, 8 in the GFNI routines of version 2.31. This file never
+// slices or joins tables. For a subset of the parity rows it makes new tables from those rows' coefficients.
 //
-// One of ISA-L's symbols clashes with Node's. Node exports OpenSSL's `gf_mul`, and ISA-L crashes if its calls to its own `gf_mul` reach
-// that one. The module is therefore loaded with `RTLD_DEEPBIND`. This file also avoids the callers: it inverts matrices itself, and pads
-// columns of fewer than 64 bytes, which ISA-L would pass to its `_base` functions.
+// One of ISA-L's symbols clashes with Node's. Node exports OpenSSL's `gf_mul`, and ISA-L crashes if its calls to its
+// own `gf_mul` reach that one. The module is therefore loaded with `RTLD_DEEPBIND`. This file also avoids the callers:
+// it inverts matrices itself, and pads columns of fewer than 64 bytes, which ISA-L would pass to its `_base` functions.
 #include "codec/codec.h"
 
 #include <isa-l/crc.h>
@@ -70,10 +70,13 @@ uint32_t frameCrc(const ShardView& shard, size_t shardBytes, uint32_t seed, uint
 static size_t framesOf(size_t shardBytes) { return (shardBytes + kFrameBytes - 1) / kFrameBytes; }
 
 static void fillTable(uint8_t* table, const ShardView& shard, size_t shardBytes, uint32_t seed) {
-  for (size_t frame = 0; frame < framesOf(shardBytes); frame++) putU32(table + 4 * frame, frameCrc(shard, shardBytes, seed, static_cast<uint32_t>(frame)));
+  for (size_t frame = 0; frame < framesOf(shardBytes); frame++)
+    putU32(table + 4 * frame, frameCrc(shard, shardBytes, seed, static_cast<uint32_t>(frame)));
 }
 
-uint32_t headerDigest(const uint8_t* header, size_t shardBytes) { return crc32c(header + kPrefixBytes, 4 * framesOf(shardBytes), 0); }
+uint32_t headerDigest(const uint8_t* header, size_t shardBytes) {
+  return crc32c(header + kPrefixBytes, 4 * framesOf(shardBytes), 0);
+}
 
 uint32_t shardDigest(const ShardView& shard, size_t shardBytes, uint32_t seed) {
   uint8_t table[4 * kFramesMax];
@@ -89,7 +92,8 @@ void fillHeader(uint8_t* header, const uint8_t* prefix, const ShardView& shard, 
 }
 
 bool headerMatches(const uint8_t* header, const uint8_t* prefix) {
-  return std::memcmp(header, prefix, kPrefixBytes) == 0 && getU32(header + kHeaderCrcAt) == crc32c(header, kHeaderCrcAt, 0);
+  return std::memcmp(header, prefix, kPrefixBytes) == 0 &&
+         getU32(header + kHeaderCrcAt) == crc32c(header, kHeaderCrcAt, 0);
 }
 
 bool framesMatch(const uint8_t* header, const uint8_t* bytes, size_t at, size_t count, uint32_t seed) {
@@ -101,8 +105,9 @@ bool framesMatch(const uint8_t* header, const uint8_t* bytes, size_t at, size_t 
   return true;
 }
 
-// Arithmetic on single elements of the field is our own. ISA-L has it too, but node exports OpenSSL's `gf_mul`, which crashes ISA-L's gf_invert_matrix
-// and `_base` functions unless the module is loaded with RTLD_DEEPBIND (see the top of this file).
+// Arithmetic on single elements of the field is our own. ISA-L has it too, but node exports OpenSSL's `gf_mul`, which
+// crashes ISA-L's gf_invert_matrix and `_base` functions unless the module is loaded with RTLD_DEEPBIND (see the top of
+// this file).
 static uint8_t multiply(unsigned a, unsigned b) {
   unsigned product = 0;
   for (; b != 0; b >>= 1) {
@@ -123,7 +128,8 @@ static void addRow(uint8_t* to, const uint8_t* from, uint8_t factor, int n) {
   for (int i = 0; i < n; i++) to[i] ^= multiply(factor, from[i]);
 }
 
-// Gauss and Jordan: `matrix` (n × n) becomes the identity, `inverse` what it was the inverse of. False when there is none.
+// Gauss and Jordan: `matrix` (n × n) becomes the identity, `inverse` what it was the inverse of. False when there is
+// none.
 static bool invert(uint8_t* matrix, uint8_t* inverse, int n) {
   for (int i = 0; i < n * n; i++) inverse[i] = i % (n + 1) == 0 ? 1 : 0;
   for (int column = 0; column < n; column++) {
@@ -145,8 +151,9 @@ static bool invert(uint8_t* matrix, uint8_t* inverse, int n) {
   return true;
 }
 
-// ISA-L's tables for `rows` rows of k coefficients. They are opaque: ISA-L documents their size alone, and their layout depends on its version and on the
-// processor. Tables are therefore only passed to ec_encode_data whole, with the k and the rows that they were made for.
+// ISA-L's tables for `rows` rows of k coefficients. They are opaque: ISA-L documents their size alone, and their layout
+// depends on its version and on the processor. Tables are therefore only passed to ec_encode_data whole, with the k and
+// the rows that they were made for.
 static std::vector<uint8_t> tablesOf(int k, int rows, const uint8_t* coefficients) {
   std::vector<uint8_t> tables(static_cast<size_t>(32) * k * rows);
   if (rows > 0) ec_init_tables(k, rows, const_cast<uint8_t*>(coefficients), tables.data());
@@ -168,7 +175,8 @@ const Code& Code::get(int k, int m) {
   return *code;
 }
 
-int Code::parityTables(uint8_t* const* parity, uint8_t** outputs, std::vector<uint8_t>& own, const uint8_t** tables) const {
+int Code::parityTables(uint8_t* const* parity, uint8_t** outputs, std::vector<uint8_t>& own,
+                       const uint8_t** tables) const {
   uint8_t coefficients[kShardsMax * kShardsMax];
   int count = 0;
   for (int i = 0; i < m; i++) {
@@ -188,10 +196,12 @@ int Code::parityTables(uint8_t* const* parity, uint8_t** outputs, std::vector<ui
 // ISA-L hands shorter columns to its `_base` functions (see `multiply` for why not).
 constexpr size_t kVectorBytes = 64;
 
-static void run(size_t bytes, int k, int outputs, const uint8_t* tables, const uint8_t* const* sources, uint8_t** targets) {
+static void run(size_t bytes, int k, int outputs, const uint8_t* tables, const uint8_t* const* sources,
+                uint8_t** targets) {
   if (bytes == 0 || outputs == 0) return;
   if (bytes >= kVectorBytes) {
-    ec_encode_data(static_cast<int>(bytes), k, outputs, const_cast<uint8_t*>(tables), const_cast<uint8_t**>(sources), targets);
+    ec_encode_data(static_cast<int>(bytes), k, outputs, const_cast<uint8_t*>(tables), const_cast<uint8_t**>(sources),
+                   targets);
     return;
   }
   uint8_t padded[2 * kShardsMax][kVectorBytes] = {};
@@ -217,8 +227,10 @@ void Code::encode(size_t shardBytes, const ShardView* data, uint8_t* const* pari
     size_t to = shardBytes;
     bool padded = false;
     for (int i = 0; i < k; i++) {
-      if (data[i].present > from) to = std::min(to, data[i].present);
-      else padded = true;
+      if (data[i].present > from)
+        to = std::min(to, data[i].present);
+      else
+        padded = true;
     }
     if (padded) to = std::min(to, from + kZerosBytes);
     for (int i = 0; i < k; i++) sources[i] = data[i].present > from ? data[i].bytes + from : kZeros;

@@ -1,5 +1,5 @@
-// See chunks.h. Node exports its own copies of both libraries' symbols. `RTLD_DEEPBIND` makes this module use the system's, and binding.gyp
-// keeps Node's headers away from this file.
+// See chunks.h. Node exports its own copies of both libraries' symbols. `RTLD_DEEPBIND` makes this module use the
+// system's, and binding.gyp keeps Node's headers away from this file.
 #include "content/chunks.h"
 
 #include <openssl/evp.h>
@@ -65,31 +65,36 @@ bool crypt(EVP_CIPHER_CTX* cipher, const Chunks& chunks, size_t chunk, const uin
   for (int i = 0; i < 4; i++) nonce[8 + i] = static_cast<uint8_t>((chunks.first + chunk) >> 8 * i);
   int written = 0;
   return EVP_CipherInit_ex(cipher, nullptr, nullptr, nullptr, nonce, -1) == 1 &&
-         EVP_CipherUpdate(cipher, to, &written, from, static_cast<int>(bytes)) == 1 && static_cast<size_t>(written) == bytes;
+         EVP_CipherUpdate(cipher, to, &written, from, static_cast<int>(bytes)) == 1 &&
+         static_cast<size_t>(written) == bytes;
 }
 
-bool encrypt(EVP_CIPHER_CTX* cipher, const Chunks& chunks, size_t chunk, const uint8_t* from, size_t bytes, uint8_t* to) {
+bool encrypt(EVP_CIPHER_CTX* cipher, const Chunks& chunks, size_t chunk, const uint8_t* from, size_t bytes,
+             uint8_t* to) {
   int written;
   return crypt(cipher, chunks, chunk, from, bytes, to) && EVP_CipherFinal_ex(cipher, to + bytes, &written) == 1 &&
          EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_GET_TAG, kChunkTagBytes, to + bytes) == 1;
 }
 
-bool decrypt(EVP_CIPHER_CTX* cipher, const Chunks& chunks, size_t chunk, const uint8_t* from, size_t bytes, uint8_t* to) {
+bool decrypt(EVP_CIPHER_CTX* cipher, const Chunks& chunks, size_t chunk, const uint8_t* from, size_t bytes,
+             uint8_t* to) {
   int written;
   return crypt(cipher, chunks, chunk, from, bytes, to) &&
          EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_SET_TAG, kChunkTagBytes, const_cast<uint8_t*>(from + bytes)) == 1 &&
          EVP_CipherFinal_ex(cipher, to + bytes, &written) == 1;
 }
 
-// A call with the whole output buffer allocates no window, whatever the frame's header asks for. The test of the magic number keeps damaged
-// input away from the decoders of zstd's obsolete formats.
+// A call with the whole output buffer allocates no window, whatever the frame's header asks for. The test of the magic
+// number keeps damaged input away from the decoders of zstd's obsolete formats.
 bool decompress(ZSTD_DCtx* decompressor, const uint8_t* from, size_t bytes, uint8_t* to, size_t contentBytes) {
   static constexpr uint8_t kMagic[] = {0x28, 0xb5, 0x2f, 0xfd};
-  return bytes >= sizeof kMagic && std::memcmp(from, kMagic, sizeof kMagic) == 0 && ZSTD_findFrameCompressedSize(from, bytes) == bytes &&
+  return bytes >= sizeof kMagic && std::memcmp(from, kMagic, sizeof kMagic) == 0 &&
+         ZSTD_findFrameCompressedSize(from, bytes) == bytes &&
          ZSTD_decompressDCtx(decompressor, to, contentBytes, from, bytes) == contentBytes;
 }
 
-// Whether all byte values are about equally frequent in a sample. It counts the pairs of equal bytes: random data has one in 256.
+// Whether all byte values are about equally frequent in a sample. It counts the pairs of equal bytes: random data has
+// one in 256.
 bool looksRandom(const uint8_t* bytes, size_t count) {
   constexpr size_t sampled = kSampleRuns * kSampleRunBytes;
   if (count < sampled) return false;
@@ -128,7 +133,8 @@ bool Chunks::valid() const {
 int compressChunks(const Chunks& chunks, int level, const uint8_t* content, uint8_t* work, uint8_t* table) {
   ZSTD_CCtx* const compressor = contexts.compressor();
   if (compressor == nullptr) return -ENOMEM;
-  // Repeated random bytes look random too. The first chunk is therefore always tried, and so is each one after a success.
+  // Repeated random bytes look random too. The first chunk is therefore always tried, and so is each one after a
+  // success.
   bool promising = true;
   for (size_t chunk = 0; chunk < chunks.count(); chunk++) {
     const uint8_t* const from = content + chunk * chunks.chunkBytes;
@@ -188,7 +194,8 @@ int64_t decodeChunks(const Chunks& chunks, const uint8_t* stored, size_t skip, u
       if (!decompress(decompressor, decoded, compressed, target, bytes)) break;
       decoded = target;
     }
-    if (from < to && decoded + (from - start) != out + (from - skip)) std::memcpy(out + (from - skip), decoded + (from - start), to - from);
+    if (from < to && decoded + (from - start) != out + (from - skip))
+      std::memcpy(out + (from - skip), decoded + (from - start), to - from);
   }
   return static_cast<int64_t>(chunk);
 }

@@ -1,4 +1,5 @@
-// Looks up the cipher in the system's libcrypto. Only the files of the library ostraka_chunks may include this (see chunks.cc).
+// Looks up the cipher in the system's libcrypto. Only the files of the library ostraka_chunks may include this (see
+// chunks.cc).
 #ifndef OSTRAKA_IO_GCM_H
 #define OSTRAKA_IO_GCM_H
 

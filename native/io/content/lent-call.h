@@ -1,4 +1,5 @@
-// A job that computes in the submitter's memory. It cannot hang, so it holds a claim while it runs, and abandoning its queue waits for it.
+// A job that computes in the submitter's memory. It cannot hang, so it holds a claim while it runs, and abandoning its
+// queue waits for it.
 #ifndef OSTRAKA_IO_LENT_CALL_H
 #define OSTRAKA_IO_LENT_CALL_H
 
@@ -17,13 +18,16 @@ class LentCall : public Call {
 
   // The upper layers bound these calls, and a full queue would fail a read that only has to wait.
   void start(Queue& queue, Compute compute) {
-    queue.push(std::make_shared<ComputeTask>(std::static_pointer_cast<LentCall>(shared_from_this()), std::move(compute)), true);
+    queue.push(
+        std::make_shared<ComputeTask>(std::static_pointer_cast<LentCall>(shared_from_this()), std::move(compute)),
+        true);
   }
 
  private:
   class ComputeTask : public Task {
    public:
-    ComputeTask(std::shared_ptr<LentCall> call, Compute compute) : Task(call), call_(*call), compute_(std::move(compute)) {}
+    ComputeTask(std::shared_ptr<LentCall> call, Compute compute)
+        : Task(call), call_(*call), compute_(std::move(compute)) {}
 
     int run(Scratch&) override {
       const Claim claim(*this);

@@ -44,7 +44,8 @@ struct Stream {
   }
 };
 
-// Hashes as many blocks as all streams have in their first piece. Returns false, and changes nothing, if the lanes fail.
+// Hashes as many blocks as all streams have in their first piece. Returns false, and changes nothing, if the lanes
+// fail.
 bool hashTogether(Stream* const* streams, size_t count, Md5Lanes run) {
   Md5Lane lanes[kMd5LanesMax];
   size_t bytes = kLaneBytesMax;
@@ -68,8 +69,9 @@ bool hashTogether(Stream* const* streams, size_t count, Md5Lanes run) {
   return true;
 }
 
-// The interface of ISA-L crypto since version 2.25. It is declared here, so that one build works with and without the library. The
-// structures have room to spare, and a context of zeros is idle. The library's name fixes their layout, and `checkMd5Lanes` confirms it.
+// The interface of ISA-L crypto since version 2.25. It is declared here, so that one build works with and without the
+// library. The structures have room to spare, and a context of zeros is idle. The library's name fixes their layout,
+// and `checkMd5Lanes` confirms it.
 struct alignas(64) IsalManager {
   uint8_t opaque[4096];
 };
@@ -123,7 +125,8 @@ void updateMd5(const std::vector<Md5Piece>& pieces, Md5Lanes lanes) {
     active.push_back(&stream);
   }
   while (lanes != nullptr) {
-    active.erase(std::remove_if(active.begin(), active.end(), [](Stream* stream) { return !stream->reachBlock(); }), active.end());
+    active.erase(std::remove_if(active.begin(), active.end(), [](Stream* stream) { return !stream->reachBlock(); }),
+                 active.end());
     if (active.size() < kLanesMin || !hashTogether(active.data(), std::min(active.size(), kMd5LanesMax), lanes)) break;
   }
   for (auto& [state, stream] : streams) {
@@ -168,7 +171,8 @@ Md5Lanes installedMd5Lanes() {
   static const Md5Lanes lanes = []() -> Md5Lanes {
     void* const library = dlopen("libisal_crypto.so.2", RTLD_NOW | RTLD_LOCAL);
     const bool usable = library != nullptr && lookUp(library, "isal_md5_ctx_mgr_init", &isalInit) &&
-                        lookUp(library, "isal_md5_ctx_mgr_submit", &isalSubmit) && lookUp(library, "isal_md5_ctx_mgr_flush", &isalFlush);
+                        lookUp(library, "isal_md5_ctx_mgr_submit", &isalSubmit) &&
+                        lookUp(library, "isal_md5_ctx_mgr_flush", &isalFlush);
     return usable && checkMd5Lanes(isalLanes) ? isalLanes : nullptr;
   }();
   return lanes;

@@ -1,5 +1,6 @@
-// Computes the MD5 of several streams at once. One stream cannot use vector instructions, but the lanes of a vector can each serve one.
-// The system's libcrypto keeps each stream's state and hashes what cannot run in lanes. ISA-L crypto provides the lanes, if it is installed.
+// Computes the MD5 of several streams at once. One stream cannot use vector instructions, but the lanes of a vector can
+// each serve one. The system's libcrypto keeps each stream's state and hashes what cannot run in lanes. ISA-L crypto
+// provides the lanes, if it is installed.
 #ifndef OSTRAKA_IO_MD5_H
 #define OSTRAKA_IO_MD5_H
 

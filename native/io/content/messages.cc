@@ -13,7 +13,8 @@ namespace ostraka {
 
 namespace {
 
-// One thread's context for one direction. It keeps the key schedule, because consecutive messages nearly always share a key.
+// One thread's context for one direction. It keeps the key schedule, because consecutive messages nearly always share a
+// key.
 class Cipher {
  public:
   explicit Cipher(bool encrypting) : encrypting_(encrypting) {}
@@ -25,9 +26,10 @@ class Cipher {
     uint8_t nonce[12] = {};
     for (int i = 0; i < 4; i++) nonce[i] = static_cast<uint8_t>(message.counter >> 8 * i);
     int written;
-    const bool done = EVP_CipherInit_ex(context_, nullptr, nullptr, nullptr, nonce, -1) == 1 &&
-                      EVP_CipherUpdate(context_, nullptr, &written, message.context, static_cast<int>(message.contextBytes)) == 1 &&
-                      EVP_CipherUpdate(context_, to, &written, from, static_cast<int>(message.bytes)) == 1;
+    const bool done =
+        EVP_CipherInit_ex(context_, nullptr, nullptr, nullptr, nonce, -1) == 1 &&
+        EVP_CipherUpdate(context_, nullptr, &written, message.context, static_cast<int>(message.contextBytes)) == 1 &&
+        EVP_CipherUpdate(context_, to, &written, from, static_cast<int>(message.bytes)) == 1;
     return done ? context_ : nullptr;
   }
 
@@ -60,7 +62,8 @@ int unsealMessage(const Message& message, const uint8_t* sealed, uint8_t* plaint
   static thread_local Cipher cipher(false);
   EVP_CIPHER_CTX* const context = cipher.run(message, sealed, plaintext);
   auto* const tag = const_cast<uint8_t*>(sealed + message.bytes);
-  if (context == nullptr || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, kMessageTagBytes, tag) != 1) return -ENOMEM;
+  if (context == nullptr || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, kMessageTagBytes, tag) != 1)
+    return -ENOMEM;
   int written;
   return EVP_CipherFinal_ex(context, plaintext + message.bytes, &written) == 1 ? 0 : -EBADMSG;
 }

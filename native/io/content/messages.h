@@ -1,5 +1,6 @@
-// Encrypts and decrypts short messages with AES-256-GCM. src/base/crypto/message-cipher.ts owns the format, the keys and the counters.
-// Every commit of an encrypted pool seals a message, and Node's interface takes many times longer than the cipher itself.
+// Encrypts and decrypts short messages with AES-256-GCM. src/base/crypto/message-cipher.ts owns the format, the keys
+// and the counters. Every commit of an encrypted pool seals a message, and Node's interface takes many times longer
+// than the cipher itself.
 #ifndef OSTRAKA_IO_MESSAGES_H
 #define OSTRAKA_IO_MESSAGES_H
 

@@ -56,8 +56,10 @@ class Call : public Job {
     }
 
     void finished(int error) override {
-      if (error != 0) call_.outcome.number = -error;
-      else call_.outcome = std::move(outcome_);
+      if (error != 0)
+        call_.outcome.number = -error;
+      else
+        call_.outcome = std::move(outcome_);
       call_.complete();
     }
 

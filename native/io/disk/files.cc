@@ -44,9 +44,10 @@ class Descriptor {
 
 bool isOnBtrfs(int fd) { return fileSystemOf(fd) == BTRFS_SUPER_MAGIC; }
 
-// Makes btrfs overwrite new files of this directory in place (chattr +C). Otherwise btrfs writes elsewhere and keeps the old blocks for as
-// long as any of their neighbours are in use: an index grows with each changed page, and overwriting a log fails on a full disk. The flag
-// also disables btrfs's checksums, but we have our own. If it cannot be set, the only cost is space.
+// Makes btrfs overwrite new files of this directory in place (chattr +C). Otherwise btrfs writes elsewhere and keeps
+// the old blocks for as long as any of their neighbours are in use: an index grows with each changed page, and
+// overwriting a log fails on a full disk. The flag also disables btrfs's checksums, but we have our own. If it cannot
+// be set, the only cost is space.
 void writeInPlace(int directory) {
   int flags = 0;
   if (ioctl(directory, FS_IOC_GETFLAGS, &flags) != 0 || (flags & FS_NOCOW_FL) != 0) return;
@@ -61,8 +62,9 @@ int openRetrying(int directory, const char* path, int flags, mode_t mode = 0) {
   return fd;
 }
 
-// Returns 0, or an errno if `name` must not be opened. Merely opening a device can have effects (starting a watchdog, rewinding a tape),
-// and an untrusted disk may hold a device under the name of one of our files. A missing file is left for the caller to detect.
+// Returns 0, or an errno if `name` must not be opened. Merely opening a device can have effects (starting a watchdog,
+// rewinding a tape), and an untrusted disk may hold a device under the name of one of our files. A missing file is left
+// for the caller to detect.
 int refusal(int directory, const char* name) {
   struct stat status;
   if (fstatat(directory, name, &status, AT_SYMLINK_NOFOLLOW) != 0 || S_ISREG(status.st_mode)) return 0;
@@ -118,12 +120,14 @@ class Place {
   std::string name_;
 };
 
-// Runs `create`. In a process of root, it does so as the user who owns the lock file, and therefore the pool. The new entry is that user's
-// from its first moment, so no crash leaves one of root behind, and no owner is ever changed. setfsuid(2) affects only this thread.
+// Runs `create`. In a process of root, it does so as the user who owns the lock file, and therefore the pool. The new
+// entry is that user's from its first moment, so no crash leaves one of root behind, and no owner is ever changed.
+// setfsuid(2) affects only this thread.
 template <typename Create>
 int createForOwner(int lockFd, int parent, Create create) {
   struct stat lock, directory;
-  if (geteuid() != 0 || fstat(lockFd, &lock) != 0 || lock.st_uid == 0 || fstat(parent, &directory) != 0) return create();
+  if (geteuid() != 0 || fstat(lockFd, &lock) != 0 || lock.st_uid == 0 || fstat(parent, &directory) != 0)
+    return create();
   // In the directory of another user, the owner has access through the group.
   const int group = setfsgid(directory.st_uid == lock.st_uid ? lock.st_gid : directory.st_gid);
   const int user = setfsuid(lock.st_uid);
@@ -152,7 +156,8 @@ bool validRelativePath(const std::string& path) {
   return true;
 }
 
-// ── The disk ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── The disk
+// ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 Disk::~Disk() {
   unlock();
@@ -162,7 +167,9 @@ Disk::~Disk() {
   syncs->close();
 }
 
-int64_t Disk::oldestAgeMs() const { return std::max({fetches->oldestAgeMs(), transfers->oldestAgeMs(), syncs->oldestAgeMs()}); }
+int64_t Disk::oldestAgeMs() const {
+  return std::max({fetches->oldestAgeMs(), transfers->oldestAgeMs(), syncs->oldestAgeMs()});
+}
 
 void Disk::abandon() const {
   fetches->abandon();
@@ -220,10 +227,12 @@ int64_t Disk::lock(const std::string& path, bool forReading) {
   if (const int error = refusal(place.parent(), place.name())) return -error;
   int opened = openRetrying(place.parent(), place.name(), O_RDWR | O_CREAT | O_NOFOLLOW | O_NONBLOCK, 0600);
   // The lock of a read-only file system keeps others away all the same.
-  if (opened < 0 && errno == EROFS && forReading) opened = openRetrying(place.parent(), place.name(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+  if (opened < 0 && errno == EROFS && forReading)
+    opened = openRetrying(place.parent(), place.name(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
   Descriptor fd(opened);
   if (fd.get() < 0) return -errno;
-  // On a frozen file system the thread must hang here, before it has the lock: a hanging write would keep the lock even after the process has exited.
+  // On a frozen file system the thread must hang here, before it has the lock: a hanging write would keep the lock even
+  // after the process has exited.
   futimens(fd.get(), nullptr);
   if (flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK) return -errno;
@@ -331,7 +340,8 @@ int64_t Disk::openFile(const std::string& path, bool create, bool write) const {
   return S_ISREG(status.st_mode) ? fd.release() : -EINVAL;
 }
 
-// ── Files ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Files
+// ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 int64_t writeAll(int fd, int64_t offset, std::vector<iovec>& parts) {
   Traffic::Call call(Traffic::kWrite);
@@ -364,8 +374,10 @@ int64_t readFully(int fd, int64_t offset, uint8_t* bytes, size_t count) {
   while (done < count) {
     const ssize_t now = pread(fd, bytes + done, count - done, offset + static_cast<int64_t>(done));
     if (now == 0) break;
-    if (now > 0) done += static_cast<size_t>(now);
-    else if (errno != EINTR) return -errno;
+    if (now > 0)
+      done += static_cast<size_t>(now);
+    else if (errno != EINTR)
+      return -errno;
   }
   return static_cast<int64_t>(done);
 }
@@ -420,14 +432,16 @@ int64_t nextData(int fd, int64_t offset) {
   return errno == EINVAL || errno == EOPNOTSUPP ? offset : -errno;
 }
 
-// Of one advice the kernel takes no more than it would read ahead, or one request of the device holds (force_page_cache_ra in mm/readahead.c). So in large steps, which
-// make few requests, and for what these left out in those of its default.
+// Of one advice the kernel takes no more than it would read ahead, or one request of the device holds
+// (force_page_cache_ra in mm/readahead.c). So in large steps, which make few requests, and for what these left out in
+// those of its default.
 static constexpr int64_t kAdviceSteps[] = {1024 * 1024, 128 * 1024};
 
 int64_t prefetch(int fd, int64_t offset, int64_t count) {
   for (const int64_t step : kAdviceSteps)
     for (int64_t done = 0; done < count; done += step)
-      if (const int error = posix_fadvise(fd, offset + done, std::min(step, count - done), POSIX_FADV_WILLNEED)) return -error;
+      if (const int error = posix_fadvise(fd, offset + done, std::min(step, count - done), POSIX_FADV_WILLNEED))
+        return -error;
   uint8_t last;
   return std::min<int64_t>(0, readFully(fd, offset + count - 1, &last, 1));
 }
@@ -444,22 +458,24 @@ int64_t punchHole(int fd, int64_t offset, int64_t count) {
   return allocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, count);
 }
 
-// btrfs frees the space of one allocation only when all of it has been punched out. We therefore allocate in pieces as small as most
-// records.
+// btrfs frees the space of one allocation only when all of it has been punched out. We therefore allocate in pieces as
+// small as most records.
 static constexpr int64_t kBtrfsPieceBytes = 32 * 1024;
 
 int64_t preallocate(int fd, int64_t offset, int64_t count, bool mayGrow) {
   const bool btrfs = isOnBtrfs(fd);
   const int64_t pieceBytes = btrfs ? kBtrfsPieceBytes : count;
-  // For each piece btrfs walks through all that lie between the file's end and it (btrfs_cont_expand): two million steps for 64 MiB.
+  // For each piece btrfs walks through all that lie between the file's end and it (btrfs_cont_expand): two million
+  // steps for 64 MiB.
   const bool grows = btrfs && mayGrow && fileSize(fd) == offset;
   for (int64_t done = 0; done < count; done += pieceBytes) {
-    const int64_t status = allocate(fd, grows ? 0 : FALLOC_FL_KEEP_SIZE, offset + done, std::min(pieceBytes, count - done));
+    const int64_t status =
+        allocate(fd, grows ? 0 : FALLOC_FL_KEEP_SIZE, offset + done, std::min(pieceBytes, count - done));
     if (status == 0) continue;
     if (status == kUnsupported) return status;
     if (done > 0) punchHole(fd, offset, done);
-    // ext4 keeps a partial allocation and punches nothing beyond the end of a file. If the file ends at `offset`, truncating there frees
-    // it.
+    // ext4 keeps a partial allocation and punches nothing beyond the end of a file. If the file ends at `offset`,
+    // truncating there frees it.
     if ((grows || fileSize(fd) == offset) && ftruncate(fd, offset) != 0) return -errno;
     return status;
   }

@@ -1,5 +1,6 @@
-// File operations on one disk. The disk's directory is opened once, and all paths are resolved below its descriptor. The operations block,
-// so they must run on the disk's own threads. Each returns a result of 0 or more, or a negative errno.
+// File operations on one disk. The disk's directory is opened once, and all paths are resolved below its descriptor.
+// The operations block, so they must run on the disk's own threads. Each returns a result of 0 or more, or a negative
+// errno.
 #ifndef OSTRAKA_IO_FILES_H
 #define OSTRAKA_IO_FILES_H
 
@@ -17,7 +18,8 @@
 
 namespace ostraka {
 
-// A disk: its directory, its lock and three queues. With separate queues, neither a long sync nor a throttled write delays a user's read.
+// A disk: its directory, its lock and three queues. With separate queues, neither a long sync nor a throttled write
+// delays a user's read.
 class Disk {
  public:
   explicit Disk(const std::shared_ptr<Core>& core)
@@ -31,7 +33,8 @@ class Disk {
   int64_t open(const std::string& path, std::string* identity);
   // Returns 0, or -ESTALE if `path` no longer leads to the directory that was opened.
   int64_t identityStillAt(const std::string& path) const;
-  // Checks that the parent directory of `path` is the same whether it is reached from our descriptor or by name from `root`.
+  // Checks that the parent directory of `path` is the same whether it is reached from our descriptor or by name from
+  // `root`.
   int64_t samePath(const std::string& root, const std::string& path) const;
   // Returns 0 if the lock was acquired. Otherwise returns the owner's pid, or 1 if that is unknown.
   int64_t lock(const std::string& path, bool forReading);
@@ -77,8 +80,9 @@ class File {
   File(const File&) = delete;
   File& operator=(const File&) = delete;
 
-  // Runs a write that also flushes the device's cache. A failed flush may have lost earlier writes, and the kernel reports it only to its
-  // caller. Every later `sync` therefore fails too, even if nobody waits for this write any more.
+  // Runs a write that also flushes the device's cache. A failed flush may have lost earlier writes, and the kernel
+  // reports it only to its caller. Every later `sync` therefore fails too, even if nobody waits for this write any
+  // more.
   template <typename Write>
   int64_t writeSynced(const Write& write) {
     const std::lock_guard<std::mutex> lock(flushing_);
@@ -100,7 +104,8 @@ class File {
 // The most names that `list` returns for one directory.
 constexpr size_t kNamesMax = 1u << 20;
 
-// True if the path stays below a directory: it is relative, shorter than PATH_MAX, and has no NUL and no empty, `.` or `..` component.
+// True if the path stays below a directory: it is relative, shorter than PATH_MAX, and has no NUL and no empty, `.` or
+// `..` component.
 bool validRelativePath(const std::string& path);
 
 // Writes all parts, continuing after short writes. Modifies `parts`.
@@ -116,14 +121,16 @@ int64_t fileSize(int fd);
 int64_t fileModifiedMs(int fd);
 // Returns the file system's type as statfs(2) reports it, or 0 on failure.
 uint32_t fileSystemOf(int fd);
-// Returns the offset of the first byte at or after `offset` that is not in a hole, or the end of the file if there is none.
+// Returns the offset of the first byte at or after `offset` that is not in a hole, or the end of the file if there is
+// none.
 int64_t nextData(int fd, int64_t offset);
 // Makes the kernel read a range into the page cache, and waits for the last byte.
 int64_t prefetch(int fd, int64_t offset, int64_t count);
 // The next two functions return this, and change nothing, if the file system does not support the operation.
 inline constexpr int64_t kUnsupported = 1;
-// Allocates space for a range that will be written. Neither the range nor anything after it may be allocated yet. If the file ends at
-// `offset`, a failure leaves nothing allocated. The file's size stays the same, unless `mayGrow` is set and growing the file is faster.
+// Allocates space for a range that will be written. Neither the range nor anything after it may be allocated yet. If
+// the file ends at `offset`, a failure leaves nothing allocated. The file's size stays the same, unless `mayGrow` is
+// set and growing the file is faster.
 int64_t preallocate(int fd, int64_t offset, int64_t count, bool mayGrow);
 int64_t punchHole(int fd, int64_t offset, int64_t count);
 

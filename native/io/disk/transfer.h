@@ -1,9 +1,9 @@
-// The reads or writes of one task on one file, either through the page cache or direct (O_DIRECT, see open(2)). The calls block, so they
-// must run on the disk's own threads.
+// The reads or writes of one task on one file, either through the page cache or direct (O_DIRECT, see open(2)). The
+// calls block, so they must run on the disk's own threads.
 //
-// Direct I/O avoids caching a shard whose content the mount has already cached, and it verifies what is really on the disk. It is best
-// effort: if the file system, the offset or the memory does not allow it, the same bytes go through the cache. Either way, nothing is
-// durable until the file is synced.
+// Direct I/O avoids caching a shard whose content the mount has already cached, and it verifies what is really on the
+// disk. It is best effort: if the file system, the offset or the memory does not allow it, the same bytes go through
+// the cache. Either way, nothing is durable until the file is synced.
 #ifndef OSTRAKA_IO_TRANSFER_H
 #define OSTRAKA_IO_TRANSFER_H
 
@@ -21,8 +21,8 @@ enum class Route { kCached, kDirect };
 
 class Transfer {
  public:
-  // The caller keeps ownership of `fd`. Its flags are not changed, because other threads use it concurrently. With `synced`, a direct
-  // write also flushes the device's cache (write-through.h).
+  // The caller keeps ownership of `fd`. Its flags are not changed, because other threads use it concurrently. With
+  // `synced`, a direct write also flushes the device's cache (write-through.h).
   Transfer(int fd, Route route, bool synced = false);
   ~Transfer() { endDirect(); }
   Transfer(const Transfer&) = delete;
@@ -38,7 +38,8 @@ class Transfer {
 
   const int fd_;
   int direct_ = -1;
-  // btrfs gets direct reads only. Like a device that needs stable pages, it may compute checksums or parity from memory during a write.
+  // btrfs gets direct reads only. Like a device that needs stable pages, it may compute checksums or parity from memory
+  // during a write.
   bool btrfs_ = false;
 };
 

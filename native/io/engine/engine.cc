@@ -72,7 +72,8 @@ bool startThread(std::function<void()> body, Haste haste) {
   return started;
 }
 
-// ── Job, Task, Scratch ──────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Job, Task, Scratch
+// ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 void Job::complete() { core_->completed(shared_from_this()); }
 
@@ -103,7 +104,8 @@ uint8_t* Scratch::get() {
   return bytes_;
 }
 
-// ── Core ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Core
+// ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 template <typename Add>
 void Core::deliver(Add add) {
@@ -155,7 +157,8 @@ bool Core::waitForThreads(int timeoutMs) {
   return ended_.wait_for(lock, std::chrono::milliseconds(timeoutMs), [this] { return threads_ == 0; });
 }
 
-// ── Queue ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Queue
+// ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 int Queue::hungThreads() { return hungCount.load(); }
 
@@ -183,15 +186,22 @@ void Queue::push(std::shared_ptr<Task> task, bool urgent) {
   int error = 0;
   {
     std::lock_guard<std::mutex> lock(mutex_);
-    if (abandoned_) error = ETIMEDOUT;
-    else if (closed_) error = EBADF;
-    else if (tasks_.size() >= kTasksMax && !urgent) error = EAGAIN;
-    else if (tasks_.size() >= idle_ && threads_ < threadsMax_ && !startThreadLocked() && threads_ == 0) error = ENOMEM;
-    else tasks_.push_back(std::move(task));
+    if (abandoned_)
+      error = ETIMEDOUT;
+    else if (closed_)
+      error = EBADF;
+    else if (tasks_.size() >= kTasksMax && !urgent)
+      error = EAGAIN;
+    else if (tasks_.size() >= idle_ && threads_ < threadsMax_ && !startThreadLocked() && threads_ == 0)
+      error = ENOMEM;
+    else
+      tasks_.push_back(std::move(task));
   }
   // Without the lock: the thread that wakes would run into it, and sleep again.
-  if (task) task->finish(error);
-  else changed_.notify_one();
+  if (task)
+    task->finish(error);
+  else
+    changed_.notify_one();
 }
 
 void Queue::runOne(std::unique_lock<std::mutex>& lock, Running& running, Scratch& scratch) {
@@ -256,9 +266,12 @@ void Queue::loop(size_t slot) {
   Traffic::current = &traffic;
   std::unique_lock<std::mutex> lock(mutex_);
   while (!abandoned_) {
-    if (!descriptors_.empty()) closeOne(lock, running_[slot]);
-    else if (!tasks_.empty()) runOne(lock, running_[slot], scratch);
-    else if (closed_) break;
+    if (!descriptors_.empty())
+      closeOne(lock, running_[slot]);
+    else if (!tasks_.empty())
+      runOne(lock, running_[slot], scratch);
+    else if (closed_)
+      break;
     else {
       idle_++;
       changed_.wait(lock);
@@ -285,8 +298,10 @@ void Queue::closeDescriptor(int fd) {
   if (fd < 0) return;
   std::lock_guard<std::mutex> lock(mutex_);
   descriptors_.push_back(fd);
-  if (threads_ > 0 && !abandoned_) changed_.notify_one();
-  else if (descriptors_.size() == 1) startCloserLocked();  // otherwise one is on its way already
+  if (threads_ > 0 && !abandoned_)
+    changed_.notify_one();
+  else if (descriptors_.size() == 1)
+    startCloserLocked();  // otherwise one is on its way already
 }
 
 int64_t Queue::oldestAgeMs() {
@@ -318,7 +333,8 @@ void Queue::abandon() {
       hungCount++;
       if (running.task) failed.push_back(running.task);
     }
-    if (!descriptors_.empty()) startCloserLocked();  // the thread that should have closed them may be the one that hangs
+    if (!descriptors_.empty())
+      startCloserLocked();  // the thread that should have closed them may be the one that hangs
     changed_.notify_all();
   }
   for (const auto& task : failed) task->finish(ETIMEDOUT);

@@ -1,12 +1,15 @@
 // Jobs, and the queues and threads that run them. This file knows nothing about files, shards or JavaScript.
 //
-//   submitter ──push──▶ Queue (bounded) ──▶ its thread: Task::run ──▶ Task::finish ──▶ Job::complete ──▶ Core ──wake──▶ submitter
+//   submitter ──push──▶ Queue (bounded) ──▶ its thread: Task::run ──▶ Task::finish ──▶ Job::complete ──▶ Core ──wake──▶
+//   submitter
 //
-// The submitter waits for a job, which consists of one or more tasks on one or more queues. A thread that hangs inside a task can be
-// abandoned (Queue::abandon): the task is finished with ETIMEDOUT from outside, and whatever the thread does later is ignored. A task must
-// therefore write only to memory that it keeps alive itself, unless it holds a `Task::Claim`.
+// The submitter waits for a job, which consists of one or more tasks on one or more queues. A thread that hangs inside
+// a task can be abandoned (Queue::abandon): the task is finished with ETIMEDOUT from outside, and whatever the thread
+// does later is ignored. A task must therefore write only to memory that it keeps alive itself, unless it holds a
+// `Task::Claim`.
 //
-// Lock order: a task's mutex, then a job's own, then a queue's, then the core's two. A task is finished with no lock held.
+// Lock order: a task's mutex, then a job's own, then a queue's, then the core's two. A task is finished with no lock
+// held.
 #ifndef OSTRAKA_IO_ENGINE_H
 #define OSTRAKA_IO_ENGINE_H
 
@@ -83,8 +86,8 @@ class Task {
   // Moves the result into the job. Called exactly once, on any thread.
   virtual void finished(int error) = 0;
 
-  // While a claim is held, the task cannot be finished from outside, so it may write to the submitter's memory. A claim converts to false
-  // if the task was already finished.
+  // While a claim is held, the task cannot be finished from outside, so it may write to the submitter's memory. A claim
+  // converts to false if the task was already finished.
   class Claim {
    public:
     explicit Claim(Task& task) : lock_(task.mutex_), holds_(!task.done_) {}
@@ -145,18 +148,20 @@ enum class Haste { kPrompt, kSteady };
 // A bounded queue of tasks and its thread or threads.
 class Queue : public std::enable_shared_from_this<Queue> {
  public:
-  // The queue's capacity. It is far above the number of requests in flight in the upper layers, so only a stalled disk reaches it.
+  // The queue's capacity. It is far above the number of requests in flight in the upper layers, so only a stalled disk
+  // reaches it.
   static constexpr size_t kTasksMax = 1024;
 
   // The threads start with the first task. `name` appears in ps(1) and top(1) and has at most 15 characters.
   Queue(std::shared_ptr<Core> core, int threads, Haste haste = Haste::kPrompt, const char* name = "ostraka-io")
       : core_(std::move(core)), threadsMax_(threads), haste_(haste), name_(name) {}
 
-  // Queues the task, or finishes it at once with EAGAIN (full), ETIMEDOUT (abandoned), EBADF (closed) or ENOMEM (no thread could start). An
-  // open queue accepts `urgent` tasks even when it is full.
+  // Queues the task, or finishes it at once with EAGAIN (full), ETIMEDOUT (abandoned), EBADF (closed) or ENOMEM (no
+  // thread could start). An open queue accepts `urgent` tasks even when it is full.
   void push(std::shared_ptr<Task> task, bool urgent = false);
 
-  // Closes a descriptor on the queue's thread, or on a new thread if that one is gone, because close(2) can hang like any other call.
+  // Closes a descriptor on the queue's thread, or on a new thread if that one is gone, because close(2) can hang like
+  // any other call.
   void closeDescriptor(int fd);
 
   // Returns how long the oldest running task or close(2) has been running, or 0 if the queue is idle.
@@ -203,14 +208,15 @@ class Queue : public std::enable_shared_from_this<Queue> {
   bool abandoned_ = false;
 };
 
-// Raises the calling thread's priority by `steps` of nice(2). Threads that it starts later inherit the priority, except kSteady ones.
-// Returns 0 or a negative errno; without permission, the priority stays unchanged.
+// Raises the calling thread's priority by `steps` of nice(2). Threads that it starts later inherit the priority, except
+// kSteady ones. Returns 0 or a negative errno; without permission, the priority stays unchanged.
 int raisePriority(int steps);
 
 // Returns the calling thread to normal priority if it inherited a raised one.
 void restorePriority();
 
-// Runs `body` on a new thread with a small stack and all signals blocked. Returns false if the thread cannot be created.
+// Runs `body` on a new thread with a small stack and all signals blocked. Returns false if the thread cannot be
+// created.
 bool startThread(std::function<void()> body, Haste haste = Haste::kPrompt);
 
 int64_t monotonicMs();

@@ -76,13 +76,15 @@ uint8_t* map(size_t count) {
 
 void preferHugePages(uint8_t* bytes, size_t count) {
   const size_t before = bytesToHugePage(bytes);
-  if (count >= before + kHugePageBytes) madvise(bytes + before, (count - before) / kHugePageBytes * kHugePageBytes, MADV_HUGEPAGE);
+  if (count >= before + kHugePageBytes)
+    madvise(bytes + before, (count - before) / kHugePageBytes * kHugePageBytes, MADV_HUGEPAGE);
 }
 
 uint8_t* mapSharedAligned(int fd, int64_t offset, size_t count) {
   // This reserves the addresses, and the file's mapping replaces it.
   uint8_t* const bytes = map(count);
-  if (bytes == nullptr || mmap(bytes, count, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, fd, offset) != MAP_FAILED) return bytes;
+  if (bytes == nullptr || mmap(bytes, count, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, fd, offset) != MAP_FAILED)
+    return bytes;
   const int error = errno;
   munmap(bytes, count);
   errno = error;
@@ -103,7 +105,8 @@ void releaseKeptMemory() {
     std::lock_guard<std::mutex> lock(shared.mutex);
     kept.swap(shared.free);
     shared.freeBytes = 0;
-    if (shared.bounce != nullptr && shared.bounceTaken.none()) kept.push_back({std::exchange(shared.bounce, nullptr), kBounceBytes});
+    if (shared.bounce != nullptr && shared.bounceTaken.none())
+      kept.push_back({std::exchange(shared.bounce, nullptr), kBounceBytes});
   }
   unmap(kept);
 }

@@ -1,5 +1,5 @@
-// Counts the reads, writes and syncs of a queue's threads, for `ostraka iostat`. Each disk has its own queues, so the counters of those
-// queues are the disk's, whatever kind of task made the call.
+// Counts the reads, writes and syncs of a queue's threads, for `ostraka iostat`. Each disk has its own queues, so the
+// counters of those queues are the disk's, whatever kind of task made the call.
 #ifndef OSTRAKA_IO_TRAFFIC_H
 #define OSTRAKA_IO_TRAFFIC_H
 
@@ -45,7 +45,8 @@ class Traffic {
 
   // Adds the counters to `totals`, which has kFigures elements. Any thread may call it.
   void addTo(double* totals) const {
-    for (size_t at = 0; at < kFigures; at++) totals[at] += static_cast<double>(figures_[at].load(std::memory_order_relaxed));
+    for (size_t at = 0; at < kFigures; at++)
+      totals[at] += static_cast<double>(figures_[at].load(std::memory_order_relaxed));
   }
 
  private:

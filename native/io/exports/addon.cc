@@ -1,5 +1,6 @@
-// Registers the module's exports and implements those for disks and files. Each export validates its arguments, checks every bound and
-// calls the plain C++ code. src/base/native/native-io.ts is the typed binding and documents each function.
+// Registers the module's exports and implements those for disks and files. Each export validates its arguments, checks
+// every bound and calls the plain C++ code. src/base/native/native-io.ts is the typed binding and documents each
+// function.
 #include "exports/arguments.h"
 #include "exports/codec-exports.h"
 #include "exports/content-exports.h"
@@ -20,13 +21,15 @@ namespace {
 constexpr int64_t kTransferBytesMax = 64 * 1024 * 1024;
 constexpr size_t kTransferBuffersMax = 512;
 
-// ── Disks ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Disks
+// ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 uint64_t handleAt(const Arguments& args, size_t at) { return static_cast<uint64_t>(args.integer(at, 1, kSafe)); }
 
 std::string relativeAt(const Arguments& args, size_t at, bool emptyAllowed = false) {
   std::string path = args.text(at);
-  if (!(emptyAllowed && path.empty()) && !validRelativePath(path)) throwType(args.env, "not a path below the disk's directory: " + path);
+  if (!(emptyAllowed && path.empty()) && !validRelativePath(path))
+    throwType(args.env, "not a path below the disk's directory: " + path);
   return path;
 }
 
@@ -37,26 +40,33 @@ Queue& queueOf(const Disk& disk, Lane lane) {
 }
 
 // Runs `work` on a thread of the disk whose handle is the first argument.
-napi_value onDisk(const Arguments& args, Environment& environment, Outcome::Kind kind, std::function<int64_t(Disk&, Outcome&)> work,
-                  Lane lane = Lane::kTransfers, bool opened = true) {
+napi_value onDisk(const Arguments& args, Environment& environment, Outcome::Kind kind,
+                  std::function<int64_t(Disk&, Outcome&)> work, Lane lane = Lane::kTransfers, bool opened = true) {
   const uint64_t handle = handleAt(args, 0);
   const std::shared_ptr<Disk> disk = environment.disk(handle, opened);
   auto call = std::make_shared<Call>(environment.core);
   Queue& queue = queueOf(*disk, lane);
-  return environment.submit(call, {}, [&] {
-    call->start(queue, [disk, kind, work](Outcome& outcome) {
-      outcome.kind = kind;
-      const int64_t result = work(*disk, outcome);
-      if (result < 0 || kind == Outcome::Kind::kNumber) outcome.number = result;
-    });
-  }, handle);
+  return environment.submit(
+      call, {},
+      [&] {
+        call->start(queue, [disk, kind, work](Outcome& outcome) {
+          outcome.kind = kind;
+          const int64_t result = work(*disk, outcome);
+          if (result < 0 || kind == Outcome::Kind::kNumber) outcome.number = result;
+        });
+      },
+      handle);
 }
 
-napi_value createDisk(const Arguments& args, Environment& environment) { return number(args.env, static_cast<int64_t>(environment.addDisk())); }
+napi_value createDisk(const Arguments& args, Environment& environment) {
+  return number(args.env, static_cast<int64_t>(environment.addDisk()));
+}
 
 napi_value openDirectory(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kText,
-                [path = args.text(1)](Disk& disk, Outcome& outcome) { return disk.open(path, &outcome.text); }, Lane::kTransfers, false);
+  return onDisk(
+      args, environment, Outcome::Kind::kText,
+      [path = args.text(1)](Disk& disk, Outcome& outcome) { return disk.open(path, &outcome.text); }, Lane::kTransfers,
+      false);
 }
 
 napi_value identityStillAt(const Arguments& args, Environment& environment) {
@@ -65,17 +75,22 @@ napi_value identityStillAt(const Arguments& args, Environment& environment) {
 }
 
 napi_value samePath(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNumber,
-                [root = args.text(1), path = relativeAt(args, 2)](Disk& disk, Outcome&) { return disk.samePath(root, path); });
+  return onDisk(
+      args, environment, Outcome::Kind::kNumber,
+      [root = args.text(1), path = relativeAt(args, 2)](Disk& disk, Outcome&) { return disk.samePath(root, path); });
 }
 
 napi_value lock(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNumber, [path = relativeAt(args, 1), forReading = args.boolean(2)](Disk& disk, Outcome&) { return disk.lock(path, forReading); });
+  return onDisk(args, environment, Outcome::Kind::kNumber,
+                [path = relativeAt(args, 1), forReading = args.boolean(2)](Disk& disk, Outcome&) {
+                  return disk.lock(path, forReading);
+                });
 }
 
 napi_value list(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNames,
-                [path = relativeAt(args, 1, true)](Disk& disk, Outcome& outcome) { return disk.list(path, &outcome.names); });
+  return onDisk(
+      args, environment, Outcome::Kind::kNames,
+      [path = relativeAt(args, 1, true)](Disk& disk, Outcome& outcome) { return disk.list(path, &outcome.names); });
 }
 
 napi_value makeDirectory(const Arguments& args, Environment& environment) {
@@ -84,7 +99,8 @@ napi_value makeDirectory(const Arguments& args, Environment& environment) {
 }
 
 napi_value unlink(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNumber, [path = relativeAt(args, 1)](Disk& disk, Outcome&) { return disk.unlink(path); });
+  return onDisk(args, environment, Outcome::Kind::kNumber,
+                [path = relativeAt(args, 1)](Disk& disk, Outcome&) { return disk.unlink(path); });
 }
 
 napi_value removeDirectory(const Arguments& args, Environment& environment) {
@@ -93,17 +109,20 @@ napi_value removeDirectory(const Arguments& args, Environment& environment) {
 }
 
 napi_value rename(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNumber,
-                [from = relativeAt(args, 1), to = relativeAt(args, 2)](Disk& disk, Outcome&) { return disk.rename(from, to); });
+  return onDisk(
+      args, environment, Outcome::Kind::kNumber,
+      [from = relativeAt(args, 1), to = relativeAt(args, 2)](Disk& disk, Outcome&) { return disk.rename(from, to); });
 }
 
 napi_value syncDirectory(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNumber,
-                [path = relativeAt(args, 1, true)](Disk& disk, Outcome&) { return disk.syncDirectory(path); }, Lane::kSyncs);
+  return onDisk(
+      args, environment, Outcome::Kind::kNumber,
+      [path = relativeAt(args, 1, true)](Disk& disk, Outcome&) { return disk.syncDirectory(path); }, Lane::kSyncs);
 }
 
 napi_value syncAll(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNumber, [](Disk& disk, Outcome&) { return disk.syncAll(); }, Lane::kSyncs);
+  return onDisk(
+      args, environment, Outcome::Kind::kNumber, [](Disk& disk, Outcome&) { return disk.syncAll(); }, Lane::kSyncs);
 }
 
 napi_value capacity(const Arguments& args, Environment& environment) {
@@ -114,7 +133,8 @@ napi_value capacity(const Arguments& args, Environment& environment) {
 napi_value openFile(const Arguments& args, Environment& environment) {
   const std::shared_ptr<Disk> shared = environment.disk(handleAt(args, 0));
   return onDisk(args, environment, Outcome::Kind::kFile,
-                [shared, path = relativeAt(args, 1), create = args.boolean(2), write = args.boolean(3)](Disk& disk, Outcome& outcome) {
+                [shared, path = relativeAt(args, 1), create = args.boolean(2), write = args.boolean(3)](
+                    Disk& disk, Outcome& outcome) {
                   const int64_t fd = disk.openFile(path, create, write);
                   if (fd >= 0) outcome.file = std::make_shared<File>(shared, static_cast<int>(fd));
                   return fd;
@@ -150,7 +170,8 @@ napi_value closeDisk(const Arguments& args, Environment& environment) {
   auto call = std::make_shared<Call>(environment.core);
   return environment.submit(call, {}, [&] {
     // Behind everything that is queued; the lock is free once this has resolved.
-    call->start(*disk->transfers, [disk](Outcome& outcome) { outcome.number = disk->unlockNow(); }, true);
+    call->start(
+        *disk->transfers, [disk](Outcome& outcome) { outcome.number = disk->unlockNow(); }, true);
     disk->fetches->close();
     disk->transfers->close();
     disk->syncs->close();
@@ -162,17 +183,21 @@ napi_value hungThreads(const Arguments& args, Environment&) { return number(args
 // Blocks a disk's thread by opening a FIFO that has no writer. Tests of stalls use it.
 template <Lane lane>
 napi_value hangForTest(const Arguments& args, Environment& environment) {
-  return onDisk(args, environment, Outcome::Kind::kNumber, [path = args.text(1)](Disk&, Outcome&) { return readToEnd(path); }, lane);
+  return onDisk(
+      args, environment, Outcome::Kind::kNumber, [path = args.text(1)](Disk&, Outcome&) { return readToEnd(path); },
+      lane);
 }
 
-// ── Files ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Files
+// ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-napi_value onFile(const Arguments& args, Environment& environment, std::function<int64_t(int)> work, const std::vector<napi_value>& lent = {},
-                  Lane lane = Lane::kTransfers) {
+napi_value onFile(const Arguments& args, Environment& environment, std::function<int64_t(int)> work,
+                  const std::vector<napi_value>& lent = {}, Lane lane = Lane::kTransfers) {
   const std::shared_ptr<File> file = environment.file(handleAt(args, 0));
   auto call = std::make_shared<Call>(environment.core);
   Queue& queue = queueOf(*file->disk, lane);
-  return environment.submit(call, lent, [&] { call->start(queue, [file, work](Outcome& outcome) { outcome.number = work(file->fd); }); });
+  return environment.submit(
+      call, lent, [&] { call->start(queue, [file, work](Outcome& outcome) { outcome.number = work(file->fd); }); });
 }
 
 std::vector<iovec> partsOf(const Arguments& args, const std::vector<napi_value>& buffers) {
@@ -190,10 +215,13 @@ std::vector<iovec> partsOf(const Arguments& args, const std::vector<napi_value>&
 napi_value write(const Arguments& args, Environment& environment) {
   const int64_t offset = args.integer(1, 0, kSafe);
   const std::vector<napi_value> buffers = args.elements(2, kTransferBuffersMax);
-  return onFile(args, environment, [offset, parts = partsOf(args, buffers)](int fd) {
-    std::vector<iovec> rest = parts;
-    return writeAll(fd, offset, rest);
-  }, buffers);
+  return onFile(
+      args, environment,
+      [offset, parts = partsOf(args, buffers)](int fd) {
+        std::vector<iovec> rest = parts;
+        return writeAll(fd, offset, rest);
+      },
+      buffers);
 }
 
 // Does three steps in one task, because waking threads is most of the cost of a commit.
@@ -259,19 +287,23 @@ napi_value scan(const Arguments& args, Environment& environment) {
 napi_value sync(const Arguments& args, Environment& environment) {
   // `onFile` keeps the file alive.
   File* const file = environment.file(handleAt(args, 0)).get();
-  return onFile(args, environment, [file](int) { return file->sync(); }, {}, Lane::kSyncs);
+  return onFile(
+      args, environment, [file](int) { return file->sync(); }, {}, Lane::kSyncs);
 }
 
 napi_value size(const Arguments& args, Environment& environment) { return onFile(args, environment, fileSize); }
 
-napi_value modifiedMs(const Arguments& args, Environment& environment) { return onFile(args, environment, fileModifiedMs); }
+napi_value modifiedMs(const Arguments& args, Environment& environment) {
+  return onFile(args, environment, fileModifiedMs);
+}
 
 napi_value nextDataOf(const Arguments& args, Environment& environment) {
   const int64_t offset = args.integer(1, 0, kSafe);
   return onFile(args, environment, [offset](int fd) { return nextData(fd, offset); });
 }
 
-napi_value onRange(const Arguments& args, Environment& environment, std::function<int64_t(int, int64_t, int64_t)> function) {
+napi_value onRange(const Arguments& args, Environment& environment,
+                   std::function<int64_t(int, int64_t, int64_t)> function) {
   const int64_t offset = args.integer(1, 0, kSafe);
   const int64_t count = args.integer(2, 1, kSafe);
   return onFile(args, environment, [offset, count, function](int fd) { return function(fd, offset, count); });
@@ -279,7 +311,8 @@ napi_value onRange(const Arguments& args, Environment& environment, std::functio
 
 napi_value preallocateRange(const Arguments& args, Environment& environment) {
   const bool mayGrow = args.boolean(3);
-  return onRange(args, environment, [mayGrow](int fd, int64_t offset, int64_t count) { return preallocate(fd, offset, count, mayGrow); });
+  return onRange(args, environment,
+                 [mayGrow](int fd, int64_t offset, int64_t count) { return preallocate(fd, offset, count, mayGrow); });
 }
 
 napi_value punch(const Arguments& args, Environment& environment) { return onRange(args, environment, punchHole); }
@@ -288,7 +321,9 @@ napi_value dropCache(const Arguments& args, Environment& environment) {
   return onFile(args, environment, [](int fd) -> int64_t { return -posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED); });
 }
 
-napi_value prefetchRange(const Arguments& args, Environment& environment) { return onRange(args, environment, prefetch); }
+napi_value prefetchRange(const Arguments& args, Environment& environment) {
+  return onRange(args, environment, prefetch);
+}
 
 napi_value close(const Arguments& args, Environment& environment) {
   std::shared_ptr<File> file = environment.takeFile(handleAt(args, 0));
@@ -296,11 +331,13 @@ napi_value close(const Arguments& args, Environment& environment) {
   return environment.submit(call, {}, [&] {
     Queue& queue = *file->disk->transfers;
     // Behind what is queued; the descriptor goes with the last reference.
-    call->start(queue, [file](Outcome&) {}, true);
+    call->start(
+        queue, [file](Outcome&) {}, true);
   });
 }
 
-// ── Registration ────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Registration
+// ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 using Function = napi_value (*)(const Arguments&, Environment&);
 
@@ -311,7 +348,8 @@ napi_value guarded(napi_env env, napi_callback_info info) {
     return function(args, Environment::of(env));
   } catch (const Thrown&) {
     bool pending = false;
-    if (napi_is_exception_pending(env, &pending) == napi_ok && !pending) napi_throw_error(env, "ERR_NATIVE", "the call could not be made");
+    if (napi_is_exception_pending(env, &pending) == napi_ok && !pending)
+      napi_throw_error(env, "ERR_NATIVE", "the call could not be made");
   } catch (const std::bad_alloc&) {
     napi_throw_error(env, "ENOMEM", "out of memory");
   }

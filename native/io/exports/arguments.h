@@ -1,5 +1,5 @@
-// Validates and converts JavaScript arguments, and creates simple JavaScript values. An invalid argument raises a JavaScript exception and
-// unwinds the C++ stack with `Thrown`.
+// Validates and converts JavaScript arguments, and creates simple JavaScript values. An invalid argument raises a
+// JavaScript exception and unwinds the C++ stack with `Thrown`.
 #ifndef OSTRAKA_IO_ARGUMENTS_H
 #define OSTRAKA_IO_ARGUMENTS_H
 
@@ -55,13 +55,15 @@ class Arguments {
   // Returns an integer from `low` to `high`. Both bounds must be within ±2^53.
   int64_t integer(size_t at, int64_t low, int64_t high) const {
     double number;
-    if (napi_get_value_double(env, value(at), &number) != napi_ok) throwType(env, "argument " + std::to_string(at) + " is not a number");
+    if (napi_get_value_double(env, value(at), &number) != napi_ok)
+      throwType(env, "argument " + std::to_string(at) + " is not a number");
     return whole(number, low, high, kNames[at]);
   }
 
   int64_t whole(double number, int64_t low, int64_t high, const std::string& what) const {
     // Written so that NaN fails too.
-    if (!(number >= static_cast<double>(low) && number <= static_cast<double>(high))) throwType(env, what + " is out of range");
+    if (!(number >= static_cast<double>(low) && number <= static_cast<double>(high)))
+      throwType(env, what + " is out of range");
     const auto result = static_cast<int64_t>(number);
     if (static_cast<double>(result) != number) throwType(env, what + " is not a whole number");
     return result;
@@ -69,7 +71,8 @@ class Arguments {
 
   bool boolean(size_t at) const {
     bool result;
-    if (napi_get_value_bool(env, value(at), &result) != napi_ok) throwType(env, "argument " + std::to_string(at) + " is not a boolean");
+    if (napi_get_value_bool(env, value(at), &result) != napi_ok)
+      throwType(env, "argument " + std::to_string(at) + " is not a boolean");
     return result;
   }
 
@@ -79,7 +82,8 @@ class Arguments {
   // An array of strings without NUL, such as a program's arguments or environment.
   std::vector<std::string> texts(size_t at) const {
     std::vector<std::string> result;
-    for (napi_value element : elements(at, 65536)) result.push_back(textOf(element, 128 * 1024, "an element of argument " + std::to_string(at)));
+    for (napi_value element : elements(at, 65536))
+      result.push_back(textOf(element, 128 * 1024, "an element of argument " + std::to_string(at)));
     return result;
   }
 

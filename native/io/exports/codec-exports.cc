@@ -17,7 +17,8 @@ const Code& codeAt(const Arguments& args) {
 }
 
 // Arrays of shards, some of which may be missing; all of one length.
-static void shardsAt(const Arguments& args, size_t at, size_t places, bool optional, uint8_t** pointers, int64_t* length) {
+static void shardsAt(const Arguments& args, size_t at, size_t places, bool optional, uint8_t** pointers,
+                     int64_t* length) {
   const std::vector<napi_value> elements = args.elements(at, places);
   if (elements.size() != places) throwType(args.env, "the array must have an element for each shard");
   for (size_t i = 0; i < places; i++) {
@@ -25,7 +26,8 @@ static void shardsAt(const Arguments& args, size_t at, size_t places, bool optio
     pointers[i] = bytes.data;
     if (bytes.data == nullptr) continue;
     if (*length < 0) *length = static_cast<int64_t>(bytes.count);
-    if (*length != static_cast<int64_t>(bytes.count) || *length > INT32_MAX) throwType(args.env, "all shards must have the same length");
+    if (*length != static_cast<int64_t>(bytes.count) || *length > INT32_MAX)
+      throwType(args.env, "all shards must have the same length");
   }
 }
 
@@ -37,7 +39,8 @@ napi_value rebuild(const Arguments& args, Environment&) {
   int64_t length = -1;
   shardsAt(args, 2, places, true, sources, &length);
   shardsAt(args, 3, places, true, targets, &length);
-  if (!code.rebuild(static_cast<size_t>(length < 0 ? 0 : length), sources, targets)) throwType(args.env, "fewer than k shards were given");
+  if (!code.rebuild(static_cast<size_t>(length < 0 ? 0 : length), sources, targets))
+    throwType(args.env, "fewer than k shards were given");
   return undefined(args.env);
 }
 
@@ -59,7 +62,8 @@ napi_value encodeBaselineMs(const Arguments& args, Environment&) {
   const auto start = std::chrono::steady_clock::now();
   for (int64_t i = 0; i < rounds; i++) code.encodeBaseline(static_cast<size_t>(length), data, parity);
   napi_value result;
-  check(napi_create_double(args.env, std::chrono::duration<double, std::milli>(std::chrono::steady_clock::now() - start).count(), &result));
+  check(napi_create_double(
+      args.env, std::chrono::duration<double, std::milli>(std::chrono::steady_clock::now() - start).count(), &result));
   return result;
 }
 
@@ -71,7 +75,8 @@ napi_value crc32cOf(const Arguments& args, Environment&) {
 napi_value putXxh128(const Arguments& args, Environment&) {
   const Bytes target = args.bytes(0);
   const auto at = static_cast<size_t>(args.integer(1, 0, kSafe));
-  if (target.count < kXxh128Bytes || at > target.count - kXxh128Bytes) throwType(args.env, "no room for a checksum at this offset");
+  if (target.count < kXxh128Bytes || at > target.count - kXxh128Bytes)
+    throwType(args.env, "no room for a checksum at this offset");
   Piece pieces[Arguments::kMax];
   size_t count = 0;
   for (size_t i = 2; i < args.count(); i++) {

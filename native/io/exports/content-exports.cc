@@ -42,7 +42,8 @@ std::shared_ptr<const Described> describedAt(const Arguments& args) {
   const Bytes key = args.bytes(3);
   auto described = std::make_shared<Described>(Described{shapeAt(args), {table.data, table.data + table.count}});
   Chunks& chunks = described->chunks;
-  if (table.count != 0 && table.count != 2 * chunks.count()) throwType(args.env, "the table must have two bytes for each chunk");
+  if (table.count != 0 && table.count != 2 * chunks.count())
+    throwType(args.env, "the table must have two bytes for each chunk");
   if (key.count != 0 && key.count != kChunkKeyBytes) throwType(args.env, "a key has 32 bytes");
   if (table.count != 0) chunks.table = described->table.data();
   chunks.encrypted = key.count != 0;
@@ -62,7 +63,8 @@ template <typename Compute>
 napi_value run(const Arguments& args, Environment& environment, Queue& queue, Compute compute) {
   if (!args.boolean(0)) return number(args.env, compute());
   const auto call = std::make_shared<LentCall>(environment.core);
-  return environment.submit(call, {args.value(2), args.value(4), args.value(5)}, [&] { call->start(queue, std::move(compute)); });
+  return environment.submit(call, {args.value(2), args.value(4), args.value(5)},
+                            [&] { call->start(queue, std::move(compute)); });
 }
 
 struct MessageArguments {
@@ -92,7 +94,9 @@ uint8_t* md5StateOf(const Arguments& args, napi_value value) {
 
 }  // namespace
 
-napi_value md5HasLanes(const Arguments& args, Environment&) { return boolean(args.env, installedMd5Lanes() != nullptr); }
+napi_value md5HasLanes(const Arguments& args, Environment&) {
+  return boolean(args.env, installedMd5Lanes() != nullptr);
+}
 
 napi_value startMd5Of(const Arguments& args, Environment&) {
   startMd5(md5StateOf(args, args.value(0)));
@@ -142,7 +146,8 @@ napi_value compressChunksOf(const Arguments& args, Environment& environment) {
   const auto level = static_cast<int>(args.integer(3, 1, kLevelMax));
   const Bytes content = bytesAt(args, 4, chunks.contentBytes);
   const Bytes work = bytesAt(args, 5, chunks.workBytes());
-  return run(args, environment, *environment.encoders, [=] { return compressChunks(chunks, level, content.data, work.data, table.data); });
+  return run(args, environment, *environment.encoders,
+             [=] { return compressChunks(chunks, level, content.data, work.data, table.data); });
 }
 
 napi_value packChunksOf(const Arguments& args, Environment& environment) {
@@ -150,7 +155,8 @@ napi_value packChunksOf(const Arguments& args, Environment& environment) {
   const Bytes content = bytesAt(args, 4, described->chunks.contentBytes);
   const Bytes work = bytesAt(args, 5, described->chunks.workBytes());
   // This is as quick as computing parity, and must not wait for another blob's slow compression.
-  return run(args, environment, *environment.codec, [=] { return packChunks(described->chunks, content.data, work.data); });
+  return run(args, environment, *environment.codec,
+             [=] { return packChunks(described->chunks, content.data, work.data); });
 }
 
 napi_value decodeChunksOf(const Arguments& args, Environment& environment) {
@@ -159,7 +165,8 @@ napi_value decodeChunksOf(const Arguments& args, Environment& environment) {
   const Bytes out = args.bytes(5);
   const auto skip = static_cast<size_t>(args.integer(6, 0, kContentBytesMax));
   if (skip + out.count > described->chunks.contentBytes) throwType(args.env, "the range extends beyond the chunks");
-  return run(args, environment, *environment.decoders, [=] { return decodeChunks(described->chunks, stored.data, skip, out.data, out.count); });
+  return run(args, environment, *environment.decoders,
+             [=] { return decodeChunks(described->chunks, stored.data, skip, out.data, out.count); });
 }
 
 }  // namespace ostraka

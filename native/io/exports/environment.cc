@@ -20,7 +20,8 @@ std::atomic<int32_t>& Environment::busyWord() {
   return word;
 }
 
-// Pins the module in memory, because abandoned threads may keep running after the last environment would have unloaded it.
+// Pins the module in memory, because abandoned threads may keep running after the last environment would have unloaded
+// it.
 static void pinModule() {
   Dl_info info;
   if (dladdr(reinterpret_cast<void*>(&pinModule), &info) != 0) dlopen(info.dli_fname, RTLD_NOW | RTLD_NODELETE);
@@ -52,7 +53,8 @@ Environment& Environment::create(napi_env env) {
   check(napi_add_async_cleanup_hook(env, teardown, self.get(), &self->hook_));
   self->async_.data = self.get();
   // This fails only if descriptors have run out. The hook above would then close an invalid handle.
-  if (uv_async_init(loop, &self->async_, [](uv_async_t* async) { static_cast<Environment*>(async->data)->deliver(); }) != 0) {
+  if (uv_async_init(loop, &self->async_,
+                    [](uv_async_t* async) { static_cast<Environment*>(async->data)->deliver(); }) != 0) {
     napi_remove_async_cleanup_hook(self->hook_);
     throwType(env, "no descriptor left for the event loop");
   }
@@ -91,7 +93,8 @@ void Environment::teardown(napi_async_cleanup_hook_handle, void* argument) {
   });
 }
 
-// ── Handles ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Handles
+// ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 uint64_t Environment::addDisk() {
   const uint64_t handle = nextHandle_++;
@@ -125,7 +128,8 @@ std::shared_ptr<File> Environment::takeFile(uint64_t handle) {
   return file;
 }
 
-// ── Jobs ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Jobs
+// ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 napi_value Environment::add(Pending pending, const std::vector<napi_value>& lent, Job& job) {
   napi_value promise;
@@ -142,8 +146,8 @@ napi_value Environment::add(Pending pending, const std::vector<napi_value>& lent
   return promise;
 }
 
-napi_value Environment::submit(const std::shared_ptr<Call>& call, const std::vector<napi_value>& lent, const std::function<void()>& begin,
-                               uint64_t disk) {
+napi_value Environment::submit(const std::shared_ptr<Call>& call, const std::vector<napi_value>& lent,
+                               const std::function<void()>& begin, uint64_t disk) {
   napi_value promise = add({nullptr, {}, call, nullptr, disk, false}, lent, *call);
   begin();
   return promise;
@@ -198,7 +202,8 @@ void Environment::deliverOne(const std::shared_ptr<Job>& job) {
     result = resultOf(pending);
   } catch (const Thrown&) {
     napi_value error = nullptr;
-    if (napi_get_and_clear_last_exception(env_, &error) == napi_ok && error != nullptr) napi_reject_deferred(env_, pending.deferred, error);
+    if (napi_get_and_clear_last_exception(env_, &error) == napi_ok && error != nullptr)
+      napi_reject_deferred(env_, pending.deferred, error);
   }
   if (result != nullptr) napi_resolve_deferred(env_, pending.deferred, result);
   // Lent buffers stay referenced while a thread hangs in the job.
@@ -259,7 +264,8 @@ napi_value Environment::outcomeOf(Outcome& outcome, uint64_t disk) {
         break;
       }
       uint8_t* bytes = outcome.bytes.get();
-      check(napi_create_external_buffer(env_, count, bytes, [](napi_env, void* data, void*) { std::free(data); }, nullptr, &result));
+      check(napi_create_external_buffer(
+          env_, count, bytes, [](napi_env, void* data, void*) { std::free(data); }, nullptr, &result));
       outcome.bytes.release();
       break;
     }
@@ -274,8 +280,7 @@ napi_value Environment::outcomeOf(Outcome& outcome, uint64_t disk) {
       check(napi_create_int64(env_, static_cast<int64_t>(handle), &result));
       break;
     }
-    case Outcome::Kind::kNumber:
-      break;
+    case Outcome::Kind::kNumber: break;
   }
   return result;
 }

@@ -1,9 +1,10 @@
-// The state of one JavaScript environment (the main thread or a worker): its handles, its jobs in flight, and the delivery of their
-// results.
+// The state of one JavaScript environment (the main thread or a worker): its handles, its jobs in flight, and the
+// delivery of their results.
 //
-// The engine collects results, and they are delivered in batches: one wake-up of the event loop and one callback scope serve all available
-// results. Microtasks run afterwards, so promises continue as after any other I/O. Jobs in flight keep the event loop alive. At teardown,
-// delivery stops and threads get a moment to end. Threads that hang are abandoned and keep the memory that they need.
+// The engine collects results, and they are delivered in batches: one wake-up of the event loop and one callback scope
+// serve all available results. Microtasks run afterwards, so promises continue as after any other I/O. Jobs in flight
+// keep the event loop alive. At teardown, delivery stops and threads get a moment to end. Threads that hang are
+// abandoned and keep the memory that they need.
 #ifndef OSTRAKA_IO_ENVIRONMENT_H
 #define OSTRAKA_IO_ENVIRONMENT_H
 
@@ -32,8 +33,8 @@ class Environment {
   static Environment& of(napi_env env);
 
   // Starts a job by calling `begin`, and returns its promise. The buffers in `lent` stay referenced while the job runs.
-  napi_value submit(const std::shared_ptr<Call>& call, const std::vector<napi_value>& lent, const std::function<void()>& begin,
-                    uint64_t disk = 0);
+  napi_value submit(const std::shared_ptr<Call>& call, const std::vector<napi_value>& lent,
+                    const std::function<void()>& begin, uint64_t disk = 0);
   napi_value submit(const std::shared_ptr<StripeJob>& job, const std::vector<napi_value>& lent);
 
   // Returns the job with this token if it is still running, or null.

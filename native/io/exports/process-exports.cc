@@ -51,13 +51,15 @@ napi_value unmapSharedMemory(const Arguments& args, Environment& environment) {
   size_t bytes = 0;
   check(napi_is_arraybuffer(args.env, args.value(0), &isBuffer));
   if (isBuffer) check(napi_get_arraybuffer_info(args.env, args.value(0), &address, &bytes));
-  if (!isBuffer || environment.mappings.erase(address) == 0) throwType(args.env, "the buffer was not mapped by mapShared");
+  if (!isBuffer || environment.mappings.erase(address) == 0)
+    throwType(args.env, "the buffer was not mapped by mapShared");
   // Its finalizer unmaps.
   check(napi_detach_arraybuffer(args.env, args.value(0)));
   return undefined(args.env);
 }
 
-// V8 begins to mark, in steps and on its own threads, when so much memory outside of its heap has come since it last did.
+// V8 begins to mark, in steps and on its own threads, when so much memory outside of its heap has come since it last
+// did.
 napi_value beginCollection(const Arguments& args, Environment&) {
   const int64_t bytes = args.integer(0, 1, kSafe);
   int64_t total;
@@ -82,13 +84,14 @@ napi_value measureLoop(const Arguments& args, Environment& environment) {
 
 napi_value loopFigures(const Arguments& args, Environment& environment) {
   const Bytes out = args.bytes(0);
-  if (out.count != sizeof(LoopMeter::Figures)) throwType(args.env, "the buffer does not have the size of the loop figures");
+  if (out.count != sizeof(LoopMeter::Figures))
+    throwType(args.env, "the buffer does not have the size of the loop figures");
   if (environment.loopMeter) std::memcpy(out.data, &environment.loopMeter->figures(), out.count);
   return undefined(args.env);
 }
 
-// Discards the pages that lie entirely within a buffer (madvise(2), MADV_DONTNEED). They stay mapped, so a thread that hung on a disk reads
-// zeros.
+// Discards the pages that lie entirely within a buffer (madvise(2), MADV_DONTNEED). They stay mapped, so a thread that
+// hung on a disk reads zeros.
 napi_value discardPages(const Arguments& args, Environment&) {
   const Bytes bytes = args.bytes(0);
   const auto page = static_cast<uintptr_t>(sysconf(_SC_PAGESIZE));
@@ -156,7 +159,9 @@ napi_value execProgram(const Arguments& args, Environment&) {
   return number(args.env, exec(args.text(0), args.texts(1), args.texts(2), kept));
 }
 
-napi_value newMemoryFile(const Arguments& args, Environment&) { return number(args.env, createMemoryFile(args.text(0))); }
+napi_value newMemoryFile(const Arguments& args, Environment&) {
+  return number(args.env, createMemoryFile(args.text(0)));
+}
 
 napi_value dumpNoCore(const Arguments&, Environment&) {
   forbidCoreDumps();

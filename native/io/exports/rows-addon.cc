@@ -1,5 +1,5 @@
-// The export of the second module, ostraka_rows.node, which is also an SQLite extension (rows/rows.h). src/base/native/native-rows.ts is
-// the typed binding.
+// The export of the second module, ostraka_rows.node, which is also an SQLite extension (rows/rows.h).
+// src/base/native/native-rows.ts is the typed binding.
 #include <cerrno>
 #include <new>
 #include <utility>
@@ -37,6 +37,7 @@ napi_value stageBatch(napi_env env, napi_callback_info info) {
 }  // namespace ostraka
 
 NAPI_MODULE_INIT() {
-  const napi_property_descriptor method = {"stageBatch", nullptr, ostraka::stageBatch, nullptr, nullptr, nullptr, napi_enumerable, nullptr};
+  const napi_property_descriptor method = {"stageBatch", nullptr, ostraka::stageBatch, nullptr,
+                                           nullptr,      nullptr, napi_enumerable,     nullptr};
   return napi_define_properties(env, exports, 1, &method) == napi_ok ? exports : nullptr;
 }

@@ -30,7 +30,8 @@ struct Wait {
 
 thread_local Wait* waiting = nullptr;
 
-// Removes the socket from the event loop at once, so that the caller may close it, and resolves the promise later in this tick.
+// Removes the socket from the event loop at once, so that the caller may close it, and resolves the promise later in
+// this tick.
 void endWait() {
   if (waiting == nullptr) return;
   uv_close(reinterpret_cast<uv_handle_t*>(&std::exchange(waiting, nullptr)->poll), [](uv_handle_t* handle) {
@@ -55,9 +56,13 @@ napi_value listenOnAddress(const Arguments& args, Environment&) {
   return number(args.env, listenOn(args.text(0), static_cast<int>(args.integer(1, 0, 65535)), descriptor(args, 2)));
 }
 
-napi_value adoptListeningSocket(const Arguments& args, Environment&) { return number(args.env, adoptListener(descriptor(args, 0))); }
+napi_value adoptListeningSocket(const Arguments& args, Environment&) {
+  return number(args.env, adoptListener(descriptor(args, 0)));
+}
 
-napi_value acceptConnection(const Arguments& args, Environment&) { return number(args.env, acceptFrom(descriptor(args, 0))); }
+napi_value acceptConnection(const Arguments& args, Environment&) {
+  return number(args.env, acceptFrom(descriptor(args, 0)));
+}
 
 napi_value awaitConnection(const Arguments& args, Environment&) {
   const int fd = descriptor(args, 0);
@@ -103,7 +108,8 @@ napi_value mapMemoryFile(const Arguments& args, Environment&) {
   const auto release = [](napi_env, void* data, void* size) { munmap(data, reinterpret_cast<uintptr_t>(size)); };
   napi_value result;
   void* const size = reinterpret_cast<void*>(static_cast<uintptr_t>(bytes));
-  if (napi_create_external_arraybuffer(args.env, address, static_cast<size_t>(bytes), release, size, &result) != napi_ok) {
+  if (napi_create_external_arraybuffer(args.env, address, static_cast<size_t>(bytes), release, size, &result) !=
+      napi_ok) {
     munmap(address, static_cast<size_t>(bytes));
     throw Thrown();
   }

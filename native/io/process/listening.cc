@@ -52,7 +52,8 @@ int64_t adoptListener(int fd) {
   if (listens == 0) return -EINVAL;
   sockaddr_storage address = {};
   length = sizeof address;
-  if (getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length) != 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0) return -errno;
+  if (getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length) != 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0)
+    return -errno;
   if (address.ss_family == AF_INET) return ntohs(reinterpret_cast<const sockaddr_in&>(address).sin_port);
   if (address.ss_family == AF_INET6) return ntohs(reinterpret_cast<const sockaddr_in6&>(address).sin6_port);
   return 0;

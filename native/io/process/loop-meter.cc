@@ -9,8 +9,8 @@ namespace ostraka {
 
 namespace {
 
-// Reading the thread's CPU time is a system call, too costly for every tick. Up to this much time of earlier ticks may be charged to a
-// stall.
+// Reading the thread's CPU time is a system call, too costly for every tick. Up to this much time of earlier ticks may
+// be charged to a stall.
 constexpr uint64_t kSampleUs = 1000;
 
 uint64_t threadMicroseconds() {
@@ -29,7 +29,8 @@ LoopMeter::LoopMeter(uv_loop_t* loop, uint64_t stallUs) : stallUs_(stallUs) {
 }
 
 LoopMeter::~LoopMeter() {
-  uv_close(reinterpret_cast<uv_handle_t*>(handle_.release()), [](uv_handle_t* handle) { delete reinterpret_cast<uv_prepare_t*>(handle); });
+  uv_close(reinterpret_cast<uv_handle_t*>(handle_.release()),
+           [](uv_handle_t* handle) { delete reinterpret_cast<uv_prepare_t*>(handle); });
 }
 
 void LoopMeter::tickEnded() {

@@ -56,7 +56,8 @@ int64_t sendDatagram(const std::string& path, const std::string& text, int passe
   return status;
 }
 
-// Close-on-exec for everything behind the standard streams. close_range(2) is there since Linux 5.9, its flag since 5.11.
+// Close-on-exec for everything behind the standard streams. close_range(2) is there since Linux 5.9, its flag since
+// 5.11.
 static void closeOthersOnExec() {
 #ifdef SYS_close_range
   constexpr unsigned kCloseRangeCloexec = 4;
@@ -108,8 +109,8 @@ static bool threadHangs() {
   return !hanging.empty();
 }
 
-int64_t exec(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment,
-               const std::vector<int>& kept) {
+int64_t exec(const std::string& program, const std::vector<std::string>& arguments,
+             const std::vector<std::string>& environment, const std::vector<int>& kept) {
   const std::vector<char*> argv = pointers(arguments);
   const std::vector<char*> envp = pointers(environment);
   if (threadHangs()) return -EBUSY;

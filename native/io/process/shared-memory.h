@@ -8,8 +8,8 @@
 
 namespace ostraka {
 
-// Maps the file, creating it with `bytes` zeros if it does not exist. Returns 0 and sets `address`, or returns a negative errno: EPERM if
-// the file is not ours, EINVAL if it is not a regular file of this size.
+// Maps the file, creating it with `bytes` zeros if it does not exist. Returns 0 and sets `address`, or returns a
+// negative errno: EPERM if the file is not ours, EINVAL if it is not a regular file of this size.
 int64_t mapShared(const std::string& path, size_t bytes, void** address);
 void unmapShared(void* address, size_t bytes);
 // True if the directory is on tmpfs.

@@ -73,8 +73,10 @@ bool Batch::addWrites(size_t at, size_t end) {
   if (at == end || bytes[at++] != kVersion || !readVarint(bytes, &at, &count)) return false;
   for (uint32_t i = 0; i < count; i++) {
     uint32_t keyBytes;
-    if (!readVarint(bytes, &at, &keyBytes) || keyBytes == 0 || keyBytes > kKeyBytesMax || keyBytes > end - at) return false;
-    Write write{static_cast<uint32_t>(positions_.size()), static_cast<uint32_t>(at), 0, 0, static_cast<uint16_t>(keyBytes), 0};
+    if (!readVarint(bytes, &at, &keyBytes) || keyBytes == 0 || keyBytes > kKeyBytesMax || keyBytes > end - at)
+      return false;
+    Write write{
+        static_cast<uint32_t>(positions_.size()), static_cast<uint32_t>(at), 0, 0, static_cast<uint16_t>(keyBytes), 0};
     if (i > 0 && keyOf(writes_.back()) >= keyOf(write)) return false;
     const size_t markAt = at += keyBytes;
     if (!readVarint(bytes, &at, &write.mark) || write.mark > end - at + 1) return false;

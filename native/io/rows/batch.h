@@ -1,8 +1,8 @@
-// Computes the net effect of log entries: the last write to each key, in key order. A row that is created and deleted within one batch
-// never reaches a disk.
+// Computes the net effect of log entries: the last write to each key, in key order. A row that is created and deleted
+// within one batch never reaches a disk.
 //
-// The entries are concatenated. Each has a position (f64) and a length (u32), both little endian, followed by a write set in the format of
-// src/metadata/index/README.md. All input is validated.
+// The entries are concatenated. Each has a position (f64) and a length (u32), both little endian, followed by a write
+// set in the format of src/metadata/index/README.md. All input is validated.
 #ifndef OSTRAKA_IO_BATCH_H
 #define OSTRAKA_IO_BATCH_H
 
@@ -25,8 +25,8 @@ class Batch {
     uint32_t checksum;
   };
 
-  // Returns nothing if the entries are malformed or their positions do not ascend. `entries` must outlive the result. Throws
-  // std::bad_alloc.
+  // Returns nothing if the entries are malformed or their positions do not ascend. `entries` must outlive the result.
+  // Throws std::bad_alloc.
   static std::optional<Batch> of(std::string_view entries);
 
   size_t size() const { return writes_.size(); }

@@ -13,15 +13,16 @@
 
 #include "codec/format.h"
 
-// The macros of sqlite3ext.h call SQLite through this variable. A process can hold two copies of SQLite, so `Library` sets it on each entry.
+// The macros of sqlite3ext.h call SQLite through this variable. A process can hold two copies of SQLite, so `Library`
+// sets it on each entry.
 static thread_local const sqlite3_api_routines* sqlite3_api;
 
 namespace ostraka {
 
 namespace {
 
-// A row that shrinks by more than this is deleted and reinserted. SQLite merges pages after a delete but not after a row shrinks, so the
-// page that held a small file's content would otherwise stay empty.
+// A row that shrinks by more than this is deleted and reinserted. SQLite merges pages after a delete but not after a
+// row shrinks, so the page that held a small file's content would otherwise stay empty.
 constexpr int64_t kShorterBytes = 128;
 // SUM_MODULUS of src/metadata/index/sqlite/sqlite-file.ts.
 constexpr uint64_t kSumModulus = uint64_t{1} << 48;
@@ -41,7 +42,8 @@ uint32_t u32Of(sqlite3_value* value) {
   return static_cast<uint32_t>(number);
 }
 
-// The checksum of the row that the running statement has found. A separate query for it would search both trees a second time.
+// The checksum of the row that the running statement has found. A separate query for it would search both trees a
+// second time.
 thread_local std::optional<uint32_t> foundChecksum;
 
 void foundRow(sqlite3_context* context, sqlite3_value** arguments) {
@@ -73,7 +75,9 @@ class Statement {
   }
 
  private:
-  void bind(int at, std::string_view bytes) { check(sqlite3_bind_blob64(statement_, at, bytes.data(), bytes.size(), SQLITE_STATIC)); }
+  void bind(int at, std::string_view bytes) {
+    check(sqlite3_bind_blob64(statement_, at, bytes.data(), bytes.size(), SQLITE_STATIC));
+  }
 
   [[noreturn]] void fail(int status) const { throw Failure{status, sqlite3_errmsg(db_)}; }
 
@@ -88,7 +92,8 @@ class Statement {
 
 class RowWriter {
  public:
-  // OR FAIL: the whole transaction is taken back after any error, so that SQLite need not keep what it takes to undo one statement.
+  // OR FAIL: the whole transaction is taken back after any error, so that SQLite need not keep what it takes to undo
+  // one statement.
   explicit RowWriter(sqlite3* db)
       : insert_(db, "INSERT OR IGNORE INTO kv VALUES (?1, ?2, ?3, ?4)"),
         update_(db, "UPDATE OR FAIL kv SET position = ?2, checksum = ?3, value = ?4 WHERE key = ?1 AND " + kFoundBytes +
@@ -116,7 +121,8 @@ class RowWriter {
  private:
   static inline const std::string kFoundBytes = "found_row(checksum, length(value))";
 
-  // Runs a statement that replaces or deletes the row with this key, and subtracts the old row. Returns false if nothing changed.
+  // Runs a statement that replaces or deletes the row with this key, and subtracts the old row. Returns false if
+  // nothing changed.
   bool takeOut(Statement& statement, const Batch::Row& row) {
     if (!statement.run(row)) return false;
     agree(foundChecksum.has_value());
@@ -238,7 +244,9 @@ void endPacking(sqlite3_context* context) {
 }
 
 void copyDatabase(sqlite3_context* context, sqlite3_value** arguments) {
-  const auto text = [arguments](int index) { return reinterpret_cast<const char*>(sqlite3_value_text(arguments[index])); };
+  const auto text = [arguments](int index) {
+    return reinterpret_cast<const char*>(sqlite3_value_text(arguments[index]));
+  };
   const auto check = [](int status) {
     if (status != SQLITE_OK) throw Failure{status, sqlite3_errstr(status)};
   };
@@ -250,8 +258,8 @@ void copyDatabase(sqlite3_context* context, sqlite3_value** arguments) {
   check(opening);
   check(sqlite3_extended_result_codes(opened, 1));
   check(sqlite3_exec(opened, text(1), nullptr, nullptr, nullptr));
-  const std::unique_ptr<sqlite3_backup, int (*)(sqlite3_backup*)> backup(sqlite3_backup_init(opened, "main", source, "main"),
-                                                                         sqlite3_backup_finish);
+  const std::unique_ptr<sqlite3_backup, int (*)(sqlite3_backup*)> backup(
+      sqlite3_backup_init(opened, "main", source, "main"), sqlite3_backup_finish);
   if (!backup) throw Failure{sqlite3_extended_errcode(opened), sqlite3_errmsg(opened)};
   for (int status; (status = sqlite3_backup_step(backup.get(), sqlite3_value_int(arguments[2]))) != SQLITE_DONE;) {
     check(status);
@@ -278,13 +286,14 @@ class Library {
   static int load(sqlite3* db, const sqlite3_api_routines* api) {
     sqlite3_api = api_ = api;
     constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
-    for (const int status : {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, call<writeRows>, nullptr, nullptr),
-                             sqlite3_create_function(db, "found_row", 2, flags, nullptr, call<foundRow>, nullptr, nullptr),
-                             sqlite3_create_function(db, "staged_through", 1, flags, nullptr, call<stagedThrough>, nullptr, nullptr),
-                             sqlite3_create_function(db, "verified_value", 4, flags, nullptr, call<verifiedValue>, nullptr, nullptr),
-                             sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, call<tallyRow>, end<endTally>),
-                             sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, call<packRow>, end<endPacking>),
-                             sqlite3_create_function(db, "copy_database", 3, flags, nullptr, call<copyDatabase>, nullptr, nullptr)})
+    for (const int status :
+         {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, call<writeRows>, nullptr, nullptr),
+          sqlite3_create_function(db, "found_row", 2, flags, nullptr, call<foundRow>, nullptr, nullptr),
+          sqlite3_create_function(db, "staged_through", 1, flags, nullptr, call<stagedThrough>, nullptr, nullptr),
+          sqlite3_create_function(db, "verified_value", 4, flags, nullptr, call<verifiedValue>, nullptr, nullptr),
+          sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, call<tallyRow>, end<endTally>),
+          sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, call<packRow>, end<endPacking>),
+          sqlite3_create_function(db, "copy_database", 3, flags, nullptr, call<copyDatabase>, nullptr, nullptr)})
       if (status != SQLITE_OK) return status;
     return SQLITE_OK;
   }
@@ -312,11 +321,13 @@ std::optional<Batch>& stagedBatch() {
   return batch;
 }
 
-extern "C" __attribute__((visibility("default"))) int ostraka_plain_init(sqlite3* db, char**, const sqlite3_api_routines* api) {
+extern "C" __attribute__((visibility("default"))) int ostraka_plain_init(sqlite3* db, char**,
+                                                                         const sqlite3_api_routines* api) {
   return Library<false>::load(db, api);
 }
 
-extern "C" __attribute__((visibility("default"))) int ostraka_encrypted_init(sqlite3* db, char**, const sqlite3_api_routines* api) {
+extern "C" __attribute__((visibility("default"))) int ostraka_encrypted_init(sqlite3* db, char**,
+                                                                             const sqlite3_api_routines* api) {
   return Library<true>::load(db, api);
 }
 

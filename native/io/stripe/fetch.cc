@@ -9,7 +9,8 @@ namespace ostraka {
 class FetchJob::RangeTask : public ReadTask {
  public:
   RangeTask(std::shared_ptr<FetchJob> fetch, size_t index, const Read& read)
-      : ReadTask(fetch, fetch->records_[read.record], fetch->shape_.shardBytes, read.from, read.to, read.target, fetch->route),
+      : ReadTask(fetch, fetch->records_[read.record], fetch->shape_.shardBytes, read.from, read.to, read.target,
+                 fetch->route),
         fetch_(*fetch),
         index_(index),
         disk_(*fetch->records_[read.record].file->disk),
@@ -43,8 +44,8 @@ class FetchJob::RebuildTask : public Task {
   FetchJob& fetch_;
 };
 
-FetchJob::FetchJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, size_t offset,
-                   uint8_t* out, size_t outBytes)
+FetchJob::FetchJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape,
+                   std::vector<Record> records, size_t offset, uint8_t* out, size_t outBytes)
     : StripeJob(std::move(core), shape, std::move(records)), codec_(std::move(codec)) {
   statuses.push_back(0);
   recordOf_.fill(-1);
@@ -60,7 +61,8 @@ FetchJob::FetchJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, con
 
 const FetchJob::Read* FetchJob::covering(int shard, size_t from, size_t to) const {
   for (const Read& read : reads_)
-    if (records_[read.record].shard == shard && read.state != State::kBad && read.from <= from && read.to >= to) return &read;
+    if (records_[read.record].shard == shard && read.state != State::kBad && read.from <= from && read.to >= to)
+      return &read;
   return nullptr;
 }
 
@@ -84,7 +86,8 @@ void FetchJob::splitMissing() {
       continue;
     }
     for (size_t from = piece.from; from < piece.to; from += windowBytes)
-      split.push_back({piece.shard, from, std::min(from + windowBytes, piece.to), piece.out + (from - piece.from), false});
+      split.push_back(
+          {piece.shard, from, std::min(from + windowBytes, piece.to), piece.out + (from - piece.from), false});
   }
   pieces_ = std::move(split);
 }
@@ -95,12 +98,17 @@ bool FetchJob::plan(std::vector<size_t>& reads, bool& rebuild) {
     if (piece.done || !usable(piece.shard)) continue;
     const auto record = static_cast<size_t>(recordOf_[static_cast<size_t>(piece.shard)]);
     // Only its own reads write into its part of `out`.
-    const bool arrived = std::any_of(reads_.begin(), reads_.end(), [&](const Read& read) { return read.target == piece.out && read.state == State::kGood; });
-    if (arrived) piece.done = true;
-    else reads.push_back(addRead(record, piece.from, piece.to, piece.out));
+    const bool arrived = std::any_of(reads_.begin(), reads_.end(), [&](const Read& read) {
+      return read.target == piece.out && read.state == State::kGood;
+    });
+    if (arrived)
+      piece.done = true;
+    else
+      reads.push_back(addRead(record, piece.from, piece.to, piece.out));
   }
   splitMissing();
-  const auto missing = std::find_if(pieces_.begin(), pieces_.end(), [this](const Piece& piece) { return !piece.done && !usable(piece.shard); });
+  const auto missing = std::find_if(pieces_.begin(), pieces_.end(),
+                                    [this](const Piece& piece) { return !piece.done && !usable(piece.shard); });
   if (missing == pieces_.end()) return !reads.empty();
 
   windowFrom_ = missing->from;
@@ -110,7 +118,8 @@ bool FetchJob::plan(std::vector<size_t>& reads, bool& rebuild) {
     if (usable(shard) && covering(shard, windowFrom_, windowTo_) != nullptr) sources++;
   for (int shard = 0; shard < shape_.k + shape_.m && sources < shape_.k; shard++) {
     if (!usable(shard) || covering(shard, windowFrom_, windowTo_) != nullptr) continue;
-    reads.push_back(addRead(static_cast<size_t>(recordOf_[static_cast<size_t>(shard)]), windowFrom_, windowTo_, nullptr));
+    reads.push_back(
+        addRead(static_cast<size_t>(recordOf_[static_cast<size_t>(shard)]), windowFrom_, windowTo_, nullptr));
     sources++;
   }
   if (sources < shape_.k) {
@@ -146,7 +155,8 @@ void FetchJob::advance() {
         tasks.emplace_back(records_[read.record].file->disk->fetches, std::move(task));
       }
       if (rebuild) tasks.emplace_back(codec_, std::make_shared<RebuildTask>(self));
-      // The extra count keeps other threads from advancing the job until we are done here, even if every push fails at once.
+      // The extra count keeps other threads from advancing the job until we are done here, even if every push fails at
+      // once.
       outstanding_ = tasks.size() + 1;
       askedMs_ = monotonicMs();
     }
@@ -157,7 +167,8 @@ void FetchJob::advance() {
   complete();
 }
 
-// A job may give up disks that were only busy, and then depend on one that hangs. The wait doubles, so that it also ends if all are slow.
+// A job may give up disks that were only busy, and then depend on one that hangs. The wait doubles, so that it also
+// ends if all are slow.
 bool FetchJob::askAgain(int wanted, const std::array<bool, kShardsMax>& pending) {
   if (monotonicMs() - askedMs_ < askAgainMs_) return false;
   std::vector<size_t> givenUp;
@@ -199,7 +210,8 @@ void FetchJob::readDone(size_t index, int error) {
   if (last) advance();
 }
 
-// Fills the pieces of the window from k shards that cover it. On a codec thread, alone: nothing is outstanding but this.
+// Fills the pieces of the window from k shards that cover it. On a codec thread, alone: nothing is outstanding but
+// this.
 bool FetchJob::rebuildWindow() {
   std::array<const uint8_t*, kShardsMax> sources{};
   std::array<uint8_t*, kShardsMax> targets{};

@@ -1,5 +1,5 @@
-// RemakeJob (see stripe.h): reads and verifies k records, computes the wanted shards and writes them. The bytes never leave the job's
-// memory.
+// RemakeJob (see stripe.h): reads and verifies k records, computes the wanted shards and writes them. The bytes never
+// leave the job's memory.
 #include <fcntl.h>
 
 #include <algorithm>
@@ -9,7 +9,8 @@
 
 namespace ostraka {
 
-// Reads one source into the job's memory. A hung thread may write there later, so the memory is used only if the read succeeded.
+// Reads one source into the job's memory. A hung thread may write there later, so the memory is used only if the read
+// succeeded.
 class RemakeJob::SourceTask : public Task {
  public:
   SourceTask(std::shared_ptr<RemakeJob> job, size_t index) : Task(job), job_(*job), index_(index) {}
@@ -21,7 +22,8 @@ class RemakeJob::SourceTask : public Task {
     const int error = read(wished, scratch.get());
     const bool copied = job_.records_[index_].shard == job_.records_.back().shard && !job_.made_.empty();
     if (error == 0 || !wished.direct() || !copied) return error;
-    // The page cache may have the last good copy. But if the record is not being moved, its damage must be reported instead (I8).
+    // The page cache may have the last good copy. But if the record is not being moved, its damage must be reported
+    // instead (I8).
     Transfer cached(fd, Route::kCached);
     return read(cached, scratch.get());
   }
@@ -49,8 +51,8 @@ class RemakeJob::SourceTask : public Task {
     return 0;
   }
 
-  // Smaller records are left to the kernel, which reads their neighbours ahead. Among larger ones it would read megabytes that are not
-  // wanted, far ahead of the direct reads, and a rotating disk would seek between the two.
+  // Smaller records are left to the kernel, which reads their neighbours ahead. Among larger ones it would read
+  // megabytes that are not wanted, far ahead of the direct reads, and a rotating disk would seek between the two.
   static constexpr size_t kDirectBytesMin = 128 * 1024;
   static constexpr size_t kChunkBytes = 256 * 1024;
   RemakeJob& job_;
@@ -82,7 +84,8 @@ class RemakeJob::TargetTask : public Task {
     const int error = static_cast<int>(-writeAll(record.file->fd, record.offset, parts));
     if (error != 0) return error;
     // Starts the write-back now rather than at the next sync. Only that sync reports whether it succeeded.
-    const int begun = sync_file_range(record.file->fd, record.offset, static_cast<off_t>(kHeaderBytes + shardBytes), SYNC_FILE_RANGE_WRITE);
+    const int begun = sync_file_range(record.file->fd, record.offset, static_cast<off_t>(kHeaderBytes + shardBytes),
+                                      SYNC_FILE_RANGE_WRITE);
     return begun != 0 && (errno == EIO || errno == ENOSPC || errno == EDQUOT) ? errno : 0;
   }
 
@@ -93,8 +96,8 @@ class RemakeJob::TargetTask : public Task {
   const size_t index_;
 };
 
-RemakeJob::RemakeJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> sources,
-                     std::vector<Record> targets)
+RemakeJob::RemakeJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape,
+                     std::vector<Record> sources, std::vector<Record> targets)
     : StripeJob(std::move(core), shape, joined(sources, targets)),
       codec_(std::move(codec)),
       sourceCount_(sources.size()),
@@ -111,7 +114,8 @@ std::vector<Record> RemakeJob::joined(const std::vector<Record>& sources, const 
   return all;
 }
 
-// Called when nothing is outstanding. Sources are tried in the order in which they were given, as many as are still needed.
+// Called when nothing is outstanding. Sources are tried in the order in which they were given, as many as are still
+// needed.
 void RemakeJob::advance() {
   auto self = std::static_pointer_cast<RemakeJob>(shared_from_this());
   for (;;) {
@@ -139,7 +143,8 @@ void RemakeJob::advance() {
       codec_->push(std::make_shared<CodeTask>(self), true);
       return;
     }
-    for (const size_t index : reads) records_[index].file->disk->transfers->push(std::make_shared<SourceTask>(self, index));
+    for (const size_t index : reads)
+      records_[index].file->disk->transfers->push(std::make_shared<SourceTask>(self, index));
     std::lock_guard<std::mutex> lock(mutex_);
     if (--outstanding_ > 0) return;
   }
@@ -177,12 +182,15 @@ void RemakeJob::computed(int error) {
     complete();
     return;
   }
-  // What was computed from has served; what is written as it is stays. Memory of reads that were given up belongs to their threads.
+  // What was computed from has served; what is written as it is stays. Memory of reads that were given up belongs to
+  // their threads.
   for (size_t i = 0; i < sourceCount_; i++)
-    if (states_[i] == State::kGood && outputs_[static_cast<size_t>(records_[i].shard)] != sources_[i].get()) sources_[i] = Memory();
+    if (states_[i] == State::kGood && outputs_[static_cast<size_t>(records_[i].shard)] != sources_[i].get())
+      sources_[i] = Memory();
   outstanding_ = made_.size() + 1;
   auto self = std::static_pointer_cast<RemakeJob>(shared_from_this());
-  for (size_t i = sourceCount_; i < records_.size(); i++) records_[i].file->disk->transfers->push(std::make_shared<TargetTask>(self, i));
+  for (size_t i = sourceCount_; i < records_.size(); i++)
+    records_[i].file->disk->transfers->push(std::make_shared<TargetTask>(self, i));
   targetDone(records_.size(), 0);
 }
 

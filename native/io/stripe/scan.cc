@@ -9,7 +9,8 @@
 
 namespace ostraka {
 
-int64_t scanRange(int fd, int64_t offset, size_t bytes, const uint8_t* identity, std::vector<uint8_t>* prefixes, std::vector<uint32_t>* digests) {
+int64_t scanRange(int fd, int64_t offset, size_t bytes, const uint8_t* identity, std::vector<uint8_t>* prefixes,
+                  std::vector<uint32_t>* digests) {
   const Memory memory(bytes);
   const int64_t got = Transfer(fd, Route::kDirect).read(offset, memory.get(), bytes);
   if (got < 0) return got;
@@ -21,8 +22,11 @@ int64_t scanRange(int fd, int64_t offset, size_t bytes, const uint8_t* identity,
       at += kHeaderBytes;
       continue;
     }
-    const uint64_t place = getU32(header + kPrefixOffsetAt) | static_cast<uint64_t>(getU32(header + kPrefixOffsetAt + 4)) << 32;
-    if (std::memcmp(header + kPrefixIdentityAt, identity, kIdentityBytes) != 0 || place != static_cast<uint64_t>(offset) + at) break;
+    const uint64_t place =
+        getU32(header + kPrefixOffsetAt) | static_cast<uint64_t>(getU32(header + kPrefixOffsetAt + 4)) << 32;
+    if (std::memcmp(header + kPrefixIdentityAt, identity, kIdentityBytes) != 0 ||
+        place != static_cast<uint64_t>(offset) + at)
+      break;
     if (std::memcmp(header, kFreedMagic, kFreedMagicBytes) == 0) {
       const size_t freedBytes = getU32(header + kFreedBytesAt);
       if (freedBytes == 0 || freedBytes % kShardAlignBytes != 0 || freedBytes > count - at) break;
@@ -31,7 +35,9 @@ int64_t scanRange(int fd, int64_t offset, size_t bytes, const uint8_t* identity,
       continue;
     }
     const size_t shardBytes = getU32(header + kPrefixShardBytesAt);
-    if (std::memcmp(header, kRecordMagic, kRecordMagicBytes) != 0 || shardBytes == 0 || shardBytes % kShardAlignBytes != 0 || shardBytes > kShardBytesMax) break;
+    if (std::memcmp(header, kRecordMagic, kRecordMagicBytes) != 0 || shardBytes == 0 ||
+        shardBytes % kShardAlignBytes != 0 || shardBytes > kShardBytesMax)
+      break;
     if (shardBytes > count - at - kHeaderBytes) break;
     if (getU32(header + kHeaderCrcAt) != crc32c(header, kHeaderCrcAt, 0)) break;
     if (!framesMatch(header, header + kHeaderBytes, 0, shardBytes, getU32(header + kPrefixSeedAt))) break;

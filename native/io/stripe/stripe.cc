@@ -10,7 +10,8 @@
 
 namespace ostraka {
 
-// ── Reading one record ──────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Reading one record
+// ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 int ReadTask::run(Scratch& scratch) {
   const int fd = record_.file->fd;
@@ -22,7 +23,8 @@ int ReadTask::run(Scratch& scratch) {
   if (header == nullptr) return ENOMEM;
   uint8_t* const chunk = header + kHeaderBytes;
   const size_t chunkBytes = (bounces ? BounceBuffer::kBytes : Scratch::kBytes) - kHeaderBytes;
-  static_assert(BounceBuffer::kBytes % kFrameBytes == kHeaderBytes && Scratch::kBytes % kFrameBytes == kHeaderBytes, "a chunk holds whole frames");
+  static_assert(BounceBuffer::kBytes % kFrameBytes == kHeaderBytes && Scratch::kBytes % kFrameBytes == kHeaderBytes,
+                "a chunk holds whole frames");
 
   const int64_t content = record_.offset + static_cast<int64_t>(kHeaderBytes);
   const size_t first = from_ / kFrameBytes * kFrameBytes;
@@ -39,9 +41,11 @@ int ReadTask::run(Scratch& scratch) {
       const int64_t got = transfer.read(record_.offset, header, kHeaderBytes);
       if (got != static_cast<int64_t>(kHeaderBytes)) return got < 0 ? static_cast<int>(-got) : ENODATA;
     }
-    const int64_t got = transfer.read(content + static_cast<int64_t>(at) - static_cast<int64_t>(before), chunk - before, count + before);
+    const int64_t got = transfer.read(content + static_cast<int64_t>(at) - static_cast<int64_t>(before), chunk - before,
+                                      count + before);
     if (got != static_cast<int64_t>(count + before)) return got < 0 ? static_cast<int>(-got) : ENODATA;
-    if (at == first && !(headerMatches(header, record_.prefix.data()) && record_.digestMatches(header, shardBytes_))) return EBADMSG;
+    if (at == first && !(headerMatches(header, record_.prefix.data()) && record_.digestMatches(header, shardBytes_)))
+      return EBADMSG;
     if (!framesMatch(header, chunk, at, count, record_.seed)) return EBADMSG;
     if (target_ != nullptr) {
       const size_t copyFrom = std::max(at, from_);
@@ -55,7 +59,8 @@ int ReadTask::run(Scratch& scratch) {
   return 0;
 }
 
-// ── Store ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Store
+// ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 class StoreJob::WriteTask : public Task {
  public:
@@ -110,13 +115,16 @@ class StoreJob::DigestTask : public Task {
     const Claim claim(*this);
     if (!claim) return ETIMEDOUT;
     for (size_t shard = 0; shard < store_.seeds_.size(); shard++)
-      if (!store_.digests_[shard]) store_.digests_[shard] = shardDigest(store_.shards_[shard], store_.shape_.shardBytes, store_.seeds_[shard]);
+      if (!store_.digests_[shard])
+        store_.digests_[shard] = shardDigest(store_.shards_[shard], store_.shape_.shardBytes, store_.seeds_[shard]);
     return 0;
   }
 
   void finished(int error) override {
-    if (error == 0) store_.completeWithDigests();
-    else store_.complete();
+    if (error == 0)
+      store_.completeWithDigests();
+    else
+      store_.complete();
   }
 
  private:
@@ -134,7 +142,8 @@ class StoreJob::EncodeTask : public Task {
     store_.parity_ = Memory(static_cast<size_t>(shape.m) * shape.shardBytes);
     for (const Record& record : store_.records_)
       if (record.shard >= shape.k) outputs[record.shard - shape.k] = parityOf(record.shard);
-    for (int shard = shape.k; shard < static_cast<int>(store_.seeds_.size()); shard++) outputs[shard - shape.k] = parityOf(shard);
+    for (int shard = shape.k; shard < static_cast<int>(store_.seeds_.size()); shard++)
+      outputs[shard - shape.k] = parityOf(shard);
     const Claim claim(*this);
     if (!claim) return ETIMEDOUT;
     Code::get(shape.k, shape.m).encode(shape.shardBytes, store_.shards_.data(), outputs.data());
@@ -144,24 +153,29 @@ class StoreJob::EncodeTask : public Task {
   void finished(int error) override {
     const int k = store_.shape_.k;
     store_.encoded_ = error == 0;
-    for (int shard = k; error == 0 && shard < k + store_.shape_.m; shard++) store_.shards_[shard] = {parityOf(shard), store_.shape_.shardBytes};
+    for (int shard = k; error == 0 && shard < k + store_.shape_.m; shard++)
+      store_.shards_[shard] = {parityOf(shard), store_.shape_.shardBytes};
     for (size_t i = 0; i < store_.records_.size(); i++) {
       const int shard = store_.records_[i].shard;
       if (shard < k) continue;
-      if (error != 0) store_.recordDone(i, error);
-      else store_.push(i);
+      if (error != 0)
+        store_.recordDone(i, error);
+      else
+        store_.push(i);
     }
     store_.stepDone();
   }
 
  private:
-  uint8_t* parityOf(int shard) const { return store_.parity_.get() + static_cast<size_t>(shard - store_.shape_.k) * store_.shape_.shardBytes; }
+  uint8_t* parityOf(int shard) const {
+    return store_.parity_.get() + static_cast<size_t>(shard - store_.shape_.k) * store_.shape_.shardBytes;
+  }
 
   StoreJob& store_;
 };
 
-StoreJob::StoreJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records,
-                   const uint8_t* data, size_t dataBytes, std::vector<uint32_t> seeds)
+StoreJob::StoreJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape,
+                   std::vector<Record> records, const uint8_t* data, size_t dataBytes, std::vector<uint32_t> seeds)
     : StripeJob(std::move(core), shape, std::move(records)),
       codec_(std::move(codec)),
       seeds_(std::move(seeds)),
@@ -184,8 +198,10 @@ void StoreJob::push(size_t record) {
     givenUp = (givenUp_ >> records_[record].shard & 1) != 0;
     late_ |= 1u << records_[record].shard;
   }
-  if (givenUp) task->finish(ETIME);
-  else records_[record].file->disk->transfers->push(std::move(task));
+  if (givenUp)
+    task->finish(ETIME);
+  else
+    records_[record].file->disk->transfers->push(std::move(task));
 }
 
 void StoreJob::giveUp(uint32_t shards) {
@@ -222,9 +238,13 @@ void StoreJob::recordDone(size_t record, int error) {
 
 void StoreJob::stepDone() {
   if (outstanding_.fetch_sub(1) != 1) return;
-  if (seeds_.empty() || !encoded_) complete();
-  else if (std::all_of(digests_.begin(), digests_.begin() + seeds_.size(), [](const auto& digest) { return digest.has_value(); })) completeWithDigests();
-  else codec_->push(std::make_shared<DigestTask>(std::static_pointer_cast<StoreJob>(shared_from_this())), true);
+  if (seeds_.empty() || !encoded_)
+    complete();
+  else if (std::all_of(digests_.begin(), digests_.begin() + seeds_.size(),
+                       [](const auto& digest) { return digest.has_value(); }))
+    completeWithDigests();
+  else
+    codec_->push(std::make_shared<DigestTask>(std::static_pointer_cast<StoreJob>(shared_from_this())), true);
 }
 
 void StoreJob::completeWithDigests() {
@@ -232,12 +252,14 @@ void StoreJob::completeWithDigests() {
   complete();
 }
 
-// ── Verify ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── Verify
+// ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 class VerifyJob::WholeTask : public ReadTask {
  public:
   WholeTask(std::shared_ptr<VerifyJob> owner, size_t index)
-      : ReadTask(owner, owner->records_[index], owner->shape_.shardBytes, 0, owner->shape_.shardBytes, nullptr, Route::kDirect),
+      : ReadTask(owner, owner->records_[index], owner->shape_.shardBytes, 0, owner->shape_.shardBytes, nullptr,
+                 Route::kDirect),
         owner_(*owner),
         index_(index) {}
   void finished(int error) override { owner_.recordDone(index_, error); }
@@ -250,7 +272,8 @@ class VerifyJob::WholeTask : public ReadTask {
 void VerifyJob::start() {
   outstanding_ = records_.size() + 1;
   auto self = std::static_pointer_cast<VerifyJob>(shared_from_this());
-  for (size_t i = 0; i < records_.size(); i++) records_[i].file->disk->transfers->push(std::make_shared<WholeTask>(self, i));
+  for (size_t i = 0; i < records_.size(); i++)
+    records_[i].file->disk->transfers->push(std::make_shared<WholeTask>(self, i));
   if (outstanding_.fetch_sub(1) == 1) complete();
 }
 

@@ -1,8 +1,10 @@
-// Jobs that store, fetch, remake, verify or compare the shard records of one blob, on many disks at once. codec/format.h has the format.
+// Jobs that store, fetch, remake, verify or compare the shard records of one blob, on many disks at once.
+// codec/format.h has the format.
 //
-// Tasks hold a claim (`Task::Claim`) while they checksum or encode the submitter's memory (`data`) and whenever they write to it (`out`).
-// Only the kernel reads it without a claim, while writing it to disk. Disks read into their threads' own memory, and only verified bytes
-// are copied out. A hung disk that responds later therefore cannot overwrite memory that the submitter has reused.
+// Tasks hold a claim (`Task::Claim`) while they checksum or encode the submitter's memory (`data`) and whenever they
+// write to it (`out`). Only the kernel reads it without a claim, while writing it to disk. Disks read into their
+// threads' own memory, and only verified bytes are copied out. A hung disk that responds later therefore cannot
+// overwrite memory that the submitter has reused.
 #ifndef OSTRAKA_IO_STRIPE_H
 #define OSTRAKA_IO_STRIPE_H
 
@@ -35,18 +37,28 @@ struct Record {
   int64_t offset;
   uint32_t seed;
   std::array<uint8_t, kPrefixBytes> prefix;
-  // The digest that the index has for the shard. A record with another one fails with EBADMSG when it is read, and with EILSEQ before it is written.
+  // The digest that the index has for the shard. A record with another one fails with EBADMSG when it is read, and with
+  // EILSEQ before it is written.
   std::optional<uint32_t> digest = std::nullopt;
 
-  bool digestMatches(const uint8_t* header, size_t shardBytes) const { return !digest || *digest == headerDigest(header, shardBytes); }
+  bool digestMatches(const uint8_t* header, size_t shardBytes) const {
+    return !digest || *digest == headerDigest(header, shardBytes);
+  }
 };
 
-// Reads bytes from…to of a shard and verifies the header and the frames. Copies the bytes to `target` unless it is null. Returns 0 or an
-// errno.
+// Reads bytes from…to of a shard and verifies the header and the frames. Copies the bytes to `target` unless it is
+// null. Returns 0 or an errno.
 class ReadTask : public Task {
  public:
-  ReadTask(std::shared_ptr<Job> job, const Record& record, size_t shardBytes, size_t from, size_t to, uint8_t* target, Route route)
-      : Task(std::move(job)), record_(record), shardBytes_(shardBytes), from_(from), to_(to), target_(target), route_(route) {}
+  ReadTask(std::shared_ptr<Job> job, const Record& record, size_t shardBytes, size_t from, size_t to, uint8_t* target,
+           Route route)
+      : Task(std::move(job)),
+        record_(record),
+        shardBytes_(shardBytes),
+        from_(from),
+        to_(to),
+        target_(target),
+        route_(route) {}
   int run(Scratch& scratch) override;
 
  private:
@@ -84,13 +96,13 @@ class StripeJob : public Job {
   std::vector<int32_t> statuses;
 };
 
-// Encodes and writes a blob. Data shards go to their disks at once, straight from `data`; parity follows from a codec thread. If `seeds`
-// has the seeds of all k+m shards, the digests of all shards follow the statuses, including shards that have no record or whose write
-// failed. The digests are omitted only if the parity could not be computed.
+// Encodes and writes a blob. Data shards go to their disks at once, straight from `data`; parity follows from a codec
+// thread. If `seeds` has the seeds of all k+m shards, the digests of all shards follow the statuses, including shards
+// that have no record or whose write failed. The digests are omitted only if the parity could not be computed.
 class StoreJob : public StripeJob {
  public:
-  StoreJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, const uint8_t* data,
-           size_t dataBytes, std::vector<uint32_t> seeds = {});
+  StoreJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records,
+           const uint8_t* data, size_t dataBytes, std::vector<uint32_t> seeds = {});
   void start() override;
   uint32_t late() override { return late_.load(); }
   // A write that has already started continues, although the submitter may by then have reused its memory.
@@ -120,20 +132,22 @@ class StoreJob : public StripeJob {
   uint32_t givenUp_ = 0;
 };
 
-// Reads a range of a blob's content, in rounds. It first reads the wanted data shards. For each failure it reads enough of the other shards
-// and rebuilds the data, until the range is complete or too few records are left. It rebuilds one window at a time to bound its memory.
+// Reads a range of a blob's content, in rounds. It first reads the wanted data shards. For each failure it reads enough
+// of the other shards and rebuilds the data, until the range is complete or too few records are left. It rebuilds one
+// window at a time to bound its memory.
 class FetchJob : public StripeJob {
  public:
   // How much of each of the k shards one rebuild holds in memory.
   static constexpr size_t kWindowBytes = 512 * 1024;
-  // Direct reads get no read-ahead, so their window is larger. Few of them rebuild, and those mostly have the other data shards in `out`.
+  // Direct reads get no read-ahead, so their window is larger. Few of them rebuild, and those mostly have the other
+  // data shards in `out`.
   static constexpr size_t kDirectWindowBytes = BounceBuffer::kBytes - kHeaderBytes;
 
-  FetchJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, size_t offset,
-           uint8_t* out, size_t outBytes);
+  FetchJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records,
+           size_t offset, uint8_t* out, size_t outBytes);
   void start() override { advance(); }
-  // Fails the running reads with ETIME, provided that k other shards are left. After a second, those that it has failed earlier
-  // count too, and are read again. Whatever their threads read later is discarded.
+  // Fails the running reads with ETIME, provided that k other shards are left. After a second, those that it has failed
+  // earlier count too, and are read again. Whatever their threads read later is discarded.
   void hedge() override;
 
  private:
@@ -185,9 +199,10 @@ class FetchJob : public StripeJob {
   int64_t askAgainMs_ = 1000;
 };
 
-// Makes new records from existing ones. It reads k sources in the given order, moving on to the next if one is bad. It then computes the
-// targets' shards, writes them and starts their write-back. A target whose shard was read is simply copied. The statuses are those of the
-// sources, those of the targets, and an overall status: 0, or EIO if fewer than k sources were good, in which case nothing was written.
+// Makes new records from existing ones. It reads k sources in the given order, moving on to the next if one is bad. It
+// then computes the targets' shards, writes them and starts their write-back. A target whose shard was read is simply
+// copied. The statuses are those of the sources, those of the targets, and an overall status: 0, or EIO if fewer than k
+// sources were good, in which case nothing was written.
 class RemakeJob : public StripeJob {
  public:
   RemakeJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> sources,
@@ -231,9 +246,9 @@ class VerifyJob : public StripeJob {
   std::atomic<size_t> outstanding_{0};
 };
 
-// Reads every record in full, computes all k+m shards from the first k good ones in the given order, and compares the others with them. The
-// results are, in order: a status for each record; an overall status (EIO if fewer than k are good); flags for each record; 1 if the data
-// is patterned; and the k+m digests of the computed shards.
+// Reads every record in full, computes all k+m shards from the first k good ones in the given order, and compares the
+// others with them. The results are, in order: a status for each record; an overall status (EIO if fewer than k are
+// good); flags for each record; 1 if the data is patterned; and the k+m digests of the computed shards.
 class CompareJob : public StripeJob {
  public:
   // The flags, as in src/data/disk/device/native-stripe.ts. src/data/disk/device/stripe.ts describes them.
@@ -242,7 +257,8 @@ class CompareJob : public StripeJob {
   // VARIED_BYTE_VALUES_MIN
   static constexpr size_t kVariedValuesMin = 8;
 
-  CompareJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, std::vector<uint32_t> seeds);
+  CompareJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records,
+             std::vector<uint32_t> seeds);
   void start() override;
 
  private:

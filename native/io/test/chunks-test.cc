@@ -1,4 +1,5 @@
-// Compression and encryption of chunks: round trips, damaged input, and calls on several threads. Every buffer has exactly its size.
+// Compression and encryption of chunks: round trips, damaged input, and calls on several threads. Every buffer has
+// exactly its size.
 #include "content/chunks.h"
 
 #include <algorithm>
@@ -26,7 +27,8 @@ struct Blob {
     chunks.first = random() % 1000;
     for (uint8_t& byte : chunks.key) byte = static_cast<uint8_t>(random());
     const size_t run = 1 + random() % (2 * chunks.chunkBytes);
-    for (size_t at = 0; at < chunks.contentBytes; at++) content.push_back(static_cast<uint8_t>(at / run % 3 == 1 ? random() : 'a' + random() % 4));
+    for (size_t at = 0; at < chunks.contentBytes; at++)
+      content.push_back(static_cast<uint8_t>(at / run % 3 == 1 ? random() : 'a' + random() % 4));
     Bytes work(chunks.workBytes());
     if (compressed) {
       table.resize(2 * chunks.count());
@@ -66,12 +68,14 @@ void damage() {
     const Blob blob(random, round % 3 != 0, round % 3 != 1);
     for (int flip = 0; flip < 20; flip++) {
       const size_t chunk = random() % blob.chunks.count();
-      size_t at = random() % (flip % 2 == 0 ? blob.chunks.storedOf(chunk) : std::min<size_t>(blob.chunks.storedOf(chunk), 12));
+      size_t at =
+          random() % (flip % 2 == 0 ? blob.chunks.storedOf(chunk) : std::min<size_t>(blob.chunks.storedOf(chunk), 12));
       for (size_t before = 0; before < chunk; before++) at += blob.chunks.storedOf(before);
       Bytes damaged = blob.stored;
       damaged[at] ^= static_cast<uint8_t>(1 + random() % 255);
       const int64_t good = blob.goodChunks(blob.chunks, damaged);
-      REQUIRE(good == static_cast<int64_t>(chunk) || (!blob.chunks.encrypted && good == static_cast<int64_t>(blob.chunks.count())));
+      REQUIRE(good == static_cast<int64_t>(chunk) ||
+              (!blob.chunks.encrypted && good == static_cast<int64_t>(blob.chunks.count())));
     }
     if (!blob.chunks.encrypted) continue;
     Chunks moved = blob.chunks, foreign = blob.chunks, rekeyed = blob.chunks;

@@ -95,7 +95,8 @@ class Claimable : public Task {
   void finished(int) override {}
 };
 
-// A queue that is given up while its thread takes a task and has not begun with it: that counts as hung until the thread is back.
+// A queue that is given up while its thread takes a task and has not begun with it: that counts as hung until the
+// thread is back.
 static void taking() {
   Submitter submitter;
   auto queue = std::make_shared<Queue>(submitter.core, 1);

@@ -1,4 +1,5 @@
-// MD5 of interleaved streams: without lanes, with lanes that libcrypto imitates, with failing ones, and with ISA-L crypto if it is installed.
+// MD5 of interleaved streams: without lanes, with lanes that libcrypto imitates, with failing ones, and with ISA-L
+// crypto if it is installed.
 #include "content/md5.h"
 
 #define OPENSSL_SUPPRESS_DEPRECATED
@@ -72,7 +73,8 @@ void longStreams() {
   updateMd5({{states[0], data.data(), data.size()}}, nullptr);
   updateMd5({{states[1], data.data(), data.size()}, {states[2], data.data(), data.size()}}, imitated);
   for (int i = 0; i < 3; i++) finishMd5(states[i], digests[i]);
-  REQUIRE(std::memcmp(digests[0], digests[1], kMd5DigestBytes) == 0 && std::memcmp(digests[0], digests[2], kMd5DigestBytes) == 0);
+  REQUIRE(std::memcmp(digests[0], digests[1], kMd5DigestBytes) == 0 &&
+          std::memcmp(digests[0], digests[2], kMd5DigestBytes) == 0);
 }
 
 }  // namespace
@@ -84,6 +86,8 @@ void md5() {
   interleaved(failing);
   longStreams();
   REQUIRE(checkMd5Lanes(imitated) && !checkMd5Lanes(wrongInLastLane) && !checkMd5Lanes(failing));
-  if (installedMd5Lanes() == nullptr) std::printf("native/io: ISA-L crypto is not installed, so it is not tested\n");
-  else interleaved(installedMd5Lanes());
+  if (installedMd5Lanes() == nullptr)
+    std::printf("native/io: ISA-L crypto is not installed, so it is not tested\n");
+  else
+    interleaved(installedMd5Lanes());
 }

@@ -1,5 +1,5 @@
-// Tests of the plain C++ behind the module, made to be run under sanitizers (run.sh): bounds, lifetimes and races rather than results, which the
-// TypeScript tests look at. The one argument is an empty directory.
+// Tests of the plain C++ behind the module, made to be run under sanitizers (run.sh): bounds, lifetimes and races
+// rather than results, which the TypeScript tests look at. The one argument is an empty directory.
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -79,13 +79,16 @@ static void codes() {
       for (int i = 0; i < k + m; i++) {
         shards.emplace_back(bytes);
         shards.back().fill();
-        if (i < k) sources[i] = shards.back().bytes.get();
-        else targets[i] = shards.back().bytes.get();
+        if (i < k)
+          sources[i] = shards.back().bytes.get();
+        else
+          targets[i] = shards.back().bytes.get();
       }
       REQUIRE(Code::get(k, m).rebuild(bytes, sources, targets));
       if (m == 0) continue;
       Exact first(bytes);
-      for (int i = 0; i < k + m; i++) sources[i] = i == 0 ? nullptr : shards[static_cast<size_t>(i)].bytes.get(), targets[i] = nullptr;
+      for (int i = 0; i < k + m; i++)
+        sources[i] = i == 0 ? nullptr : shards[static_cast<size_t>(i)].bytes.get(), targets[i] = nullptr;
       targets[0] = first.bytes.get();
       REQUIRE(Code::get(k, m).rebuild(bytes, sources, targets));
       REQUIRE(std::memcmp(first.bytes.get(), shards[0].bytes.get(), bytes) == 0);
@@ -101,8 +104,8 @@ static void failedSyncedWrite() {
   pool.disks[1]->writeThrough.noteRead(1, 0, INT64_MAX / 2);
   Exact data(kFrameBytes);
   data.fill();
-  auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, Shape{1, 1, kFrameBytes}, pool.records(range(2), INT64_MAX - 4095),
-                                          data.bytes.get(), data.count);
+  auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, Shape{1, 1, kFrameBytes},
+                                          pool.records(range(2), INT64_MAX - 4095), data.bytes.get(), data.count);
   store->route = Route::kDirect;
   submitter.run(store);
   REQUIRE(store->statuses[0] != 0 && store->statuses[1] != 0);
@@ -118,7 +121,8 @@ static void stripes() {
     const Shape shape{4, 2, shardBytes};
     Exact data(4 * shardBytes - below(shardBytes));
     data.fill();
-    auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset), data.bytes.get(), data.count);
+    auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset),
+                                            data.bytes.get(), data.count);
     // Its parity can go that way, its data cannot.
     store->route = Route::kDirect;
     submitter.run(store);
@@ -130,7 +134,8 @@ static void stripes() {
         if (i != lost && i != alsoLost) shards.push_back(static_cast<int>(i));
       const size_t from = below(data.count);
       Exact out(below(data.count - from) + 1);
-      auto fetch = std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records(shards, offset), from, out.bytes.get(), out.count);
+      auto fetch = std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records(shards, offset),
+                                              from, out.bytes.get(), out.count);
       fetch->route = round % 2 == 0 ? Route::kDirect : Route::kCached;
       submitter.run(fetch);
       for (int32_t status : fetch->statuses) REQUIRE(status == 0);
@@ -147,11 +152,13 @@ static void stripes() {
     byte ^= 1;
     REQUIRE(pwrite(pool.files[1]->fd, &byte, 1, at) == 1);
     Exact out(data.count);
-    auto fetch = std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset), 0, out.bytes.get(), out.count);
+    auto fetch = std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset), 0,
+                                            out.bytes.get(), out.count);
     submitter.run(fetch);
     REQUIRE(fetch->statuses[0] == EBADMSG && fetch->statuses[1] == EBADMSG && fetch->statuses.back() == 0);
     REQUIRE(std::memcmp(out.bytes.get(), data.bytes.get(), data.count) == 0);
-    auto few = std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records({0, 1, 2, 3, 4}, offset), 0, out.bytes.get(), out.count);
+    auto few = std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records({0, 1, 2, 3, 4}, offset),
+                                          0, out.bytes.get(), out.count);
     submitter.run(few);
     REQUIRE(few->statuses.back() == EIO);
     auto verify = std::make_shared<VerifyJob>(submitter.core, shape, pool.records(range(6), offset));
@@ -166,21 +173,25 @@ static void remakes() {
   Submitter submitter;
   Pool pool(submitter, 6, "remake");
   int64_t offset = 0;
-  for (const size_t shardBytes : {kShardAlignBytes, kFrameBytes, 3 * kFrameBytes + 4096, (size_t{1} << 20) + kFrameBytes}) {
+  for (const size_t shardBytes :
+       {kShardAlignBytes, kFrameBytes, 3 * kFrameBytes + 4096, (size_t{1} << 20) + kFrameBytes}) {
     const Shape shape{4, 2, shardBytes};
     const auto recordBytes = static_cast<int64_t>(kHeaderBytes + shardBytes);
     Exact data(4 * shardBytes - below(shardBytes));
     data.fill();
-    submitter.run(std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset), data.bytes.get(), data.count));
+    submitter.run(std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset),
+                                             data.bytes.get(), data.count));
     const auto remake = [&](const Shape& of, std::vector<Record> sources, std::vector<Record> targets) {
-      auto job = std::make_shared<RemakeJob>(submitter.core, submitter.codec, of, std::move(sources), std::move(targets));
+      auto job =
+          std::make_shared<RemakeJob>(submitter.core, submitter.codec, of, std::move(sources), std::move(targets));
       submitter.run(job);
       return job->statuses;
     };
     const auto same = [&](int shard, int64_t one, int64_t other) {
       Exact a(static_cast<size_t>(recordBytes)), b(static_cast<size_t>(recordBytes));
       const int fd = pool.files[static_cast<size_t>(shard)]->fd;
-      REQUIRE(pread(fd, a.bytes.get(), a.count, one) == recordBytes && pread(fd, b.bytes.get(), b.count, other) == recordBytes);
+      REQUIRE(pread(fd, a.bytes.get(), a.count, one) == recordBytes &&
+              pread(fd, b.bytes.get(), b.count, other) == recordBytes);
       return std::memcmp(a.bytes.get(), b.bytes.get(), a.count) == 0;
     };
     const int64_t elsewhere = offset + recordBytes;
@@ -188,7 +199,8 @@ static void remakes() {
       std::vector<int> rest;
       for (int shard : range(6))
         if (std::count(lost.begin(), lost.end(), shard) == 0) rest.push_back(shard);
-      for (const int32_t status : remake(shape, pool.records(rest, offset), pool.records(lost, elsewhere))) REQUIRE(status == 0);
+      for (const int32_t status : remake(shape, pool.records(rest, offset), pool.records(lost, elsewhere)))
+        REQUIRE(status == 0);
       for (int shard : lost) REQUIRE(same(shard, offset, elsewhere));
     }
     // A source that is bad is gone around, one more is one too many; nothing is written then.
@@ -238,7 +250,8 @@ static void scans() {
     putU32(prefix + kPrefixSeedAt, 99);
     fillHeader(header.bytes.get(), prefix, {shard.bytes.get(), shardBytes}, shardBytes, 99);
     REQUIRE(pwrite(fd, header.bytes.get(), kHeaderBytes, end) == static_cast<ssize_t>(kHeaderBytes));
-    REQUIRE(pwrite(fd, shard.bytes.get(), shardBytes, end + static_cast<int64_t>(kHeaderBytes)) == static_cast<ssize_t>(shardBytes));
+    REQUIRE(pwrite(fd, shard.bytes.get(), shardBytes, end + static_cast<int64_t>(kHeaderBytes)) ==
+            static_cast<ssize_t>(shardBytes));
     places.push_back(end);
     sizes.push_back(shardBytes);
     end += static_cast<int64_t>(kHeaderBytes + shardBytes + 4096 * below(3));
@@ -288,7 +301,8 @@ static void scans() {
   close(fd);
 }
 
-// A task that hangs: given up from outside, it must find everything it touches alive when it comes back, and nobody must hear of it.
+// A task that hangs: given up from outside, it must find everything it touches alive when it comes back, and nobody
+// must hear of it.
 static void hanging() {
   Submitter submitter;
   int pipes[2];
@@ -310,7 +324,8 @@ static void hanging() {
       outcome.text.assign(1000, 'x');
       REQUIRE(file->fd >= 0);
     });
-    auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(3), 0), data.bytes.get(), data.count);
+    auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(3), 0),
+                                            data.bytes.get(), data.count);
     store->id = submitter.nextId();
     store->start();
     while (!hasBegun) std::this_thread::yield();
@@ -344,16 +359,20 @@ static void races() {
       data.back().fill();
       out.emplace_back(4 * shape.shardBytes);
       if (i % 4 == 3)
-        jobs.push_back(std::make_shared<RemakeJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset - 3 * recordBytes),
+        jobs.push_back(std::make_shared<RemakeJob>(submitter.core, submitter.codec, shape,
+                                                   pool.records(range(6), offset - 3 * recordBytes),
                                                    pool.records({0, 4}, offset)));
       else if (i % 2 == 0)
-        jobs.push_back(std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset), data.back().bytes.get(),
+        jobs.push_back(std::make_shared<StoreJob>(submitter.core, submitter.codec, shape,
+                                                  pool.records(range(6), offset), data.back().bytes.get(),
                                                   data.back().count, std::vector<uint32_t>(6, 1)));
       else if (i == 5)
-        jobs.push_back(std::make_shared<CompareJob>(submitter.core, submitter.codec, shape, pool.records(range(6), 0), std::vector<uint32_t>(6, 1)));
+        jobs.push_back(std::make_shared<CompareJob>(submitter.core, submitter.codec, shape, pool.records(range(6), 0),
+                                                    std::vector<uint32_t>(6, 1)));
       else
         // What the job before it may be writing just now.
-        jobs.push_back(std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset - recordBytes), 0,
+        jobs.push_back(std::make_shared<FetchJob>(submitter.core, submitter.codec, shape,
+                                                  pool.records(range(6), offset - recordBytes), 0,
                                                   out.back().bytes.get(), out.back().count));
     }
     for (const auto& job : jobs) {
@@ -419,14 +438,16 @@ static void hugePages() {
 
 // Entries that are cut short or damaged anywhere are refused, or their rows lie within them.
 static void batches() {
-  const uint8_t good[] = {0, 0, 0, 0, 0, 0, 0xf0, 0x3f, 10, 0, 0, 0, 1, 2, 1, 'a', 3, 'x', 'y', 1, 'b', 0,  // 1: a = xy, b goes
-                          0, 0, 0, 0, 0, 0, 0,    0x40, 6,  0, 0, 0, 1, 1, 1, 'a', 2, 'z'};                 // 2: a = z
+  const uint8_t good[] = {0,   0, 0,   0, 0, 0, 0xf0, 0x3f, 10, 0, 0, 0, 1, 2, 1, 'a', 3, 'x',
+                          'y', 1, 'b', 0,                                                        // 1: a = xy, b goes
+                          0,   0, 0,   0, 0, 0, 0,    0x40, 6,  0, 0, 0, 1, 1, 1, 'a', 2, 'z'};  // 2: a = z
   const auto whole = Batch::of({reinterpret_cast<const char*>(good), sizeof good});
   REQUIRE(whole && whole->size() == 2 && (*whole)[0].value == "z" && (*whole)[0].position == 2 && !(*whole)[1].value);
   for (int round = 0; round < 100000; round++) {
     Exact entries(round % 2 == 0 ? sizeof good : 1 + below(sizeof good));
     std::memcpy(entries.bytes.get(), good, entries.count);
-    for (size_t flips = below(4); flips > 0; flips--) entries.bytes[below(entries.count)] = static_cast<uint8_t>(below(round % 3 == 0 ? 256 : 12));
+    for (size_t flips = below(4); flips > 0; flips--)
+      entries.bytes[below(entries.count)] = static_cast<uint8_t>(below(round % 3 == 0 ? 256 : 12));
     const auto batch = Batch::of({reinterpret_cast<const char*>(entries.bytes.get()), entries.count});
     for (size_t i = 0; batch && i < batch->size(); i++) {
       const Batch::Row row = (*batch)[i];

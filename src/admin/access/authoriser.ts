@@ -9,7 +9,10 @@ import type { ObjectStore } from '../../engine/namespace/api/object-store.js';
 export interface AccessContext {
   readonly store: ObjectStore;
   /** Null if S3 is not enabled. */
-  readonly server: Pick<S3Report, 'endpoint' | 'listen' | 'cert' | 'domain' | 'region' | 'block_public_access' | 'compat'> | null;
+  readonly server: Pick<
+    S3Report,
+    'endpoint' | 'listen' | 'cert' | 'domain' | 'region' | 'block_public_access' | 'compat'
+  > | null;
   readonly clock: Pick<Clock, 'now' | 'yield'>;
 }
 
@@ -23,7 +26,11 @@ export function authoriserOf({ store, server, clock }: AccessContext): Authorise
 }
 
 /** Decides a request that has no headers, and reads the object's tags and ACL if the decision depends on them. */
-export async function decide(context: AccessContext, sender: Omit<Sender, 'headers' | 'query'>, wanted: Wanted): Promise<Decision> {
+export async function decide(
+  context: AccessContext,
+  sender: Omit<Sender, 'headers' | 'query'>,
+  wanted: Wanted,
+): Promise<Decision> {
   const authoriser = authoriserOf(context);
   const headers = new Map<string, string>();
   const ask = (object: Wanted['object']): Decision =>

@@ -17,15 +17,19 @@ export async function shareObject(context: AccessContext, request: Parsed<typeof
 
 async function locate(pool: Pool, ino: number, name: string, file: number): Promise<ObjectPlace> {
   const place = await placeInBucket(pool, ino, name);
-  if (place === undefined)
+  if (place === undefined) {
     throw new OperatingError('EINVAL', 'the file is not in a bucket', {
       hint: 'Move it into one, or publish its directory with "ostraka bucket create POOL BUCKET --path DIR --owner USER".',
     });
+  }
   const { bucket, key } = place;
   // The key of a file below `.s3-keys` may lead to another file, which must not be shared in its place.
-  if (key !== undefined && (await findObject(pool.namespace.metadataStore, bucket.directory, key))?.row.ino === file)
+  if (key !== undefined && (await findObject(pool.namespace.metadataStore, bucket.directory, key))?.row.ino === file) {
     return { bucket: bucket.name, key: toText(key) };
-  throw new OperatingError('EINVAL', 'no S3 key leads to this file', { hint: 'Give it a shorter path, or a name in UTF-8.' });
+  }
+  throw new OperatingError('EINVAL', 'no S3 key leads to this file', {
+    hint: 'Give it a shorter path, or a name in UTF-8.',
+  });
 }
 
 export const accessOperations = [
@@ -51,7 +55,9 @@ export const accessOperations = [
     answer: objectPlaceSchema,
     async run({ pool }, request) {
       const { ino, name } = await findPlace(pool, request);
-      return name ? locate(pool, name.parent, toText(name.name), ino) : locate(pool, ino, request.name ?? '', request.file ?? 0);
+      return name
+        ? locate(pool, name.parent, toText(name.name), ino)
+        : locate(pool, ino, request.name ?? '', request.file ?? 0);
     },
   }),
   operation({

@@ -1,4 +1,7 @@
-/** The name and the password with which the operator signs in to the console. One row of the index holds the name and a scrypt hash. */
+/**
+ * The name and the password with which the operator signs in to the console. One row of the index holds the name and a
+ * scrypt hash.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { systemRandom } from '../../base/async/clock.js';
@@ -16,13 +19,19 @@ const SALT_BYTES = 32;
 const hex = v.pipe(text, v.regex(/^[\da-f]{64}$/));
 const rowSchema = v.object({ name: text, salt: hex, scrypt: hex });
 
-/** The rules are those of an access key, because a server's root user is one too. No message repeats a value. @throws OperatingError EINVAL */
+/**
+ * The rules are those of an access key, because a server's root user is one too. No message repeats a value.
+ * @throws OperatingError EINVAL
+ */
 export function checkOperator(name: string, password: string): void {
-  if (!KEY_ID.test(name)) refuse('EINVAL', 'the user name is not valid', 'Use 3 to 128 letters, digits and the characters _ + . @ -');
+  if (!KEY_ID.test(name)) {
+    refuse('EINVAL', 'the user name is not valid', 'Use 3 to 128 letters, digits and the characters _ + . @ -');
+  }
   const least = Buffer.byteLength(password.trim());
-const most = Buffer.byteLength(password);
-  if (least < PASSWORD_BYTES.min || most > PASSWORD_BYTES.max || /\p{Cc}/u.test(password))
+  const most = Buffer.byteLength(password);
+  if (least < PASSWORD_BYTES.min || most > PASSWORD_BYTES.max || /\p{Cc}/u.test(password)) {
     refuse('EINVAL', `the password must be one line of ${PASSWORD_BYTES.min} to ${PASSWORD_BYTES.max} bytes`);
+  }
 }
 
 export class OperatorAccount {
@@ -41,7 +50,9 @@ export class OperatorAccount {
   async accepts(name: string, password: string): Promise<boolean> {
     const row = await jsonSetting(this.index, operatorKey(), rowSchema);
     if (row?.name !== name.trim()) return false;
-    if (this.#checks >= PASSWORD_CHECKS_MAX) refuse('EAGAIN', 'too many sign-ins are being checked', 'Try again in a moment.');
+    if (this.#checks >= PASSWORD_CHECKS_MAX) {
+      refuse('EAGAIN', 'too many sign-ins are being checked', 'Try again in a moment.');
+    }
     this.#checks++;
     return this.#hashing.enqueue(() => isPassword(password, row.salt, row.scrypt)).finally(() => this.#checks--);
   }
@@ -52,7 +63,9 @@ export class OperatorAccount {
     if (!this.index.writable) throw readOnlyError('EROFS');
     const salt = Buffer.from(systemRandom.bytes(SALT_BYTES)).toString('hex');
     const row = wanted && { name: wanted.name, salt, scrypt: await hashPassword(wanted.password, salt) };
-    await this.index.transact((tx) => (row ? tx.put(operatorKey(), encodeSetting(JSON.stringify(row))) : tx.delete(operatorKey())));
+    await this.index.transact((tx) =>
+      row ? tx.put(operatorKey(), encodeSetting(JSON.stringify(row))) : tx.delete(operatorKey()),
+    );
     this.revision++;
     await this.index.durable();
   }

@@ -1,4 +1,7 @@
-/** Handles the request of `ostraka policy test`: describes an imaginary request to the authoriser, and explains its decision. */
+/**
+ * Handles the request of `ostraka policy test`: describes an imaginary request to the authoriser, and explains its
+ * decision.
+ */
 import { isIP } from 'node:net';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { explain, type Decision, type Wanted } from '../../frontend/s3/access/request.js';
@@ -25,24 +28,34 @@ const DEFAULT_ADDRESS = '127.0.0.1';
 /** The user who has assumed a role has no part in the decisions for its session. */
 const ANY_USER: User = { name: '', uid: 0, gid: 0, policies: [], groups: [], disabled: false };
 
-function identityOf({ store, clock }: AccessContext, { user, role, sessionName = 'test', sessionPolicy }: Request): Identity | undefined {
+function identityOf(
+  { store, clock }: AccessContext,
+  { user, role, sessionName = 'test', sessionPolicy }: Request,
+): Identity | undefined {
   if (user === undefined && role === undefined) return undefined;
   if (sessionPolicy !== undefined) parsePolicy(sessionPolicy, { kind: 'session' });
-  if (!new RegExp(`^${NAME}$`).test(sessionName)) refuse('EINVAL', `"${sessionName}" is not a valid name for a session`);
+  if (!new RegExp(`^${NAME}$`).test(sessionName)) {
+    refuse('EINVAL', `"${sessionName}" is not a valid name for a session`);
+  }
   const assumed =
-    role === undefined ? undefined : { name: roleNamed(store.accounts, roleNamedBy(role) ?? role).name, session: sessionName };
+    role === undefined
+      ? undefined
+      : { name: roleNamed(store.accounts, roleNamedBy(role) ?? role).name, session: sessionName };
   const policies = sessionPolicy === undefined ? [] : [sessionPolicy];
   const session =
-    (assumed ?? sessionPolicy) === undefined ? undefined : { keyId: '', issuedSeconds: clock.now().seconds, role: assumed, policies };
+    (assumed ?? sessionPolicy) === undefined
+      ? undefined
+      : { keyId: '', issuedSeconds: clock.now().seconds, role: assumed, policies };
   return { user: user === undefined ? ANY_USER : userNamed(store.accounts, user), keyId: '', session };
 }
 
 function actionOf({ action: text, versionId }: Request): Action {
   const action = actionNamed(text) ?? actionNamed(`s3:${text}`) ?? actionNamed(`sts:${text}`);
-  if (action === undefined)
+  if (action === undefined) {
     throw new OperatingError('EINVAL', `"${text}" is not an action that this server evaluates`, {
       hint: 'Give one action as a policy names it, such as s3:GetObject, s3:PutObject or s3:ListBucket.',
     });
+  }
   // A request that names a version needs the action for versions, if there is one.
   return (versionId === undefined ? undefined : actionNamed(action.replace('Object', 'ObjectVersion'))) ?? action;
 }
@@ -52,14 +65,22 @@ function wantedOf({ store }: AccessContext, request: Request, identity: Identity
   const action = actionOf(request);
   const target = targetOf(action);
   if (versionId !== undefined && target !== 'object') refuse('EINVAL', `${action} does not apply to a version`);
-  if (target === 'service') return /^(arn:aws:s3:::)?\*?$/.test(resource) ? { action } : refuse('EINVAL', `${action} takes no resource`);
-  if (resource === '') refuse('EINVAL', `${action} needs ${{ role: 'a role', bucket: 'a bucket', object: 'BUCKET/KEY' }[target]}`);
+  if (target === 'service') {
+    return /^(arn:aws:s3:::)?\*?$/.test(resource) ? { action } : refuse('EINVAL', `${action} takes no resource`);
+  }
+  if (resource === '') {
+    refuse('EINVAL', `${action} needs ${{ role: 'a role', bucket: 'a bucket', object: 'BUCKET/KEY' }[target]}`);
+  }
   if (target === 'role') return { action, role: roleNamed(store.accounts, roleNamedBy(resource) ?? resource) };
   const [, name = '', key = ''] = /^(?:s3:\/\/|arn:aws:s3:::)?([^/]*)\/?(.*)$/s.exec(resource) ?? [];
   if (target === 'object' && key === '') refuse('EINVAL', `${action} applies to an object, so give BUCKET/KEY`);
-  if (target === 'bucket' && key !== '' && !action.startsWith('s3:ListBucket'))
+  if (target === 'bucket' && key !== '' && !action.startsWith('s3:ListBucket')) {
     refuse('EINVAL', `${action} applies to a bucket, so give no key`);
-  const version = versionId === undefined ? undefined : parseVersionId(versionId === 'null' ? versionId : versionId.padStart(16, '0'));
+  }
+  const version =
+    versionId === undefined
+      ? undefined
+      : parseVersionId(versionId === 'null' ? versionId : versionId.padStart(16, '0'));
   if (versionId !== undefined && version === undefined) refuse('EINVAL', `"${versionId}" is not the id of a version`);
   const bucket = action === 's3:CreateBucket' ? bareBucket(name, identity?.user.name ?? '') : bucketNamed(store, name);
   return { action, bucket, key: key === '' ? undefined : key, version };
@@ -70,18 +91,29 @@ function contextOf({ context }: Request): Map<string, string[]> {
   const values = new Map<string, string[]>();
   const add = (name: string, value: string): unknown => values.get(name)?.push(value) ?? values.set(name, [value]);
   for (const [text, value] of context) {
-    const { key, tag } = parseConditionKey(text) ?? refuse('EINVAL', `"${text}" is not a condition key that this server evaluates`);
+    const { key, tag } =
+      parseConditionKey(text) ?? refuse('EINVAL', `"${text}" is not a condition key that this server evaluates`);
     add(`${key}/${tag}`, value);
     if (key === 's3:requestobjecttag') add('s3:requestobjecttagkeys/', tag);
   }
   return values;
 }
 
-function statementOf({ store }: AccessContext, request: Request, wanted: Wanted, decision: Decision): DecisionReport['statement'] {
+function statementOf(
+  { store }: AccessContext,
+  request: Request,
+  wanted: Wanted,
+  decision: Decision,
+): DecisionReport['statement'] {
   const { by, name = '', statement } = decision;
   if (statement === undefined) return null;
   const ofBucket = wanted.bucket?.settings.get(ACCESS_SETTINGS.policy);
-  const document = by === 'bucket policy' ? ofBucket : by === 'session policy' ? request.sessionPolicy : policyText(store.accounts, name);
+  const document =
+    by === 'bucket policy'
+      ? ofBucket
+      : by === 'session policy'
+        ? request.sessionPolicy
+        : policyText(store.accounts, name);
   const { Statement } = JSON.parse(document ?? '{}') as { Statement?: unknown };
   const text = JSON.stringify([Statement].flat()[statement.number - 1] ?? {}, undefined, 2);
   return { number: statement.number, sid: statement.sid ?? null, text };
@@ -90,7 +122,9 @@ function statementOf({ store }: AccessContext, request: Request, wanted: Wanted,
 /** Returns the reason for which the server refuses a request before it looks at any policy. */
 function refusalOf(identity: Identity | undefined, { action }: Wanted): string | undefined {
   if (identity?.user.disabled === true) return `the user "${identity.user.name}" is disabled`;
-  return identity?.session !== undefined && action.startsWith('sts:') ? 'temporary credentials cannot obtain further ones' : undefined;
+  return identity?.session !== undefined && action.startsWith('sts:')
+    ? 'temporary credentials cannot obtain further ones'
+    : undefined;
 }
 
 export async function testPolicy(context: AccessContext, request: Request): Promise<DecisionReport> {
@@ -103,25 +137,40 @@ export async function testPolicy(context: AccessContext, request: Request): Prom
   const notes = new Set<string>();
   const given: Wanted['given'] = (name, tag) => {
     const found = values.get(`${name}/${tag}`);
-    if (name === 'aws:sourceip' && (found ?? request.sourceIp) === undefined)
-      notes.add(`A condition uses the client's address, which was taken to be ${DEFAULT_ADDRESS}. --source-ip gives another.`);
-    if (name === 'aws:securetransport' && found === undefined && !tls)
+    if (name === 'aws:sourceip' && (found ?? request.sourceIp) === undefined) {
+      notes.add(
+        `A condition uses the client's address, which was taken to be ${DEFAULT_ADDRESS}. --source-ip gives another.`,
+      );
+    }
+    if (name === 'aws:securetransport' && found === undefined && !tls) {
       notes.add('A condition asks for the use of TLS, which --tls switches on.');
+    }
     return found?.length === 1 ? found[0] : found;
   };
-  const signature = identity && ({ version: 'AWS4-HMAC-SHA256', type: 'REST-HEADER', seconds: context.clock.now().seconds } as const);
+  const signature =
+    identity && ({ version: 'AWS4-HMAC-SHA256', type: 'REST-HEADER', seconds: context.clock.now().seconds } as const);
   const client = { address: plainAddress(sourceIp.toLowerCase()), secure: tls, tlsVersion: tls ? '1.3' : undefined };
   const decision = await decide(context, { identity, signature, client }, { ...wanted, given });
-  if (action === 's3:ListAllMyBuckets' && decision.allowed && decision.by === 'default') notes.add("It lists only the user's own buckets.");
+  if (action === 's3:ListAllMyBuckets' && decision.allowed && decision.by === 'default') {
+    notes.add("It lists only the user's own buckets.");
+  }
   const ofBucket = bucket && resourceArn(bucket.name, targetOf(action) === 'object' ? key : '');
   const subject = { action, resource: ofBucket ?? (role === undefined ? '*' : roleArn(role.name)) };
   const refusal = refusalOf(identity, wanted);
-const reason = explain(decision, action);
+  const reason = explain(decision, action);
   if (refusal !== undefined) {
     const rest = { policy: null, statement: null, notes: [`Apart from that, ${reason}.`, ...notes] };
     return { allowed: false, ...subject, reason: refusal, decided_by: 'credentials', ...rest };
   }
   const policy = decision.by === 'identity policy' ? (decision.name ?? null) : null;
   const statement = statementOf(context, request, wanted, decision);
-  return { allowed: decision.allowed, ...subject, reason, decided_by: decision.by, policy, statement, notes: [...notes] };
+  return {
+    allowed: decision.allowed,
+    ...subject,
+    reason,
+    decided_by: decision.by,
+    policy,
+    statement,
+    notes: [...notes],
+  };
 }

@@ -29,7 +29,10 @@ export const shareReportSchema = v.object({
   key: text,
   user: about('The signer.', text),
   access_key: text,
-  expires_at: about('When the URL stops working, in seconds since 1970. It is earlier than was asked for if the key expires first.', count),
+  expires_at: about(
+    'When the URL stops working, in seconds since 1970. It is earlier than was asked for if the key expires first.',
+    count,
+  ),
   warnings: texts,
 });
 export type ShareReport = Infer<typeof shareReportSchema>;

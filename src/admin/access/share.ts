@@ -1,4 +1,7 @@
-/** Handles the request of `ostraka share`: chooses an access key, checks that it may read the object, and presigns a URL. */
+/**
+ * Handles the request of `ostraka share`: chooses an access key, checks that it may read the object, and presigns a
+ * URL.
+ */
 import { hostname } from 'node:os';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { formatMoment } from '../../base/values/moment.js';
@@ -31,26 +34,38 @@ type Signer = Signing['key'] & Pick<AccessKey, 'user' | 'expiresSeconds'>;
 const endOf = (key: Signer): number => key.expiresSeconds ?? Number.MAX_SAFE_INTEGER;
 
 function personsKey(accounts: AccountView, id: string, sessionToken: string, now: number): [Signer, Identity] {
-  const { expiresSeconds } = openWebToken(accounts, sessionToken)?.claims ?? refuse('EACCES', 'the session token is not valid');
+  const { expiresSeconds } =
+    openWebToken(accounts, sessionToken)?.claims ?? refuse('EACCES', 'the session token is not valid');
   const { secret, identity } = new Keyring(accounts).find({ id, token: sessionToken }, now);
   return [{ id, secret, sessionToken, user: identity.user.name, expiresSeconds }, identity];
 }
 
-function chooseKey(accounts: AccountView, bucket: Bucket, { user, accessKey, sessionToken }: Request, now: number): [Signer, Identity] {
+function chooseKey(
+  accounts: AccountView,
+  bucket: Bucket,
+  { user, accessKey, sessionToken }: Request,
+  now: number,
+): [Signer, Identity] {
   if (sessionToken !== undefined) return personsKey(accounts, accessKey ?? '', sessionToken, now);
   const named = accessKey === undefined ? undefined : keyWithId(accounts, accessKey);
-  if (named === undefined && user === undefined && bucket.owner === '')
+  if (named === undefined && user === undefined && bucket.owner === '') {
     throw new OperatingError('EINVAL', `the bucket "${bucket.name}" has no owner whose key could sign the URL`, {
       hint: 'Name a user who may read the file with --user.',
     });
+  }
   const { name, disabled } = userNamed(accounts, named?.user ?? user ?? bucket.owner);
-  if (disabled) throw new OperatingError('EACCES', `the user "${name}" is disabled`, { hint: 'Name another with --user.' });
+  if (disabled) {
+    throw new OperatingError('EACCES', `the user "${name}" is disabled`, { hint: 'Name another with --user.' });
+  }
   for (const key of named === undefined ? keysOfUser(accounts, name).sort((a, b) => endOf(b) - endOf(a)) : [named]) {
     const signer = activeUser(accounts, key, now);
     if (signer !== undefined) return [key, { user: signer, keyId: key.id }];
   }
-  const problem = named === undefined ? `the user "${name}" has no active access key` : 'the access key is disabled or has expired';
-  throw new OperatingError('EACCES', problem, { hint: 'Create one with "ostraka key create", or name another user with --user.' });
+  const problem =
+    named === undefined ? `the user "${name}" has no active access key` : 'the access key is disabled or has expired';
+  throw new OperatingError('EACCES', problem, {
+    hint: 'Create one with "ostraka key create", or name another user with --user.',
+  });
 }
 
 function parseEndpoint(text: string): URL {
@@ -63,28 +78,37 @@ function parseEndpoint(text: string): URL {
 
 function ownEndpoint({ endpoint, listen, cert, domain }: Server, warnings: string[]): URL {
   const text = endpoint ?? `${cert === null ? 'http' : 'https'}://${listen}`;
-  if (!URL.canParse(text) || text.endsWith(':0'))
-    throw new OperatingError('ENOTCONN', `the address ${listen} gives no URL`, { hint: 'Start the pool, or give --endpoint.' });
+  if (!URL.canParse(text) || text.endsWith(':0')) {
+    throw new OperatingError('ENOTCONN', `the address ${listen} gives no URL`, {
+      hint: 'Start the pool, or give --endpoint.',
+    });
+  }
   const url = new URL(text);
   if (url.hostname === '0.0.0.0' || url.hostname === '[::]') {
     url.hostname = domain ?? hostname();
-    warnings.push(`the server listens on all addresses, so the URL has the name ${url.hostname}; --endpoint gives another`);
+    warnings.push(
+      `the server listens on all addresses, so the URL has the name ${url.hostname}; --endpoint gives another`,
+    );
   }
   return url;
 }
 
 function pathOf(url: URL, { domain }: Server, { bucket, key }: Request): string {
   const named = parseRequestUri('/', url.host, domain ?? undefined).bucket;
-  if (named !== '' && named !== bucket)
+  if (named !== '' && named !== bucket) {
     throw new OperatingError('EINVAL', `the server takes the host ${url.hostname} for the bucket "${named}"`, {
       hint: 'Give another host with --endpoint.',
     });
+  }
   const path = named === '' ? `${bucket}/${key}` : key;
   // Clients resolve "." and ".." in a path, and proxies merge slashes, unless the slashes are encoded.
   return `/${/(^|\/)\.\.?(\/|$)|(^|\/)\//.test(path) ? percentEncode(path) : percentEncodePath(path)}`;
 }
 
-/** Returns the bucket without the Deny statements that only some clients meet, which would hide any other reason for a refusal. */
+/**
+ * Returns the bucket without the Deny statements that only some clients meet, which would hide any other reason for a
+ * refusal.
+ */
 function forAnyClient(context: AccessContext, bucket: Bucket): Bucket {
   const { policy } = authoriserOf(context).rulesOf(bucket);
   if (typeof policy !== 'object') return bucket;
@@ -99,9 +123,19 @@ function forAnyClient(context: AccessContext, bucket: Bucket): Bucket {
 }
 
 /** Returns a warning if only some clients may use the URL. @throws OperatingError EACCES if none may */
-async function checkAccess(context: AccessContext, identity: Identity, bucket: Bucket, key: string, url: URL): Promise<string[]> {
+async function checkAccess(
+  context: AccessContext,
+  identity: Identity,
+  bucket: Bucket,
+  key: string,
+  url: URL,
+): Promise<string[]> {
   const action = 's3:GetObject';
-  const signature = { version: 'AWS4-HMAC-SHA256', type: 'REST-QUERY-STRING', seconds: context.clock.now().seconds } as const;
+  const signature = {
+    version: 'AWS4-HMAC-SHA256',
+    type: 'REST-QUERY-STRING',
+    seconds: context.clock.now().seconds,
+  } as const;
   const ask = async (
     secure: boolean,
     about = bucket,
@@ -127,8 +161,9 @@ async function checkAccess(context: AccessContext, identity: Identity, bucket: B
   const secure = await ask(true);
   if (secure.allowed) return plain === undefined ? [] : [`the URL is refused without TLS: ${plain.reason}`];
   const best = secure.dependsOnClient ? await ask(true, forAnyClient(context, bucket)) : secure;
-  if (best.allowed || best.dependsOnClient)
+  if (best.allowed || best.dependsOnClient) {
     return [`the URL works only for clients that meet the conditions of the policies; for others, ${secure.reason}`];
+  }
   // The statements of the reduced policy have other numbers.
   const refusal = best.hasStatement && best !== secure ? 'a policy denies it, whatever the client' : best.reason;
   throw new OperatingError('EACCES', `the user "${identity.user.name}" may not read this object: ${refusal}`, {
@@ -139,21 +174,30 @@ async function checkAccess(context: AccessContext, identity: Identity, bucket: B
 export async function share(context: AccessContext, bucket: Bucket, request: Request): Promise<ShareReport> {
   const { store, server, clock } = context;
   const { key, seconds, endpoint } = request;
-  if (server === null) throw new OperatingError('EINVAL', 'S3 is not enabled for this pool', { hint: 'Run "ostraka s3 enable" first.' });
-  if (key === '' || (await store.head(bucket, key)) === undefined)
+  if (server === null) {
+    throw new OperatingError('EINVAL', 'S3 is not enabled for this pool', { hint: 'Run "ostraka s3 enable" first.' });
+  }
+  if (key === '' || (await store.head(bucket, key)) === undefined) {
     throw new OperatingError('ENOENT', `the bucket "${bucket.name}" has no object "${key}"`);
-  if (storedKey(key, server.compat) !== key)
+  }
+  if (storedKey(key, server.compat) !== key) {
     throw new OperatingError('EINVAL', 'with --compat minio, a URL cannot name a key that begins with a slash');
+  }
   const startSeconds = clock.now().seconds;
   const [signer, identity] = chooseKey(store.accounts, bucket, request, startSeconds);
   const warnings = server.endpoint === null ? ['the S3 server is not running; the URL works only while it is'] : [];
   const url = endpoint === undefined ? ownEndpoint(server, warnings) : parseEndpoint(endpoint);
   const path = pathOf(url, server, request);
   warnings.push(...(await checkAccess(context, identity, bucket, key, url)));
-  if (/^(127(\.\d+){3}|\[::1\]|(.*\.)?localhost)$/.test(url.hostname))
-    warnings.push('the URL works only on this machine; see "ostraka s3 enable --listen", or give the address of a proxy with --endpoint');
+  if (/^(127(\.\d+){3}|\[::1\]|(.*\.)?localhost)$/.test(url.hostname)) {
+    warnings.push(
+      'the URL works only on this machine; see "ostraka s3 enable --listen", or give the address of a proxy with --endpoint',
+    );
+  }
   const end = Math.min(startSeconds + seconds, endOf(signer));
-  if (end < startSeconds + seconds) warnings.push(`the access key expires at ${formatMoment(end * 1000)}, and the URL with it`);
+  if (end < startSeconds + seconds) {
+    warnings.push(`the access key expires at ${formatMoment(end * 1000)}, and the URL with it`);
+  }
   const signed = presignGet(url, path, { key: signer, region: server.region, startSeconds, seconds });
   return { url: signed, bucket: bucket.name, key, user: signer.user, access_key: signer.id, expires_at: end, warnings };
 }

@@ -21,7 +21,10 @@ function removeMembers(edit: AccountEdit, group: string, users: readonly string[
   for (const name of users) {
     const user = userNamed(edit, name);
     const absent = (): string => `the user "${name}" is not in the group "${group}"`;
-    edit.putUser({ ...user, groups: without(user.groups, [group], absent, '"ostraka user show" lists the groups of a user.') });
+    edit.putUser({
+      ...user,
+      groups: without(user.groups, [group], absent, '"ostraka user show" lists the groups of a user.'),
+    });
   }
   return users;
 }
@@ -36,7 +39,9 @@ export const groupOperations = [
     audit: { fields: ['name', 'policies', 'users'] },
     run: ({ store }, { name, policies, users }) =>
       store.accounts.edit((edit) => {
-        if (edit.group(name) !== undefined) alreadyExists('group', name, 'Change it with "ostraka group add" or "ostraka policy attach".');
+        if (edit.group(name) !== undefined) {
+          alreadyExists('group', name, 'Change it with "ostraka group add" or "ostraka policy attach".');
+        }
         return addMembers(edit, edit.putGroup({ name, policies: policyNames(policies) }), users);
       }),
   }),
@@ -48,7 +53,9 @@ export const groupOperations = [
     answer: pageSchema(groupReportSchema),
     run({ store: { accounts } }, { after }) {
       const members = tally(accounts.users().map(({ groups }) => groups));
-      return pageOf(accounts.groups(), nameOf, after, (group) => groupReport(accounts, group, members.get(group.name) ?? 0));
+      return pageOf(accounts.groups(), nameOf, after, (group) =>
+        groupReport(accounts, group, members.get(group.name) ?? 0),
+      );
     },
   }),
   operation({
@@ -75,7 +82,8 @@ export const groupOperations = [
     request: { name: text, users: names },
     answer: v.object({ removed: texts }),
     audit: { fields: ['name', 'users'] },
-    run: ({ store }, { name, users }) => store.accounts.edit((edit) => ({ removed: removeMembers(edit, name, rowsToChange(users)) })),
+    run: ({ store }, { name, users }) =>
+      store.accounts.edit((edit) => ({ removed: removeMembers(edit, name, rowsToChange(users)) })),
   }),
   operation({
     name: 'group-delete',

@@ -39,7 +39,11 @@ function randomText(characters: number): string {
   return looksLikeNumber(text) ? randomText(characters) : text;
 }
 
-function createKey(edit: AccountEdit, wanted: Pick<AccessKey, 'user' | 'expiresSeconds' | 'policy'>, given: GivenKey = {}): NewKeyReport {
+function createKey(
+  edit: AccountEdit,
+  wanted: Pick<AccessKey, 'user' | 'expiresSeconds' | 'policy'>,
+  given: GivenKey = {},
+): NewKeyReport {
   const { accessKey: id = randomText(KEY_ID_CHARACTERS), secretKey: secret = randomText(SECRET_CHARACTERS) } = given;
   checkSecret(secret);
   const { user } = wanted;
@@ -64,10 +68,17 @@ export const keyOperations = [
     ...changing,
     request: { user: text, ...userFields, reuseName, expires, ...givenFields },
     answer: newKeyReportSchema,
-    audit: { fields: ['user', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName', 'expires'], answer: ['access_key'] },
+    audit: {
+      fields: ['user', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName', 'expires'],
+      answer: ['access_key'],
+    },
     run: ({ store }, request) =>
       store.accounts.edit((edit) =>
-        createKey(edit, { user: changeUser(edit, request.user, request).name, expiresSeconds: request.expires }, request),
+        createKey(
+          edit,
+          { user: changeUser(edit, request.user, request).name, expiresSeconds: request.expires },
+          request,
+        ),
       ),
   }),
   operation({
@@ -78,7 +89,8 @@ export const keyOperations = [
     answer: pageSchema(keyReportSchema),
     audit: { when: ({ after }) => after === '' },
     run({ store: { accounts }, clock }, { after }) {
-      const describe = (key: AccessKey): KeyReport => keyReport({ view: accounts, nowSeconds: clock.now().seconds }, key);
+      const describe = (key: AccessKey): KeyReport =>
+        keyReport({ view: accounts, nowSeconds: clock.now().seconds }, key);
       return pageOf(accounts.accessKeys(), ({ id }) => id, after, describe);
     },
   }),
@@ -98,7 +110,8 @@ export const keyOperations = [
     request: { id: text, graceSeconds: about('How long the old key still works.', integer(0)), expires },
     answer: rotationReportSchema,
     audit: { fields: ['graceSeconds', 'expires'], answer: ['access_key', 'user', 'old_key'] },
-    run: ({ store }, request) => store.accounts.edit((edit) => rotateKey(edit, request.id, request.graceSeconds, request.expires)),
+    run: ({ store }, request) =>
+      store.accounts.edit((edit) => rotateKey(edit, request.id, request.graceSeconds, request.expires)),
   }),
   operation({
     name: 'key-delete',

@@ -1,4 +1,7 @@
-/** Reads the zip archive that `mc admin cluster iam export` writes. An error names the place of a bad value, but never the value. */
+/**
+ * Reads the zip archive that `mc admin cluster iam export` writes. An error names the place of a bad value, but never
+ * the value.
+ */
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
@@ -56,23 +59,30 @@ const archiveSchema = v.object({
 });
 export type MinioArchive = v.InferOutput<typeof archiveSchema>;
 
-/** Returns an upper bound of the items in a JSON text. A comma in a string counts too, because a mapping is split at its commas. */
+/**
+ * Returns an upper bound of the items in a JSON text. A comma in a string counts too, because a mapping is split at its
+ * commas.
+ */
 async function countItems(name: string, json: Buffer, clock: Clock): Promise<number> {
   let items = 0;
-let nesting = 0;
-let inString = false;
-let isEscaped = false;
+  let nesting = 0;
+  let inString = false;
+  let isEscaped = false;
   for (let at = 0; at < json.length; at += IAM_STEP_BYTES) {
     for (const character of json.toString('latin1', at, at + IAM_STEP_BYTES)) {
       if (character === ',') items++;
-      if (isEscaped) isEscaped = false;
-      else if (character === '"') inString = !inString;
-      else if (inString) isEscaped = character === '\\';
-      else if (character === '}' || character === ']') nesting--;
-      else if (character === '{' || character === '[') {
-items = items + 1;
-nesting = nesting + 1;
-}
+      if (isEscaped) {
+        isEscaped = false;
+      } else if (character === '"') {
+        inString = !inString;
+      } else if (inString) {
+        isEscaped = character === '\\';
+      } else if (character === '}' || character === ']') {
+        nesting--;
+      } else if (character === '{' || character === '[') {
+        items = items + 1;
+        nesting = nesting + 1;
+      }
       if (nesting > IAM_NESTING_MAX) refuse('EINVAL', `${name} in the archive is nested too deeply`, HINT);
     }
     await clock.yield();
@@ -90,14 +100,21 @@ export async function readMinioArchive(bytes: Buffer, clock: Clock): Promise<Min
   for (const name of names) {
     const file = files.get(FOLDER + name);
     // Without one of the others, a user could lack a Deny.
-    if (file === undefined && name !== 'stsuser_mappings.json') refuse('EINVAL', `the archive has no file ${FOLDER}${name}`, HINT);
-    if (file !== undefined && (items += await countItems(name, file, clock)) > IAM_ITEMS_MAX)
+    if (file === undefined && name !== 'stsuser_mappings.json') {
+      refuse('EINVAL', `the archive has no file ${FOLDER}${name}`, HINT);
+    }
+    if (file !== undefined && (items += await countItems(name, file, clock)) > IAM_ITEMS_MAX) {
       refuse('EFBIG', `the files in the archive have more than ${IAM_ITEMS_MAX} items`);
+    }
     const json = v.safeParse(v.pipe(text, v.parseJson()), file?.toString() ?? '{}');
     contents.set(name, json.success ? json.output : refuse('EINVAL', `${name} in the archive is not valid JSON`, HINT));
   }
   await clock.yield();
   const parsed = v.safeParse(archiveSchema, Object.fromEntries(contents), { abortEarly: true });
   if (parsed.success) return parsed.output;
-  return refuse('EINVAL', `the archive has an invalid value at ${printable(v.getDotPath(parsed.issues[0]) ?? 'its top')}`, HINT);
+  return refuse(
+    'EINVAL',
+    `the archive has an invalid value at ${printable(v.getDotPath(parsed.issues[0]) ?? 'its top')}`,
+    HINT,
+  );
 }

@@ -1,8 +1,9 @@
 /**
- * Creates the accounts of a MinIO server in the pool. No key gets more access than it had there, so an account is left out unless all that
- * it depends on is in the pool as it was in MinIO: a missing policy or group may have held a Deny.
+ * Creates the accounts of a MinIO server in the pool. No key gets more access than it had there, so an account is left
+ * out unless all that it depends on is in the pool as it was in MinIO: a missing policy or group may have held a Deny.
  *
- * Each account is one step, which looks at the pool in its own transaction. An import can therefore be interrupted and repeated.
+ * Each account is one step, which looks at the pool in its own transaction. An import can therefore be interrupted and
+ * repeated.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
@@ -11,14 +12,23 @@ import { asOperatingError, refuse } from '../../base/errors.js';
 import { quoted } from '../../frontend/s3/policy/errors.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { asMinioPolicy } from '../../frontend/s3/policy/minio.js';
-import { BUILT_IN_POLICY_NAMES, KEY_ID, type AccessKey, type AccountEdit, type Accounts } from '../../engine/namespace/api/accounts.js';
+import {
+  BUILT_IN_POLICY_NAMES,
+  KEY_ID,
+  type AccessKey,
+  type AccountEdit,
+  type Accounts,
+} from '../../engine/namespace/api/accounts.js';
 import type { Owner } from '../../engine/namespace/api/object-store.js';
 import { IMPORT_NOTES_BYTES_MAX } from '../limits.js';
 import type { MinioArchive, ServiceAccount } from './minio-archive.js';
 import { checkSecret, policyName } from './names.js';
 import type { ImportReport } from './reports.js';
 
-/** One transaction takes this many steps. Adding a key looks at all keys, so a larger batch would hold up the event loop. */
+/**
+ * One transaction takes this many steps. Adding a key looks at all keys, so a larger batch would hold up the event
+ * loop.
+ */
 const BATCH_STEPS = 10;
 /** These errors concern one account. Any other ends the import. */
 const REFUSALS = ['EINVAL', 'ENOENT', 'EEXIST', 'EBUSY', 'ENOSPC'];
@@ -26,7 +36,10 @@ const KINDS = ['policy', 'group', 'user', 'key'] as const;
 
 /** MinIO's root user has no policy, and may do everything. */
 const ROOT_POLICY = 'minio-root';
-const EVERYTHING = { Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action: ['s3:*'], Resource: ['arn:aws:s3:::*'] }] };
+const EVERYTHING = {
+  Version: '2012-10-17',
+  Statement: [{ Effect: 'Allow', Action: ['s3:*'], Resource: ['arn:aws:s3:::*'] }],
+};
 
 export interface ImportOptions {
   readonly owner: Owner;
@@ -53,9 +66,11 @@ function validName(name: string): string {
 }
 
 /** The built-in policies allow other things than MinIO's policies of the same names. */
-const storedName = (name: string): string => validName(BUILT_IN_POLICY_NAMES.includes(policyName(name)) ? `minio-${name}` : name);
+const storedName = (name: string): string =>
+  validName(BUILT_IN_POLICY_NAMES.includes(policyName(name)) ? `minio-${name}` : name);
 
-const isSameList = (a: readonly string[], b: readonly string[]): boolean => a.toSorted().join() === [...new Set(b)].sort().join();
+const isSameList = (a: readonly string[], b: readonly string[]): boolean =>
+  a.toSorted().join() === [...new Set(b)].sort().join();
 
 function checkedPolicy(document: string, warn: (text: string) => void): string {
   const text = asMinioPolicy(document);
@@ -73,8 +88,13 @@ function expiryOf({ expiration }: ServiceAccount): number | undefined {
 function embeddedPolicy({ claims, sessionPolicy }: ServiceAccount, warn: (text: string) => void): string | undefined {
   if (claims['sa-policy'] === 'inherited-policy') return undefined;
   const encoded = claims.sessionPolicy;
-  const document = typeof encoded === 'string' ? Buffer.from(encoded, 'base64').toString() : sessionPolicy && JSON.stringify(sessionPolicy);
-  if (claims['sa-policy'] !== 'embedded-policy' || typeof document !== 'string') refuse('EINVAL', 'the archive does not have its policy');
+  const document =
+    typeof encoded === 'string'
+      ? Buffer.from(encoded, 'base64').toString()
+      : sessionPolicy && JSON.stringify(sessionPolicy);
+  if (claims['sa-policy'] !== 'embedded-policy' || typeof document !== 'string') {
+    refuse('EINVAL', 'the archive does not have its policy');
+  }
   const policy = checkedPolicy(document, warn);
   // MinIO takes a document without any element for no policy.
   return policy === asMinioPolicy('{}') ? undefined : policy;
@@ -87,7 +107,12 @@ class Importer {
   /** The keys that the archive lacks, and that are still valid. */
   readonly missing: string[] = [];
   /** The names in MinIO of what the pool now has. */
-  readonly #carried = { policy: new Set<string>(), group: new Set<string>(), user: new Set<string>(), key: new Set<string>() };
+  readonly #carried = {
+    policy: new Set<string>(),
+    group: new Set<string>(),
+    user: new Set<string>(),
+    key: new Set<string>(),
+  };
   readonly #groupsOf = new Map<string, Set<string>>();
 
   constructor(
@@ -96,18 +121,24 @@ class Importer {
     private readonly archive: MinioArchive,
     private readonly options: ImportOptions,
   ) {
-    for (const [group, { members }] of archive['groups.json'])
-      for (const member of members) this.#groupsOf.set(member, (this.#groupsOf.get(member) ?? new Set<string>()).add(group));
+    for (const [group, { members }] of archive['groups.json']) {
+      for (const member of members) {
+        this.#groupsOf.set(member, (this.#groupsOf.get(member) ?? new Set<string>()).add(group));
+      }
+    }
   }
 
   async run(): Promise<void> {
     const { archive } = this;
     const { rootUser } = this.options;
     const users = archive['users.json'];
-    if (rootUser !== undefined && users.has(rootUser))
+    if (rootUser !== undefined && users.has(rootUser)) {
       refuse('EINVAL', `${quoted(rootUser)} is an ordinary user in the archive, not the root user`);
+    }
     const policies = new Map(archive['policies.json']);
-    if (rootUser !== undefined && policies.has(ROOT_POLICY)) refuse('EEXIST', `the archive has a policy "${ROOT_POLICY}" of its own`);
+    if (rootUser !== undefined && policies.has(ROOT_POLICY)) {
+      refuse('EEXIST', `the archive has a policy "${ROOT_POLICY}" of its own`);
+    }
     if (rootUser !== undefined) policies.set(ROOT_POLICY, EVERYTHING);
     await this.#all(
       'policy',
@@ -129,30 +160,43 @@ class Importer {
       ...[...archive['user_mappings.json'], ...archive['stsuser_mappings.json']].filter(([name]) => !users.has(name)),
       ...[...archive['group_mappings.json']].filter(([name]) => !archive['groups.json'].has(name)),
     ];
-    for (const [name, attached] of external.filter(([, each]) => each.length > 0))
-      this.skipped.push(`The mapping of ${quoted(name)} to ${quoted(attached.join())}: it belongs to an identity provider.`);
+    for (const [name, attached] of external.filter(([, each]) => each.length > 0)) {
+      this.skipped.push(
+        `The mapping of ${quoted(name)} to ${quoted(attached.join())}: it belongs to an identity provider.`,
+      );
+    }
     for (const { id, user } of await this.accounts.edit((edit) => this.#missingKeys(edit))) {
       const subject = `The key ${quoted(id)} of the user ${quoted(user)}`;
       if (this.options.disableMissing === true) {
         await this.accounts.edit((edit) => edit.accessKey(id) && edit.changeKey(id, { disabled: true }));
         this.warnings.push(`${subject}: it is disabled, because the archive lacks it.`);
-      } else this.missing.push(`${subject} is valid here, but the archive lacks it.`);
+      } else {
+        this.missing.push(`${subject} is valid here, but the archive lacks it.`);
+      }
     }
   }
 
-  /** Returns the valid keys that MinIO may have revoked. A user counts as MinIO's by its name, or by the dialect of its policies. */
+  /**
+   * Returns the valid keys that MinIO may have revoked. A user counts as MinIO's by its name, or by the dialect of its
+   * policies.
+   */
   #missingKeys(edit: AccountEdit): AccessKey[] {
     const users = this.archive['users.json'];
-const keys = this.archive['svcaccts.json'];
-    const imported = new Set(edit.policies().flatMap(({ name, document }) => (/"Dialect":\s*"MinIO"/.test(document) ? name : [])));
+    const keys = this.archive['svcaccts.json'];
+    const imported = new Set(
+      edit.policies().flatMap(({ name, document }) => (/"Dialect":\s*"MinIO"/.test(document) ? name : [])),
+    );
     return edit.accessKeys().filter(({ id, user: name, disabled, expiresSeconds = Infinity }) => {
       const user = edit.user(name);
-      if (user?.disabled !== false || disabled || expiresSeconds <= edit.nowSeconds || users.has(id) || keys.has(id)) return false;
+      if (user?.disabled !== false || disabled || expiresSeconds <= edit.nowSeconds || users.has(id) || keys.has(id)) {
+        return false;
+      }
       // No archive has the root user's own key.
       if (name === this.options.rootUser || user.policies.includes(ROOT_POLICY)) return id !== name;
       const policies = [...user.policies, ...user.groups.flatMap((group) => edit.group(group)?.policies ?? [])];
       return (
-        edit.accessKey(name)?.user === name && (users.has(name) || policies.length === 0 || policies.some((each) => imported.has(each)))
+        edit.accessKey(name)?.user === name &&
+        (users.has(name) || policies.length === 0 || policies.some((each) => imported.has(each)))
       );
     });
   }
@@ -165,7 +209,9 @@ const keys = this.archive['svcaccts.json'];
 
   async #batch(kind: Kind, steps: readonly Step[]): Promise<void> {
     const count = (outcome: Outcome | 'skipped'): void => {
-      for (const counts of this.counts) if (counts.kind === kind) counts[outcome]++;
+      for (const counts of this.counts) {
+        if (counts.kind === kind) counts[outcome]++;
+      }
     };
     const about = (name: string, text: string): string => `The ${kind} ${quoted(name)}: ${text}.`;
     await this.clock.yield();
@@ -184,19 +230,23 @@ const keys = this.archive['svcaccts.json'];
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (!REFUSALS.includes(error.code)) throw error;
-      for (const step of steps)
-        if (steps.length > 1) await this.#batch(kind, [step]);
-        else {
+      for (const step of steps) {
+        if (steps.length > 1) {
+          await this.#batch(kind, [step]);
+        } else {
           this.skipped.push(about(step.name, error.message));
           count('skipped');
         }
+      }
     }
   }
 
   /** Calls `write` unless the pool has the same account already. @throws OperatingError EEXIST */
   #store<T>(found: T | undefined, isSame: (found: T) => boolean, write: () => unknown): Outcome {
     if (found !== undefined && isSame(found)) return 'unchanged';
-    if (found !== undefined && !this.options.replace) refuse('EEXIST', 'the pool has it with other contents, which --replace overwrites');
+    if (found !== undefined && !this.options.replace) {
+      refuse('EEXIST', 'the pool has it with other contents, which --replace overwrites');
+    }
     write();
     return found === undefined ? 'created' : 'replaced';
   }
@@ -215,7 +265,9 @@ const keys = this.archive['svcaccts.json'];
   #policy(name: string, given: string, all: ReadonlyMap<string, unknown>): Step {
     const stored = storedName(name);
     const apply: Step['apply'] = (edit, warn) => {
-      if (stored !== name && all.has(stored)) refuse('EEXIST', `it needs the name "${stored}", which another policy has`);
+      if (stored !== name && all.has(stored)) {
+        refuse('EEXIST', `it needs the name "${stored}", which another policy has`);
+      }
       if (stored !== name) warn(`its name here is "${stored}"`);
       const document = checkedPolicy(given, warn);
       return this.#store(
@@ -230,8 +282,9 @@ const keys = this.archive['svcaccts.json'];
   #group(name: string, isEnabled: boolean): Step {
     const stored = validName(name);
     const apply: Step['apply'] = (edit, warn) => {
-      if (stored !== name && this.archive['groups.json'].has(stored))
+      if (stored !== name && this.archive['groups.json'].has(stored)) {
         refuse('EEXIST', `it needs the name "${stored}", which another group has`);
+      }
       if (stored !== name) warn(`its name here is "${stored}"`);
       if (!isEnabled) warn('it is disabled in MinIO, so it gets no policies');
       const policies = isEnabled ? this.#attached(this.archive['group_mappings.json'].get(name)) : [];
@@ -247,19 +300,31 @@ const keys = this.archive['svcaccts.json'];
   /** In MinIO, the name of a user is also its access key. */
   #user(name: string, secret: string, isEnabled: boolean): Step {
     const apply: Step['apply'] = (edit, warn) => {
-      if (!KEY_ID.test(name)) refuse('EINVAL', 'an access key here has 3 to 128 letters, digits and characters of "+.@_-"');
+      if (!KEY_ID.test(name)) {
+        refuse('EINVAL', 'an access key here has 3 to 128 letters, digits and characters of "+.@_-"');
+      }
       const found = edit.user(name);
       // Two people can have the same name. Only the key shows that they are one.
-      if (found !== undefined && edit.accessKey(name)?.user !== name) refuse('EEXIST', 'the pool has another user with this name');
+      if (found !== undefined && edit.accessKey(name)?.user !== name) {
+        refuse('EEXIST', 'the pool has another user with this name');
+      }
       const policies = this.#attached(this.archive['user_mappings.json'].get(name));
       const memberships = [...(this.#groupsOf.get(name) ?? [])];
       for (const group of memberships) this.#need('group', group);
       const stopping = memberships.find((group) => this.archive['groups.json'].get(group)?.status !== 'enabled');
-      if (stopping !== undefined) warn(`it is disabled, because MinIO refuses the members of the disabled group ${quoted(stopping)}`);
-      const wanted = { name, policies, groups: memberships.map(validName), disabled: !isEnabled || stopping !== undefined };
+      if (stopping !== undefined) {
+        warn(`it is disabled, because MinIO refuses the members of the disabled group ${quoted(stopping)}`);
+      }
+      const wanted = {
+        name,
+        policies,
+        groups: memberships.map(validName),
+        disabled: !isEnabled || stopping !== undefined,
+      };
       const user = this.#store(
         found,
-        (it) => isSameList(it.policies, policies) && isSameList(it.groups, wanted.groups) && it.disabled === wanted.disabled,
+        (it) =>
+          isSameList(it.policies, policies) && isSameList(it.groups, wanted.groups) && it.disabled === wanted.disabled,
         () => edit.putUser({ ...(found ?? this.options.owner), ...wanted }),
       );
       const key = this.#key(edit, { id: name, secret, user: name, disabled: false, expiresSeconds: undefined });
@@ -268,7 +333,9 @@ const keys = this.archive['svcaccts.json'];
     return { name, apply };
   }
 
-  /** The archive does not have the root user's own key. A user to whom the operator has given that key stays as it is. */
+  /**
+   * The archive does not have the root user's own key. A user to whom the operator has given that key stays as it is.
+   */
   #root(name: string): Step {
     const apply: Step['apply'] = (edit) => {
       const found = edit.user(name);
@@ -285,15 +352,29 @@ const keys = this.archive['svcaccts.json'];
   #serviceAccount(id: string, account: ServiceAccount): Step {
     const { parent: user, secretKey: secret, claims, groups } = account;
     const apply: Step['apply'] = (edit, warn) => {
-      if (['sub', 'roleArn', 'ldapUser'].some((claim) => claim in claims))
+      if (['sub', 'roleArn', 'ldapUser'].some((claim) => claim in claims)) {
         refuse('ENOENT', `its user ${quoted(user)} belongs to an identity provider`);
-      if (!this.archive['users.json'].has(user) && user !== this.options.rootUser)
-        refuse('ENOENT', `its user ${quoted(user)} is not in the archive; if that is MinIO's root user, name it with --root-user`);
+      }
+      if (!this.archive['users.json'].has(user) && user !== this.options.rootUser) {
+        refuse(
+          'ENOENT',
+          `its user ${quoted(user)} is not in the archive; if that is MinIO's root user, name it with --root-user`,
+        );
+      }
       this.#need('user', user);
       const other = groups.find((group) => this.#groupsOf.get(user)?.has(group) !== true);
-      if (other !== undefined) refuse('EINVAL', `it has the policies of the group ${quoted(other)}, which its user is not in`);
+      if (other !== undefined) {
+        refuse('EINVAL', `it has the policies of the group ${quoted(other)}, which its user is not in`);
+      }
       const disabled = !['on', 'enabled', ''].includes(account.status);
-      return this.#key(edit, { id, secret, user, disabled, expiresSeconds: expiryOf(account), policy: embeddedPolicy(account, warn) });
+      return this.#key(edit, {
+        id,
+        secret,
+        user,
+        disabled,
+        expiresSeconds: expiryOf(account),
+        policy: embeddedPolicy(account, warn),
+      });
     };
     return { name: id, apply };
   }
@@ -302,7 +383,9 @@ const keys = this.archive['svcaccts.json'];
     const { id, user, disabled } = wanted;
     const found = edit.accessKey(id);
     checkSecret(wanted.secret);
-    if (found !== undefined && found.user !== user) refuse('EEXIST', `the access key belongs to the user "${found.user}" in the pool`);
+    if (found !== undefined && found.user !== user) {
+      refuse('EEXIST', `the access key belongs to the user "${found.user}" in the pool`);
+    }
     const isSame = (key: AccessKey): boolean =>
       (['secret', 'disabled', 'expiresSeconds', 'policy'] as const).every((field) => key[field] === wanted[field]);
     return this.#store(found, isSame, () => {
@@ -324,9 +407,14 @@ export async function importFromMinio(
   let bytes = 0;
   const fits = (note: string): boolean => (bytes += Buffer.byteLength(note)) <= IMPORT_NOTES_BYTES_MAX;
   const missing = importer.missing.filter(fits);
-const skipped = importer.skipped.filter(fits);
-const warnings = importer.warnings.filter(fits);
+  const skipped = importer.skipped.filter(fits);
+  const warnings = importer.warnings.filter(fits);
   const omitted =
-    importer.missing.length - missing.length + importer.skipped.length + importer.warnings.length - skipped.length - warnings.length;
+    importer.missing.length -
+    missing.length +
+    importer.skipped.length +
+    importer.warnings.length -
+    skipped.length -
+    warnings.length;
   return { dry_run: options.dryRun, counts: importer.counts, missing, skipped, warnings, omitted };
 }

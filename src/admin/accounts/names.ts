@@ -6,7 +6,10 @@ import { policyName } from '../../engine/objects/accounts/policy-names.js';
 
 export const names = v.optional(texts);
 
-/** What the declarations on accounts share. A change reads and writes in one transaction, so none loses another's change. */
+/**
+ * What the declarations on accounts share. A change reads and writes in one transaction, so none loses another's
+ * change.
+ */
 export const reading = { access: 'console', changes: false, route: 'accounts' } as const;
 export const changing = { ...reading, changes: true } as const;
 
@@ -22,7 +25,9 @@ export const policyNames = (names: readonly string[] = []): string[] => [...new 
 /** Returns the names without duplicates. @throws OperatingError E2BIG */
 export function rowsToChange(names: readonly string[] = []): string[] {
   const distinct = [...new Set(names)];
-  if (distinct.length > CHANGED_ROWS_MAX) refuse('E2BIG', `one command can change at most ${CHANGED_ROWS_MAX} users, groups or roles`);
+  if (distinct.length > CHANGED_ROWS_MAX) {
+    refuse('E2BIG', `one command can change at most ${CHANGED_ROWS_MAX} users, groups or roles`);
+  }
   return distinct;
 }
 
@@ -30,8 +35,15 @@ export function rowsToChange(names: readonly string[] = []): string[] {
  * Removes names from a list. An absent name is an error, so that a mistyped revocation does not appear to succeed.
  * @param absent describes that error
  */
-export function without(list: readonly string[], names: readonly string[], absent: (name: string) => string, hint: string): string[] {
-  for (const name of names) if (!list.includes(name)) throw new OperatingError('ENOENT', absent(name), { hint });
+export function without(
+  list: readonly string[],
+  names: readonly string[],
+  absent: (name: string) => string,
+  hint: string,
+): string[] {
+  for (const name of names) {
+    if (!list.includes(name)) throw new OperatingError('ENOENT', absent(name), { hint });
+  }
   return list.filter((name) => !names.includes(name));
 }
 
@@ -42,13 +54,19 @@ export function alreadyExists(kind: string, name: string, hint: string): never {
 /** The shortest secret is that of MinIO. The message does not repeat the secret. @throws OperatingError EINVAL */
 export function checkSecret(secret: string): void {
   const bytes = new TextEncoder().encode(secret).length;
-  if (bytes < SECRET_BYTES.min || bytes > SECRET_BYTES.max || /\p{Cc}/u.test(secret))
-    refuse('EINVAL', `a secret key is one line of ${SECRET_BYTES.min} to ${SECRET_BYTES.max} bytes, without control characters`);
+  if (bytes < SECRET_BYTES.min || bytes > SECRET_BYTES.max || /\p{Cc}/u.test(secret)) {
+    refuse(
+      'EINVAL',
+      `a secret key is one line of ${SECRET_BYTES.min} to ${SECRET_BYTES.max} bytes, without control characters`,
+    );
+  }
 }
 
 /** Counts how often each name occurs in the lists. */
 export function tally(lists: readonly (readonly string[])[]): Map<string, number> {
   const counts = new Map<string, number>();
-  for (const list of lists) for (const name of list) counts.set(name, (counts.get(name) ?? 0) + 1);
+  for (const list of lists) {
+    for (const name of list) counts.set(name, (counts.get(name) ?? 0) + 1);
+  }
   return counts;
 }

@@ -7,7 +7,17 @@ import { groupNamed, noSuch, referrers, roleNamed, userNamed } from '../../engin
 import type { AccountEdit, Accounts, AccountView } from '../../engine/namespace/api/accounts.js';
 import { type Parsed, operation } from '../api/operation.js';
 import { type Page, pageOf, pageFields, pageSchema, nameOf } from '../api/page.js';
-import { alreadyExists, policyName, policyNames, rowsToChange, tally, without, names, changing, reading } from './names.js';
+import {
+  alreadyExists,
+  policyName,
+  policyNames,
+  rowsToChange,
+  tally,
+  without,
+  names,
+  changing,
+  reading,
+} from './names.js';
 import {
   type PolicyDetails,
   type PolicyReport,
@@ -19,13 +29,21 @@ import {
 
 const attachmentFields = { policies: texts, users: names, groups: names, roles: names };
 
-async function createPolicy(accounts: Accounts, name: string, given: string, replace = false, minio = false): Promise<PolicyDetails> {
+async function createPolicy(
+  accounts: Accounts,
+  name: string,
+  given: string,
+  replace = false,
+  minio = false,
+): Promise<PolicyDetails> {
   // It is loaded on demand, because most daemons never parse a policy.
   const { parsePolicy } = await import('../../frontend/s3/policy/document.js');
   const document = minio ? (await import('../../frontend/s3/policy/minio.js')).asMinioPolicy(given) : given;
   const { warnings } = parsePolicy(document, { kind: 'identity' });
   return accounts.edit((edit) => {
-    if (!replace && edit.policy(name) !== undefined) alreadyExists('policy', name, 'Add --replace to change it wherever it is attached.');
+    if (!replace && edit.policy(name) !== undefined) {
+      alreadyExists('policy', name, 'Add --replace to change it wherever it is attached.');
+    }
     edit.putPolicy({ name, document });
     return { ...policyDetails(edit, name), ...(warnings.length > 0 && { warnings }) };
   });
@@ -50,16 +68,26 @@ function policyDetails(view: AccountView, policy: string): PolicyDetails {
   return { policy, built_in: BUILT_IN_POLICIES.has(policy), attachment_count: count, users, groups, roles, document };
 }
 
-function changeAttachments(edit: AccountEdit, request: Parsed<typeof attachmentFields>, attaches: boolean): AttachmentReport {
+function changeAttachments(
+  edit: AccountEdit,
+  request: Parsed<typeof attachmentFields>,
+  attaches: boolean,
+): AttachmentReport {
   const policies = policyNames(request.policies);
-  const changed = <T extends { readonly name: string; readonly policies: readonly string[] }>(kind: string, holder: T): T => {
+  const changed = <T extends { readonly name: string; readonly policies: readonly string[] }>(
+    kind: string,
+    holder: T,
+  ): T => {
     if (attaches) return { ...holder, policies: [...holder.policies, ...policies] };
     const absent = (policy: string): string => `the policy "${policy}" is not attached to the ${kind} "${holder.name}"`;
-    return { ...holder, policies: without(holder.policies, policies, absent, `"ostraka ${kind} show" lists what is attached.`) };
+    return {
+      ...holder,
+      policies: without(holder.policies, policies, absent, `"ostraka ${kind} show" lists what is attached.`),
+    };
   };
   const users = rowsToChange(request.users);
-const groups = rowsToChange(request.groups);
-const roles = rowsToChange(request.roles);
+  const groups = rowsToChange(request.groups);
+  const roles = rowsToChange(request.roles);
   for (const name of users) edit.putUser(changed('user', userNamed(edit, name)));
   for (const name of groups) edit.putGroup(changed('group', groupNamed(edit, name)));
   for (const name of roles) edit.putRole(changed('role', roleNamed(edit, name)));

@@ -15,7 +15,10 @@ export const keyReportSchema = v.object({
   gid: count,
   created_at: count,
   expires_at: v.nullable(count),
-  state: about('Only an active key is accepted.', v.picklist(['active', 'disabled', 'expired', 'user-disabled', 'secret-lost'])),
+  state: about(
+    'Only an active key is accepted.',
+    v.picklist(['active', 'disabled', 'expired', 'user-disabled', 'secret-lost']),
+  ),
   restricted: about("The key has a policy of its own, which narrows its user's access.", v.optional(flag)),
 });
 export type KeyReport = Infer<typeof keyReportSchema>;
@@ -31,7 +34,10 @@ export type NewKeyReport = Infer<typeof newKeyReportSchema>;
 export const rotationReportSchema = v.object({ ...newKeyReportSchema.entries, old_key: keyReportSchema });
 export type RotationReport = Infer<typeof rotationReportSchema>;
 
-/** The groups and policies that a user, group or role refers to although they do not exist. Its requests are refused if there are any. */
+/**
+ * The groups and policies that a user, group or role refers to although they do not exist. Its requests are refused if
+ * there are any.
+ */
 export const missingReportSchema = v.object({ missing_groups: texts, missing_policies: texts });
 export type MissingReport = Infer<typeof missingReportSchema>;
 
@@ -55,7 +61,12 @@ export const userDetailsSchema = v.object({
 });
 export type UserDetails = Infer<typeof userDetailsSchema>;
 
-export const groupReportSchema = v.object({ ...missingReportSchema.entries, group: text, policies: texts, member_count: count });
+export const groupReportSchema = v.object({
+  ...missingReportSchema.entries,
+  group: text,
+  policies: texts,
+  member_count: count,
+});
 export type GroupReport = Infer<typeof groupReportSchema>;
 
 export const groupDetailsSchema = v.object({
@@ -72,7 +83,10 @@ export const roleReportSchema = v.object({
   policies: texts,
   trusted_users: texts,
   trusted_groups: texts,
-  trust_policy: about('It is absent in a list and if the role has none, and empty if it was damaged.', v.optional(text)),
+  trust_policy: about(
+    'It is absent in a list and if the role has none, and empty if it was damaged.',
+    v.optional(text),
+  ),
   max_session_seconds: count,
   created_at: count,
 });
@@ -102,9 +116,18 @@ export type AttachmentReport = Infer<typeof attachmentReportSchema>;
 export const importReportSchema = v.object({
   dry_run: flag,
   counts: v.array(
-    v.object({ kind: v.picklist(['policy', 'group', 'user', 'key']), created: count, replaced: count, unchanged: count, skipped: count }),
+    v.object({
+      kind: v.picklist(['policy', 'group', 'user', 'key']),
+      created: count,
+      replaced: count,
+      unchanged: count,
+      skipped: count,
+    }),
   ),
-  missing: about('The valid keys of imported users that the archive lacks. MinIO may have revoked them.', v.optional(texts)),
+  missing: about(
+    'The valid keys of imported users that the archive lacks. MinIO may have revoked them.',
+    v.optional(texts),
+  ),
   skipped: about('What was not imported, with the reason.', texts),
   warnings: about('What was imported with a difference.', texts),
   omitted: about('The number of further sentences, for which the lists have no room.', count),
@@ -144,13 +167,30 @@ export function keyReport({ view, nowSeconds }: AccountsAt, key: AccessKey): Key
     created_at: createdSeconds,
     expires_at: expiresSeconds ?? null,
     state:
-      key.unopened !== undefined ? 'secret-lost' : expired ? 'expired' : key.disabled ? 'disabled' : disabled ? 'user-disabled' : 'active',
+      key.unopened !== undefined
+        ? 'secret-lost'
+        : expired
+          ? 'expired'
+          : key.disabled
+            ? 'disabled'
+            : disabled
+              ? 'user-disabled'
+              : 'active',
     ...(key.policy !== undefined && { restricted: true }),
   };
 }
 
 export function userReport(view: AccountView, { name, disabled, uid, gid, policies, groups }: User): UserReport {
-  return { user: name, arn: `${ARN_PREFIX}user/${name}`, disabled, uid, gid, policies, groups, ...missing(view, policies, groups) };
+  return {
+    user: name,
+    arn: `${ARN_PREFIX}user/${name}`,
+    disabled,
+    uid,
+    gid,
+    policies,
+    groups,
+    ...missing(view, policies, groups),
+  };
 }
 
 export function userDetails(at: AccountsAt, buckets: Buckets, user: User): UserDetails {
@@ -173,7 +213,11 @@ export function groupReport(view: AccountView, { name, policies }: Group, member
 
 export function groupDetails(view: AccountView, group: Group): GroupDetails {
   const members = referrers(view.users(), 'groups', group.name);
-  return { ...groupReport(view, group, members.length), members, roles: referrers(view.roles(), 'trustedGroups', group.name) };
+  return {
+    ...groupReport(view, group, members.length),
+    members,
+    roles: referrers(view.roles(), 'trustedGroups', group.name),
+  };
 }
 
 export function roleReport(view: AccountView, role: Role, withTrustPolicy = true): RoleReport {

@@ -17,17 +17,30 @@ const roleFields = {
   trustUsers: names,
   trustGroups: names,
   sessionSecondsMax: v.optional(integer(0)),
-  trustPolicy: about("Says who may assume the role with a provider's token. An empty text removes it.", v.optional(text)),
+  trustPolicy: about(
+    "Says who may assume the role with a provider's token. An empty text removes it.",
+    v.optional(text),
+  ),
 };
 const changeFields = { ...roleFields, untrustUsers: names, untrustGroups: names };
 const RECORDED = ['name', 'policies', 'trustUsers', 'trustGroups', 'sessionSecondsMax', 'trustPolicy'] as const;
 
 const NEW_ROLE = { policies: [], trustedUsers: [], trustedGroups: [], sessionSecondsMax: ROLE_SESSION_SECONDS.default };
 
-function changeRole(edit: AccountEdit, before: Omit<Role, 'name' | 'id' | 'createdSeconds'>, change: Parsed<typeof changeFields>): Role {
+function changeRole(
+  edit: AccountEdit,
+  before: Omit<Role, 'name' | 'id' | 'createdSeconds'>,
+  change: Parsed<typeof changeFields>,
+): Role {
   const { name, sessionSecondsMax = before.sessionSecondsMax } = change;
-  const trusted = (kind: string, list: readonly string[], added: readonly string[] = [], removed: readonly string[] = []): string[] => {
-    const absent = (other: string): string => `the ${kind} "${other}" is not among those that the role "${name}" trusts`;
+  const trusted = (
+    kind: string,
+    list: readonly string[],
+    added: readonly string[] = [],
+    removed: readonly string[] = [],
+  ): string[] => {
+    const absent = (other: string): string =>
+      `the ${kind} "${other}" is not among those that the role "${name}" trusts`;
     return without([...list, ...added], removed, absent, '"ostraka role show" lists them.');
   };
   const role = edit.putRole({
@@ -45,9 +58,11 @@ function changeRole(edit: AccountEdit, before: Omit<Role, 'name' | 'id' | 'creat
 async function checkTrustPolicy(accounts: AccountView, document: string | undefined): Promise<void> {
   if (!document) return;
   const { parseTrustPolicy } = await import('../../frontend/s3/sso/trust.js');
-  for (const { issuer } of parseTrustPolicy(document))
-    if (!accounts.providers().some(({ settings }) => issuerName(settings.issuer) === issuer))
+  for (const { issuer } of parseTrustPolicy(document)) {
+    if (!accounts.providers().some(({ settings }) => issuerName(settings.issuer) === issuer)) {
       refuse('ENOENT', `no provider has the issuer "${issuer}"`, '"ostraka sso list" shows the ARNs.');
+    }
+  }
 }
 
 export const roleOperations = [
@@ -61,7 +76,9 @@ export const roleOperations = [
     async run({ store }, request) {
       await checkTrustPolicy(store.accounts, request.trustPolicy);
       return store.accounts.edit((edit) => {
-        if (edit.role(request.name) !== undefined) alreadyExists('role', request.name, 'Change it with "ostraka role set".');
+        if (edit.role(request.name) !== undefined) {
+          alreadyExists('role', request.name, 'Change it with "ostraka role set".');
+        }
         return roleReport(edit, changeRole(edit, NEW_ROLE, request));
       });
     },
@@ -73,7 +90,8 @@ export const roleOperations = [
     request: pageFields,
     answer: pageSchema(roleReportSchema),
     // The trust policies could make a page too large.
-    run: ({ store: { accounts } }, { after }) => pageOf(accounts.roles(), nameOf, after, (role) => roleReport(accounts, role, false)),
+    run: ({ store: { accounts } }, { after }) =>
+      pageOf(accounts.roles(), nameOf, after, (role) => roleReport(accounts, role, false)),
   }),
   operation({
     name: 'role-show',

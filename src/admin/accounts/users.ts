@@ -13,7 +13,14 @@ import { type Parsed, operation } from '../api/operation.js';
 import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
 import { alreadyExists, policyNames, names, changing, reading } from './names.js';
-import { importReportSchema, userDetails, userReport, type UserDetails, userDetailsSchema, userReportSchema } from './reports.js';
+import {
+  importReportSchema,
+  userDetails,
+  userReport,
+  type UserDetails,
+  userDetailsSchema,
+  userReportSchema,
+} from './reports.js';
 
 const ownerId = v.optional(integer(0, OWNER_ID_MAX));
 export const ownerFields = { uid: about('The owner of the files that are stored through S3.', ownerId), gid: ownerId };
@@ -24,16 +31,28 @@ export const userFields = {
   groups: about('These are added to those that the user is in.', names),
   ...ownerFields,
 };
-export const reuseName = about("Allows a deleted user's name, with the access that ACLs and policies give it.", v.optional(flag));
+export const reuseName = about(
+  "Allows a deleted user's name, with the access that ACLs and policies give it.",
+  v.optional(flag),
+);
 export type UserChange = Parsed<typeof userFields> & { readonly disabled?: boolean | undefined };
 
 /** A remote client must not create files that belong to root unless the operator asks for that. */
 export function defaultOwner(): Owner {
-  return ownUid() === 0 ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID } : { uid: ownUid(), gid: process.getegid?.() ?? UNPRIVILEGED_ID };
+  return ownUid() === 0
+    ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID }
+    : { uid: ownUid(), gid: process.getegid?.() ?? UNPRIVILEGED_ID };
 }
 
-/** Creates or changes a user. A user who is new, or who loses `admin`, gets own-buckets unless it has another policy or a group. */
-export function changeUser(edit: AccountEdit, name: string, change: UserChange & { reuseName?: boolean | undefined }): User {
+/**
+ * Creates or changes a user. A user who is new, or who loses `admin`, gets own-buckets unless it has another policy or
+ * a group.
+ */
+export function changeUser(
+  edit: AccountEdit,
+  name: string,
+  change: UserChange & { reuseName?: boolean | undefined },
+): User {
   const found = edit.user(name);
   const before = found ?? { ...defaultOwner(), policies: [], groups: [], disabled: false };
   const { admin, uid = before.uid, gid = before.gid, disabled = before.disabled } = change;
@@ -51,9 +70,13 @@ function details(edit: AccountEdit, { buckets }: ObjectStore, user: User): UserD
 async function refuseOwnerElsewhere({ cluster }: Host, user: string): Promise<void> {
   const [first, ...rest] = user === '' ? [] : ((await cluster?.bucketsOf(user)) ?? []);
   if (first === undefined) return;
-  throw new OperatingError('EBUSY', `the user "${user}" owns the bucket "${first}"${rest.length > 0 ? ` and ${rest.length} more` : ''}`, {
-    hint: 'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.',
-  });
+  throw new OperatingError(
+    'EBUSY',
+    `the user "${user}" owns the bucket "${first}"${rest.length > 0 ? ` and ${rest.length} more` : ''}`,
+    {
+      hint: 'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.',
+    },
+  );
 }
 
 export const userOperations = [
@@ -66,7 +89,9 @@ export const userOperations = [
     audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName'] },
     run: ({ store }, request) =>
       store.accounts.edit((edit) => {
-        if (edit.user(request.name) !== undefined) alreadyExists('user', request.name, 'Change it with "ostraka user set".');
+        if (edit.user(request.name) !== undefined) {
+          alreadyExists('user', request.name, 'Change it with "ostraka user set".');
+        }
         return details(edit, store, changeUser(edit, request.name, request));
       }),
   }),
@@ -79,7 +104,10 @@ export const userOperations = [
     discloses: true,
     request: {
       archive: about('The zip archive of "mc admin cluster iam export", in base64.', text),
-      rootUser: about("The name of MinIO's root user, whose service accounts are otherwise left out.", v.optional(text)),
+      rootUser: about(
+        "The name of MinIO's root user, whose service accounts are otherwise left out.",
+        v.optional(text),
+      ),
       replace: about('Overwrites the accounts that differ from those in the archive.', v.optional(flag)),
       disableMissing: about('Disables the keys of imported users that the archive lacks.', v.optional(flag)),
       dryRun: v.optional(flag),
@@ -88,7 +116,10 @@ export const userOperations = [
     answer: importReportSchema,
     audit: { fields: ['rootUser', 'replace', 'disableMissing', 'uid', 'gid'], answer: ['counts'] },
     async run({ store, clock }, { archive, rootUser, replace = false, dryRun = false, disableMissing, uid, gid }) {
-      const [{ readMinioArchive }, { importFromMinio }] = await Promise.all([import('./minio-archive.js'), import('./minio-import.js')]);
+      const [{ readMinioArchive }, { importFromMinio }] = await Promise.all([
+        import('./minio-archive.js'),
+        import('./minio-import.js'),
+      ]);
       const owner = { uid: uid ?? defaultOwner().uid, gid: gid ?? defaultOwner().gid };
       const contents = await readMinioArchive(Buffer.from(archive, 'base64'), clock);
       return importFromMinio(store.accounts, clock, contents, { owner, rootUser, replace, dryRun, disableMissing });
@@ -100,7 +131,8 @@ export const userOperations = [
     ...reading,
     request: pageFields,
     answer: pageSchema(userReportSchema),
-    run: ({ store: { accounts } }, { after }) => pageOf(accounts.users(), nameOf, after, (user) => userReport(accounts, user)),
+    run: ({ store: { accounts } }, { after }) =>
+      pageOf(accounts.users(), nameOf, after, (user) => userReport(accounts, user)),
   }),
   operation({
     name: 'user-show',
@@ -110,7 +142,9 @@ export const userOperations = [
     answer: userDetailsSchema,
     async run({ store: { accounts, buckets }, clock, cluster }, { name }) {
       const own = userDetails({ view: accounts, nowSeconds: clock.now().seconds }, buckets, userNamed(accounts, name));
-      return cluster === undefined ? own : { ...own, buckets: [...own.buckets, ...(await cluster.bucketsOf(name))].sort() };
+      return cluster === undefined
+        ? own
+        : { ...own, buckets: [...own.buckets, ...(await cluster.bucketsOf(name))].sort() };
     },
   }),
   operation({
@@ -121,7 +155,9 @@ export const userOperations = [
     answer: userDetailsSchema,
     audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'disabled'] },
     run: ({ store }, request) =>
-      store.accounts.edit((edit) => details(edit, store, changeUser(edit, userNamed(edit, request.name).name, request))),
+      store.accounts.edit((edit) =>
+        details(edit, store, changeUser(edit, userNamed(edit, request.name).name, request)),
+      ),
   }),
   operation({
     name: 'user-delete',

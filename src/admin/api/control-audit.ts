@@ -1,6 +1,7 @@
 /**
- * Records requests in the audit log, as their operations declare. A request is answered only after its line is durable. An action of many
- * steps gets two lines: one after its first step, and one when it has ended or its connection has closed.
+ * Records requests in the audit log, as their operations declare. A request is answered only after its line is durable.
+ * An action of many steps gets two lines: one after its first step, and one when it has ended or its connection has
+ * closed.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError } from '../../base/errors.js';
@@ -44,7 +45,7 @@ export class ControlAudit {
     }
     for (const name of running.answer) {
       const value = fieldsOf(answer)[name];
-const before = action.details[detailName(action.operation, name)];
+      const before = action.details[detailName(action.operation, name)];
       // The counts of the steps add up.
       const total = continued && typeof value === 'number' && typeof before === 'number' ? value + before : value;
       action.details[detailName(action.operation, name)] = total ?? before;
@@ -63,10 +64,13 @@ const before = action.details[detailName(action.operation, name)];
     // A command of an earlier version does not introduce itself. Only the daemon's own user can connect.
     const caller = call.caller ?? { uid: ownCaller().uid, user: ownCaller().user };
     const details: Record<string, unknown> = { path: caller.path };
-    for (const name of named) if (fields[name] !== undefined) details[detailName(verb, name)] = detailValue(name, fields[name]);
+    for (const name of named) {
+      if (fields[name] !== undefined) details[detailName(verb, name)] = detailValue(name, fields[name]);
+    }
     const showsMessage = Object.entries(fields).every(([name, value]) => named.includes(name) || !holdsText(value));
     // Even a read-only token could repeat such a request without end.
-    const isRequest = caller.user?.startsWith(TOKEN_USER) === true && !isChange(call) && call.operation.discloses !== true;
+    const isRequest =
+      caller.user?.startsWith(TOKEN_USER) === true && !isChange(call) && call.operation.discloses !== true;
     return { action: { ...this.log.begin(caller, as?.(fields) ?? verb, details), isRequest }, answer, showsMessage };
   }
 
@@ -91,7 +95,10 @@ const before = action.details[detailName(action.operation, name)];
   }
 }
 
-/** A field that is undefined does not survive JSON. The verbs are compared first, because the bytes of a stream are costly to encode. */
+/**
+ * A field that is undefined does not survive JSON. The verbs are compared first, because the bytes of a stream are
+ * costly to encode.
+ */
 function isSame(expected: unknown, request: object): boolean {
   if (fieldsOf(expected).verb !== fieldsOf(request).verb) return false;
   return isDeepStrictEqual(JSON.parse(JSON.stringify(expected)), JSON.parse(JSON.stringify(request)));
@@ -100,8 +107,9 @@ function isSame(expected: unknown, request: object): boolean {
 /** A disk is named by its number, id or path. Numbers are never strings in JSON output. */
 function detailValue(field: string, value: unknown): unknown {
   // An address that is refused may contain credentials.
-  if (field === 'directory' && typeof value === 'string' && isStoreAddress(value) && !isValidStoreAddress(value))
+  if (field === 'directory' && typeof value === 'string' && isStoreAddress(value) && !isValidStoreAddress(value)) {
     return 'an invalid address';
+  }
   return field === 'disk' && typeof value === 'string' && /^\d{1,9}$/.test(value) ? Number(value) : value;
 }
 

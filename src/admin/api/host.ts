@@ -1,4 +1,7 @@
-/** What the handlers of operations work on. The daemon provides both interfaces, and a node of a cluster provides the `Service`. */
+/**
+ * What the handlers of operations work on. The daemon provides both interfaces, and a node of a cluster provides the
+ * `Service`.
+ */
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
 import { about, count, texts, type Infer, flag, text } from '../../base/data/schemas.js';
@@ -35,11 +38,17 @@ import type { Layout } from '../../base/data/bucket-layout.js';
 export const stopProgressSchema = v.object({
   /** unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
   step: about('It is `serving` unless a stop was requested.', v.picklist(['serving', 'unmounting', 'closing'])),
-  dirty_bytes: about("Dirty data in the daemon that is not stored yet. The amount in the kernel's cache is unknown.", count),
+  dirty_bytes: about(
+    "Dirty data in the daemon that is not stored yet. The amount in the kernel's cache is unknown.",
+    count,
+  ),
   unsynced_bytes: about('Data that is stored, and waits for a sync.', count),
   changes: about('The changes of the index that are not durable.', count),
   late_disks: about('The paths of the disks that have not answered for a while.', texts),
-  /** `command` and `reading` mean that a command has opened the pool, for changes or read-only. Format version 1 omits this. */
+  /**
+   * `command` and `reading` mean that a command has opened the pool, for changes or read-only. Format version 1 omits
+   * this.
+   */
   opened_for: v.optional(v.picklist(['mount', 'serving', 'command', 'reading'])),
 });
 export type StopProgress = Infer<typeof stopProgressSchema>;
@@ -148,8 +157,16 @@ export interface Host {
   readonly metrics: { text(): Promise<string>; history(after: number | undefined): Promise<TrafficHistory> };
   /** The names that a token's scope may have, each with whether a pattern can stand for it. */
   readonly scopes: ReadonlyMap<string, boolean>;
-  /** Checks a place that is to become a disk, and resolves with warnings. The simulation replaces it. @throws OperatingError */
-  readonly checkNewDisk: (pool: Pool, place: string, zone: string | undefined, replaces?: number) => Promise<readonly string[]>;
+  /**
+   * Checks a place that is to become a disk, and resolves with warnings. The simulation replaces it.
+   * @throws OperatingError
+   */
+  readonly checkNewDisk: (
+    pool: Pool,
+    place: string,
+    zone: string | undefined,
+    replaces?: number,
+  ) => Promise<readonly string[]>;
 }
 
 /** Shows and changes how the keys of a bucket are divided among a cluster's partitions. */

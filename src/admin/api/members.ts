@@ -14,7 +14,11 @@ export async function probeDisksNow({ pool, clock }: Pick<Host, 'pool' | 'clock'
 }
 
 /** @param refusal says what cannot be done @throws OperatingError EROFS */
-export function membersOf({ members, readOnlyReason }: Pool, refusal: string, hint = 'It was mounted read-only.'): MembershipChanger {
+export function membersOf(
+  { members, readOnlyReason }: Pool,
+  refusal: string,
+  hint = 'It was mounted read-only.',
+): MembershipChanger {
   if (members !== undefined) return members;
   throw new OperatingError('EROFS', `${refusal} while the pool is read-only`, { hint: readOnlyReason ?? hint });
 }

@@ -1,4 +1,7 @@
-/** Defines what the declaration of an operation contains. ../operations.ts lists all of them, and ../README.md says who reads what. */
+/**
+ * Defines what the declaration of an operation contains. ../operations.ts lists all of them, and ../README.md says who
+ * reads what.
+ */
 import * as v from 'valibot';
 import { about, type Infer } from '../../base/data/schemas.js';
 import type { Origin, Host, Service } from './host.js';
@@ -7,9 +10,10 @@ export type Fields = Readonly<Record<string, unknown>>;
 export type AnyRequest = Fields & { readonly verb: string };
 
 /**
- * Who may call an operation besides the control socket. A stolen session or token must not be able to run a program, or to change who can
- * reach or unlock the pool. A token may therefore call a `named` operation only if its scope has that very name. A
- * `socket` operation carries raw bytes, which only the control socket can, or is a step of a command on the pool's own machine.
+ * Who may call an operation besides the control socket. A stolen session or token must not be able to run a program, or
+ * to change who can reach or unlock the pool. A token may therefore call a `named` operation only if its scope has that
+ * very name. A `socket` operation carries raw bytes, which only the control socket can, or is a step of a command on
+ * the pool's own machine.
  */
 export const ACCESS = {
   console: { console: true, named: false },
@@ -44,14 +48,19 @@ export const scoped = {
 type Route<Request, Answer> =
   /** The partition that was asked answers, and the others have nothing to add. */
   | 'one'
-  /** Each partition has an answer of its own. A command for the whole cluster asks one after another, and shows them side by side. */
+  /**
+   * Each partition has an answer of its own. A command for the whole cluster asks one after another, and shows them
+   * side by side.
+   */
   | 'each'
   | DefinitionRoute<Request, Answer>
   /** The accounts belong to partition 0. */
   | 'accounts'
   /** Each partition gets the request in turn, with its own addresses of the stores. */
   | 'stores'
-  /** The bucket's partition answers. With `creates`, a bucket that does not exist is given to the emptiest partition. */
+  /**
+   * The bucket's partition answers. With `creates`, a bucket that does not exist is given to the emptiest partition.
+   */
   | { readonly bucket: (request: Request) => string | undefined; readonly creates?: true }
   /** All partitions answer. */
   | { readonly merge: (answers: readonly Answer[], request: Request) => Answer };
@@ -59,8 +68,8 @@ type Route<Request, Answer> =
 /** Only the fields that a rule names are recorded, so a secret stays out of the audit log. */
 interface AuditRule<Request, Answer> {
   /**
-   * `name` is recorded under the operation's first word, as `bucket` for bucket-create. Take an access key from the answer instead: one
-   * that does not exist may be a secret that was pasted by mistake.
+   * `name` is recorded under the operation's first word, as `bucket` for bucket-create. Take an access key from the
+   * answer instead: one that does not exist may be a secret that was pasted by mistake.
    */
   readonly fields?: readonly (keyof Request & string)[];
   readonly answer?: readonly Exclude<keyof Answer & string, 'secret_key' | 'token' | 'url'>[];
@@ -87,7 +96,10 @@ interface Declaration<On, Request, Answer> {
   readonly access: keyof typeof ACCESS;
   /** Some requests name a path on the server, and need this name in the token's scope. */
   readonly extraScope?: { readonly name: string; readonly when: (request: Request) => boolean };
-  /** Whether a request changes the pool or its tree. If not, a read-only token may send it, and a command opens the pool read-only. */
+  /**
+   * Whether a request changes the pool or its tree. If not, a read-only token may send it, and a command opens the pool
+   * read-only.
+   */
   readonly changes: boolean | ((request: Request) => boolean);
   /** The answer gives access to the contents of files or to wrapped keys, so a read-only token is refused. */
   readonly discloses?: true;
@@ -126,7 +138,10 @@ type Declare<On, Extra> = <const Name extends string, Request extends v.ObjectEn
     (On extends Host ? { readonly route: unknown } : unknown),
 ) => Signature<Name, Request, Answer> & Declaration<On, Fields, unknown> & Extra;
 
-/** Returns a function that checks the parts of a declaration against its schemas. The table passes them only what those accept. */
+/**
+ * Returns a function that checks the parts of a declaration against its schemas. The table passes them only what those
+ * accept.
+ */
 export function declaring<On, Extra extends object>(extra: Extra): Declare<On, Extra> {
   return ((declaration: object) => ({ ...declaration, ...extra })) as Declare<On, Extra>;
 }
@@ -137,7 +152,9 @@ export const operation = declaring<Host, { readonly on: 'pool' }>({ on: 'pool' }
 /** Declares an operation on the process. In a cluster the node answers it. */
 export const serviceOperation = declaring<Service, { readonly on: 'service' }>({ on: 'service' });
 
-export type Operation = (OperationOn<Host> & { readonly on: 'pool' }) | (OperationOn<Service> & { readonly on: 'service' });
+export type Operation =
+  | (OperationOn<Host> & { readonly on: 'pool' })
+  | (OperationOn<Service> & { readonly on: 'service' });
 
 /** A request that its operation's schema has accepted. */
 export interface Call<Op = Operation> extends Origin {

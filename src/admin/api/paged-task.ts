@@ -1,6 +1,6 @@
 /**
- * Long work whose results a command fetches page by page. The work waits while a page is ready, so neither side holds more than that, and a
- * slow reader slows the work down.
+ * Long work whose results a command fetches page by page. The work waits while a page is ready, so neither side holds
+ * more than that, and a slow reader slows the work down.
  */
 import { Condition, Deferred } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -75,7 +75,7 @@ export class PagedTask<Item, State> {
 
   /** Calls must not overlap. @throws the error of the work, once all earlier results have been fetched */
   async page(): Promise<TaskPage<Item, State>> {
-    if (!this.#hasEnded && this.#length < PAGE_LENGTH)
+    if (!this.#hasEnded && this.#length < PAGE_LENGTH) {
       await new Promise<void>((resolve) => {
         const cancel = this.#clock.after(PAGE_WAIT_MS, resolve);
         this.#wakeReader = (): void => {
@@ -83,27 +83,39 @@ export class PagedTask<Item, State> {
           resolve();
         };
       });
+    }
     if (this.#failure !== undefined && this.#items.length === 0) throw this.#failure;
     let count = 0;
-let length = 0;
+    let length = 0;
     for (; count < this.#items.length && length < PAGE_LENGTH; count++) length += this.#items[count]?.length ?? 0;
     const items = this.#items.splice(0, count).map(({ item }) => item);
     this.#length -= length;
     this.#room.notify();
-    return { items, state: this.state, done: this.#hasEnded && this.#failure === undefined && this.#items.length === 0 };
+    return {
+      items,
+      state: this.state,
+      done: this.#hasEnded && this.#failure === undefined && this.#items.length === 0,
+    };
   }
 }
 
 type AnyTask = Pick<PagedTask<unknown, unknown>, 'page' | 'cancel' | 'ended'>;
 
-/** The tasks of a daemon. Each belongs to a connection: `snapshot-more` fetches its next page, and closing the connection cancels it. */
+/**
+ * The tasks of a daemon. Each belongs to a connection: `snapshot-more` fetches its next page, and closing the
+ * connection cancels it.
+ */
 export class Tasks {
   /** The last task of each connection. */
   readonly #last = new WeakMap<AbortSignal, AnyTask>();
   readonly #running = new Map<AnyTask, string>();
 
   /** Resolves with the first page. */
-  begin<Item, State>(connection: AbortSignal, kind: string, task: PagedTask<Item, State>): Promise<TaskPage<Item, State>> {
+  begin<Item, State>(
+    connection: AbortSignal,
+    kind: string,
+    task: PagedTask<Item, State>,
+  ): Promise<TaskPage<Item, State>> {
     const cancel = (): void => task.cancel(new OperatingError('ECANCELED', 'the command has ended'));
     this.#last.get(connection)?.cancel(new OperatingError('ECANCELED', 'the command has started another task'));
     this.#last.set(connection, task);
@@ -127,7 +139,10 @@ export class Tasks {
 
   /** Cancels all tasks, and waits for their steps in progress. */
   async interrupt(): Promise<void> {
-    const reason = new OperatingError('ECANCELED', 'the command was interrupted, because the daemon is stopping or restarting');
+    const reason = new OperatingError(
+      'ECANCELED',
+      'the command was interrupted, because the daemon is stopping or restarting',
+    );
     for (const task of this.#running.keys()) task.cancel(reason);
     await Promise.all([...this.#running.keys()].map(({ ended }) => ended));
   }

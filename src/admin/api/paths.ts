@@ -13,7 +13,10 @@ import type { Pool } from '../../pool/pool.js';
 import type { Host } from './host.js';
 import type { Parsed } from './operation.js';
 
-export const objectPlaceSchema = v.object({ bucket: text, key: about("It is empty for the bucket's own directory.", text) });
+export const objectPlaceSchema = v.object({
+  bucket: text,
+  key: about("It is empty for the bucket's own directory.", text),
+});
 export type ObjectPlace = Infer<typeof objectPlaceSchema>;
 
 export const placeFields = {
@@ -29,21 +32,31 @@ interface Found {
   readonly name?: { readonly parent: number; readonly name: string };
 }
 
-/** It follows no symbolic links, because their targets may be paths of the machine. @throws OperatingError ENOENT, ENOTDIR, EINVAL */
-export async function lookUp({ namespace: { metadataStore } }: Pool, path: string, what = 'file or directory'): Promise<Found> {
+/**
+ * It follows no symbolic links, because their targets may be paths of the machine.
+ * @throws OperatingError ENOENT, ENOTDIR, EINVAL
+ */
+export async function lookUp(
+  { namespace: { metadataStore } }: Pool,
+  path: string,
+  what = 'file or directory',
+): Promise<Found> {
   // An unset variable must not stand for the whole pool.
   if (path === '') throw new OperatingError('EINVAL', 'the path is empty', { hint: 'Write / for the entire pool.' });
   let found: Found = { ino: ROOT_INO, isDirectory: true };
   for (const part of path.split('/').filter((each) => each !== '' && each !== '.')) {
-    if (!found.isDirectory) throw new OperatingError('ENOTDIR', `"${toText(found.name?.name ?? '')}" is not a directory`, { path });
+    if (!found.isDirectory) {
+      throw new OperatingError('ENOTDIR', `"${toText(found.name?.name ?? '')}" is not a directory`, { path });
+    }
     const name = { parent: found.ino, name: toBytes(part) };
     const entry = await metadataStore.dirent(name.parent, name.name);
     const row = entry && (await metadataStore.inode(entry.ino));
-    if (row === undefined)
+    if (row === undefined) {
       throw new OperatingError('ENOENT', `the pool has no such ${what}`, {
         path,
         hint: "Give a path in the pool's mount, or a path from the root of the pool.",
       });
+    }
     found = { ino: row.ino, isDirectory: isDirectory(row.mode), name };
   }
   return found;
@@ -56,8 +69,8 @@ export async function findPlace(pool: Pool, { ino, path }: Place): Promise<Pick<
 }
 
 /**
- * Returns undefined if the path `rest` below the directory `ino` is in no bucket. The key has one character for each byte. It is empty for
- * the bucket's directory, and undefined if no key maps to the path.
+ * Returns undefined if the path `rest` below the directory `ino` is in no bucket. The key has one character for each
+ * byte. It is empty for the bucket's directory, and undefined if no key maps to the path.
  */
 export async function placeInBucket(
   { index, namespace }: Pool,
@@ -67,7 +80,9 @@ export async function placeInBucket(
   const buckets = namespace.objects.buckets.all();
   const paths = await directoryPaths(index, systemClock, [ino, ...buckets.map(({ directory }) => directory)]);
   const above = paths.get(ino);
-  if (above === undefined) throw new OperatingError('ENOENT', 'the directory is not part of the current files of the pool');
+  if (above === undefined) {
+    throw new OperatingError('ENOENT', 'the directory is not part of the current files of the pool');
+  }
   const path = [above, toBytes(rest)].filter((part) => part !== '').join('/');
   for (const bucket of buckets) {
     const top = paths.get(bucket.directory);
@@ -79,7 +94,8 @@ export async function placeInBucket(
 }
 
 /**
- * A new directory with the name of another partition's bucket would pass for that bucket, although S3 does not show its files.
+ * A new directory with the name of another partition's bucket would pass for that bucket, although S3 does not show its
+ * files.
  * @throws OperatingError EXDEV
  */
 export async function refuseForeignBucket({ cluster, pool }: Host, [name]: readonly string[]): Promise<void> {
@@ -89,7 +105,7 @@ export async function refuseForeignBucket({ cluster, pool }: Host, [name]: reado
     partition !== undefined &&
     partition !== cluster.partition &&
     (await pool.namespace.metadataStore.dirent(ROOT_INO, name)) === undefined
-  )
+  ) {
     throw new OperatingError(
       'EXDEV',
       `the bucket "${name}" is in partition ${partition}, so S3 would not show files at /${name} in this one`,
@@ -97,4 +113,5 @@ export async function refuseForeignBucket({ cluster, pool }: Host, [name]: reado
         hint: 'Choose another directory, or the partition of the bucket.',
       },
     );
+  }
 }

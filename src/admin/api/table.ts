@@ -19,14 +19,19 @@ export class OperationTable<Op extends Listed = Operation> {
     return this.#byName.get(name);
   }
 
-  /** Fills in the defaults, so that a daemon of an earlier version accepts the result too. @throws OperatingError EINVAL */
+  /**
+   * Fills in the defaults, so that a daemon of an earlier version accepts the result too.
+   * @throws OperatingError EINVAL
+   */
   parse(message: unknown): Asked<Op> {
     const { verb, ...fields } = fieldsOf(message);
-    const operation = this.get(verb) ?? refuse('EINVAL', 'the request is not valid at "verb": there is no such operation');
+    const operation =
+      this.get(verb) ?? refuse('EINVAL', 'the request is not valid at "verb": there is no such operation');
     const { success, output, issues } = v.safeParse(v.strictObject(operation.request), fields);
     if (success) return { operation, request: { verb: operation.name, ...output } };
     const [{ expected, input, message: reason }] = issues;
-    const cause = expected === 'never' ? 'there is no such field' : input === undefined ? 'the field is missing' : reason;
+    const cause =
+      expected === 'never' ? 'there is no such field' : input === undefined ? 'the field is missing' : reason;
     return refuse('EINVAL', `the request is not valid at "${v.getDotPath(issues[0]) ?? ''}": ${cause}`);
   }
 }

@@ -1,4 +1,7 @@
-/** Gives a pool the definitions that a restore brings. In a cluster every partition gets them, as it does from the commands. */
+/**
+ * Gives a pool the definitions that a restore brings. In a cluster every partition gets them, as it does from the
+ * commands.
+ */
 import * as v from 'valibot';
 import type { Definer } from '../../copies/backup/restored-definitions.js';
 import { text } from '../../base/data/schemas.js';
@@ -15,12 +18,14 @@ type Ask = (request: Parameters<RestOfCluster['ask']>[1]) => Promise<unknown>;
 const classNamesSchema = v.object({ classes: v.nullish(v.array(v.object({ name: text })), []) });
 
 async function inOthers({ cluster }: Host, define: (ask: Ask) => Promise<unknown>): Promise<void> {
-  for (let partition = 0; cluster !== undefined && partition < cluster.partitions(); partition++)
-    if (partition !== cluster.partition)
+  for (let partition = 0; cluster !== undefined && partition < cluster.partitions(); partition++) {
+    if (partition !== cluster.partition) {
       await define((request) => cluster.ask(partition, request)).catch((thrown: unknown) => {
         const { code, message } = asOperatingError(thrown);
         if (code !== 'EEXIST') throw new OperatingError(code, `partition ${partition} has not taken it: ${message}`);
       });
+    }
+  }
 }
 
 export function definerOf(host: Host): Definer {
@@ -42,7 +47,9 @@ export function definerOf(host: Host): Definer {
       await pool.namespace.ownerQuotas.set(owner, limits);
       const { kind, name } = parseOwnerId(owner);
       const whose = { [kind]: kind === 'user' ? name : Number(name) };
-      await inOthers(host, (ask) => ask({ verb: 'quota-owner-set', ...whose, bytes: limits.bytesMax, inodes: limits.inodesMax }));
+      await inOthers(host, (ask) =>
+        ask({ verb: 'quota-owner-set', ...whose, bytes: limits.bytesMax, inodes: limits.inodesMax }),
+      );
     },
     async addTarget(name, json, { buckets, backlogMax: backlog }) {
       const access = parseAccess(json);

@@ -1,4 +1,7 @@
-/** Derives a repository's key for a caller that cannot, such as a browser. Argon2id blocks its thread, so it gets one of its own. */
+/**
+ * Derives a repository's key for a caller that cannot, such as a browser. Argon2id blocks its thread, so it gets one of
+ * its own.
+ */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { Semaphore } from '../../base/async/semaphore.js';
@@ -13,7 +16,11 @@ export function deriveKey(workerData: KeyQuestion, signal: AbortSignal): Promise
   return threads.run(async () => {
     signal.throwIfAborted();
     // Some of the process's own flags are for its main module alone.
-    const worker = new Worker(new URL('./key-thread.js', import.meta.url), { name: 'ostraka-key', workerData, execArgv: [] });
+    const worker = new Worker(new URL('./key-thread.js', import.meta.url), {
+      name: 'ostraka-key',
+      workerData,
+      execArgv: [],
+    });
     try {
       const [reply] = (await once(worker, 'message', { signal })) as [KeyReply];
       return 'error' in reply ? refuse(reply.error.code, reply.error.message, reply.error.hint) : reply;

@@ -17,35 +17,59 @@ export interface Surroundings {
   readonly disks: readonly string[];
 }
 
-/** Returns warnings. @throws OperatingError ENXIO if its disk is not mounted; EINVAL if it lies in a disk of the pool */
-export function judgeDirectory(path: string, { mounts, configured, disks }: Surroundings, isEncrypted: boolean): string[] {
-  const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
+/**
+ * Returns warnings.
+ * @throws OperatingError ENXIO if its disk is not mounted; EINVAL if it lies in a disk of the pool
+ */
+export function judgeDirectory(
+  path: string,
+  { mounts, configured, disks }: Surroundings,
+  isEncrypted: boolean,
+): string[] {
+  const isMounted = (point: string): boolean =>
+    mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
   const bare = configured.find((point) => point !== '/' && liesIn(path, point) && !isMounted(point));
-  if (bare !== undefined) refuse('ENXIO', `the disk of ${bare} is not mounted`, `Nothing was written. Run: mount ${shellWord(bare)}`);
-  if (disks.some((disk) => liesIn(path, disk) || liesIn(disk, path)))
+  if (bare !== undefined) {
+    refuse('ENXIO', `the disk of ${bare} is not mounted`, `Nothing was written. Run: mount ${shellWord(bare)}`);
+  }
+  if (disks.some((disk) => liesIn(path, disk) || liesIn(disk, path))) {
     refuse('EINVAL', 'a disk of the pool lies at this address', 'Choose a directory on another disk.');
+  }
   const { device, type = '' } = mountOf(mounts, path) ?? {};
   const shares = (other: string): boolean => mountOf(mounts, other)?.device === device;
   const warnings: string[] = [];
-const disk = disks.find(shares);
-  if (shares('/')) warnings.push(`${path} is on the system's own file system. If it should be on another disk, that disk is not mounted.`);
-  if (disk !== undefined) warnings.push(`${path} is on the same file system as the pool's disk ${disk}, and would be lost with it.`);
-  if (/^(tmpfs|ramfs)$/.test(type)) warnings.push(`${path} is in memory, so the backup is lost when this machine restarts.`);
-  if (!isEncrypted && /^(vfat|exfat|ntfs3?|fuseblk|cifs|smb3)$/.test(type))
-    warnings.push(`On this file system (${type}), the mount options decide who can read the backup. Keep other users out, or encrypt it.`);
+  const disk = disks.find(shares);
+  if (shares('/')) {
+    warnings.push(
+      `${path} is on the system's own file system. If it should be on another disk, that disk is not mounted.`,
+    );
+  }
+  if (disk !== undefined) {
+    warnings.push(`${path} is on the same file system as the pool's disk ${disk}, and would be lost with it.`);
+  }
+  if (/^(tmpfs|ramfs)$/.test(type)) {
+    warnings.push(`${path} is in memory, so the backup is lost when this machine restarts.`);
+  }
+  if (!isEncrypted && /^(vfat|exfat|ntfs3?|fuseblk|cifs|smb3)$/.test(type)) {
+    warnings.push(
+      `On this file system (${type}), the mount options decide who can read the backup. Keep other users out, or encrypt it.`,
+    );
+  }
   return warnings;
 }
 
 /**
- * Opens a directory, or else its parent. That makes an automounter mount the disk, and finds a hung one without Node's thread pool.
+ * Opens a directory, or else its parent. That makes an automounter mount the disk, and finds a hung one without Node's
+ * thread pool.
  * @throws OperatingError ENXIO if neither exists; EINVAL if it is in the pool's own mount
  */
 export async function reachDirectory({ mount, clock }: Host, address: string, signal: AbortSignal): Promise<void> {
   const place = await mount?.place();
-const mounts = await mountTable();
+  const mounts = await mountTable();
   const refuseOwnMount = (path: string): void => {
-    if (place !== undefined && mountOf(mounts, path)?.device === mountOf(mounts, place)?.device)
+    if (place !== undefined && mountOf(mounts, path)?.device === mountOf(mounts, place)?.device) {
       refuse('EINVAL', 'the directory of the backup is inside the pool itself', 'Choose a directory on another disk.');
+    }
   };
   refuseOwnMount(address);
   const touch = async (path: string): Promise<void> => (await HeldDirectory.open(path, clock, signal)).close();
@@ -57,7 +81,12 @@ const mounts = await mountTable();
 }
 
 /** Returns warnings about the directory of a new backup. @throws OperatingError */
-export async function checkDirectory(host: Host, address: string, isEncrypted: boolean, signal: AbortSignal): Promise<string[]> {
+export async function checkDirectory(
+  host: Host,
+  address: string,
+  isEncrypted: boolean,
+  signal: AbortSignal,
+): Promise<string[]> {
   await reachDirectory(host, address, signal);
   const resolver = await pathResolver();
   const real = async (path: string): Promise<string> => (await resolver(path)).path;
@@ -68,9 +97,10 @@ export async function checkDirectory(host: Host, address: string, isEncrypted: b
     disks: await Promise.all(disks.map(real)),
   };
   const warnings = judgeDirectory(await real(address), surroundings, isEncrypted);
-  if (host.cluster !== undefined)
+  if (host.cluster !== undefined) {
     warnings.push(
       `The backup runs on the partition's leader, and fails on any node that has not mounted this same directory at ${address}.`,
     );
+  }
   return warnings;
 }

@@ -15,10 +15,13 @@ export const address = about(
   '/DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL',
   v.pipe(text, v.check(isValidDestination, 'the address is not valid')),
 );
-/** The daemon reads and writes a directory with its own rights, so every operation that takes an `address` needs this. */
+/**
+ * The daemon reads and writes a directory with its own rights, so every operation that takes an `address` needs this.
+ */
 export const directoryScope = {
   name: 'backup-directory',
-  when: (request: { readonly address?: unknown }): boolean => typeof request.address === 'string' && isDirectoryAddress(request.address),
+  when: (request: { readonly address?: unknown }): boolean =>
+    typeof request.address === 'string' && isDirectoryAddress(request.address),
 };
 export const credentials = about(
   "The keys for a store. Without them, the daemon uses AWS's credentials file.",

@@ -18,14 +18,20 @@ export const keyOperations = [
     access: 'console',
     changes: false,
     request: { name: text },
-    answer: v.object({ ...recoverySchema.entries, sheet: about('The recovery sheet, as the command prints it.', v.optional(text)) }),
+    answer: v.object({
+      ...recoverySchema.entries,
+      sheet: about('The recovery sheet, as the command prints it.', v.optional(text)),
+    }),
     async run(host, { name }, { connection }) {
       const backup = await host.backups.definitions.get(name);
       const { target } = backup;
       const { key } = target;
       refuseSealed(target);
       const { pool } = await host.status();
-      const withSheet = (recovery: Recovery) => ({ ...recovery, sheet: sheetLines(pool, name, sheetOf(pool, recovery)).join('\n') });
+      const withSheet = (recovery: Recovery) => ({
+        ...recovery,
+        sheet: sheetLines(pool, name, sheetOf(pool, recovery)).join('\n'),
+      });
       if (key?.master === undefined) return withSheet(recoveryOf(host, backup));
       const { optionsOf, readCurrentSlot } = await import('./repository-access.js');
       // Another pool may have changed the key, so the pool's own copy serves only while the repository is away.
@@ -52,7 +58,10 @@ export const keyOperations = [
     audit: { fields: ['name'], answer: ['old_key_opens'] },
     route: {
       definition: 'existing',
-      merge: (answers) => ({ ...must(answers[0], 'a partition has answered'), old_key_opens: answers.some((each) => each.old_key_opens) }),
+      merge: (answers) => ({
+        ...must(answers[0], 'a partition has answered'),
+        old_key_opens: answers.some((each) => each.old_key_opens),
+      }),
     },
     async run(host, { name, slotKey }, { connection }) {
       const { backups } = host;
@@ -62,10 +71,18 @@ export const keyOperations = [
         backups.change(name, work, async (backup) => {
           const { target } = backup;
           refuseSealed(target);
-          if (target.key?.master === undefined)
-            refuse('EINVAL', `the backup "${name}" has no key`, 'To encrypt it, add a backup with a key at a new address.');
-          const { slot, oldKeyOpens } = await changeRepositoryKey(optionsOf(host, target, work), target.key, slotKey, (key) =>
-            backups.definitions.put({ ...backup, target: { ...target, key } }),
+          if (target.key?.master === undefined) {
+            refuse(
+              'EINVAL',
+              `the backup "${name}" has no key`,
+              'To encrypt it, add a backup with a key at a new address.',
+            );
+          }
+          const { slot, oldKeyOpens } = await changeRepositoryKey(
+            optionsOf(host, target, work),
+            target.key,
+            slotKey,
+            (key) => backups.definitions.put({ ...backup, target: { ...target, key } }),
           );
           return { recovery: recoveryOf(host, backup, slot), old_key_opens: oldKeyOpens };
         }),

@@ -41,7 +41,10 @@ const definitionOperations = [
     audit: { fields: ['name', 'keepSnapshots'] },
     route: {
       definition: 'existing',
-      merge: (answers, { name }) => ({ name, snapshots_left: [...new Set(answers.flatMap((each) => each.snapshots_left))] }),
+      merge: (answers, { name }) => ({
+        name,
+        snapshots_left: [...new Set(answers.flatMap((each) => each.snapshots_left))],
+      }),
     },
     run: async ({ backups }, { name, keepSnapshots }) => ({
       name,
@@ -55,13 +58,18 @@ const definitionOperations = [
     access: 'console',
     changes: false,
     request: { name: text, from: about('The number of points to skip.', v.optional(integer(0), 0)) },
-    answer: v.object({ items: v.array(pointReportSchema), next: about('The `from` of the next page.', v.nullable(count)) }),
+    answer: v.object({
+      items: v.array(pointReportSchema),
+      next: about('The `from` of the next page.', v.nullable(count)),
+    }),
     async run({ backups }, { name, from }, { connection }) {
       const { target, damage } = await backups.definitions.get(name);
       const all = await backups.perform(connection, (work) =>
         backups.withDestination(target, undefined, work, (opened) => opened.points()),
       );
-      const items = all.slice(from, from + POINTS_MAX).map((each) => ({ ...each, damaged: damage?.points.includes(each.point) === true }));
+      const items = all
+        .slice(from, from + POINTS_MAX)
+        .map((each) => ({ ...each, damaged: damage?.points.includes(each.point) === true }));
       return { items, next: all.length > from + POINTS_MAX ? from + POINTS_MAX : null };
     },
   }),
@@ -74,7 +82,10 @@ const transferOperations = [
     route: 'each',
     access: 'console',
     changes: true,
-    request: { name: text, force: about("The other pool's directory loses its own changes, which a snapshot keeps.", off) },
+    request: {
+      name: text,
+      force: about("The other pool's directory loses its own changes, which a snapshot keeps.", off),
+    },
     ...transfer,
     audit: { fields: ['name', 'force'], answer: ['outcome'] },
     run: (host, { name, force }, { connection }) =>
@@ -104,7 +115,10 @@ const transferOperations = [
     changes: true,
     request: {
       name: text,
-      points: about('Their numbers, or `damaged` for those that do not restore completely.', v.union([texts, v.literal('damaged')])),
+      points: about(
+        'Their numbers, or `damaged` for those that do not restore completely.',
+        v.union([texts, v.literal('damaged')]),
+      ),
     },
     ...transfer,
     audit: { fields: ['name', 'points'], answer: ['outcome'] },
@@ -121,7 +135,9 @@ const transferOperations = [
     route: 'one',
     access: 'console',
     changes: false,
-    request: { incomplete: about('Returns an outcome that lacks some files, which is otherwise an error.', v.optional(flag)) },
+    request: {
+      incomplete: about('Returns an outcome that lacks some files, which is otherwise an error.', v.optional(flag)),
+    },
     ...transfer,
     run: (_host, { incomplete = false }, { connection }) => TransferTask.of(connection).page(incomplete),
   }),
@@ -132,9 +148,12 @@ const transferOperations = [
     access: 'token',
     changes: true,
     request: { path },
-    answer: v.object({ held: about('The buckets whose lifecycle rules now wait for `lifecycle-confirm`.', v.optional(v.array(text))) }),
+    answer: v.object({
+      held: about('The buckets whose lifecycle rules now wait for `lifecycle-confirm`.', v.optional(v.array(text))),
+    }),
     audit: { fields: ['path'] },
-    run: ({ pool }, request) => pool.namespace.mirrors.promote(stored(namesOf(request.path))).then((held) => ({ held })),
+    run: ({ pool }, request) =>
+      pool.namespace.mirrors.promote(stored(namesOf(request.path))).then((held) => ({ held })),
   }),
   operation({
     name: 'receive-abort',
@@ -155,7 +174,9 @@ const transferOperations = [
     changes: false,
     request: { into: path },
     answer: v.object({ resume: v.nullable(text) }),
-    run: async ({ backups }, { into }) => ({ resume: (await (await streams()).resumeToken(backups.site, namesOf(into))) ?? null }),
+    run: async ({ backups }, { into }) => ({
+      resume: (await (await streams()).resumeToken(backups.site, namesOf(into))) ?? null,
+    }),
   }),
 ];
 
@@ -178,7 +199,7 @@ const streamOperations = [
     audit: { fields: ['snapshot', 'since', 'path', 'accounts'], answer: ['outcome'] },
     async run(host, { snapshot, since, resume, accounts, plain, ...request }, { connection }) {
       const { site } = host.backups;
-const { resumed, send, withoutSnapshot } = await streams();
+      const { resumed, send, withoutSnapshot } = await streams();
       const named = (name: string) =>
         host.pool.namespace.snapshots.get(name) ??
         refuse('ENOENT', `there is no snapshot "${name}"`, '"ostraka snapshot list POOL" shows the snapshots.');
@@ -206,7 +227,7 @@ const { resumed, send, withoutSnapshot } = await streams();
     audit: { fields: ['into', 'force', 'accounts'], answer: ['outcome'] },
     async run(host, request, { connection }) {
       const options = { ...request, into: namesOf(request.into) };
-const { receive } = await streams();
+      const { receive } = await streams();
       return TransferTask.begin(host, connection, async (work, { input }) => ({
         received: await receive(host.backups.site, options, input, work),
       }));
@@ -218,7 +239,13 @@ const { receive } = await streams();
     route: 'one',
     access: 'socket',
     changes: true,
-    request: { pool: text, into: v.optional(path), keep: v.optional(keepSchema), accounts: off, client: v.optional(text) },
+    request: {
+      pool: text,
+      into: v.optional(path),
+      keep: v.optional(keepSchema),
+      accounts: off,
+      client: v.optional(text),
+    },
     ...transfer,
     audit: { fields: ['pool', 'into', 'keep', 'accounts', 'client'], answer: ['outcome'] },
     async run(host, request, { connection }) {

@@ -21,7 +21,10 @@ export const recoverySchema = v.object({
 });
 export type Recovery = Infer<typeof recoverySchema>;
 
-export function neededVariables({ address, credentials }: DestinationAccess, environment: NodeJS.ProcessEnv): Recovery['variables'] {
+export function neededVariables(
+  { address, credentials }: DestinationAccess,
+  environment: NodeJS.ProcessEnv,
+): Recovery['variables'] {
   if (!address.startsWith('s3://')) return [];
   const { profile, ca, endpoint = 'https:' } = parseStoreAddress(address);
   const usesKeys = credentials === undefined && profile === undefined && Boolean(environment.AWS_SECRET_ACCESS_KEY);

@@ -7,7 +7,12 @@ import type { DestinationAccess } from '../../copies/backup/definitions.js';
 import type { Work } from '../../copies/backup/site.js';
 import { repositoryOptions } from '../../copies/backup/repository-destination.js';
 import type { RepositoryHeader, RepositoryOptions } from '../../copies/backup/repository/api.js';
-import { openRepository, readCurrentSlot, readRepositoryHeader, storeRisks } from '../../copies/backup/repository/open-repository.js';
+import {
+  openRepository,
+  readCurrentSlot,
+  readRepositoryHeader,
+  storeRisks,
+} from '../../copies/backup/repository/open-repository.js';
 import type { Host } from '../api/host.js';
 import { checkDirectory } from './directory-place.js';
 
@@ -17,11 +22,14 @@ export const optionsOf = ({ backups }: Host, destination: DestinationAccess, wor
   repositoryOptions(destination, { ...work, random: backups.site.random });
 
 async function examinePlace(host: Host, destination: DestinationAccess, work: Work): Promise<string[]> {
-  if (isDirectoryAddress(destination.address))
+  if (isDirectoryAddress(destination.address)) {
     return checkDirectory(host, destination.address, destination.key?.master !== undefined, work.signal);
+  }
   const risks = await storeRisks(optionsOf(host, destination, work));
   const dangers = risks.filter(({ isCertain }) => isCertain).map(({ message }) => message);
-  if (dangers.length > 0) refuse('ENOTSUP', "the bucket's settings endanger a backup, so nothing was written", dangers.join(' '));
+  if (dangers.length > 0) {
+    refuse('ENOTSUP', "the bucket's settings endanger a backup, so nothing was written", dangers.join(' '));
+  }
   return risks.map(({ message }) => message);
 }
 
@@ -40,17 +48,26 @@ export async function examine(
 ): Promise<{ warnings: string[]; slot: KeySlot | undefined }> {
   const outer = { ...destination, address: whole ?? destination.address };
   const warnings = await examinePlace(host, outer, work);
-const options = optionsOf(host, destination, work);
+  const options = optionsOf(host, destination, work);
   if (whole !== undefined && host.cluster?.partition !== 0) return { warnings, slot: undefined };
-  if (whole !== undefined && (await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreFailure)) !== undefined)
-    refuse('EEXIST', 'the address holds the backup of a single pool or partition', 'Give the backup of the cluster another address.');
+  if (
+    whole !== undefined &&
+    (await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreFailure)) !== undefined
+  ) {
+    refuse(
+      'EEXIST',
+      'the address holds the backup of a single pool or partition',
+      'Give the backup of the cluster another address.',
+    );
+  }
   if (header !== undefined || destination.key === undefined) return { warnings, slot: header?.slots.at(-1) };
   const repository = await openRepository(options, destination.key);
   const points = await repository.points().finally(() => repository.close());
   const foreign = points.filter(({ source }) => source !== host.backups.site.id).length;
-  if (foreign > 0)
+  if (foreign > 0) {
     warnings.push(
       `The address already holds ${plural(foreign, 'point')} of another pool. If this pool replaces that one, restore first, with "ostraka backup restore". A run copies only what this pool has now.`,
     );
+  }
   return { warnings, slot: await readCurrentSlot(options, destination.key) };
 }

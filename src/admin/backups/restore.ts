@@ -22,22 +22,36 @@ export const restoreOperations = [
     changes: true,
     request: {
       name: about('A backup of this pool, in place of `address`, `key` and `credentials`.', v.optional(text)),
-      address: v.optional(address), key, credentials, limit, into: path, accounts: off,
+      address: v.optional(address),
+      key,
+      credentials,
+      limit,
+      into: path,
+      accounts: off,
       path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
-      exact: about('Brings back locks, buckets, versions and permissions as they were, wherever the files go.', v.optional(flag)),
+      exact: about(
+        'Brings back locks, buckets, versions and permissions as they were, wherever the files go.',
+        v.optional(flag),
+      ),
       at: about('Seconds since 1970. The default is the newest point.', v.optional(integer(0, SECONDS_MAX))),
       point: about('A point as `backup-points` names it.', v.optional(text)),
-      source: about('The start of the id of the pool whose points count. With `name`, the default is this pool.', v.optional(text)),
+      source: about(
+        'The start of the id of the pool whose points count. With `name`, the default is this pool.',
+        v.optional(text),
+      ),
     },
     ...transfer,
     audit: { fields: ['name', 'address', 'into', 'path', 'at', 'point', 'accounts', 'exact'], answer: ['outcome'] },
     async run(host, request, { connection }) {
       const { backups } = host;
       const { name, address: from } = request;
-      if ((name === undefined) === (from === undefined)) refuse('EINVAL', 'the request needs either "name" or "address"');
+      if ((name === undefined) === (from === undefined)) {
+        refuse('EINVAL', 'the request needs either "name" or "address"');
+      }
       const backup = name === undefined ? undefined : await backups.definitions.get(name);
       const access = backup?.target ?? { ...request, address: normaliseDestination(from ?? '') };
-      const own = backup !== undefined && request.source === undefined && { source: backups.site.id, lastState: backup.lastState };
+      const own = backup !== undefined &&
+        request.source === undefined && { source: backups.site.id, lastState: backup.lastState };
       const options = {
         ...request,
         ...own,
@@ -55,12 +69,18 @@ export const restoreOperations = [
       return TransferTask.begin(host, connection, async (work) => {
         const fromParts = (use: (open: OpenPart) => Promise<ReceiveResult>): Promise<ReceiveResult> =>
           backups.readFromParts(access, backup?.whole ?? access.address, request.limit, work, use);
-        if (backup?.whole !== undefined)
-          return { received: await fromParts((open) => restoreCluster(site, open, site.cluster?.partition ?? 0, options, work)) };
+        if (backup?.whole !== undefined) {
+          return {
+            received: await fromParts((open) =>
+              restoreCluster(site, open, site.cluster?.partition ?? 0, options, work),
+            ),
+          };
+        }
         const received = await backups
           .readFrom(access, request.limit, work, (destination) => restore(site, destination, options, work))
           .catch(async (thrown: unknown) => {
-            const mayBeCluster = backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);
+            const mayBeCluster =
+              backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);
             if (!mayBeCluster) throw thrown;
             return fromParts(async (open) => {
               if ((await pointsOfPart(open, 0).catch(orElse([]))).length === 0) throw thrown;

@@ -30,7 +30,12 @@ async function headerAt(host: Host, access: DestinationAccess, work: Work): Prom
 }
 
 /** Returns what the command would send in `key` and `header`. */
-function keyFrom(host: Host, access: DestinationAccess, secret: string | null, connection: AbortSignal): Promise<DerivedKey> {
+function keyFrom(
+  host: Host,
+  access: DestinationAccess,
+  secret: string | null,
+  connection: AbortSignal,
+): Promise<DerivedKey> {
   if (isSshAddress(access.address)) refuse('EINVAL', 'only a repository has keys');
   return host.backups.perform(connection, async (work) => {
     const { deriveKey } = await import('./derive-key.js');
@@ -49,7 +54,10 @@ export const setUpOperations = [
     discloses: true,
     request: { address, credentials },
     answer: v.object({
-      header: about('It is null if the place is empty, or is a directory that does not exist yet.', v.nullable(repositoryHeaderSchema)),
+      header: about(
+        'It is null if the place is empty, or is a directory that does not exist yet.',
+        v.nullable(repositoryHeaderSchema),
+      ),
     }),
     audit: { fields: ['address'], when: always },
     async run(host, request, { connection }) {
@@ -64,7 +72,11 @@ export const setUpOperations = [
     extraScope: directoryScope,
     changes: true,
     request: {
-      name: text, address, key, credentials, limit,
+      name: text,
+      address,
+      key,
+      credentials,
+      limit,
       header: about('Creates the repository with this header.', v.optional(repositoryHeaderSchema)),
       secret: about(
         'The text of the key, in place of `key` and `header`, or null for no encryption. The daemon opens or creates the repository.',
@@ -75,7 +87,10 @@ export const setUpOperations = [
       keep: about('Without it, nothing expires.', v.optional(keepSchema)),
       accounts: about('Users, keys and policies are copied too.', off),
       expireOthers: about('`keep` also applies to the points that other pools have written to the repository.', off),
-      parity: about('The parity of new packs in a repository, in percent. The default is 5, and 0 is none.', v.optional(integer(0, 50))),
+      parity: about(
+        'The parity of new packs in a repository, in percent. The default is 5, and 0 is none.',
+        v.optional(integer(0, 50)),
+      ),
       verifyEvery: about(
         'The seconds in which runs read the whole backup back. The default is 30 days, and 0 is never.',
         v.optional(integer(0)),
@@ -85,9 +100,25 @@ export const setUpOperations = [
     },
     // The other partitions follow partition 0, which has refused a name that exists.
     route: { definition: 'new', others: () => ({ header: undefined, replace: true }), repeatsWith: '--replace' },
-    answer: v.object({ ...backupReportSchema.entries, warnings: v.optional(texts), recovery: v.optional(recoverySchema) }),
+    answer: v.object({
+      ...backupReportSchema.entries,
+      warnings: v.optional(texts),
+      recovery: v.optional(recoverySchema),
+    }),
     audit: {
-      fields: ['name', 'address', 'path', 'every', 'keep', 'limit', 'accounts', 'expireOthers', 'parity', 'verifyEvery', 'replace'],
+      fields: [
+        'name',
+        'address',
+        'path',
+        'every',
+        'keep',
+        'limit',
+        'accounts',
+        'expireOthers',
+        'parity',
+        'verifyEvery',
+        'replace',
+      ],
     },
     async run(host, request, { connection }) {
       const { backups, pool } = host;
@@ -95,22 +126,42 @@ export const setUpOperations = [
       const place = { address: normaliseDestination(request.address), credentials: request.credentials };
       const partition = request.partitions === 'all' ? host.cluster?.partition : undefined;
       const whole = partition === undefined ? undefined : place.address;
-      if (whole !== undefined && namesOf(request.path).length > 0)
-        refuse('EINVAL', 'the backup of a whole cluster copies all files', 'Leave out --path, or name one partition, such as NAME.0.');
+      if (whole !== undefined && namesOf(request.path).length > 0) {
+        refuse(
+          'EINVAL',
+          'the backup of a whole cluster copies all files',
+          'Leave out --path, or name one partition, such as NAME.0.',
+        );
+      }
       needWritable(host);
-      if (secret !== undefined && (request.key ?? request.header) !== undefined) refuse('EINVAL', '"secret" excludes "key" and "header"');
+      if (secret !== undefined && (request.key ?? request.header) !== undefined) {
+        refuse('EINVAL', '"secret" excludes "key" and "header"');
+      }
       const { header, key: opener } = secret === undefined ? request : await keyFrom(host, place, secret, connection);
-      const destination = { ...place, ...(partition !== undefined && { address: partAddress(place.address, partition) }), key: opener };
-      if (isSshAddress(destination.address) && (destination.key ?? destination.credentials ?? header) !== undefined)
+      const destination = {
+        ...place,
+        ...(partition !== undefined && { address: partAddress(place.address, partition) }),
+        key: opener,
+      };
+      if (isSshAddress(destination.address) && (destination.key ?? destination.credentials ?? header) !== undefined) {
         refuse('EINVAL', 'only a repository has keys');
-      if (isSshAddress(destination.address) && request.parity)
+      }
+      if (isSshAddress(destination.address) && request.parity) {
         refuse('EINVAL', 'only a repository has parity', 'The other pool has its own code and scrubs.');
-      if (header !== undefined && header.id !== destination.key?.store) refuse('EINVAL', 'the key does not belong to the header');
-      const disks = isSshAddress(destination.address) ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
-      if (disks.some((disk) => disk.startsWith('s3://') && destinationsOverlap(disk, destination.address)))
+      }
+      if (header !== undefined && header.id !== destination.key?.store) {
+        refuse('EINVAL', 'the key does not belong to the header');
+      }
+      const disks = isSshAddress(destination.address)
+        ? []
+        : pool.diskSet.membership.members.map(({ directory }) => directory);
+      if (disks.some((disk) => disk.startsWith('s3://') && destinationsOverlap(disk, destination.address))) {
         refuse('EINVAL', 'a disk of the pool lies at this address');
+      }
       const names = namesOf(request.path);
-      if (!(await lookUp(pool, request.path, 'directory')).isDirectory) refuse('ENOTDIR', `${request.path} is not a directory`);
+      if (!(await lookUp(pool, request.path, 'directory')).isDirectory) {
+        refuse('ENOTDIR', `${request.path} is not a directory`);
+      }
       const settings = {
         name,
         target: destination,
@@ -129,7 +180,11 @@ export const setUpOperations = [
         const { warnings = [], slot } = isSshAddress(destination.address)
           ? {}
           : await (await import('./repository-access.js')).examine(host, destination, header, work, whole);
-        return { ...(await backups.add(settings, header, replace, work)), warnings, recovery: recoveryOf(host, settings, slot) };
+        return {
+          ...(await backups.add(settings, header, replace, work)),
+          warnings,
+          recovery: recoveryOf(host, settings, slot),
+        };
       });
     },
   }),

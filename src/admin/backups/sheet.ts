@@ -14,8 +14,12 @@ export interface Sheet extends Pick<Recovery, 'address' | 'path' | 'key_fingerpr
 
 /** Returns the lines that make the address reachable. */
 function preparation({ address, variables }: Recovery): string[] {
-  if (isDirectoryAddress(address)) return ["# Mount the backup's disk. If it has another mount point now, change the path after --from."];
-  if (isSshAddress(address)) return ['# Set up ~/.ssh, so that ssh reaches the other machine without a question or a password.'];
+  if (isDirectoryAddress(address)) {
+    return ["# Mount the backup's disk. If it has another mount point now, change the path after --from."];
+  }
+  if (isSshAddress(address)) {
+    return ['# Set up ~/.ssh, so that ssh reaches the other machine without a question or a password.'];
+  }
   const { ca, profile } = parseStoreAddress(address);
   const certificates = (path: string): string => `# Put the certificate of the store's authority at ${shellWord(path)}`;
   return [
@@ -37,7 +41,9 @@ export function sheetOf(poolName: string, recovery: Recovery): Sheet {
   const pool = poolName.replace(/\.(\d+)$/, '-$1');
   const commands = [
     ...preparation(recovery),
-    ...(fingerprint === null ? [] : [`# Put the backup's key or passphrase into the file ${KEY_FILE}.`, `ostraka backup test-key ${from}`]),
+    ...(fingerprint === null
+      ? []
+      : [`# Put the backup's key or passphrase into the file ${KEY_FILE}.`, `ostraka backup test-key ${from}`]),
     `ostraka backup list ${from}`,
     '# Fill in the directories of the new disks.',
     `ostraka init ${pool} --disk /mnt/disk1 /mnt/disk2 /mnt/disk3${encrypts ? ' --encrypt' : ''}`,

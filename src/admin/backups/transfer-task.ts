@@ -1,6 +1,7 @@
 /**
- * A transfer that a command watches. It belongs to the command's connection, and ends with it. `backup-more` fetches its progress and its
- * outcome, and `stream-exchange` carries the bytes between its pipes and the command's standard streams.
+ * A transfer that a command watches. It belongs to the command's connection, and ends with it. `backup-more` fetches
+ * its progress and its outcome, and `stream-exchange` carries the bytes between its pipes and the command's standard
+ * streams.
  */
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -86,22 +87,30 @@ export class TransferTask {
     return tasks.get(connection) ?? refuse('EINVAL', 'this connection has started no transfer');
   }
 
-  /** @throws the error of the work. A caller that does not know the field `incomplete` must not take such an outcome for a success. */
+  /**
+   * @throws the error of the work. A caller that does not know the field `incomplete` must not take such an outcome for
+   * a success.
+   */
   async page(takesIncomplete: boolean): Promise<TransferPage> {
     await this.#until(() => false);
     if (this.#end !== undefined && 'failure' in this.#end) throw this.#end.failure;
     const { sent, received, ran, put_back: putBack } = this.#end?.outcome ?? {};
     const incomplete = (sent ?? received ?? ran ?? putBack)?.incomplete;
-    if (incomplete !== undefined && !takesIncomplete)
+    if (incomplete !== undefined && !takesIncomplete) {
       refuse(
         results.INCOMPLETE,
         `all but ${plural(incomplete.count, 'file')} arrived whole: ${incomplete.paths.map((path) => JSON.stringify(path)).join(', ')}`,
       );
+    }
     return { progress: this.#meter.report(), done: this.#end !== undefined, outcome: this.#end?.outcome ?? null };
   }
 
   /** @param waits the command has nothing more to bring, so the answer may wait for output */
-  async exchange(data: readonly Buffer[] | undefined, ends: boolean, waits: boolean): Promise<Infer<typeof exchangedSchema>> {
+  async exchange(
+    data: readonly Buffer[] | undefined,
+    ends: boolean,
+    waits: boolean,
+  ): Promise<Infer<typeof exchangedSchema>> {
     const { input, output } = this;
     // The pipe may be full again by now only if the command has ignored `has_room`.
     if (data !== undefined && input.isFull) refuse('EPROTO', 'the transfer has no room for this data');

@@ -1,4 +1,6 @@
-/** Reports and changes the settings of a bucket that concern access. The operator is not subject to the bucket's policy. */
+/**
+ * Reports and changes the settings of a bucket that concern access. The operator is not subject to the bucket's policy.
+ */
 import { OperatingError } from '../../base/errors.js';
 import { withoutByteOrderMark } from '../../base/values/text.js';
 import { isPublicGrant } from '../../frontend/s3/access/acl.js';
@@ -25,7 +27,10 @@ function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketRule
   return acl.grants.some(isPublicGrant) ? 'yes' : usesObjectAcls ? 'objects' : 'no';
 }
 
-export async function exposures(context: AccessContext, buckets: readonly Bucket[]): Promise<Map<Bucket, BucketReport['public']>> {
+export async function exposures(
+  context: AccessContext,
+  buckets: readonly Bucket[],
+): Promise<Map<Bucket, BucketReport['public']>> {
   const authoriser = authoriserOf(context);
   const found = new Map<Bucket, BucketReport['public']>();
   for (const bucket of buckets) {
@@ -41,7 +46,10 @@ export function accessReport(context: AccessContext, bucket: Bucket): BucketAcce
   return {
     policy: bucket.settings.get(ACCESS_SETTINGS.policy) ?? null,
     policy_unreadable: policy === 'unreadable',
-    acl: acl.grants.map(({ to, permission }) => ({ grantee: typeof to === 'object' ? `user ${to.user}` : to, permission })),
+    acl: acl.grants.map(({ to, permission }) => ({
+      grantee: typeof to === 'object' ? `user ${to.user}` : to,
+      permission,
+    })),
     acls_ignored: ignoresAcls,
     ownership: ownership ?? null,
     public_access_blocks: [...blocks],
@@ -49,22 +57,32 @@ export function accessReport(context: AccessContext, bucket: Bucket): BucketAcce
 }
 
 /**
- * Validates a change, and returns the settings to store, in an order in which no crash leaves the bucket more open than before or after.
+ * Validates a change, and returns the settings to store, in an order in which no crash leaves the bucket more open than
+ * before or after.
  * @throws OperatingError EINVAL
  */
-export function settingsFor(context: AccessContext, bucket: Bucket, change: AccessChange): [string, string | undefined][] {
+export function settingsFor(
+  context: AccessContext,
+  bucket: Bucket,
+  change: AccessChange,
+): [string, string | undefined][] {
   const { private: isPrivate } = change;
   const policy = change.policy && withoutByteOrderMark(change.policy);
   if (typeof policy === 'string' && isPublic(parsePolicy(policy, { kind: 'bucket', bucket: bucket.name }))) {
     const byServer = context.server?.block_public_access === true;
-    if (byServer || (isPrivate ?? authoriserOf(context).rulesOf(bucket).blocks.has('BlockPublicPolicy')))
+    if (byServer || (isPrivate ?? authoriserOf(context).rulesOf(bucket).blocks.has('BlockPublicPolicy'))) {
       throw new OperatingError('EINVAL', 'the policy is public, and Block Public Access forbids that', {
-        hint: byServer ? 'The server was enabled with --block-public-access.' : "--no-private switches the bucket's blocks off.",
+        hint: byServer
+          ? 'The server was enabled with --block-public-access.'
+          : "--no-private switches the bucket's blocks off.",
       });
+    }
   }
   const settings: [string, string | undefined][] = [];
   if (change.acls === false) settings.push([ACCESS_SETTINGS.acls, 'off']);
-  if (isPrivate === true) settings.push([ACCESS_SETTINGS.publicBlocks, PUBLIC_BLOCKS.join(',')], [ACCESS_SETTINGS.acl, undefined]);
+  if (isPrivate === true) {
+    settings.push([ACCESS_SETTINGS.publicBlocks, PUBLIC_BLOCKS.join(',')], [ACCESS_SETTINGS.acl, undefined]);
+  }
   if (policy !== undefined) settings.push([ACCESS_SETTINGS.policy, policy ?? undefined]);
   if (isPrivate === false) settings.push([ACCESS_SETTINGS.publicBlocks, undefined]);
   if (change.acls === true) settings.push([ACCESS_SETTINGS.acls, 'on']);

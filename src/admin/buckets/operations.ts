@@ -30,7 +30,10 @@ const retentionSchema = v.strictObject({
 });
 const versioningSchema = v.strictObject({
   state: v.optional(v.picklist(['enabled', 'suspended'])),
-  objectLock: about('Enables Object Lock, which cannot be undone. It must be true or absent.', v.optional(v.literal(true))),
+  objectLock: about(
+    'Enables Object Lock, which cannot be undone. It must be true or absent.',
+    v.optional(v.literal(true)),
+  ),
   defaultRetention: v.nullish(retentionSchema),
   bypass: about('The users who may weaken locks.', v.optional(v.picklist(BYPASS_CHOICES))),
 });
@@ -38,7 +41,10 @@ export type VersioningRequest = Infer<typeof versioningSchema>;
 
 const createFields = {
   name: text,
-  directory: about('An existing directory to publish: its path from the root, or its inode.', v.optional(v.union([text, integer(1)]))),
+  directory: about(
+    'An existing directory to publish: its path from the root, or its inode.',
+    v.optional(v.union([text, integer(1)])),
+  ),
   owner: v.optional(text),
   ...ownerFields,
   versioning: v.optional(versioningSchema),
@@ -48,7 +54,10 @@ const setFields = {
   owner: about('Null leaves the bucket without an owner.', v.nullish(text)),
   policy: about('The JSON text. Null removes the policy.', v.nullish(text)),
   private: about('Switches all of Block Public Access on or off. True also removes the ACL.', v.optional(flag)),
-  acls: about('False ignores all ACLs, as MinIO does. True applies them, also those that are stored.', v.optional(flag)),
+  acls: about(
+    'False ignores all ACLs, as MinIO does. True applies them, also those that are stored.',
+    v.optional(flag),
+  ),
   versioning: v.optional(versioningSchema),
 };
 
@@ -71,20 +80,30 @@ async function createBucket(pool: Pool, request: Parsed<typeof createFields>): P
 }
 
 /**
- * Returns the value to store in BYPASS_SETTING, if any. An operator enables Object Lock to guard against a stolen key, so by default the
- * owner's key cannot weaken the locks.
+ * Returns the value to store in BYPASS_SETTING, if any. An operator enables Object Lock to guard against a stolen key,
+ * so by default the owner's key cannot weaken the locks.
  * @throws OperatingError EINVAL if the request needs Object Lock and the bucket would not have it
  */
-function newBypass({ objectLock, defaultRetention, bypass }: VersioningRequest, hasObjectLock: boolean): Bypass | undefined {
+function newBypass(
+  { objectLock, defaultRetention, bypass }: VersioningRequest,
+  hasObjectLock: boolean,
+): Bypass | undefined {
   if (hasObjectLock) return bypass;
   if (objectLock === true) return bypass ?? 'admins';
   if (!defaultRetention && bypass === undefined) return undefined;
-  throw new OperatingError('EINVAL', `${defaultRetention ? '--retention' : '--bypass'} needs a bucket with Object Lock`, {
-    hint: 'Add --object-lock to enable it. That cannot be undone.',
-  });
+  throw new OperatingError(
+    'EINVAL',
+    `${defaultRetention ? '--retention' : '--bypass'} needs a bucket with Object Lock`,
+    {
+      hint: 'Add --object-lock to enable it. That cannot be undone.',
+    },
+  );
 }
 
-async function setBucket(access: AccessContext, { name, owner, versioning, ...change }: Parsed<typeof setFields>): Promise<Bucket> {
+async function setBucket(
+  access: AccessContext,
+  { name, owner, versioning, ...change }: Parsed<typeof setFields>,
+): Promise<Bucket> {
   const { accounts, buckets } = access.store;
   const { settingsFor } = await bucketAccess();
   let bucket = bucketNamed(access.store, name);
@@ -113,7 +132,8 @@ async function deleteBucket(host: Host, name: string, keepFiles: boolean): Promi
     await host.store.buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
   } catch (error) {
     if (!(error instanceof ObjectError) || error.reason !== 'BucketNotEmpty') throw error;
-    const versions = bucket.versioning === undefined ? '' : ' Old versions and delete markers must be deleted in either case.';
+    const versions =
+      bucket.versioning === undefined ? '' : ' Old versions and delete markers must be deleted in either case.';
     const hint = `Delete its objects first, or keep them as files with --keep-files.${versions}`;
     throw new OperatingError(error.code, error.message, { hint });
   }
@@ -185,7 +205,10 @@ export const bucketOperations = [
           after,
           (report) => report,
         );
-        return { items, next: next ?? (pages.some((page) => page.next !== null) ? (items.at(-1)?.bucket ?? null) : null) };
+        return {
+          items,
+          next: next ?? (pages.some((page) => page.next !== null) ? (items.at(-1)?.bucket ?? null) : null),
+        };
       },
     },
     async run(host, { after }) {
@@ -214,7 +237,12 @@ export const bucketOperations = [
         : [(await host.store.uploads.totals()).get(bucket.directory)];
       const uploads = totals && summariseUploads(totals);
       const ranges = host.cluster && (await rangesReport(host, name));
-      return { ...ranges, ...(await bucketReport(host, bucket)), ...(await bucketAccess()).accessReport(host, bucket), uploads };
+      return {
+        ...ranges,
+        ...(await bucketReport(host, bucket)),
+        ...(await bucketAccess()).accessReport(host, bucket),
+        uploads,
+      };
     },
   }),
   operation({
@@ -233,7 +261,10 @@ export const bucketOperations = [
     summary: 'Remove a bucket; no file is deleted',
     access: 'console',
     changes: true,
-    request: { name: text, keepFiles: about('Keeps the directory, which then need not be empty.', v.optional(flag, false)) },
+    request: {
+      name: text,
+      keepFiles: about('Keeps the directory, which then need not be empty.', v.optional(flag, false)),
+    },
     answer: bucketReportSchema,
     route: byName,
     audit: { fields: ['name', 'keepFiles'] },

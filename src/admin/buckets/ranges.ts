@@ -23,14 +23,18 @@ export const rangesReportSchema = v.object({
         ...spanFields,
         to: count,
         files: about('The objects, older versions and parts that have moved.', count),
-        error: about('Why the last step has failed. It is tried again.', v.nullable(v.object({ code: text, message: text }))),
+        error: about(
+          'Why the last step has failed. It is tried again.',
+          v.nullable(v.object({ code: text, message: text })),
+        ),
       }),
     ),
   ),
 });
 export type RangesReport = Infer<typeof rangesReportSchema>;
 
-const clusterOf = ({ cluster }: Host): RestOfCluster => cluster ?? refuse('EINVAL', 'the pool is not a cluster, so it has no partitions');
+const clusterOf = ({ cluster }: Host): RestOfCluster =>
+  cluster ?? refuse('EINVAL', 'the pool is not a cluster, so it has no partitions');
 const shown = ({ start, end }: KeySpan): { start: string; end: string | null } => ({
   start: toText(start),
   end: end === KEYS_END ? null : toText(end),
@@ -39,7 +43,7 @@ const shown = ({ start, end }: KeySpan): { start: string; end: string | null } =
 export async function rangesReport(host: Host, name: string): Promise<RangesReport> {
   const { layout, failure } = await clusterOf(host).ranges.status(name);
   const { ranges, move } = layout;
-const error = failure === undefined ? null : { code: failure.code, message: failure.message };
+  const error = failure === undefined ? null : { code: failure.code, message: failure.message };
   return {
     bucket: name,
     ranges: ranges.map((range) => ({ ...shown(range), partition: range.partition })),
@@ -47,7 +51,10 @@ const error = failure === undefined ? null : { code: failure.code, message: fail
   };
 }
 
-const forceSchema = about('Moves the keys even if that leaves them without a backup, or stops one.', v.optional(flag, false));
+const forceSchema = about(
+  'Moves the keys even if that leaves them without a backup, or stops one.',
+  v.optional(flag, false),
+);
 const common = { access: 'console', answer: rangesReportSchema, route: { bucket: nameOf } } as const;
 
 export const rangeOperations = [
@@ -64,7 +71,12 @@ export const rangeOperations = [
     name: 'bucket-move',
     summary: 'Start to move a bucket to another partition',
     changes: true,
-    request: { name: text, to: integer(0), at: about('Moves only the range that holds this key.', v.optional(text)), force: forceSchema },
+    request: {
+      name: text,
+      to: integer(0),
+      at: about('Moves only the range that holds this key.', v.optional(text)),
+      force: forceSchema,
+    },
     audit: { fields: ['name', 'to', 'at', 'force'] },
     async run(host, { name, to, at, force }) {
       host.migrations.checkIdle(name);

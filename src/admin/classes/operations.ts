@@ -33,7 +33,10 @@ export type GroupChange = Infer<typeof groupChangeSchema>;
 
 export const pathClassSchema = v.object({
   class: classDescriptionSchema,
-  converting: about('For a file: whether it awaits conversion. For a directory: whether anything in the pool does.', flag),
+  converting: about(
+    'For a file: whether it awaits conversion. For a directory: whether anything in the pool does.',
+    flag,
+  ),
   is_directory: v.optional(flag),
   applying: about('Some change of class has not reached all of its files yet.', flag),
   visited: about('The inodes that changes of class have visited since the pool was opened.', count),
@@ -59,10 +62,15 @@ function parseClassName(text: string): string {
 
 function refuseIfRulesName({ namespace }: Pool, name: string): void {
   const bucket = namespace.objects.buckets.all().find(({ settings }) => movesToClass(settings, name));
-  if (bucket !== undefined)
-    throw new OperatingError('EBUSY', `the class ${name} is in use: a lifecycle rule of bucket "${bucket.name}" moves objects to it`, {
-      hint: 'Change that rule with "ostraka lifecycle set", or remove it.',
-    });
+  if (bucket !== undefined) {
+    throw new OperatingError(
+      'EBUSY',
+      `the class ${name} is in use: a lifecycle rule of bucket "${bucket.name}" moves objects to it`,
+      {
+        hint: 'Change that rule with "ostraka lifecycle set", or remove it.',
+      },
+    );
+  }
 }
 
 async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise<ClassChange> {
@@ -78,7 +86,8 @@ async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise
     checkDefinition(classes.defined, definition, members.membership.members);
     // The setting comes first, so that every blob after the new definition has it.
     const changesSetting =
-      name === STANDARD_CLASS && (request.compression ?? pool.settings.compressionLevel) !== pool.settings.compressionLevel;
+      name === STANDARD_CLASS &&
+      (request.compression ?? pool.settings.compressionLevel) !== pool.settings.compressionLevel;
     if (changesSetting) await pool.changeSettings({ compressionLevel });
     return { row: await members.defineClass(definition, changesSetting), created: old === undefined };
   });
@@ -92,7 +101,10 @@ async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise
   return { ...describeClass(pool, row), created, converting: await startConversion(pool), warnings };
 }
 
-async function regroup(pool: Pool, request: { readonly group: string; readonly disks: readonly string[] }): Promise<GroupChange> {
+async function regroup(
+  pool: Pool,
+  request: { readonly group: string; readonly disks: readonly string[] },
+): Promise<GroupChange> {
   const members = membersOf(pool, WHAT);
   const group = parseGroup(request.group);
   const found = request.disks.map((name) => memberNamed(pool, name).number);
@@ -113,11 +125,15 @@ async function startConversion({ namespace, jobs }: Pool): Promise<boolean> {
 async function show(pool: Pool, ino: number): Promise<PathClass> {
   const { classes, metadataStore } = pool.namespace;
   const row = await metadataStore.inode(ino);
-  if (row === undefined) throw new OperatingError('ENOENT', 'the file does not exist any more, or is not stored in the pool');
+  if (row === undefined) {
+    throw new OperatingError('ENOENT', 'the file does not exist any more, or is not stored in the pool');
+  }
   const applying = await classes.hasWalks();
   return {
     class: describeClass(pool, classes.defined.get(classOf(row))),
-    converting: isDirectory(row.mode) ? await classes.hasWork() : (await queuedConversion(pool.index, ino)) !== undefined,
+    converting: isDirectory(row.mode)
+      ? await classes.hasWork()
+      : (await queuedConversion(pool.index, ino)) !== undefined,
     is_directory: isDirectory(row.mode),
     applying,
     visited: classes.visited,
@@ -196,7 +212,8 @@ export const classOperations = [
     async run({ pool }) {
       membersOf(pool, WHAT);
       const { classes } = pool.namespace;
-      // A pool without classes has weaker blobs if it has borrowed them, or has gone back to an index from before a conversion.
+      // A pool without classes has weaker blobs if it has borrowed them, or has gone back to an index from before a
+      // conversion.
       const counted = classes.defined.areUsed ? undefined : await pool.contents.current({ waits: true });
       if (counted?.codes.some(({ m }) => m < classes.defined.get().m) === true) await classes.recordStandard();
       await classes.search();

@@ -1,6 +1,6 @@
 /**
- * Reports the failure of a pool's service, for a daemon that cannot do so itself. The lock of the event store keeps this apart from the next
- * daemon, and the store's open trouble tells that daemon that the crash is reported already.
+ * Reports the failure of a pool's service, for a daemon that cannot do so itself. The lock of the event store keeps
+ * this apart from the next daemon, and the store's open trouble tells that daemon that the crash is reported already.
  */
 import { systemClock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -25,8 +25,16 @@ function causeOf({ SERVICE_RESULT: result, EXIT_CODE: how, EXIT_STATUS: status }
   return how === 'exited' ? `the daemon exited with status ${status}` : `systemd gives the result ${result}`;
 }
 
-/** Records the failure. Resolves with false if another process keeps the history, such as a daemon that was started by hand. */
-export async function recordServiceFailure(folders: Folders, pool: PoolIdentity, env: NodeJS.ProcessEnv, log: Log): Promise<boolean> {
+/**
+ * Records the failure. Resolves with false if another process keeps the history, such as a daemon that was started by
+ * hand.
+ */
+export async function recordServiceFailure(
+  folders: Folders,
+  pool: PoolIdentity,
+  env: NodeJS.ProcessEnv,
+  log: Log,
+): Promise<boolean> {
   const store = await EventStore.open(folders, pool, log);
   if (store === undefined) return false;
   const message =
@@ -34,15 +42,26 @@ export async function recordServiceFailure(folders: Folders, pool: PoolIdentity,
     `"journalctl -u ostraka@${pool.name}" shows the cause.`;
   store.state.running = false;
   store.state.health = 'unknown';
-  openTrouble(store.state, systemClock.now().seconds, DAEMON_TROUBLE, { kind: 'daemon-failed', severity: 'critical', message });
+  openTrouble(store.state, systemClock.now().seconds, DAEMON_TROUBLE, {
+    kind: 'daemon-failed',
+    severity: 'critical',
+    message,
+  });
   await store.close();
   return true;
 }
 
-/** Delivers the pending events, with retries, until they are delivered or a daemon takes over. The lock is free during each pause. */
+/**
+ * Delivers the pending events, with retries, until they are delivered or a daemon takes over. The lock is free during
+ * each pause.
+ */
 export async function deliverWithoutDaemon(folders: Folders, pool: PoolIdentity, log: Log): Promise<void> {
   const endMs = systemClock.monotonicMs() + CRASH_RETRY_MS;
-  for (let attempt = 1; systemClock.monotonicMs() < endMs && (await exists(receiversPath(folders, pool.name))); attempt++) {
+  for (
+    let attempt = 1;
+    systemClock.monotonicMs() < endMs && (await exists(receiversPath(folders, pool.name)));
+    attempt++
+  ) {
     const store = await EventStore.open(folders, pool, log);
     if (store === undefined) return;
     const dispatcher = new Dispatcher({ folders, pool, store, clock: systemClock, log });

@@ -22,7 +22,11 @@ export function reachNodeMount(folders: Folders, pool: string): Promise<ControlC
  * Returns where a partition is mounted on this node, or null.
  * @param verb `writers` also makes the kernel write back what programs have changed through mappings
  */
-export async function nodeMountpoint(folders: Folders, pool: string, verb: 'status' | 'writers'): Promise<string | null> {
+export async function nodeMountpoint(
+  folders: Folders,
+  pool: string,
+  verb: 'status' | 'writers',
+): Promise<string | null> {
   const client = await reachNodeMount(folders, pool);
   const late = systemClock.after(verb === 'status' ? STATUS_MS : WRITE_BACK_MS, () => client?.close());
   try {
@@ -40,7 +44,10 @@ export async function refuseNodeMounts(folders: Folders, cluster: string): Promi
   for (let partition = 0; defined.includes(partitionName(cluster, partition)); partition++) {
     const pool = partitionName(cluster, partition);
     const mountpoint = await nodeMountpoint(folders, pool, 'status');
-    if (mountpoint !== null)
-      throw new OperatingError('EBUSY', `pool "${pool}" is mounted at ${mountpoint}`, { hint: `Run "ostraka unmount ${pool}" first.` });
+    if (mountpoint !== null) {
+      throw new OperatingError('EBUSY', `pool "${pool}" is mounted at ${mountpoint}`, {
+        hint: `Run "ostraka unmount ${pool}" first.`,
+      });
+    }
   }
 }

@@ -1,7 +1,7 @@
 /**
- * When several commands find a pool closed at the same time, this lock lets one of them start the daemon while the others wait and then use
- * it. Starting a daemon for each would load the machine for a minute, only to have all but one refused. The lock is just an optimisation:
- * the locks on the disks decide which process owns the pool (I9).
+ * When several commands find a pool closed at the same time, this lock lets one of them start the daemon while the
+ * others wait and then use it. Starting a daemon for each would load the machine for a minute, only to have all but one
+ * refused. The lock is just an optimisation: the locks on the disks decide which process owns the pool (I9).
  */
 import { crashOnBug, isErrno } from '../../base/errors.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
@@ -11,7 +11,11 @@ import { ensureFolder, poolPaths, type Folders } from '../../pool/config/folders
  * Runs `open` unless another command holds the lock. The lock is released when `open` settles or the process exits.
  * @returns undefined if another command holds the lock
  */
-export async function withOpeningLock<T>(folders: Folders, pool: string, open: () => Promise<T>): Promise<T | undefined> {
+export async function withOpeningLock<T>(
+  folders: Folders,
+  pool: string,
+  open: () => Promise<T>,
+): Promise<T | undefined> {
   const { opening } = poolPaths(folders, pool);
   await ensureFolder(folders.run, true);
   await ensureFolder(opening, true);

@@ -1,6 +1,7 @@
 /**
- * Gets the status of a pool for the command: from its daemon if one runs, otherwise from its superblocks. It also has the related checks
- * that verbs need: refusing a mounted pool, waiting for a daemon to exit, and removing a dead daemon's mount.
+ * Gets the status of a pool for the command: from its daemon if one runs, otherwise from its superblocks. It also has
+ * the related checks that verbs need: refusing a mounted pool, waiting for a daemon to exit, and removing a dead
+ * daemon's mount.
  */
 import { readFile } from 'node:fs/promises';
 import { systemClock, resultWithin } from '../../base/async/clock.js';
@@ -18,7 +19,9 @@ import { reachDaemon } from '../socket/control-client.js';
 const EXIT_POLL_MS = 20;
 /** How long to wait for a process that holds the disks but does not answer. It may be starting or stopping. */
 const OWNER_LIMIT_MS = 10_000;
-/** A daemon that has opened the pool for another machine's backup can be stopped only once it has finished its start. */
+/**
+ * A daemon that has opened the pool for another machine's backup can be stopped only once it has finished its start.
+ */
 const SERVED_BACKUP_LIMIT_MS = 600_000;
 const OWNER_POLL_MS = 250;
 
@@ -27,10 +30,18 @@ export async function poolStatus(folders: Folders, definition: PoolDefinition): 
   return (await daemonStatus(folders, definition)) ?? offlineStatus(folders, definition);
 }
 
-/** Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or warnings. */
+/**
+ * Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or
+ * warnings.
+ */
 export async function requestStatus(client: Client): Promise<StatusReport> {
   const report = await client.request({ verb: 'status' });
-  return { ...report, problems: report.problems ?? [], warnings: report.warnings ?? [], encrypted: report.encrypted ?? false };
+  return {
+    ...report,
+    problems: report.problems ?? [],
+    warnings: report.warnings ?? [],
+    encrypted: report.encrypted ?? false,
+  };
 }
 
 /** Returns the daemon's status report, or undefined if no daemon runs. */
@@ -51,9 +62,14 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
 /**
  * A command calls this before it changes a whole pool without going through a daemon.
  * @param staysOpen the caller will mount or serve the pool
- * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or open for a command
+ * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or
+ * open for a command
  */
-export async function refuseMountedPool(folders: Folders, definition: PoolDefinition, { staysOpen = false } = {}): Promise<void> {
+export async function refuseMountedPool(
+  folders: Folders,
+  definition: PoolDefinition,
+  { staysOpen = false } = {},
+): Promise<void> {
   await refuseServedPool(folders, definition, staysOpen);
   await refuseWaitingMount(definition);
 }
@@ -63,20 +79,32 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition, st
   const status = await daemonStatus(folders, definition);
   if (status === undefined) return;
   const { daemon_pid: pid, mountpoint, work } = status;
-  // Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes by itself.
+  // Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes
+  // by itself.
   if (pid !== null && staysOpen && work === SERVED_BACKUP) return stopServedBackup(folders, definition);
-  if (pid !== null && work !== null)
+  if (pid !== null && work !== null) {
     throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
       hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
     });
-  if (pid !== null && mountpoint === null)
-    throw new OperatingError('EBUSY', `pool "${definition.name}" is already served without a mount, by process ${pid}`, {
-      hint: `Stop it first: ostraka stop ${definition.name}`,
-    });
-  if (pid !== null)
-    throw new OperatingError('EBUSY', `pool "${definition.name}" is already mounted at ${mountpoint ?? '?'}, by process ${pid}`, {
-      hint: `Unmount it first: ostraka unmount ${definition.name}`,
-    });
+  }
+  if (pid !== null && mountpoint === null) {
+    throw new OperatingError(
+      'EBUSY',
+      `pool "${definition.name}" is already served without a mount, by process ${pid}`,
+      {
+        hint: `Stop it first: ostraka stop ${definition.name}`,
+      },
+    );
+  }
+  if (pid !== null) {
+    throw new OperatingError(
+      'EBUSY',
+      `pool "${definition.name}" is already mounted at ${mountpoint ?? '?'}, by process ${pid}`,
+      {
+        hint: `Unmount it first: ostraka unmount ${definition.name}`,
+      },
+    );
+  }
 }
 
 /** A failure means that the daemon is already closing. The locks on the disks cover that time. */
@@ -95,7 +123,8 @@ async function stopServedBackup(folders: Folders, definition: PoolDefinition): P
 }
 
 /**
- * Calls `open`, and retries for a short time while another process holds the disks or the mount waits for its next daemon.
+ * Calls `open`, and retries for a short time while another process holds the disks or the mount waits for its next
+ * daemon.
  * @param staysOpen the caller will mount or serve the pool
  * @throws OperatingError EBUSY if the pool stays in use; and whatever `open` throws
  */
@@ -115,8 +144,9 @@ export async function openWhenFree<T>(
       if (!isErrno(error, 'EBUSY')) throw error;
       const owner = staysOpen ? await ownerOf(definition) : undefined;
       const waitedMs = systemClock.monotonicMs() - startMs;
-      if (owner !== undefined && (await processTitle(owner)).startsWith(`ostraka ${SERVED_BACKUP} `))
+      if (owner !== undefined && (await processTitle(owner)).startsWith(`ostraka ${SERVED_BACKUP} `)) {
         limitMs = Math.min(waitedMs + OWNER_LIMIT_MS, SERVED_BACKUP_LIMIT_MS);
+      }
       if (waitedMs > limitMs) throw error;
     }
   }
@@ -145,16 +175,21 @@ export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinitio
 }
 
 /**
- * A command that found no daemon calls this before it reports the pool as closed, because a daemon may run out of its reach.
+ * A command that found no daemon calls this before it reports the pool as closed, because a daemon may run out of its
+ * reach.
  * @throws OperatingError EBUSY if a process has locked the pool's disks
  */
 export async function refuseOpenPool(definition: PoolDefinition): Promise<void> {
   const { name } = definition;
-const owner = await ownerOf(definition);
+  const owner = await ownerOf(definition);
   if (owner === undefined) return;
-  throw new OperatingError('EBUSY', `pool "${name}" is open, but ${await describeProcess(owner)} cannot be reached from here`, {
-    hint: 'It may be shutting down, so try again in a moment. If this persists, run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
-  });
+  throw new OperatingError(
+    'EBUSY',
+    `pool "${name}" is open, but ${await describeProcess(owner)} cannot be reached from here`,
+    {
+      hint: 'It may be shutting down, so try again in a moment. If this persists, run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
+    },
+  );
 }
 
 /** Returns the process that has locked the pool's disks. */
@@ -172,7 +207,10 @@ function isStale(mountpoint: string): Promise<boolean> {
   return isStaleMount(mountpoint).catch(orElse(false));
 }
 
-/** Removes the mount that a dead daemon left, and returns whether there was one. The caller has checked that no daemon runs. */
+/**
+ * Removes the mount that a dead daemon left, and returns whether there was one. The caller has checked that no daemon
+ * runs.
+ */
 export async function cleanDeadMount({ lastMountpoint }: PoolDefinition): Promise<boolean> {
   return lastMountpoint !== null && (await isStale(lastMountpoint)) && (await cleanStaleMount(lastMountpoint)) > 0;
 }

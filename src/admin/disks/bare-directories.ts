@@ -1,4 +1,6 @@
-/** Finds the directories that stand where a disk or a volume belongs, or that would not outlast the machine's memory. */
+/**
+ * Finds the directories that stand where a disk or a volume belongs, or that would not outlast the machine's memory.
+ */
 import { OperatingError, refuse } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
 import { configuredMountpoints } from '../../pool/config/fstab.js';
@@ -12,22 +14,34 @@ export const isContainer = (): boolean => process.pid === 1 || Boolean(process.e
 const isNoVolume = (mounts: readonly MountEntry[], path: string): boolean =>
   isContainer() && (mountOf(mounts, path)?.mountpoint ?? '/') === '/';
 
-/** A disk on a bare mount point, or in a container's own files, would hide the real one and be lost. @throws OperatingError ENXIO */
-export async function refuseBareDirectories(directories: readonly string[], outcome = 'No pool was created.'): Promise<void> {
+/**
+ * A disk on a bare mount point, or in a container's own files, would hide the real one and be lost.
+ * @throws OperatingError ENXIO
+ */
+export async function refuseBareDirectories(
+  directories: readonly string[],
+  outcome = 'No pool was created.',
+): Promise<void> {
   const mounts = await mountTable();
-const physical = await pathResolver();
+  const physical = await pathResolver();
   const real = async (path: string): Promise<string> => (await physical(path)).path;
-  const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
-  const unmounted = (await Promise.all((await configuredMountpoints()).map(real))).filter((point) => point !== '/' && !isMounted(point));
+  const isMounted = (point: string): boolean =>
+    mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
+  const unmounted = (await Promise.all((await configuredMountpoints()).map(real))).filter(
+    (point) => point !== '/' && !isMounted(point),
+  );
   for (const disk of directories) {
     const path = await real(disk);
     const bare = unmounted.find((point) => liesIn(path, point));
-    if (bare !== undefined) refuse('ENXIO', `the disk of ${bare} is not mounted`, `${outcome} Run: mount ${shellWord(bare)}`);
-    if (isNoVolume(mounts, path))
+    if (bare !== undefined) {
+      refuse('ENXIO', `the disk of ${bare} is not mounted`, `${outcome} Run: mount ${shellWord(bare)}`);
+    }
+    if (isNoVolume(mounts, path)) {
       throw new OperatingError('ENXIO', 'this directory is no volume, so its data would be lost with the container', {
         disk,
         hint: `${outcome} Mount a volume there.`,
       });
+    }
   }
 }
 
@@ -42,16 +56,20 @@ export async function fleetingDirectories(
   disks: readonly string[],
 ): Promise<Map<string, string>> {
   const mounts = await mountTable();
-const physical = await pathResolver();
-const found = new Map<string, string>();
+  const physical = await pathResolver();
+  const found = new Map<string, string>();
   for (const directory of directories) {
     const { path } = await physical(directory);
     const disk = disks.includes(directory)
       ? undefined
       : disks.find((each) => mountOf(mounts, each)?.device === mountOf(mounts, path)?.device);
-    if (disk !== undefined) found.set(directory, `is on the file system of the disk ${disk}, and is lost with it`);
-    else if (/^(tmpfs|ramfs)$/.test(mountOf(mounts, path)?.type ?? '')) found.set(directory, 'is in memory, so a reboot loses it');
-    else if (needsVolume && isNoVolume(mounts, path)) found.set(directory, 'is on no volume, so it is lost with the container');
+    if (disk !== undefined) {
+      found.set(directory, `is on the file system of the disk ${disk}, and is lost with it`);
+    } else if (/^(tmpfs|ramfs)$/.test(mountOf(mounts, path)?.type ?? '')) {
+      found.set(directory, 'is in memory, so a reboot loses it');
+    } else if (needsVolume && isNoVolume(mounts, path)) {
+      found.set(directory, 'is on no volume, so it is lost with the container');
+    }
   }
   return found;
 }

@@ -18,13 +18,21 @@ export async function checkNewDisk(
   const members = pool.diskSet.members();
   if (isStoreAddress(path)) {
     // An emptied store may take the place of the disk that it was.
-    const places = members.map(({ member, disk }) => ({ place: disk?.directory ?? member.directory, online: disk !== undefined, member }));
-    const inUse = places.filter(({ place, online, member }) => online || member.number !== replaces || !isSamePlace(place, path));
+    const places = members.map(({ member, disk }) => ({
+      place: disk?.directory ?? member.directory,
+      online: disk !== undefined,
+      member,
+    }));
+    const inUse = places.filter(
+      ({ place, online, member }) => online || member.number !== replaces || !isSamePlace(place, path),
+    );
     refuseOverlap(
       path,
       inUse.map(({ place }) => place),
     );
-  } else if (members.some(({ member }) => member.voter && isStoreAddress(member.directory))) throw notAStore(path);
+  } else if (members.some(({ member }) => member.voter && isStoreAddress(member.directory))) {
+    throw notAStore(path);
+  }
   const candidate = await checkCandidate(path, 'data', dryRun);
   const staying = members.filter(({ member }) => member.role === 'data' && member.number !== replaces);
   const others = await Promise.all(

@@ -34,7 +34,10 @@ const newDisk = { directory, zone: v.nullish(text, null), group };
 const force = v.optional(flag, false);
 const changing = { changes: true, route: 'stores' } as const;
 
-/** The operator has often just unplugged the old disk, and a drain must not try to copy from it. @throws OperatingError EROFS */
+/**
+ * The operator has often just unplugged the old disk, and a drain must not try to copy from it.
+ * @throws OperatingError EROFS
+ */
 async function prepare(host: Host): Promise<MembershipChanger> {
   const members = membersOf(host.pool, 'the disks cannot be changed');
   await probeDisksNow(host);
@@ -56,7 +59,7 @@ export const diskOperations = [
     audit: { fields: ['directory', 'zone', 'group'] },
     async run(host, request) {
       const { pool } = host;
-const members = await prepare(host);
+      const members = await prepare(host);
       const added = newDiskOf(request);
       await refuseBare(host, added.directory);
       const warnings = await host.checkNewDisk(pool, added.directory, added.zone);
@@ -108,7 +111,7 @@ const members = await prepare(host);
     audit: { fields: ['disk', 'directory', 'force', 'group'] },
     async run(host, request) {
       const { pool } = host;
-const members = await prepare(host);
+      const members = await prepare(host);
       const { number, zone } = memberNamed(pool, request.disk);
       const newGroup = request.group === undefined ? undefined : parseGroup(request.group);
       const added = { directory: normalised(request.directory), zone: undefined, group: newGroup };
@@ -130,16 +133,29 @@ const members = await prepare(host);
     audit: { fields: ['disk', 'force'] },
     async run(host, request) {
       const { pool } = host;
-const members = await prepare(host);
+      const members = await prepare(host);
       const found = memberNamed(pool, request.disk);
       // A drain moves only the data that the index knows (I14).
-      if (pool.namespace.gate.undecided && !request.force && found.role === 'data' && pool.diskSet.disk(found.number) !== undefined)
-        throw new OperatingError('EBUSY', `disk ${found.number} may hold data that only the index from before the recovery knew`, {
-          hint: 'Accept the recovery with "ostraka recover --discard-unknown" first, or add --force.',
-        });
+      if (
+        pool.namespace.gate.undecided &&
+        !request.force &&
+        found.role === 'data' &&
+        pool.diskSet.disk(found.number) !== undefined
+      ) {
+        throw new OperatingError(
+          'EBUSY',
+          `disk ${found.number} may hold data that only the index from before the recovery knew`,
+          {
+            hint: 'Accept the recovery with "ostraka recover --discard-unknown" first, or add --force.',
+          },
+        );
+      }
       const gone = await members.remove(found.number, request.force);
       if (!gone) await startJob(pool, 'heal');
-      return { ...answer(pool, pool.diskSet.membership.members.find(({ number }) => number === found.number) ?? found), gone };
+      return {
+        ...answer(pool, pool.diskSet.membership.members.find(({ number }) => number === found.number) ?? found),
+        gone,
+      };
     },
   }),
   operation({
@@ -153,8 +169,13 @@ const members = await prepare(host);
     async run({ pool }, request) {
       membersOf(pool, 'the error counts cannot be cleared');
       const named = request.disk === undefined ? undefined : memberNamed(pool, request.disk);
-      const chosen = pool.diskSet.members().filter(({ member }) => named === undefined || member.number === named.number);
-      const disks = chosen.map((each) => ({ ...namesOf(pool, each.member), cleared_errors: pool.diskErrors.countOf(each) }));
+      const chosen = pool.diskSet
+        .members()
+        .filter(({ member }) => named === undefined || member.number === named.number);
+      const disks = chosen.map((each) => ({
+        ...namesOf(pool, each.member),
+        cleared_errors: pool.diskErrors.countOf(each),
+      }));
       await pool.diskErrors.clear(chosen);
       return { disks };
     },
@@ -170,14 +191,20 @@ const members = await prepare(host);
     audit: { fields: ['group'] },
     async run(host, request) {
       const { pool } = host;
-const name = parseGroup(request.group);
-      if (pool.log.external !== undefined) throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
+      const name = parseGroup(request.group);
+      if (pool.log.external !== undefined) {
+        throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
+      }
       const members = await prepare(host);
       await members.placeIndex(name);
       // From now on, only a backup outlasts the loss of the whole group.
       const failure = await pool.backups.take().then(() => pool.services?.renewal.coverNow(), asOperatingError);
-      if (failure !== undefined)
-        throw new OperatingError(failure.code, `the voters have moved, but the other disks lack an index backup: ${failure.message}`);
+      if (failure !== undefined) {
+        throw new OperatingError(
+          failure.code,
+          `the voters have moved, but the other disks lack an index backup: ${failure.message}`,
+        );
+      }
       const voters = members.membership.members.filter(({ voter }) => voter);
       return { group: name || null, voters: voters.map((member) => answer(pool, member).disk.path) };
     },
@@ -206,7 +233,11 @@ const name = parseGroup(request.group);
 
 function newDiskOf(request: Parsed<typeof newDisk>): { directory: string; zone: string | undefined; group: string } {
   if (request.zone !== null) checkZone(request.zone);
-  return { directory: normalised(request.directory), zone: request.zone ?? undefined, group: parseGroup(request.group ?? '') };
+  return {
+    directory: normalised(request.directory),
+    zone: request.zone ?? undefined,
+    group: parseGroup(request.group ?? ''),
+  };
 }
 
 /** The console sends an address as it was typed. */

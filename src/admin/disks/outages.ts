@@ -1,4 +1,6 @@
-/** Takes a disk offline for planned work, and brings it back. pool/members/planned-outages.ts keeps the disks offline. */
+/**
+ * Takes a disk offline for planned work, and brings it back. pool/members/planned-outages.ts keeps the disks offline.
+ */
 import { readdir, readlink, realpath } from 'node:fs/promises';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
@@ -18,14 +20,22 @@ import { votersNeeded } from '../../metadata/quorum/change-membership.js';
 import type { Host } from '../api/host.js';
 import { memberNamed, probeDisksNow, membersOf } from '../api/members.js';
 
-/** How long to wait for the calls in flight on a disk to end, and for its files to be closed. A stalled call fails within this time. */
+/**
+ * How long to wait for the calls in flight on a disk to end, and for its files to be closed. A stalled call fails
+ * within this time.
+ */
 const CLOSE_LIMIT_MS = 35_000;
 const CLOSE_POLL_MS = 20;
 
 export const diskFields = v.pick(diskReportSchema, ['number', 'id', 'role', 'voter', 'path']).entries;
 
 export const outageAnswerSchema = v.object({
-  disk: v.object({ ...diskFields, present: flag, taken_offline: flag, reason: about('Why it is not present.', v.nullable(text)) }),
+  disk: v.object({
+    ...diskFields,
+    present: flag,
+    taken_offline: flag,
+    reason: about('Why it is not present.', v.nullable(text)),
+  }),
   changed: about('False if the disk was in that state already.', flag),
   heals: about('Whether this daemon can run heal, which a read-only one cannot.', flag),
   warnings: texts,
@@ -36,10 +46,11 @@ export type OutageAnswer = Infer<typeof outageAnswerSchema>;
 export async function changeOutage(host: Host, name: string, offline: boolean): Promise<OutageAnswer> {
   const { pool } = host;
   const { diskSet } = pool;
-  if (pool.log.external !== undefined)
+  if (pool.log.external !== undefined) {
     throw new OperatingError('ENOTSUP', 'the stores of a cluster are not taken offline or online by a command', {
       hint: 'Stop or start the store itself. The cluster works without it. One that was declared failed needs "ostraka disk drain".',
     });
+  }
   const outages = must(pool.outages, 'a pool that takes requests is on a real machine');
   const { number, id, role, voter, directory } = memberNamed(pool, name);
   const before = { path: diskSet.disk(number)?.directory ?? directory, offline: outages.has(id) };
@@ -84,14 +95,23 @@ async function takeOffline(host: Host, outages: PlannedOutages, number: number):
   await probeDisksNow(host);
   const closed = realPath === undefined || (await becomesUnused(realPath));
   return [
-    ...(closed ? [] : [`disk ${number} does not answer, so some of its files are still open. Its file system may be busy until it does.`]),
+    ...(closed
+      ? []
+      : [
+          `disk ${number} does not answer, so some of its files are still open. Its file system may be busy until it does.`,
+        ]),
     ...(await exposureWarnings(pool)),
   ];
 }
 
 /** Names the classes with parity that survive no further loss, according to the status. */
 async function exposureWarnings(pool: Pool): Promise<string[]> {
-  const { classes } = await reportPool({ pool, name: pool.diskSet.membership.poolName, mountpoint: undefined, readOnly: false });
+  const { classes } = await reportPool({
+    pool,
+    name: pool.diskSet.membership.poolName,
+    mountpoint: undefined,
+    readOnly: false,
+  });
   const exposed = (classes ?? []).filter(({ code, survives_now: survives }) => survives === 0 && parseCode(code).m > 0);
   const where = (name: string): string => (pool.namespace.classes.defined.areUsed ? ` in the class ${name}` : '');
   return exposed.map(({ name }) => `no redundancy is left${where(name)} until a disk is back online.`);
@@ -101,7 +121,13 @@ async function exposureWarnings(pool: Pool): Promise<string[]> {
 function otherDisks({ diskSet }: Pool, number: number): SetMember[] {
   return diskSet
     .members()
-    .filter((each) => each.member.number !== number && each.member.role === 'data' && each.member.state !== 'failed' && takesWrites(each));
+    .filter(
+      (each) =>
+        each.member.number !== number &&
+        each.member.role === 'data' &&
+        each.member.state !== 'failed' &&
+        takesWrites(each),
+    );
 }
 
 function needed(number: number, why: string): OperatingError {
@@ -115,22 +141,29 @@ function refuseNeededForWrites(pool: Pool, number: number): void {
   const { role, state, voter } = setMember(pool, number).member;
   if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} was declared failed, and is not in use`);
   // The drain would continue by rebuilding the disk's shards from the others.
-  if (state === 'draining')
+  if (state === 'draining') {
     throw new OperatingError('EBUSY', `disk ${number} cannot be taken offline: it is being drained`, {
       hint: 'Remove it once it is empty, or stop the drain with "ostraka disk drain --cancel".',
     });
+  }
   const { defined } = pool.namespace.classes;
   const others = otherDisks(pool, number).map(({ member }) => member.number);
-  const remainders = role === 'data' ? remaindersWithout(defined, membership.members, number, (each) => others.includes(each.number)) : [];
+  const remainders =
+    role === 'data'
+      ? remaindersWithout(defined, membership.members, number, (each) => others.includes(each.number))
+      : [];
   const short = remainders.find(({ spare }) => spare < 0);
   if (short !== undefined) {
     const title = defined.areUsed ? `the class ${short.need.name}` : 'the pool';
     throw needed(number, `${title} needs ${plural(short.need.k, 'disk')} to read and write, and ${leftText(short)}`);
   }
   const majority = votersNeeded(membership);
-  const voters = pool.log.voters().filter((each) => each.number !== number && (each.state === 'online' || each.state === 'damaged')).length;
-  if (voter && voters < majority)
+  const voters = pool.log
+    .voters()
+    .filter((each) => each.number !== number && (each.state === 'online' || each.state === 'damaged')).length;
+  if (voter && voters < majority) {
     throw needed(number, `a change needs ${plural(majority, 'up-to-date voter')}, and ${voters} would be left`);
+  }
 }
 
 async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {
@@ -141,14 +174,15 @@ async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {
   if (setMember(pool, number).member.role !== 'data') return;
   const blobs = await blobsThatNeed(index, systemClock, diskSet, number);
   if (blobs > 0) throw needed(number, `${plural(blobs, 'blob')} could not be read without it`);
-  // The count misses blobs that were written in the meantime. Those have enough shards elsewhere if the other disks stayed online.
+  // The count misses blobs that were written in the meantime. Those have enough shards elsewhere if the other disks
+  // stayed online.
   const now = otherDisks(pool, number).map(({ disk }) => disk);
   if (others.some((disk) => !now.includes(disk))) throw needed(number, 'another disk has just gone offline');
 }
 
 /**
- * Waits until this process has no descriptor at or below a directory, and resolves with false if it gives up. The disk's threads and those
- * of SQLite each close their files in the background, and only the kernel knows of them all.
+ * Waits until this process has no descriptor at or below a directory, and resolves with false if it gives up. The
+ * disk's threads and those of SQLite each close their files in the background, and only the kernel knows of them all.
  */
 async function becomesUnused(directory: string): Promise<boolean> {
   const prefix = directory.replace(/\/?$/, '/');
@@ -158,8 +192,9 @@ async function becomesUnused(directory: string): Promise<boolean> {
     await systemClock.sleep(CLOSE_POLL_MS)
   ) {
     let used = false;
-    for (const descriptor of await readdir('/proc/self/fd').catch(orElse([])))
+    for (const descriptor of await readdir('/proc/self/fd').catch(orElse([]))) {
       used ||= `${await readlink(`/proc/self/fd/${descriptor}`).catch(orElse(''))}/`.startsWith(prefix);
+    }
     if (!used) return true;
   }
   return false;

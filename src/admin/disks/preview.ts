@@ -9,7 +9,10 @@ import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.j
 import { checkNewDisk } from './new-disk.js';
 
 /** @throws OperatingError if the directory is unsuitable */
-export async function previewNewDisk(pool: Pool, added: Pick<ForecastDisk, 'directory' | 'zone' | 'group'>): Promise<SpacePreview> {
+export async function previewNewDisk(
+  pool: Pool,
+  added: Pick<ForecastDisk, 'directory' | 'zone' | 'group'>,
+): Promise<SpacePreview> {
   const { defined } = pool.namespace.classes;
   const warnings = await checkNewDisk(pool, added.directory, added.zone, undefined, true);
   await withDirectory(placeOpener(), added.directory, (directory) => checkUnused(directory, pool.diskSet.membership));
@@ -18,11 +21,13 @@ export async function previewNewDisk(pool: Pool, added: Pick<ForecastDisk, 'dire
   const disks: ForecastDisk[] = [];
   for (const [index, { member, reservedBytes }] of members.entries()) {
     const probe = probes[index];
-const active = member.state === 'active';
-const group = defined.groupOf(member.number);
-    if (probe?.outcome === 'answered')
+    const active = member.state === 'active';
+    const group = defined.groupOf(member.number);
+    if (probe?.outcome === 'answered') {
       disks.push({ ...member, ...probe.capacity, freeBytes: probe.capacity.freeBytes + reservedBytes, group, active });
-    else if (active) warnings.push(`disk ${member.number} cannot be measured, so the figures leave it out.`);
+    } else if (active) {
+      warnings.push(`disk ${member.number} cannot be measured, so the figures leave it out.`);
+    }
   }
   const after = new Forecast([...disks, { ...added, ...(await capacityAt(added.directory)), active: true }]);
   const codes = previewCodes(after, defined.all(), [added.group], new Forecast(disks));

@@ -1,6 +1,7 @@
 /**
- * Decides what could still lose a pool's files. A point is covered only by what was observed, such as a snapshot that the schedule has taken
- * or a message that a receiver has accepted, and never by a setting alone (I15). What only the operator can know stays open until dismissed.
+ * Decides what could still lose a pool's files. A point is covered only by what was observed, such as a snapshot that
+ * the schedule has taken or a message that a receiver has accepted, and never by a setting alone (I15). What only the
+ * operator can know stays open until dismissed.
  */
 import { DAY_SECONDS } from '../../base/limits.js';
 import { isLoopbackHost } from '../../base/net/proxies.js';
@@ -75,38 +76,56 @@ function redundancy({ status, now, fleeting, hosts = [] }: Evidence): Verdict {
     ]);
     return open(cause, `The pool is ${status.health}. ${worst.message}`, `status ${pool}`, 'disks');
   }
-  for (const { host, message } of hosts)
-    return open(JSON.stringify([hosts, Math.floor(now / DAY_SECONDS)]), `Host "${host}": ${message}`, `cluster status ${clusterOf(pool)}`);
-  for (const { path, number } of status.disks.filter((disk) => fleeting?.has(disk.path)))
+  for (const { host, message } of hosts) {
+    return open(
+      JSON.stringify([hosts, Math.floor(now / DAY_SECONDS)]),
+      `Host "${host}": ${message}`,
+      `cluster status ${clusterOf(pool)}`,
+    );
+  }
+  for (const { path, number } of status.disks.filter((disk) => fleeting?.has(disk.path))) {
     return open(path, `The disk ${path} ${fleeting?.get(path)}.`, `disk replace ${pool} ${number} NEW`, 'disks');
+  }
   const sentence = survivalSentence(status);
   if (survival?.known !== true) return open('unknown', sentence, `status ${pool}`);
-  if (survival.on_one_device)
+  if (survival.on_one_device) {
     return open(
       'one-device',
       'All directories of the pool are on one device, so its failure loses everything.',
       `disk replace ${pool} OLD NEW`,
       'disks',
     );
+  }
   if (spare > 0) return covered(sentence);
   return open('none', `${sentence} It needs parity, and a device of its own for each disk.`, `status ${pool}`, 'disks');
 }
 
-function rebuild({ status: { pool, code, classes }, rebuildAfterSeconds, rebuildObstacles }: Evidence): Verdict | undefined {
+function rebuild({
+  status: { pool, code, classes },
+  rebuildAfterSeconds,
+  rebuildObstacles,
+}: Evidence): Verdict | undefined {
   // Without parity nothing can be rebuilt, which the point `redundancy` says.
   if ((classes ?? [{ code }]).every((each) => each.code.endsWith('+0'))) return undefined;
   const risk = 'so the pool stays short of redundancy until you replace it';
-  if (rebuildObstacles === undefined) return open('unknown', 'It is not known yet whether a dead disk could be rebuilt.', `doctor ${pool}`);
-  const blocked = [...rebuildObstacles].flatMap(([disk, obstacles]) => obstacles.map((obstacle) => ({ disk, ...obstacle })));
+  if (rebuildObstacles === undefined) {
+    return open('unknown', 'It is not known yet whether a dead disk could be rebuilt.', `doctor ${pool}`);
+  }
+  const blocked = [...rebuildObstacles].flatMap(([disk, obstacles]) =>
+    obstacles.map((obstacle) => ({ disk, ...obstacle })),
+  );
   const [first] = blocked;
   if (first !== undefined) {
     const cause = [...new Set(blocked.map(({ name, lacks }) => `${name} ${lacks}`))].join();
-    const which = [...rebuildObstacles.values()].every(({ length }) => length > 0) ? 'A dead disk' : `If disk ${first.disk} died, it`;
+    const which = [...rebuildObstacles.values()].every(({ length }) => length > 0)
+      ? 'A dead disk'
+      : `If disk ${first.disk} died, it`;
     const message = `${which} could not be rebuilt on the others, ${risk}: ${first.text}. Dismiss this if you keep a spare disk at hand.`;
     return open(cause, message, `disk add ${pool} DIR`, 'disks');
   }
-  if (rebuildAfterSeconds === 0)
+  if (rebuildAfterSeconds === 0) {
     return open('off', `A dead disk is not rebuilt automatically, ${risk}.`, `settings ${pool} rebuild-after=1h`);
+  }
   return covered(
     `The other disks have the room to rebuild any one disk, and begin when it has been dead for ${spanText(rebuildAfterSeconds)}.`,
   );
@@ -116,7 +135,9 @@ function hardware({ status: { pool, disks } }: Evidence): Verdict | undefined {
   const failing = disks.filter((disk) => disk.hardware?.smart === 'failing');
   const [first] = failing;
   const message = `The device of ${failing.map(({ path }) => path).join(', ')} predicts its own failure.`;
-  return first && open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks');
+  return (
+    first && open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks')
+  );
 }
 
 function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: Evidence): Verdict {
@@ -128,8 +149,11 @@ function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: Evidence
       : 'The pool has no scrub schedule, so damage to files that nobody reads can grow until it cannot be repaired.';
     return open(isRecent ? 'unscheduled' : 'none', message, `settings ${pool} scrub-interval=30d`, 'scrub-schedule');
   }
-  if (isRecent)
-    return covered(`A scrub verified all data ${spanText(now - last)} ago, and one starts every ${spanText(scrubIntervalSeconds)}.`);
+  if (isRecent) {
+    return covered(
+      `A scrub verified all data ${spanText(now - last)} ago, and one starts every ${spanText(scrubIntervalSeconds)}.`,
+    );
+  }
   const since = last === undefined ? 'yet' : `for ${spanText(now - last)}`;
   return open(
     `overdue ${last}`,
@@ -147,10 +171,17 @@ function snapshots({ status: { pool, snapshots: state }, now, scheduled, schedul
     return open('none', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
   }
   const age =
-    last === undefined ? 'The schedule has taken no snapshot yet.' : `The schedule took its last snapshot ${spanText(now - last)} ago.`;
+    last === undefined
+      ? 'The schedule has taken no snapshot yet.'
+      : `The schedule took its last snapshot ${spanText(now - last)} ago.`;
   const isLate = last === undefined || now - last > 2 * PERIOD_DAYS[shortest] * DAY_SECONDS;
-  if (isLate || scheduleFailure !== undefined)
-    return open(`late ${last}`, `${age}${scheduleFailure === undefined ? '' : ` It fails: ${scheduleFailure}.`}`, `tasks ${pool}`);
+  if (isLate || scheduleFailure !== undefined) {
+    return open(
+      `late ${last}`,
+      `${age}${scheduleFailure === undefined ? '' : ` It fails: ${scheduleFailure}.`}`,
+      `tasks ${pool}`,
+    );
+  }
   if (PERIOD_DAYS[shortest] <= 1) return covered(age);
   const message = `The schedule takes only ${shortest} snapshots, so a mistake can cost up to ${plural(PERIOD_DAYS[shortest], 'day')} of work.`;
   return open(shortest, message, `snapshot schedule ${pool} --daily 30`, 'snapshot-schedule');
@@ -160,10 +191,11 @@ function history({ status: { pool, snapshots: state }, now, scheduled: [first] }
   const schedule = state?.schedule;
   // The first snapshot of the present period may be only a moment old.
   const spans = schedule ? activePeriods(schedule).map((period) => (schedule[period] - 1) * PERIOD_DAYS[period]) : [];
-  if (first !== undefined && Math.max(0, ...spans) >= HISTORY_DAYS_MIN)
+  if (first !== undefined && Math.max(0, ...spans) >= HISTORY_DAYS_MIN) {
     return covered(
       `No client can change a snapshot. The schedule keeps them for at least two weeks, and its oldest is ${spanText(now - first)} old.`,
     );
+  }
   const message = 'The pool keeps no snapshots for two weeks, so a client that encrypts files may be noticed too late.';
   return open('short', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
 }
@@ -191,12 +223,20 @@ function coverage({ status: { pool, backups } }: Evidence): Verdict | undefined 
 function backupState({ status: { pool }, now, fleeting }: Evidence, backup: BackupReport): Verdict {
   const { name, last_good: good, last_failure: failure, every_seconds: every } = backup;
   const run = `backup run ${pool} ${name}`;
-const warnings = backupWarnings(backup, pool).join(' ');
+  const warnings = backupWarnings(backup, pool).join(' ');
   const flaw = fleeting?.get(backup.target);
   if (flaw !== undefined) return open(backup.target, `Backup "${name}" ${flaw}.`, addBackup(pool), 'backup-add');
-  if (warnings !== '')
-    return open(JSON.stringify([backup.damage?.points, backup.risks]), warnings, `backup check ${pool} ${name}`, 'backups');
-  if (failure !== null) return open(`failed ${good?.at}`, `Backup "${name}" has failed: ${failure.message}.`, run, 'backups');
+  if (warnings !== '') {
+    return open(
+      JSON.stringify([backup.damage?.points, backup.risks]),
+      warnings,
+      `backup check ${pool} ${name}`,
+      'backups',
+    );
+  }
+  if (failure !== null) {
+    return open(`failed ${good?.at}`, `Backup "${name}" has failed: ${failure.message}.`, run, 'backups');
+  }
   if (good === null) return open('new', `Backup "${name}" has made no complete copy yet.`, run, 'backups');
   if (backup.overdue) return open(`overdue ${good.at}`, overdueText(backup, now), run, 'backups');
   const age = `Backup "${name}" has a good copy of ${backup.path} that is ${spanText(now - good.at)} old`;
@@ -208,7 +248,9 @@ const warnings = backupWarnings(backup, pool).join(' ');
 
 function isElsewhere(address: string, { fleeting, ownHosts = [] }: Evidence): boolean {
   if (isDirectoryAddress(address) || fleeting?.has(address) === true) return false;
-  const url = address.startsWith('s3://') ? (new URLSearchParams(address.split('?')[1]).get('endpoint') ?? 'https://s3') : address;
+  const url = address.startsWith('s3://')
+    ? (new URLSearchParams(address.split('?')[1]).get('endpoint') ?? 'https://s3')
+    : address;
   const host = URL.canParse(url) ? new URL(url).hostname : '';
   return host === '' || !(isLoopbackHost(host) || ownHosts.includes(host.replace(/^\[|\]$/g, '').toLowerCase()));
 }
@@ -219,7 +261,9 @@ function offSite(evidence: Evidence): Verdict | undefined {
   const candidates = whole.length > 0 ? whole : (backups ?? []);
   const remote = candidates.filter(({ target }) => isElsewhere(target, evidence));
   const good = remote.find(({ last_good: copy, overdue }) => copy !== null && !overdue);
-  if (good !== undefined) return covered(`Backup "${good.name}" is on another machine. Only you know whether that is in another building.`);
+  if (good !== undefined) {
+    return covered(`Backup "${good.name}" is on another machine. Only you know whether that is in another building.`);
+  }
   // The point of that backup is open.
   if (remote.length > 0 || candidates.length === 0) return undefined;
   const message =
@@ -229,7 +273,8 @@ function offSite(evidence: Evidence): Verdict | undefined {
 
 function poolKey({ status: { pool }, poolKeys }: Evidence): Verdict {
   if (poolKeys === undefined) return covered('The pool is not encrypted, so its disks need no key.');
-  const message = 'Nothing opens this pool without a key. Dismiss this once its recovery key is on paper, away from this machine.';
+  const message =
+    'Nothing opens this pool without a key. Dismiss this once its recovery key is on paper, away from this machine.';
   return open(poolKeys, message, `encryption status ${pool}`);
 }
 
@@ -241,7 +286,9 @@ function backupKey({ status: { pool } }: Evidence, name: string, fingerprint: st
 function alerts({ status, now, receivers, hosts }: Evidence): Verdict {
   const cluster = status.cluster?.name ?? (hosts && clusterOf(status.pool));
   const owner = cluster === undefined ? status.pool : `${cluster} --all`;
-  if (typeof receivers === 'string') return open('unknown', `The alert receivers cannot be read: ${receivers}.`, `alert list ${owner}`);
+  if (typeof receivers === 'string') {
+    return open('unknown', `The alert receivers cannot be read: ${receivers}.`, `alert list ${owner}`);
+  }
   // A disk that has gone is only a warning.
   const wanting = receivers.filter(({ level }) => level !== 'critical');
   if (wanting.length === 0) {
@@ -254,15 +301,22 @@ function alerts({ status, now, receivers, hosts }: Evidence): Verdict {
     return open(`failing ${failing.id} ${failing.delivered_at}`, message, `alert test ${owner}`, 'alerts');
   }
   const [latest] = wanting.toSorted((a, b) => (b.delivered_at ?? 0) - (a.delivered_at ?? 0));
-  if (typeof latest?.delivered_at === 'number')
+  if (typeof latest?.delivered_at === 'number') {
     return covered(`${latest.receiver} accepted a message ${spanText(now - latest.delivered_at)} ago.`);
+  }
   // The nodes of a cluster send its tests, and no partition learns of them.
   const remedy = cluster === undefined ? '' : ' Dismiss this once a test has arrived.';
-  return open('untested', `No alert or test is known to have reached a receiver.${remedy}`, `alert test ${owner}`, 'alerts');
+  return open(
+    'untested',
+    `No alert or test is known to have reached a receiver.${remedy}`,
+    `alert test ${owner}`,
+    'alerts',
+  );
 }
 
 function running({ status: { pool, state } }: Evidence): Verdict | undefined {
-  const message = 'The pool is neither mounted nor served, so it takes no snapshots, runs no backups and scrubs, and sends no alerts.';
+  const message =
+    'The pool is neither mounted nor served, so it takes no snapshots, runs no backups and scrubs, and sends no alerts.';
   return state === 'unmounted' ? open('closed', message, `systemd install ${pool} MOUNTPOINT --enable`) : undefined;
 }
 
@@ -277,10 +331,18 @@ export function examine(evidence: Evidence): Finding[] {
     ['ransomware', 'history', history(evidence)],
     ['ransomware', 'intruder', intruder(evidence)],
     ['fire', 'backup', coverage(evidence)],
-    ...(evidence.status.backups ?? []).map((backup): Row => ['fire', `backup:${backup.name}`, backupState(evidence, backup)]),
+    ...(evidence.status.backups ?? []).map((backup): Row => [
+      'fire',
+      `backup:${backup.name}`,
+      backupState(evidence, backup),
+    ]),
     ['fire', 'off-site', offSite(evidence)],
     ['key', 'pool-key', poolKey(evidence)],
-    ...[...evidence.backupKeys].map(([name, fingerprint]): Row => ['key', `backup-key:${name}`, backupKey(evidence, name, fingerprint)]),
+    ...[...evidence.backupKeys].map(([name, fingerprint]): Row => [
+      'key',
+      `backup-key:${name}`,
+      backupKey(evidence, name, fingerprint),
+    ]),
     ['silence', 'alerts', alerts(evidence)],
     ['silence', 'running', running(evidence)],
   ];

@@ -17,7 +17,10 @@ import { fleetingDirectories } from '../disks/bare-directories.js';
 import type { Finding } from './examine.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from './report.js';
 
-/** Returns true if a bucket of this pool has the header of a repository at this address, whatever name leads to the server. */
+/**
+ * Returns true if a bucket of this pool has the header of a repository at this address, whatever name leads to the
+ * server.
+ */
 async function isInOwnBucket({ store }: Host, address: string): Promise<boolean> {
   const { bucket: name, prefix } = parseStoreAddress(address);
   const bucket = store.buckets.get(name);
@@ -25,7 +28,11 @@ async function isInOwnBucket({ store }: Host, address: string): Promise<boolean>
   return bucket !== undefined && (await store.list(bucket, options)).objects.length > 0;
 }
 
-async function fleetingPlaces(host: Host, { disks, survival }: StatusReport, backups: readonly string[]): Promise<Map<string, string>> {
+async function fleetingPlaces(
+  host: Host,
+  { disks, survival }: StatusReport,
+  backups: readonly string[],
+): Promise<Map<string, string>> {
   const places = disks.map(({ path }) => path);
   const addresses = [...places, ...backups];
   // If all disks share one device, another point says that its failure loses everything.
@@ -34,17 +41,22 @@ async function fleetingPlaces(host: Host, { disks, survival }: StatusReport, bac
     host.isServer,
     survival?.on_one_device === true ? [] : places.filter(isDirectoryAddress),
   );
-  for (const address of addresses.filter(isStoreAddress))
-    if (await isInOwnBucket(host, address).catch(orElse(false))) found.set(address, 'lies in a bucket of this pool, and is lost with it');
+  for (const address of addresses.filter(isStoreAddress)) {
+    if (await isInOwnBucket(host, address).catch(orElse(false))) {
+      found.set(address, 'lies in a bucket of this pool, and is lost with it');
+    }
+  }
   return found;
 }
 
 async function findings(host: Host): Promise<Finding[]> {
   const { pool, clock, backups, events, scheduler } = host;
   const status = await host.status();
-const definitions = await backups.definitions.all().catch(orElse([]));
+  const definitions = await backups.definitions.all().catch(orElse([]));
   const backupKeys = definitions.flatMap(({ name, target: { key, sealed, address } }) =>
-    key?.master === undefined && sealed === undefined ? [] : [[name, key?.slot ? slotFingerprint(key.slot) : address] as const],
+    key?.master === undefined && sealed === undefined
+      ? []
+      : [[name, key?.slot ? slotFingerprint(key.slot) : address] as const],
   );
   return (await import('./examine.js')).examine({
     status,
@@ -64,7 +76,10 @@ const definitions = await backups.definitions.all().catch(orElse([]));
       status,
       definitions.map(({ target }) => target.address),
     ),
-    ownHosts: [hostname().toLowerCase(), ...Object.values(networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address))],
+    ownHosts: [
+      hostname().toLowerCase(),
+      ...Object.values(networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address)),
+    ],
   });
 }
 
@@ -115,9 +130,11 @@ export const doctorOperations = [
       const { pool, cluster } = host;
       const found = await findings(host);
       const open = found.filter(({ state }) => state === 'open');
-      const chosen = partition === undefined || partition === cluster?.partition ? open.find((each) => each.id === id) : undefined;
-      if (chosen === undefined && cluster === undefined)
+      const chosen =
+        partition === undefined || partition === cluster?.partition ? open.find((each) => each.id === id) : undefined;
+      if (chosen === undefined && cluster === undefined) {
         refuse('ENOENT', `the point "${id}" is not open`, '"ostraka doctor" lists the points.');
+      }
       if (chosen === undefined) return report(host, found);
       pool.namespace.objects.checkWritable();
       await pool.index.transact(async (tx) => {

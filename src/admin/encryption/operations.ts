@@ -1,4 +1,6 @@
-/** The operations on key slots. They carry only wrapped keys: the command derives keys from passphrases, not the daemon. */
+/**
+ * The operations on key slots. They carry only wrapped keys: the command derives keys from passphrases, not the daemon.
+ */
 import * as v from 'valibot';
 import { type KeySlot, keySlotListSchema, macSchema } from '../../base/crypto/key-slot-format.js';
 import { about, type Infer, count, texts } from '../../base/data/schemas.js';
@@ -14,7 +16,10 @@ function numbersOnlyIn(slots: readonly KeySlot[], others: readonly KeySlot[]): n
 const slotsOf = ({ keySlots }: Pool): PoolKeySlots => keySlots ?? refuse('EINVAL', 'the pool is not encrypted');
 
 const { lastNumber, slots } = keySlotListSchema.entries;
-const action = about('It is for the audit log.', v.picklist(['add-key', 'remove-key', 'change-passphrase', 'replace-recovery-key']));
+const action = about(
+  'It is for the audit log.',
+  v.picklist(['add-key', 'remove-key', 'change-passphrase', 'replace-recovery-key']),
+);
 export type SlotAction = Infer<typeof action>;
 
 export const encryptionOperations = [

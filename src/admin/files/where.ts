@@ -1,4 +1,7 @@
-/** Reports where a file's data is stored: in pages for `ostraka where`, and as the values of the `user.ostraka.*` extended attributes. */
+/**
+ * Reports where a file's data is stored: in pages for `ostraka where`, and as the values of the `user.ostraka.*`
+ * extended attributes.
+ */
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
@@ -17,11 +20,17 @@ export const blobPlaceSchema = v.object({
   code: about('K+M', text),
   class: about('The storage class under which it was stored.', v.optional(text)),
   file_bytes: about("The number of the file's bytes in this blob.", count),
-  compressed: about('This field and the next two describe the entire blob, which may hold other files too.', v.optional(flag)),
+  compressed: about(
+    'This field and the next two describe the entire blob, which may hold other files too.',
+    v.optional(flag),
+  ),
   content_bytes: v.optional(count),
   stored_bytes: about('Without parity.', v.optional(count)),
   lender: about('The other partition that stores the blob. The list of shards is then empty.', v.optional(count)),
-  /** The disk number of each shard, the K data shards first. Null means that the shard is missing and waits to be rebuilt. */
+  /**
+   * The disk number of each shard, the K data shards first. Null means that the shard is missing and waits to be
+   * rebuilt.
+   */
   shards: v.array(v.nullable(count)),
 });
 export type BlobPlace = Infer<typeof blobPlaceSchema>;
@@ -43,7 +52,9 @@ function codeOf({ k, m }: Location): string {
 }
 
 function diskPaths(pool: Pool): Map<number, string> {
-  return new Map(pool.diskSet.members().map(({ member, disk }) => [member.number, disk?.directory ?? member.directory]));
+  return new Map(
+    pool.diskSet.members().map(({ member, disk }) => [member.number, disk?.directory ?? member.directory]),
+  );
 }
 
 /** @throws OperatingError ESTALE */
@@ -81,26 +92,31 @@ type Attribute = (typeof ATTRIBUTES)[number];
 /** Joins values into a list that fits into an attribute. A truncated list ends with an ellipsis. */
 function listed(values: Iterable<string | number>): string {
   const text = [...values].join(',');
-  return text.length < XATTR_VALUE_BYTES_MAX ? text : `${text.slice(0, text.lastIndexOf(',', XATTR_VALUE_BYTES_MAX - 5))},…`;
+  return text.length < XATTR_VALUE_BYTES_MAX
+    ? text
+    : `${text.slice(0, text.lastIndexOf(',', XATTR_VALUE_BYTES_MAX - 5))},…`;
 }
 
 /**
- * Returns the value of `user.ostraka.NAME`, or undefined if there is none. Only regular files have these, and only committed data counts.
+ * Returns the value of `user.ostraka.NAME`, or undefined if there is none. Only regular files have these, and only
+ * committed data counts.
  */
 export async function describeInode(pool: Pool, ino: number, name: string): Promise<string | undefined> {
   const wanted = ATTRIBUTES.find((each) => each === name);
   if (wanted === undefined || !isRegular((await pool.namespace.getattr(ino)).mode)) return undefined;
   let extents = 0;
   const codes = new Set<string>();
-const blobs = new Set<number>();
-const disks = new Set<number>();
+  const blobs = new Set<number>();
+  const disks = new Set<number>();
   for (let from: number | undefined = 0; from !== undefined;) {
     const page = await pool.namespace.placement(ino, from);
     extents += page.extents;
     for (const { location } of page.blobs) {
       codes.add(codeOf(location));
       blobs.add(location.blob);
-      for (const { disk } of location.shards) if (disk !== 0) disks.add(disk);
+      for (const { disk } of location.shards) {
+        if (disk !== 0) disks.add(disk);
+      }
     }
     from = page.next;
     await systemClock.yield();

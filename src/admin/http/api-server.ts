@@ -1,4 +1,7 @@
-/** Answers the requests of the HTTP API on the console's server: it checks the token, and runs the operation that the path names. */
+/**
+ * Answers the requests of the HTTP API on the console's server: it checks the token, and runs the operation that the
+ * path names.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
@@ -72,21 +75,35 @@ export class ApiServer {
     const token = digest === undefined ? undefined : (await readTokens(index)).find(({ sha256 }) => sha256 === digest);
     const deny = (status: number, message: string, hint?: string): Promise<S3Response> => {
       const denied = { user: token && userOf(token), reason: message };
-      request.record({ operation: operation === undefined ? REFUSED : `${REFUSED} ${name}`, identity: undefined, failed: true, denied });
+      request.record({
+        operation: operation === undefined ? REFUSED : `${REFUSED} ${name}`,
+        identity: undefined,
+        failed: true,
+        denied,
+      });
       return refuse(request, status, message, hint);
     };
-    if (token === undefined) return deny(401, 'the request needs a valid bearer token', 'Create one with "ostraka token create".');
-    if ((token.expires_at ?? Infinity) <= clock.now().seconds) return deny(401, `the token "${token.name}" has expired`);
+    if (token === undefined) {
+      return deny(401, 'the request needs a valid bearer token', 'Create one with "ostraka token create".');
+    }
+    if ((token.expires_at ?? Infinity) <= clock.now().seconds) {
+      return deny(401, `the token "${token.name}" has expired`);
+    }
     const outOfScope = operation && scopeRefusal(token, operation, table);
     if (outOfScope !== undefined) return deny(403, outOfScope);
     await request.admit(userOf(token));
-    if (operation === undefined)
+    if (operation === undefined) {
       throw new OperatingError('ENOENT', 'there is no such operation', { hint: `${API_PATH}openapi.json lists them.` });
+    }
     const types = isRead(request) ? queryTypes(operation) : undefined;
-    if (types === undefined && request.method !== 'POST')
+    if (types === undefined && request.method !== 'POST') {
       return errorResponse(405, { code: 'EINVAL', message: `call "${name}" with POST` }, { allow: 'POST' });
+    }
     const query = parseQuery(request.url.slice(path.length + 1));
-    const parsed = table.parse({ ...(types === undefined ? await bodyFields(request, query) : queryFields(query, types)), verb: name });
+    const parsed = table.parse({
+      ...(types === undefined ? await bodyFields(request, query) : queryFields(query, types)),
+      verb: name,
+    });
     const refusal = requestRefusal(token, parsed, table);
     return refusal === undefined ? this.#running.run(() => this.#run(request, token, parsed)) : deny(403, refusal);
   }
@@ -96,11 +113,12 @@ export class ApiServer {
     const caller = { uid: ownUid(), user: userOf(token), address: client.address };
     const task = steps && headers.has(TASK_HEADER) ? `${token.sha256} ${headers.get(TASK_HEADER)}` : undefined;
     let begun = false;
-let continues = false;
+    let continues = false;
     try {
       const answer = await this.#connections.run(task, async (connection) => {
         begun = true;
-        const send = (call: Asked): Promise<unknown> => this.#options.control({ ...call, connection, caller }, headers.get(POOL_HEADER));
+        const send = (call: Asked): Promise<unknown> =>
+          this.#options.control({ ...call, connection, caller }, headers.get(POOL_HEADER));
         return task === undefined ? this.#complete(first, send, connection) : send(first);
       });
       continues = steps?.next(answer, first.request) !== undefined;
@@ -117,17 +135,24 @@ let continues = false;
   async #complete(first: Asked, send: (call: Asked) => Promise<unknown>, connection: AbortSignal): Promise<unknown> {
     const { steps } = first.operation;
     let total = await send(first);
-    for (let next = steps?.next(total, first.request); steps && next && !connection.aborted; next = steps.next(total, first.request)) {
+    for (
+      let next = steps?.next(total, first.request);
+      steps && next && !connection.aborted;
+      next = steps.next(total, first.request)
+    ) {
       total = steps.join(total, await send(this.#options.table.parse({ ...next, verb: steps.verb })));
       const [name, list] =
-        Object.entries(fieldsOf(total)).find(([, each]) => Array.isArray(each) && each.length > GATHERED_ITEMS_MAX) ?? [];
+        Object.entries(fieldsOf(total)).find(([, each]) => Array.isArray(each) && each.length > GATHERED_ITEMS_MAX) ??
+        [];
       if (name === undefined || !Array.isArray(list)) continue;
       // A change must not be abandoned for the length of its report.
-      if (isChange(first)) total = { ...fieldsOf(total), [name]: list.slice(0, GATHERED_ITEMS_MAX) };
-      else
+      if (isChange(first)) {
+        total = { ...fieldsOf(total), [name]: list.slice(0, GATHERED_ITEMS_MAX) };
+      } else {
         throw new OperatingError('E2BIG', `the answer has more than ${GATHERED_ITEMS_MAX} items`, {
           hint: `Fetch it step by step, with the header ${TASK_HEADER}.`,
         });
+      }
     }
     return total;
   }
@@ -137,7 +162,9 @@ let continues = false;
 async function bodyFields(request: SiteRequest, query: ReadonlyMap<string, string>): Promise<Fields> {
   if (query.size > 0) throw new OperatingError('EINVAL', 'a POST takes its fields in the body, and none in the URL');
   const body = request.bodyBytes === 0 ? {} : await readJson(request, v.unknown(), JSON_BYTES_MAX);
-  if (body !== fieldsOf(body) || Array.isArray(body)) throw new OperatingError('EINVAL', 'the body must be a JSON object');
+  if (body !== fieldsOf(body) || Array.isArray(body)) {
+    throw new OperatingError('EINVAL', 'the body must be a JSON object');
+  }
   return fieldsOf(body);
 }
 

@@ -33,15 +33,28 @@ export class AdminClient {
   constructor({ endpoint, token, pool }: AdminClientOptions) {
     const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
     // The messages repeat neither value, because either may hold a secret.
-    if (url === undefined || !/^https?:$/.test(url.protocol) || url.username + url.password + url.search + url.hash !== '')
+    if (
+      url === undefined ||
+      !/^https?:$/.test(url.protocol) ||
+      url.username + url.password + url.search + url.hash !== ''
+    ) {
       throw new OperatingError('EINVAL', 'the endpoint is not valid', {
         hint: "Give the console's URL, such as https://nas.example.com:9001.",
       });
-    if (!/^[!-~]+$/.test(token.trim())) throw new OperatingError('EINVAL', 'the token is empty, or has characters that no token has');
-    if (pool !== undefined && !/^[!-~]+$/.test(pool)) throw new OperatingError('EINVAL', `"${pool}" is not the name of a pool`);
+    }
+    if (!/^[!-~]+$/.test(token.trim())) {
+      throw new OperatingError('EINVAL', 'the token is empty, or has characters that no token has');
+    }
+    if (pool !== undefined && !/^[!-~]+$/.test(pool)) {
+      throw new OperatingError('EINVAL', `"${pool}" is not the name of a pool`);
+    }
     this.#base = new URL(url.href.replace(/(\/api\/v1)?\/*$/, API_PATH));
     this.#http = new HttpClient(url);
-    this.#headers = { authorization: `Bearer ${token.trim()}`, 'content-type': 'application/json', ...(pool && { [POOL_HEADER]: pool }) };
+    this.#headers = {
+      authorization: `Bearer ${token.trim()}`,
+      'content-type': 'application/json',
+      ...(pool && { [POOL_HEADER]: pool }),
+    };
   }
 
   /**
@@ -51,7 +64,7 @@ export class AdminClient {
   async call<V extends Verb>(verb: V, fields: InputOf<V>, { task, signal }: CallOptions = {}): Promise<AnswerOf<V>> {
     const headers = { ...this.#headers, ...(task !== undefined && { [TASK_HEADER]: task }) };
     let status: number;
-let body: string;
+    let body: string;
     try {
       const { pathname: path } = new URL(verb, this.#base);
       const response = await this.#http.send({
@@ -65,9 +78,13 @@ let body: string;
       [status, body] = [response.statusCode ?? 0, (await readBody(response)).toString()];
     } catch (thrown) {
       signal?.throwIfAborted();
-      throw new OperatingError('ENOTCONN', `${this.#base.origin} has not answered: ${asOperatingError(thrown).message}`, {
-        hint: 'Check that the console is enabled there. NODE_EXTRA_CA_CERTS names a certificate authority of your own.',
-      });
+      throw new OperatingError(
+        'ENOTCONN',
+        `${this.#base.origin} has not answered: ${asOperatingError(thrown).message}`,
+        {
+          hint: 'Check that the console is enabled there. NODE_EXTRA_CA_CERTS names a certificate authority of your own.',
+        },
+      );
     }
     const answer = v.safeParse(v.pipe(v.string(), v.parseJson()), status === 202 ? 'null' : body);
     if (status < 300 && answer.success) return answer.output as AnswerOf<V>;
@@ -76,8 +93,12 @@ let body: string;
     // A cluster's node that finds no leader answers with an S3 error, and a proxy with a page of its own.
     const reason = /<Message>([^<]*)/.exec(body)?.[1] ?? `it answered with the status ${status}`;
     if (status >= 502) throw new OperatingError('ENOTCONN', `${this.#base.origin} is unavailable: ${reason}`);
-    throw new OperatingError('EPROTO', `${this.#base.origin} answered with the status ${status}, and not as the admin API does`, {
-      hint: "Give the console's address, and not that of the S3 server.",
-    });
+    throw new OperatingError(
+      'EPROTO',
+      `${this.#base.origin} answered with the status ${status}, and not as the admin API does`,
+      {
+        hint: "Give the console's address, and not that of the S3 server.",
+      },
+    );
   }
 }

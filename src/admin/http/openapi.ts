@@ -19,12 +19,15 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
   const converted = toJsonSchema(schema, {
     target: 'draft-2020-12',
     ignoreActions: ['check'],
-    overrideSchema: ({ valibotSchema }) => (valibotSchema === uuid ? { type: 'string', pattern: '^[0-9a-f]{32}$' } : undefined),
+    overrideSchema: ({ valibotSchema }) =>
+      valibotSchema === uuid ? { type: 'string', pattern: '^[0-9a-f]{32}$' } : undefined,
   });
   return JSON.parse(JSON.stringify(converted), (name, value: unknown) => {
     const { type, prefixItems, ...rest } = fieldsOf(value);
     // Few generators know tuples. The items of each of ours have one type.
-    if (Array.isArray(prefixItems)) return { type, ...rest, items: prefixItems.at(-1) as unknown, maxItems: prefixItems.length };
+    if (Array.isArray(prefixItems)) {
+      return { type, ...rest, items: prefixItems.at(-1) as unknown, maxItems: prefixItems.length };
+    }
     // Generators make a boolean constant into invalid code, or into a text.
     if (typeof rest.const === 'boolean') return { ...rest, type: 'boolean', const: undefined };
     const format = FORMATS[String(type)];
@@ -32,20 +35,28 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
   }) as JsonSchema;
 }
 
-/** Returns the JSON types of an operation's fields if it is called with GET. That needs plain fields, and that nothing changes. */
+/**
+ * Returns the JSON types of an operation's fields if it is called with GET. That needs plain fields, and that nothing
+ * changes.
+ */
 export function queryTypes({ changes, request, steps, name }: Operation): ReadonlyMap<string, unknown> | undefined {
   const { properties = {} } = jsonSchemaOf(v.object(request));
   const types = new Map(Object.entries(properties).map(([field, schema]) => [field, fieldsOf(schema).type]));
-  return changes === false && steps?.verb !== name && [...types.values()].every((type) => SCALARS.includes(type)) ? types : undefined;
+  return changes === false && steps?.verb !== name && [...types.values()].every((type) => SCALARS.includes(type))
+    ? types
+    : undefined;
 }
 
 /** Says which tokens may call an operation. */
 export function accessText({ name, access, changes, discloses, extraScope }: Operation): string {
   return [
     ACCESS[access].named ? `The token's scope must name \`${name}\`.` : [],
-    extraScope === undefined ? [] : `For a request with a path on the server, the scope must also name \`${extraScope.name}\`.`,
+    extraScope === undefined
+      ? []
+      : `For a request with a path on the server, the scope must also name \`${extraScope.name}\`.`,
     Object.entries(IMPLIED[name] ?? {}).map(
-      ([other, fields]) => `${fields.length === 0 ? 'The' : `With \`${fields.join('` or `')}\`, the`} scope must also cover \`${other}\`.`,
+      ([other, fields]) =>
+        `${fields.length === 0 ? 'The' : `With \`${fields.join('` or `')}\`, the`} scope must also cover \`${other}\`.`,
     ),
     changes === true || discloses === true ? 'A read-only token is refused.' : [],
     typeof changes === 'function' ? 'A read-only token may send only requests that change nothing.' : [],
@@ -57,7 +68,12 @@ export function accessText({ name, access, changes, discloses, extraScope }: Ope
 const camelCase = (name: string): string => name.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
 const reference = (kind: string, name: string): object => ({ $ref: `#/components/${kind}/${name}` });
 const content = (name: string): object => ({ 'application/json': { schema: reference('schemas', name) } });
-const header = (name: string, description: string): object => ({ name, in: 'header', description, schema: { type: 'string' } });
+const header = (name: string, description: string): object => ({
+  name,
+  in: 'header',
+  description,
+  schema: { type: 'string' },
+});
 
 export function openApiDocument({ all }: OperationTable, version: string): object {
   const schemas: Record<string, JsonSchema> = { Failure: jsonSchemaOf(v.object({ error: errorSchema })) };
@@ -74,7 +90,12 @@ export function openApiDocument({ all }: OperationTable, version: string): objec
       summary,
       description: accessText(operation) || undefined,
       parameters: [
-        ...query.map(([field, schema]) => ({ name: field, in: 'query', required: request.required?.includes(field), schema })),
+        ...query.map(([field, schema]) => ({
+          name: field,
+          in: 'query',
+          required: request.required?.includes(field),
+          schema,
+        })),
         ...['Pool', ...(steps === undefined ? [] : ['Task'])].map((each) => reference('parameters', each)),
       ],
       requestBody: isGet ? undefined : { required: true, content: content(`${title}Request`) },

@@ -19,10 +19,23 @@ import { lookUp } from '../api/paths.js';
 const { kind, state, priority, message, result } = jobReportSchema.entries;
 const amounts = { doneBytes: count, doneItems: count, message, result };
 const jobSchema = v.object({
-  kind, state, priority, ...amounts, totalBytes: count, totalItems: count, ratePerSecond: decimal,
-  secondsLeft: v.nullable(decimal), startedAt: v.nullable(count), finishedAt: v.nullable(count),
+  kind,
+  state,
+  priority,
+  ...amounts,
+  totalBytes: count,
+  totalItems: count,
+  ratePerSecond: decimal,
+  secondsLeft: v.nullable(decimal),
+  startedAt: v.nullable(count),
+  finishedAt: v.nullable(count),
 });
-const runSchema = v.object({ outcome: v.picklist(['done', 'failed', 'cancelled']), startedAt: count, finishedAt: count, ...amounts });
+const runSchema = v.object({
+  outcome: v.picklist(['done', 'failed', 'cancelled']),
+  startedAt: count,
+  finishedAt: count,
+  ...amounts,
+});
 
 const findingSchema = v.object({
   code: text,
@@ -34,36 +47,60 @@ const findingSchema = v.object({
   name: v.optional(text),
 });
 
-/** Replaces the path by its inode, so that a run follows a directory that is renamed. @throws OperatingError EINVAL, ENOENT, ENOTDIR */
+/**
+ * Replaces the path by its inode, so that a run follows a directory that is renamed.
+ * @throws OperatingError EINVAL, ENOENT, ENOTDIR
+ */
 async function dedupOptions(pool: Pool, { path, ...options }: JobOptions = {}): Promise<JobOptions> {
   const unknown = Object.keys(options).find((name) => !['rate', 'priority', 'dryRun'].includes(name));
-  if (unknown !== undefined) refuse('EINVAL', `dedup has no option "${unknown}"`, 'Its options are path, dryRun, rate and priority.');
+  if (unknown !== undefined) {
+    refuse('EINVAL', `dedup has no option "${unknown}"`, 'Its options are path, dryRun, rate and priority.');
+  }
   if (path === undefined) return options;
   if (typeof path !== 'string') refuse('EINVAL', 'the option "path" of dedup must be a text');
-  if (path.split('/').find((name) => name !== '' && name !== '.') === CONTROL_NAME)
-    refuse('EINVAL', `${path} is not part of the present files`, 'Give a present directory. The run includes its snapshots.');
+  if (path.split('/').find((name) => name !== '' && name !== '.') === CONTROL_NAME) {
+    refuse(
+      'EINVAL',
+      `${path} is not part of the present files`,
+      'Give a present directory. The run includes its snapshots.',
+    );
+  }
   const { ino, isDirectory, name } = await lookUp(pool, path, 'directory');
   if (!isDirectory) refuse('ENOTDIR', `${path} is not a directory`);
   return name === undefined ? options : { ...options, directory: ino };
 }
 
 const taskSchema = v.object({
-  name: text, description: text, state: v.picklist(['idle', 'running', 'failing', 'held', 'stopped']),
+  name: text,
+  description: text,
+  state: v.picklist(['idle', 'running', 'failing', 'held', 'stopped']),
   last_success_at: about('Seconds since 1970.', v.nullable(count)),
   reason: about('Why the task fails or is held.', v.nullable(text)),
 });
 
-/** Gives a new scrub its deadline, because a timer may have started it. The option `within` also moves that of a running one. */
-function scrubOptions({ jobs, settings }: Pool, nowSeconds: number, { within, ...options }: JobOptions = {}): JobOptions {
+/**
+ * Gives a new scrub its deadline, because a timer may have started it. The option `within` also moves that of a running
+ * one.
+ */
+function scrubOptions(
+  { jobs, settings }: Pool,
+  nowSeconds: number,
+  { within, ...options }: JobOptions = {},
+): JobOptions {
   if (within === undefined && jobs.isActive('scrub')) return options;
   const seconds = within ?? (settings.scrubIntervalMs / 1000 || SCRUB_DAYS_USUAL * DAY_SECONDS);
-  if (typeof seconds !== 'number' || !Number.isSafeInteger(seconds) || seconds < 1)
+  if (typeof seconds !== 'number' || !Number.isSafeInteger(seconds) || seconds < 1) {
     refuse('EINVAL', 'the option "within" of scrub must be a number of seconds, at least 1');
+  }
   const deadline: Deadline = { from: nowSeconds, at: nowSeconds + seconds };
   return { ...options, deadline };
 }
 
-async function startOptions({ pool, clock }: Host, kind: string, options: JobOptions | undefined): Promise<JobOptions | undefined> {
+async function startOptions(
+  { pool, clock }: Host,
+  kind: string,
+  options: JobOptions | undefined,
+): Promise<JobOptions | undefined> {
   if (kind === 'dedup') return dedupOptions(pool, options);
   return kind === 'scrub' ? scrubOptions(pool, clock.now().seconds, options) : options;
 }
@@ -107,7 +144,10 @@ export const jobOperations = [
     extraScope: { name: 'index-export', when: (request) => request.kind === 'export' && request.action !== 'status' },
     changes: ({ action }) => action !== 'status',
     request: {
-      kind: about('One of scrub, heal, drain, rebalance, convert, dedup, compact, check, snapshot (an index backup) and export.', text),
+      kind: about(
+        'One of scrub, heal, drain, rebalance, convert, dedup, compact, check, snapshot (an index backup) and export.',
+        text,
+      ),
       action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
       options: about(
         '`rate` in bytes per second and `priority` (low, normal or high), which a start also changes in a running job; ' +
@@ -146,12 +186,18 @@ export const jobOperations = [
     changes: ({ days }) => days !== undefined,
     request: { days: about('0 turns the schedule off.', v.optional(integer(0, SCRUB_DAYS_MAX))), ...scoped },
     route: { definition: 'new' },
-    answer: v.object({ days: count, next_at: about('When the next scrub is due, in seconds since 1970.', v.nullable(count)) }),
+    answer: v.object({
+      days: count,
+      next_at: about('When the next scrub is due, in seconds since 1970.', v.nullable(count)),
+    }),
     audit: { fields: ['days'] },
     async run({ pool, clock }, request) {
       if (request.days !== undefined) await pool.changeSettings({ scrubIntervalMs: request.days * DAY_MS });
       const days = pool.settings.scrubIntervalMs / DAY_MS;
-      return { days, next_at: days === 0 ? null : nextScrub(pool.jobs.history('scrub'), days * DAY_SECONDS, clock.now().seconds) };
+      return {
+        days,
+        next_at: days === 0 ? null : nextScrub(pool.jobs.history('scrub'), days * DAY_SECONDS, clock.now().seconds),
+      };
     },
   }),
   operation({

@@ -1,7 +1,12 @@
 /** The operations on the lifecycle rules of buckets. */
 import * as v from 'valibot';
 import { about, text, flag, integer, texts } from '../../base/data/schemas.js';
-import { type LifecycleStep, lifecycleStepSchema, lifecycleReportSchema, cursorSchema } from '../../pool/lifecycle/lifecycle-report.js';
+import {
+  type LifecycleStep,
+  lifecycleStepSchema,
+  lifecycleReportSchema,
+  cursorSchema,
+} from '../../pool/lifecycle/lifecycle-report.js';
 import type { Host } from '../api/host.js';
 import { type Parsed, type Steps, ofBucket, operation } from '../api/operation.js';
 
@@ -16,7 +21,11 @@ type Pass = Parsed<typeof passFields>;
 const steps: Steps<Pass, LifecycleStep> = {
   verb: 'lifecycle-step',
   next: ({ next }, request) => next && { ...request, next },
-  join: (total, step) => ({ ...step, actions: [...total.actions, ...step.actions], examined: total.examined + step.examined }),
+  join: (total, step) => ({
+    ...step,
+    actions: [...total.actions, ...step.actions],
+    examined: total.examined + step.examined,
+  }),
 };
 const pass = {
   access: 'console',
@@ -35,16 +44,21 @@ async function takeStep(
   { bucket, dryRun, next }: Pass & Pick<LifecycleStep, 'next'>,
 ): Promise<LifecycleStep> {
   const members = cluster?.ranges.membersOf(bucket).sort((a, b) => a - b) ?? [];
-  if (cluster === undefined || (members.length < 2 && next?.partition === undefined)) return lifecycle.step(bucket, dryRun, next);
+  if (cluster === undefined || (members.length < 2 && next?.partition === undefined)) {
+    return lifecycle.step(bucket, dryRun, next);
+  }
   const partition = next?.partition ?? Math.min(...members);
-  if (partition !== cluster.partition)
+  if (partition !== cluster.partition) {
     return v.parse(
       lifecycleStepSchema,
       await cluster.ask(partition, { verb: 'lifecycle-step', bucket, dryRun, next: { ...START, ...next, partition } }),
     );
+  }
   const own = await lifecycle.step(bucket, dryRun, next);
   const following = own.next === undefined ? members.find((each) => each > partition) : partition;
-  return following === undefined ? own : { ...own, done: false, next: { ...(own.next ?? START), partition: following } };
+  return following === undefined
+    ? own
+    : { ...own, done: false, next: { ...(own.next ?? START), partition: following } };
 }
 
 export const lifecycleOperations = [

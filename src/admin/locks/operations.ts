@@ -14,7 +14,10 @@ import { SECONDS_MAX } from '../limits.js';
 /** The locks that are in force below a directory, or in a pool. */
 export const locksBelowSchema = v.object({
   holds_locks: flag,
-  holds_locks_until: about('When the last of them ends. It is null if there are none, or if one has no end.', v.nullable(text)),
+  holds_locks_until: about(
+    'When the last of them ends. It is null if there are none, or if one has no end.',
+    v.nullable(text),
+  ),
 });
 export type LocksBelow = Infer<typeof locksBelowSchema>;
 
@@ -32,11 +35,14 @@ export type LockReport = Infer<typeof lockReportSchema>;
 
 async function report({ namespace }: Pool, ino: number): Promise<LockReport> {
   const row = await namespace.metadataStore.inode(ino);
-  if (row === undefined) throw new OperatingError('ENOENT', 'the file was removed, or is one of those in .ostraka, which have no locks');
+  if (row === undefined) {
+    throw new OperatingError('ENOENT', 'the file was removed, or is one of those in .ostraka, which have no locks');
+  }
   const { retention, legalHold, immutable, appendOnly } = lockOf(row);
   return {
     locked: protectionOf(row, namespace.metadataStore.clockWatch.trustedMs) !== undefined,
-    retention: retention === undefined ? null : { mode: retention.mode, until: new Date(retention.untilMs).toISOString() },
+    retention:
+      retention === undefined ? null : { mode: retention.mode, until: new Date(retention.untilMs).toISOString() },
     legal_hold: legalHold,
     immutable,
     append_only: appendOnly,
@@ -46,13 +52,18 @@ async function report({ namespace }: Pool, ino: number): Promise<LockReport> {
 
 function locksBelow({ metadataStore }: Pool['namespace'], untilMs: number): LocksBelow {
   const holds = untilMs > metadataStore.clockWatch.trustedMs;
-  return { holds_locks: holds, holds_locks_until: holds && untilMs !== NO_END ? new Date(untilMs).toISOString() : null };
+  return {
+    holds_locks: holds,
+    holds_locks_until: holds && untilMs !== NO_END ? new Date(untilMs).toISOString() : null,
+  };
 }
 
 const lockSchema = v.strictObject({
   retention: about(
     'Null removes the retention. `untilMs` is in milliseconds since 1970.',
-    v.nullish(v.strictObject({ mode: v.picklist(['governance', 'compliance']), untilMs: integer(1, SECONDS_MAX * 1000 + 999) })),
+    v.nullish(
+      v.strictObject({ mode: v.picklist(['governance', 'compliance']), untilMs: integer(1, SECONDS_MAX * 1000 + 999) }),
+    ),
   ),
   legalHold: v.optional(flag),
   bypassGovernance: v.optional(flag),
@@ -71,8 +82,12 @@ const steps: Steps<{ readonly lock: Infer<typeof lockSchema> }, Infer<typeof ste
   verb: 'lock-tree',
   next: (step, { lock }) => (step.cursor.length === 0 ? undefined : { cursor: step.cursor, lock }),
   join: (a, b) => ({
-    changed: a.changed + b.changed, unchanged: a.unchanged + b.unchanged, refused: a.refused + b.refused,
-    refusal: a.refusal ?? b.refusal, found: a.found + b.found, cursor: b.cursor,
+    changed: a.changed + b.changed,
+    unchanged: a.unchanged + b.unchanged,
+    refused: a.refused + b.refused,
+    refusal: a.refusal ?? b.refusal,
+    found: a.found + b.found,
+    cursor: b.cursor,
   }),
 };
 const changing = { access: 'token', changes: true, answer: stepSchema, steps } as const;

@@ -1,6 +1,7 @@
 /**
- * Fetches lost ranges from a backup. A point holds the original of a range if the pool's snapshot of that point has the same extent, or if
- * its file has the same size, modification time and change time. No program can set the last of these.
+ * Fetches lost ranges from a backup. A point holds the original of a range if the pool's snapshot of that point has the
+ * same extent, or if its file has the same size, modification time and change time. No program can set the last of
+ * these.
  */
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
@@ -21,7 +22,10 @@ import type { Destination } from '../../copies/backup/destination.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
 
-/** Of the points since a file last changed, this many of the oldest and of the newest are asked, and as many from before. */
+/**
+ * Of the points since a file last changed, this many of the oldest and of the newest are asked, and as many from
+ * before.
+ */
 const POINTS_AT_EACH_END = 4;
 
 /** A place where the backup may have a file. With `tree`, the pool still has the point's state. */
@@ -44,17 +48,34 @@ export class BackupCopies {
   ) {}
 
   /** @param path the directory that the backup copies */
-  static async open(pool: Pool, site: Site, destination: Destination, path: readonly string[], unverified: boolean): Promise<BackupCopies> {
+  static async open(
+    pool: Pool,
+    site: Site,
+    destination: Destination,
+    path: readonly string[],
+    unverified: boolean,
+  ): Promise<BackupCopies> {
     const states = new Map((await site.states(path)).map(({ state, snapshot }) => [state.id as string, snapshot]));
     const points = (await destination.points()).map((point) => ({ ...point, snapshot: states.get(point.state) }));
-    return new BackupCopies(pool, destination, (await rowAt(pool.namespace.metadataStore, stored(path)))?.ino ?? 0, points, unverified);
+    return new BackupCopies(
+      pool,
+      destination,
+      (await rowAt(pool.namespace.metadataStore, stored(path)))?.ino ?? 0,
+      points,
+      unverified,
+    );
   }
 
-  async #nameIn(snapshot: Pick<Snapshot, 'id' | 'full'>, ino: number): Promise<{ name: MissingFile; tree: SavedTree } | undefined> {
+  async #nameIn(
+    snapshot: Pick<Snapshot, 'id' | 'full'>,
+    ino: number,
+  ): Promise<{ name: MissingFile; tree: SavedTree } | undefined> {
     const tree = await SavedTree.open(this.pool.index, systemClock, snapshot, this.top);
     const row = await tree.member(ino);
     let place = row && (await tree.placeOf(row));
-    if (row !== undefined && place === undefined) await tree.walk((link) => void (link.ino === ino && (place = link.place)));
+    if (row !== undefined && place === undefined) {
+      await tree.walk((link) => void (link.ino === ino && (place = link.place)));
+    }
     return place && { name: await missingAt(tree, place, { start: 0, end: row?.size ?? 0 }), tree };
   }
 
@@ -64,18 +85,28 @@ export class BackupCopies {
       const found = point.snapshot && (await this.#nameIn(point.snapshot, inode.ino));
       if (found !== undefined) candidates.unshift({ point, ...found });
     }
-    const own = await this.#nameIn(this.pool.namespace.snapshots.all().find(({ id }) => id === state.id) ?? state, inode.ino);
+    const own = await this.#nameIn(
+      this.pool.namespace.snapshots.all().find(({ id }) => id === state.id) ?? state,
+      inode.ino,
+    );
     const earlier = this.points.filter(({ at }) => at < inode.ctime.seconds);
     const later = this.points.filter(({ at }) => at >= inode.ctime.seconds);
-    const ends = [...later.slice(0, POINTS_AT_EACH_END), ...later.slice(-POINTS_AT_EACH_END), ...earlier.slice(-POINTS_AT_EACH_END)];
-    return own === undefined ? candidates : [...candidates, ...[...new Set(ends)].map((point) => ({ point, name: own.name }))];
+    const ends = [
+      ...later.slice(0, POINTS_AT_EACH_END),
+      ...later.slice(-POINTS_AT_EACH_END),
+      ...earlier.slice(-POINTS_AT_EACH_END),
+    ];
+    return own === undefined
+      ? candidates
+      : [...candidates, ...[...new Set(ends)].map((point) => ({ point, name: own.name }))];
   }
 
   async #isUnchanged({ state, inode: row }: LostFile, tree: SavedTree, { start, end }: Span): Promise<boolean> {
     const { metadataStore } = this.pool.namespace;
     const base = { state: tree.state, row: await tree.row(row.ino) };
     for (let at = start; at < end;) {
-      const [first] = (await metadataStore.exclusively(() => piecesFrom(metadataStore.index, { state, row }, base, at))).pieces;
+      const [first] = (await metadataStore.exclusively(() => piecesFrom(metadataStore.index, { state, row }, base, at)))
+        .pieces;
       if (first?.kind !== 'keep' || first.offset !== at) return false;
       at += first.bytes;
     }
@@ -99,23 +130,27 @@ export class BackupCopies {
     }
   }
 
-  /** Returns all bytes of an extent. Those that can be read come from the pool, and the backup must not contradict them. */
+  /**
+   * Returns all bytes of an extent. Those that can be read come from the pool, and the backup must not contradict them.
+   */
   async fetch(file: LostFile, lost: LostExtent, candidate: Candidate): Promise<Buffer | undefined> {
     const { inode } = file;
-const { offset, bytes } = lost.extent;
-const parts: Buffer[] = [];
+    const { offset, bytes } = lost.extent;
+    const parts: Buffer[] = [];
     const span = { start: offset, end: offset + bytes };
     const isSame = candidate.tree !== undefined && (await this.#isUnchanged(file, candidate.tree, span));
     const whole = await this.#read(candidate, span);
     let start = offset;
-let isProved = true;
+    let isProved = true;
     for (const { bytes: length, data } of lost.pieces) {
       const range = { start, end: (start += length) };
       let copy = whole && { ...whole, data: whole.data.subarray(range.start - offset, range.end - offset) };
       if (data === undefined) copy ??= await this.#read(candidate, range);
       const part = data ?? copy?.data;
       if (part?.length !== length || copy?.data.equals(part) === false) return undefined;
-      if (!isSame && copy !== undefined && (copy.size !== inode.size || !sameTime(copy.mtime, inode.mtime))) return undefined;
+      if (!isSame && copy !== undefined && (copy.size !== inode.size || !sameTime(copy.mtime, inode.mtime))) {
+        return undefined;
+      }
       isProved &&= isSame || copy === undefined || sameTime(copy.ctime, inode.ctime);
       parts.push(part);
     }

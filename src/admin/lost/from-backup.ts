@@ -26,38 +26,41 @@ export async function putBackFrom(
   const measure = async (): Promise<{ count: number; bytes: number }> => {
     const sum = { count: 0, bytes: 0 };
     for await (const { bytes } of filesWith(pool, await lostNow())) {
-sum.count = sum.count + 1;
-sum.bytes = sum.bytes + bytes;
-}
+      sum.count = sum.count + 1;
+      sum.bytes = sum.bytes + bytes;
+    }
     return sum;
   };
   const before = await measure();
-const repairs = new SharedRepairs(pool);
+  const repairs = new SharedRepairs(pool);
   if (before.count > 0) checkDisks(pool.diskSet);
   const { hasUnverified } = await changing(pool, (open) =>
     backups.readFrom(backup.target, backup.limit, work, async (destination) => {
       const copies = await BackupCopies.open(pool, backups.site, destination, backup.path, unverified);
       work.gauge.begin('receiving');
       work.gauge.expect({ count: 0, bytes: before.bytes });
-      for await (const id of filesWith(pool, await lostNow()))
+      for await (const id of filesWith(pool, await lostNow())) {
         await open(id)
           .then((file) => repairFile(file, { copies, repairs, work, blobBytes: pool.storage.blobBytesMax }))
           .catch((thrown: unknown) => {
             if (!LOCAL_FAILURES.includes(asOperatingError(thrown).code)) throw thrown;
           });
+      }
       await repairSharers(pool, repairs);
       return { hasUnverified: copies.hasUnverified, incomplete: undefined };
     }),
   );
   const left = await measure();
-const { files } = await list(pool, await lostNow());
+  const { files } = await list(pool, await lostNow());
   const paths = files.map(({ path, ino }) => (path === null ? `(inode ${ino})` : `/${toText(path)}`));
   return {
     files: Math.max(0, before.count - left.count),
     bytes: Math.max(0, before.bytes - left.bytes),
     ...(left.count > 0 && { incomplete: { count: left.count, paths } }),
     notes:
-      left.count > 0 && hasUnverified ? ['Some copies agree only in their size and modification time. --unverified accepts them.'] : [],
+      left.count > 0 && hasUnverified
+        ? ['Some copies agree only in their size and modification time. --unverified accepts them.']
+        : [],
   };
 }
 
@@ -73,7 +76,9 @@ async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: 
   const findCopy = async (lost: LostExtent): Promise<Buffer | undefined> => {
     if (lostBytesOf(lost.pieces) === 0) return Buffer.concat(lost.pieces.flatMap(({ data }) => data ?? []));
     let data: Buffer | undefined;
-    for (const candidate of (candidates ??= await copies.candidatesFor(file))) data ??= await copies.fetch(file, lost, candidate);
+    for (const candidate of (candidates ??= await copies.candidatesFor(file))) {
+      data ??= await copies.fetch(file, lost, candidate);
+    }
     return data;
   };
   // A given-up extent can be longer than a blob. Its rest then follows in another pass.

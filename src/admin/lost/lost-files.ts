@@ -32,10 +32,14 @@ export function putBackFile(pool: Pool, id: FileId, copy: string, unverified: bo
   });
 }
 
-/** Repairs the files that share ranges which were put back. One that changes meanwhile stays in the list of lost files. */
+/**
+ * Repairs the files that share ranges which were put back. One that changes meanwhile stays in the list of lost files.
+ */
 export async function repairSharers(pool: Pool, repairs: SharedRepairs): Promise<void> {
   const repair = async (id: FileId): Promise<void> => {
-    for await (const lost of (await LostFile.open({ ...pool, clock: systemClock }, id)).lostExtents()) await repairs.share(lost);
+    for await (const lost of (await LostFile.open({ ...pool, clock: systemClock }, id)).lostExtents()) {
+      await repairs.share(lost);
+    }
   };
   for await (const id of filesWith(pool, repairs.blobs)) await repair(id).catch(ignoreFailure);
 }
@@ -48,7 +52,10 @@ export function giveUpFiles(pool: Pool, ids: readonly FileId[]): Promise<{ reado
   });
 }
 
-export async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promise<LostFile>) => Promise<T>): Promise<T> {
+export async function changing<T>(
+  pool: Pool,
+  work: (open: (id: FileId) => Promise<LostFile>) => Promise<T>,
+): Promise<T> {
   const { services } = pool;
   if (services === undefined) throw new OperatingError('EROFS', 'the pool is read-only', { hint: pool.readOnlyReason });
   try {
@@ -77,8 +84,9 @@ export async function* filesWith(
     const snapshot = generation < SAVED_GENERATION ? undefined : generation - SAVED_GENERATION;
     // The collector drops a replaced content.
     if (snapshot === undefined && (await namespace.metadataStore.inode(ino))?.generation !== generation) continue;
-    if (last?.ino === ino && last.snapshot === snapshot) last.bytes += extent.bytes;
-    else {
+    if (last?.ino === ino && last.snapshot === snapshot) {
+      last.bytes += extent.bytes;
+    } else {
       if (last !== undefined) yield last;
       last = { ino, snapshot, bytes: extent.bytes };
     }
@@ -89,13 +97,19 @@ export async function* filesWith(
 export async function list(pool: Pool, blobs: ReadonlySet<BlobId>, after: FileId = { ino: 0 }): Promise<LostList> {
   const { index } = pool;
   const found: Omit<ListedLoss, 'path'>[] = [];
-  for await (const file of filesWith(pool, blobs))
-    if ((file.ino - after.ino || (file.snapshot ?? 0) - (after.snapshot ?? 0)) > 0 && found.push(file) > LOST_FILES_MAX) break;
+  for await (const file of filesWith(pool, blobs)) {
+    if (
+      (file.ino - after.ino || (file.snapshot ?? 0) - (after.snapshot ?? 0)) > 0 &&
+      found.push(file) > LOST_FILES_MAX
+    ) {
+      break;
+    }
+  }
   const shown = found.slice(0, LOST_FILES_MAX);
   const live = shown.flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : []));
   const paths = await pathsByInode(index, systemClock, live);
   const files: ListedLoss[] = [];
-  for (const file of shown)
+  for (const file of shown) {
     files.push({
       ...file,
       path:
@@ -103,6 +117,7 @@ export async function list(pool: Pool, blobs: ReadonlySet<BlobId>, after: FileId
           ? paths.get(file.ino)
           : await pathInSnapshot(index, systemClock, { ...file, snapshot: file.snapshot })) ?? null,
     });
+  }
   return { files, more: found.length > shown.length };
 }
 

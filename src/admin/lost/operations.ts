@@ -14,7 +14,10 @@ export const lostOperations = [
     route: 'each',
     access: 'token',
     changes: false,
-    request: { givenUp: v.optional(flag, false), after: about('The last file of the previous page.', v.optional(fileIdSchema)) },
+    request: {
+      givenUp: v.optional(flag, false),
+      after: about('The last file of the previous page.', v.optional(fileIdSchema)),
+    },
     answer: lostListSchema,
     run: async ({ pool }, { givenUp, after }) => (await import('./lost-files.js')).listLost(pool, givenUp, after),
   }),
@@ -27,7 +30,8 @@ export const lostOperations = [
     request: { file: fileIdSchema, copy: v.pipe(text, v.startsWith('/')), unverified: v.optional(flag, false) },
     answer: putBackSchema,
     audit: { fields: ['file', 'copy', 'unverified'], answer: ['bytes', 'verified_by'] },
-    run: async ({ pool }, { file, copy, unverified }) => (await import('./lost-files.js')).putBackFile(pool, file, copy, unverified),
+    run: async ({ pool }, { file, copy, unverified }) =>
+      (await import('./lost-files.js')).putBackFile(pool, file, copy, unverified),
   }),
   operation({
     name: 'lost-from-backup',
@@ -40,7 +44,9 @@ export const lostOperations = [
     audit: { fields: ['name', 'unverified'], answer: ['outcome'] },
     async run(host, { name, unverified }, { connection }) {
       const { putBackFrom } = await import('./from-backup.js');
-      return TransferTask.begin(host, connection, async (work) => ({ put_back: await putBackFrom(host, name, unverified, work) }));
+      return TransferTask.begin(host, connection, async (work) => ({
+        put_back: await putBackFrom(host, name, unverified, work),
+      }));
     },
   }),
   operation({

@@ -1,6 +1,6 @@
 /**
- * Puts the lost data of a file back from a copy. The copy must agree with all that the pool still knows: the size, every byte that can be
- * read, the ETag and checksum of an object, and the digests of the lost shards.
+ * Puts the lost data of a file back from a copy. The copy must agree with all that the pool still knows: the size,
+ * every byte that can be read, the ETag and checksum of an object, and the digests of the lost shards.
  */
 import { Buffer } from 'node:buffer';
 import { open, stat, type FileHandle } from 'node:fs/promises';
@@ -12,7 +12,13 @@ import { lostBytesOf, type LostExtent, type LostFile } from '../../engine/durabi
 import { CHECKSUM_ALGORITHMS } from '../../frontend/s3/api/exchange.js';
 import { DigestSet, hexToBase64, prepare, type Algorithm } from '../../frontend/s3/hashing/digest-set.js';
 import { classOf } from '../../metadata/index/schema/class-rows.js';
-import { decodeObject, decodeObjectParts, hasCustomerKey, objectKey, objectPartsKey } from '../../metadata/index/schema/object-rows.js';
+import {
+  decodeObject,
+  decodeObjectParts,
+  hasCustomerKey,
+  objectKey,
+  objectPartsKey,
+} from '../../metadata/index/schema/object-rows.js';
 import type { Pool } from '../../pool/pool.js';
 import { geometryOf, recordSeed } from '../../data/storage/format/record.js';
 import type { PutBack } from './reports.js';
@@ -31,8 +37,9 @@ class Copy {
   async read(offset: number, bytes: number): Promise<Buffer> {
     const data = Buffer.allocUnsafeSlow(bytes);
     const { bytesRead } = await this.handle.read(data, 0, bytes, offset);
-    if (bytesRead !== bytes || (await this.handle.stat({ bigint: true })).ctimeNs !== this.changedNs)
+    if (bytesRead !== bytes || (await this.handle.stat({ bigint: true })).ctimeNs !== this.changedNs) {
       refuse('EBUSY', 'the copy has changed while it was being read');
+    }
     return data;
   }
 
@@ -40,7 +47,9 @@ class Copy {
     const plan = { algorithms: [algorithm], chunks: false };
     await prepare(plan);
     const digests = new DigestSet(plan);
-    for (let at = 0; at < bytes; at += HASH_BYTES) digests.update(await this.read(start + at, Math.min(HASH_BYTES, bytes - at)));
+    for (let at = 0; at < bytes; at += HASH_BYTES) {
+      digests.update(await this.read(start + at, Math.min(HASH_BYTES, bytes - at)));
+    }
     return digests.finish()[algorithm];
   }
 }
@@ -53,8 +62,16 @@ function differs(what: string): never {
  * @param unverified accepts a copy although nothing proves that its lost bytes are the original ones
  * @throws OperatingError EINVAL if the copy differs; EALREADY if nothing is lost; EPERM if `unverified` is needed
  */
-export async function putBack(pool: Pool, file: LostFile, path: string, unverified: boolean, repairs: SharedRepairs): Promise<PutBack> {
-  if (hasCustomerKey(file.inode)) refuse('EOPNOTSUPP', "the object is encrypted with a client's key, and can only be given up");
+export async function putBack(
+  pool: Pool,
+  file: LostFile,
+  path: string,
+  unverified: boolean,
+  repairs: SharedRepairs,
+): Promise<PutBack> {
+  if (hasCustomerKey(file.inode)) {
+    refuse('EOPNOTSUPP', "the object is encrypted with a client's key, and can only be given up");
+  }
   const failed = (error: unknown): never => {
     throw asOperatingError(error, { path });
   };
@@ -65,8 +82,8 @@ export async function putBack(pool: Pool, file: LostFile, path: string, unverifi
     const { size, ctimeNs } = await handle.stat({ bigint: true });
     const copy = new Copy(handle, ctimeNs);
     let extents = 0;
-let bytes = 0;
-let digestedBytes = 0;
+    let bytes = 0;
+    let digestedBytes = 0;
     if (Number(size) !== file.inode.size) differs(`it has ${size} bytes instead of ${file.inode.size}`);
     for await (const lost of file.lostExtents()) {
       extents++;
@@ -75,11 +92,19 @@ let digestedBytes = 0;
     }
     if (extents === 0) refuse('EALREADY', 'the file has no lost data');
     await compareReadable(file, copy);
-    const proofs = [...(await objectProofs(file, copy)), ...(bytes > 0 && digestedBytes === bytes ? (['shard-digests'] as const) : [])];
-    if (bytes > 0 && proofs.length === 0 && !unverified)
-      throw new OperatingError('EPERM', 'the size and the readable bytes agree, but the pool has no checksum of the lost ones', {
-        hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.',
-      });
+    const proofs = [
+      ...(await objectProofs(file, copy)),
+      ...(bytes > 0 && digestedBytes === bytes ? (['shard-digests'] as const) : []),
+    ];
+    if (bytes > 0 && proofs.length === 0 && !unverified) {
+      throw new OperatingError(
+        'EPERM',
+        'the size and the readable bytes agree, but the pool has no checksum of the lost ones',
+        {
+          hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.',
+        },
+      );
+    }
     for await (const lost of file.lostExtents()) {
       const whole = { bytes: lost.extent.bytes, data: await copy.read(lost.extent.offset, lost.extent.bytes) };
       await repairs.replace(lost, [whole], classOf(file.inode));
@@ -93,24 +118,31 @@ let digestedBytes = 0;
 async function compareReadable(file: LostFile, copy: Copy): Promise<void> {
   let at = 0;
   for await (const { bytes, data } of file.content()) {
-    if (data?.equals(await copy.read(at, bytes)) === false) differs(`it differs in the ${bytes} readable bytes at offset ${at}`);
+    if (data?.equals(await copy.read(at, bytes)) === false) {
+      differs(`it differs in the ${bytes} readable bytes at offset ${at}`);
+    }
     at += bytes;
   }
 }
 
 /** Compares the data shards of a plain blob that lie within the extent. Returns true if that is all of them. */
-export async function matchesDigests(poolId: Uuid, { extent, location }: LostExtent, copy: Pick<Copy, 'read'>): Promise<boolean> {
+export async function matchesDigests(
+  poolId: Uuid,
+  { extent, location }: LostExtent,
+  copy: Pick<Copy, 'read'>,
+): Promise<boolean> {
   if (location?.digests === undefined || location.codec !== 0) return false;
   const { shardBytes } = geometryOf(location);
   for (let shard = 0; shard * shardBytes < location.bytes; shard++) {
     const start = shard * shardBytes;
-const end = Math.min(location.bytes, (shard + 1) * shardBytes);
+    const end = Math.min(location.bytes, (shard + 1) * shardBytes);
     if (start < extent.blobOffset || end > extent.blobOffset + extent.bytes) continue;
     const offset = extent.offset + start - extent.blobOffset;
     const padded = Buffer.concat([await copy.read(offset, end - start)], shardBytes);
     const crcs = nativeIo().frameCrcs(padded, recordSeed(poolId, location.blob, shard), 0);
-    if (nativeIo().crc32c(new Uint8Array(crcs.buffer), 0) !== location.digests[shard])
+    if (nativeIo().crc32c(new Uint8Array(crcs.buffer), 0) !== location.digests[shard]) {
       differs(`the ${end - start} bytes at offset ${offset} do not match the digest of their shard`);
+    }
   }
   return extent.bytes === location.bytes;
 }
@@ -137,6 +169,8 @@ async function objectProofs({ inode, state }: LostFile, copy: Copy): Promise<Put
   const checksum = object && decodeObject(object).checksum;
   const algorithm = CHECKSUM_ALGORITHMS.find((each) => each === checksum?.algorithm);
   if (algorithm === undefined || checksum?.type !== 'FULL_OBJECT') return proofs;
-  if (hexToBase64(await copy.digest(algorithm, 0, size)) !== checksum.value) differs(`it does not match the ${algorithm} checksum`);
+  if (hexToBase64(await copy.digest(algorithm, 0, size)) !== checksum.value) {
+    differs(`it does not match the ${algorithm} checksum`);
+  }
   return [...proofs, 'checksum'];
 }

@@ -10,7 +10,10 @@ export const fileIdSchema = v.strictObject({
 
 const listedLossSchema = v.object({
   ...fileIdSchema.entries,
-  path: about('From the root of the pool, with one character for each byte. Null if the file has no name.', v.nullable(text)),
+  path: about(
+    'From the root of the pool, with one character for each byte. Null if the file has no name.',
+    v.nullable(text),
+  ),
   bytes: about('The length of its extents in lost blobs, of which parts may still be readable.', count),
 });
 export type ListedLoss = Infer<typeof listedLossSchema>;
@@ -20,6 +23,9 @@ export type LostList = Infer<typeof lostListSchema>;
 
 export const putBackSchema = v.object({
   bytes: about('The bytes that were lost and are back.', count),
-  verified_by: about('What proves that these are the original bytes.', v.array(v.picklist(['etag', 'checksum', 'shard-digests']))),
+  verified_by: about(
+    'What proves that these are the original bytes.',
+    v.array(v.picklist(['etag', 'checksum', 'shard-digests'])),
+  ),
 });
 export type PutBack = Infer<typeof putBackSchema>;

@@ -1,4 +1,7 @@
-/** Remembers where the ranges of lost blobs were put back, so that the other files with those ranges share the new blobs. */
+/**
+ * Remembers where the ranges of lost blobs were put back, so that the other files with those ranges share the new
+ * blobs.
+ */
 import { LRUCache } from 'lru-cache';
 import type { BlobId } from '../../base/data/ids.js';
 import { GIVEN_UP } from '../../metadata/index/schema/extent-row.js';
@@ -19,7 +22,10 @@ interface Replacement {
 type Lost = Pick<LostExtent, 'row' | 'extent'>;
 
 export class SharedRepairs {
-  readonly #replacements = new LRUCache<BlobId, readonly Replacement[]>({ maxSize: RANGES_MAX, sizeCalculation: ({ length }) => length });
+  readonly #replacements = new LRUCache<BlobId, readonly Replacement[]>({
+    maxSize: RANGES_MAX,
+    sizeCalculation: ({ length }) => length,
+  });
 
   constructor(private readonly pool: Pool) {}
 
@@ -41,7 +47,11 @@ export class SharedRepairs {
     for (let at = blobOffset; at < blobOffset + bytes;) {
       const found = this.#replacements.get(blob)?.find(({ start, end }) => start <= at && at < end);
       if (found === undefined) return false;
-      pieces.push({ blob: found.blob, blobOffset: at - found.start, bytes: Math.min(found.end, blobOffset + bytes) - at });
+      pieces.push({
+        blob: found.blob,
+        blobOffset: at - found.start,
+        bytes: Math.min(found.end, blobOffset + bytes) - at,
+      });
       at = found.end;
     }
     await this.pool.namespace.lostExtents.share(row, pieces);

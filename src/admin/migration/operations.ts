@@ -1,9 +1,18 @@
-/** The operations that copy buckets from another S3 server. In a cluster, each bucket is copied by the leader of its partition. */
+/**
+ * The operations that copy buckets from another S3 server. In a cluster, each bucket is copied by the leader of its
+ * partition.
+ */
 import * as v from 'valibot';
 import { about, flag, integer, text, texts } from '../../base/data/schemas.js';
 import { credentialsSchema } from '../../copies/backup/definitions.js';
 import { PROFILE_NAME } from '../../copies/migration/access.js';
-import { faultOfSource, migrationSchema, normaliseSource, problemSchema, type Migration } from '../../copies/migration/reports.js';
+import {
+  faultOfSource,
+  migrationSchema,
+  normaliseSource,
+  problemSchema,
+  type Migration,
+} from '../../copies/migration/reports.js';
 import { defaultOwner } from '../accounts/users.js';
 import { always, operation } from '../api/operation.js';
 import { pageFields, pageOf, pageSchema, type Page } from '../api/page.js';
@@ -51,7 +60,9 @@ export const migrationOperations = [
     request: sourceFields,
     answer: v.object({ buckets: texts }),
     audit: { fields: ['from'], when: always },
-    run: async ({ migrations }, request) => ({ buckets: await migrations.bucketsAt({ ...request, from: normaliseSource(request.from) }) }),
+    run: async ({ migrations }, request) => ({
+      buckets: await migrations.bucketsAt({ ...request, from: normaliseSource(request.from) }),
+    }),
   }),
   operation({
     name: 'migrate-start',
@@ -69,10 +80,21 @@ export const migrationOperations = [
     answer: migrationSchema,
     route: { bucket: ({ bucket }) => bucket, creates: true },
     audit: { fields: ['from', 'bucket', 'dryRun', 'delete', 'recopy', 'newAddress'] },
-    run: ({ migrations, server }, { bucket, dryRun, delete: deletes, recopy: recopies = false, newAddress: hasNewAddress, ...access }) =>
+    run: (
+      { migrations, server },
+      { bucket, dryRun, delete: deletes, recopy: recopies = false, newAddress: hasNewAddress, ...access },
+    ) =>
       migrations.begin(
         { ...access, from: normaliseSource(access.from) },
-        { bucket, dryRun, deletes, recopies, hasNewAddress, owner: defaultOwner(), blocksPublic: server?.block_public_access === true },
+        {
+          bucket,
+          dryRun,
+          deletes,
+          recopies,
+          hasNewAddress,
+          owner: defaultOwner(),
+          blocksPublic: server?.block_public_access === true,
+        },
       ),
   }),
   operation({
@@ -87,7 +109,10 @@ export const migrationOperations = [
         // Several partitions can have made a dry run for a bucket that did not exist.
         const oldestFirst = pages.flatMap((page) => page.items).sort((a, b) => a.started_at - b.started_at);
         const { items, next } = pageOfRuns([...new Map(oldestFirst.map((run) => [run.bucket, run])).values()], after);
-        return { items, next: next ?? (pages.some((page) => page.next !== null) ? (items.at(-1)?.bucket ?? null) : null) };
+        return {
+          items,
+          next: next ?? (pages.some((page) => page.next !== null) ? (items.at(-1)?.bucket ?? null) : null),
+        };
       },
     },
     run: ({ migrations }, { after }) => pageOfRuns(migrations.reports(), after),
@@ -98,7 +123,9 @@ export const migrationOperations = [
     access: 'console',
     changes: false,
     request: { id: about('The `id` of a run.', text), skip: v.optional(integer(0), 0) },
-    answer: v.object({ items: about('It is empty after the last one, and once the daemon has restarted.', v.array(problemSchema)) }),
+    answer: v.object({
+      items: about('It is empty after the last one, and once the daemon has restarted.', v.array(problemSchema)),
+    }),
     route: { merge: (answers) => ({ items: answers.flatMap(({ items }) => items) }) },
     run: ({ migrations }, { id, skip }) => ({ items: migrations.problems(id).slice(skip, skip + PROBLEMS_AT_A_TIME) }),
   }),

@@ -1,10 +1,16 @@
 /** The limits of the status and the health verdict, each with the reason for its size. */
 import { BLOB_BYTES_MAX, MiB } from '../../base/limits.js';
 
-/** A status request waits this long for a disk. A busy hard disk answers sooner, and a disk that hangs is taken offline much later. */
+/**
+ * A status request waits this long for a disk. A busy hard disk answers sooner, and a disk that hangs is taken offline
+ * much later.
+ */
 export const PROBE_WAIT_MS = 5000;
 
-/** A disk needs a few new files at a time (segment, log, replica, index backup), and frees and reuses single inodes all the time. */
+/**
+ * A disk needs a few new files at a time (segment, log, replica, index backup), and frees and reuses single inodes all
+ * the time.
+ */
 export const FREE_INODES_MIN = 16;
 
 /** With less space than this, counting its reserve file, a disk cannot extend its log or its replica for long. */
@@ -20,11 +26,14 @@ export const STATE_FREE_BYTES_MIN = 16 * MiB;
 export const AWAITING_FILES_COUNTED = 50_000;
 
 /**
- * The endangered blobs whose class and disks the status looks up in any case. After those, it skips those that can be neither lost nor the
- * worst, and no longer adds a blob's shards on offline disks to its bad ones.
+ * The endangered blobs whose class and disks the status looks up in any case. After those, it skips those that can be
+ * neither lost nor the worst, and no longer adds a blob's shards on offline disks to its bad ones.
  */
 export const ENDANGERED_LOOKUPS_MAX = 10_000;
-/** How long one report may read badly damaged blobs to find out whether they are lost. A failing disk takes seconds for a bad sector. */
+/**
+ * How long one report may read badly damaged blobs to find out whether they are lost. A failing disk takes seconds for
+ * a bad sector.
+ */
 export const LOSS_EXAMINATION_MS = 2000;
 
 /** The status lists this many of the fullest quotas. Each has four series in the metrics, and takes about 200 bytes. */

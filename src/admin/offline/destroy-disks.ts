@@ -1,10 +1,11 @@
 /**
  * Removes a pool's files from disks, in an order that can be resumed after a crash at any point:
  *
- *   disk ──rename the superblock──▶ retired ──remove the data──▶ ──remove the lock, then the renamed superblock──▶ empty
+ *   disk ──rename the superblock──▶ retired ──remove the data──▶ ──remove the lock, then the renamed superblock──▶
+ *   empty
  *
- * All disks are retired before any loses data. No release opens a retired disk, so a pool either has all its data or does not mount. The
- * renamed superblock still proves whose disk it is, and goes last.
+ * All disks are retired before any loses data. No release opens a retired disk, so a pool either has all its data or
+ * does not mount. The renamed superblock still proves whose disk it is, and goes last.
  */
 import { allSettled, asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { LOCK_FILE } from '../../data/disk/device/native-disk.js';
@@ -27,13 +28,16 @@ export interface DoomedDisk {
 async function identify(opened: OpenPlace): Promise<Pick<DoomedDisk, 'superblock' | 'retired'>> {
   const names = await opened.list('');
   if (names.includes(SUPERBLOCK_FILE)) return { superblock: await readSuperblock(opened), retired: false };
-  if (!names.includes(RETIRED_FILE)) throw new OperatingError('ENOENT', 'the directory holds no disk', { disk: opened.directory });
+  if (!names.includes(RETIRED_FILE)) {
+    throw new OperatingError('ENOENT', 'the directory holds no disk', { disk: opened.directory });
+  }
   const renamed = { directory: opened.directory, open: () => opened.open(RETIRED_FILE) };
   return { superblock: await readSuperblock(renamed), retired: true };
 }
 
 /**
- * Opens, identifies and locks a disk, and lists its files. Nothing is written to a disk that `check` refuses. The caller closes it.
+ * Opens, identifies and locks a disk, and lists its files. Nothing is written to a disk that `check` refuses. The
+ * caller closes it.
  * @param check throws if the disk must not be touched
  * @throws OperatingError EBUSY if a process has the disk open; ENOENT if there is no disk; and whatever `check` throws
  */
@@ -49,7 +53,11 @@ export async function openDoomed(directory: string, check: (superblock: Superblo
     const identity = await identify(opened);
     check(identity.superblock);
     const listing = await listOwn(opened, DISK_LAYOUT);
-    return { opened, ...identity, listing: { ...listing, others: listing.others.filter((path) => !NOT_REPORTED.has(path)) } };
+    return {
+      opened,
+      ...identity,
+      listing: { ...listing, others: listing.others.filter((path) => !NOT_REPORTED.has(path)) },
+    };
   } catch (error) {
     await opened.close();
     throw error;
@@ -62,7 +70,8 @@ export function fileCount({ listing }: DoomedDisk): number {
 }
 
 /**
- * Removes the pool's files from all the disks concurrently. Resolves with the absolute paths of the other files, which were kept.
+ * Removes the pool's files from all the disks concurrently. Resolves with the absolute paths of the other files, which
+ * were kept.
  * @param onFile is called for each file that has been dealt with
  * @throws OperatingError the first failure, once the other disks have finished that step
  */

@@ -1,10 +1,20 @@
-/** Removes what a pool keeps on this machine apart from its disks: state, run files, files in shared memory, and last its definition. */
+/**
+ * Removes what a pool keeps on this machine apart from its disks: state, run files, files in shared memory, and last
+ * its definition.
+ */
 import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import { removeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
-import { daemonPaths, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
+import {
+  daemonPaths,
+  poolPaths,
+  syncFolder,
+  unlinkSocket,
+  type Folders,
+  type PoolIdentity,
+} from '../../pool/config/folders.js';
 import { definitionPath } from '../../pool/config/pool-definition.js';
 import { adoptSharedPath } from '../../pool/config/shared-files.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
@@ -64,7 +74,12 @@ async function removeBelow(root: string, layout: Layout): Promise<void> {
  * The caller has made sure that no daemon runs, and has emptied the disks. Every step may be repeated.
  * @param hasCopy another pool on this machine has the same id, and so needs the same share of the key for secrets
  */
-export async function destroyLocal(folders: Folders, name: string, { poolId, members }: DestroyRecord, hasCopy: boolean): Promise<void> {
+export async function destroyLocal(
+  folders: Folders,
+  name: string,
+  { poolId, members }: DestroyRecord,
+  hasCopy: boolean,
+): Promise<void> {
   const pool = { name, poolId };
   const own = poolPaths(folders, name);
   try {
@@ -80,11 +95,15 @@ export async function destroyLocal(folders: Folders, name: string, { poolId, mem
       });
     }
     await unlinkSocket(folders, pool);
-    const replicas: Layout = { directories: [[oneOf(poolId), { files: /^working-[\w-]+\.sqlite(\.new)?(-journal|-wal|-shm)?$/ }]] };
+    const replicas: Layout = {
+      directories: [[oneOf(poolId), { files: /^working-[\w-]+\.sqlite(\.new)?(-journal|-wal|-shm)?$/ }]],
+    };
     await removeBelow(dirname(own.working), { directories: [[oneOf(literal(name)), replicas]] });
     await removeBelow(folders.state, await stateLayout(folders, pool));
     // Ostraka created the directories of these witnesses. One that is not empty stays.
-    for (const { directory } of members) if (dirname(directory) === dirname(own.witness)) await rmdir(directory).catch(ignoreFailure);
+    for (const { directory } of members) {
+      if (dirname(directory) === dirname(own.witness)) await rmdir(directory).catch(ignoreFailure);
+    }
     await removeBelow(folders.config, {
       files: oneOf(
         `${literal(name)}\\.json\\.\\d+\\.new`,

@@ -1,6 +1,7 @@
 /**
- * Destroys a pool, for `ostraka destroy`. It decides which directories hold the pool's disks, locks them, and lets the caller confirm. It
- * then writes a record (../config/destroy-record.ts), empties the disks (destroy-disks.ts), and removes the local files (destroy-local.ts).
+ * Destroys a pool, for `ostraka destroy`. It decides which directories hold the pool's disks, locks them, and lets the
+ * caller confirm. It then writes a record (../config/destroy-record.ts), empties the disks (destroy-disks.ts), and
+ * removes the local files (destroy-local.ts).
  */
 import { readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -8,7 +9,13 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { findDestroyRecord, writeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
 import { poolPaths, type Folders } from '../../pool/config/folders.js';
-import { definedPools, findDefinition, following, readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
+import {
+  definedPools,
+  findDefinition,
+  following,
+  readDefinition,
+  type PoolDefinition,
+} from '../../pool/config/pool-definition.js';
 import { findPools } from '../../data/disk/identity/find-pools.js';
 import type { Superblock } from '../../data/disk/identity/superblock.js';
 import { placeOpener } from '../../data/disk/places.js';
@@ -28,9 +35,22 @@ export interface DestroyPlan {
   readonly name_on_disks: string;
   /** An earlier run was interrupted. */
   readonly resumed: boolean;
-  readonly disks: readonly { readonly number: number; readonly path: string; readonly role: string; readonly files: number }[];
-  /** The members that are not touched. `missing` means that the disk may still hold the pool's files, and can be cleaned later. */
-  readonly skipped: readonly { readonly number: number; readonly path: string; readonly reason: string; readonly missing: boolean }[];
+  readonly disks: readonly {
+    readonly number: number;
+    readonly path: string;
+    readonly role: string;
+    readonly files: number;
+  }[];
+  /**
+   * The members that are not touched. `missing` means that the disk may still hold the pool's files, and can be cleaned
+   * later.
+   */
+  readonly skipped: readonly {
+    readonly number: number;
+    readonly path: string;
+    readonly reason: string;
+    readonly missing: boolean;
+  }[];
 }
 
 export interface DestroyResult extends DestroyPlan {
@@ -50,10 +70,11 @@ export interface DestroyOptions {
 export async function destroyPool(options: DestroyOptions): Promise<DestroyResult> {
   const { folders, name } = options;
   const known = await findDefinition(folders, name);
-  if (known?.cluster !== undefined)
+  if (known?.cluster !== undefined) {
     throw new OperatingError('EBUSY', `pool "${name}" belongs to a cluster, which this command does not destroy`, {
       hint: `Run "ostraka cluster leave ${known.cluster.name}" on every node. Then delete the cluster's keys in etcd and its prefixes in the stores.`,
     });
+  }
   const found = await findDestroyRecord(folders, name);
   const earlier = known === undefined || known.poolId === found?.poolId ? found : undefined;
   if (known !== undefined) await refuseMountedPool(folders, known);
@@ -65,12 +86,15 @@ export async function destroyPool(options: DestroyOptions): Promise<DestroyResul
     const shared = await directoriesOfOthers(folders, name, record.poolId);
     for (const { number, directory: path } of record.members) {
       const skip = (reason: string, missing: boolean): number => skipped.push({ number, path, reason, missing });
-      if (outages?.covers(path) === true) skip('it was taken offline', true);
-      else if (record.foreign.includes(path)) skip('it belongs to a copy of the pool', false);
-      else {
+      if (outages?.covers(path) === true) {
+        skip('it was taken offline', true);
+      } else if (record.foreign.includes(path)) {
+        skip('it belongs to a copy of the pool', false);
+      } else {
         const other = shared.get(await realpath(path).catch(orElse(path)));
-        if (other !== undefined) skip(`pool "${other}" on this machine uses it too`, false);
-        else
+        if (other !== undefined) {
+          skip(`pool "${other}" on this machine uses it too`, false);
+        } else {
           try {
             disks.push(await openDoomed(path, checkMember.bind(undefined, record, disks)));
           } catch (thrown) {
@@ -78,6 +102,7 @@ export async function destroyPool(options: DestroyOptions): Promise<DestroyResul
             if (error.code === 'EBUSY' || error.code === 'ENOTSUP') throw error;
             skip(error.message, true);
           }
+        }
       }
     }
     // A member may have been found in another member's directory.
@@ -96,10 +121,15 @@ export async function destroyPool(options: DestroyOptions): Promise<DestroyResul
 }
 
 /**
- * Empties disks that no pool on this machine uses: those that were missing when their pool was destroyed, or were removed from it.
- * @throws OperatingError EEXIST if a disk is another pool's; EBUSY if it is a member of a defined pool, or in use; ENOENT if it is no disk
+ * Empties disks that no pool on this machine uses: those that were missing when their pool was destroyed, or were
+ * removed from it.
+ * @throws OperatingError EEXIST if a disk is another pool's; EBUSY if it is a member of a defined pool, or in use;
+ * ENOENT if it is no disk
  */
-export async function destroyLeftovers(options: DestroyOptions, directories: readonly string[]): Promise<DestroyResult> {
+export async function destroyLeftovers(
+  options: DestroyOptions,
+  directories: readonly string[],
+): Promise<DestroyResult> {
   const { folders, name } = options;
   const defined = await otherDefinitions(folders, undefined);
   // If this pool's definition is damaged, its members are unknown.
@@ -110,28 +140,44 @@ export async function destroyLeftovers(options: DestroyOptions, directories: rea
       const real = await realpath(directory).catch(orElse(directory));
       const check = ({ diskId, diskNumber, membership, settings }: Superblock): void => {
         // A store has no lock that would show whether the cluster still uses it.
-        if (settings.cluster !== undefined)
+        if (settings.cluster !== undefined) {
           throw new OperatingError('EBUSY', `this store belongs to cluster "${String(settings.cluster)}"`, {
             disk: directory,
             hint: 'If the cluster no longer uses it, delete its prefix with an S3 client. Nothing was removed.',
           });
-        if (membership.poolName !== name && membership.poolId !== known?.poolId)
-          throw new OperatingError('EEXIST', `this is disk ${diskNumber} of pool "${membership.poolName}", not of "${name}"`, {
-            disk: directory,
-            hint: 'Check the directory and the name. Nothing was removed.',
-          });
+        }
+        if (membership.poolName !== name && membership.poolId !== known?.poolId) {
+          throw new OperatingError(
+            'EEXIST',
+            `this is disk ${diskNumber} of pool "${membership.poolName}", not of "${name}"`,
+            {
+              disk: directory,
+              hint: 'Check the directory and the name. Nothing was removed.',
+            },
+          );
+        }
         const user = defined.find(({ members }) => members.some(({ id }) => id === diskId));
-        if (user !== undefined)
+        if (user !== undefined) {
           throw new OperatingError('EBUSY', `this disk is still a member of pool "${user.name}"`, {
             disk: directory,
             hint: 'Remove it with "ostraka disk remove", or destroy the entire pool without --disk.',
           });
+        }
       };
-      if (!(await Promise.all(disks.map(({ opened }) => realpath(opened.directory).catch(orElse(opened.directory))))).includes(real))
+      if (
+        !(
+          await Promise.all(disks.map(({ opened }) => realpath(opened.directory).catch(orElse(opened.directory))))
+        ).includes(real)
+      ) {
         disks.push(await openDoomed(directory, check));
+      }
     }
     const resumed = disks.some(({ retired }) => retired);
-    return await carryOut(options, { pool: name, name_on_disks: name, resumed, disks: disks.map(describe), skipped: [] }, disks);
+    return await carryOut(
+      options,
+      { pool: name, name_on_disks: name, resumed, disks: disks.map(describe), skipped: [] },
+      disks,
+    );
   } finally {
     for (const { opened } of disks) await opened.close();
   }
@@ -149,7 +195,7 @@ async function carryOut(
   let done = 0;
   const kept = await destroyDisks(disks, () => {
     done++;
-progress(done, total);
+    progress(done, total);
   });
   await steps?.after();
   return { ...plan, kept };
@@ -165,7 +211,8 @@ function describe(disk: DoomedDisk): DestroyPlan['disks'][number] {
 async function survey(folders: Folders, definition: PoolDefinition): Promise<DestroyRecord> {
   const { poolId, name } = definition;
   const opener = (await PlannedOutages.load(folders, definition)).guard(placeOpener());
-  const directoriesOf = ({ members }: Pick<PoolDefinition, 'members'>): string[] => members.map(({ directory }) => directory);
+  const directoriesOf = ({ members }: Pick<PoolDefinition, 'members'>): string[] =>
+    members.map(({ directory }) => directory);
   const foreign = await findForeignDisks(opener, poolId, directoriesOf(definition));
   const own = directoriesOf(definition).filter((directory) => !foreign.has(directory));
   const membership = (await findPools(opener, own)).pools.find((pool) => pool.membership.poolId === poolId)?.membership;
@@ -173,29 +220,48 @@ async function survey(folders: Folders, definition: PoolDefinition): Promise<Des
   const { members } = membership === undefined ? definition : following(definition, membership);
   const all = await findForeignDisks(opener, poolId, [...directoriesOf(definition), ...directoriesOf({ members })]);
   const former = await formerWitnesses(folders, definition, members);
-  return { poolId, nameOnDisks: membership?.poolName ?? name, members: [...members, ...former], foreign: [...all.keys()] };
+  return {
+    poolId,
+    nameOnDisks: membership?.poolName ?? name,
+    members: [...members, ...former],
+    foreign: [...all.keys()],
+  };
 }
 
 /** Finds the witnesses that Ostraka created in the state directory and that have since been removed from the pool. */
 async function formerWitnesses(folders: Folders, { name, poolId }: PoolDefinition, members: Members): Promise<Members> {
   const own = poolPaths(folders, name).witness;
   const paths = (await readdir(dirname(own)).catch(orElse([]))).map((entry) => join(dirname(own), entry));
-  const ours = paths.filter((path) => path === own || (path.startsWith(`${own}-`) && path.endsWith(`-${poolId.slice(0, 8)}`)));
-  return (await inspectDisks(ours.filter((path) => !members.some(({ directory }) => directory === path)))).flatMap((found) =>
-    found instanceof OperatingError || found.superblock.membership.poolId !== poolId
-      ? []
-      : [{ number: found.superblock.diskNumber, id: found.superblock.diskId, role: 'witness' as const, directory: found.directory }],
+  const ours = paths.filter(
+    (path) => path === own || (path.startsWith(`${own}-`) && path.endsWith(`-${poolId.slice(0, 8)}`)),
+  );
+  return (await inspectDisks(ours.filter((path) => !members.some(({ directory }) => directory === path)))).flatMap(
+    (found) =>
+      found instanceof OperatingError || found.superblock.membership.poolId !== poolId
+        ? []
+        : [
+            {
+              number: found.superblock.diskNumber,
+              id: found.superblock.diskId,
+              role: 'witness' as const,
+              directory: found.directory,
+            },
+          ],
   );
 }
 
 /** A member may be in another member's directory, because device names change between boots. */
 function checkMember({ poolId, members }: DestroyRecord, opened: readonly DoomedDisk[], found: Superblock): void {
   const { diskId, diskNumber, membership } = found;
-  if (membership.poolId !== poolId)
+  if (membership.poolId !== poolId) {
     throw new OperatingError('ESTALE', `the directory holds a disk of another pool, "${membership.poolName}"`);
-  if (!members.some(({ id }) => id === diskId)) throw new OperatingError('ESTALE', `the directory holds former disk ${diskNumber}`);
-  if (opened.some(({ superblock }) => superblock.diskId === diskId))
+  }
+  if (!members.some(({ id }) => id === diskId)) {
+    throw new OperatingError('ESTALE', `the directory holds former disk ${diskNumber}`);
+  }
+  if (opened.some(({ superblock }) => superblock.diskId === diskId)) {
     throw new OperatingError('ESTALE', `the directory holds disk ${diskNumber} or a copy of it`);
+  }
 }
 
 /** A damaged definition is skipped, because it must not affect other pools. */
@@ -208,11 +274,16 @@ async function otherDefinitions(folders: Folders, except: string | undefined): P
   return found;
 }
 
-/** A copy of a pool has the original's ids, and its definition names the original's directory for any disk that `import` was not given. */
+/**
+ * A copy of a pool has the original's ids, and its definition names the original's directory for any disk that `import`
+ * was not given.
+ */
 async function directoriesOfOthers(folders: Folders, name: string, poolId: Uuid): Promise<Map<string, string>> {
   const found = new Map<string, string>();
-  for (const other of await otherDefinitions(folders, name))
-    for (const { directory } of other.poolId === poolId ? other.members : [])
+  for (const other of await otherDefinitions(folders, name)) {
+    for (const { directory } of other.poolId === poolId ? other.members : []) {
       found.set(await realpath(directory).catch(orElse(directory)), other.name);
+    }
+  }
   return found;
 }

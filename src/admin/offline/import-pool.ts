@@ -9,7 +9,12 @@ import { isEncrypted, type Superblock } from '../../data/disk/identity/superbloc
 import { placeOpener, resolvePlace } from '../../data/disk/places.js';
 import { isMarked } from '../../data/disk/identity/unfinished.js';
 import type { Folders } from '../../pool/config/folders.js';
-import { addDefinition, changeDefinition, findDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
+import {
+  addDefinition,
+  changeDefinition,
+  findDefinition,
+  type PoolDefinition,
+} from '../../pool/config/pool-definition.js';
 import { newestState } from '../../pool/config/state-on-disks.js';
 import { findForeignDisks } from '../../pool/pool-disks.js';
 import { refuseMountedPool } from '../client/pool-status.js';
@@ -37,8 +42,9 @@ export interface Imported {
 }
 
 /**
- * @throws OperatingError ENOENT or EBADMSG if a directory is not a disk; EINVAL if the disks belong to several pools; EIO if there are too
- * few; EEXIST if another pool has the name; EBUSY if the pool is mounted; ESTALE if a disk is from another history of the pool
+ * @throws OperatingError ENOENT or EBADMSG if a directory is not a disk; EINVAL if the disks belong to several pools;
+ * EIO if there are too few; EEXIST if another pool has the name; EBUSY if the pool is mounted; ESTALE if a disk is from
+ * another history of the pool
  */
 export async function importPool(options: ImportOptions): Promise<Imported> {
   const { folders, directories, name: chosen } = options;
@@ -47,7 +53,7 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
   for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
   for (const { error } of failures) throw error;
   const [pool, other] = pools;
-  if (pool === undefined || other !== undefined)
+  if (pool === undefined || other !== undefined) {
     throw new OperatingError(
       'EINVAL',
       `the disks belong to ${pools.length} pools: ${pools.map(({ membership }) => `"${membership.poolName}"`).join(', ')}`,
@@ -55,22 +61,29 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
         hint: 'Import one pool at a time.',
       },
     );
+  }
   const { membership, missing, superblocks } = pool;
   const { cluster } = pool.settings;
-  if (cluster !== undefined)
-    throw new OperatingError('EINVAL', `these stores belong to cluster "${String(cluster)}", and cannot be imported as a pool`, {
-      hint: 'Add this machine with "ostraka cluster join". If the cluster has lost its etcd, see "ostraka recover --help".',
-    });
+  if (cluster !== undefined) {
+    throw new OperatingError(
+      'EINVAL',
+      `these stores belong to cluster "${String(cluster)}", and cannot be imported as a pool`,
+      {
+        hint: 'Add this machine with "ostraka cluster join". If the cluster has lost its etcd, see "ostraka recover --help".',
+      },
+    );
+  }
   const encrypted = superblocks.some(isEncrypted);
   if (options.force !== true) checkEnough(membership, missing);
   await checkFinished(membership, [...pool.found.values()]);
   const name = chosen ?? membership.poolName;
   const stateFolder = options.stateFolder ?? (await newestState([...pool.found.values()]));
   const define = (known?: PoolDefinition): PoolDefinition => {
-    if (known !== undefined && known.poolId !== membership.poolId)
+    if (known !== undefined && known.poolId !== membership.poolId) {
       throw new OperatingError('EEXIST', `another pool is already named "${name}"`, {
         hint: 'Import this pool under another name with --name NAME.',
       });
+    }
     if (known?.encryption !== undefined && !encrypted) throw notEncrypted(known);
     return {
       version: 1,
@@ -111,8 +124,9 @@ function serverOf(known: PoolDefinition | undefined, found: string | undefined):
 
 /** The definition must not be made from the membership of another history. */
 async function refuseForeignDisks({ poolId }: Membership, directories: readonly string[]): Promise<void> {
-  for (const [disk, { code, message }] of await findForeignDisks(placeOpener(), poolId, directories))
+  for (const [disk, { code, message }] of await findForeignDisks(placeOpener(), poolId, directories)) {
     throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
+  }
 }
 
 /** Refuses a pool whose creation was interrupted. One disk without the unfinished mark proves that it was completed. */

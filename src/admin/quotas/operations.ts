@@ -39,8 +39,12 @@ async function clear({ namespace }: Pool, ino: number, bucket: string | undefine
     await namespace.clearQuota(ino);
   } catch (error) {
     if (!(error instanceof OperatingError) || error.code !== 'ENODATA') throw error;
-    if (bucket !== undefined) refuse('ENOENT', `bucket "${bucket}" has no quota of its own`, '"ostraka quota list" shows all quotas.');
-    throw new OperatingError('ENOENT', error.message, { hint: '"ostraka quota show DIR" lists the quotas that apply to a directory.' });
+    if (bucket !== undefined) {
+      refuse('ENOENT', `bucket "${bucket}" has no quota of its own`, '"ostraka quota list" shows all quotas.');
+    }
+    throw new OperatingError('ENOENT', error.message, {
+      hint: '"ostraka quota show DIR" lists the quotas that apply to a directory.',
+    });
   }
 }
 
@@ -56,7 +60,7 @@ async function list(host: Host, from: number): Promise<QuotaAnswer> {
 
 async function reports({ pool, mount, clock }: Host, rows: readonly [number, Quota][]): Promise<QuotaReport[]> {
   const mountpoint = mount?.mountpoint;
-const directories = rows.map(([quota]) => quota);
+  const directories = rows.map(([quota]) => quota);
   const paths = await directoryPaths(pool.index, clock, directories);
   return rows.map(([quota, row]) => {
     const path = paths.get(quota);
@@ -82,7 +86,9 @@ const route = { bucket: ({ bucket }: Holder): string | undefined => bucket };
 
 async function inodeOf({ pool, store }: Host, { bucket, ...place }: Holder): Promise<number> {
   if (bucket === undefined) return (await findPlace(pool, place)).ino;
-  if (place.path !== undefined || place.ino !== undefined) refuse('EINVAL', 'the request has both a bucket and a directory');
+  if (place.path !== undefined || place.ino !== undefined) {
+    refuse('EINVAL', 'the request has both a bucket and a directory');
+  }
   return bucketNamed(store, bucket).directory;
 }
 
@@ -91,7 +97,11 @@ async function changeable(host: Host, holder: Holder): Promise<number> {
   const ino = await inodeOf(host, holder);
   const layout = host.pool.namespace.metadataStore.splitBuckets.get(ino);
   if (layout === undefined || layout.primary === host.cluster?.partition) return ino;
-  return refuse('EINVAL', 'the directory is a part of a split bucket', `Name the bucket instead, with --bucket ${layout.name}.`);
+  return refuse(
+    'EINVAL',
+    'the directory is a part of a split bucket',
+    `Name the bucket instead, with --bucket ${layout.name}.`,
+  );
 }
 
 export const quotaOperations = [
@@ -138,7 +148,10 @@ export const quotaOperations = [
     changes: true,
     request: holderFields,
     route,
-    answer: v.object({ ...quotaAnswerSchema.entries, directory: about("The directory's inode number.", v.optional(count)) }),
+    answer: v.object({
+      ...quotaAnswerSchema.entries,
+      directory: about("The directory's inode number.", v.optional(count)),
+    }),
     audit: { fields: ['path', 'ino', 'bucket'] },
     async run(host, place) {
       const ino = await changeable(host, place);

@@ -1,4 +1,7 @@
-/** The operations on the quotas of S3 users, uids and gids. Every partition of a cluster stores such a quota, with its own usage. */
+/**
+ * The operations on the quotas of S3 users, uids and gids. Every partition of a cluster stores such a quota, with its
+ * own usage.
+ */
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
@@ -27,16 +30,21 @@ function ownerOf(request: Parsed<typeof ownerFields>): OwnerId {
   const [owner, second] = (['user', 'uid', 'gid'] as const).flatMap((kind): OwnerId[] =>
     request[kind] === undefined ? [] : [`${kind}:${request[kind]}`],
   );
-  return owner !== undefined && second === undefined ? owner : refuse('EINVAL', 'the request needs exactly one of "user", "uid" and "gid"');
+  return owner !== undefined && second === undefined
+    ? owner
+    : refuse('EINVAL', 'the request needs exactly one of "user", "uid" and "gid"');
 }
 
 /** Sorts by kind, and ids by their values. */
-const keyOf = ({ kind, name }: QuotaUsage): string => `${QUOTA_KINDS.indexOf(kind)}:${kind.endsWith('id') ? name.padStart(10, '0') : name}`;
+const keyOf = ({ kind, name }: QuotaUsage): string =>
+  `${QUOTA_KINDS.indexOf(kind)}:${kind.endsWith('id') ? name.padStart(10, '0') : name}`;
 
 /** Adds up what the partitions report of one quota. */
 function total(first: QuotaUsage, shares: readonly QuotaUsage[], partitions: number): QuotaUsage {
   const sum = (field: 'bytes_used' | 'inodes_used'): number => shares.reduce((all, share) => all + share[field], 0);
-  const agreeing = shares.filter((share) => share.bytes_limit === first.bytes_limit && share.inodes_limit === first.inodes_limit);
+  const agreeing = shares.filter(
+    (share) => share.bytes_limit === first.bytes_limit && share.inodes_limit === first.inodes_limit,
+  );
   const isPartial = first.kind !== 'bucket' && agreeing.length < partitions;
   const quota = { ...first, bytes_used: sum('bytes_used'), inodes_used: sum('inodes_used') };
   const state = isPartial ? 'partial' : shares.some((share) => share.state === 'counting') ? 'counting' : 'active';
@@ -47,16 +55,21 @@ function mergePages(pages: readonly Page<QuotaUsage>[], after: string): Page<Quo
   const all = pages.flatMap((page) => page.items);
   const distinct = new Map(all.toReversed().map((quota) => [keyOf(quota), quota]));
   const sharesOf = (key: string): QuotaUsage[] => all.filter((quota) => keyOf(quota) === key);
-  const { items, next } = pageOf([...distinct.values()], keyOf, after, (quota) => total(quota, sharesOf(keyOf(quota)), pages.length));
+  const { items, next } = pageOf([...distinct.values()], keyOf, after, (quota) =>
+    total(quota, sharesOf(keyOf(quota)), pages.length),
+  );
   const last = items.at(-1);
   return { items, next: next ?? (last !== undefined && pages.some((page) => page.next !== null) ? keyOf(last) : null) };
 }
 
-/** The quota of a deleted user stays, and can still be changed. A user who signs in through a provider has no account. */
+/**
+ * The quota of a deleted user stays, and can still be changed. A user who signs in through a provider has no account.
+ */
 function checkUser({ pool, store }: Host, owner: OwnerId): void {
   const { kind, name } = parseOwnerId(owner);
-  if (kind === 'user' && !name.startsWith('sso:') && !pool.namespace.metadataStore.ownerQuotas.rows.has(owner))
+  if (kind === 'user' && !name.startsWith('sso:') && !pool.namespace.metadataStore.ownerQuotas.rows.has(owner)) {
     userNamed(store.accounts, name);
+  }
 }
 
 export const ownerQuotaOperations = [
@@ -102,7 +115,12 @@ export const ownerQuotaOperations = [
     run({ pool }, { after, kind, name }) {
       const isWanted = (quota: QuotaUsage): boolean =>
         quota.kind !== 'directory' && quota.kind === (kind ?? quota.kind) && quota.name === (name ?? quota.name);
-      return pageOf(quotaUsage(pool.namespace.metadataStore, 'localUsage').filter(isWanted), keyOf, after, (quota) => quota);
+      return pageOf(
+        quotaUsage(pool.namespace.metadataStore, 'localUsage').filter(isWanted),
+        keyOf,
+        after,
+        (quota) => quota,
+      );
     },
   }),
 ];

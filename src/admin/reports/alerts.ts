@@ -8,8 +8,12 @@ import { deliveryReportSchema, receiverReportSchema, SEVERITIES } from '../monit
 import type { ReceiverStore, Service } from '../api/host.js';
 import { declaring } from '../api/operation.js';
 
-const alertOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({ on: 'service', anyNode: true });
-const storeOf = ({ whole, alerts }: Service): ReceiverStore => must(whole ?? alerts, 'a process has one list of receivers');
+const alertOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({
+  on: 'service',
+  anyNode: true,
+});
+const storeOf = ({ whole, alerts }: Service): ReceiverStore =>
+  must(whole ?? alerts, 'a process has one list of receivers');
 
 export const alertOperations = [
   alertOperation({
@@ -18,7 +22,9 @@ export const alertOperations = [
     access: 'console',
     changes: false,
     request: {},
-    answer: v.object({ items: v.array(v.object({ ...receiverReportSchema.entries, ...deliveryReportSchema.entries })) }),
+    answer: v.object({
+      items: v.array(v.object({ ...receiverReportSchema.entries, ...deliveryReportSchema.entries })),
+    }),
     run: async (service) => ({ items: (await storeOf(service).receivers()).items }),
   }),
   alertOperation({

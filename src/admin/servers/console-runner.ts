@@ -1,4 +1,7 @@
-/** What the console of a daemon and that of a node share: their settings, and the names and links under which they are reached. */
+/**
+ * What the console of a daemon and that of a node share: their settings, and the names and links under which they are
+ * reached.
+ */
 import { hostname } from 'node:os';
 import type { Log } from '../../base/log.js';
 import type { Folders } from '../../pool/config/folders.js';
@@ -10,7 +13,9 @@ import type { S3Server } from '../../frontend/s3/api/server.js';
 import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
 import { ServerRunner } from '../../pool/process/server-runner.js';
 
-/** Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on. */
+/**
+ * Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on.
+ */
 export function hostNamesOf({ host, domains = [] }: ConsoleSettings): string[] {
   return [...domains, ...(host === '0.0.0.0' || host === '::' ? [hostname().toLowerCase()] : [])];
 }
@@ -28,7 +33,10 @@ export interface ConsoleRunnerOptions {
   readonly log: Log;
 }
 
-export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> extends ServerRunner<ConsoleSettings, Server> {
+export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> extends ServerRunner<
+  ConsoleSettings,
+  Server
+> {
   readonly #pool: string;
 
   /** @param fixed holds the settings if they are not those of the pool's definition */
@@ -55,17 +63,25 @@ export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> exten
   }
 
   /** Returns a link that leads to this server. @throws OperatingError ENOTCONN unless the console runs */
-  protected async link(create: (server: Server) => Promise<{ secret: string; expiresSeconds: number }>): Promise<LoginReport> {
+  protected async link(
+    create: (server: Server) => Promise<{ secret: string; expiresSeconds: number }>,
+  ): Promise<LoginReport> {
     const { settings, server, failure } = this;
-const pool = this.#pool;
-    if (settings === undefined)
+    const pool = this.#pool;
+    if (settings === undefined) {
       throw new OperatingError('ENOTCONN', `the console of pool "${pool}" is not enabled`, {
         hint: `Run "ostraka console enable ${pool}".`,
       });
-    if (server === undefined)
-      throw new OperatingError('ENOTCONN', `the console is not running: ${failure?.message ?? 'the pool is neither mounted nor served'}`, {
-        hint: failure?.hint,
-      });
+    }
+    if (server === undefined) {
+      throw new OperatingError(
+        'ENOTCONN',
+        `the console is not running: ${failure?.message ?? 'the pool is neither mounted nor served'}`,
+        {
+          hint: failure?.hint,
+        },
+      );
+    }
     const { secret, expiresSeconds } = await create(server);
     return { url: loginUrl(settings, server.url, secret), expires_at: expiresSeconds };
   }

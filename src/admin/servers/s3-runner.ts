@@ -1,14 +1,27 @@
-/** What the S3 server of a daemon and the router of a node share: the server of websites, which runs only while S3 is enabled. */
+/**
+ * What the S3 server of a daemon and the router of a node share: the server of websites, which runs only while S3 is
+ * enabled.
+ */
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import type { Log } from '../../base/log.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { must } from '../../base/assert.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
-import { type PoolDefinition, readDefinition, storeS3Settings, storeWebsiteSettings } from '../../pool/config/pool-definition.js';
+import {
+  type PoolDefinition,
+  readDefinition,
+  storeS3Settings,
+  storeWebsiteSettings,
+} from '../../pool/config/pool-definition.js';
 import type { S3Settings, WebsiteSettings } from '../../pool/config/s3-settings.js';
 import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
-import { s3Report, type S3Report, websiteServerReport, type WebsiteServerReport } from '../monitoring/api/server-report.js';
+import {
+  s3Report,
+  type S3Report,
+  websiteServerReport,
+  type WebsiteServerReport,
+} from '../monitoring/api/server-report.js';
 import { ServerRunner, type ServerRunnerOptions } from '../../pool/process/server-runner.js';
 
 export interface S3RunnerOptions {
@@ -33,7 +46,10 @@ export class S3Runner extends ServerRunner<S3Settings, S3Server> {
   /** The S3 settings that the server of websites was last started with. */
   #forWebsites: S3Settings | undefined;
 
-  constructor({ folders, definition, log, consoleSettings }: S3RunnerOptions, { isPartition = false, ...source }: Source) {
+  constructor(
+    { folders, definition, log, consoleSettings }: S3RunnerOptions,
+    { isPartition = false, ...source }: Source,
+  ) {
     const { name } = definition;
     const store = (settings: S3Settings | undefined): Promise<void> =>
       isPartition ? Promise.resolve() : storeS3Settings(folders, name, settings);
@@ -56,7 +72,7 @@ export class S3Runner extends ServerRunner<S3Settings, S3Server> {
 
   get report(): S3Report | null {
     const report = s3Report(this.settings, this.server, this.failure?.message);
-const website = this.#websiteReport();
+    const website = this.#websiteReport();
     return report && website ? { ...report, website } : report;
   }
 

@@ -18,7 +18,8 @@ const COMMAND_WORDS_MAX = 64;
 
 const reading = { access: 'token', changes: false, request: {} } as const;
 const closing = { access: 'named', changes: true, closesServers: true } as const;
-const switched = (name: string, settings: object | undefined): string => `${name}-${settings === undefined ? 'disable' : 'enable'}`;
+const switched = (name: string, settings: object | undefined): string =>
+  `${name}-${settings === undefined ? 'disable' : 'enable'}`;
 
 export const serviceOperations = [
   serviceOperation({
@@ -54,8 +55,13 @@ export const serviceOperations = [
     route: {
       definition: 'new',
       merge: ([first = { pending: [] }, ...rest]) => {
-        const differing = rest.flatMap(({ settings }, at) => (isDeepStrictEqual(settings, first.settings) ? [] : at + 1));
-        const warnings = differing.length === 0 ? [] : [`these partitions have other settings than partition 0: ${differing.join(', ')}.`];
+        const differing = rest.flatMap(({ settings }, at) =>
+          isDeepStrictEqual(settings, first.settings) ? [] : at + 1,
+        );
+        const warnings =
+          differing.length === 0
+            ? []
+            : [`these partitions have other settings than partition 0: ${differing.join(', ')}.`];
         return { ...first, warnings: [...(first.warnings ?? []), ...warnings] };
       },
     },
@@ -127,7 +133,10 @@ export const serviceOperations = [
     request: { command: v.pipe(texts, v.minLength(2), v.maxLength(COMMAND_WORDS_MAX)) },
     answer: v.object({ pid: count, served: flag }),
     audit: { fields: ['command'] },
-    run: async (service, { command }) => ({ pid: process.pid, served: await service.restart(await withOwnHeap(command)) }),
+    run: async (service, { command }) => ({
+      pid: process.pid,
+      served: await service.restart(await withOwnHeap(command)),
+    }),
   }),
   serviceOperation({
     name: 'stop',

@@ -6,7 +6,8 @@ import { serverOptionsSchema } from '../../pool/config/server-settings.js';
 import type { Service, ServerControl } from '../api/host.js';
 import { nothing, operation, serviceOperation } from '../api/operation.js';
 
-const serverOf = ({ server }: Service): ServerControl => server ?? refuse('EINVAL', 'a node of a cluster is started with "ostraka serve"');
+const serverOf = ({ server }: Service): ServerControl =>
+  server ?? refuse('EINVAL', 'a node of a cluster is started with "ostraka serve"');
 
 export const serverOperations = [
   serviceOperation({
@@ -17,7 +18,9 @@ export const serverOperations = [
     request: { user: text, password: text, options: serverOptionsSchema },
     answer: v.object({ warnings: texts }),
     audit: { fields: ['options'] },
-    run: async (service, { user, password, options }) => ({ warnings: await serverOf(service).start(user, password, options) }),
+    run: async (service, { user, password, options }) => ({
+      warnings: await serverOf(service).start(user, password, options),
+    }),
   }),
   serviceOperation({
     name: 'server-store',
@@ -36,10 +39,14 @@ export const serverOperations = [
     changes: true,
     route: 'accounts',
     request: { operator: v.optional(v.strictObject({ name: text, password: text })) },
-    answer: v.object({ name: about('It is null if only a link or a provider signs the operator in.', v.nullable(text)) }),
+    answer: v.object({
+      name: about('It is null if only a link or a provider signs the operator in.', v.nullable(text)),
+    }),
     audit: { answer: ['name'] },
     async run({ operator, isServer }, request) {
-      if (isServer) refuse('EINVAL', 'the operator of this pool is the root user of "ostraka server"', 'Change its two variables.');
+      if (isServer) {
+        refuse('EINVAL', 'the operator of this pool is the root user of "ostraka server"', 'Change its two variables.');
+      }
       await operator.set(request.operator);
       return { name: request.operator?.name ?? null };
     },

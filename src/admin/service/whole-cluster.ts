@@ -6,7 +6,12 @@ import { refuse } from '../../base/errors.js';
 import { adding, newReceiverFields, receiverReport, removing } from '../monitoring/alerts/receivers.js';
 import { alertTestSchema, deliveryReportSchema, receiverReportSchema } from '../monitoring/api/event-report.js';
 import { scheduleReportSchema } from '../monitoring/api/status-report.js';
-import { clusterAuditFields, clusterAuditSchema, clusterEventsFields, clusterEventsSchema } from '../monitoring/api/whole-cluster.js';
+import {
+  clusterAuditFields,
+  clusterAuditSchema,
+  clusterEventsFields,
+  clusterEventsSchema,
+} from '../monitoring/api/whole-cluster.js';
 import { clusterStatusSchema, missingSchema } from '../monitoring/api/whole-cluster.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
@@ -14,7 +19,10 @@ import type { Service, WholeCluster } from '../api/host.js';
 import { declaring } from '../api/operation.js';
 import { SCOPES } from '../../pool/config/cluster-settings.js';
 
-const clusterOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({ on: 'service', anyNode: true });
+const clusterOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({
+  on: 'service',
+  anyNode: true,
+});
 const clusterOf = ({ whole }: Service): WholeCluster => whole ?? refuse('EINVAL', 'the pool is not a cluster');
 
 const scope = about('The name stands for `all` partitions, or for `one`, which is partition 0.', v.picklist(SCOPES));

@@ -20,7 +20,14 @@ import {
   restoreFailureSchema,
   deletionStateSchema,
 } from './reports.js';
-import { rollbackFields, rollbackItemSchema, rollbackStateSchema, rollbackSummarySchema, rollbackTask, summaryTask } from './rollback.js';
+import {
+  rollbackFields,
+  rollbackItemSchema,
+  rollbackStateSchema,
+  rollbackSummarySchema,
+  rollbackTask,
+  summaryTask,
+} from './rollback.js';
 import { listTask, diffTask, snapshotNamed, restoreTask, deleteTask } from './tasks.js';
 
 function taskPageSchema<Item, State>(
@@ -33,7 +40,10 @@ function taskPageSchema<Item, State>(
 const steps = {
   verb: 'snapshot-more',
   next: ({ done }: TaskPage<unknown, unknown>) => (done ? undefined : {}),
-  join: <Item, State>(total: TaskPage<Item, State>, page: TaskPage<Item, State>) => ({ ...page, items: [...total.items, ...page.items] }),
+  join: <Item, State>(total: TaskPage<Item, State>, page: TaskPage<Item, State>) => ({
+    ...page,
+    items: [...total.items, ...page.items],
+  }),
 };
 
 /** The default names of the snapshots that are being taken, so that commands that start together get different ones. */
@@ -82,8 +92,11 @@ export const snapshotOperations = [
     }),
     async run({ pool }, { time }) {
       const { btime } = await pool.namespace.getattr(ROOT_INO);
-const found = scheduledAt(pool.namespace.snapshots.all(), time);
-      return { scheduled: found === undefined ? null : snapshotReport(found, pool), existed: (btime?.seconds ?? 0) <= time };
+      const found = scheduledAt(pool.namespace.snapshots.all(), time);
+      return {
+        scheduled: found === undefined ? null : snapshotReport(found, pool),
+        existed: (btime?.seconds ?? 0) <= time,
+      };
     },
   }),
   operation({
@@ -97,7 +110,11 @@ const found = scheduledAt(pool.namespace.snapshots.all(), time);
     steps,
     audit: { fields: ['from', 'to'], when: always },
     run: (host, { from, to }, { connection }) =>
-      host.tasks.begin(connection, 'diff', diffTask(host, snapshotNamed(host, from), to === undefined ? to : snapshotNamed(host, to))),
+      host.tasks.begin(
+        connection,
+        'diff',
+        diffTask(host, snapshotNamed(host, from), to === undefined ? to : snapshotNamed(host, to)),
+      ),
   }),
   operation({
     name: 'snapshot-restore',
@@ -180,12 +197,19 @@ const found = scheduledAt(pool.namespace.snapshots.all(), time);
     summary: 'Change the given counts of the snapshot schedule, and report it',
     access: 'console',
     changes: ({ counts }) => counts !== undefined,
-    request: { counts: v.optional(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX))))), ...scoped },
+    request: {
+      counts: v.optional(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX))))),
+      ...scoped,
+    },
     route: {
       definition: 'new',
-      merge: (answers) => answers.find(({ failure }) => failure !== null) ?? must(answers[0], 'a partition has answered'),
+      merge: (answers) =>
+        answers.find(({ failure }) => failure !== null) ?? must(answers[0], 'a partition has answered'),
     },
-    answer: v.object({ schedule: scheduleReportSchema, failure: about("Why the schedule's last round failed.", v.nullable(text)) }),
+    answer: v.object({
+      schedule: scheduleReportSchema,
+      failure: about("Why the schedule's last round failed.", v.nullable(text)),
+    }),
     audit: { fields: ['counts'] },
     async run({ scheduler }, { counts }) {
       if (counts !== undefined) await scheduler.change(counts);

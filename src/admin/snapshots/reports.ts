@@ -15,13 +15,24 @@ export type SnapshotReport = Infer<typeof snapshotReportSchema>;
 
 export const listedSnapshotSchema = v.object({
   ...snapshotReportSchema.entries,
-  freed_bytes: about('The file data that deleting only this snapshot would free. Null if it could not be counted.', v.nullable(count)),
+  freed_bytes: about(
+    'The file data that deleting only this snapshot would free. Null if it could not be counted.',
+    v.nullable(count),
+  ),
 });
 export type ListedSnapshot = Infer<typeof listedSnapshotSchema>;
 
-export function snapshotReport({ name, created, heldUntilSeconds, scheduled }: Snapshot, { namespace }: Pool): SnapshotReport {
+export function snapshotReport(
+  { name, created, heldUntilSeconds, scheduled }: Snapshot,
+  { namespace }: Pool,
+): SnapshotReport {
   const nowSeconds = namespace.metadataStore.clockWatch.trustedMs / 1000;
-  return { name, created_at: created.seconds, held_until: heldUntilSeconds > nowSeconds ? heldUntilSeconds : null, scheduled };
+  return {
+    name,
+    created_at: created.seconds,
+    held_until: heldUntilSeconds > nowSeconds ? heldUntilSeconds : null,
+    scheduled,
+  };
 }
 
 /** One line of a diff. Paths start at the pool's root, with a slash. */

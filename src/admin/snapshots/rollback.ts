@@ -10,7 +10,10 @@ import { shownPath, snapshotNamed, storedPath } from './tasks.js';
 
 export const rollbackFields = {
   name: text,
-  path: about('The names from the root of the pool to a directory. The default is the entire pool.', v.optional(texts, [])),
+  path: about(
+    'The names from the root of the pool to a directory. The default is the entire pool.',
+    v.optional(texts, []),
+  ),
   escaped: restoreFields.escaped,
 };
 
@@ -22,7 +25,10 @@ export type RollbackSummary = Infer<typeof rollbackSummarySchema>;
 
 export const rollbackStateSchema = v.object({
   present: about('The name of the snapshot that holds the state before the rollback.', v.nullable(text)),
-  restored: about('The files, directories, versions and buckets that were put back, or that got their attributes back.', count),
+  restored: about(
+    'The files, directories, versions and buckets that were put back, or that got their attributes back.',
+    count,
+  ),
   removed: count,
   moved: count,
   failed: about('The paths that still differ from the snapshot.', count),
@@ -41,8 +47,9 @@ export type RollbackItem = Infer<typeof rollbackItemSchema>;
 export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<never, RollbackSummary> {
   const { rollbacks, snapshots } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
-const top = storedPath(request.path, request.escaped === true);
-  const isInside = (path: readonly string[] | undefined): boolean => path !== undefined && top.every((name, depth) => path[depth] === name);
+  const top = storedPath(request.path, request.escaped === true);
+  const isInside = (path: readonly string[] | undefined): boolean =>
+    path !== undefined && top.every((name, depth) => path[depth] === name);
   const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   return new PagedTask<never, RollbackSummary>(host.clock, counts, async (task) => {
     await rollbacks.check(snapshot, top);
@@ -56,10 +63,13 @@ const top = storedPath(request.path, request.escaped === true);
   });
 }
 
-export function rollbackTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<RollbackItem, RollbackState> {
+export function rollbackTask(
+  host: Host,
+  request: Parsed<typeof rollbackFields>,
+): PagedTask<RollbackItem, RollbackState> {
   const { rollbacks, snapshots } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
-const top = storedPath(request.path, request.escaped === true);
+  const top = storedPath(request.path, request.escaped === true);
   const named = (time: string): string => `before-rollback-${time}`;
   const presentName = named(timeName(host.clock.now().seconds, (time) => snapshots.get(named(time)) !== undefined));
   const none = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };

@@ -32,14 +32,21 @@ export const storedPath = (names: readonly string[], escaped: boolean): string[]
   names.map((name) => (escaped ? unescapeName(name) : Buffer.from(name).toString('latin1')));
 
 function differenceReport({ change, type, path, from }: Difference): DifferenceReport {
-  return { change, type: TYPES[type] ?? 'special', path: shownPath(path), from: from === undefined ? null : shownPath(from) };
+  return {
+    change,
+    type: TYPES[type] ?? 'special',
+    path: shownPath(path),
+    from: from === undefined ? null : shownPath(from),
+  };
 }
 
 /** @throws OperatingError ENOENT */
 export function snapshotNamed({ pool }: Host, name: string): Snapshot {
   const snapshot = pool.namespace.snapshots.get(name);
   if (snapshot !== undefined) return snapshot;
-  throw new OperatingError('ENOENT', `there is no snapshot "${name}"`, { hint: '"ostraka snapshot list POOL" shows the snapshots.' });
+  throw new OperatingError('ENOENT', `there is no snapshot "${name}"`, {
+    hint: '"ostraka snapshot list POOL" shows the snapshots.',
+  });
 }
 
 /** The state is the number of snapshots. */
@@ -50,13 +57,19 @@ export function listTask({ pool, clock }: Host, sizes: boolean): PagedTask<Liste
     for (const snapshot of all) {
       // Damage must not hide the names, which are needed to restore and delete.
       const freed = sizes ? await store.freedBytes(snapshot).catch(orElse(null)) : null;
-      if (store.get(snapshot.name)?.id === snapshot.id) task.add({ ...snapshotReport(snapshot, pool), freed_bytes: freed });
+      if (store.get(snapshot.name)?.id === snapshot.id) {
+        task.add({ ...snapshotReport(snapshot, pool), freed_bytes: freed });
+      }
       await task.pace();
     }
   });
 }
 
-export function diffTask({ pool, clock }: Host, from: Snapshot, to: Snapshot | undefined): PagedTask<DifferenceReport, null> {
+export function diffTask(
+  { pool, clock }: Host,
+  from: Snapshot,
+  to: Snapshot | undefined,
+): PagedTask<DifferenceReport, null> {
   return new PagedTask(clock, null, async (task) => {
     for await (const difference of pool.namespace.snapshots.diff(from, to)) {
       task.add(differenceReport(difference));
@@ -74,18 +87,23 @@ export function restoreTask(
   const none = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
   return new PagedTask<RestoreFailure | RestoreOmission, RestoreProgress>(host.clock, none, async (task) => {
     try {
-      task.state = await host.pool.namespace.snapshots.restore(snapshot, storedPath(path, escaped), storedPath(to, escaped), {
-        onProgress: (progress) => {
-          task.state = progress;
-          return task.pace();
+      task.state = await host.pool.namespace.snapshots.restore(
+        snapshot,
+        storedPath(path, escaped),
+        storedPath(to, escaped),
+        {
+          onProgress: (progress) => {
+            task.state = progress;
+            return task.pace();
+          },
+          oldPermissions,
+          moved: host.cluster?.movedBuckets(),
+          onOmission: (omission) => {
+            if (omissions === true) task.add({ ...omission, path: shownPath(omission.path) });
+          },
+          onFailure: (failed, reason) => task.add({ path: shownPath(failed), reason }),
         },
-        oldPermissions,
-        moved: host.cluster?.movedBuckets(),
-        onOmission: (omission) => {
-          if (omissions === true) task.add({ ...omission, path: shownPath(omission.path) });
-        },
-        onFailure: (failed, reason) => task.add({ path: shownPath(failed), reason }),
-      });
+      );
     } finally {
       host.log('info', 'a restore has ended', { snapshot: snapshot.name, to: `/${to.join('/')}`, ...task.state });
     }
@@ -95,24 +113,36 @@ export function restoreTask(
 export function deleteTask(host: Host, name: string): PagedTask<never, DeletionState> {
   const { pool, clock, log } = host;
   const store = pool.namespace.snapshots;
-const snapshot = snapshotNamed(host, name);
+  const snapshot = snapshotNamed(host, name);
   const { held_until: heldUntil } = snapshotReport(snapshot, pool);
-  if (heldUntil !== null) throw new OperatingError('EPERM', `snapshot "${name}" is held until ${formatMoment(heldUntil * 1000)}`);
-  return new PagedTask<never, DeletionState>(clock, { deleted: false, done_bytes: 0, total_bytes: null }, async (task) => {
-    // A damaged snapshot must be deletable too.
-    const total = await store.freedBytes(snapshot).catch(orElse(null));
-    await task.pace();
-    if (snapshotNamed(host, name).id !== snapshot.id) throw new OperatingError('ENOENT', `another command has deleted snapshot "${name}"`);
-    const before = store.savedBytes;
-    await store.delete(name);
-    log('info', 'a snapshot was deleted', { name });
-    const released = store.released().then(() => true);
-    released.catch(ignoreFailure);
-    do {
-      task.state = { deleted: true, done_bytes: Math.min(Math.max(0, before - store.savedBytes), total ?? Infinity), total_bytes: total };
+  if (heldUntil !== null) {
+    throw new OperatingError('EPERM', `snapshot "${name}" is held until ${formatMoment(heldUntil * 1000)}`);
+  }
+  return new PagedTask<never, DeletionState>(
+    clock,
+    { deleted: false, done_bytes: 0, total_bytes: null },
+    async (task) => {
+      // A damaged snapshot must be deletable too.
+      const total = await store.freedBytes(snapshot).catch(orElse(null));
       await task.pace();
-    } while ((await Promise.race([released, clock.sleep(DELETION_POLL_MS)])) !== true);
-    task.state = { ...task.state, done_bytes: total ?? task.state.done_bytes };
-    await Promise.race([pool.namespace.space.reclaim(), task.cancelled]);
-  });
+      if (snapshotNamed(host, name).id !== snapshot.id) {
+        throw new OperatingError('ENOENT', `another command has deleted snapshot "${name}"`);
+      }
+      const before = store.savedBytes;
+      await store.delete(name);
+      log('info', 'a snapshot was deleted', { name });
+      const released = store.released().then(() => true);
+      released.catch(ignoreFailure);
+      do {
+        task.state = {
+          deleted: true,
+          done_bytes: Math.min(Math.max(0, before - store.savedBytes), total ?? Infinity),
+          total_bytes: total,
+        };
+        await task.pace();
+      } while ((await Promise.race([released, clock.sleep(DELETION_POLL_MS)])) !== true);
+      task.state = { ...task.state, done_bytes: total ?? task.state.done_bytes };
+      await Promise.race([pool.namespace.space.reclaim(), task.cancelled]);
+    },
+  );
 }

@@ -34,7 +34,9 @@ export class ControlClient implements Client {
   private constructor(socket: Socket) {
     this.#socket = socket;
     this.#messages = new MessageStream(socket, CONTROL_LINE_BYTES_MAX);
-    this.#receive().catch((thrown: unknown) => (isErrno(thrown, 'ECONNRESET') ? socket.destroy() : this.#fail(asOperatingError(thrown))));
+    this.#receive().catch((thrown: unknown) =>
+      isErrno(thrown, 'ECONNRESET') ? socket.destroy() : this.#fail(asOperatingError(thrown)),
+    );
     socket.on('error', (error) => {
       // The close that follows a reset has the clearer message.
       const failure = asOperatingError(error);
@@ -59,11 +61,12 @@ export class ControlClient implements Client {
   static async connect(path: string): Promise<ControlClient | undefined> {
     const folder = dirname(path);
     const owner = (await lstat(folder).catch(ignoreFailure))?.uid ?? ownUid();
-    if (owner !== ownUid())
+    if (owner !== ownUid()) {
       throw new OperatingError('EACCES', `this directory belongs to user ${owner}`, {
         path: folder,
         hint: "If the pool is that user's, run the command as that user. Otherwise remove the directory, or set OSTRAKA_RUN_DIR to one of your own.",
       });
+    }
     return new Promise((resolve, reject) => {
       const socket = createConnection(path);
       socket.once('connect', () => {
@@ -117,8 +120,9 @@ export class ControlClient implements Client {
   /** Works like `request`, for a request of any operation. */
   forward(request: AnyRequest): Promise<unknown> {
     const caller = this.caller ?? { ...ownCaller(), path: this.path };
-    if (this.#introduced === undefined || this.#introduced.path !== caller.path)
+    if (this.#introduced === undefined || this.#introduced.path !== caller.path) {
       this.#send({ ...caller, verb: 'caller' }).catch(ignoreFailure);
+    }
     this.#introduced = caller;
     return this.#send(request);
   }
@@ -146,8 +150,10 @@ export class ControlClient implements Client {
 }
 
 /**
- * Connects to the daemon of a pool and checks that it responds. Resolves with undefined if none runs. Later requests have no timeout.
- * @throws OperatingError ETIMEDOUT if the daemon does not respond; no request was sent that it could still carry out later
+ * Connects to the daemon of a pool and checks that it responds. Resolves with undefined if none runs. Later requests
+ * have no timeout.
+ * @throws OperatingError ETIMEDOUT if the daemon does not respond; no request was sent that it could still carry out
+ * later
  */
 export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise<ControlClient | undefined> {
   const paths = await daemonPaths(folders, pool);

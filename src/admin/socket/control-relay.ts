@@ -1,4 +1,6 @@
-/** Passes requests on to other control sockets: from a node to the leaders, and from a cluster's console to its node. */
+/**
+ * Passes requests on to other control sockets: from a node to the leaders, and from a cluster's console to its node.
+ */
 import type { Origin } from '../api/host.js';
 import type { ControlClient } from './control-client.js';
 
@@ -8,7 +10,10 @@ export class ControlRelay {
 
   constructor(private readonly connect: (partition: number, connection: AbortSignal) => Promise<ControlClient>) {}
 
-  /** Returns the client that carries the requests of `origin`. It is closed with that connection. @throws as `connect` does */
+  /**
+   * Returns the client that carries the requests of `origin`. It is closed with that connection.
+   * @throws as `connect` does
+   */
   async clientOf(partition: number, { connection, caller }: Origin): Promise<ControlClient> {
     const clients = this.#clients.get(connection) ?? new Map<number, ControlClient>();
     if (!this.#clients.has(connection)) {

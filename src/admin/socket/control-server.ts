@@ -1,7 +1,7 @@
 /**
- * The daemon's end of the control socket. Only the daemon's own user can connect (mode 0600 in a directory of mode 0700). Each request is
- * validated and answered. The socket is opened after the pool's disks are locked, so an existing socket file is a dead process's and may be
- * replaced (I9).
+ * The daemon's end of the control socket. Only the daemon's own user can connect (mode 0600 in a directory of mode
+ * 0700). Each request is validated and answered. The socket is opened after the pool's disks are locked, so an existing
+ * socket file is a dead process's and may be replaced (I9).
  */
 import { once } from 'node:events';
 import { Buffer } from 'node:buffer';
@@ -62,12 +62,21 @@ export class ControlServer {
   }
 
   /** @throws OperatingError ENAMETOOLONG, or the error that kept the socket from being created */
-  static async open<Op extends Listed>(path: string, table: OperationTable<Op>, handler: ControlHandler<Op>): Promise<ControlServer> {
-    if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX)
-      throw new OperatingError('ENAMETOOLONG', `the path of the control socket is longer than ${SOCKET_PATH_BYTES_MAX} bytes`, {
-        path,
-        hint: 'Set OSTRAKA_RUN_DIR to a shorter path.',
-      });
+  static async open<Op extends Listed>(
+    path: string,
+    table: OperationTable<Op>,
+    handler: ControlHandler<Op>,
+  ): Promise<ControlServer> {
+    if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX) {
+      throw new OperatingError(
+        'ENAMETOOLONG',
+        `the path of the control socket is longer than ${SOCKET_PATH_BYTES_MAX} bytes`,
+        {
+          path,
+          hint: 'Set OSTRAKA_RUN_DIR to a shorter path.',
+        },
+      );
+    }
     const control = new ControlServer(path, (message, origin) => handler({ ...understood(table, message), ...origin }));
     await control.#listen();
     return control;
@@ -85,7 +94,8 @@ export class ControlServer {
   }
 
   /**
-   * Listens again if the socket file or its directory was deleted, and returns whether it did. Open connections are kept.
+   * Listens again if the socket file or its directory was deleted, and returns whether it did. Open connections are
+   * kept.
    * @throws OperatingError as `open` does
    */
   async restore(): Promise<boolean> {
@@ -178,9 +188,14 @@ export class ControlServer {
   }
 }
 
-/** Node throws a TypeError for a path with a NUL byte, which the daemon would take for a programmer error. No request needs that byte. */
+/**
+ * Node throws a TypeError for a path with a NUL byte, which the daemon would take for a programmer error. No request
+ * needs that byte.
+ */
 function refuseNul(_key: string, value: unknown): unknown {
-  if (typeof value === 'string' && value.includes('\0')) throw new OperatingError('EINVAL', 'the request contains a NUL byte');
+  if (typeof value === 'string' && value.includes('\0')) {
+    throw new OperatingError('EINVAL', 'the request contains a NUL byte');
+  }
   return value;
 }
 

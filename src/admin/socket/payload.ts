@@ -1,6 +1,6 @@
 /**
- * Sends the bytes of a stream over the control socket without encoding them. If a request or an answer has buffers in its field `data`, its
- * line has their total size in `payload` instead, and the bytes follow the line.
+ * Sends the bytes of a stream over the control socket without encoding them. If a request or an answer has buffers in
+ * its field `data`, its line has their total size in `payload` instead, and the bytes follow the line.
  */
 import type { Buffer } from 'node:buffer';
 import type { MessageStream } from '../../base/async/message-stream.js';
@@ -20,6 +20,8 @@ export function splitPayload(message: unknown): [line: unknown, ...payload: Buff
 export async function joinPayload(line: unknown, messages: MessageStream): Promise<unknown> {
   if (fieldsOf(line).payload === undefined) return line;
   const { payload, ...rest } = fieldsOf(line);
-  if (typeof payload !== 'number' || !Number.isInteger(payload) || payload < 0) refuse('EPROTO', 'the size of a payload is not valid');
+  if (typeof payload !== 'number' || !Number.isInteger(payload) || payload < 0) {
+    refuse('EPROTO', 'the size of a payload is not valid');
+  }
   return { ...rest, data: await messages.readPieces(payload) };
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps a daemon reachable. A user's run directory is removed at logout while the mount stays, so the socket and the pid file are created
- * again.
+ * Keeps a daemon reachable. A user's run directory is removed at logout while the mount stays, so the socket and the
+ * pid file are created again.
  */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';

@@ -9,36 +9,68 @@ import { providerNamed } from '../../engine/objects/accounts/references.js';
 import { alreadyExists, changing, reading } from '../accounts/names.js';
 import type { Host } from '../api/host.js';
 import { operation } from '../api/operation.js';
-import { changedSettings, defaultSettings, providerReport, providerReportSchema, settingFields, testReportSchema } from './settings.js';
+import {
+  changedSettings,
+  defaultSettings,
+  providerReport,
+  providerReportSchema,
+  settingFields,
+  testReportSchema,
+} from './settings.js';
 import type { ProviderReport, SettingsChange } from './settings.js';
 
 const TOKEN_SECRET_BYTES = 32;
 const RECORDED = [
-  ...(['name', 'clientId', 'label', 'audiences', 'scopes', 'nameClaim', 'groupsClaim', 'policyClaim', 'groupMap'] as const),
+  ...([
+    'name',
+    'clientId',
+    'label',
+    'audiences',
+    'scopes',
+    'nameClaim',
+    'groupsClaim',
+    'policyClaim',
+    'groupMap',
+  ] as const),
   ...(['allowHttp', 'console', 'clientAuth', 'uid', 'gid'] as const),
 ];
 
-async function add({ pool, store }: Host, request: SettingsChange & { readonly issuer: string }): Promise<ProviderReport> {
+async function add(
+  { pool, store }: Host,
+  request: SettingsChange & { readonly issuer: string },
+): Promise<ProviderReport> {
   const { name, clientSecret = '' } = request;
   const settings = changedSettings(defaultSettings(name, request.issuer), request);
   const tokenSecret = Buffer.from(systemRandom.bytes(TOKEN_SECRET_BYTES)).toString('hex');
-  const sealed = { clientSecret: await pool.secrets.seal(clientSecret), tokenSecret: await pool.secrets.seal(tokenSecret) };
+  const sealed = {
+    clientSecret: await pool.secrets.seal(clientSecret),
+    tokenSecret: await pool.secrets.seal(tokenSecret),
+  };
   return store.accounts.edit((edit) => {
     if (edit.provider(name) !== undefined) alreadyExists('provider', name, 'Change it with "ostraka sso set".');
     const twin = edit.providers().find((other) => issuerName(other.settings.issuer) === issuerName(settings.issuer));
-    if (twin !== undefined) refuse('EEXIST', `the provider "${twin.name}" has this issuer`, 'Give it further client ids with --audience.');
+    if (twin !== undefined) {
+      refuse('EEXIST', `the provider "${twin.name}" has this issuer`, 'Give it further client ids with --audience.');
+    }
     return providerReport(edit.putProvider({ name, settings, sealed, secrets: { clientSecret, tokenSecret } }));
   });
 }
 
 /** @param mayAffectOperators whether the caller may change a provider through which persons become operators */
-async function change({ pool, store }: Host, request: SettingsChange, mayAffectOperators: boolean): Promise<ProviderReport> {
+async function change(
+  { pool, store }: Host,
+  request: SettingsChange,
+  mayAffectOperators: boolean,
+): Promise<ProviderReport> {
   const { clientSecret } = request;
   const sealedSecret = clientSecret === undefined ? undefined : await pool.secrets.seal(clientSecret);
   return store.accounts.edit((edit) => {
     const { name, settings, sealed, secrets } = providerNamed(edit, request.name);
-    if (!mayAffectOperators && settings.adminGroups.length > 0)
-      throw new OperatingError('EACCES', `the provider "${name}" has administrators`, { hint: 'Change it with "ostraka sso set".' });
+    if (!mayAffectOperators && settings.adminGroups.length > 0) {
+      throw new OperatingError('EACCES', `the provider "${name}" has administrators`, {
+        hint: 'Change it with "ostraka sso set".',
+      });
+    }
     return providerReport(
       edit.putProvider({
         name,

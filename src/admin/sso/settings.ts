@@ -27,7 +27,10 @@ export const settingFields = {
   nameClaim: optionalText,
   groupsClaim: about('An empty name means that no claim gives groups.', optionalText),
   policyClaim: about('An empty name means that no claim gives policies.', optionalText),
-  groupMap: about('Gives a group to all whose groups claim has a value. The value * stands for everyone.', v.optional(groupMap)),
+  groupMap: about(
+    'Gives a group to all whose groups claim has a value. The value * stands for everyone.',
+    v.optional(groupMap),
+  ),
   ca: about("The certificates, in PEM, that replace the system's CAs for this provider.", optionalText),
   allowHttp: v.optional(flag),
   console: about('Whether the console offers the provider.', v.optional(flag)),
@@ -68,7 +71,9 @@ export const testReportSchema = v.object({
   key_count: count,
   warnings: texts,
   /** What the token that was given would get. */
-  person: v.nullable(v.object({ name: text, user: text, groups: texts, policies: texts, administrator: flag, claims: texts })),
+  person: v.nullable(
+    v.object({ name: text, user: text, groups: texts, policies: texts, administrator: flag, claims: texts }),
+  ),
 });
 export type ProviderTestReport = Infer<typeof testReportSchema>;
 
@@ -82,7 +87,9 @@ export function providerReport(provider: Provider): ProviderReport {
     client_id: settings.clientId,
     has_secret: secrets?.clientSecret !== '',
     secrets_readable: secrets !== undefined,
-    label, audiences, scopes,
+    label,
+    audiences,
+    scopes,
     name_claim: settings.nameClaim,
     groups_claim: settings.groupsClaim,
     policy_claim: settings.policyClaim,
@@ -92,15 +99,24 @@ export function providerReport(provider: Provider): ProviderReport {
     allow_http: settings.allowHttp,
     console,
     client_auth: settings.clientAuth,
-    uid, gid,
+    uid,
+    gid,
   };
 }
 
-/** It accepts the address of the discovery document too. The message does not repeat the address, which may hold a password. */
+/**
+ * It accepts the address of the discovery document too. The message does not repeat the address, which may hold a
+ * password.
+ */
 function parseIssuer(address: string): string {
   const issuer = address.trim().replace(DISCOVERY_PATH, '').replace(/\/$/, '');
-  if (!/^https?:\/\/[^/@]+(\/|$)/.test(issuer) || /[^!-~]|[?#\\]/.test(issuer) || !URL.canParse(issuer))
-    refuse('EINVAL', 'the issuer is not a valid address', 'Give one such as https://login.example.com/realms/staff, without a query.');
+  if (!/^https?:\/\/[^/@]+(\/|$)/.test(issuer) || /[^!-~]|[?#\\]/.test(issuer) || !URL.canParse(issuer)) {
+    refuse(
+      'EINVAL',
+      'the issuer is not a valid address',
+      'Give one such as https://login.example.com/realms/staff, without a query.',
+    );
+  }
   return issuer;
 }
 
@@ -108,10 +124,20 @@ export function defaultSettings(name: string, issuer: string): Settings {
   const claims = { nameClaim: 'preferred_username', groupsClaim: 'groups', policyClaim: 'policy' };
   const lists = { audiences: [], scopes: ['openid', 'profile', 'email'], groupMap: [], adminGroups: [] };
   const connection = { ca: '', allowHttp: false, clientAuth: 'basic' } as const;
-  return { issuer: parseIssuer(issuer), clientId: '', label: name, console: true, ...claims, ...lists, ...connection, ...defaultOwner() };
+  return {
+    issuer: parseIssuer(issuer),
+    clientId: '',
+    label: name,
+    console: true,
+    ...claims,
+    ...lists,
+    ...connection,
+    ...defaultOwner(),
+  };
 }
 
-const distinct = (list: readonly string[]): string[] => [...new Set(list.map((each) => each.trim()))].filter((each) => each !== '');
+const distinct = (list: readonly string[]): string[] =>
+  [...new Set(list.map((each) => each.trim()))].filter((each) => each !== '');
 
 /** A field that the change lacks keeps its value. @throws OperatingError EINVAL */
 export function changedSettings(before: Settings, change: SettingsChange): Settings {
@@ -132,11 +158,18 @@ export function changedSettings(before: Settings, change: SettingsChange): Setti
     groupMap: change.groupMap ?? before.groupMap,
     adminGroups: distinct(change.adminGroups ?? before.adminGroups),
     ca: change.ca === undefined ? before.ca : certificatesIn(change.ca),
-    allowHttp, console, clientAuth,
+    allowHttp,
+    console,
+    clientAuth,
     uid: change.uid ?? before.uid,
     gid: change.gid ?? before.gid,
   };
-  if (!isPermitted(new URL(settings.issuer), settings))
-    refuse('EINVAL', 'the issuer does not use https', 'Anyone on the path could then sign in. If that network is safe, add --allow-http.');
+  if (!isPermitted(new URL(settings.issuer), settings)) {
+    refuse(
+      'EINVAL',
+      'the issuer does not use https',
+      'Anyone on the path could then sign in. If that network is safe, add --allow-http.',
+    );
+  }
   return settings;
 }

@@ -1,9 +1,17 @@
-/** The operations on targets, and on the rules that send a bucket's changes to them. Each partition of a cluster has all targets. */
+/**
+ * The operations on targets, and on the rules that send a bucket's changes to them. Each partition of a cluster has all
+ * targets.
+ */
 import * as v from 'valibot';
 import { about, count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { storesOverlap } from '../../data/disk/s3/address.js';
-import { type BucketRules, notificationRuleSchema, replicationRuleSchema, rulesOf } from '../../engine/namespace/api/outbox.js';
+import {
+  type BucketRules,
+  notificationRuleSchema,
+  replicationRuleSchema,
+  rulesOf,
+} from '../../engine/namespace/api/outbox.js';
 import { checkBucketName } from '../../engine/objects/bucket-store.js';
 import { noSuchTarget } from '../../engine/objects/outbox/target-queues.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
@@ -15,7 +23,10 @@ import { always, ofBucket, operation } from '../api/operation.js';
 
 const off = v.optional(flag, false);
 
-/** A partition may lack a target if an earlier request has failed half-way, so only the whole cluster can tell that there is none. */
+/**
+ * A partition may lack a target if an earlier request has failed half-way, so only the whole cluster can tell that
+ * there is none.
+ */
 async function ifPresent(host: Host, name: string, act: () => Promise<unknown>): Promise<Changed> {
   const found = host.targets.has(name);
   if (!found && host.cluster === undefined) noSuchTarget(name);
@@ -23,7 +34,11 @@ async function ifPresent(host: Host, name: string, act: () => Promise<unknown>):
   return { name, found, discarded: typeof result === 'number' ? result : 0 };
 }
 
-const changedSchema = v.object({ name: text, found: flag, discarded: about('The changes that will not be delivered.', count) });
+const changedSchema = v.object({
+  name: text,
+  found: flag,
+  discarded: about('The changes that will not be delivered.', count),
+});
 type Changed = Infer<typeof changedSchema>;
 const changed = {
   access: 'console',
@@ -56,21 +71,46 @@ const targets = [
     request: {
       name: text,
       ...accessFields,
-      buckets: about('Only these buckets may use the target. By default all may.', v.optional(v.pipe(texts, v.maxLength(1000)), [])),
-      backlog: about(`The most changes that wait for the target. The default is ${BACKLOG_DEFAULT}.`, v.optional(integer(1, BACKLOG_MAX))),
+      buckets: about(
+        'Only these buckets may use the target. By default all may.',
+        v.optional(v.pipe(texts, v.maxLength(1000)), []),
+      ),
+      backlog: about(
+        `The most changes that wait for the target. The default is ${BACKLOG_DEFAULT}.`,
+        v.optional(integer(1, BACKLOG_MAX)),
+      ),
       replace: off,
     },
     answer: targetReportSchema,
     route: { merge: (answers) => mergeTargetReports(answers)[0] ?? refuse('EIO', 'no partition has answered') },
     audit: { fields: ['name', 'kind', 'buckets', 'backlog', 'replace'], answer: ['address'] },
     async run({ targets: service, pool }, request) {
-      const { name, kind, url, token, ca, batch, subject, jetstream, credentials, buckets, backlog = BACKLOG_DEFAULT, replace } = request;
+      const {
+        name,
+        kind,
+        url,
+        token,
+        ca,
+        batch,
+        subject,
+        jetstream,
+        credentials,
+        buckets,
+        backlog = BACKLOG_DEFAULT,
+        replace,
+      } = request;
       for (const bucket of buckets) checkBucketName(bucket);
       const disks = kind === 's3' ? pool.diskSet.membership.members.map(({ directory }) => directory) : [];
       // A cluster also has a member in etcd.
-      if (disks.some((disk) => disk.startsWith('s3://') && storesOverlap(disk, url)))
+      if (disks.some((disk) => disk.startsWith('s3://') && storesOverlap(disk, url))) {
         refuse('EINVAL', 'a disk of the pool lies at this address');
-      await service.add(name, { kind, url, token, ca, batch, subject, jetstream, credentials }, { buckets, backlogMax: backlog }, replace);
+      }
+      await service.add(
+        name,
+        { kind, url, token, ca, batch, subject, jetstream, credentials },
+        { buckets, backlogMax: backlog },
+        replace,
+      );
       return (await service.reports()).find((each) => each.name === name) ?? noSuchTarget(name);
     },
   }),
@@ -119,8 +159,14 @@ const rulesFields = { notification: v.array(notificationRuleSchema), replication
 const rulesReport = v.object({ bucket: text, ...rulesFields });
 
 /** A rule with the id of a present one replaces that. */
-function edited<Rule extends { readonly id: string }>(rules: readonly Rule[], put: Rule | undefined, remove: string | undefined): Rule[] {
-  if (remove !== undefined && !rules.some(({ id }) => id === remove)) refuse('ENOENT', `the bucket has no rule "${remove}"`);
+function edited<Rule extends { readonly id: string }>(
+  rules: readonly Rule[],
+  put: Rule | undefined,
+  remove: string | undefined,
+): Rule[] {
+  if (remove !== undefined && !rules.some(({ id }) => id === remove)) {
+    refuse('ENOENT', `the bucket has no rule "${remove}"`);
+  }
   if (put === undefined) return remove === undefined ? [] : rules.filter(({ id }) => id !== remove);
   const kept = rules.filter(({ id }) => id !== remove);
   return kept.some(({ id }) => id === put.id) ? kept.map((each) => (each.id === put.id ? put : each)) : [...kept, put];
@@ -145,7 +191,9 @@ export const targetOperations = [
       merge: (answers, { bucket }) => {
         const byBucket = new Map(answers.flatMap((each) => each.items).map((item) => [item.bucket, item]));
         const items = [...byBucket.values()].sort((a, b) => (a.bucket < b.bucket ? -1 : 1));
-        return bucket !== undefined && items.length === 0 ? refuse('ENOENT', `there is no bucket "${bucket}"`) : { items };
+        return bucket !== undefined && items.length === 0
+          ? refuse('ENOENT', `there is no bucket "${bucket}"`)
+          : { items };
       },
     },
     run({ store, cluster }, { bucket }) {
@@ -162,16 +210,26 @@ export const targetOperations = [
     name: 'notification-set',
     summary: 'Add or replace the notification rule `rule`, or remove the rule `remove`; with neither, remove all',
     ...ruleChange,
-    request: { bucket: text, rule: v.optional(v.strictObject(notificationRuleSchema.entries)), remove: v.optional(text) },
+    request: {
+      bucket: text,
+      rule: v.optional(v.strictObject(notificationRuleSchema.entries)),
+      remove: v.optional(text),
+    },
     audit: { fields: ['bucket', 'rule', 'remove'] },
-    run: (host, { bucket, rule, remove }) => edit(host, bucket, (old) => ({ notification: edited(old.notification, rule, remove) })),
+    run: (host, { bucket, rule, remove }) =>
+      edit(host, bucket, (old) => ({ notification: edited(old.notification, rule, remove) })),
   }),
   operation({
     name: 'replication-set',
     summary: 'Add or replace the replication rule `rule`, or remove the rule `remove`; with neither, remove all',
     ...ruleChange,
-    request: { bucket: text, rule: v.optional(v.strictObject(replicationRuleSchema.entries)), remove: v.optional(text) },
+    request: {
+      bucket: text,
+      rule: v.optional(v.strictObject(replicationRuleSchema.entries)),
+      remove: v.optional(text),
+    },
     audit: { fields: ['bucket', 'rule', 'remove'] },
-    run: (host, { bucket, rule, remove }) => edit(host, bucket, (old) => ({ replication: edited(old.replication, rule, remove) })),
+    run: (host, { bucket, rule, remove }) =>
+      edit(host, bucket, (old) => ({ replication: edited(old.replication, rule, remove) })),
   }),
 ];

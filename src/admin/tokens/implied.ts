@@ -1,4 +1,7 @@
-/** Lists the requests that also do the work of other operations. A token's scope must cover those too, or it would lead beyond itself. */
+/**
+ * Lists the requests that also do the work of other operations. A token's scope must cover those too, or it would lead
+ * beyond itself.
+ */
 import type { Asked } from '../api/operation.js';
 
 /** The fields of a request with which it needs an operation. With none listed, it always does. */
@@ -10,7 +13,13 @@ const OF_POLICIES: Implied = { 'policy-attach': ['policies'] };
 const OF_PROVIDER: Implied = { 'key-create': [], 'policy-attach': [] };
 
 export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
-  'user-import': { 'key-create': [], 'policy-create': [], 'policy-attach': [], 'group-add': [], 'key-set': ['replace', 'disableMissing'] },
+  'user-import': {
+    'key-create': [],
+    'policy-create': [],
+    'policy-attach': [],
+    'group-add': [],
+    'key-set': ['replace', 'disableMissing'],
+  },
   // `user-create` needs nothing more, because nobody has a key of the new user.
   'user-set': OF_USER,
   'key-create': OF_USER,

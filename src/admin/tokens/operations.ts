@@ -32,10 +32,11 @@ export const tokenOperations = [
     route: 'accounts',
     audit: { fields: ['name', 'scope', 'readOnly', 'expires'] },
     async run({ pool, clock, scopes }, { name, scope, readOnly, expires = null }) {
-      if (!NAME.test(name))
+      if (!NAME.test(name)) {
         throw new OperatingError('EINVAL', `"${name}" is not a valid name for a token`, {
           hint: 'Begin with a letter or a digit, and use at most 64 of those, dots, dashes, underscores and @.',
         });
+      }
       checkScope(scope, scopes);
       const now = clock.now().seconds;
       if (expires !== null && expires <= now) refuse('EINVAL', 'the token would have expired already');
@@ -43,7 +44,9 @@ export const tokenOperations = [
       const token = `ostraka_${newSecret(systemRandom)}`;
       const made = { name, scope: [...new Set(scope)], read_only: readOnly, created_at: now, expires_at: expires };
       await changeTokens(pool.index, (tokens) => {
-        if (tokens.some((each) => each.name === name)) alreadyExists('token', name, 'Delete it first, or choose another name.');
+        if (tokens.some((each) => each.name === name)) {
+          alreadyExists('token', name, 'Delete it first, or choose another name.');
+        }
         return [...tokens, { ...made, sha256: digestOf(token) }];
       });
       return { ...made, token };
@@ -71,7 +74,9 @@ export const tokenOperations = [
     async run({ pool }, { name }) {
       const found = (await readTokens(pool.index)).find((each) => each.name === name);
       // The message does not repeat the name, which may be a token that was pasted by mistake.
-      if (found === undefined) throw new OperatingError('ENOENT', 'no token has this name', { hint: '"ostraka token list" shows them.' });
+      if (found === undefined) {
+        throw new OperatingError('ENOENT', 'no token has this name', { hint: '"ostraka token list" shows them.' });
+      }
       await changeTokens(pool.index, (tokens) => tokens.filter(({ sha256 }) => sha256 !== found.sha256));
       return reportOf(found);
     },

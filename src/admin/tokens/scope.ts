@@ -14,42 +14,61 @@ const matches = (pattern: string, name: string): boolean =>
 /** Returns the names that a scope may have, each with whether a pattern can stand for it. */
 export function scopeNames({ all }: OperationTable): ReadonlyMap<string, boolean> {
   const extra = all.flatMap(({ extraScope }) => (extraScope === undefined ? [] : [[extraScope.name, false] as const]));
-  return new Map([...all.filter(isOverHttp).map(({ name, access }) => [name, !ACCESS[access].named] as const), ...extra]);
+  return new Map([
+    ...all.filter(isOverHttp).map(({ name, access }) => [name, !ACCESS[access].named] as const),
+    ...extra,
+  ]);
 }
 
 /** A typing error would otherwise show only when the token is refused. @throws OperatingError EINVAL */
 export function checkScope(scope: readonly string[], names: ReturnType<typeof scopeNames>): void {
-  for (const pattern of scope)
-    if (!names.has(pattern) && ![...names].some(([name, byPattern]) => byPattern && matches(pattern, name)))
+  for (const pattern of scope) {
+    if (!names.has(pattern) && ![...names].some(([name, byPattern]) => byPattern && matches(pattern, name))) {
       throw new OperatingError('EINVAL', `"${pattern}" matches no operation that a scope can have`, {
         hint: 'Give names such as status, user-create or bucket-*. /api/v1/openapi.json lists them.',
       });
+    }
+  }
 }
 
 /** Returns why the token may not call the operation at all, or undefined if it may. */
-export function scopeRefusal({ scope, read_only }: Token, operation: Operation, { all }: OperationTable): string | undefined {
+export function scopeRefusal(
+  { scope, read_only }: Token,
+  operation: Operation,
+  { all }: OperationTable,
+): string | undefined {
   const { name, access, changes, discloses } = operation;
   if (!isOverHttp(operation)) return `the operation "${name}" works only on the pool's own machine`;
   if (operation.anyToken === true) return undefined;
   if (read_only && (changes === true || discloses === true)) return READ_ONLY;
-  if (ACCESS[access].named) return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
+  if (ACCESS[access].named) {
+    return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
+  }
   // A token that may begin long work may take its later steps.
   const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(nameOf)];
-  return scope.some((pattern) => names.some((each) => matches(pattern, each))) ? undefined : `the token's scope lacks "${name}"`;
+  return scope.some((pattern) => names.some((each) => matches(pattern, each)))
+    ? undefined
+    : `the token's scope lacks "${name}"`;
 }
 
 /** Returns why a token that may call the operation may not send this request, or undefined if it may. */
 export function requestRefusal(token: Token, call: Asked, table: OperationTable): string | undefined {
   const { extraScope } = call.operation;
-  if (extraScope?.when(call.request) === true && !token.scope.includes(extraScope.name))
+  if (extraScope?.when(call.request) === true && !token.scope.includes(extraScope.name)) {
     return `this request needs a token whose scope names "${extraScope.name}"`;
+  }
   if (!isChange(call)) return undefined;
   if (token.read_only) return READ_ONLY;
   const names = scopeNames(table);
   const covers = (name: string): boolean =>
     token.scope.some((pattern) => (names.get(name) === false ? pattern === name : matches(pattern, name)));
-  const made = call.operation.name === 'token-create' ? (call.request as { verb: string; scope?: string[]; expires?: number }) : undefined;
+  const made =
+    call.operation.name === 'token-create'
+      ? (call.request as { verb: string; scope?: string[]; expires?: number })
+      : undefined;
   const lacking = (made?.scope ?? impliedBy(call, covers)).find((name) => !covers(name));
   if (lacking !== undefined) return `this request also needs "${lacking}" in the token's scope`;
-  return made && (made.expires ?? Infinity) > (token.expires_at ?? Infinity) ? 'the new token would outlast this one' : undefined;
+  return made && (made.expires ?? Infinity) > (token.expires_at ?? Infinity)
+    ? 'the new token would outlast this one'
+    : undefined;
 }

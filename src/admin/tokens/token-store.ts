@@ -1,4 +1,6 @@
-/** Stores the tokens of the HTTP API, as a JSON array in one row of the index. Only the SHA-256 of a token is stored. */
+/**
+ * Stores the tokens of the HTTP API, as a JSON array in one row of the index. Only the SHA-256 of a token is stored.
+ */
 import * as v from 'valibot';
 import { DecodeError } from '../../base/data/bytes.js';
 import { text, about, texts, flag, count, type Infer } from '../../base/data/schemas.js';
@@ -29,15 +31,21 @@ export async function readTokens(view: Pick<IndexStore, 'get'>): Promise<readonl
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), storedSchema), json);
   if (!parsed.success) throw new DecodeError('the tokens in the index cannot be read');
   last = { json, tokens: parsed.output };
-return last.tokens;
+  return last.tokens;
 }
 
 /** Resolves when the change is durable. */
-export async function changeTokens(index: IndexStore, change: (tokens: readonly Token[]) => readonly Token[]): Promise<void> {
+export async function changeTokens(
+  index: IndexStore,
+  change: (tokens: readonly Token[]) => readonly Token[],
+): Promise<void> {
   await index.transact(async (tx) => {
     const value = encodeSetting(JSON.stringify(change(await readTokens(tx))));
-    if (value.length > TOKENS_BYTES_MAX)
-      throw new OperatingError('E2BIG', 'the pool has too many tokens', { hint: 'Delete those that have expired or are not in use.' });
+    if (value.length > TOKENS_BYTES_MAX) {
+      throw new OperatingError('E2BIG', 'the pool has too many tokens', {
+        hint: 'Delete those that have expired or are not in use.',
+      });
+    }
     tx.put(tokensKey(), value);
   });
   await index.durable();

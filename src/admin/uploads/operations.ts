@@ -29,7 +29,10 @@ const cursor = v.strictObject({ key: text, id: v.optional(integer(0)) });
 async function reportOf({ store, clock }: Host, bucket: Bucket, upload: Upload): Promise<UploadReport> {
   const { key, id, initiator, created } = upload;
   const { parts, bytes, activeMs } = await store.uploads.usage(upload);
-  const times = { started_at: created.seconds, active_at: activeMs === Infinity ? clock.now().seconds : Math.floor(activeMs / 1000) };
+  const times = {
+    started_at: created.seconds,
+    active_at: activeMs === Infinity ? clock.now().seconds : Math.floor(activeMs / 1000),
+  };
   return { bucket: bucket.name, key, id: uploadIdText(id), initiator: initiator || null, ...times, parts, bytes };
 }
 
@@ -39,7 +42,11 @@ export const uploadOperations = [
     summary: 'List the unfinished multipart uploads of a bucket',
     access: 'token',
     changes: false,
-    request: { bucket: text, prefix: v.optional(text, ''), from: about('The `next` of the previous page.', v.optional(cursor)) },
+    request: {
+      bucket: text,
+      prefix: v.optional(text, ''),
+      from: about('The `next` of the previous page.', v.optional(cursor)),
+    },
     answer: v.object({ items: v.array(uploadReportSchema), next: v.nullable(cursor) }),
     route: ofBucket,
     async run(host, { bucket: name, prefix, from }) {
@@ -70,7 +77,9 @@ export const uploadOperations = [
       const upload = await host.store.uploads.get(bucket, { key, id: parseUploadId(id) ?? 0 });
       const report = await reportOf(host, bucket, upload);
       await host.store.uploads.abort(bucket, upload, ({ activeMs }) => {
-        if (idleMs !== undefined && activeMs > toMs(host.clock.now()) - idleMs) refuse('EBUSY', 'the upload is still receiving parts');
+        if (idleMs !== undefined && activeMs > toMs(host.clock.now()) - idleMs) {
+          refuse('EBUSY', 'the upload is still receiving parts');
+        }
       });
       return report;
     },

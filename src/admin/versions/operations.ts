@@ -6,7 +6,13 @@ import { text, flag, count, about, decimal, type Infer, integer } from '../../ba
 import { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
-import { needsCustomerKey, type Bucket, type ListedVersion, type ObjectStore, type VersionId } from '../../engine/namespace/api/object-store.js';
+import {
+  needsCustomerKey,
+  type Bucket,
+  type ListedVersion,
+  type ObjectStore,
+  type VersionId,
+} from '../../engine/namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../engine/namespace/api/version-ids.js';
 import { toText } from '../../engine/objects/keys.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
@@ -57,15 +63,17 @@ const PIECE_BYTES = 512 * KiB;
 
 async function locate(pool: Pool, ino: number, rest: string): Promise<ObjectPlace> {
   const place = await placeInBucket(pool, ino, rest);
-  if (place === undefined)
+  if (place === undefined) {
     throw new OperatingError('EINVAL', 'the path is not in a bucket, so it has no versions', {
       hint: `"ostraka bucket create POOL BUCKET --path DIR --versioning" makes a directory keep versions.`,
     });
+  }
   const { name, versioning } = place.bucket;
-  if (versioning === undefined)
+  if (versioning === undefined) {
     throw new OperatingError('EINVAL', `the bucket "${name}" keeps no versions`, {
       hint: `To keep them from now on, run "ostraka bucket set POOL ${name} --versioning".`,
     });
+  }
   if (place.key === undefined) throw new OperatingError('EINVAL', 'no S3 key maps to this path, so it has no versions');
   return { bucket: name, key: toText(place.key) };
 }
@@ -81,12 +89,17 @@ async function reportOf(store: ObjectStore, bucket: Bucket, item: ListedVersion)
     modified_at: item.modified.seconds,
     size: isMarker ? null : item.size,
     etag: isMarker ? null : item.etag,
-    retention: lock?.retention === undefined ? null : { mode: lock.retention.mode, until: lock.retention.untilMs / 1000 },
+    retention:
+      lock?.retention === undefined ? null : { mode: lock.retention.mode, until: lock.retention.untilMs / 1000 },
     legal_hold: lock?.legalHold ?? false,
   };
 }
 
-async function list(store: ObjectStore, bucket: Bucket, { key, below, after }: Parsed<typeof listFields>): Promise<VersionPage> {
+async function list(
+  store: ObjectStore,
+  bucket: Bucket,
+  { key, below, after }: Parsed<typeof listFields>,
+): Promise<VersionPage> {
   const afterVersion = after && parseVersionId(after.id);
   const afterKey = Buffer.from(after?.key ?? '', 'base64').toString();
   const options = { prefix: key, delimiter: '', after: afterKey, afterVersion, limit: PAGE_VERSIONS };
@@ -99,17 +112,30 @@ async function list(store: ObjectStore, bucket: Bucket, { key, below, after }: P
   return { items };
 }
 
-async function existingVersion(store: ObjectStore, bucket: Bucket, { key, id }: { key: string; id: string }): Promise<VersionId> {
+async function existingVersion(
+  store: ObjectStore,
+  bucket: Bucket,
+  { key, id }: { key: string; id: string },
+): Promise<VersionId> {
   // People leave out the leading zeros.
   const version =
-    parseVersionId(id === 'null' ? id : id.toLowerCase().padStart(16, '0')) ?? (await store.versions.bySourceId(bucket, key, id));
-  if (version !== undefined && ((await store.head(bucket, key, version)) ?? (await store.versions.marker(bucket, key, version))))
+    parseVersionId(id === 'null' ? id : id.toLowerCase().padStart(16, '0')) ??
+    (await store.versions.bySourceId(bucket, key, id));
+  if (
+    version !== undefined &&
+    ((await store.head(bucket, key, version)) ?? (await store.versions.marker(bucket, key, version)))
+  ) {
     return version;
-  throw new OperatingError('ENOENT', `"${key}" has no version "${id}"`, { hint: '"ostraka versions FILE" lists the versions.' });
+  }
+  throw new OperatingError('ENOENT', `"${key}" has no version "${id}"`, {
+    hint: '"ostraka versions FILE" lists the versions.',
+  });
 }
 
 function noContent(id: string): OperatingError {
-  return new OperatingError('EINVAL', `"${id}" is a delete marker, and has no content`, { hint: 'Choose a version that is older.' });
+  return new OperatingError('EINVAL', `"${id}" is a delete marker, and has no content`, {
+    hint: 'Choose a version that is older.',
+  });
 }
 
 async function read(

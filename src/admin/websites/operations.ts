@@ -13,22 +13,33 @@ import { ofBucket, operation } from '../api/operation.js';
 const EXAMINED_KEYS_MAX = 10_000;
 const NAMED_KEYS_MAX = 10;
 
-const privateFilesSchema = v.object({ served: flag, keys: about('The first few.', texts), complete: about('There are no others.', flag) });
+const privateFilesSchema = v.object({
+  served: flag,
+  keys: about('The first few.', texts),
+  complete: about('There are no others.', flag),
+});
 const reportSchema = v.object({
   bucket: text,
-  website: about('The configuration in the JSON of the AWS CLI, or null if the bucket has none.', v.nullable(websiteSchema)),
+  website: about(
+    'The configuration in the JSON of the AWS CLI, or null if the bucket has none.',
+    v.nullable(websiteSchema),
+  ),
   private: about('Neither a policy nor an ACL lets a visitor read objects.', flag),
   private_files: about('The files that other users may not read in the mount.', v.optional(privateFilesSchema)),
 });
 export type WebsiteReport = Infer<typeof reportSchema>;
 
 async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<Infer<typeof privateFilesSchema>> {
-  const found = { served: bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse', keys: [] as string[], complete: true };
+  const found = {
+    served: bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse',
+    keys: [] as string[],
+    complete: true,
+  };
   for (let after: string | undefined = '', examined = 0; after !== undefined; await clock.yield()) {
     const page = await store.list(bucket, { prefix: '', delimiter: '', after, limit: 100 });
     for (const { key } of page.objects) {
       examined++;
-if (examined > EXAMINED_KEYS_MAX || found.keys.length === NAMED_KEYS_MAX) return { ...found, complete: false };
+      if (examined > EXAMINED_KEYS_MAX || found.keys.length === NAMED_KEYS_MAX) return { ...found, complete: false };
       const info = await store.head(bucket, key).catch(ignoreFailure);
       if (info?.isPrivate === true) found.keys.push(key);
       found.complete &&= info !== undefined;
@@ -62,7 +73,8 @@ export const websiteOperations = [
     request: {},
     answer: texts,
     route: { merge: (lists) => [...new Set(lists.flat())].sort() },
-    run: ({ store }) => store.buckets.all().flatMap(({ name, settings }) => (settings.has(WEBSITE_SETTING) ? name : [])),
+    run: ({ store }) =>
+      store.buckets.all().flatMap(({ name, settings }) => (settings.has(WEBSITE_SETTING) ? name : [])),
   }),
   operation({
     name: 'website-show',
@@ -93,9 +105,12 @@ export const websiteOperations = [
     run: async (host, { bucket, document, servePrivateFiles: serves }) => {
       const { store } = host;
       const stored = document === undefined ? undefined : JSON.stringify(validWebsite(parseJson(document)));
-      if (serves !== undefined)
+      if (serves !== undefined) {
         await store.buckets.configure(bucketNamed(store, bucket), PRIVATE_FILES_SETTING, serves ? 'serve' : 'refuse');
-      if (stored !== undefined || serves === undefined) await store.buckets.configure(bucketNamed(store, bucket), WEBSITE_SETTING, stored);
+      }
+      if (stored !== undefined || serves === undefined) {
+        await store.buckets.configure(bucketNamed(store, bucket), WEBSITE_SETTING, stored);
+      }
       return reportOf(host, bucketNamed(store, bucket));
     },
   }),

@@ -1,6 +1,7 @@
 /**
- * A value or a promise of one. A promise costs about as much as most of our operations, and as much again to collect, so hot paths return a
- * value directly when they need not wait. `await` accepts both. A function that returns an `Awaitable` may throw instead of rejecting.
+ * A value or a promise of one. A promise costs about as much as most of our operations, and as much again to collect,
+ * so hot paths return a value directly when they need not wait. `await` accepts both. A function that returns an
+ * `Awaitable` may throw instead of rejecting.
  */
 export type Awaitable<T> = T | Promise<T>;
 
@@ -38,7 +39,7 @@ export function withFinally<T>(action: () => Awaitable<T>, end: () => void): Awa
     end();
     throw error;
   }
-  if (result instanceof Promise)
+  if (result instanceof Promise) {
     return result.then(
       (value) => {
         end();
@@ -49,6 +50,7 @@ export function withFinally<T>(action: () => Awaitable<T>, end: () => void): Awa
         throw error;
       },
     );
+  }
   end();
   return result;
 }

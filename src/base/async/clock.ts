@@ -1,4 +1,7 @@
-/** The clock, timers and randomness. All higher layers get them from here, so that a pool can run in simulation from one seed. */
+/**
+ * The clock, timers and randomness. All higher layers get them from here, so that a pool can run in simulation from one
+ * seed.
+ */
 import { performance } from 'node:perf_hooks';
 import { randomBytes, randomInt } from 'node:crypto';
 import { nativeIo } from '../native/native-io.js';
@@ -11,7 +14,10 @@ export type Cancel = () => void;
 export interface Clock {
   /** Returns a monotonic time for measuring intervals. */
   monotonicMs(): number;
-  /** Returns the time for file timestamps. It has the kernel's coarse tick (1–10 ms), so that our timestamps and its own stay in order. */
+  /**
+   * Returns the time for file timestamps. It has the kernel's coarse tick (1–10 ms), so that our timestamps and its own
+   * stay in order.
+   */
   now(): Time;
   /** Runs `action` once after `delayMs`. The timer alone does not keep the process alive. */
   after(delayMs: number, action: () => void): Cancel;
@@ -62,8 +68,8 @@ export function commonClock(): Clock {
 const STOPPED_MS = 1000;
 
 /**
- * Runs `action` after a timeout of `limitMs`. If the process was stopped meanwhile (SIGSTOP, a paused container), the timeout starts again,
- * because the awaited work may have been stopped too, or may have finished unnoticed.
+ * Runs `action` after a timeout of `limitMs`. If the process was stopped meanwhile (SIGSTOP, a paused container), the
+ * timeout starts again, because the awaited work may have been stopped too, or may have finished unnoticed.
  */
 export function limitWait(clock: Clock, limitMs: number, action: () => void): Cancel {
   const dueMs = clock.monotonicMs() + limitMs;
@@ -76,7 +82,10 @@ export function limitWait(clock: Clock, limitMs: number, action: () => void): Ca
   };
 }
 
-/** Resolves with the result of `work`, or with undefined after `limitMs`. It keeps the process alive, also if the work does not. */
+/**
+ * Resolves with the result of `work`, or with undefined after `limitMs`. It keeps the process alive, also if the work
+ * does not.
+ */
 export function resultWithin<T>(limitMs: number, work: Promise<T>): Promise<T | undefined> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<undefined>((resolve) => (timer = setTimeout(resolve, limitMs, undefined)));

@@ -1,6 +1,6 @@
 /**
- * The file descriptors of this process. Caches size themselves from its limit. If descriptors run out all the same (EMFILE, or ENFILE
- * for the whole system), the caches are emptied and the call is tried again.
+ * The file descriptors of this process. Caches size themselves from its limit. If descriptors run out all the same
+ * (EMFILE, or ENFILE for the whole system), the caches are emptied and the call is tried again.
  */
 import { closeSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -14,7 +14,9 @@ const PAUSE_MS_MAX = 250;
 let limit = Infinity;
 const caches = new Set<() => void>();
 
-/** Reads the soft RLIMIT_NOFILE, which Node has raised to the hard limit. A process that opens a pool calls this first. */
+/**
+ * Reads the soft RLIMIT_NOFILE, which Node has raised to the hard limit. A process that opens a pool calls this first.
+ */
 export async function learnDescriptorLimit(): Promise<void> {
   const limits = await readFile('/proc/self/limits', 'latin1').catch(orElse(''));
   limit = Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Infinity);
@@ -43,7 +45,10 @@ export function isDescriptorShortage(thrown: unknown): boolean {
   return code === 'EMFILE' || code === 'ENFILE';
 }
 
-/** Runs `attempt` until it no longer fails for lack of descriptors. A failed attempt must leave nothing that harms the next one. */
+/**
+ * Runs `attempt` until it no longer fails for lack of descriptors. A failed attempt must leave nothing that harms the
+ * next one.
+ */
 export async function retryOnShortage<T>(clock: Pick<Clock, 'sleep'>, attempt: () => Promise<T>): Promise<T> {
   for (let pauseMs = 1, waitedMs = 0; ; waitedMs += pauseMs, pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
     try {

@@ -1,5 +1,6 @@
 /**
- * A histogram of durations in buckets of powers of two microseconds. It has a fixed size, and its quantiles are right to a factor of two.
+ * A histogram of durations in buckets of powers of two microseconds. It has a fixed size, and its quantiles are right
+ * to a factor of two.
  */
 
 /** The last bucket also takes everything above 2^35 µs (nine hours). */

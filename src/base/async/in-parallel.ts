@@ -1,7 +1,10 @@
 /** Runs asynchronous work for each item of a list, a bounded number at a time. */
 import { allSettled } from '../errors.js';
 
-/** Returns the results in the order of the items. After a failure it starts no more work, and rejects once the running work has ended. */
+/**
+ * Returns the results in the order of the items. After a failure it starts no more work, and rejects once the running
+ * work has ended.
+ */
 export async function inParallel<Item, Result>(
   items: readonly Item[],
   width: number,
@@ -28,5 +31,7 @@ export async function inParallel<Item, Result>(
 
 /** @throws the first failure in the list, once all have ended */
 export async function allEnded(work: readonly Promise<unknown>[]): Promise<void> {
-  for (const result of await allSettled(work)) if (result.status === 'rejected') throw result.reason;
+  for (const result of await allSettled(work)) {
+    if (result.status === 'rejected') throw result.reason;
+  }
 }

@@ -1,6 +1,7 @@
 /**
- * Importing this module bounds the source files that Node's module loader has open at one time. Node 20 opens all the imports that it
- * has found at once (`getSource` in lib/internal/modules/esm/load.js), so loading the daemon would need more descriptors than running it.
+ * Importing this module bounds the source files that Node's module loader has open at one time. Node 20 opens all the
+ * imports that it has found at once (`getSource` in lib/internal/modules/esm/load.js), so loading the daemon would need
+ * more descriptors than running it.
  */
 import promises from 'node:fs/promises';
 import { Semaphore } from './semaphore.js';

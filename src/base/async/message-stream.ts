@@ -1,6 +1,6 @@
 /**
- * The framing of the messages between Ostraka's processes; README.md specifies it. A stream is read only while a caller waits for a message,
- * so a slow receiver slows the sender. One caller may read at a time, and none after a failure.
+ * The framing of the messages between Ostraka's processes; README.md specifies it. A stream is read only while a caller
+ * waits for a message, so a slow receiver slows the sender. One caller may read at a time, and none after a failure.
  */
 import { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
@@ -83,7 +83,9 @@ export class MessageStream {
   async readPieces(bytes: number): Promise<Buffer[]> {
     this.#checkLength(bytes);
     const pieces: Buffer[] = [];
-    for (let left = bytes; left > 0; left -= pieces.at(-1)?.length ?? 0) pieces.push(await this.peek().then(() => this.#take(left)));
+    for (let left = bytes; left > 0; left -= pieces.at(-1)?.length ?? 0) {
+      pieces.push(await this.peek().then(() => this.#take(left)));
+    }
     return pieces;
   }
 
@@ -92,14 +94,18 @@ export class MessageStream {
     const { stream } = this;
     while (this.#unread.length === 0) {
       const data = stream.read() as Buffer | null;
-      if (data !== null) this.#unread = data;
-      else if (stream.destroyed || stream.readableEnded)
-        throw new OperatingError('ECONNRESET', stream.errored?.message ?? 'the connection was closed', { cause: stream.errored });
-      else
+      if (data !== null) {
+        this.#unread = data;
+      } else if (stream.destroyed || stream.readableEnded) {
+        throw new OperatingError('ECONNRESET', stream.errored?.message ?? 'the connection was closed', {
+          cause: stream.errored,
+        });
+      } else {
         await new Promise((resolve) => {
           const wake = (): void => resolve(stream.off('readable', wake).off('end', wake).off('close', wake));
           stream.on('readable', wake).on('end', wake).on('close', wake);
         });
+      }
     }
     return this.#unread;
   }

@@ -1,4 +1,7 @@
-/** A lock for asynchronous code. Callers get it in the order in which they asked. Taking a free lock allocates no promise. */
+/**
+ * A lock for asynchronous code. Callers get it in the order in which they asked. Taking a free lock allocates no
+ * promise.
+ */
 import { assert } from '../assert.js';
 import { reportIfBug } from '../bugs.js';
 import { OperatingError } from '../errors.js';
@@ -32,8 +35,9 @@ export class Mutex {
       this.#locked = true;
       return undefined;
     }
-    if (!first && this.#waiting.length - this.#next >= this.#waitersMax)
+    if (!first && this.#waiting.length - this.#next >= this.#waitersMax) {
       throw new OperatingError('EAGAIN', `${this.#waitersMax} transactions are waiting already`);
+    }
     return new Promise((resolve) => {
       if (!first) this.#waiting.push(resolve);
       else if (this.#next > 0) this.#waiting[--this.#next] = resolve;

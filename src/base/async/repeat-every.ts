@@ -3,11 +3,15 @@ import { when, type Awaitable } from './awaitable.js';
 import type { Cancel, Clock } from './clock.js';
 
 /**
- * Runs `round` repeatedly until the returned function is called, which `round` itself may do. Each pause begins when the previous round
- * has ended, so rounds never overlap. `round` must handle its own failures.
+ * Runs `round` repeatedly until the returned function is called, which `round` itself may do. Each pause begins when
+ * the previous round has ended, so rounds never overlap. `round` must handle its own failures.
  * @param pauseMs a function is asked before each pause
  */
-export function repeatEvery(clock: Pick<Clock, 'after'>, pauseMs: number | (() => number), round: () => Awaitable<void>): Cancel {
+export function repeatEvery(
+  clock: Pick<Clock, 'after'>,
+  pauseMs: number | (() => number),
+  round: () => Awaitable<void>,
+): Cancel {
   let cancelled = false;
   let cancelPause: Cancel | undefined;
   const pause = (): void => {

@@ -1,6 +1,6 @@
 /**
- * A weighted semaphore that serves callers in order of arrival. Each caller takes one unit or a given weight, such as a number of bytes.
- * The callers themselves must bound how many of them wait.
+ * A weighted semaphore that serves callers in order of arrival. Each caller takes one unit or a given weight, such as a
+ * number of bytes. The callers themselves must bound how many of them wait.
  */
 export class Semaphore {
   readonly #waiting: { readonly weight: number; readonly go: () => void }[] = [];

@@ -1,6 +1,6 @@
 /**
- * Records that a library may hold sockets which nobody can close. gRPC cannot cancel a connection that is being opened, so a silent server
- * would keep a finished command alive for minutes.
+ * Records that a library may hold sockets which nobody can close. gRPC cannot cancel a connection that is being opened,
+ * so a silent server would keep a finished command alive for minutes.
  */
 
 let possible = false;

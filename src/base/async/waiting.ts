@@ -12,7 +12,10 @@ export class Deferred<T = void> {
   });
 }
 
-/** A condition variable. It does not remember a notification, so a caller checks its state before it waits. The callers bound the waiters. */
+/**
+ * A condition variable. It does not remember a notification, so a caller checks its state before it waits. The callers
+ * bound the waiters.
+ */
 export class Condition {
   readonly #waiting: (() => void)[] = [];
 
@@ -22,7 +25,9 @@ export class Condition {
   }
 
   notify(): void {
-    if (this.#waiting.length > 0) for (const wake of this.#waiting.splice(0)) wake();
+    if (this.#waiting.length > 0) {
+      for (const wake of this.#waiting.splice(0)) wake();
+    }
   }
 }
 
@@ -30,7 +35,8 @@ type Timer = (clock: Clock, limitMs: number, action: () => void) => Cancel;
 const plainTimer: Timer = (clock, limitMs, action) => clock.after(limitMs, action);
 
 /**
- * Settles as `work` does, or resolves with undefined after `limitMs`. The work continues then, and only a bug in it is reported.
+ * Settles as `work` does, or resolves with undefined after `limitMs`. The work continues then, and only a bug in it is
+ * reported.
  * @param timer pass `limitWait` if the time in which the process was stopped must not count
  */
 export function within<T>(clock: Clock, limitMs: number, work: Promise<T>, timer = plainTimer): Promise<T | undefined> {

@@ -15,7 +15,11 @@ export async function readAuthorities(path: string): Promise<string> {
     const text = found.isFile() && found.size <= AUTHORITIES_BYTES_MAX ? await readFile(path, 'utf8') : '';
     if (text.includes('-----BEGIN CERTIFICATE-----')) return text;
   } catch (thrown) {
-    throw new OperatingError('EINVAL', `the certificate authority cannot be read: ${asOperatingError(thrown).message}`, { path, hint });
+    throw new OperatingError(
+      'EINVAL',
+      `the certificate authority cannot be read: ${asOperatingError(thrown).message}`,
+      { path, hint },
+    );
   }
   throw new OperatingError('EINVAL', 'this file holds no certificate', { path, hint });
 }
@@ -26,4 +30,5 @@ export function validityOf(chain: Uint8Array): Pick<X509Certificate, 'validFrom'
 }
 
 /** @param code that of a socket's error */
-export const isTlsFailure = (code: string): boolean => /CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code);
+export const isTlsFailure = (code: string): boolean =>
+  /CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code);

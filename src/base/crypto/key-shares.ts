@@ -1,6 +1,6 @@
 /**
- * A key in shares of which any two give the key, and one says nothing about it (Shamir's scheme). The shares are points on a random line
- * whose value at 0 is the key. A share is its value, followed by one byte for its position.
+ * A key in shares of which any two give the key, and one says nothing about it (Shamir's scheme). The shares are points
+ * on a random line whose value at 0 is the key. A share is its value, followed by one byte for its position.
  */
 import { Buffer } from 'node:buffer';
 import { createHmac } from 'node:crypto';
@@ -16,7 +16,8 @@ type Pair = readonly [Uint8Array, Uint8Array];
 
 export const positionOf = (share: Uint8Array): number => share[KEY_BYTES] ?? 0;
 /** The library refuses a Buffer. */
-const point = (value: Uint8Array, position: number): Uint8Array => Uint8Array.of(...value.subarray(0, KEY_BYTES), position);
+const point = (value: Uint8Array, position: number): Uint8Array =>
+  Uint8Array.of(...value.subarray(0, KEY_BYTES), position);
 
 /** The library computes only the value at 0, so the line is shifted. In its field, XOR is subtraction. */
 async function valueAt(pair: Pair, position: number): Promise<Uint8Array> {
@@ -44,12 +45,13 @@ export class SharedKey {
 
   /** Returns undefined unless two of the shares, with different positions, belong to the key with this id. */
   static async recover(id: string, shares: readonly Uint8Array[]): Promise<SharedKey | undefined> {
-    for (const [at, second] of shares.entries())
+    for (const [at, second] of shares.entries()) {
       for (const first of shares.slice(0, at)) {
         if (positionOf(first) === positionOf(second)) continue;
         const key = new SharedKey(await valueAt([first, second], 0), [first, second]);
         if (key.id === id) return key;
       }
+    }
     return undefined;
   }
 

@@ -1,11 +1,15 @@
-/** The stored form of an encrypted pool's key slots. src/data/disk/README.md specifies it, and key-slots.ts creates and opens the slots. */
+/**
+ * The stored form of an encrypted pool's key slots. src/data/disk/README.md specifies it, and key-slots.ts creates and
+ * opens the slots.
+ */
 import * as v from 'valibot';
 import { integer } from '../data/schemas.js';
 
 /** A wrong passphrase is tried against every slot, and each attempt takes about half a second. */
 export const KEY_SLOTS_MAX = 16;
 
-const hex = (bytes: number): v.GenericSchema<unknown, string> => v.pipe(v.string(), v.regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`)));
+const hex = (bytes: number): v.GenericSchema<unknown, string> =>
+  v.pipe(v.string(), v.regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`)));
 
 /** An HMAC-SHA256. */
 export const macSchema = hex(32);
@@ -13,7 +17,9 @@ export const macSchema = hex(32);
 export const keySlotSchema = v.object({
   /** Identifies the slot for the operator, and is never reused. */
   number: integer(1),
-  /** How the key was given. A passphrase in a file opens the slot of the same passphrase when typed, and the reverse. */
+  /**
+   * How the key was given. A passphrase in a file opens the slot of the same passphrase when typed, and the reverse.
+   */
   kind: v.picklist(['passphrase', 'key-file', 'recovery']),
   created: v.pipe(v.string(), v.isoTimestamp()),
   /** Absent if the key is random, and therefore needs no stretching. */

@@ -1,6 +1,6 @@
 /**
- * Wraps a pool's master key in key slots, as LUKS does, and authenticates the list of slots. Argon2id blocks the thread for about half a
- * second, so only a command may call the functions that take a secret, never a daemon.
+ * Wraps a pool's master key in key slots, as LUKS does, and authenticates the list of slots. Argon2id blocks the thread
+ * for about half a second, so only a command may call the functions that take a secret, never a daemon.
  */
 import { Buffer } from 'node:buffer';
 import { createHash, createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
@@ -13,7 +13,10 @@ import type { Secret } from './secret.js';
 
 /** The second recommended option of RFC 9106. */
 const ARGON2ID = { memoryKiB: 64 * 1024, passes: 3, lanes: 4 };
-/** A slot is read before it can be authenticated, so its cost is bounded: 1 GiB of memory, and 4 GiB for all passes together. */
+/**
+ * A slot is read before it can be authenticated, so its cost is bounded: 1 GiB of memory, and 4 GiB for all passes
+ * together.
+ */
 const MEMORY_KIB_MAX = 1024 * 1024;
 const WORK_KIB_MAX = 4 * MEMORY_KIB_MAX;
 const PASSES_MAX = 64;
@@ -29,9 +32,14 @@ export interface NewSlot {
   readonly secret: Secret;
 }
 
-async function wrappingKey(secret: Secret, { argon2id: cost, salt: saltText }: Pick<KeySlot, 'argon2id' | 'salt'>): Promise<Uint8Array> {
+async function wrappingKey(
+  secret: Secret,
+  { argon2id: cost, salt: saltText }: Pick<KeySlot, 'argon2id' | 'salt'>,
+): Promise<Uint8Array> {
   const salt = Buffer.from(saltText, 'hex');
-  if (cost === undefined) return new Uint8Array(hkdfSync('sha256', secret.reveal(), salt, 'ostraka key slot', KEY_BYTES));
+  if (cost === undefined) {
+    return new Uint8Array(hkdfSync('sha256', secret.reveal(), salt, 'ostraka key slot', KEY_BYTES));
+  }
   const { argon2id } = await import('hash-wasm');
   const parameters = { memorySize: cost.memoryKiB, iterations: cost.passes, parallelism: cost.lanes };
   return argon2id({ ...parameters, password: secret.reveal(), salt, hashLength: KEY_BYTES, outputType: 'binary' });
@@ -39,7 +47,10 @@ async function wrappingKey(secret: Secret, { argon2id: cost, salt: saltText }: P
 
 export async function deriveSlotKey(random: Random, given: Secret): Promise<SlotKey> {
   const secret = given.plain();
-  const derivation = { ...(!secret.isRandom && { argon2id: ARGON2ID }), salt: Buffer.from(random.bytes(SALT_BYTES)).toString('hex') };
+  const derivation = {
+    ...(!secret.isRandom && { argon2id: ARGON2ID }),
+    salt: Buffer.from(random.bytes(SALT_BYTES)).toString('hex'),
+  };
   return { ...derivation, key: Buffer.from(await wrappingKey(secret, derivation)).toString('hex') };
 }
 
@@ -72,7 +83,8 @@ export function slotFingerprint(slot: KeySlot): string {
 }
 
 function isAffordable({ memoryKiB, passes, lanes }: NonNullable<KeySlot['argon2id']>): boolean {
-  const bounded = memoryKiB <= MEMORY_KIB_MAX && passes <= PASSES_MAX && memoryKiB * passes <= WORK_KIB_MAX && lanes <= LANES_MAX;
+  const bounded =
+    memoryKiB <= MEMORY_KIB_MAX && passes <= PASSES_MAX && memoryKiB * passes <= WORK_KIB_MAX && lanes <= LANES_MAX;
   // Argon2 needs eight blocks for each lane.
   return bounded && memoryKiB >= 8 * lanes;
 }
@@ -83,18 +95,22 @@ async function unwrap(slot: KeySlot, poolId: Uuid, secret: Secret): Promise<Pool
   return master && new PoolKeys(master);
 }
 
-/** Yields the slots that the secret opens in any of its forms, the likeliest first. It skips a slot whose cost is out of bounds. */
+/**
+ * Yields the slots that the secret opens in any of its forms, the likeliest first. It skips a slot whose cost is out of
+ * bounds.
+ */
 export async function* openSlots(
   slots: readonly KeySlot[],
   poolId: Uuid,
   secret: Secret,
 ): AsyncGenerator<{ slot: KeySlot; keys: PoolKeys }, void, undefined> {
   const given = new Set([secret.plain(), secret]);
-  for (const form of [...given, ...secret.otherForms()])
+  for (const form of [...given, ...secret.otherForms()]) {
     for (const slot of slots) {
       const keys = given.has(form) || slot.kind === 'key-file' ? await unwrap(slot, poolId, form) : undefined;
       if (keys !== undefined) yield { slot, keys };
     }
+  }
 }
 
 /** Returns the pool's keys, or undefined if the secret does not open the slot. */
@@ -111,8 +127,18 @@ function sameMac(a: string, b: string): boolean {
   return timingSafeEqual(Buffer.from(a, 'hex'), Buffer.from(b, 'hex'));
 }
 
-export function signSlots(keys: PoolKeys, poolId: Uuid, { epoch, version, lastNumber, slots }: Omit<KeySlotList, 'mac'>): KeySlotList {
-  return { epoch, version, lastNumber, slots, mac: macOf(keys, `list ${poolId} ${epoch} ${version}`, { lastNumber, slots }) };
+export function signSlots(
+  keys: PoolKeys,
+  poolId: Uuid,
+  { epoch, version, lastNumber, slots }: Omit<KeySlotList, 'mac'>,
+): KeySlotList {
+  return {
+    epoch,
+    version,
+    lastNumber,
+    slots,
+    mac: macOf(keys, `list ${poolId} ${epoch} ${version}`, { lastNumber, slots }),
+  };
 }
 
 /** Whether the list was written for this pool with this master key. */
@@ -121,7 +147,11 @@ export function isAuthentic(keys: PoolKeys, poolId: Uuid, list: KeySlotList): bo
 }
 
 /** Returns the list in force among those that the disks hold, or undefined if the master key is not theirs. */
-export function newestAuthentic(keys: PoolKeys, poolId: Uuid, lists: readonly (KeySlotList | undefined)[]): KeySlotList | undefined {
+export function newestAuthentic(
+  keys: PoolKeys,
+  poolId: Uuid,
+  lists: readonly (KeySlotList | undefined)[],
+): KeySlotList | undefined {
   const authentic = lists.flatMap((list) => (list !== undefined && isAuthentic(keys, poolId, list) ? [list] : []));
   return authentic.sort(compareSlotLists).at(-1);
 }

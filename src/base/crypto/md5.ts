@@ -13,11 +13,12 @@ export async function md5Of(
   signal?: AbortSignal,
 ): Promise<string> {
   const hash = createHash('md5');
-  for await (const buffer of content)
+  for await (const buffer of content) {
     for (let at = 0; at < buffer.length; at += SLICE_BYTES) {
       hash.update(buffer.subarray(at, at + SLICE_BYTES));
       await clock.yield();
       signal?.throwIfAborted();
     }
+  }
   return hash.digest('base64');
 }

@@ -1,9 +1,10 @@
 /**
- * Encrypts and authenticates an unlimited number of messages with AES-256-GCM. A sealed message is a salt (16 bytes), a counter (4, little
- * endian), the ciphertext and the tag (16). The key is derived from the salt, and the nonce is the counter followed by eight zero bytes.
+ * Encrypts and authenticates an unlimited number of messages with AES-256-GCM. A sealed message is a salt (16 bytes), a
+ * counter (4, little endian), the ciphertext and the tag (16). The key is derived from the salt, and the nonce is the
+ * counter followed by eight zero bytes.
  *
- * Each instance draws a new salt, and another when its counter is used up. Neither a crash nor a copy of the pool can therefore repeat a
- * nonce under one key.
+ * Each instance draws a new salt, and another when its counter is used up. Neither a crash nor a copy of the pool can
+ * therefore repeat a nonce under one key.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../assert.js';
@@ -49,10 +50,15 @@ export class MessageCipher {
   }
 
   /**
-   * @param context says where the message belongs. It is authenticated but not stored, and `unseal` needs the same bytes.
+   * @param context says where the message belongs. It is authenticated but not stored, and `unseal` needs the same
+   * bytes.
    * @param into receives the sealed message, and must have exactly its length
    */
-  seal(plaintext: Uint8Array, context: Uint8Array, into: Buffer = Buffer.alloc(plaintext.length + MESSAGE_OVERHEAD_BYTES)): Buffer {
+  seal(
+    plaintext: Uint8Array,
+    context: Uint8Array,
+    into: Buffer = Buffer.alloc(plaintext.length + MESSAGE_OVERHEAD_BYTES),
+  ): Buffer {
     if (this.#sealing === undefined || this.#counter === this.#messagesMax) {
       this.#sealing = this.#derive(this.#random.bytes(SALT_BYTES));
       this.#counter = 0;
@@ -70,7 +76,9 @@ export class MessageCipher {
   /** Returns the plaintext, or undefined if the key or the context is wrong or the message was altered. */
   unseal(sealed: Buffer, context: Uint8Array): Buffer | undefined {
     if (sealed.length < MESSAGE_OVERHEAD_BYTES) return undefined;
-    if (this.#reading?.salt.compare(sealed, 0, SALT_BYTES) !== 0) this.#reading = this.#derive(sealed.subarray(0, SALT_BYTES));
+    if (this.#reading?.salt.compare(sealed, 0, SALT_BYTES) !== 0) {
+      this.#reading = this.#derive(sealed.subarray(0, SALT_BYTES));
+    }
     const plaintext = Buffer.allocUnsafe(sealed.length - MESSAGE_OVERHEAD_BYTES);
     const status = nativeIo().unsealMessage(this.#reading.key, getU32(sealed, SALT_BYTES), context, plaintext, sealed);
     // A failure of the library must not be taken for damage.

@@ -1,4 +1,7 @@
-/** The master key of an encrypted pool, and the keys that are derived from it. No data is encrypted with the master key itself (I13). */
+/**
+ * The master key of an encrypted pool, and the keys that are derived from it. No data is encrypted with the master key
+ * itself (I13).
+ */
 import { Buffer } from 'node:buffer';
 import { hkdfSync } from 'node:crypto';
 import { assert } from '../assert.js';

@@ -1,6 +1,6 @@
 /**
- * The text of a recovery key: eight groups of five characters in Crockford's Base32. They encode 22 random bytes and the first 3 bytes of
- * their SHA-256, which reveal a typing error.
+ * The text of a recovery key: eight groups of five characters in Crockford's Base32. They encode 22 random bytes and
+ * the first 3 bytes of their SHA-256, which reveal a typing error.
  */
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
@@ -25,7 +25,8 @@ export function newRecoveryKey(random: Random): string {
 }
 
 /**
- * Returns the random bytes of a recovery key. Case, spaces and dashes do not matter, and O, I and L are read as 0 and 1.
+ * Returns the random bytes of a recovery key. Case, spaces and dashes do not matter, and O, I and L are read as 0 and
+ * 1.
  * @returns 'mistyped' if the text only resembles a recovery key, and undefined if it does not
  */
 export function parseRecoveryKey(text: string): Buffer | 'mistyped' | undefined {

@@ -1,4 +1,7 @@
-/** Encrypts and authenticates small messages with AES-256-GCM. A sealed message is the nonce, the ciphertext and the tag. */
+/**
+ * Encrypts and authenticates small messages with AES-256-GCM. A sealed message is the nonce, the ciphertext and the
+ * tag.
+ */
 import { Buffer } from 'node:buffer';
 import { createCipheriv, createDecipheriv } from 'node:crypto';
 import type { Random } from '../async/clock.js';

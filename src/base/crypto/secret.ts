@@ -7,21 +7,30 @@ import { parseRecoveryKey } from './recovery-key.js';
 const RANDOM_VALUES_MIN = 24;
 const BYTE_ORDER_MARK = '\ufeff';
 
-/** Text in an old encoding is no UTF-8 either. But it has no control characters or, in UTF-16, repeats one byte very often. */
+/**
+ * Text in an old encoding is no UTF-8 either. But it has no control characters or, in UTF-16, repeats one byte very
+ * often.
+ */
 function looksRandom(bytes: Uint8Array): boolean {
   const counts = new Map<number, number>();
   for (const byte of bytes) counts.set(byte, (counts.get(byte) ?? 0) + 1);
   const hasControl = [...counts.keys()].some((byte) => byte < 0x20 && !'\t\n\r'.includes(String.fromCharCode(byte)));
-  return bytes.length >= KEY_BYTES && hasControl && counts.size >= RANDOM_VALUES_MIN && Math.max(...counts.values()) <= bytes.length / 8;
+  return (
+    bytes.length >= KEY_BYTES &&
+    hasControl &&
+    counts.size >= RANDOM_VALUES_MIN &&
+    Math.max(...counts.values()) <= bytes.length / 8
+  );
 }
 
 /** Decodes UTF-8, or UTF-16 that has a byte order mark or only Latin letters. Returns undefined for anything else. */
 function textOf(raw: Buffer): string | undefined {
-  if (raw.length > 0 && raw.length % 2 === 0)
+  if (raw.length > 0 && raw.length % 2 === 0) {
     for (const bytes of [raw, Buffer.from(raw).swap16()]) {
       const text = bytes.toString('utf16le');
       if (text.startsWith(BYTE_ORDER_MARK) ? !/\p{Cs}/u.test(text) : !/[^\t\n\r -\xff]/.test(text)) return text;
     }
+  }
   return isUtf8(raw) ? raw.toString() : undefined;
 }
 
@@ -29,7 +38,7 @@ function textOf(raw: Buffer): string | undefined {
 function trimmed(text: string): string {
   const isStray = (at: number): boolean => /[\s\u200b\u200e\u200f\u2060]/.test(text.charAt(at));
   let start = 0;
-let end = text.length;
+  let end = text.length;
   while (start < end && isStray(start)) start++;
   while (start < end && isStray(end - 1)) end--;
   return text.slice(start, end);
@@ -37,17 +46,22 @@ let end = text.length;
 
 /** The bytes are a private field, so that logging this object reveals nothing. */
 export class Secret {
-  /** It cannot be guessed, so a new slot for it needs no Argon2id. Any text other than a recovery key may be a weak passphrase. */
+  /**
+   * It cannot be guessed, so a new slot for it needs no Argon2id. Any text other than a recovery key may be a weak
+   * passphrase.
+   */
   readonly isRandom: boolean;
   /** Set if the secret is a recovery key, or resembles one. */
   readonly recoveryKey: 'valid' | 'mistyped' | undefined;
   readonly #bytes: Buffer;
   readonly #given: Buffer;
 
-  /** Text loses its trailing line ends and is normalised (NFKC), so that it does not matter how it was typed or saved. */
+  /**
+   * Text loses its trailing line ends and is normalised (NFKC), so that it does not matter how it was typed or saved.
+   */
   constructor(given: Uint8Array | string) {
     const raw = Buffer.from(given);
-this.#given = raw;
+    this.#given = raw;
     if (!isUtf8(raw)) {
       this.#bytes = raw;
       this.isRandom = looksRandom(raw);
@@ -67,16 +81,24 @@ this.#given = raw;
   }
 
   get #plainText(): string {
-    return this.isRandom && this.recoveryKey === undefined ? '' : trimmed(textOf(this.#given) ?? '').replaceAll('\r\n', '\n');
+    return this.isRandom && this.recoveryKey === undefined
+      ? ''
+      : trimmed(textOf(this.#given) ?? '').replaceAll('\r\n', '\n');
   }
 
-  /** Returns the secret without what pasting and editors add to text, or itself if it has none of that. New slots are made for this form. */
+  /**
+   * Returns the secret without what pasting and editors add to text, or itself if it has none of that. New slots are
+   * made for this form.
+   */
   plain(): Secret {
     const plain = new Secret(this.#plainText);
     return plain.length === 0 || plain.#bytes.equals(this.#bytes) ? this : plain;
   }
 
-  /** Returns the other usual forms of this text in a file. A slot of an earlier release opens only with the form that it was made for. */
+  /**
+   * Returns the other usual forms of this text in a file. A slot of an earlier release opens only with the form that it
+   * was made for.
+   */
   otherForms(): Secret[] {
     const text = this.#plainText;
     if (text === '') return [];

@@ -1,6 +1,7 @@
 /**
- * Allocates short-lived buffers of a few KiB, such as log entries, by cutting them from larger blocks. Off-heap objects are expensive for
- * V8, and this needs only one for each block. A block is freed when all its buffers are, so long-lived data must not come from here.
+ * Allocates short-lived buffers of a few KiB, such as log entries, by cutting them from larger blocks. Off-heap objects
+ * are expensive for V8, and this needs only one for each block. A block is freed when all its buffers are, so
+ * long-lived data must not come from here.
  */
 import { Buffer } from 'node:buffer';
 import { ARENA_PIECE_BYTES } from '../limits.js';
@@ -31,7 +32,9 @@ export function joined(buffers: readonly Buffer[]): Buffer[] {
     if (first === undefined) break;
     const { buffer, byteOffset } = first;
     let end = byteOffset + first.length;
-    for (let next = buffers[at]; next?.buffer === buffer && next.byteOffset === end; next = buffers[++at]) end += next.length;
+    for (let next = buffers[at]; next?.buffer === buffer && next.byteOffset === end; next = buffers[++at]) {
+      end += next.length;
+    }
     runs.push(Buffer.from(buffer, byteOffset, end - byteOffset));
   }
   return runs;

@@ -48,14 +48,19 @@ export function rangeOf({ ranges, primary }: Layout, key: string): OwnedSpan {
 }
 
 /** Returns the partition that serves a request. The empty key stands for the bucket. */
-export const ownerOf = (layout: Layout, key: string): number => (key === '' ? layout.primary : rangeOf(layout, key).partition);
+export const ownerOf = (layout: Layout, key: string): number =>
+  key === '' ? layout.primary : rangeOf(layout, key).partition;
 
-export const rangesOf = ({ ranges }: Layout, partition: number): OwnedSpan[] => ranges.filter((range) => range.partition === partition);
+export const rangesOf = ({ ranges }: Layout, partition: number): OwnedSpan[] =>
+  ranges.filter((range) => range.partition === partition);
 
 /** Returns the keys that lie in none of the spans. These must not overlap. */
 export function otherSpans(spans: readonly KeySpan[]): KeySpan[] {
   const sorted = spans.toSorted((a, b) => (a.start < b.start ? -1 : 1));
-  const gaps = [...sorted, { start: KEYS_END }].map(({ start }, at) => ({ start: sorted[at - 1]?.end ?? '', end: start }));
+  const gaps = [...sorted, { start: KEYS_END }].map(({ start }, at) => ({
+    start: sorted[at - 1]?.end ?? '',
+    end: start,
+  }));
   return gaps.filter(({ start, end }) => start < end);
 }
 
@@ -68,14 +73,22 @@ export function membersOf({ primary, ranges, move }: Layout): number[] {
 }
 
 /** Returns the partitions that may have a copy of the bucket. */
-export const holdersOf = (layout: Layout): number[] => [...new Set([...membersOf(layout), ...(layout.move?.from ?? [])])];
+export const holdersOf = (layout: Layout): number[] => [
+  ...new Set([...membersOf(layout), ...(layout.move?.from ?? [])]),
+];
 
 /** Returns the ranges after a span was given to a partition. */
 export function reassigned({ ranges }: Layout, { start, end }: KeySpan, partition: number): OwnedSpan[] {
   const within = (span: KeySpan): OwnedSpan[] => ranges.map((range) => ({ ...range, ...intersection(range, span) }));
   const joined: OwnedSpan[] = [];
-  for (const range of [...within({ start: '', end: start }), { start, end, partition }, ...within({ start: end, end: KEYS_END })])
-    if (range.start < range.end)
+  for (const range of [
+    ...within({ start: '', end: start }),
+    { start, end, partition },
+    ...within({ start: end, end: KEYS_END }),
+  ]) {
+    if (range.start < range.end) {
       joined.push(joined.at(-1)?.partition === range.partition ? { ...range, ...joined.pop(), end: range.end } : range);
+    }
+  }
   return joined;
 }

@@ -1,6 +1,6 @@
 /**
- * A pool of reusable buffers of one size. Leaving large buffers to the garbage collector would make V8 mark its whole heap again and again.
- * A pooled buffer leaves a service only as a copy, or with a function that releases it.
+ * A pool of reusable buffers of one size. Leaving large buffers to the garbage collector would make V8 mark its whole
+ * heap again and again. A pooled buffer leaves a service only as a copy, or with a function that releases it.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../assert.js';
@@ -41,7 +41,10 @@ export interface BufferPoolOptions {
   readonly memory?: BufferMemory | undefined;
   /** The free buffers that are kept for reuse. */
   readonly keepMax: number;
-  /** The free buffers that are kept indefinitely. The others are dropped after BUFFERS_REST_MS without use. By default all are kept. */
+  /**
+   * The free buffers that are kept indefinitely. The others are dropped after BUFFERS_REST_MS without use. By default
+   * all are kept.
+   */
   readonly resting?: { readonly keepMax: number; readonly clock: Clock };
 }
 

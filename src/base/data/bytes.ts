@@ -1,6 +1,6 @@
 /**
- * Reads and writes binary records. Integers are little-endian and at most 2^53. The reader never trusts its input: it throws `DecodeError`
- * at an early end or an impossible value.
+ * Reads and writes binary records. Integers are little-endian and at most 2^53. The reader never trusts its input: it
+ * throws `DecodeError` at an early end or an impossible value.
  */
 
 import { Buffer } from 'node:buffer';
@@ -17,10 +17,17 @@ const VARINT_BYTES_MAX = 8;
 /** Up to this many bytes, a loop copies faster than a call. */
 const SHORT_BYTES = 64;
 
-/** Works like `readUInt32LE` without a bounds check. It suits hot paths, because V8 does not inline the methods of a typed array. */
+/**
+ * Works like `readUInt32LE` without a bounds check. It suits hot paths, because V8 does not inline the methods of a
+ * typed array.
+ */
 export function getU32(bytes: Uint8Array, at: number): number {
   return (
-    ((bytes[at] as number) | ((bytes[at + 1] as number) << 8) | ((bytes[at + 2] as number) << 16) | ((bytes[at + 3] as number) << 24)) >>> 0
+    ((bytes[at] as number) |
+      ((bytes[at + 1] as number) << 8) |
+      ((bytes[at + 2] as number) << 16) |
+      ((bytes[at + 3] as number) << 24)) >>>
+    0
   );
 }
 
@@ -47,8 +54,11 @@ export function putU64(bytes: Uint8Array, at: number, value: number): void {
 
 /** Copies `bytes` to `target` from `at` on. */
 export function put(bytes: Uint8Array, target: Uint8Array, at: number): void {
-  if (bytes.length > SHORT_BYTES) target.set(bytes, at);
-  else for (let i = 0; i < bytes.length; i++) target[at + i] = bytes[i] as number;
+  if (bytes.length > SHORT_BYTES) {
+    target.set(bytes, at);
+  } else {
+    for (let i = 0; i < bytes.length; i++) target[at + i] = bytes[i] as number;
+  }
 }
 
 /** Returns a view of the bytes from `start` to `end`, which must be in range. */
@@ -69,8 +79,11 @@ const arena = new Arena();
 /** Copies the first `length` bytes. The copy must be short-lived (see `Arena`). */
 export function copyOf(bytes: Uint8Array, length: number): Buffer {
   const copy = arena.take(length);
-  if (length > SHORT_BYTES) copy.set(bytes.subarray(0, length));
-  else for (let i = 0; i < length; i++) copy[i] = bytes[i] as number;
+  if (length > SHORT_BYTES) {
+    copy.set(bytes.subarray(0, length));
+  } else {
+    for (let i = 0; i < length; i++) copy[i] = bytes[i] as number;
+  }
   return copy;
 }
 
@@ -199,8 +212,11 @@ export class ByteReader {
 
   #take(bytes: number): number {
     const at = this.#at;
-    if (bytes < 0 || bytes > this.#buffer.length - at)
-      throw new DecodeError(`the record ends early: ${bytes} bytes are needed at offset ${at} of ${this.#buffer.length}`);
+    if (bytes < 0 || bytes > this.#buffer.length - at) {
+      throw new DecodeError(
+        `the record ends early: ${bytes} bytes are needed at offset ${at} of ${this.#buffer.length}`,
+      );
+    }
     this.#at = at + bytes;
     return at;
   }
@@ -263,7 +279,9 @@ function passDamage(error: unknown, onDamage?: OnDamage): undefined {
   onDamage?.(error);
 }
 
-/** Returns the result of `decode`, or undefined after a DecodeError. A promise must be awaited, and then gives the same. */
+/**
+ * Returns the result of `decode`, or undefined after a DecodeError. A promise must be awaited, and then gives the same.
+ */
 export function attempt<T>(decode: () => T, onDamage?: OnDamage): T | undefined {
   try {
     const result = decode();

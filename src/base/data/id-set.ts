@@ -1,4 +1,7 @@
-/** A set of inode numbers with one bit for each. The files of a tree have numbers that lie close together, so 100 million take 20 MiB. */
+/**
+ * A set of inode numbers with one bit for each. The files of a tree have numbers that lie close together, so 100
+ * million take 20 MiB.
+ */
 
 const BLOCK_IDS = 4096;
 
@@ -18,13 +21,17 @@ export class IdSet {
     const bit = id % BLOCK_IDS;
     let block = this.#blocks.get(id - bit);
     if (block === undefined) {
-block = new Uint8Array(BLOCK_IDS / 8);
-this.#blocks.set(id - bit, block);
-}
+      block = new Uint8Array(BLOCK_IDS / 8);
+      this.#blocks.set(id - bit, block);
+    }
     block[bit >> 3] = (block[bit >> 3] ?? 0) | (1 << (bit & 7));
   }
 
   *[Symbol.iterator](): Generator<number> {
-    for (const first of this.#blocks.keys()) for (let id = first; id < first + BLOCK_IDS; id++) if (this.has(id)) yield id;
+    for (const first of this.#blocks.keys()) {
+      for (let id = first; id < first + BLOCK_IDS; id++) {
+        if (this.has(id)) yield id;
+      }
+    }
   }
 }

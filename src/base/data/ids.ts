@@ -1,6 +1,6 @@
 /**
- * Identifiers. Pools and disks have UUIDs (RFC 9562, version 4). Blob and segment ids contain the epoch that created them, so they are
- * unique for the life of the pool without a stored counter.
+ * Identifiers. Pools and disks have UUIDs (RFC 9562, version 4). Blob and segment ids contain the epoch that created
+ * them, so they are unique for the life of the pool without a stored counter.
  */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../async/clock.js';
@@ -9,7 +9,10 @@ import { assert } from '../assert.js';
 /** 32 lower-case hexadecimal digits. */
 export type Uuid = string & { readonly brand: 'uuid' };
 
-/** A disk's number in its pool, from 1 to 65,535. It is assigned when the disk joins and never reused. 0 means "no disk". */
+/**
+ * A disk's number in its pool, from 1 to 65,535. It is assigned when the disk joins and never reused. 0 means "no
+ * disk".
+ */
 export type DiskNumber = number;
 
 /** epoch × 2^32 + counter: exact in a double up to epoch 2^20. */
@@ -41,7 +44,10 @@ export function uuidBytes(id: Uuid): Uint8Array {
 }
 
 export function makeBlobId(epoch: number, counter: number): BlobId {
-  assert(epoch > 0 && epoch <= EPOCH_MAX && counter >= 0 && counter < 2 ** 32, () => `blob id out of range: ${epoch}/${counter}`);
+  assert(
+    epoch > 0 && epoch <= EPOCH_MAX && counter >= 0 && counter < 2 ** 32,
+    () => `blob id out of range: ${epoch}/${counter}`,
+  );
   return epoch * 2 ** 32 + counter;
 }
 
@@ -52,7 +58,10 @@ export const FIRST_BORROWED: BlobId = 2 ** 52;
 export const isBorrowed = (blob: BlobId): boolean => blob >= FIRST_BORROWED;
 
 export function makeSegmentId(epoch: number, counter: number): SegmentId {
-  assert(epoch > 0 && epoch <= EPOCH_MAX && counter >= 0 && counter < 2 ** 20, `segment id out of range: ${epoch}/${counter}`);
+  assert(
+    epoch > 0 && epoch <= EPOCH_MAX && counter >= 0 && counter < 2 ** 20,
+    `segment id out of range: ${epoch}/${counter}`,
+  );
   return epoch * 2 ** 20 + counter;
 }
 
@@ -61,12 +70,18 @@ export function segmentEpoch(segment: SegmentId): number {
   return Math.floor(segment / 2 ** 20);
 }
 
-/** Whether a parser that guesses types could take the text for a number. The XML parsers of some S3 clients then change it. */
+/**
+ * Whether a parser that guesses types could take the text for a number. The XML parsers of some S3 clients then change
+ * it.
+ */
 export function looksLikeNumber(text: string): boolean {
   return /^(\d+(e\d*)?|0x[\da-f]+|0b[01]+|0o[0-7]+)$/i.test(text);
 }
 
-/** Returns random hexadecimal digits in upper case. The first is a letter, so no id that begins with them looks like a number. */
+/**
+ * Returns random hexadecimal digits in upper case. The first is a letter, so no id that begins with them looks like a
+ * number.
+ */
 export function randomIdText(random: Random, count: number): string {
   const bytes = Buffer.from(random.bytes(count));
   bytes[0] = 0xa0 + ((bytes[0] ?? 0) & 0x3f);

@@ -1,6 +1,6 @@
 /**
- * Describes where a blob's shards are. The storage layer creates and interprets locations, and the index keeps them as opaque bytes. The
- * type is in base/ because both need it.
+ * Describes where a blob's shards are. The storage layer creates and interprets locations, and the index keeps them as
+ * opaque bytes. The type is in base/ because both need it.
  */
 import type { BlobId, DiskNumber, SegmentId } from './ids.js';
 
@@ -34,8 +34,8 @@ export interface Location {
   readonly bytes: number;
   readonly shards: readonly ShardPlace[];
   /**
-   * The digest of each shard, missing ones included, from when the blob was first encoded (I6). A blob that version 1 of the location format describes has
-   * none until scrub or heal has compared its parity with its data.
+   * The digest of each shard, missing ones included, from when the blob was first encoded (I6). A blob that version 1
+   * of the location format describes has none until scrub or heal has compared its parity with its data.
    */
   readonly digests?: readonly number[];
   /** The blob has no digests, its parity disagrees with its data, and the wrong shards cannot be identified. */
@@ -53,7 +53,10 @@ export interface Loan {
   readonly storageClass: number;
   /** The definition of that class that the blob satisfies, or an empty string. */
   readonly layout: string;
-  /** The lender's encoded location at the time of the loan. Shards may have moved since. It is empty if the lender's row was unreadable. */
+  /**
+   * The lender's encoded location at the time of the loan. Shards may have moved since. It is empty if the lender's row
+   * was unreadable.
+   */
   readonly hint: Uint8Array;
 }
 

@@ -1,7 +1,8 @@
 /**
- * A map with integer keys, for keys that come and go constantly, such as open files. V8's `Map` allocates a new table whenever it becomes
- * empty, and for a long-lived map only a major collection frees the old one. This map allocates only when it changes size. It keeps
- * insertion order, with the layout of Python's `dict`: a list of entries and a linear-probing table of indexes into it.
+ * A map with integer keys, for keys that come and go constantly, such as open files. V8's `Map` allocates a new table
+ * whenever it becomes empty, and for a long-lived map only a major collection frees the old one. This map allocates
+ * only when it changes size. It keeps insertion order, with the layout of Python's `dict`: a list of entries and a
+ * linear-probing table of indexes into it.
  */
 const ENTRIES_MIN = 16;
 /** The table slots for each entry. Long probes cost more than the memory. */
@@ -14,7 +15,10 @@ export class NumberMap<V> {
   #used = 0;
   #size = 0;
   #capacity = ENTRIES_MIN;
-  /** Each slot holds an entry's index plus one, or 0. A removed entry keeps its slot until a rebuild, so that probes continue past it. */
+  /**
+   * Each slot holds an entry's index plus one, or 0. A removed entry keeps its slot until a rebuild, so that probes
+   * continue past it.
+   */
   #places = new Int32Array(ENTRIES_MIN * PLACES_PER_ENTRY);
 
   get size(): number {
@@ -51,7 +55,7 @@ export class NumberMap<V> {
     this.#keys[this.#used] = key;
     this.#values[this.#used] = value;
     this.#used++;
-this.#place(key, this.#used);
+    this.#place(key, this.#used);
     this.#size++;
   }
 
@@ -86,8 +90,9 @@ this.#place(key, this.#used);
     while (capacity < this.#size * 2) capacity *= 2;
     const keys = this.#keys;
     const values = this.#values;
-    if (capacity === this.#capacity) this.#places.fill(0);
-    else {
+    if (capacity === this.#capacity) {
+      this.#places.fill(0);
+    } else {
       this.#capacity = capacity;
       this.#places = new Int32Array(capacity * PLACES_PER_ENTRY);
     }
@@ -99,7 +104,7 @@ this.#place(key, this.#used);
       keys[to] = key;
       values[to] = value;
       to++;
-this.#place(key, to);
+      this.#place(key, to);
     }
     keys.length = values.length = Math.min(keys.length, capacity);
     values.fill(undefined, to);

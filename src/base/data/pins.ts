@@ -45,6 +45,8 @@ export class Pins {
 
   /** Resolves once the blob is not pinned. */
   async idle(blob: BlobId): Promise<void> {
-    while (this.has(blob)) await new Promise<void>((wake) => this.#waiting.set(blob, [...(this.#waiting.get(blob) ?? []), wake]));
+    while (this.has(blob)) {
+      await new Promise<void>((wake) => this.#waiting.set(blob, [...(this.#waiting.get(blob) ?? []), wake]));
+    }
   }
 }

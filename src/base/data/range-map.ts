@@ -1,6 +1,6 @@
 /**
- * A sorted map from disjoint ranges of a file to values. A new range replaces what it overlaps, and adjacent ranges with the same value are
- * merged. Write buffers and read plans are built on it.
+ * A sorted map from disjoint ranges of a file to values. A new range replaces what it overlaps, and adjacent ranges
+ * with the same value are merged. Write buffers and read plans are built on it.
  */
 export interface Range<T> {
   readonly start: number;
@@ -115,8 +115,11 @@ function joined<T>(ranges: readonly Range<T>[]): Range<T>[] {
   const out: Range<T>[] = [];
   for (const range of ranges) {
     const last = out.at(-1);
-    if (last !== undefined && touches(last, range)) out[out.length - 1] = { start: last.start, end: range.end, value: range.value };
-    else out.push(range);
+    if (last !== undefined && touches(last, range)) {
+      out[out.length - 1] = { start: last.start, end: range.end, value: range.value };
+    } else {
+      out.push(range);
+    }
   }
   return out;
 }

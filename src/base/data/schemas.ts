@@ -23,7 +23,11 @@ export function about<Schema extends v.GenericSchema>(description: string, schem
   return v.pipe(schema, v.description(description)) as unknown as Schema;
 }
 
-export type Frozen<T> = T extends string | Uint8Array ? T : T extends object ? { readonly [Key in keyof T]: Frozen<T[Key]> } : T;
+export type Frozen<T> = T extends string | Uint8Array
+  ? T
+  : T extends object
+    ? { readonly [Key in keyof T]: Frozen<T[Key]> }
+    : T;
 
 /** The values that a schema describes, read-only at every depth. */
 export type Infer<Schema extends v.GenericSchema> = Frozen<v.InferOutput<Schema>>;

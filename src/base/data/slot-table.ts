@@ -1,7 +1,7 @@
 /**
- * A table of rows of three numbers, in shared memory that outlives this process. A row exists if its first number is not 0. That number is
- * written last and cleared first, so a process that dies at any moment leaves only whole rows. Places are reused, so that few pages are
- * touched.
+ * A table of rows of three numbers, in shared memory that outlives this process. A row exists if its first number is
+ * not 0. That number is written last and cleared first, so a process that dies at any moment leaves only whole rows.
+ * Places are reused, so that few pages are touched.
  */
 import { assert } from '../assert.js';
 
@@ -9,8 +9,8 @@ import { assert } from '../assert.js';
 export const NO_PLACE = -1;
 
 /**
- * The result of `add` when the table is full. The next process will not see that row. It counts as missing until it is removed or `put`
- * finds a place for it.
+ * The result of `add` when the table is full. The next process will not see that row. It counts as missing until it is
+ * removed or `put` finds a place for it.
  */
 export const MISSING = -2;
 
@@ -33,8 +33,12 @@ export class SlotTable {
     this.#words = words;
     this.#onMissing = onMissing;
     if (isNew) return;
-    for (let place = 0; place < words.length / COLUMNS; place++) if (words[place * COLUMNS] !== 0) this.#used = place + 1;
-    for (let place = this.#used - 1; place >= 0; place--) if (words[place * COLUMNS] === 0) this.#free.push(place);
+    for (let place = 0; place < words.length / COLUMNS; place++) {
+      if (words[place * COLUMNS] !== 0) this.#used = place + 1;
+    }
+    for (let place = this.#used - 1; place >= 0; place--) {
+      if (words[place * COLUMNS] === 0) this.#free.push(place);
+    }
   }
 
   /** Adds a row, and returns its place or MISSING. `first` must not be 0. */
@@ -52,7 +56,10 @@ export class SlotTable {
     return place;
   }
 
-  /** Updates the row at `place`, or adds it if it has no place. Returns its place or MISSING. `first` must be the same as before. */
+  /**
+   * Updates the row at `place`, or adds it if it has no place. Returns its place or MISSING. `first` must be the same
+   * as before.
+   */
   put(place: number, first: number, second: number, third: number): number {
     if (place >= 0) {
       this.change(place, second, third);
@@ -92,7 +99,9 @@ export class SlotTable {
   /** Returns the places of all rows. */
   places(): number[] {
     const places: number[] = [];
-    for (let place = 0; place < this.#used; place++) if (this.#words[place * COLUMNS] !== 0) places.push(place);
+    for (let place = 0; place < this.#used; place++) {
+      if (this.#words[place * COLUMNS] !== 0) places.push(place);
+    }
     return places;
   }
 }

@@ -3,7 +3,7 @@
 /** Returns the first index for which `isBefore` is false, or `length`. It must be false for all later indexes too. */
 export function partitionPoint(length: number, isBefore: (at: number) => boolean): number {
   let low = 0;
-let high = length;
+  let high = length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     if (isBefore(middle)) low = middle + 1;
@@ -12,7 +12,10 @@ let high = length;
   return low;
 }
 
-/** Returns how many of the ascending values are at most `value`. For ranges, an odd number means that one of them contains it. */
+/**
+ * Returns how many of the ascending values are at most `value`. For ranges, an odd number means that one of them
+ * contains it.
+ */
 export function rank<T extends number | string>(sorted: readonly T[], value: T): number {
   return partitionPoint(sorted.length, (at) => (sorted[at] as T) <= value);
 }

@@ -1,4 +1,7 @@
-/** XXH3-128 checksums of small records, such as log entries and superblocks. Data frames use CRC32C instead, computed with their I/O. */
+/**
+ * XXH3-128 checksums of small records, such as log entries and superblocks. Data frames use CRC32C instead, computed
+ * with their I/O.
+ */
 import { Buffer } from 'node:buffer';
 import { nativeIo } from './native-io.js';
 

@@ -1,6 +1,7 @@
 /**
- * Sends notifications to the kernel. The kernel may block a notification until this process has answered other requests, so a helper
- * process sends them, several at a time (native/fuse/waiter.cc). It is started for the first one. `FuseChannel` owns the notifier.
+ * Sends notifications to the kernel. The kernel may block a notification until this process has answered other
+ * requests, so a helper process sends them, several at a time (native/fuse/waiter.cc). It is started for the first one.
+ * `FuseChannel` owns the notifier.
  */
 import { Buffer } from 'node:buffer';
 import { Socket } from 'node:net';
@@ -25,15 +26,17 @@ export class FuseNotifier {
   }
 
   /**
-   * Resolves to 0 or an errno when the kernel has handled the message. ENODEV means that the channel was closed first, and EAGAIN that the
-   * helper could not be started or was killed.
+   * Resolves to 0 or an errno when the kernel has handled the message. ENODEV means that the channel was closed first,
+   * and EAGAIN that the helper could not be started or was killed.
    */
   async notify(message: Buffer): Promise<number> {
     const socket = this.#closed ? undefined : await (this.#socket ??= this.#connect());
     // A destroyed socket accepts nothing, and may already have emitted its close event.
-    if (socket === undefined || socket.destroyed || this.#closed) return errnoNumber(this.#closed ? 'ENODEV' : 'EAGAIN');
+    if (socket === undefined || socket.destroyed || this.#closed) {
+      return errnoNumber(this.#closed ? 'ENODEV' : 'EAGAIN');
+    }
     const number = (this.#last + 1) % 2 ** 32;
-this.#last = number;
+    this.#last = number;
     const numbered = Buffer.from(message);
     numbered.writeUInt32LE(number, NUMBER_AT);
     return new Promise((resolve) => {
@@ -63,7 +66,9 @@ this.#last = number;
     // If the helper was killed, the next notification starts a new one.
     socket.on('close', () => {
       this.#socket = undefined;
-      for (const number of [...this.#waiting.keys()]) this.#settle(number, errnoNumber(this.#closed ? 'ENODEV' : 'EAGAIN'));
+      for (const number of [...this.#waiting.keys()]) {
+        this.#settle(number, errnoNumber(this.#closed ? 'ENODEV' : 'EAGAIN'));
+      }
     });
     return socket;
   }

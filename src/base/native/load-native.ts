@@ -1,4 +1,7 @@
-/** Loads the package's native modules, and turns a failure into an error that names the package to install or the command to run. */
+/**
+ * Loads the package's native modules, and turns a failure into an error that names the package to install or the
+ * command to run.
+ */
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import { crashOnBug, OperatingError } from '../errors.js';
@@ -19,16 +22,24 @@ export function builtPath(folder: 'io' | 'fuse', name: string): string {
 
 /** Explains why the dynamic loader or Node refused a native module. */
 export function loadFailure(what: string, cause: Error): OperatingError {
-  const [, file, library] = /(?:^|\s)((lib[\w+-]+)\.so[\d.]*): cannot open shared object file/.exec(cause.message) ?? [];
+  const [, file, library] =
+    /(?:^|\s)((lib[\w+-]+)\.so[\d.]*): cannot open shared object file/.exec(cause.message) ?? [];
   const remedy = PACKAGES[library ?? ''];
-  if (remedy !== undefined)
-    return new OperatingError('ENOENT', `the system library ${file} is missing`, { hint: `Install the package ${remedy}.`, cause });
+  if (remedy !== undefined) {
+    return new OperatingError('ENOENT', `the system library ${file} is missing`, {
+      hint: `Install the package ${remedy}.`,
+      cause,
+    });
+  }
   const reason = cause.message.includes('NODE_MODULE_VERSION')
     ? `it was built for another version of Node than ${process.versions.node}`
     : /No such file|Could not locate/.test(cause.message)
       ? 'it was not built'
       : cause.message;
-  return new OperatingError('ENOENT', `${what} cannot be loaded: ${reason}`, { hint: `Run "npm rebuild" in ${packageRoot}`, cause });
+  return new OperatingError('ENOENT', `${what} cannot be loaded: ${reason}`, {
+    hint: `Run "npm rebuild" in ${packageRoot}`,
+    cause,
+  });
 }
 
 /**
@@ -39,7 +50,8 @@ export function loadFailure(what: string, cause: Error): OperatingError {
 export function loadNative(path: string, ownSymbols = true): unknown {
   const { RTLD_LAZY, RTLD_DEEPBIND } = constants.dlopen;
   try {
-    // Node exports OpenSSL's `gf_mul`. Without DEEPBIND, ISA-L would call that instead of its own function of the same name, and crash.
+    // Node exports OpenSSL's `gf_mul`. Without DEEPBIND, ISA-L would call that instead of its own function of the same
+    // name, and crash.
     const module: { exports: unknown } = { exports: {} };
     process.dlopen(module, path, RTLD_LAZY | (ownSymbols ? RTLD_DEEPBIND : 0));
     return module.exports;

@@ -1,6 +1,6 @@
 /**
- * The typed bindings of native/fuse: the channel to the kernel's FUSE device, and mounting. Only frontend/fuse calls them. Calls that may
- * wait run on native threads and return a promise, so nothing here blocks.
+ * The typed bindings of native/fuse: the channel to the kernel's FUSE device, and mounting. Only frontend/fuse calls
+ * them. Calls that may wait run on native threads and return a promise, so nothing here blocks.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../assert.js';
@@ -78,7 +78,9 @@ const BRIEF_WORD = 3;
 const BATCH_WORD = 16;
 
 export interface FuseChannelOptions {
-  /** The connection to the kernel, or any descriptor that keeps message boundaries. The channel takes ownership of it. */
+  /**
+   * The connection to the kernel, or any descriptor that keeps message boundaries. The channel takes ownership of it.
+   */
   readonly fd: number;
   /** The minor device number of the mount. Other processes use it to find out that the mount is no longer served. */
   readonly mount?: number | undefined;
@@ -99,8 +101,8 @@ export interface FuseChannelOptions {
   /** While word 0 is not 0, other threads need the processor and the channel does not poll. */
   readonly busyWord: Int32Array | undefined;
   /**
-   * Receives a batch of requests. `start(i)` and `length(i)` locate request i in `memory`, where it is valid until the callback returns.
-   * Promise jobs and nextTicks that the callback queues run before the batch's replies are written.
+   * Receives a batch of requests. `start(i)` and `length(i)` locate request i in `memory`, where it is valid until the
+   * callback returns. Promise jobs and nextTicks that the callback queues run before the batch's replies are written.
    */
   readonly onBatch: (count: number) => void;
   /** The connection ended (ENODEV: unmounted; ECONNABORTED: aborted). No batch follows. */
@@ -147,7 +149,9 @@ export class FuseChannel {
     this.memory = Buffer.from(opened.memory);
     this.outbox = this.memory.subarray(opened.outboxStart, opened.outboxStart + options.outboxBytes);
     this.#control = new Uint32Array(opened.memory, 0, BATCH_WORD + 2 * options.batchRequests);
-    this.#notifier = new FuseNotifier(async () => (await native().notifier(opened.handle, WAITER, options.mount ?? 0)).fd);
+    this.#notifier = new FuseNotifier(
+      async () => (await native().notifier(opened.handle, WAITER, options.mount ?? 0)).fd,
+    );
   }
 
   /** Returns the offset in `memory` of request `i` of the batch. */
@@ -233,7 +237,9 @@ export interface FuseMountRequest {
 }
 
 function check(outcome: NativeOutcome, path: string, hint?: string): NativeOutcome {
-  if (outcome.error !== 0) throw new OperatingError(errnoName(outcome.error), `${path}: ${outcome.message}`, { path, hint });
+  if (outcome.error !== 0) {
+    throw new OperatingError(errnoName(outcome.error), `${path}: ${outcome.message}`, { path, hint });
+  }
   return outcome;
 }
 
@@ -263,14 +269,17 @@ export async function fuseUnmount(mountpoint: string, lazy: boolean, byHelper: b
 }
 
 /**
- * Aborts the connection of a hung mount if it is certain that no process can serve it any more (native/fuse/waiter.cc). Waiting programs
- * get errors, and the dead mount stays. Returns false if nothing was done.
+ * Aborts the connection of a hung mount if it is certain that no process can serve it any more (native/fuse/waiter.cc).
+ * Waiting programs get errors, and the dead mount stays. Returns false if nothing was done.
  */
 export async function cutAbandoned(mountpoint: string): Promise<boolean> {
   return (await native().cut(WAITER, mountpoint)).error === 0;
 }
 
-/** Calls statfs(2), which no cache answers, from a helper process. Resolves to 0 or an errno, or never if the mount's server hangs. */
+/**
+ * Calls statfs(2), which no cache answers, from a helper process. Resolves to 0 or an errno, or never if the mount's
+ * server hangs.
+ */
 export async function probePath(path: string): Promise<number> {
   return (await native().probe(WAITER, path)).error;
 }

@@ -1,9 +1,11 @@
 /**
- * The typed bindings of native/io: the erasure code, checksums, threaded I/O, stripe operations and shared memory. Only disk/ uses the I/O
- * calls. The module is loaded on first use, so a program that needs none of it runs without the native build.
+ * The typed bindings of native/io: the erasure code, checksums, threaded I/O, stripe operations and shared memory. Only
+ * disk/ uses the I/O calls. The module is loaded on first use, so a program that needs none of it runs without the
+ * native build.
  *
- * Asynchronous calls never reject: they resolve with their result or with a negative errno(3) number. Arguments that no correct program
- * passes, such as bad handles or ranges and paths with `..`, throw a TypeError or RangeError synchronously.
+ * Asynchronous calls never reject: they resolve with their result or with a negative errno(3) number. Arguments that no
+ * correct program passes, such as bad handles or ranges and paths with `..`, throw a TypeError or RangeError
+ * synchronously.
  */
 import { builtPath, loadNative } from './load-native.js';
 import type { NativeChunks, NativeMessages } from './native-chunks.js';
@@ -21,15 +23,25 @@ export type Status = number;
 export const RECORD_COLUMNS = 5;
 
 export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, NativeWorkers {
-  // ── Erasure code and checksums: synchronous, pure ──────────────────────────────────────────────────────────────────────────────
+  // ── Erasure code and checksums: synchronous, pure
+  // ──────────────────────────────────────────────────────────────────────────────
 
   /**
-   * Computes shards of a k+m code. Both arrays have k+m elements, and all given shards have the same length. Every target is computed from
-   * the first k sources present. To encode, pass the data shards as sources and the parity shards as targets.
+   * Computes shards of a k+m code. Both arrays have k+m elements, and all given shards have the same length. Every
+   * target is computed from the first k sources present. To encode, pass the data shards as sources and the parity
+   * shards as targets.
    * @throws TypeError on fewer than k sources, lengths that differ, k outside 1…32 or k+m over 32
    */
-  rebuild(k: number, m: number, sources: readonly (Uint8Array | undefined)[], targets: readonly (Uint8Array | undefined)[]): void;
-  /** Runs the known-answer test of CRC32C and of the k+m code. Returns a description of the first wrong result, or '' if all are right. */
+  rebuild(
+    k: number,
+    m: number,
+    sources: readonly (Uint8Array | undefined)[],
+    targets: readonly (Uint8Array | undefined)[],
+  ): void;
+  /**
+   * Runs the known-answer test of CRC32C and of the k+m code. Returns a description of the first wrong result, or '' if
+   * all are right.
+   */
   checkCodec(k: number, m: number): string;
   /** CRC32C without pre- or post-inversion (ISA-L's crc32_iscsi), chainable: crc(ab, s) = crc(b, crc(a, s)). */
   crc32c(bytes: Uint8Array, seed: number): number;
@@ -40,20 +52,32 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   /** Returns the seed of one frame's CRC. Tests compare it with their own. */
   frameSeed(seed: number, frame: number): number;
   /** Returns the time that `rounds` bare calls of ISA-L's ec_encode_data take. It is the benchmark's baseline. */
-  encodeBaselineMs(k: number, m: number, data: readonly Uint8Array[], parity: readonly Uint8Array[], rounds: number): number;
+  encodeBaselineMs(
+    k: number,
+    m: number,
+    data: readonly Uint8Array[],
+    parity: readonly Uint8Array[],
+    rounds: number,
+  ): number;
 
-  // ── Disks: each has a queue and a thread for fetches, one for syncs, and one for all else ──────────────────────────────────────────
+  // ── Disks: each has a queue and a thread for fetches, one for syncs, and one for all else
+  // ──────────────────────────────────────────
 
   createDisk(): DiskHandle;
-  /** Opens the directory below which all the disk's paths are resolved. Resolves with "FILE-SYSTEM:INODE"; see `Capacity.fileSystem`. */
+  /**
+   * Opens the directory below which all the disk's paths are resolved. Resolves with "FILE-SYSTEM:INODE"; see
+   * `Capacity.fileSystem`.
+   */
   openDirectory(disk: DiskHandle, path: string): Promise<string | Status>;
   /** Resolves with 0 if `path` still leads to the opened directory, -ESTALE if it leads elsewhere, or another errno. */
   identityStillAt(disk: DiskHandle, path: string): Promise<Status>;
-  /** Resolves with 0 if `root`/`path` has the same parent as `path` below the opened directory, and with -ESTALE if not. */
+  /**
+   * Resolves with 0 if `root`/`path` has the same parent as `path` below the opened directory, and with -ESTALE if not.
+   */
   samePath(disk: DiskHandle, root: string, path: string): Promise<Status>;
   /**
-   * Locks a file below the directory (flock) until the disk is closed, and writes our pid into it. Resolves with 0 on success, or with the
-   * owner's pid if it is locked.
+   * Locks a file below the directory (flock) until the disk is closed, and writes our pid into it. Resolves with 0 on
+   * success, or with the owner's pid if it is locked.
    * @param forReading also works on a read-only file system, where the file must exist
    */
   lock(disk: DiskHandle, path: string, forReading: boolean): Promise<number>;
@@ -68,34 +92,50 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   capacity(disk: DiskHandle): Promise<readonly [number, number] | Status>;
   /** Returns for how long the disk's oldest running call has been running, or 0 if it is idle. It does not wait. */
   oldestAgeMs(disk: DiskHandle): number;
-  /** Copies nine doubles into `out`: the calls, bytes and nanoseconds of the disk's reads, then of its writes, then of its syncs. */
+  /**
+   * Copies nine doubles into `out`: the calls, bytes and nanoseconds of the disk's reads, then of its writes, then of
+   * its syncs.
+   */
   traffic(disk: DiskHandle, out: Uint8Array): void;
-  /** Fails all queued and running calls with ETIMEDOUT, abandons hung threads, and closes what it can in the background. */
+  /**
+   * Fails all queued and running calls with ETIMEDOUT, abandons hung threads, and closes what it can in the background.
+   */
   abandon(disk: DiskHandle): void;
   /** Closes all files, the lock and the directory after the queued calls. The handle is invalid at once. */
   closeDisk(disk: DiskHandle): Promise<Status>;
   /** Returns the number of abandoned threads in this process whose calls have not returned. */
   hungThreads(): number;
-  /** Holds up the disk's thread for all else than fetches and syncs by reading a FIFO at an absolute path until a writer has come and gone. Only for tests of stalls. */
+  /**
+   * Holds up the disk's thread for all else than fetches and syncs by reading a FIFO at an absolute path until a writer
+   * has come and gone. Only for tests of stalls.
+   */
   hangForTest(disk: DiskHandle, path: string): Promise<Status>;
   /** The same of the thread for fetches. */
   hangFetchesForTest(disk: DiskHandle, path: string): Promise<Status>;
 
-  // ── Files ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Files
+  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   openFile(disk: DiskHandle, path: string, create: boolean, write: boolean): Promise<FileHandle | Status>;
   /** The buffers must not change until the call resolves. It takes at most 512 buffers and 64 MiB. */
   write(file: FileHandle, offset: number, buffers: readonly Uint8Array[]): Promise<Status>;
   /**
-   * Writes, syncs and then lists `directory` (unless it is ''), all on the sync thread. Each name in the result is followed by a slash. A
-   * negative errno is that of the first step that failed, and the file must not be trusted afterwards.
+   * Writes, syncs and then lists `directory` (unless it is ''), all on the sync thread. Each name in the result is
+   * followed by a slash. A negative errno is that of the first step that failed, and the file must not be trusted
+   * afterwards.
    */
-  writeSynced(file: FileHandle, offset: number, buffers: readonly Uint8Array[], directory: string): Promise<string | Status>;
+  writeSynced(
+    file: FileHandle,
+    offset: number,
+    buffers: readonly Uint8Array[],
+    directory: string,
+  ): Promise<string | Status>;
   /** Reads at most 64 MiB. The result is shorter than `bytes` only at the end of the file. */
   read(file: FileHandle, offset: number, bytes: number): Promise<Buffer | Status>;
   /**
-   * Reads up to `bytes` and skips over good records and zeros; see `StripeIo.scan`. The result holds the number of bytes skipped (8 bytes,
-   * little-endian), then the prefix of each record (RECORD_PREFIX_BYTES), and then the digest of each (4 bytes).
+   * Reads up to `bytes` and skips over good records and zeros; see `StripeIo.scan`. The result holds the number of
+   * bytes skipped (8 bytes, little-endian), then the prefix of each record (RECORD_PREFIX_BYTES), and then the digest
+   * of each (4 bytes).
    * @param identity bytes 16 … 47 of the prefix, which all records of this segment share
    */
   scan(file: FileHandle, offset: number, bytes: number, identity: Uint8Array): Promise<Buffer | Status>;
@@ -103,7 +143,10 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   sync(file: FileHandle): Promise<Status>;
   size(file: FileHandle): Promise<number>;
   modifiedMs(file: FileHandle): Promise<number>;
-  /** Works like lseek(2) with SEEK_DATA, but returns the file's size if no data follows, and `offset` if the file system cannot tell. */
+  /**
+   * Works like lseek(2) with SEEK_DATA, but returns the file's size if no data follows, and `offset` if the file system
+   * cannot tell.
+   */
   nextData(file: FileHandle, offset: number): Promise<number>;
   /** Runs posix_fadvise(2) with POSIX_FADV_WILLNEED, and resolves when the range's last byte is cached. */
   prefetch(file: FileHandle, offset: number, bytes: number): Promise<Status>;
@@ -116,13 +159,15 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   /** The handle is invalid at once; calls in flight finish. */
   close(file: FileHandle): Promise<Status>;
 
-  // ── Stripes: see disk/device/stripe.ts. `table` has RECORD_COLUMNS numbers a record (shard, file, offset, seed, digest or -1), `prefixes` 256 bytes ──
+  // ── Stripes: see disk/device/stripe.ts. `table` has RECORD_COLUMNS numbers a record (shard, file, offset, seed,
+  // digest or -1), `prefixes` 256 bytes ──
 
   /**
    * Encodes and writes a stripe. Resolves with one status for each record: 0 or a positive errno.
    * @param token identifies the call for `lateShards` and `giveUp`, or is 0
    * @param direct bypasses the page cache where possible
-   * @param seeds empty, or the seeds of all k+m shards; their digests then follow the statuses, unless the parity could not be computed
+   * @param seeds empty, or the seeds of all k+m shards; their digests then follow the statuses, unless the parity could
+   * not be computed
    */
   store(
     k: number,
@@ -135,16 +180,19 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
     direct: boolean,
     seeds: Float64Array,
   ): Promise<Int32Array>;
-  /** Returns a bit mask of the shards that this store has issued and their disks have not written yet, or 0 if the store has ended. */
+  /**
+   * Returns a bit mask of the shards that this store has issued and their disks have not written yet, or 0 if the store
+   * has ended.
+   */
   lateShards(token: number): number;
   /**
-   * Makes a store stop waiting for the shards in this bit mask, which end with ETIME. A write in progress continues and may write whatever
-   * `data` holds by then, so its record is useless.
+   * Makes a store stop waiting for the shards in this bit mask, which end with ETIME. A write in progress continues and
+   * may write whatever `data` holds by then, so its record is useless.
    */
   giveUp(token: number, shards: number): void;
   /**
-   * Reads and verifies a range of a blob. Resolves with one status for each record and then the overall status: 0, or EIO if fewer than k
-   * records were usable. `token` identifies the call for `hedge`, and `direct` is as in `store`.
+   * Reads and verifies a range of a blob. Resolves with one status for each record and then the overall status: 0, or
+   * EIO if fewer than k records were usable. `token` identifies the call for `hedge`, and `direct` is as in `store`.
    */
   fetch(
     k: number,
@@ -158,8 +206,9 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
     direct: boolean,
   ): Promise<Int32Array>;
   /**
-   * Reads the source records and writes the targets, without passing content to JavaScript. Resolves with the statuses of the sources, then
-   * those of the targets, and then the overall status: 0, or EIO if fewer than k could be read and nothing was written.
+   * Reads the source records and writes the targets, without passing content to JavaScript. Resolves with the statuses
+   * of the sources, then those of the targets, and then the overall status: 0, or EIO if fewer than k could be read and
+   * nothing was written.
    */
   remake(
     k: number,
@@ -171,31 +220,42 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
     targetPrefixes: Uint8Array,
   ): Promise<Int32Array>;
   /**
-   * Makes a fetch continue without the records that have not answered, if enough others remain. Those records end with ETIME, and their
-   * late results are ignored. It does nothing if the fetch has ended or needs them.
+   * Makes a fetch continue without the records that have not answered, if enough others remain. Those records end with
+   * ETIME, and their late results are ignored. It does nothing if the fetch has ended or needs them.
    */
   hedge(token: number): void;
   /** Verifies records, and resolves with one status for each, as `store` does. */
   verify(k: number, m: number, shardBytes: number, table: Float64Array, prefixes: Uint8Array): Promise<Int32Array>;
-  /** Resolves with one status for each record, the overall status and the result of the comparison. See `CompareJob` in native/io. */
-  compare(k: number, m: number, shardBytes: number, table: Float64Array, prefixes: Uint8Array, seeds: Float64Array): Promise<Int32Array>;
+  /**
+   * Resolves with one status for each record, the overall status and the result of the comparison. See `CompareJob` in
+   * native/io.
+   */
+  compare(
+    k: number,
+    m: number,
+    shardBytes: number,
+    table: Float64Array,
+    prefixes: Uint8Array,
+    seeds: Float64Array,
+  ): Promise<Int32Array>;
 
   /** One word that is above 0 while any I/O is queued, running or not yet delivered. */
   readonly busyWord: Int32Array;
 
-  // ── Shared memory and the process ─────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Shared memory and the process
+  // ─────────────────────────────────────────────────────────────────────────────────────────────────
 
   /**
-   * Maps a file as shared memory, so that the next process sees every store. A missing file is created with mode 0600 and `bytes` zeros. It
-   * fails with EPERM if the file belongs to another user, EINVAL if it has another size, and ELOOP if it is a symbolic link. It blocks
-   * briefly and is meant for tmpfs.
+   * Maps a file as shared memory, so that the next process sees every store. A missing file is created with mode 0600
+   * and `bytes` zeros. It fails with EPERM if the file belongs to another user, EINVAL if it has another size, and
+   * ELOOP if it is a symbolic link. It blocks briefly and is meant for tmpfs.
    */
   mapShared(path: string, bytes: number): ArrayBuffer | Status;
   /** Unmaps; the array is detached (length 0). */
   unmapShared(memory: ArrayBuffer): void;
   /**
-   * Starts an incremental garbage collection, by reporting `bytes` of external memory to V8 and withdrawing them. V8 starts one after 64
-   * MiB of growth; above half of its heap limit it would collect in one pause instead.
+   * Starts an incremental garbage collection, by reporting `bytes` of external memory to V8 and withdrawing them. V8
+   * starts one after 64 MiB of growth; above half of its heap limit it would collect in one pause instead.
    */
   beginCollection(bytes: number): void;
   /** Returns free C heap pages (malloc_trim(3)) and cached shard buffers to the system. It takes a few milliseconds. */
@@ -205,23 +265,29 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
    * @param stallUs longer ticks are counted separately
    */
   measureLoop(stallUs: number): void;
-  /** Copies the `LoopMeter::Figures` of native/io into `out`, which must have their size. It does nothing before `measureLoop`. */
+  /**
+   * Copies the `LoopMeter::Figures` of native/io into `out`, which must have their size. It does nothing before
+   * `measureLoop`.
+   */
   loopFigures(out: Uint8Array): void;
   /**
-   * Returns the pages that lie wholly within an array to the system at once (madvise(2), MADV_DONTNEED). The array stays usable, and those
-   * bytes read as zeros. It must be private memory, not that of `mapShared`.
+   * Returns the pages that lie wholly within an array to the system at once (madvise(2), MADV_DONTNEED). The array
+   * stays usable, and those bytes read as zeros. It must be private memory, not that of `mapShared`.
    */
   discardPages(memory: Uint8Array): void;
   /**
-   * Returns the first offset at which the array's address is a multiple of `unitBytes`. The array must be `unitBytes` longer than needed.
-   * The rest of it gets huge pages where the kernel can provide them (madvise(2), MADV_HUGEPAGE).
+   * Returns the first offset at which the array's address is a multiple of `unitBytes`. The array must be `unitBytes`
+   * longer than needed. The rest of it gets huge pages where the kernel can provide them (madvise(2), MADV_HUGEPAGE).
    */
   alignPages(memory: Uint8Array, unitBytes: number): number;
-  /** Returns true if /proc shows `gid` among the process's supplementary groups, and false if not or if it cannot be read. */
+  /**
+   * Returns true if /proc shows `gid` among the process's supplementary groups, and false if not or if it cannot be
+   * read.
+   */
   inGroupOf(pid: number, gid: number): boolean;
   /**
-   * Raises the calling thread's priority by `steps` (1 … 39) of nice(2). Threads that it starts later inherit this, except the native ones
-   * that move bulk data. Returns 0, or -EACCES if that is not permitted; nothing changes then.
+   * Raises the calling thread's priority by `steps` (1 … 39) of nice(2). Threads that it starts later inherit this,
+   * except the native ones that move bulk data. Returns 0, or -EACCES if that is not permitted; nothing changes then.
    */
   raisePriority(steps: number): Status;
   /** Restores the normal priority of a thread that inherited the raised one. */
@@ -235,13 +301,14 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   /** Sets PR_SET_IO_FLUSHER for the calling thread and those that it starts. Returns false if that is not permitted. */
   setIoFlusher(): boolean;
   /**
-   * Sends one datagram to a Unix socket. A path that begins with "@" is in the abstract namespace. It returns -EAGAIN rather than wait for
-   * a full queue.
+   * Sends one datagram to a Unix socket. A path that begins with "@" is in the abstract namespace. It returns -EAGAIN
+   * rather than wait for a full queue.
    * @param descriptor a descriptor to pass along (SCM_RIGHTS), or -1
    */
   sendDatagram(path: string, text: string, descriptor: number): Status;
   /**
-   * Replaces this process with another program (execve(2)), keeping only the standard streams. It returns only on failure.
+   * Replaces this process with another program (execve(2)), keeping only the standard streams. It returns only on
+   * failure.
    * @param args begins with the program's own name
    * @param environment NAME=VALUE strings
    * @param kept at most six more descriptors that stay open, or -1 in the place of one
@@ -249,7 +316,10 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   exec(program: string, args: readonly string[], environment: readonly string[], ...kept: number[]): Status;
   /** Creates an anonymous file in memory that is closed on execve(2). Returns its descriptor or a negative errno. */
   createMemoryFile(name: string): number;
-  /** Until the next execve(2), the process dumps no core, and unprivileged processes cannot read its memory or its descriptors. */
+  /**
+   * Until the next execve(2), the process dumps no core, and unprivileged processes cannot read its memory or its
+   * descriptors.
+   */
   forbidCoreDumps(): void;
 }
 

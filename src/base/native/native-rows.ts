@@ -5,8 +5,8 @@ export interface NativeRows {
   /** The path from which SQLite loads the module as an extension. */
   readonly path: string;
   /**
-   * Computes the net effect of log entries for the next `write_rows` on this thread, replacing the previous batch. The entries must not
-   * change while the batch is in use.
+   * Computes the net effect of log entries for the next `write_rows` on this thread, replacing the previous batch. The
+   * entries must not change while the batch is in use.
    * @returns the number of rows, or -EBADMSG
    */
   readonly stageBatch: (entries: Uint8Array) => number;
@@ -21,5 +21,5 @@ let loaded: NativeRows | undefined;
 export function nativeRows(): NativeRows {
   const path = builtPath('io', 'ostraka_rows.node');
   loaded ??= { ...(loadNative(path) as Omit<NativeRows, 'path'>), path };
-return loaded;
+  return loaded;
 }

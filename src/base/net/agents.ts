@@ -1,4 +1,7 @@
-/** Opens and keeps the connections of all outgoing HTTP. A proxy gets plain requests with their whole URL, and opens a tunnel for TLS. */
+/**
+ * Opens and keeps the connections of all outgoing HTTP. A proxy gets plain requests with their whole URL, and opens a
+ * tunnel for TLS.
+ */
 import { Buffer } from 'node:buffer';
 import { Agent as HttpAgent, request, type ClientRequest, type RequestOptions } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
@@ -31,7 +34,9 @@ export interface AgentOptions {
 const authorityOf = ({ host, port }: Place): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
 
 function basicLogin({ username, password }: URL): string | undefined {
-  return username + password === '' ? undefined : `Basic ${Buffer.from(unescape(`${username}:${password}`)).toString('base64')}`;
+  return username + password === ''
+    ? undefined
+    : `Basic ${Buffer.from(unescape(`${username}:${password}`)).toString('base64')}`;
 }
 
 /** It has a code as a socket's error does, so that each client treats it as a server that is out of reach. */
@@ -41,12 +46,21 @@ export class ProxyFailure extends Error {
 
 function connectToProxy({ protocol, hostname, port }: URL): Socket {
   const host = withoutBrackets(hostname);
-const isSecure = protocol === 'https:';
-  const place = { host, port: Number(port || (isSecure ? 443 : 80)), autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS };
-  return (isSecure ? connectTls({ ...place, ...identityOf(host), secureContext: trustOf() }) : connect(place)).setNoDelay();
+  const isSecure = protocol === 'https:';
+  const place = {
+    host,
+    port: Number(port || (isSecure ? 443 : 80)),
+    autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS,
+  };
+  return (
+    isSecure ? connectTls({ ...place, ...identityOf(host), secureContext: trustOf() }) : connect(place)
+  ).setNoDelay();
 }
 
-/** Lets an invalid proxy fail the request as a connection does. If it were thrown, the AWS SDK would leave its timers running. */
+/**
+ * Lets an invalid proxy fail the request as a connection does. If it were thrown, the AWS SDK would leave its timers
+ * running.
+ */
 function reporting(add: Hooks['addRequest']): Hooks['addRequest'] {
   return (sent, place) => {
     try {
@@ -65,7 +79,7 @@ function forwardPlain(agent: Hooks): void {
     const proxy = proxyFor(origin);
     if (proxy === undefined) return add(sent, place);
     const login = basicLogin(proxy);
-const head = sent.outputData[0];
+    const head = sent.outputData[0];
     sent.path = origin + sent.path;
     // Node has already queued the head of a request that expects "100 Continue".
     const start = `${sent.method} ${sent.path} HTTP/1.1${login ? `\r\nProxy-Authorization: ${login}` : ''}`;
@@ -77,7 +91,11 @@ const head = sent.outputData[0];
 
 function openTunnel(proxy: URL, path: string, opening: Set<ClientRequest>): Promise<Socket> {
   const login = basicLogin(proxy);
-  const options: RequestOptions = { method: 'CONNECT', path, headers: { host: path, ...(login && { 'proxy-authorization': login }) } };
+  const options: RequestOptions = {
+    method: 'CONNECT',
+    path,
+    headers: { host: path, ...(login && { 'proxy-authorization': login }) },
+  };
   const sent = request({ ...options, createConnection: () => connectToProxy(proxy) }).end();
   const cancel = limitWait(systemClock, CONNECT_MS, () => sent.destroy(new Error('it did not answer in time')));
   opening.add(sent);
@@ -97,11 +115,13 @@ function openTunnel(proxy: URL, path: string, opening: Set<ClientRequest>): Prom
 
 function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | undefined): void {
   const add = agent.addRequest.bind(agent);
-const secure = agent.createConnection.bind(agent);
-const destroy = agent.destroy.bind(agent);
+  const secure = agent.createConnection.bind(agent);
+  const destroy = agent.destroy.bind(agent);
   const opening = new Set<ClientRequest>();
   let trust: SecureContext | undefined;
-  agent.addRequest = reporting((sent, place) => add(sent, { ...place, proxy: proxyFor(`https://${authorityOf(place)}`) }));
+  agent.addRequest = reporting((sent, place) =>
+    add(sent, { ...place, proxy: proxyFor(`https://${authorityOf(place)}`) }),
+  );
   agent.createConnection = (place, done) => {
     const options = { ...place, ...identityOf(place.host), secureContext: (trust ??= trustOf({ ca })) };
     if (place.proxy === undefined) return secure(options);
@@ -118,9 +138,14 @@ const destroy = agent.destroy.bind(agent);
 
 /** The AWS SDK takes the result as its `requestHandler`. Idle connections do not keep the process alive. */
 export function createAgents({ ca, onread }: AgentOptions = {}): Record<'httpAgent' | 'httpsAgent', HttpAgent> {
-  const options = { keepAlive: true, timeout: IDLE_CONNECTION_MS, autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS, onread };
+  const options = {
+    keepAlive: true,
+    timeout: IDLE_CONNECTION_MS,
+    autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS,
+    onread,
+  };
   const httpAgent = new HttpAgent(options);
-const httpsAgent = new HttpsAgent(options);
+  const httpsAgent = new HttpsAgent(options);
   forwardPlain(httpAgent as HttpAgent & Hooks);
   tunnelSecure(httpsAgent as HttpsAgent & Hooks, ca);
   return { httpAgent, httpsAgent };

@@ -1,4 +1,7 @@
-/** Sends HTTP requests to one server. A redirection is never followed, because it would lead to a host that the operator did not name. */
+/**
+ * Sends HTTP requests to one server. A redirection is never followed, because it would lead to a host that the operator
+ * did not name.
+ */
 import { Buffer } from 'node:buffer';
 import { request, type Agent, type IncomingMessage, type RequestOptions } from 'node:http';
 import { unescape } from 'node:querystring';
@@ -17,12 +20,19 @@ export interface HttpRequest extends Pick<RequestOptions, 'method' | 'path' | 'h
   readonly silenceMs?: number;
 }
 
-/** The other end chooses these errors, so none is a bug. The message has no part of the URL but the host, since a URL may be a secret. */
+/**
+ * The other end chooses these errors, so none is a bug. The message has no part of the URL but the host, since a URL
+ * may be a secret.
+ */
 function failureOf(error: NodeJS.ErrnoException): OperatingError {
   if (error instanceof OperatingError || error instanceof ProxyFailure) return asOperatingError(error);
   const code = error.code ?? error.name;
-  if (code === 'ECONNRESET' || code === 'EPIPE') return new OperatingError('ECONNRESET', 'it closed the connection without an answer');
-  if (isTlsFailure(code)) return new OperatingError('EPROTO', `${error.message.split('\n', 1).join('').slice(0, 200)} (${code})`);
+  if (code === 'ECONNRESET' || code === 'EPIPE') {
+    return new OperatingError('ECONNRESET', 'it closed the connection without an answer');
+  }
+  if (isTlsFailure(code)) {
+    return new OperatingError('EPROTO', `${error.message.split('\n', 1).join('').slice(0, 200)} (${code})`);
+  }
   return new OperatingError('EIO', `the request failed with ${code}`);
 }
 
@@ -38,37 +48,52 @@ export class HttpClient {
   ) {
     this.#agent = createAgents(options)[protocol === 'https:' ? 'httpsAgent' : 'httpAgent'];
     const auth = username + password === '' ? undefined : unescape(`${username}:${password}`);
-    this.#place = { auth, protocol, hostname: withoutBrackets(hostname), port, path: pathname + search, agent: this.#agent };
+    this.#place = {
+      auth,
+      protocol,
+      hostname: withoutBrackets(hostname),
+      port,
+      path: pathname + search,
+      agent: this.#agent,
+    };
   }
 
   /**
    * Resolves with the head of the answer. The caller must read the body, or destroy it.
-   * @throws OperatingError ETIMEDOUT; ECONNRESET; EPROTO if TLS fails; EINVAL for an invalid proxy; others if the server is out of reach
+   * @throws OperatingError ETIMEDOUT; ECONNRESET; EPROTO if TLS fails; EINVAL for an invalid proxy; others if the
+   * server is out of reach
    */
   send({ body, limitMs, silenceMs, signal, ...options }: HttpRequest): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       let answer: IncomingMessage | undefined;
-      const sent = request({ ...this.#place, ...options, timeout: silenceMs ?? 0 }, (response) => resolve((answer = response)));
+      const sent = request({ ...this.#place, ...options, timeout: silenceMs ?? 0 }, (response) =>
+        resolve((answer = response)),
+      );
       // A request that waits for a tunnel reports no error of its own.
       const fail = (error: OperatingError): void => {
         reject(error);
         (answer ?? sent).destroy(error);
       };
-      const late = (ms: number): void => fail(new OperatingError('ETIMEDOUT', `it did not answer within ${ms / 1000} seconds`));
+      const late = (ms: number): void =>
+        fail(new OperatingError('ETIMEDOUT', `it did not answer within ${ms / 1000} seconds`));
       const abort = (): void => fail(new OperatingError('ECANCELED', 'the request was cancelled'));
-      if (limitMs !== undefined)
+      if (limitMs !== undefined) {
         sent.on(
           'close',
           limitWait(this.clock, limitMs, () => late(limitMs)),
         );
+      }
       if (silenceMs !== undefined) sent.on('timeout', () => late(silenceMs));
-      if (!sent.reusedSocket)
+      if (!sent.reusedSocket) {
         sent.on(
           'close',
           limitWait(this.clock, CONNECT_MS, () => sent.socket?.connecting && late(CONNECT_MS)),
         );
+      }
       signal?.addEventListener('abort', abort);
-      sent.on('error', (error) => reject(failureOf(error))).on('close', () => signal?.removeEventListener('abort', abort));
+      sent
+        .on('error', (error) => reject(failureOf(error)))
+        .on('close', () => signal?.removeEventListener('abort', abort));
       // Node would end the request without an error if the answer switches the protocol.
       sent.on('upgrade', (_, socket) => {
         socket.destroy();
@@ -91,7 +116,7 @@ export async function readBody(body: AsyncIterable<Buffer>, bytesMax = Infinity)
   let bytes = 0;
   for await (const piece of body) {
     bytes += piece.length;
-if (bytes > bytesMax) refuse('E2BIG', `the answer has more than ${bytesMax} bytes`);
+    if (bytes > bytesMax) refuse('E2BIG', `the answer has more than ${bytesMax} bytes`);
     pieces.push(piece);
   }
   return Buffer.concat(pieces);

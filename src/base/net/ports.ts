@@ -5,7 +5,10 @@ import { systemClock } from '../async/clock.js';
 import { within } from '../async/waiting.js';
 import { crashOnBug } from '../errors.js';
 
-/** Resolves with undefined if the port accepts a connection, and otherwise with the code of the failure, such as ECONNREFUSED. */
+/**
+ * Resolves with undefined if the port accepts a connection, and otherwise with the code of the failure, such as
+ * ECONNREFUSED.
+ */
 export async function tryPort(host: string, port: number, limitMs: number): Promise<string | undefined> {
   const socket = connect({ host, port });
   const outcome = once(socket, 'connect').then(

@@ -21,7 +21,10 @@ function covers(entry: string, host: string, port: string): boolean {
   return list.check(host, family);
 }
 
-/** Returns undefined for a direct connection. @throws OperatingError EINVAL, without the value, which may hold a password */
+/**
+ * Returns undefined for a direct connection.
+ * @throws OperatingError EINVAL, without the value, which may hold a password
+ */
 export function proxyFor(origin: string, environment = process.env): URL | undefined {
   const variable = (name: string): string => (environment[name.toLowerCase()] || environment[name] || '').trim();
   const [name, usualPort] = origin.startsWith('https:') ? ['HTTPS_PROXY', '443'] : ['HTTP_PROXY', '80'];
@@ -30,7 +33,9 @@ export function proxyFor(origin: string, environment = process.env): URL | undef
   const { hostname, port } = new URL(origin);
   if (isLoopbackHost(hostname) || /^(.*\.localhost|0\.0\.0\.0|\[::\])$/.test(hostname)) return undefined;
   const exceptions = variable('NO_PROXY').split(/[\s,]+/);
-  if (exceptions.some((entry) => covers(entry.toLowerCase(), withoutBrackets(hostname), port || usualPort))) return undefined;
+  if (exceptions.some((entry) => covers(entry.toLowerCase(), withoutBrackets(hostname), port || usualPort))) {
+    return undefined;
+  }
   const url = value.includes('://') ? value : `http://${value}`;
   if (/^https?:/i.test(url) && URL.canParse(url)) return new URL(url);
   return refuse('EINVAL', `${name} is not the URL of an HTTP proxy`, 'Give one such as http://proxy.example.com:3128.');

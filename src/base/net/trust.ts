@@ -7,7 +7,12 @@ import { ignoreFailure } from '../errors.js';
 import { withoutBrackets } from './proxies.js';
 
 /** The bundles of Debian, Fedora, SUSE and Alpine. */
-const BUNDLES = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/certs/ca-bundle.crt', '/etc/ssl/ca-bundle.pem', '/etc/ssl/cert.pem'];
+const BUNDLES = [
+  '/etc/ssl/certs/ca-certificates.crt',
+  '/etc/pki/tls/certs/ca-bundle.crt',
+  '/etc/ssl/ca-bundle.pem',
+  '/etc/ssl/cert.pem',
+];
 /** OpenSSL uses only the files of a directory that `openssl rehash` has named. */
 const HASHED = /^[\da-f]{8}\.\d+$/;
 
@@ -32,10 +37,18 @@ function readEach(paths: readonly string[], read: (path: string) => string[]): s
 
 function readInstalled(): Set<string> {
   const { SSL_CERT_FILE: bundle, SSL_CERT_DIR: folders, NODE_EXTRA_CA_CERTS: extra = '' } = process.env;
-  const hashedIn = (folder: string): string[] => readdirSync(folder).flatMap((name) => (HASHED.test(name) ? join(folder, name) : []));
-  const files = [...(bundle ? [bundle] : BUNDLES), ...readEach((folders || '/etc/ssl/certs').split(':'), hashedIn), extra];
+  const hashedIn = (folder: string): string[] =>
+    readdirSync(folder).flatMap((name) => (HASHED.test(name) ? join(folder, name) : []));
+  const files = [
+    ...(bundle ? [bundle] : BUNDLES),
+    ...readEach((folders || '/etc/ssl/certs').split(':'), hashedIn),
+    extra,
+  ];
   return new Set(
-    readEach(files, (path) => readFileSync(path, 'latin1').match(/-----BEGIN ([A-Z\d ]*CERTIFICATE-----)[^-]+-----END \1/g) ?? []),
+    readEach(
+      files,
+      (path) => readFileSync(path, 'latin1').match(/-----BEGIN ([A-Z\d ]*CERTIFICATE-----)[^-]+-----END \1/g) ?? [],
+    ),
   );
 }
 
@@ -46,7 +59,7 @@ export function trustOf(given = NONE): SecureContext {
   let trust = contexts.get(own);
   if (trust !== undefined) return trust;
   trust = createSecureContext(own);
-contexts.set(own, trust);
+  contexts.set(own, trust);
   // The option `ca` would replace Node's authorities, and Node 20 has no public call that adds one.
   for (const pem of (installed ??= readInstalled())) (trust.context as { addCACert(pem: string): void }).addCACert(pem);
   return trust;
@@ -61,5 +74,8 @@ export interface Identity {
 /** Returns the options that check a certificate against this name or address, whichever name a library passes on. */
 export function identityOf(hostname: string): Identity {
   const host = withoutBrackets(hostname);
-  return { servername: isIP(host) === 0 ? host : '', checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate) };
+  return {
+    servername: isIP(host) === 0 ? host : '',
+    checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+  };
 }

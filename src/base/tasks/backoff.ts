@@ -32,6 +32,11 @@ export async function retry<T>(
 export const steady = (pauseMs: number): Backoff => ({ firstMs: pauseMs, maxMs: pauseMs });
 
 /** Sleeps in steps, and ends early once the signal has aborted. Unlike a timer, it keeps the process alive. */
-export async function pause(clock: Pick<Clock, 'sleep'>, pauseMs: number, stepMs: number, signal?: AbortSignal): Promise<void> {
+export async function pause(
+  clock: Pick<Clock, 'sleep'>,
+  pauseMs: number,
+  stepMs: number,
+  signal?: AbortSignal,
+): Promise<void> {
   for (let leftMs = pauseMs; leftMs > 0 && signal?.aborted !== true; leftMs -= stepMs) await clock.sleep(stepMs);
 }

@@ -1,4 +1,7 @@
-/** Knows all background work of a pool. The health, the metrics and `ostraka tasks` read it, so no task can fail unseen (I8). */
+/**
+ * Knows all background work of a pool. The health, the metrics and `ostraka tasks` read it, so no task can fail unseen
+ * (I8).
+ */
 import { InFlight } from '../async/in-flight.js';
 import { asOperatingError, type OperatingError } from '../errors.js';
 import { LEFTOVERS_MAX } from '../limits.js';
@@ -17,7 +20,10 @@ export class Supervisor extends InFlight {
     super();
   }
 
-  /** Returns a supervisor with the same list and gate, whose `stop` and `idle` concern only the tasks that are added to it. */
+  /**
+   * Returns a supervisor with the same list and gate, whose `stop` and `idle` concern only the tasks that are added to
+   * it.
+   */
   group({ clock, log }: TaskContext): Supervisor {
     return new Supervisor({ clock, log, gate: this.context.gate }, this.registry);
   }
@@ -33,18 +39,25 @@ export class Supervisor extends InFlight {
     for (const tasks of [this.#own, this.registry.tasks]) tasks.delete(spec.name);
   }
 
-  /** Lists work that an operator has started or defined, and whose failures the status reports by rules of their own. */
+  /**
+   * Lists work that an operator has started or defined, and whose failures the status reports by rules of their own.
+   */
   include(source: Source): void {
     this.registry.sources.push(source);
   }
 
-  /** Does a small piece of work that a request has left behind. If that fails, a task repeats it. The result never fails. */
+  /**
+   * Does a small piece of work that a request has left behind. If that fails, a task repeats it. The result never
+   * fails.
+   */
   finish(work: () => Promise<unknown>): Promise<unknown> {
     const attempt = work().catch((thrown: unknown) => {
       if (this.#leftovers.size < LEFTOVERS_MAX) this.#leftovers.add(work);
       const name = 'leftovers';
-const step = (): Promise<void> => tryEach(this.#leftovers, (each) => each());
-      (this.#own.get(name) ?? this.add({ name, what: 'the cleanup after a request', effect: 'writes', step })).fail(thrown);
+      const step = (): Promise<void> => tryEach(this.#leftovers, (each) => each());
+      (this.#own.get(name) ?? this.add({ name, what: 'the cleanup after a request', effect: 'writes', step })).fail(
+        thrown,
+      );
     });
     this.track(attempt);
     return attempt;
@@ -55,7 +68,9 @@ const step = (): Promise<void> => tryEach(this.#leftovers, (each) => each());
   }
 
   failing(): { service: string; error: OperatingError }[] {
-    return this.all().flatMap(({ spec, failure }) => (failure === undefined ? [] : { service: spec.what, error: failure }));
+    return this.all().flatMap(({ spec, failure }) =>
+      failure === undefined ? [] : { service: spec.what, error: failure },
+    );
   }
 
   async statuses(): Promise<TaskStatus[]> {
@@ -72,12 +87,13 @@ const step = (): Promise<void> => tryEach(this.#leftovers, (each) => each());
 /** Tries every item once, and leaves those that fail in the set (I16). @throws OperatingError the first failure */
 export async function tryEach<T>(items: Set<T>, work: (item: T) => Promise<unknown> | undefined): Promise<void> {
   const errors: OperatingError[] = [];
-  for (const item of [...items])
+  for (const item of [...items]) {
     try {
       await work(item);
       items.delete(item);
     } catch (thrown) {
       errors.push(asOperatingError(thrown));
     }
+  }
   if (errors[0] !== undefined) throw errors[0];
 }

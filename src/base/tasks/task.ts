@@ -1,5 +1,6 @@
 /**
- * One piece of background work. The task decides when a step runs, repeats a failed one, and keeps the last error (I8). Steps never overlap.
+ * One piece of background work. The task decides when a step runs, repeats a failed one, and keeps the last error (I8).
+ * Steps never overlap.
  *
  *   idle ──timer, run──▶ running ──returns──▶ idle
  *     │                     └──────throws───▶ failing ──backoff, run──▶ running
@@ -82,7 +83,15 @@ export class Task {
     const { name, what, effect, everyMs } = this.spec;
     const refusal = this.context.gate?.refusal(effect);
     const isOff = this.stopped || (everyMs !== undefined && this.#timer === undefined);
-    const state = refusal ? 'held' : this.#problem !== undefined ? 'failing' : this.#running ? 'running' : isOff ? 'stopped' : 'idle';
+    const state = refusal
+      ? 'held'
+      : this.#problem !== undefined
+        ? 'failing'
+        : this.#running
+          ? 'running'
+          : isOff
+            ? 'stopped'
+            : 'idle';
     return { name, what, state, succeededAt: this.#succeededAt, reason: refusal?.message ?? this.#problem };
   }
 
@@ -98,7 +107,10 @@ export class Task {
     if (this.#error === undefined || this.#running !== undefined) this.#arm(withinMs);
   }
 
-  /** Asks for a step at once, or directly after the one in progress. It never begins within this call, so the caller may hold a lock. */
+  /**
+   * Asks for a step at once, or directly after the one in progress. It never begins within this call, so the caller may
+   * hold a lock.
+   */
   run(): void {
     if (this.stopped) return;
     this.#isWanted = true;
@@ -112,7 +124,10 @@ export class Task {
     if (this.#error !== undefined) this.run();
   }
 
-  /** Resolves when the steps that `run` has asked for have ended. @throws OperatingError if the last one failed or was refused */
+  /**
+   * Resolves when the steps that `run` has asked for have ended.
+   * @throws OperatingError if the last one failed or was refused
+   */
   async settled(): Promise<void> {
     await this.#running;
     const error = this.#error ?? (this.#timer && this.context.gate?.refusal(this.spec.effect));
@@ -124,12 +139,14 @@ export class Task {
     const error = asOperatingError(thrown);
     if (this.stopped) return;
     const { what, everyMs = 0, retry = TASK_RETRY } = this.spec;
-    if (error.code !== this.#error?.code) this.context.log('warn', `${what} failed: ${error.message}`, { code: error.code });
+    if (error.code !== this.#error?.code) {
+      this.context.log('warn', `${what} failed: ${error.message}`, { code: error.code });
+    }
     // Further failures must not put off an attempt that is planned.
     if (this.#error === undefined || this.#running !== undefined) this.#disarm();
     this.#error = error;
     this.#failures++;
-this.#arm(Math.max(everyMs, backoffMs(retry, this.#failures)));
+    this.#arm(Math.max(everyMs, backoffMs(retry, this.#failures)));
   }
 
   /** Waits for the step in progress. */
@@ -153,7 +170,7 @@ this.#arm(Math.max(everyMs, backoffMs(retry, this.#failures)));
 
   async #step(): Promise<void> {
     const { effect, everyMs } = this.spec;
-const failures = this.#failures;
+    const failures = this.#failures;
     if (this.context.gate?.refusal(effect) !== undefined) return this.#arm(everyMs ?? TASK_RETRY.firstMs);
     try {
       await this.spec.step(this.#error !== undefined);
@@ -163,7 +180,7 @@ const failures = this.#failures;
     // A step that was cut short, or during which `fail` was called, is no success.
     if (this.stopped || this.#failures !== failures) return;
     this.#error = undefined;
-this.#failures = 0;
+    this.#failures = 0;
     if (this.#problem === undefined) this.#succeededAt = this.context.clock.now().seconds;
     if (everyMs !== undefined) this.#arm(everyMs);
   }

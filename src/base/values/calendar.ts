@@ -1,6 +1,7 @@
 /**
- * Checks calendar events, as systemd.time(7) defines them. systemd ignores a timer with an invalid event and only logs that, and units may
- * be written on a machine without systemd-analyze. test/base/values/calendar.test.ts compares this file with that program.
+ * Checks calendar events, as systemd.time(7) defines them. systemd ignores a timer with an invalid event and only logs
+ * that, and units may be written on a machine without systemd-analyze. test/base/values/calendar.test.ts compares this
+ * file with that program.
  */
 import { DAY_MS } from '../limits.js';
 
@@ -35,19 +36,22 @@ function parseField(text: string, bounds: Bounds): Field | undefined {
   const items = sorted.map((item, i) =>
     parseItem(item, bounds.kind === 'day from the end' ? { ...bounds, max: bounds.max - 3 * i } : bounds),
   );
-  return items.length > ITEMS_MAX || items.includes(undefined) ? undefined : (value) => items.some((item) => item?.(value));
+  return items.length > ITEMS_MAX || items.includes(undefined)
+    ? undefined
+    : (value) => items.some((item) => item?.(value));
 }
 
 function parseItem(text: string, { min, max, kind }: Bounds): Field | undefined {
   const number = kind === 'second' ? String.raw`(\d+(?:\.\d+)?)` : String.raw`(\d+)`;
   const [, from, to, every] = new RegExp(String.raw`^${number}(?:\.\.${number})?(?:/${number})?$`).exec(text) ?? [];
   if (from === undefined) return undefined;
-  const full = (value: number): number => (kind !== 'year' || value >= 100 ? value : value + (value < 70 ? 2000 : 1900));
+  const full = (value: number): number =>
+    kind !== 'year' || value >= 100 ? value : value + (value < 70 ? 2000 : 1900);
   const start = full(Number(from));
-const step = Number(every ?? 1);
+  const step = Number(every ?? 1);
   if (step === 0 || start < min || start > max) return undefined;
   let low = start;
-let high = start;
+  let high = start;
   if (to !== undefined) {
     const stop = full(Number(to));
     if (stop < start) return undefined;
@@ -63,12 +67,15 @@ let high = start;
 
 /** Parses a list such as "Mon..Wed,Fri". The field counts from Monday as 0. */
 function parseWeekdays(text: string): Field | undefined {
-  const dayOf = (name: string): number => WEEKDAYS.findIndex((day) => [day, day.slice(0, 3)].includes(name.toLowerCase()));
+  const dayOf = (name: string): number =>
+    WEEKDAYS.findIndex((day) => [day, day.slice(0, 3)].includes(name.toLowerCase()));
   const ranges = text
     .replace(/,$/, '')
     .split(',')
     .map((item) => item.split(/\.\.|-/).map(dayOf));
-  if (ranges.some(([first = -1, last = first, more]) => first < 0 || last < first || more !== undefined)) return undefined;
+  if (ranges.some(([first = -1, last = first, more]) => first < 0 || last < first || more !== undefined)) {
+    return undefined;
+  }
   return (day) => ranges.some(([first = 0, last = first]) => day >= first && day <= last);
 }
 
@@ -95,10 +102,14 @@ function isTime(text: string): boolean {
   return more === undefined && !fields.includes(undefined);
 }
 
-/** Returns the test of the days on which an event occurs, or undefined if systemd would refuse the event. It must be no shorthand. */
+/**
+ * Returns the test of the days on which an event occurs, or undefined if systemd would refuse the event. It must be no
+ * shorthand.
+ */
 function parseEvent(event: string): ((day: Date) => boolean) | undefined {
   const words = event.split(/ +/);
-  const take = (pattern: RegExp, otherwise: string): string => (pattern.test(words[0] ?? '') ? (words.shift() ?? '') : otherwise);
+  const take = (pattern: RegExp, otherwise: string): string =>
+    pattern.test(words[0] ?? '') ? (words.shift() ?? '') : otherwise;
   const weekday = parseWeekdays(take(/^[a-z]/i, 'Mon..Sun'));
   const date = parseDate(take(/^[^:]+$/, '*-*'));
   if (weekday === undefined || date === undefined || !isTime(take(/:/, '0:0')) || words.length > 0) return undefined;
@@ -112,12 +123,15 @@ function daysOf(text: string): ((day: Date) => boolean) | undefined {
 }
 
 /**
- * Returns the shortest time between two days on which a valid event occurs, in days, or undefined if it does not recur within some years.
+ * Returns the shortest time between two days on which a valid event occurs, in days, or undefined if it does not recur
+ * within some years.
  * @param text as for `checkCalendar`
  */
 export function shortestGapDays(text: string, nowMs: number): number | undefined {
   const occurs = daysOf(text);
-  const days = Array.from({ length: GAP_SEARCH_DAYS }, (_, day) => day).filter((day) => occurs?.(new Date(nowMs + day * DAY_MS)));
+  const days = Array.from({ length: GAP_SEARCH_DAYS }, (_, day) => day).filter((day) =>
+    occurs?.(new Date(nowMs + day * DAY_MS)),
+  );
   const gaps = days.slice(1).map((day, previous) => day - (days[previous] ?? 0));
   return gaps.length === 0 ? undefined : Math.min(...gaps);
 }
@@ -129,6 +143,8 @@ export function shortestGapDays(text: string, nowMs: number): number | undefined
 export function checkCalendar(text: string, nowMs: number): 'valid' | 'invalid' | 'never' {
   const occurs = daysOf(text);
   if (occurs === undefined) return 'invalid';
-  for (const day = new Date(nowMs); day.getUTCFullYear() <= YEAR_MAX; day.setTime(day.getTime() + DAY_MS)) if (occurs(day)) return 'valid';
+  for (const day = new Date(nowMs); day.getUTCFullYear() <= YEAR_MAX; day.setTime(day.getTime() + DAY_MS)) {
+    if (occurs(day)) return 'valid';
+  }
   return 'never';
 }

@@ -19,9 +19,10 @@ export function parseCode(text: string): Code {
   const match = /^(\d{1,2}) ?[+,:] ?(\d{1,2})$/.exec(plain) ?? /^k=(\d{1,2})(?:, ?| )m=(\d{1,2})$/i.exec(plain);
   const k = Number(match?.[1]);
   const m = Number(match?.[2]);
-  if (match === null || k < 1 || k + m > BLOB_SHARDS_MAX)
+  if (match === null || k < 1 || k + m > BLOB_SHARDS_MAX) {
     throw new OperatingError('EINVAL', `"${text}" is not a valid code`, {
       hint: `Give data and parity shards as K+M, such as 4+2, with K at least 1 and K+M at most ${BLOB_SHARDS_MAX}.`,
     });
+  }
   return { k, m };
 }

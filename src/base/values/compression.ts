@@ -19,14 +19,17 @@ export function parseCompression(text: string): number {
   if (['on', 'yes', 'true', 'enabled'].includes(plain)) return COMPRESSION_LEVEL_DEFAULT;
   const match = /^(?:zstd|zstandard)(?:(?: ?[:=,] ?|[-_ ])?(\d{1,2}))?$/.exec(plain);
   const level = Number(match?.[1] ?? COMPRESSION_LEVEL_DEFAULT);
-  if (match === null || level < 1 || level > COMPRESSION_LEVEL_MAX)
+  if (match === null || level < 1 || level > COMPRESSION_LEVEL_MAX) {
     throw new OperatingError('EINVAL', `"${text}" is not a valid compression setting`, {
       hint: `Give off, zstd, or zstd:LEVEL with a level from 1 to ${COMPRESSION_LEVEL_MAX}.`,
     });
+  }
   return level;
 }
 
-/** Returns how many times larger content is than its stored form, to two decimal places. It is 1 if nothing is stored. */
+/**
+ * Returns how many times larger content is than its stored form, to two decimal places. It is 1 if nothing is stored.
+ */
 export function compressionRatio(contentBytes: number, storedBytes: number): number {
   return storedBytes === 0 ? 1 : Math.round((100 * contentBytes) / storedBytes) / 100;
 }

@@ -15,22 +15,27 @@ function parseDate(plain: string): number | undefined {
   const parts = DATE_AND_TIME.exec(plain)?.groups;
   if (parts === undefined) return undefined;
   const year = Number(parts.year ?? parts.y);
-const month = Number(parts.month ?? parts.m) - 1;
-const day = Number(parts.day ?? parts.d);
+  const month = Number(parts.month ?? parts.m) - 1;
+  const day = Number(parts.day ?? parts.d);
   const hour = Number(parts.hour ?? 0);
-const minute = Number(parts.minute ?? 0);
-const second = Number(parts.second ?? 0);
+  const minute = Number(parts.minute ?? 0);
+  const second = Number(parts.second ?? 0);
   const ms = Number((parts.fraction ?? '').padEnd(3, '0').slice(0, 3));
   const date = new Date(Date.UTC(year, month, day));
-  if (date.getUTCFullYear() !== year || date.getUTCMonth() !== month || hour > 23 || minute > 59 || second > 59) return undefined;
-  if (parts.utc === undefined && parts.sign === undefined) return new Date(year, month, day, hour, minute, second, ms).getTime();
+  if (date.getUTCFullYear() !== year || date.getUTCMonth() !== month || hour > 23 || minute > 59 || second > 59) {
+    return undefined;
+  }
+  if (parts.utc === undefined && parts.sign === undefined) {
+    return new Date(year, month, day, hour, minute, second, ms).getTime();
+  }
   const offset = (parts.sign === '-' ? -1 : 1) * (Number(parts.hours ?? 0) * 60 + Number(parts.minutes ?? 0));
   return Date.UTC(year, month, day, hour, minute - offset, second, ms);
 }
 
 /**
- * Parses a date (2031-05-17), a date and time (2031-05-17 14:30, with an optional Z or +02:00), seconds since 1970 after an at sign, or a
- * duration from now (30d, +1y, "in 2 weeks") into milliseconds since 1970. Without a zone it is local time, and a date means its start.
+ * Parses a date (2031-05-17), a date and time (2031-05-17 14:30, with an optional Z or +02:00), seconds since 1970
+ * after an at sign, or a duration from now (30d, +1y, "in 2 weeks") into milliseconds since 1970. Without a zone it is
+ * local time, and a date means its start.
  * @param direction -1 if a duration counts back from now (2h, -2h, "2 hours ago")
  */
 function parseMoment(text: string, nowMs: number, direction: 1 | -1): number | undefined {
@@ -39,15 +44,18 @@ function parseMoment(text: string, nowMs: number, direction: 1 | -1): number | u
   const [, first, second, year] = /^(\d\d?)[-/](\d\d?)[-/](\d{4})$/.exec(plain) ?? [];
   if (first !== undefined && second !== undefined) {
     const one = `${year}-${first}-${second}`;
-const other = `${year}-${second}-${first}`;
+    const other = `${year}-${second}-${first}`;
     const oneMs = parseDate(one);
-const otherMs = parseDate(other);
-    if (oneMs !== undefined && otherMs !== undefined && oneMs !== otherMs)
+    const otherMs = parseDate(other);
+    if (oneMs !== undefined && otherMs !== undefined && oneMs !== otherMs) {
       throw ambiguous(text, 'the day or the month may be first', one, other);
+    }
     return oneMs ?? otherMs;
   }
   const duration = plain.replace(direction > 0 ? /^(?:now ?)?\+ ?|^in /i : /^(?:now ?)?- ?| ago$/i, '');
-  if (/^\d+$/.test(duration)) throw ambiguous(text, 'it has no unit', 'a duration such as 30d', 'a date such as 2031-05-17');
+  if (/^\d+$/.test(duration)) {
+    throw ambiguous(text, 'it has no unit', 'a duration such as 30d', 'a date such as 2031-05-17');
+  }
   const dateMs = parseDate(plain);
   if (dateMs !== undefined) return dateMs;
   const durationMs = parseDuration(duration);
@@ -58,20 +66,26 @@ const otherMs = parseDate(other);
 function checkEnd(endMs: number, nowMs: number, text: string): void {
   const latest = new Date(nowMs);
   latest.setUTCFullYear(latest.getUTCFullYear() + YEARS_AHEAD_MAX);
-  if (endMs <= nowMs) throw new OperatingError('EINVAL', `${text} is not in the future`, { hint: `It is now ${formatMoment(nowMs)}.` });
-  if (endMs > latest.getTime()) throw new OperatingError('EINVAL', `${text} is more than ${YEARS_AHEAD_MAX} years ahead`);
+  if (endMs <= nowMs) {
+    throw new OperatingError('EINVAL', `${text} is not in the future`, { hint: `It is now ${formatMoment(nowMs)}.` });
+  }
+  if (endMs > latest.getTime()) {
+    throw new OperatingError('EINVAL', `${text} is more than ${YEARS_AHEAD_MAX} years ahead`);
+  }
 }
 
 /**
- * Parses the end of a protection that may be impossible to take back, into milliseconds since 1970. See `parseMoment` for the spellings.
+ * Parses the end of a protection that may be impossible to take back, into milliseconds since 1970. See `parseMoment`
+ * for the spellings.
  * @throws OperatingError EINVAL if the text is no time, is ambiguous, or fails `checkEnd`
  */
 export function parseEnd(text: string, nowMs: number): number {
   const endMs = parseMoment(text, nowMs, 1);
-  if (endMs === undefined)
+  if (endMs === undefined) {
     throw new OperatingError('EINVAL', `"${text}" is not a time`, {
       hint: 'Write a date such as 2031-05-17, a date and time such as "2031-05-17 14:30", or a duration such as 30d.',
     });
+  }
   checkEnd(endMs, nowMs, `"${text}"`);
   return endMs;
 }

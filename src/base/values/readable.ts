@@ -18,8 +18,8 @@ export function formatBytes(bytes: number): string {
 export function formatDuration(seconds: number): string {
   const total = Math.max(0, Math.round(seconds));
   const days = Math.floor(total / DAY_SECONDS);
-const hours = Math.floor(total / 3600) % 24;
-const minutes = Math.floor(total / 60) % 60;
+  const hours = Math.floor(total / 3600) % 24;
+  const minutes = Math.floor(total / 60) % 60;
   if (days > 0) return `${days} d ${hours} h`;
   if (hours > 0) return `${hours} h ${minutes} min`;
   return minutes > 0 ? `${minutes} min ${total % 60} s` : `${total} s`;

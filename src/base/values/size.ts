@@ -1,4 +1,7 @@
-/** Sizes and rates, as people read and type them. Every prefix is a power of 1024, whether it is written G, GB, Gi or GiB. */
+/**
+ * Sizes and rates, as people read and type them. Every prefix is a power of 1024, whether it is written G, GB, Gi or
+ * GiB.
+ */
 import { KiB, MiB } from '../limits.js';
 import { parseDuration } from './duration.js';
 import { ambiguous, isUnlimited, plainText, readNumber, splitUnit } from './number.js';

@@ -13,10 +13,14 @@ import type { Output, Labelled } from '../shared/output.js';
 import { formatSize, formatTime, formatSince, present } from '../shared/values.js';
 
 function survivalText({ survives, survives_now: now }: Survival): string {
-  return now === survives ? plural(survives, 'lost disk') : `${plural(now, 'more lost disk')} now, ${survives} when healthy`;
+  return now === survives
+    ? plural(survives, 'lost disk')
+    : `${plural(now, 'more lost disk')} now, ${survives} when healthy`;
 }
 
-/** Returns the lines about the index and the conversion. The only class of a pool gets a line too, instead of a table. */
+/**
+ * Returns the lines about the index and the conversion. The only class of a pool gets a line too, instead of a table.
+ */
 export function classFields({ classes, index, survival, awaiting_conversion: awaiting }: StatusReport): Labelled {
   if (!classes || !index || !awaiting) return {};
   const [only, other] = classes;
@@ -59,14 +63,16 @@ export function uploadsText(uploads: UploadsSummary | undefined): string | undef
 
 function backupText({ colours }: Output, backup: BackupReport): string {
   const { name, last_good: good, last_failure: failure, every_seconds: every, running } = backup;
-  const age = good === null ? (!backup.damage ? 'no copy yet' : 'no good copy') : `last good copy ${formatSince(good.at)}`;
+  const age =
+    good === null ? (!backup.damage ? 'no copy yet' : 'no good copy') : `last good copy ${formatSince(good.at)}`;
   return present(
     `${name}: ${backup.overdue ? colours.red(`overdue, ${age}`) : age}`,
     every === null ? 'runs on request' : `runs every ${spanText(every)}`,
     running !== null && progressText(running),
     failure !== null && colours.yellow(`failed ${formatSince(failure.at)}: ${failure.message}`),
     !!backup.damage && colours.red('damaged'),
-    good !== null && (!backup.verified_at ? 'not all read back yet' : `all read back ${formatSince(backup.verified_at)}`),
+    good !== null &&
+      (!backup.verified_at ? 'not all read back yet' : `all read back ${formatSince(backup.verified_at)}`),
   ).join('; ');
 }
 
@@ -101,7 +107,9 @@ export function countText(
   found: Pick<HealResult, 'whole' | 'blobs' | 'endangeredBlobs' | 'outBlobs' | 'damagedRows' | 'countedAt'>,
 ): string {
   const when = `counted ${formatSince(found.countedAt)}`;
-  if (found.whole) return `${found.blobs === 1 ? '' : 'All '}${plural(found.blobs, 'blob is', 'blobs are')} intact, ${when}.`;
+  if (found.whole) {
+    return `${found.blobs === 1 ? '' : 'All '}${plural(found.blobs, 'blob is', 'blobs are')} intact, ${when}.`;
+  }
   const lacking = present(
     found.endangeredBlobs > 0 && `${plural(found.endangeredBlobs, 'lacks', 'lack')} shards`,
     found.outBlobs > 0 && `${plural(found.outBlobs, 'has', 'have')} shards on offline disks`,
@@ -110,8 +118,14 @@ export function countText(
   return `Of ${plural(found.blobs, 'blob')}, ${lacking.join(', ')}; ${when}.`;
 }
 
-/** The cells that `status` and `disk list` have in common. The witness of a cluster is in etcd, whose space "cluster status" shows. */
-export function diskCells({ colours }: Output, disk: DiskReport): Record<'path' | 'state' | 'errors', string> & { hasSpace: boolean } {
+/**
+ * The cells that `status` and `disk list` have in common. The witness of a cluster is in etcd, whose space "cluster
+ * status" shows.
+ */
+export function diskCells(
+  { colours }: Output,
+  disk: DiskReport,
+): Record<'path' | 'state' | 'errors', string> & { hasSpace: boolean } {
   return {
     path: disk.role === 'witness' ? `${disk.path} (witness)` : disk.path,
     state: disk.state === 'online' ? colours.green(disk.state) : colours.red(disk.state),

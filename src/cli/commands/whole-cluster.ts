@@ -1,4 +1,7 @@
-/** What the commands with `--all` share. They name each node or partition that gave no answer, and then exit with 1 (I8). */
+/**
+ * What the commands with `--all` share. They name each node or partition that gave no answer, and then exit with 1
+ * (I8).
+ */
 import type { Client } from '../../admin/operations.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, refuse } from '../../base/errors.js';
@@ -22,17 +25,23 @@ export const ALL_NODES = {
   '--partition <NUMBER>': {
     about: 'in a cluster: this partition, on all nodes',
     conflicts: ['all'],
-    parse: (text: string, option: string): number => parseCount(text) ?? invalid(option, text, 'Partitions are numbered from 0.'),
+    parse: (text: string, option: string): number =>
+      parseCount(text) ?? invalid(option, text, 'Partitions are numbered from 0.'),
   },
 } as const;
 
 function checkName(pool: string, cluster: string | undefined): void {
   if (cluster === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`);
-  if (cluster !== pool) refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${cluster}".`);
+  if (cluster !== pool) {
+    refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${cluster}".`);
+  }
 }
 
 /** Runs `work` with a connection to a node. @throws OperatingError EINVAL unless the command names a cluster */
-export async function withCluster<T>({ folders, pool, remote, read }: Session, work: (client: Client) => Promise<T>): Promise<T> {
+export async function withCluster<T>(
+  { folders, pool, remote, read }: Session,
+  work: (client: Client) => Promise<T>,
+): Promise<T> {
   if (remote === undefined) checkName(pool, (await readDefinition(folders, pool)).cluster?.name);
   return read(work);
 }
@@ -40,8 +49,11 @@ export async function withCluster<T>({ folders, pool, remote, read }: Session, w
 /** Tells a person that the output covers only a part of a cluster. */
 export async function noteOwnPart({ folders, output, pool, remote, title }: Session): Promise<void> {
   const cluster = remote || output.wantsJson ? undefined : (await readDefinition(folders, pool)).cluster;
-  if (cluster !== undefined)
-    output.note(`This is partition ${cluster.partition} on this node. For the whole cluster: ostraka ${title} ${cluster.name} --all`);
+  if (cluster !== undefined) {
+    output.note(
+      `This is partition ${cluster.partition} on this node. For the whole cluster: ostraka ${title} ${cluster.name} --all`,
+    );
+  }
 }
 
 export function warnOfMissing(output: Output, missing: readonly Missing[]): void {
@@ -56,14 +68,17 @@ export async function partitionPools(session: Session): Promise<string[]> {
   return partitions.map(({ pool }) => pool);
 }
 
-/** Runs `work` for all partitions, also if some fail, and prints the JSON document. Returns the results of those that succeeded. */
+/**
+ * Runs `work` for all partitions, also if some fail, and prints the JSON document. Returns the results of those that
+ * succeeded.
+ */
 export async function inPartitions<T extends object>(
   session: Session,
   work: (client: Client) => Promise<T>,
 ): Promise<(T & { pool: string })[]> {
   const { output, title } = session;
   const slots = new Semaphore(PARTITIONS_AT_ONCE);
-const failed = new Array<{ pool: string; error: string }>();
+  const failed = new Array<{ pool: string; error: string }>();
   const results = (await partitionPools(session)).map(async (pool) => {
     try {
       return [{ pool, ...(await slots.run(() => withPool(session, pool, title, work))) }];

@@ -1,6 +1,7 @@
 /**
- * Generates the completion scripts for bash, zsh and fish. Each script contains the table of `table.ts` as a function, follows the typed
- * words through it, and passes the values that may come next to its shell. Only pool names need a call of `ostraka`.
+ * Generates the completion scripts for bash, zsh and fish. Each script contains the table of `table.ts` as a function,
+ * follows the typed words through it, and passes the values that may come next to its shell. Only pool names need a
+ * call of `ostraka`.
  */
 import type { Command } from 'commander';
 import { shellWord } from '../shared/shell-word.js';
@@ -9,7 +10,10 @@ import { completionTable, type CompletionTable } from './table.js';
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
 
-/** For bash and zsh. `_ostraka_next` takes the words between "ostraka" and the cursor's word, and sets `found` to the next values. */
+/**
+ * For bash and zsh. `_ostraka_next` takes the words between "ostraka" and the cursor's word, and sets `found` to the
+ * next values.
+ */
 function sharedFunctions(table: CompletionTable): string {
   return `_ostraka_find() {
   case $1 in

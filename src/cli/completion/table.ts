@@ -1,6 +1,6 @@
 /**
- * Derives from the command tree what may follow each verb, option and argument. The completion script of each shell embeds this table and
- * looks up the words that were typed. PATH stands for a command such as "ostraka disk add".
+ * Derives from the command tree what may follow each verb, option and argument. The completion script of each shell
+ * embeds this table and looks up the words that were typed. PATH stands for a command such as "ostraka disk add".
  *
  *   enter PATH WORD    the path of the sub-command that the word names, also by an alias
  *   options PATH       the options
@@ -32,7 +32,10 @@ function mountOptions(): string[] {
   return names.flatMap((name) => (name === 'binding=NAME' ? BINDINGS.map((each) => `binding=${each}`) : name));
 }
 
-/** Returns the values for a placeholder of the help, such as DIR or NAME|MOUNTPOINT. A word in lower case stands for itself. */
+/**
+ * Returns the values for a placeholder of the help, such as DIR or NAME|MOUNTPOINT. A word in lower case stands for
+ * itself.
+ */
 function valuesOf(placeholder: string, namesPool: boolean): string[] {
   const values = placeholder.split('|').flatMap((name) => {
     if (/^(NAME|POOL)\b/.test(name)) return namesPool ? [':pools'] : [];
@@ -65,10 +68,12 @@ function addCommand(table: Map<string, readonly string[]>, command: Command, pat
     `options ${path}`,
     options.flatMap((option) => flagsOf(option).map((flag) => described(flag, option.description))),
   );
-  for (const option of command.options.filter(({ required, optional }) => required || optional))
+  for (const option of command.options.filter(({ required, optional }) => required || optional)) {
     for (const flag of flagsOf(option)) table.set(`option ${path} ${flag}`, optionValues(option));
-  for (const [position, argument] of command.registeredArguments.entries())
+  }
+  for (const [position, argument] of command.registeredArguments.entries()) {
     table.set(argument.variadic ? `rest ${path}` : `argument ${path} ${position}`, argumentValues(command, argument));
+  }
   const children = help.visibleCommands(command);
   if (children.length === 0) return;
   const namesOf = (child: Command): string[] => [child.name(), ...child.aliases()];

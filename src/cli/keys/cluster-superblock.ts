@@ -11,10 +11,16 @@ import { serviceManagerOf } from '../../pool/process/service-manager.js';
 
 const START_EXTENSION_MS = 60_000;
 
-/** A service waits for etcd, which may start later than this machine. @throws OperatingError EINVAL for a partition other than 0 */
+/**
+ * A service waits for etcd, which may start later than this machine.
+ * @throws OperatingError EINVAL for a partition other than 0
+ */
 export async function readClusterSuperblock({ name, partition, etcd }: ClusterSettings): Promise<Superblock> {
-  if (partition !== 0)
-    throw new OperatingError('EINVAL', 'the keys of a cluster unlock all of its partitions', { hint: `Give the cluster's name, ${name}.` });
+  if (partition !== 0) {
+    throw new OperatingError('EINVAL', 'the keys of a cluster unlock all of its partitions', {
+      hint: `Give the cluster's name, ${name}.`,
+    });
+  }
   const manager = serviceManagerOf(process.env, process.pid);
   const kv = await connectEtcd(etcd, name);
   try {

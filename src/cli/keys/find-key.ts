@@ -1,6 +1,6 @@
 /**
- * Obtains the master key of an encrypted pool from the first source that exists: the key that systemd kept from the last daemon,
- * `--key-file`, a systemd credential, the key file that the definition names, and the terminal.
+ * Obtains the master key of an encrypted pool from the first source that exists: the key that systemd kept from the
+ * last daemon, `--key-file`, a systemd credential, the key file that the definition names, and the terminal.
  */
 import { join } from 'node:path';
 import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from './unlock.js';
@@ -29,9 +29,9 @@ export async function findKey(context: KeyContext, definition: PoolDefinition): 
   if (stored !== undefined) {
     const keys = takeKeyDescriptor(stored);
     if (newestAuthentic(keys, poolId, lists) !== undefined) {
-context.unlocked = { poolId, keys };
-return context.unlocked.keys;
-}
+      context.unlocked = { poolId, keys };
+      return context.unlocked.keys;
+    }
     serviceManagerOf(process.env, process.pid)?.discard(KEY_NAME);
   }
   return (await unlockSlots(context, definition, lists)).keys;
@@ -50,7 +50,9 @@ export async function unlockSlots(context: KeyContext, pool: Pool, lists: readon
 /** Resolves with undefined if the key has to be typed. */
 async function fromFile(context: KeyContext, pool: Pool, lists: readonly KeySlotList[]): Promise<Unlocked | undefined> {
   const { keyFile, output } = context;
-  if (keyFile !== undefined) return isTyped(context, keyFile) ? undefined : unlock(pool, lists, await readKeyFile(context, keyFile));
+  if (keyFile !== undefined) {
+    return isTyped(context, keyFile) ? undefined : unlock(pool, lists, await readKeyFile(context, keyFile));
+  }
   const credential = await readCredential(pool.name);
   if (credential !== undefined) return unlock(pool, lists, credential);
   const remembered = pool.encryption?.keyFile;
@@ -60,7 +62,9 @@ async function fromFile(context: KeyContext, pool: Pool, lists: readonly KeySlot
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
     const cause = `the remembered key file does not unlock pool "${pool.name}": ${message}`;
-    if (!output.interactive) throw new OperatingError(code, cause, { path: remembered, hint: 'Restore it, or give --key-file FILE.' });
+    if (!output.interactive) {
+      throw new OperatingError(code, cause, { path: remembered, hint: 'Restore it, or give --key-file FILE.' });
+    }
     output.warning(`${cause} (${remembered})`);
     return undefined;
   }
@@ -78,10 +82,11 @@ async function readCredential(pool: string): Promise<Secret | undefined> {
 
 async function fromTerminal(context: KeyContext, pool: Pool, lists: readonly KeySlotList[]): Promise<Unlocked> {
   const { output } = context;
-  if (!output.interactive)
+  if (!output.interactive) {
     throw new OperatingError('EACCES', `pool "${pool.name}" is encrypted, and no key was given`, {
       hint: `Give --key-file FILE or the systemd credential "${credentialName(pool.name)}", or type the passphrase on a terminal.`,
     });
+  }
   for (let attempt = 1; ; attempt++) {
     const secret = await askPassphrase(context, `Passphrase or recovery key for pool "${pool.name}": `);
     try {
@@ -89,7 +94,9 @@ async function fromTerminal(context: KeyContext, pool: Pool, lists: readonly Key
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       if (code !== 'EACCES' || attempt === TYPED_ATTEMPTS) throw thrown;
-      output.warning(`${message}.${secret.recoveryKey === 'mistyped' ? ' If this is the recovery key, it has a typing error.' : ''}`);
+      output.warning(
+        `${message}.${secret.recoveryKey === 'mistyped' ? ' If this is the recovery key, it has a typing error.' : ''}`,
+      );
     }
   }
 }

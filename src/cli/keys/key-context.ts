@@ -5,7 +5,11 @@ import type { Folders } from '../../pool/config/folders.js';
 
 export interface KeyContext {
   readonly folders: Folders;
-  readonly output: { readonly interactive: boolean; warning(text: string): void; askSecret(question: string): Promise<string | undefined> };
+  readonly output: {
+    readonly interactive: boolean;
+    warning(text: string): void;
+    askSecret(question: string): Promise<string | undefined>;
+  };
   /** The value of `--key-file`. */
   keyFile?: string | undefined;
   /** The pool that this command has unlocked, so that it asks only once. A key that systemd kept has no slot. */

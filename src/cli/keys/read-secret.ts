@@ -32,7 +32,7 @@ export async function readSecretFile(file: string): Promise<Secret> {
     for await (const piece of (path === undefined ? process.stdin : createReadStream(path)) as AsyncIterable<Buffer>) {
       pieces.push(piece);
       bytes += piece.length;
-if (bytes > KEY_FILE_BYTES_MAX) break;
+      if (bytes > KEY_FILE_BYTES_MAX) break;
     }
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
@@ -55,8 +55,9 @@ export async function readKeyFile({ output }: KeyContext, file: string): Promise
   if (file === STANDARD_INPUT && secret.length === 0) refuse('EINVAL', 'standard input holds no key');
   if (secret.length === 0) throw new OperatingError('EINVAL', 'the key file is empty', { path: resolve(file) });
   const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
-  if (found?.isFile() === true && (found.mode & 0o044) !== 0)
+  if (found?.isFile() === true && (found.mode & 0o044) !== 0) {
     output.warning(`other users can read the key file. Protect it: chmod 600 ${shellWord(resolve(file))}`);
+  }
   return secret;
 }
 
@@ -76,26 +77,39 @@ interface PoolPlaces {
 }
 
 /**
- * Refuses a key file inside the pool or one of its disks' directories, and warns of one on the same file system as a disk.
+ * Refuses a key file inside the pool or one of its disks' directories, and warns of one on the same file system as a
+ * disk.
  * @throws OperatingError EINVAL
  */
-export async function checkKeyFilePlace({ output }: KeyContext, file: string, { directories, mountpoint }: PoolPlaces): Promise<void> {
+export async function checkKeyFilePlace(
+  { output }: KeyContext,
+  file: string,
+  { directories, mountpoint }: PoolPlaces,
+): Promise<void> {
   const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
   if (found?.isFile() !== true) return;
   const path = await realpath(file).catch(orElse(resolve(file)));
   const isBelow = async (directory: string): Promise<boolean> =>
     path.startsWith(join(await realpath(directory).catch(orElse(resolve(directory))), sep));
   const hint = 'Keep the key file on another device.';
-  if (typeof mountpoint === 'string' && (await isBelow(mountpoint)))
+  if (typeof mountpoint === 'string' && (await isBelow(mountpoint))) {
     throw new OperatingError('EINVAL', 'the key file is inside the pool that it would unlock', { path, hint });
+  }
   let sharing: string | undefined;
   for (const directory of directories) {
-    if (await isBelow(directory))
-      throw new OperatingError('EINVAL', 'the key file is on a disk of the pool, and would be stolen with it', { path, hint });
+    if (await isBelow(directory)) {
+      throw new OperatingError('EINVAL', 'the key file is on a disk of the pool, and would be stolen with it', {
+        path,
+        hint,
+      });
+    }
     if ((await stat(directory).catch(ignoreFailure))?.dev === found.dev) sharing ??= directory;
   }
-  if (sharing !== undefined)
-    output.warning(`the key file is on the same file system as ${sharing}, so that device alone reveals the key. ${hint}`);
+  if (sharing !== undefined) {
+    output.warning(
+      `the key file is on the same file system as ${sharing}, so that device alone reveals the key. ${hint}`,
+    );
+  }
 }
 
 /**
@@ -109,20 +123,24 @@ export async function readNewSecret(
   places: PoolPlaces,
 ): Promise<{ readonly secret: Secret; readonly kind: 'passphrase' | 'key-file' }> {
   let secret: Secret;
-  if (isTyped(context, file)) secret = await askTwice(context, option);
-  else {
+  if (isTyped(context, file)) {
+    secret = await askTwice(context, option);
+  } else {
     secret = await readKeyFile(context, file);
     await checkKeyFilePlace(context, file, places);
   }
-  if (secret.plain().length < SHORT_PASSPHRASE_BYTES) context.output.warning('this key is short, so it can be guessed from a stolen disk.');
+  if (secret.plain().length < SHORT_PASSPHRASE_BYTES) {
+    context.output.warning('this key is short, so it can be guessed from a stolen disk.');
+  }
   return { secret, kind: file === undefined || file === STANDARD_INPUT ? 'passphrase' : 'key-file' };
 }
 
 async function askTwice(context: KeyContext, option: string): Promise<Secret> {
-  if (!context.output.interactive)
+  if (!context.output.interactive) {
     throw new OperatingError('EINVAL', 'there is no terminal on which to ask for the new passphrase', {
       hint: `Give ${option} FILE, or pipe the passphrase to ${option} -`,
     });
+  }
   const secret = await askPassphrase(context, 'New passphrase: ');
   if (secret.reveal().equals((await askPassphrase(context, 'Repeat the new passphrase: ')).reveal())) return secret;
   return refuse('EINVAL', 'the two passphrases differ', 'Nothing was changed. Run the command again.');
@@ -132,7 +150,12 @@ async function askTwice(context: KeyContext, option: string): Promise<Secret> {
  * Reads a password from `file`, or from the terminal. Space around it is dropped.
  * @param option the option that names the file
  */
-export async function readPassword(context: KeyContext, file: string | undefined, option: string, asks: 'once' | 'twice'): Promise<string> {
+export async function readPassword(
+  context: KeyContext,
+  file: string | undefined,
+  option: string,
+  asks: 'once' | 'twice',
+): Promise<string> {
   if (!isTyped(context, file)) {
     const secret = await readSecretFile(file).catch((thrown: unknown) => {
       const { code, message, path } = asOperatingError(thrown);
@@ -141,13 +164,18 @@ export async function readPassword(context: KeyContext, file: string | undefined
     return secret.reveal().toString().trim();
   }
   const { output } = context;
-  if (!output.interactive) refuse('EINVAL', 'there is no terminal on which to ask for the password', `Give ${option} FILE.`);
+  if (!output.interactive) {
+    refuse('EINVAL', 'there is no terminal on which to ask for the password', `Give ${option} FILE.`);
+  }
   const password = (await output.askSecret(asks === 'once' ? 'Password of the account: ' : 'New password: ')) ?? '';
-  if (asks === 'twice' && password !== (await output.askSecret('Repeat the new password: '))) refuse('EINVAL', 'the two passwords differ');
+  if (asks === 'twice' && password !== (await output.askSecret('Repeat the new password: '))) {
+    refuse('EINVAL', 'the two passwords differ');
+  }
   return password.trim();
 }
 
-export const REMEMBER_HELP = "store the key file's path in the pool's definition, so that later commands need no --key-file";
+export const REMEMBER_HELP =
+  "store the key file's path in the pool's definition, so that later commands need no --key-file";
 
 /**
  * Returns the absolute path of a key file that a definition is to name.
@@ -156,12 +184,20 @@ export const REMEMBER_HELP = "store the key file's path in the pool's definition
 export async function pathToRemember(file: string | undefined): Promise<string> {
   const path = file === undefined || file === STANDARD_INPUT ? undefined : resolve(file);
   // Reading a missing file reports it.
-  if (path !== undefined && !/^\/(dev\/(fd\/|stdin$)|proc\/)/.test(path) && (await stat(path).catch(ignoreFailure))?.isFile() !== false)
+  if (
+    path !== undefined &&
+    !/^\/(dev\/(fd\/|stdin$)|proc\/)/.test(path) &&
+    (await stat(path).catch(ignoreFailure))?.isFile() !== false
+  ) {
     return path;
+  }
   return refuse('EINVAL', 'only the path of a regular key file can be remembered', 'Give --key-file FILE.');
 }
 
-export function printRecoveryKey(output: { line(text?: string): void; paragraph(text: string): void }, recoveryKey: string): void {
+export function printRecoveryKey(
+  output: { line(text?: string): void; paragraph(text: string): void },
+  recoveryKey: string,
+): void {
   output.line();
   output.line(`Recovery key: ${recoveryKey}`);
   output.line();

@@ -12,26 +12,37 @@ async function hasCredential(pool: string): Promise<boolean> {
 }
 
 /**
- * Returns the keys of an encrypted pool, and undefined for any other. It may ask for a passphrase, but only once in a command. It changes
- * nothing.
- * @throws OperatingError EACCES if the key is missing or wrong; EINVAL if a key is given for a pool that is not encrypted
+ * Returns the keys of an encrypted pool, and undefined for any other. It may ask for a passphrase, but only once in a
+ * command. It changes nothing.
+ * @throws OperatingError EACCES if the key is missing or wrong; EINVAL if a key is given for a pool that is not
+ * encrypted
  */
 export async function unlockPool(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
   if (context.unlocked?.poolId === definition.poolId) return context.unlocked.keys;
-  if (definition.encryption === undefined && context.keyFile === undefined && !(await hasCredential(definition.name))) return undefined;
+  if (definition.encryption === undefined && context.keyFile === undefined && !(await hasCredential(definition.name))) {
+    return undefined;
+  }
   // Loaded on demand, because most commands do not need it.
   return (await import('./find-key.js')).findKey(context, definition);
 }
 
-/** Works like `unlockPool`. For a partition of a cluster it unlocks the cluster, and returns the partition's own keys. */
+/**
+ * Works like `unlockPool`. For a partition of a cluster it unlocks the cluster, and returns the partition's own keys.
+ */
 export async function unlockToOpen(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
   const { cluster } = definition;
   if (cluster === undefined) return unlockPool(context, definition);
   const { partitionKeys } = await import('../../cluster/node/partition/partition-keys.js');
-  return partitionKeys(await unlockPool(context, await readDefinition(context.folders, cluster.name)), cluster.partition);
+  return partitionKeys(
+    await unlockPool(context, await readDefinition(context.folders, cluster.name)),
+    cluster.partition,
+  );
 }
 
-/** Works like `unlockPool`. A missing or unusable key file gets the exit code of a wrong key, after which the unit does not restart. */
+/**
+ * Works like `unlockPool`. A missing or unusable key file gets the exit code of a wrong key, after which the unit does
+ * not restart.
+ */
 export async function unlockService(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
   return unlockPool(context, definition).catch((thrown: unknown) => {
     const { code, message, path, hint } = asOperatingError(thrown);

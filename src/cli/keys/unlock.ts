@@ -1,5 +1,14 @@
-/** Finds the master key of an encrypted pool, from a secret and the key slots on its disks. It runs in the command, and only reads. */
-import { compareSlotLists, KEY_SLOTS_MAX, slotText, type KeySlot, type KeySlotList } from '../../base/crypto/key-slot-format.js';
+/**
+ * Finds the master key of an encrypted pool, from a secret and the key slots on its disks. It runs in the command, and
+ * only reads.
+ */
+import {
+  compareSlotLists,
+  KEY_SLOTS_MAX,
+  slotText,
+  type KeySlot,
+  type KeySlotList,
+} from '../../base/crypto/key-slot-format.js';
 import { newestAuthentic, openSlots } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Secret } from '../../base/crypto/secret.js';
@@ -33,7 +42,9 @@ export async function readEncryptedDisks(folders: Folders, definition: PoolDefin
 }
 
 async function readSuperblocks(folders: Folders, definition: PoolDefinition): Promise<readonly Superblock[]> {
-  if (definition.cluster !== undefined) return [await (await import('./cluster-superblock.js')).readClusterSuperblock(definition.cluster)];
+  if (definition.cluster !== undefined) {
+    return [await (await import('./cluster-superblock.js')).readClusterSuperblock(definition.cluster)];
+  }
   await refuseDestroyed(folders, definition);
   const outages = await PlannedOutages.load(folders, definition);
   return (await findOwnPool(outages.guard(placeOpener()), definition)).superblocks;
@@ -44,8 +55,8 @@ export function slotListsOf(superblocks: readonly Superblock[]): KeySlotList[] {
 }
 
 /**
- * A list can be authenticated only once a slot is open. Older lists are therefore tried too, so that one damaged list that claims to be the
- * newest locks no key out. A slot counts only if it is also in the newest authentic list.
+ * A list can be authenticated only once a slot is open. Older lists are therefore tried too, so that one damaged list
+ * that claims to be the newest locks no key out. A slot counts only if it is also in the newest authentic list.
  * @throws OperatingError EACCES if the secret opens no slot in force; EBADMSG if no list is authentic
  */
 export async function unlock(
@@ -64,7 +75,9 @@ export async function unlock(
     refusal =
       inForce === undefined
         ? damaged(name)
-        : new OperatingError('EACCES', `this key was removed from pool "${name}"`, { hint: 'Give one of its current keys.' });
+        : new OperatingError('EACCES', `this key was removed from pool "${name}"`, {
+            hint: 'Give one of its current keys.',
+          });
   }
   throw refusal;
 }

@@ -1,4 +1,7 @@
-/** Records in a pool's audit log what a command changes without a daemon. The daemon records everything that it is asked to do. */
+/**
+ * Records in a pool's audit log what a command changes without a daemon. The daemon records everything that it is asked
+ * to do.
+ */
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
@@ -13,8 +16,8 @@ import type { Context } from './context.js';
 type Details = Readonly<Record<string, unknown>>;
 
 /**
- * Returns the function that records the outcome of an action durably. A line that cannot be written gives a warning. Nothing is recorded
- * for a pool that is not defined, since its log would be left behind.
+ * Returns the function that records the outcome of an action durably. A line that cannot be written gives a warning.
+ * Nothing is recorded for a pool that is not defined, since its log would be left behind.
  */
 export function beginAction(
   context: Context,
@@ -31,9 +34,15 @@ export function beginAction(
     if (!isPoolName(pool) || !(await exists(definitionPath(folders, pool)))) return;
     const definition = await readDefinition(folders, pool).catch(ignoreFailure);
     const keys = context.unlocked?.poolId === definition?.poolId ? context.unlocked?.keys : undefined;
-    // Without the key, the line of an encrypted pool is not sealed. Only its error message could name something in the pool.
+    // Without the key, the line of an encrypted pool is not sealed. Only its error message could name something in the
+    // pool.
     const exposed = definition?.encryption !== undefined && keys === undefined && typeof outcome !== 'string';
-    const log = new AdminLog(poolPaths(folders, pool).audit, systemClock, failed, cipherFor('audit', { keys, random: systemRandom }));
+    const log = new AdminLog(
+      poolPaths(folders, pool).audit,
+      systemClock,
+      failed,
+      cipherFor('audit', { keys, random: systemRandom }),
+    );
     await log.record(action, exposed ? { code: outcome.code } : outcome);
   };
 }

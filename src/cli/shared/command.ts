@@ -1,4 +1,6 @@
-/** Turns the declaration of a command into a part of commander's tree, and gives the command what it needs when it runs. */
+/**
+ * Turns the declaration of a command into a part of commander's tree, and gives the command what it needs when it runs.
+ */
 import { Argument, Option, type Command } from 'commander';
 import type { Requester } from '../../admin/operations.js';
 import { foldersOfPool } from '../../pool/config/state-on-disks.js';
@@ -51,11 +53,15 @@ type Action<T extends Takes> = (session: Session, given: Given<T>) => Promise<un
 /** Adds a command to its parent. */
 export type Declared = (parent: Command, context: Context, hidden?: boolean) => Command;
 
-/** These verbs never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help omits it. */
+/**
+ * These verbs never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help
+ * omits it.
+ */
 const NEEDS_NO_KEY =
   /^(unmount|restart|status|list|iostat|sync|demo|events|alert|install-helper|completion|server-health|systemd uninstall)\b/;
 
-const titleOf = (command: Command): string => (command.parent?.parent ? `${titleOf(command.parent)} ` : '') + command.name();
+const titleOf = (command: Command): string =>
+  (command.parent?.parent ? `${titleOf(command.parent)} ` : '') + command.name();
 
 /** @param names the name and its aliases, separated by bars */
 function addCommand(parent: Command, names: string, description: string, about: Help, hidden = false): Command {
@@ -79,7 +85,11 @@ export const noun = (name: string, description: string, help: Help) => ({
 });
 
 /** Adds an argument or an option, and returns the name of its value. */
-function addParameter(to: Command, spelling: string, { about, collect, choices, required, conflicts = [], ...rest }: Parameter): string {
+function addParameter(
+  to: Command,
+  spelling: string,
+  { about, collect, choices, required, conflicts = [], ...rest }: Parameter,
+): string {
   const added = spelling.startsWith('-') ? new Option(spelling, about) : new Argument(spelling, about);
   if (rest.default !== undefined) added.default(rest.default);
   if (choices !== undefined) added.choices(choices);
@@ -93,7 +103,11 @@ function addParameter(to: Command, spelling: string, { about, collect, choices, 
 }
 
 function declaring(worksRemotely: boolean) {
-  return <const T extends Takes>(names: string, description: string, { takes, span: declared, ...help }: Declaration<T>) => ({
+  return <const T extends Takes>(
+    names: string,
+    description: string,
+    { takes, span: declared, ...help }: Declaration<T>,
+  ) => ({
     action:
       (run: Action<T>): Declared =>
       (parent, context, hidden) => {
@@ -101,14 +115,17 @@ function declaring(worksRemotely: boolean) {
         const parameters = addParameters(added, takes, declared, worksRemotely);
         return added.action(async () => {
           const [session, given, asked] = await begin(context, added, parameters, declared, worksRemotely);
-          const span = parameters.find((each) => each.span !== undefined && given[each.key] !== undefined)?.span ?? declared;
+          const span =
+            parameters.find((each) => each.span !== undefined && given[each.key] !== undefined)?.span ?? declared;
           const { pools, partitions } = await reachOf(session, session.title, span, session.pool, asked);
           const runFor = (own: Session, more = {}): Promise<unknown> => run(own, { ...given, ...more } as Given<T>);
           const whole = (): Promise<unknown> => {
-            if (span === 'own' && (pools !== undefined || asked === 'all'))
+            if (span === 'own' && (pools !== undefined || asked === 'all')) {
               return runFor(session, given.partition === undefined ? { all: true } : {});
-            if (pools === undefined || span === undefined || span === 'defines' || span === 'single')
+            }
+            if (pools === undefined || span === undefined || span === 'defines' || span === 'single') {
               return runFor(sessionOf({ ...session, partitions }));
+            }
             return runInPartitions(session, span, pools, (name, output) =>
               runFor(sessionOf({ ...session, pool: name, output, partitions: 'one', siblings: pools }), { pool: name }),
             );
@@ -122,10 +139,16 @@ function declaring(worksRemotely: boolean) {
 function addParameters(to: Command, takes: Takes, span: Span | undefined, worksRemotely: boolean): Added[] {
   const parameters = Object.entries(takes).map(([spelling, each]) => {
     const parameter: Parameter = typeof each === 'string' ? { about: each } : each;
-    return { ...parameter, name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'), key: addParameter(to, spelling, parameter) };
+    return {
+      ...parameter,
+      name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'),
+      key: addParameter(to, spelling, parameter),
+    };
   });
   const addUnlessOwn = (flags: string, about: string, hides: boolean): void => {
-    if (!parameters.some(({ name }) => name === flags.split(' ')[0])) to.addOption(new Option(flags, about).hideHelp(hides));
+    if (!parameters.some(({ name }) => name === flags.split(' ')[0])) {
+      to.addOption(new Option(flags, about).hideHelp(hides));
+    }
   };
   if (parameters.some(({ key }) => key === 'pool') && span !== 'named') {
     const isShown = span !== undefined && span !== 'single';
@@ -137,7 +160,9 @@ function addParameters(to: Command, takes: Takes, span: Span | undefined, worksR
   addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(to)));
   addUnlessOwn('--endpoint <URL>', 'administer another machine', !worksRemotely);
   // commander fills the arguments from the left, so `begin` looks for missing ones if the optional pool comes first.
-  if ('[POOL]' in takes) for (const argument of to.usage(to.usage()).registeredArguments) argument.argOptional();
+  if ('[POOL]' in takes) {
+    for (const argument of to.usage(to.usage()).registeredArguments) argument.argOptional();
+  }
   return parameters;
 }
 
@@ -160,16 +185,25 @@ async function begin(
 ): Promise<[Session, Record<string, unknown>, Asked]> {
   const usage = (message: string): never => chosen.error(`error: ${message}`);
   const title = titleOf(chosen);
-const values = chosen.processedArgs as unknown[];
-  const options = chosen.optsWithGlobals<{ json?: true; keyFile?: string; endpoint?: string; [key: string]: unknown }>();
+  const values = chosen.processedArgs as unknown[];
+  const options = chosen.optsWithGlobals<{
+    json?: true;
+    keyFile?: string;
+    endpoint?: string;
+    [key: string]: unknown;
+  }>();
   const positional = parameters.filter(({ name }) => !name.startsWith('-'));
   context.output.wantsJson = options.json === true;
   const trailing = parameters.some(({ key }) => key === 'endpoint') ? undefined : options.endpoint;
   const endpoint = context.endpoint ?? trailing;
   if (context.endpoint !== undefined && trailing !== undefined) usage("option '--endpoint <URL>' is given twice");
-  const replacing = parameters.find(({ replacesPath, key }) => replacesPath === true && options[key] !== undefined)?.name;
+  const replacing = parameters.find(
+    ({ replacesPath, key }) => replacesPath === true && options[key] !== undefined,
+  )?.name;
   if (replacing !== undefined) {
-    if (values[options.pool === undefined ? 1 : 0] !== undefined) usage(`with ${replacing}, give only the pool, and no path`);
+    if (values[options.pool === undefined ? 1 : 0] !== undefined) {
+      usage(`with ${replacing}, give only the pool, and no path`);
+    }
     values[0] ??= options.pool ?? usage("missing required argument 'POOL'");
   } else if (positional[0]?.name === '[POOL]') {
     if (values.at(-1) === undefined) values.unshift(options.pool);
@@ -177,12 +211,16 @@ const values = chosen.processedArgs as unknown[];
     values.length = positional.length;
     const missing = positional.find((_, place) => place > 0 && values[place] === undefined);
     if (missing !== undefined) usage(`missing required argument '${missing.name.slice(1, -1)}'`);
-    if (endpoint !== undefined && values[0] === undefined) usage('with --endpoint, give the pool and a path from its root');
+    if (endpoint !== undefined && values[0] === undefined) {
+      usage('with --endpoint, give the pool and a path from its root');
+    }
   }
   if (endpoint !== undefined) {
     const refused = parameters.find(({ local, key }) => local === true && options[key] !== undefined)?.name;
     if (!worksRemotely) usage(`"ostraka ${title}" works only on the pool's own machine, and not with --endpoint`);
-    if ((refused ?? options.keyFile) !== undefined) usage(`option '${refused ?? '--key-file'}' cannot be used with --endpoint`);
+    if ((refused ?? options.keyFile) !== undefined) {
+      usage(`option '${refused ?? '--key-file'}' cannot be used with --endpoint`);
+    }
   }
   const reach = async (): Promise<Context['remote']> =>
     endpoint === undefined ? undefined : (await import('./remote.js')).remotePools(context.output, endpoint);
@@ -193,16 +231,27 @@ const values = chosen.processedArgs as unknown[];
   if (endpoint === undefined) await resolveArguments(context, chosen);
   const raw = { ...options, ...Object.fromEntries(positional.map(({ key }, place) => [key, values[place]])) };
   const given: Record<string, unknown> = { ...raw };
-  for (const { key, name, parse } of parameters)
+  for (const { key, name, parse } of parameters) {
     if (parse !== undefined && raw[key] !== undefined) given[key] = parse(raw[key] as never, name);
+  }
   remote ??= await reach();
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const wantsAll =
-    options.allPartitions === true || (options.all === true && (span === 'own' || !parameters.some(({ name }) => name === '--all')));
+    options.allPartitions === true ||
+    (options.all === true && (span === 'own' || !parameters.some(({ name }) => name === '--all')));
   const asked = wantsAll ? 'all' : typed === pool ? 'name' : 'one';
   return [
-    sessionOf({ ...context, folders, remote, keyFile: options.keyFile, pool, title, usage, typedVerb: chosen.parent?.args[0] }),
+    sessionOf({
+      ...context,
+      folders,
+      remote,
+      keyFile: options.keyFile,
+      pool,
+      title,
+      usage,
+      typedVerb: chosen.parent?.args[0],
+    }),
     given,
     asked,
   ];
@@ -220,7 +269,8 @@ function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 
         session,
         pool,
         title,
-        async (client, opened) => work(partitions === undefined ? client : await scopedClient(client, partitions), opened),
+        async (client, opened) =>
+          work(partitions === undefined ? client : await scopedClient(client, partitions), opened),
         how,
       ),
     read: (work) => session.open(work, { quiet: true }),

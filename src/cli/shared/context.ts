@@ -7,6 +7,9 @@ export interface Context extends KeyContext {
   readonly output: Output;
   /** The value of an `--endpoint` before the verb. */
   readonly endpoint?: string | undefined;
-  /** Reaches a pool of another machine. While it is set, nothing may be read from `folders`, and no path of the pool may be resolved. */
+  /**
+   * Reaches a pool of another machine. While it is set, nothing may be read from `folders`, and no path of the pool may
+   * be resolved.
+   */
   readonly remote?: ((pool: string | undefined) => Client) | undefined;
 }

@@ -41,7 +41,10 @@ const byErrno: Readonly<Partial<Record<string, keyof typeof exitCodes>>> = {
 /** The reason why a check could not find a pool healthy. */
 class CheckFailed extends OperatingError {}
 
-/** Returns a rejection handler for a request for the health. With `--check`, a cluster that gives no answer counts as unhealthy. */
+/**
+ * Returns a rejection handler for a request for the health. With `--check`, a cluster that gives no answer counts as
+ * unhealthy.
+ */
 export function failsCheck(checks: boolean): (thrown: unknown) => never {
   return (thrown) => {
     const error = asOperatingError(thrown);
@@ -51,7 +54,10 @@ export function failsCheck(checks: boolean): (thrown: unknown) => never {
 
 class TransferRefused extends OperatingError {}
 
-/** Returns a rejection handler for a transfer. With these codes the receiver has refused it, whereas they otherwise point at the disks. */
+/**
+ * Returns a rejection handler for a transfer. With these codes the receiver has refused it, whereas they otherwise
+ * point at the disks.
+ */
 export function refusesTransfer(codes: readonly string[]): (thrown: unknown) => never {
   return (thrown) => {
     const error = asOperatingError(thrown);

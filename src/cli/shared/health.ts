@@ -50,7 +50,7 @@ export async function allPools(context: Context, fails: boolean): Promise<Status
   if (served !== undefined && served.cluster === undefined) return [served];
   const partitions = served?.cluster && partitionNames(served.cluster);
   const reports: StatusReport[] = [];
-  for (const name of partitions ?? (await definedPools(folders)))
+  for (const name of partitions ?? (await definedPools(folders))) {
     try {
       reports.push(await statusOf(context, name));
     } catch (thrown) {
@@ -59,5 +59,6 @@ export async function allPools(context: Context, fails: boolean): Promise<Status
       if (error.hint !== undefined) output.note(`  what to do: ${error.hint}`);
       if (fails) process.exitCode = exitCodeOf(error);
     }
+  }
   return reports;
 }

@@ -20,9 +20,13 @@ export async function hasUsed(folders: Folders, name: string, feature: OptionalF
   const definition = await findDefinition(folders, name);
   if (definition === undefined) return false;
   const outages = await PlannedOutages.load(folders, definition);
-  const disks = await inspectDisks(definition.members.map(({ directory }) => directory).filter((path) => !outages.covers(path)));
+  const disks = await inspectDisks(
+    definition.members.map(({ directory }) => directory).filter((path) => !outages.covers(path)),
+  );
   const superblocks = disks.flatMap((disk) => (disk instanceof OperatingError ? [] : [disk.superblock]));
-  return superblocks.some(({ membership, features }) => membership.poolId === definition.poolId && features?.includes(feature));
+  return superblocks.some(
+    ({ membership, features }) => membership.poolId === definition.poolId && features?.includes(feature),
+  );
 }
 
 /**
@@ -41,29 +45,45 @@ export async function refuseLockedPool(context: Context, name: string, verb: str
 }
 
 /** An import needs a stopped cluster, so it must open the partition itself. */
-const inspecting = (verb: string): WithPoolOptions => ({ quiet: true, showsProgress: false, repairs: verb === 'index import' });
+const inspecting = (verb: string): WithPoolOptions => ({
+  quiet: true,
+  showsProgress: false,
+  repairs: verb === 'index import',
+});
 
 async function refuseLocks(context: Context, name: string, verb: string): Promise<void> {
   if (await hasUsed(context.folders, name, 'snapshots')) await refuseHeldSnapshots(context, name, verb);
   if (!(await hasUsed(context.folders, name, 'locks'))) return;
   const hint = 'Nothing was changed. To proceed although locked files may be lost, add --ignore-locks.';
   const options = inspecting(verb);
-  const locks = await withPool(context, name, verb, (client) => client.request({ verb: 'lock-pool' }), options).catch((thrown: unknown) => {
-    const { code, message } = asOperatingError(thrown);
-    if (code === 'EBUSY') throw thrown;
-    throw new OperatingError('EPERM', `pool "${name}" may hold locked files, and cannot be opened to find out: ${message}`, { hint });
-  });
-  if (locks.holds_locks) refuse('EPERM', `pool "${name}" holds files that are locked ${formatLockEnd(locks.holds_locks_until)}`, hint);
+  const locks = await withPool(context, name, verb, (client) => client.request({ verb: 'lock-pool' }), options).catch(
+    (thrown: unknown) => {
+      const { code, message } = asOperatingError(thrown);
+      if (code === 'EBUSY') throw thrown;
+      throw new OperatingError(
+        'EPERM',
+        `pool "${name}" may hold locked files, and cannot be opened to find out: ${message}`,
+        { hint },
+      );
+    },
+  );
+  if (locks.holds_locks) {
+    refuse('EPERM', `pool "${name}" holds files that are locked ${formatLockEnd(locks.holds_locks_until)}`, hint);
+  }
 }
 
 async function heldSnapshots(client: Client): Promise<ListedSnapshot[]> {
   const held: ListedSnapshot[] = [];
-  for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false }))
+  for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false })) {
     held.push(...items.filter(({ held_until: until }) => until !== null));
+  }
   return held;
 }
 
-/** Most pools with snapshots have no hold, so one that cannot be opened gets only a warning, unless it merely was not unlocked. */
+/**
+ * Most pools with snapshots have no hold, so one that cannot be opened gets only a warning, unless it merely was not
+ * unlocked.
+ */
 async function refuseHeldSnapshots(context: Context, name: string, verb: string): Promise<void> {
   const isEncrypted = (await findDefinition(context.folders, name))?.encryption !== undefined;
   const hint = 'Nothing was changed. To proceed although held snapshots may be lost, add --ignore-locks.';
@@ -71,13 +91,15 @@ async function refuseHeldSnapshots(context: Context, name: string, verb: string)
     const { code, message } = asOperatingError(thrown);
     if (code === 'EBUSY') throw thrown;
     const problem = `pool "${name}" may have held snapshots, and cannot be opened to find out: ${message}`;
-    if (isEncrypted && context.unlocked === undefined && code !== 'ENXIO')
+    if (isEncrypted && context.unlocked === undefined && code !== 'ENXIO') {
       refuse('EACCES', problem, `Give its key with --key-file FILE. ${hint}`);
+    }
     context.output.warning(problem);
     return [];
   });
   const [last] = held.sort((a, b) => (b.held_until ?? 0) - (a.held_until ?? 0));
   if (last === undefined) return;
-  const others = held.length === 1 ? '' : `, and ${plural(held.length - 1, 'other snapshot is', 'other snapshots are')} held too`;
+  const others =
+    held.length === 1 ? '' : `, and ${plural(held.length - 1, 'other snapshot is', 'other snapshots are')} held too`;
   refuse('EPERM', `snapshot "${last.name}" is held until ${formatTime(last.held_until ?? 0)}${others}`, hint);
 }

@@ -1,6 +1,7 @@
 /**
- * The command's output. Results go to standard output, warnings and errors to standard error. Every method escapes control characters and
- * newlines, also in a pipe, which may end at a terminal. A verb therefore prints names as they are, and cannot forget to escape one.
+ * The command's output. Results go to standard output, warnings and errors to standard error. Every method escapes
+ * control characters and newlines, also in a pipe, which may end at a terminal. A verb therefore prints names as they
+ * are, and cannot forget to escape one.
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError, refuse } from '../../base/errors.js';
@@ -68,7 +69,9 @@ export class Output {
   }
 
   fields(fields: Labelled): void {
-    for (const [label, text] of Object.entries(fields)) if (typeof text === 'string') this.field(label, text);
+    for (const [label, text] of Object.entries(fields)) {
+      if (typeof text === 'string') this.field(label, text);
+    }
   }
 
   /** Prints sentences, wrapped on a terminal. A command that the user should copy belongs in `line`. */
@@ -76,7 +79,10 @@ export class Output {
     this.#printRendered(this.#wrapped(text, indent).map((line) => ' '.repeat(indent) + line));
   }
 
-  /** Prints the text of a file, such as a unit, whose format has already quoted the names in it. Only a terminal gets it escaped. */
+  /**
+   * Prints the text of a file, such as a unit, whose format has already quoted the names in it. Only a terminal gets it
+   * escaped.
+   */
   fileText(text: string): void {
     const lines = text.split('\n');
     this.#printRendered(this.out.isTTY === true ? lines.map(printable) : lines);
@@ -101,8 +107,12 @@ export class Output {
    * @param last closes the array
    */
   jsonItems(items: readonly unknown[], before: number, last: boolean): void {
-    const texts = items.map((item, i) => `${before + i === 0 ? '[' : ','}\n  ${printableJson(JSON.stringify(withSnakeCase(item)))}`);
-    if (this.wantsJson) this.#write(this.out, texts.join('') + (!last ? '' : before + items.length === 0 ? '[]\n' : '\n]\n'));
+    const texts = items.map(
+      (item, i) => `${before + i === 0 ? '[' : ','}\n  ${printableJson(JSON.stringify(withSnakeCase(item)))}`,
+    );
+    if (this.wantsJson) {
+      this.#write(this.out, texts.join('') + (!last ? '' : before + items.length === 0 ? '[]\n' : '\n]\n'));
+    }
   }
 
   /** Waits for a slow reader of standard output. Node would otherwise buffer a pipe's output without limit. */
@@ -123,7 +133,7 @@ export class Output {
   /** Shows the progress of long work, until the next output or the end of the command. */
   progress(label: string, progress: Omit<Progress, 'label'>): void {
     this.#progress ??= progressView(this.errors);
-this.#progress.show({ label, ...progress });
+    this.#progress.show({ label, ...progress });
   }
 
   endProgress(): void {
@@ -172,7 +182,13 @@ this.#progress.show({ label, ...progress });
   }
 
   /** Prints a list as JSON, as a table, or as the sentence `empty`. */
-  list<T>(items: readonly T[], empty: string, head: readonly string[], rowOf: (item: T) => readonly Cell[], right?: number[]): void {
+  list<T>(
+    items: readonly T[],
+    empty: string,
+    head: readonly string[],
+    rowOf: (item: T) => readonly Cell[],
+    right?: number[],
+  ): void {
     if (this.wantsJson) this.json(items);
     else if (items.length === 0) this.line(empty);
     else this.table(head, items.map(rowOf), right);
@@ -183,10 +199,22 @@ this.#progress.show({ label, ...progress });
    * @param right the indexes of the right-aligned columns
    * @param prose the index of the last column, if it holds sentences
    */
-  table(head: readonly string[], rows: readonly (readonly Cell[])[], right: readonly number[] = [], prose?: number): void {
-    const rendered = [head.map(this.colours.bold), ...rows].map((row) => row.map((cell) => render(String(cell ?? '-'))));
+  table(
+    head: readonly string[],
+    rows: readonly (readonly Cell[])[],
+    right: readonly number[] = [],
+    prose?: number,
+  ): void {
+    const rendered = [head.map(this.colours.bold), ...rows].map((row) =>
+      row.map((cell) => render(String(cell ?? '-'))),
+    );
     this.#printRendered(
-      tableLines(rendered, { columns: columnsOf(this.out, this.env), right, prose, splitsCells: this.out.isTTY === true }),
+      tableLines(rendered, {
+        columns: columnsOf(this.out, this.env),
+        right,
+        prose,
+        splitsCells: this.out.isTTY === true,
+      }),
     );
   }
 
@@ -201,13 +229,18 @@ this.#progress.show({ label, ...progress });
     if (this.out.isTTY === true) refuse('EINVAL', 'binary data is not written to a terminal', hint);
   }
 
-  /** Prints an error: its message, the disk and path unless they appear twice already, and the remedy. For a bug it prints the stack. */
+  /**
+   * Prints an error: its message, the disk and path unless they appear twice already, and the remedy. For a bug it
+   * prints the stack.
+   */
   error(thrown: unknown): void {
     const red = this.#errorColours.red('ostraka:');
     if (!(thrown instanceof OperatingError)) {
       const summary = String(thrown);
-const stack = thrown instanceof Error ? (thrown.stack ?? '') : '';
-      const frames = stack.slice(thrown instanceof Error ? stack.indexOf(thrown.message) + thrown.message.length : 0).split('\n');
+      const stack = thrown instanceof Error ? (thrown.stack ?? '') : '';
+      const frames = stack
+        .slice(thrown instanceof Error ? stack.indexOf(thrown.message) + thrown.message.length : 0)
+        .split('\n');
       this.#printErrors([`${red} internal error: ${summary}`, ...frames.slice(1)]);
       return;
     }
@@ -243,7 +276,9 @@ const stack = thrown instanceof Error ? (thrown.stack ?? '') : '';
 /** Counts how often the text names a path, or a file below it. */
 function mentions(text: string, path: string): number {
   const pieces = text.split(path);
-  return pieces.slice(1).filter((after, i) => /(^|[\s'"(])$/.test(pieces[i] ?? '') && /^($|[\s'"):,;/]|\.( |$))/.test(after)).length;
+  return pieces
+    .slice(1)
+    .filter((after, i) => /(^|[\s'"(])$/.test(pieces[i] ?? '') && /^($|[\s'"):,;/]|\.( |$))/.test(after)).length;
 }
 
 /** Converts paths from the index's form (one character for each byte) to text with a leading slash. */

@@ -7,7 +7,10 @@ import { parseEnd } from '../../base/values/moment.js';
 import { parseCount } from '../../base/values/number.js';
 import { nowSeconds } from './values.js';
 
-/** What a command does for a whole cluster. A command needs one if an operation of it has the route `each` or `definition`. */
+/**
+ * What a command does for a whole cluster. A command needs one if an operation of it has the route `each` or
+ * `definition`.
+ */
 export type Span =
   /** It runs for one partition after another. */
   | 'each'
@@ -48,7 +51,11 @@ export type Takes = Readonly<Record<string, string | Parameter>>;
 /** The values of a command line: `user` for `<USER>`, `dryRun` for `--dry-run`, and `pool` for `<NAME>`. */
 export type Given<T extends Takes> = { readonly [K in keyof T as KeyOf<K>]: Values<T>[K] };
 
-type Word<S> = S extends `${infer C}${infer Rest}` ? (C extends '>' | ']' | '[' | '.' | '|' | ' ' ? '' : `${C}${Word<Rest>}`) : '';
+type Word<S> = S extends `${infer C}${infer Rest}`
+  ? C extends '>' | ']' | '[' | '.' | '|' | ' '
+    ? ''
+    : `${C}${Word<Rest>}`
+  : '';
 type Camel<S extends string> = S extends `${infer Head}-${infer Rest}` ? `${Head}${Capitalize<Camel<Rest>>}` : S;
 type ArgumentKey<S extends string> = S extends 'NAME' ? 'pool' : Lowercase<S>;
 type OptionKey<S> = Camel<Word<S extends `no-${infer Name}` ? Name : S>>;
@@ -60,7 +67,11 @@ type KeyOf<K> = K extends `${string}--${infer S}`
       : ArgumentKey<Word<S>>
     : never;
 
-type Text<K, P> = P extends { choices: readonly (infer Choice)[] } ? Choice : K extends `${string}...${'>' | ']'}` ? string[] : string;
+type Text<K, P> = P extends { choices: readonly (infer Choice)[] }
+  ? Choice
+  : K extends `${string}...${'>' | ']'}`
+    ? string[]
+    : string;
 type Plain<K, P> = K extends `--no-${string}` ? boolean : K extends `${string}${'>' | ']'}` ? Text<K, P> : true;
 type Converted<K, P> = P extends { parse: (...given: never) => infer V }
   ? V
@@ -100,12 +111,15 @@ const DURATION_MS_MAX = 100 * 365 * DAY_MS;
 /** Parses a duration into whole seconds. */
 export function parseSeconds(text: string, option: string): number {
   const ms = parseDuration(text) ?? Infinity;
-  return ms <= DURATION_MS_MAX ? Math.ceil(ms / 1000) : invalid(option, text, 'Give a duration such as 30m, 12h or 7d.');
+  return ms <= DURATION_MS_MAX
+    ? Math.ceil(ms / 1000)
+    : invalid(option, text, 'Give a duration such as 30m, 12h or 7d.');
 }
 
 /** Parses a time in the future into seconds since 1970. */
 export const parseUntil = (text: string): number => Math.ceil(parseEnd(text, nowSeconds() * 1000) / 1000);
-export const parseExpiry = (text: string): number | undefined => (/^\s*(never|none)\s*$/i.test(text) ? undefined : parseUntil(text));
+export const parseExpiry = (text: string): number | undefined =>
+  /^\s*(never|none)\s*$/i.test(text) ? undefined : parseUntil(text);
 
 export function parseLast(text: string): number {
   return parseCount(text) ?? refuse('EINVAL', `"${text}" is not a valid count`, 'Give a whole number, such as 100.');
@@ -113,7 +127,11 @@ export function parseLast(text: string): number {
 
 export function parseOwnerId(text: string, option: string): number {
   if (/^\s*\d+\s*$/.test(text) && Number(text) <= OWNER_ID_MAX) return Number(text);
-  return invalid(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "id -${option === '--uid' ? 'u' : 'g'} USER" prints it.`);
+  return invalid(
+    option,
+    text,
+    `Give a number from 0 to ${OWNER_ID_MAX}, as "id -${option === '--uid' ? 'u' : 'g'} USER" prints it.`,
+  );
 }
 
 /** Returns a rejection handler that expects one error, and passes the others on. */
@@ -124,5 +142,7 @@ export const unless =
   };
 
 export function needsConfirmation(what: string): OperatingError {
-  return new OperatingError('EALREADY', `${what} Nothing was changed.`, { hint: 'To proceed, run the command again with --yes.' });
+  return new OperatingError('EALREADY', `${what} Nothing was changed.`, {
+    hint: 'To proceed, run the command again with --yes.',
+  });
 }

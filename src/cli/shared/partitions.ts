@@ -1,6 +1,6 @@
 /**
- * Decides which partitions of a cluster a command covers. `NAME.N` is one partition. The name alone stands for all of them in a cluster of
- * the scope "all", and otherwise for partition 0 unless the command has `--all`.
+ * Decides which partitions of a cluster a command covers. `NAME.N` is one partition. The name alone stands for all of
+ * them in a cluster of the scope "all", and otherwise for partition 0 unless the command has `--all`.
  */
 import type { Client } from '../../admin/operations.js';
 import { asOperatingError, crashOnBug, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
@@ -22,17 +22,23 @@ interface Cluster {
   readonly scope: 'all' | 'one' | 'unknown';
 }
 
-/** Returns undefined unless the pool is a partition. While the node is not running, the definitions on this machine tell what they can. */
+/**
+ * Returns undefined unless the pool is a partition. While the node is not running, the definitions on this machine tell
+ * what they can.
+ */
 async function clusterOf(context: Context, pool: string | undefined): Promise<Cluster | undefined> {
   const { folders, remote } = context;
   const unanswered = (thrown: unknown): undefined => void crashOnBug(thrown);
   if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(unanswered);
-  const find = async (name = '') => (isPoolName(name) ? await findDefinition(folders, name).catch(ignoreFailure) : undefined);
+  const find = async (name = '') =>
+    isPoolName(name) ? await findDefinition(folders, name).catch(ignoreFailure) : undefined;
   const cluster = (await find(pool))?.cluster?.name;
   if (cluster === undefined) return undefined;
   const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(unanswered);
   let partitions = 1;
-  while (answer === undefined && (await find(partitionName(cluster, partitions)))?.cluster?.name === cluster) partitions++;
+  while (answer === undefined && (await find(partitionName(cluster, partitions)))?.cluster?.name === cluster) {
+    partitions++;
+  }
   return answer ?? { cluster, partitions, scope: 'unknown' };
 }
 
@@ -41,7 +47,9 @@ export async function firstPartition(context: Context, title: string, text: unkn
   const name = typeof text === 'string' && !NEEDS_CLUSTER.test(title) ? /^(.+)\.0$/.exec(text)?.[1] : undefined;
   if (name === undefined || !isPoolName(`${name}.0`)) return undefined;
   if (context.remote !== undefined) return (await clusterOf(context, undefined))?.cluster === name ? name : undefined;
-  const [own, base] = await Promise.all([`${name}.0`, name].map((each) => findDefinition(context.folders, each).catch(ignoreFailure)));
+  const [own, base] = await Promise.all(
+    [`${name}.0`, name].map((each) => findDefinition(context.folders, each).catch(ignoreFailure)),
+  );
   return own === undefined && base?.cluster?.name === name ? name : undefined;
 }
 
@@ -52,17 +60,27 @@ export interface Reach {
   readonly partitions?: 'all' | 'one';
 }
 
-/** A command has the option for `all` partitions, the very `name` of its pool, or another spelling, which means `one` partition. */
+/**
+ * A command has the option for `all` partitions, the very `name` of its pool, or another spelling, which means `one`
+ * partition.
+ */
 export type Asked = 'all' | 'name' | 'one';
 
-export async function reachOf(context: Context, title: string, span: Span | undefined, pool: string, asked: Asked): Promise<Reach> {
+export async function reachOf(
+  context: Context,
+  title: string,
+  span: Span | undefined,
+  pool: string,
+  asked: Asked,
+): Promise<Reach> {
   if (span === undefined || span === 'named' || pool === '' || (span === 'own' && asked === 'all')) return {};
   const found = await clusterOf(context, pool);
   if (asked === 'all' && found === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`, 'Leave out --all.');
   if (found === undefined) return {};
   const { cluster, partitions, scope } = found;
-  if (asked === 'all' && cluster !== pool)
+  if (asked === 'all' && cluster !== pool) {
     refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${cluster}".`);
+  }
   if (cluster !== pool) return {};
   if (asked === 'one') return scope === 'all' ? { partitions: 'one' } : {};
   if (asked === 'name' && scope !== 'all') {
@@ -71,11 +89,18 @@ export async function reachOf(context: Context, title: string, span: Span | unde
         ? `The others are ${cluster}.1 and so on`
         : `For all of them, add --all${/^(lost|quota) /.test(title) ? '-partitions' : ''}`;
     const subject = scope === 'one' ? 'This' : 'The node is not running, so this';
-    if (partitions > 1 && span !== 'own') context.output.note(`${subject} covers only partition 0 of ${partitions}. ${option}.`);
+    if (partitions > 1 && span !== 'own') {
+      context.output.note(`${subject} covers only partition 0 of ${partitions}. ${option}.`);
+    }
     return {};
   }
-  if (span === 'single' && partitions > 1)
-    refuse('EINVAL', `"ostraka ${title}" takes one partition`, `Give one of ${cluster}.0 to ${cluster}.${partitions - 1}.`);
+  if (span === 'single' && partitions > 1) {
+    refuse(
+      'EINVAL',
+      `"ostraka ${title}" takes one partition`,
+      `Give one of ${cluster}.0 to ${cluster}.${partitions - 1}.`,
+    );
+  }
   return { pools: partitionNames({ name: cluster, partitions }), partitions: 'all' };
 }
 
@@ -115,7 +140,7 @@ async function runPass(
   let hasPrinted = false;
   for (const [partition, pool] of pools.entries()) {
     let json = '';
-let hasHeading = pools.length === 1 || span === 'first';
+    let hasHeading = pools.length === 1 || span === 'first';
     const own = output.filtered((text, isResult) => {
       if (isResult && output.wantsJson) return void (json += text);
       if (!hasHeading && hasPrinted) output.line();
@@ -128,7 +153,11 @@ let hasHeading = pools.length === 1 || span === 'first';
       pass.marks.add(await run(pool, own).finally(() => own.endProgress()));
       pass.codes.push(Number(process.exitCode ?? 0));
       const document: unknown = json === '' ? {} : JSON.parse(json);
-      pass.documents.push({ pool, partition, ...(Array.isArray(document) ? { items: document } : (document as object)) });
+      pass.documents.push({
+        pool,
+        partition,
+        ...(Array.isArray(document) ? { items: document } : (document as object)),
+      });
       if (span === 'first') break;
     } catch (thrown) {
       // A usage error is the same for all partitions.
@@ -142,8 +171,8 @@ let hasHeading = pools.length === 1 || span === 'first';
 }
 
 /**
- * Runs a command for each partition, also if it fails for some. A command that must cover every key returns a mark of the bucket map. If
- * the marks differ, keys may have moved to a partition that was already done, and all run once more.
+ * Runs a command for each partition, also if it fails for some. A command that must cover every key returns a mark of
+ * the bucket map. If the marks differ, keys may have moved to a partition that was already done, and all run once more.
  */
 export async function runInPartitions(
   { output }: Context,
@@ -160,10 +189,20 @@ export async function runInPartitions(
   // A fault that remains in one partition matters more than a repair in another.
   process.exitCode = codes.find((code) => code !== 0 && code !== exitCodes.repaired.code) ?? Math.max(0, ...codes);
   const [first = absent[0], ...rest] = failed.values();
-  if (first !== undefined && documents.length === 0 && rest.every(({ message }) => message === first.message) && failed.size !== 1)
+  if (
+    first !== undefined &&
+    documents.length === 0 &&
+    rest.every(({ message }) => message === first.message) &&
+    failed.size !== 1
+  ) {
     throw first;
+  }
   if (first !== undefined && pools.length === 1) throw first;
-  output.result({ cluster: pools[0], partitions: documents, failed: [...failed].map(([pool, { message }]) => ({ pool, error: message })) });
+  output.result({
+    cluster: pools[0],
+    partitions: documents,
+    failed: [...failed].map(([pool, { message }]) => ({ pool, error: message })),
+  });
   for (const [pool, error] of failed) {
     output.note(`The command has failed for partition ${pool}:`);
     output.error(error);

@@ -18,14 +18,18 @@ import { type OpenedPool, type Work, closing } from './with-pool.js';
 
 /** The parameters that come before the path. */
 export const ON_POOL = {
-  '[POOL]': "the pool, which then need not be mounted; the path starts at the pool's root, or leads into its mount point",
+  '[POOL]':
+    "the pool, which then need not be mounted; the path starts at the pool's root, or leads into its mount point",
   '--pool <NAME>': 'the same as the argument POOL',
 } as const;
 
 interface PathOnPool extends OpenedPool {
   readonly client: Client;
   readonly pool: string;
-  /** The fields for a request. A path on a mount is sent as its inode, which a daemon of an earlier version understands too. */
+  /**
+   * The fields for a request. A path on a mount is sent as its inode, which a daemon of an earlier version understands
+   * too.
+   */
   readonly place: Place;
   /** The absolute path: on this machine or, if a pool was given, from its root. */
   readonly path: string;
@@ -36,7 +40,8 @@ interface PathOnPool extends OpenedPool {
 /**
  * Runs `work` with a connection to the daemon that serves a path.
  * @param verb the operation that decides whether a closed pool is opened read-only
- * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is ambiguous or not on a pool; ENOTCONN for another user's daemon
+ * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is ambiguous or not on a pool; ENOTCONN for
+ * another user's daemon
  */
 export async function withPath<T>(
   session: Session,
@@ -47,27 +52,34 @@ export async function withPath<T>(
 ): Promise<T> {
   if (pool === undefined) return onMount(session.folders, text, work);
   // The name before ".." may be a link, and a ".." too many would select the entire pool.
-  if (namesOf(text).includes('..')) refuse('EINVAL', `${text} contains ".."`, 'Give the path from the root of the pool.');
+  if (namesOf(text).includes('..')) {
+    refuse('EINVAL', `${text} contains ".."`, 'Give the path from the root of the pool.');
+  }
   const mountpoint = await lastMountpoint(session);
   const { names, mounted } = await inPool(text, mountpoint);
   const path = `/${names.join('/')}`;
-const literal = `/${namesOf(text).join('/')}`;
-  // Outside the mount, "." is not the root of the pool. The user who lists two directories of this machine means no pool at all.
-  if (!mounted && !isAbsolute(text) && (names.length === 0 || (!session.remote && (await exists(text)))))
+  const literal = `/${namesOf(text).join('/')}`;
+  // Outside the mount, "." is not the root of the pool. The user who lists two directories of this machine means no
+  // pool at all.
+  if (!mounted && !isAbsolute(text) && (names.length === 0 || (!session.remote && (await exists(text))))) {
     refuse(
       'EINVAL',
       `${text} is not in a mount of pool "${pool}"`,
       `Write ${path} for ${path === '/' ? 'the entire' : 'that path in the'} pool.`,
     );
+  }
   const isAmbiguous = async (client: Client): Promise<unknown> =>
-    literal !== path && !/^\.(\/|$)/.test(text) && client.request({ verb: 'lock-show', path: literal }).catch(ignoreFailure);
+    literal !== path &&
+    !/^\.(\/|$)/.test(text) &&
+    client.request({ verb: 'lock-show', path: literal }).catch(ignoreFailure);
   const checked: Work<T> = async (client, opened) => {
-    if (await isAmbiguous(client))
+    if (await isAmbiguous(client)) {
       refuse(
         'EINVAL',
         `${text} may mean ${path} or ${literal} in pool "${pool}"`,
         `Write ${path} for the former, or ${mountpoint}${literal} for the latter.`,
       );
+    }
     return work({ ...opened, client, pool, place: { path }, path });
   };
   return session.open(checked, { quiet: { verb } });
@@ -80,8 +92,9 @@ export async function lastMountpoint({ folders, pool, remote }: Session): Promis
 
 /** Returns the absolute path of something that the daemon is to open. Another machine has another working directory. */
 export function serverPath({ remote }: Context, text: string): string {
-  if (remote && !isAbsolute(text))
+  if (remote && !isAbsolute(text)) {
     refuse('EINVAL', `"${text}" is a relative path`, 'With --endpoint, give an absolute path of that machine.');
+  }
   return resolve(text);
 }
 
@@ -90,23 +103,36 @@ async function onMount<T>(folders: Folders, path: string, work: (found: PathOnPo
     throw asOperatingError(error, { path });
   });
   const pool = await sourceOfDevice(MOUNT_TYPE, found.dev);
-  if (pool === undefined)
+  if (pool === undefined) {
     throw new OperatingError('EINVAL', `${path} is not on an Ostraka pool`, {
       path,
       hint: '"ostraka list" shows where pools are mounted. For a pool without a mount, give its name before the path.',
     });
-  if (isSnapshotInode(found.ino))
-    throw new OperatingError('EINVAL', `${path} is in a snapshot`, { path, hint: 'This command works only on the present files.' });
+  }
+  if (isSnapshotInode(found.ino)) {
+    throw new OperatingError('EINVAL', `${path} is in a snapshot`, {
+      path,
+      hint: 'This command works only on the present files.',
+    });
+  }
   const definition = await findDefinition(folders, pool);
   return closing(definition && (await reachDaemon(folders, definition)), async (client) => {
     // The pools of different users may have the same name, and the same inode numbers.
-    if (client === undefined || !(await serves(client, found.dev)))
+    if (client === undefined || !(await serves(client, found.dev))) {
       throw new OperatingError('ENOTCONN', `the daemon of pool "${pool}" at this path cannot be reached`, {
         path,
         hint: 'Run the command as the user who mounted the pool.',
       });
+    }
     client.path = resolve(path);
-    return work({ client, pool, place: { ino: found.ino }, path: client.path, isDirectory: found.isDirectory(), unmounted: false });
+    return work({
+      client,
+      pool,
+      place: { ino: found.ino },
+      path: client.path,
+      isDirectory: found.isDirectory(),
+      unmounted: false,
+    });
   });
 }
 
@@ -118,21 +144,26 @@ async function serves(client: Client, device: number): Promise<boolean> {
 const namesOf = (path: string): string[] => path.split('/').filter((name) => name !== '' && name !== '.');
 
 /**
- * Returns the names below the mount point, or undefined if the path does not lead there. Links are followed only on the way to the mount:
- * those in it may differ from the snapshot's.
+ * Returns the names below the mount point, or undefined if the path does not lead there. Links are followed only on the
+ * way to the mount: those in it may differ from the snapshot's.
  */
 async function belowMount(text: string, mountpoint: string): Promise<string[] | undefined> {
   const physical = await pathResolver();
-const names = namesOf(resolve(text));
+  const names = namesOf(resolve(text));
   for (let count = 1; count <= names.length; count++) {
     const { path } = await physical(join('/', ...names.slice(0, count)));
-    if (`${path}/`.startsWith(`${mountpoint}/`)) return [...namesOf(path.slice(mountpoint.length)), ...names.slice(count)];
+    if (`${path}/`.startsWith(`${mountpoint}/`)) {
+      return [...namesOf(path.slice(mountpoint.length)), ...names.slice(count)];
+    }
   }
   return undefined;
 }
 
 /** Converts a path into names from the pool's root. @throws OperatingError EINVAL */
-export async function inPool(text: string, mountpoint: string | undefined): Promise<{ names: string[]; mounted: boolean }> {
+export async function inPool(
+  text: string,
+  mountpoint: string | undefined,
+): Promise<{ names: string[]; mounted: boolean }> {
   if (text === '') refuse('EINVAL', 'the path is empty', 'Write / for the entire pool.');
   const below = mountpoint === undefined ? undefined : await belowMount(text, mountpoint);
   const names = below ?? namesOf(posix.normalize(text));

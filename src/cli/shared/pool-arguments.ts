@@ -1,5 +1,6 @@
 /**
- * Resolves the arguments that name a pool or a disk, before any verb runs. A verb gets this by the names of its arguments:
+ * Resolves the arguments that name a pool or a disk, before any verb runs. A verb gets this by the names of its
+ * arguments:
  *
  *   NAME, POOL   a pool's name or mount point; the verb receives the name
  *   DISK, OLD    a disk of that pool, in any form; the verb receives the form that every daemon knows
@@ -35,30 +36,35 @@ export async function resolveArguments(context: Context, verb: Command): Promise
   let pool: string | undefined;
   for (const [place, argument] of verb.registeredArguments.entries()) {
     const kind = argument.name().split('|')[0];
-const text = values[place];
+    const text = values[place];
     if (Array.isArray(text) && kind === 'DISK' && pool !== undefined) {
       const definition = await readDefinition(context.folders, pool);
       values[place] = await Promise.all(text.map((each) => diskName(context, definition, String(each))));
     }
     if (typeof text !== 'string') continue;
-    if (kind === 'NAME' || kind === 'POOL') values[place] = pool = await poolName(context.folders, text);
-    else if ((kind === 'DISK' || kind === 'OLD') && pool !== undefined)
+    if (kind === 'NAME' || kind === 'POOL') {
+      values[place] = pool = await poolName(context.folders, text);
+    } else if ((kind === 'DISK' || kind === 'OLD') && pool !== undefined) {
       values[place] = await diskName(context, await readDefinition(context.folders, pool), text);
+    }
   }
 }
 
-/** A defined name takes precedence over a relative path. An unknown name is returned as it is, for the verb to report. */
+/**
+ * A defined name takes precedence over a relative path. An unknown name is returned as it is, for the verb to report.
+ */
 async function poolName(folders: Folders, text: string): Promise<string> {
   if (text === '' || (isPoolName(text) && (await exists(definitionPath(folders, text))))) return text;
   const { path } = await (await pathResolver())(text);
   const found = await poolsAt(folders, path);
   const [only, other] = found;
   if (only !== undefined && other === undefined) return only.name;
-  if (only !== undefined)
+  if (only !== undefined) {
     throw new OperatingError('ENOENT', 'no pool is mounted at this path, and several were last mounted there', {
       path,
       hint: `Give the pool's name: ${found.map(({ name }) => name).join(', ')}.`,
     });
+  }
   const mount = (await mountTable()).findLast(({ mountpoint }) => `${path}/`.startsWith(`${mountpoint}/`));
   const ours = mount?.type === MOUNT_TYPE && isPoolName(mount.source);
   // If the definition of the mounted pool is damaged, that is the cause to report.
@@ -74,8 +80,8 @@ async function poolName(folders: Folders, text: string): Promise<string> {
 }
 
 /**
- * Returns the known pool that is mounted at a path or, if none is mounted, the pools that were last mounted there. Damaged definitions are
- * skipped.
+ * Returns the known pool that is mounted at a path or, if none is mounted, the pools that were last mounted there.
+ * Damaged definitions are skipped.
  * @param path in the form that the mount table uses
  */
 export async function poolsAt(folders: Folders, path: string): Promise<PoolDefinition[]> {
@@ -85,29 +91,41 @@ export async function poolsAt(folders: Folders, path: string): Promise<PoolDefin
     if (mount !== undefined && name !== mount.source) continue;
     const definition = await findDefinition(folders, name).catch(ignoreFailure);
     if (definition === undefined) continue;
-    if (definition.lastMountpoint === path || (mount !== undefined && (await hasMoved(folders, definition, mount)))) found.push(definition);
+    if (definition.lastMountpoint === path || (mount !== undefined && (await hasMoved(folders, definition, mount)))) {
+      found.push(definition);
+    }
   }
   return found;
 }
 
-/** A mount moves when a parent directory is renamed. It may also be a bind mount, or another user's pool of the same name. */
+/**
+ * A mount moves when a parent directory is renamed. It may also be a bind mount, or another user's pool of the same
+ * name.
+ */
 async function hasMoved(folders: Folders, definition: PoolDefinition, mount: MountEntry): Promise<boolean> {
   const { poolStatus } = await import('../../admin/client/pool-status.js');
   return (await poolStatus(folders, definition).catch(ignoreFailure))?.mountpoint === mount.mountpoint;
 }
 
 const severalDisks = (text: string): OperatingError =>
-  new OperatingError('EINVAL', `"${text}" matches several disks`, { hint: 'Give the number that "ostraka disk list" shows.' });
+  new OperatingError('EINVAL', `"${text}" matches several disks`, {
+    hint: 'Give the number that "ostraka disk list" shows.',
+  });
 
 /** A disk's number or a prefix of its id takes precedence over a relative path. */
 async function diskName({ output }: Context, { members }: PoolDefinition, text: string): Promise<string> {
   if (isStoreAddress(text)) return storeName(members, text);
   const absolute = resolve(text);
-  const named = members.filter(({ number, id }) => String(number) === text || (/^[0-9a-f]{4,}$/.test(text) && id.startsWith(text)));
+  const named = members.filter(
+    ({ number, id }) => String(number) === text || (/^[0-9a-f]{4,}$/.test(text) && id.startsWith(text)),
+  );
   const here = members.find(({ directory }) => directory === absolute);
   if (named.length > 0) {
-    if (here !== undefined && !named.includes(here))
-      output.warning(`"${text}" is taken as disk ${named[0]?.number ?? ''}. For disk ${here.number}, at ${absolute}, write ./${text}`);
+    if (here !== undefined && !named.includes(here)) {
+      output.warning(
+        `"${text}" is taken as disk ${named[0]?.number ?? ''}. For disk ${here.number}, at ${absolute}, write ./${text}`,
+      );
+    }
     return text;
   }
   if (here !== undefined) return absolute;
@@ -127,7 +145,9 @@ function storeName(members: PoolDefinition['members'], text: string): string {
   const places = members.map(({ directory }) => directory);
   const address = text.includes('?') ? resolvePlace(text) : undefined;
   const [only, other] = new Set(
-    places.filter((place) => (address === undefined ? place.startsWith(`${text.replace(/\/+$/, '')}?`) : isSamePlace(place, address))),
+    places.filter((place) =>
+      address === undefined ? place.startsWith(`${text.replace(/\/+$/, '')}?`) : isSamePlace(place, address),
+    ),
   );
   if (other !== undefined) throw severalDisks(text);
   return only ?? resolvePlace(text);

@@ -39,7 +39,10 @@ export function describeProgress(progress: Progress): string {
   return joined(partsOf(progress), progress.message);
 }
 
-/** Returns a bar that leaves the last column free, so that the terminal does not wrap. What does not fit is dropped from the end. */
+/**
+ * Returns a bar that leaves the last column free, so that the terminal does not wrap. What does not fit is dropped from
+ * the end.
+ */
 export function barLine(progress: Progress, columns: number): string {
   const filled = Math.floor((progress.fraction ?? 0) * BAR_COLUMNS);
   const bar = progress.fraction === undefined ? '' : ` ${'█'.repeat(filled)}${'░'.repeat(BAR_COLUMNS - filled)}`;
@@ -67,7 +70,8 @@ export function progressView(sink: TextSink): ProgressView {
 function barView(): ProgressView {
   // The cursor stays visible and line wrapping stays on, because Ctrl-C would leave the terminal without them.
   const bar = new SingleBar({
-    format: (_options, _state, { progress }: { progress: Progress }) => barLine(progress, columnsOf(process.stderr, process.env)),
+    format: (_options, _state, { progress }: { progress: Progress }) =>
+      barLine(progress, columnsOf(process.stderr, process.env)),
     stream: process.stderr,
     hideCursor: false,
     linewrap: true,

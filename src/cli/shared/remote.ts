@@ -10,18 +10,21 @@ import type { Output } from './output.js';
 /** @throws OperatingError EINVAL if the endpoint or the token is not valid */
 export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => Client {
   const token =
-    process.env.OSTRAKA_TOKEN || refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
+    process.env.OSTRAKA_TOKEN ||
+    refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
   const connect = (pool: string | undefined): Client => {
     // With a task, the server answers long work step by step, as the control socket does.
     const api = new AdminClient({ endpoint, token, pool });
-const task = newUuid(systemRandom);
-    const request = <R extends ControlRequest>({ verb, ...fields }: R) => api.call<R['verb']>(verb, fields as never, { task });
+    const task = newUuid(systemRandom);
+    const request = <R extends ControlRequest>({ verb, ...fields }: R) =>
+      api.call<R['verb']>(verb, fields as never, { task });
     return { request, close: () => undefined };
   };
   // This checks the URL before it is used below.
   connect(undefined);
   const { protocol, hostname } = new URL(endpoint);
-  if (protocol === 'http:' && !isLoopbackHost(hostname))
+  if (protocol === 'http:' && !isLoopbackHost(hostname)) {
     output.warning('this is plain HTTP, so others on the network can read the token. Use an endpoint with HTTPS.');
+  }
   return connect;
 }

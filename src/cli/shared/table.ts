@@ -1,6 +1,7 @@
 /**
- * Lays out a table within a given width without dropping anything. Columns that do not fit continue in a further block, which repeats the
- * first column. A first column that takes more than half of the width is printed above the rest of its row, as df(1) once did.
+ * Lays out a table within a given width without dropping anything. Columns that do not fit continue in a further block,
+ * which repeats the first column. A first column that takes more than half of the width is printed above the rest of
+ * its row, as df(1) once did.
  */
 import stringWidth from 'string-width';
 import { splitToWidth, wrapWords } from './terminal.js';
@@ -15,7 +16,10 @@ interface TableLayout {
   readonly right: readonly number[];
   /** The index of the last column, if it holds sentences that may be wrapped at spaces. */
   readonly prose: number | undefined;
-  /** Whether a cell that is wider than a line continues on the next. A program that reads the output needs a path in one piece. */
+  /**
+   * Whether a cell that is wider than a line continues on the next. A program that reads the output needs a path in one
+   * piece.
+   */
   readonly splitsCells: boolean;
 }
 
@@ -32,7 +36,10 @@ export function tableLines(rows: readonly Row[], layout: TableLayout): string[] 
   const widths = head.map((_, index) => rows.reduce((most, row) => Math.max(most, stringWidth(row[index] ?? '')), 0));
   const [first = 0] = widths;
   const total = widths.reduce((sum, width) => sum + GAP.length + width, -GAP.length);
-  const key = { index: 0, width: total > layout.columns && first > layout.columns / 2 ? stringWidth(head[0] ?? '') : first };
+  const key = {
+    index: 0,
+    width: total > layout.columns && first > layout.columns / 2 ? stringWidth(head[0] ?? '') : first,
+  };
   return blocksOf(widths, layout.columns - key.width, layout.prose).flatMap((block, i) => [
     ...(i > 0 ? [''] : []),
     ...rows.flatMap((row) => rowLines(row, key, block, layout)),
@@ -67,7 +74,11 @@ function rowLines(row: Row, key: Column, block: readonly Column[], layout: Table
     return layout.splitsCells && !text.includes('\x1b') ? lines.flatMap((line) => splitToWidth(line, width)) : lines;
   };
   const keyAbove = stringWidth(row[0] ?? '') > key.width;
-  const cells = [key, ...block].map(({ index, width }) => ({ index, width, lines: index === 0 && keyAbove ? [] : cell(index, width) }));
+  const cells = [key, ...block].map(({ index, width }) => ({
+    index,
+    width,
+    lines: index === 0 && keyAbove ? [] : cell(index, width),
+  }));
   const lines = Array.from({ length: Math.max(...cells.map(({ lines }) => lines.length)) }, (_, i) =>
     cells
       .map(({ index, width, lines }) => {

@@ -23,10 +23,15 @@ const STYLES = { bold: [1, 22], red: [31, 39], green: [32, 39], yellow: [33, 39]
 
 export type Colours = Readonly<Record<keyof typeof STYLES, (text: string) => string>>;
 
-/** A style is marked with NUL in place of ESC until the text is rendered. No file name, path or argument can contain NUL. */
+/**
+ * A style is marked with NUL in place of ESC until the text is rendered. No file name, path or argument can contain
+ * NUL.
+ */
 const STYLE_MARK = new RegExp(`\0\\[(${Object.values(STYLES).flat().join('|')})m`);
 
-/** Returns the functions that mark text with a style. They do nothing unless `sink` is a terminal and NO_COLOR is unset. */
+/**
+ * Returns the functions that mark text with a style. They do nothing unless `sink` is a terminal and NO_COLOR is unset.
+ */
 export function coloursFor(sink: TextSink, env: NodeJS.ProcessEnv): Colours {
   const enabled = sink.isTTY === true && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb';
   const style =
@@ -37,7 +42,10 @@ export function coloursFor(sink: TextSink, env: NodeJS.ProcessEnv): Colours {
   return { bold: style(bold), red: style(red), green: style(green), yellow: style(yellow), cyan: style(cyan) };
 }
 
-/** Returns one safe line: the marks of `coloursFor` become escape sequences, and every other control character is made visible. */
+/**
+ * Returns one safe line: the marks of `coloursFor` become escape sequences, and every other control character is made
+ * visible.
+ */
 export function render(text: string): string {
   return text
     .split(STYLE_MARK)
@@ -49,13 +57,13 @@ export function render(text: string): string {
 export function splitToWidth(text: string, columns: number): string[] {
   const pieces: string[] = [];
   let piece = '';
-let used = 0;
+  let used = 0;
   for (const character of text) {
     const width = stringWidth(character);
     if (used + width > columns && piece !== '') {
       pieces.push(piece);
       piece = '';
-used = 0;
+      used = 0;
     }
     piece += character;
     used += width;
@@ -67,12 +75,15 @@ used = 0;
 export function wrapWords(text: string, columns: number): string[] {
   const lines: string[] = [];
   let line: string | undefined;
-  for (const word of text.split(' '))
-    if (line === undefined) line = word;
-    else if (stringWidth(line) + 1 + stringWidth(word) <= columns) line += ` ${word}`;
-    else {
+  for (const word of text.split(' ')) {
+    if (line === undefined) {
+      line = word;
+    } else if (stringWidth(line) + 1 + stringWidth(word) <= columns) {
+      line += ` ${word}`;
+    } else {
       lines.push(line);
       line = word;
     }
+  }
   return [...lines, line ?? ''];
 }

@@ -10,7 +10,8 @@ export const nowMs = (): number => toMs(systemClock.now());
 
 export const formatTime = (seconds: number): string => formatMoment(seconds * 1000);
 /** Formats the day in UTC. */
-export const formatDay = (seconds: number | null): string => (seconds === null ? '-' : new Date(seconds * 1000).toISOString().slice(0, 10));
+export const formatDay = (seconds: number | null): string =>
+  seconds === null ? '-' : new Date(seconds * 1000).toISOString().slice(0, 10);
 export const formatSize = (bytes: number | null): string => (bytes === null ? '-' : formatBytes(bytes));
 export const formatNames = (names: readonly string[]): string => (names.length === 0 ? '-' : names.join(', '));
 /** Formats a disk's fill level as a percentage. */
@@ -26,7 +27,9 @@ export function formatSince(seconds: number): string {
 }
 
 /** The sentence for an empty list. */
-export const noneYet = (things: string, noun: string): string => `There are no ${things}. Create one with "ostraka ${noun} create".`;
+export const noneYet = (things: string, noun: string): string =>
+  `There are no ${things}. Create one with "ostraka ${noun} create".`;
 
 /** Keeps the parts whose condition holds, as in `present(count > 0 && text)`. */
-export const present = (...parts: readonly (string | false | undefined)[]): string[] => parts.filter((part) => typeof part === 'string');
+export const present = (...parts: readonly (string | false | undefined)[]): string[] =>
+  parts.filter((part) => typeof part === 'string');

@@ -1,6 +1,6 @@
 /**
- * Controls a daemon's jobs, and shows their progress. A job belongs to the daemon, so interrupting the command with Ctrl-C does not
- * cancel it.
+ * Controls a daemon's jobs, and shows their progress. A job belongs to the daemon, so interrupting the command with
+ * Ctrl-C does not cancel it.
  */
 import { InvalidArgumentError } from 'commander';
 import type { ControlRequest, Client } from '../../admin/operations.js';
@@ -53,8 +53,16 @@ export interface JobOf<K extends Kind> {
 
 type JobOptions = ControlRequest<'job'>['options'];
 
-/** Asks the daemon to start, pause, resume, cancel or report a job. The table leaves the type of a result open, because it varies. */
-export function requestJob<K extends Kind>(client: Client, kind: K, action: JobAction, options?: JobOptions): Promise<JobOf<K>> {
+/**
+ * Asks the daemon to start, pause, resume, cancel or report a job. The table leaves the type of a result open, because
+ * it varies.
+ */
+export function requestJob<K extends Kind>(
+  client: Client,
+  kind: K,
+  action: JobAction,
+  options?: JobOptions,
+): Promise<JobOf<K>> {
   return client.request({ verb: 'job', kind, action, options }) as Promise<JobOf<K>>;
 }
 
@@ -74,7 +82,12 @@ export function resultOf<K extends Kind>(answer: JobOf<K>): NonNullable<JobOf<K>
  * Shows a job's progress until it ends, with any outcome. A waiting or paused job has not ended.
  * @param between is called after each poll
  */
-export async function watchJob<K extends Kind>(output: Output, client: Client, kind: K, between?: () => Promise<void>): Promise<JobOf<K>> {
+export async function watchJob<K extends Kind>(
+  output: Output,
+  client: Client,
+  kind: K,
+  between?: () => Promise<void>,
+): Promise<JobOf<K>> {
   for (; ; await systemClock.sleep(POLL_MS)) {
     const answer = await requestJob(client, kind, 'status');
     if (!isActive(answer.job)) {
@@ -87,10 +100,16 @@ export async function watchJob<K extends Kind>(output: Output, client: Client, k
 }
 
 export const PRIORITY = {
-  '--priority <LEVEL>': { about: 'how far the job gives way to users; also changes a running job', choices: PRIORITIES },
+  '--priority <LEVEL>': {
+    about: 'how far the job gives way to users; also changes a running job',
+    choices: PRIORITIES,
+  },
 } as const;
 
-/** The paragraph of a job's help about its speed. @param leastPercent the job's share of the time in a pool that is never idle */
+/**
+ * The paragraph of a job's help about its speed.
+ * @param leastPercent the job's share of the time in a pool that is never idle
+ */
 export function paceHelp(leastPercent: number): string {
   return `The job runs at full speed while users leave the pool idle for most of the time,
 and slows down to ${leastPercent} % of the time as they get busier. With --priority high it
@@ -104,7 +123,9 @@ export const RATE = {
 
 function collectRate(text: string): number {
   const rate = parseRate(text);
-  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes per second, such as 50M or 50MB/s.');
+  if (rate === undefined) {
+    throw new InvalidArgumentError('A rate is a number of bytes per second, such as 50M or 50MB/s.');
+  }
   return rate;
 }
 
@@ -113,9 +134,13 @@ export type Controls = Partial<Record<'pause' | 'resume' | 'cancel' | 'status' |
   readonly priority?: Priority;
 };
 
-const actionOf = (given: Controls): JobAction => (['pause', 'resume', 'cancel', 'status'] as const).find((each) => given[each]) ?? 'start';
+const actionOf = (given: Controls): JobAction =>
+  (['pause', 'resume', 'cancel', 'status'] as const).find((each) => given[each]) ?? 'start';
 
-/** Whether the command waits for the job's end. Without a mount, the job runs only while the command keeps the pool open. */
+/**
+ * Whether the command waits for the job's end. Without a mount, the job runs only while the command keeps the pool
+ * open.
+ */
 export function waitsFor(given: Controls, { unmounted }: OpenedPool): boolean {
   return ['start', 'resume'].includes(actionOf(given)) && (given.watch === true || unmounted);
 }
@@ -165,10 +190,16 @@ function progressOf(job: Job): Progress {
   const running = state === 'running';
   const details: string[] = [];
   const bytes = totalBytes > 0 || doneBytes > 0;
-  if (bytes) details.push(totalBytes > 0 ? `${formatBytes(doneBytes)} of ${formatBytes(totalBytes)}` : formatBytes(doneBytes));
-  else if (totalItems > 0) details.push(`${doneItems} of ${totalItems}`);
-  else if (doneItems > 0) details.push(String(doneItems));
-  if (running && ratePerSecond > 0) details.push(bytes ? `${formatBytes(ratePerSecond)}/s` : `${Math.round(ratePerSecond)}/s`);
+  if (bytes) {
+    details.push(totalBytes > 0 ? `${formatBytes(doneBytes)} of ${formatBytes(totalBytes)}` : formatBytes(doneBytes));
+  } else if (totalItems > 0) {
+    details.push(`${doneItems} of ${totalItems}`);
+  } else if (doneItems > 0) {
+    details.push(String(doneItems));
+  }
+  if (running && ratePerSecond > 0) {
+    details.push(bytes ? `${formatBytes(ratePerSecond)}/s` : `${Math.round(ratePerSecond)}/s`);
+  }
   if (job.priority !== undefined) details.push(`${job.priority} priority`);
   return {
     label: kind,

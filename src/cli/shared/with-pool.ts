@@ -1,6 +1,6 @@
 /**
- * Connects a verb to a pool's daemon, whether or not the pool is mounted. If no daemon runs, it starts one without a mount, which exits
- * afterwards. With `--endpoint`, it reaches the daemon of the other machine instead.
+ * Connects a verb to a pool's daemon, whether or not the pool is mounted. If no daemon runs, it starts one without a
+ * mount, which exits afterwards. With `--endpoint`, it reaches the daemon of the other machine instead.
  */
 import type { AnyRequest } from '../../admin/api/operation.js';
 import { refuseMountedPool, refuseOpenPool } from '../../admin/client/pool-status.js';
@@ -17,7 +17,10 @@ import { unlockToOpen } from '../keys/unlock-pool.js';
 import type { Context } from './context.js';
 import type { Output } from './output.js';
 
-/** How long to wait for a daemon that stays up for another command. It exits soon if that command only asked for its status. */
+/**
+ * How long to wait for a daemon that stays up for another command. It exits soon if that command only asked for its
+ * status.
+ */
 const LINGER_MS = 2000;
 /** How long to wait while another command, or a takeover of the mount, keeps the pool busy. */
 const REFUSED_LIMIT_MS = 20_000;
@@ -34,7 +37,10 @@ export interface OpenedPool {
 export type Work<T> = (client: Client, pool: OpenedPool) => Promise<T>;
 
 export interface WithPoolOptions {
-  /** Opens a closed pool read-only and without background services. Given a request, it does so unless that changes something. */
+  /**
+   * Opens a closed pool read-only and without background services. Given a request, it does so unless that changes
+   * something.
+   */
   readonly quiet?: boolean | AnyRequest;
   /** Whether the steps of opening the pool are printed. They are by default. */
   readonly showsProgress?: boolean;
@@ -51,21 +57,31 @@ interface Joined {
 /**
  * Runs `work` with a connection to the daemon of a pool.
  * @param verb the command's name, such as "check"; `status` shows it while the pool is open
- * @throws OperatingError ENOENT if the pool is unknown; EBUSY if an unreachable process owns it; and whatever `work` throws
+ * @throws OperatingError ENOENT if the pool is unknown; EBUSY if an unreachable process owns it; and whatever `work`
+ * throws
  */
-export async function withPool<T>(context: Context, name: string, verb: string, work: Work<T>, options: WithPoolOptions = {}): Promise<T> {
+export async function withPool<T>(
+  context: Context,
+  name: string,
+  verb: string,
+  work: Work<T>,
+  options: WithPoolOptions = {},
+): Promise<T> {
   const { folders, output, remote } = context;
   if (remote !== undefined) return work(remote(name), { unmounted: false });
   const launched = await joinOrLaunch(context, await readDefinition(folders, name), verb, options);
-  if ('client' in launched) return closing(launched.client, (client) => work(client, { unmounted: launched.unmounted }));
+  if ('client' in launched) {
+    return closing(launched.client, (client) => work(client, { unmounted: launched.unmounted }));
+  }
   warnOfStart(output, launched);
   let stays = false;
   try {
     const client = await ControlClient.connect(poolPaths(folders, name).socket);
-    if (client === undefined)
+    if (client === undefined) {
       throw new OperatingError('ECONNRESET', `the daemon of pool "${name}" exited right after it started`, {
         hint: 'See its log, in the state directory, for the cause.',
       });
+    }
     return await closing(client, async () => {
       const result = await work(client, { unmounted: true });
       ({ stays } = await client.request({ verb: 'release' }));
@@ -83,7 +99,12 @@ export async function withPool<T>(context: Context, name: string, verb: string, 
  * Connects to the pool's daemon, or starts one. It waits for a limited time while other commands keep the pool busy.
  * @throws OperatingError EBUSY if the pool stays busy
  */
-async function joinOrLaunch(context: Context, definition: PoolDefinition, verb: string, how: WithPoolOptions): Promise<Joined | Launched> {
+async function joinOrLaunch(
+  context: Context,
+  definition: PoolDefinition,
+  verb: string,
+  how: WithPoolOptions,
+): Promise<Joined | Launched> {
   const { quiet = false, showsProgress = true, repairs = false } = how;
   const { folders, output } = context;
   const progress = (text: string): void => {
@@ -91,7 +112,7 @@ async function joinOrLaunch(context: Context, definition: PoolDefinition, verb: 
   };
   const launch = { folders, pool: definition.name, mountpoint: undefined, work: verb, foreground: false };
   let noteAtMs = systemClock.monotonicMs() + SILENT_MS;
-  for (let endMs = Infinity; ; await systemClock.sleep(REFUSED_POLL_MS))
+  for (let endMs = Infinity; ; await systemClock.sleep(REFUSED_POLL_MS)) {
     try {
       const joined = await join(folders, definition, quiet);
       if (joined !== undefined) return joined;
@@ -120,6 +141,7 @@ async function joinOrLaunch(context: Context, definition: PoolDefinition, verb: 
       endMs = systemClock.monotonicMs() + REFUSED_LIMIT_MS;
       output.note(`${asOperatingError(error).message}: waiting…`);
     }
+  }
 }
 
 /**
@@ -133,8 +155,9 @@ async function join(folders: Folders, pool: PoolDefinition, quiet: boolean | Any
   try {
     // A daemon of an earlier version does not report why the pool is open.
     const { step, opened_for: openedFor = 'mount' } = await client.request({ verb: 'stop-progress' });
-    if (step !== 'closing' && (openedFor !== 'reading' || (await isQuiet(quiet))))
+    if (step !== 'closing' && (openedFor !== 'reading' || (await isQuiet(quiet)))) {
       return { client, unmounted: !['mount', 'serving'].includes(openedFor) };
+    }
   } catch (error) {
     if (!isErrno(error, 'ECONNRESET')) throw error;
   }
@@ -143,7 +166,11 @@ async function join(folders: Folders, pool: PoolDefinition, quiet: boolean | Any
 }
 
 /** Runs `work` with the daemon of a pool, or with undefined if none runs. It never opens the pool. */
-export async function withDaemon<T>(folders: Folders, pool: PoolDefinition, work: (client?: ControlClient) => T): Promise<Awaited<T>> {
+export async function withDaemon<T>(
+  folders: Folders,
+  pool: PoolDefinition,
+  work: (client?: ControlClient) => T,
+): Promise<Awaited<T>> {
   return closing(await reachDaemon(folders, pool), work);
 }
 
@@ -175,6 +202,9 @@ export function warnOfStart(output: Output, { readOnlyReason, messages }: Launch
 /** The table is loaded on demand, because a command that finds a daemon does not need it. */
 async function isQuiet(quiet: boolean | AnyRequest): Promise<boolean> {
   if (typeof quiet === 'boolean') return quiet;
-  const [{ operations }, { isChange }] = await Promise.all([import('../../admin/operations.js'), import('../../admin/api/operation.js')]);
+  const [{ operations }, { isChange }] = await Promise.all([
+    import('../../admin/operations.js'),
+    import('../../admin/api/operation.js'),
+  ]);
   return !isChange({ operation: must(operations.get(quiet.verb), 'the request has an operation'), request: quiet });
 }

@@ -1,4 +1,7 @@
-/** What a cluster needs of etcd. `../etcd/` implements it, and the simulation has a model of it. Keys are relative to the cluster's prefix. */
+/**
+ * What a cluster needs of etcd. `../etcd/` implements it, and the simulation has a model of it. Keys are relative to
+ * the cluster's prefix.
+ */
 import type { Awaitable } from '../../base/async/awaitable.js';
 
 export interface StoredValue {
@@ -9,7 +12,9 @@ export interface StoredValue {
 }
 
 /** Holds if the key has this revision. An absent key has revision 0. */
-export type Condition = { readonly key: string; readonly createRevision: number } | { readonly key: string; readonly modRevision: number };
+export type Condition =
+  | { readonly key: string; readonly createRevision: number }
+  | { readonly key: string; readonly modRevision: number };
 
 /** With `end`, an operation applies to the keys from its own up to `end`, exclusive. */
 export type Operation =
@@ -58,21 +63,28 @@ export interface EndpointStatus {
   readonly alarms: readonly string[];
 }
 
-export const FULL_HINT = 'Run "etcdctl compact", "etcdctl defrag" and "etcdctl alarm disarm", or raise --quota-backend-bytes.';
-export const COMPACTION_HINT = "Start etcd with --auto-compaction-retention=5m, or give the nodes' user etcd's root role.";
+export const FULL_HINT =
+  'Run "etcdctl compact", "etcdctl defrag" and "etcdctl alarm disarm", or raise --quota-backend-bytes.';
+export const COMPACTION_HINT =
+  "Start etcd with --auto-compaction-retention=5m, or give the nodes' user etcd's root role.";
 
 /**
- * Every call has a time limit, moves to another endpoint if one fails or hangs, and rejects with an OperatingError: EACCES for refused
- * credentials or certificates, ENOSPC if etcd's quota is used up, and ENOTCONN if no member answers or the members lack a majority. After
- * ENOTCONN or ENOSPC a transaction may or may not have taken effect. Reads work while the quota is used up.
+ * Every call has a time limit, moves to another endpoint if one fails or hangs, and rejects with an OperatingError:
+ * EACCES for refused credentials or certificates, ENOSPC if etcd's quota is used up, and ENOTCONN if no member answers
+ * or the members lack a majority. After ENOTCONN or ENOSPC a transaction may or may not have taken effect. Reads work
+ * while the quota is used up.
  */
 export interface KeyValueStore {
-  /** The client of a whole cluster has this. It sends each transaction to the etcd that holds its keys, which must all be in one. */
+  /**
+   * The client of a whole cluster has this. It sends each transaction to the etcd that holds its keys, which must all
+   * be in one.
+   */
   readonly logEtcds?: LogEtcds | undefined;
   /** Runs the operations atomically if all conditions hold. It is linearizable, also if it only reads. */
   transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome>;
   /**
-   * Yields the changes of a range, starting with `fromRevision`, and reconnects when necessary. It ends when `signal` aborts.
+   * Yields the changes of a range, starting with `fromRevision`, and reconnects when necessary. It ends when `signal`
+   * aborts.
    * @throws OperatingError ESTALE if that history was compacted, in which case the caller must read the range again
    */
   watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncIterable<readonly KeyChange[]>;

@@ -7,7 +7,8 @@ export interface Leadership {
   /** Resolves with the reason once the leadership is known to have ended. It never begins again. */
   readonly lost: Promise<OperatingError>;
   /**
-   * Runs a transaction on the condition that this leadership still holds. It succeeds unless one of the further `conditions` fails.
+   * Runs a transaction on the condition that this leadership still holds. It succeeds unless one of the further
+   * `conditions` fails.
    * @throws OperatingError ESTALE if it has ended; any error of `KeyValueStore`
    */
   transact(operations: readonly Operation[], conditions?: readonly Condition[]): Promise<Outcome>;

@@ -1,4 +1,6 @@
-/** The further etcds of a cluster. Each holds the logs of some partitions, while all other keys stay in the first etcd. */
+/**
+ * The further etcds of a cluster. Each holds the logs of some partitions, while all other keys stay in the first etcd.
+ */
 import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';

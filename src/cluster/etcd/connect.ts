@@ -25,11 +25,19 @@ export interface EtcdOptions {
 
 /** Returns the URL with an explicit port. A message does not repeat a URL that may hold a password. */
 function checkedUrl(text: string): string {
-  if (text.includes('@'))
+  if (text.includes('@')) {
     refuse('EINVAL', 'an etcd endpoint must not contain a user or password; use --etcd-user and --etcd-password-file');
+  }
   const url = URL.canParse(text) ? new URL(text) : undefined;
-  if (url === undefined || !['http:', 'https:'].includes(url.protocol) || url.pathname !== '/' || url.search !== '' || url.hash !== '')
+  if (
+    url === undefined ||
+    !['http:', 'https:'].includes(url.protocol) ||
+    url.pathname !== '/' ||
+    url.search !== '' ||
+    url.hash !== ''
+  ) {
     refuse('EINVAL', `the etcd endpoint "${printable(text)}" is not of the form http://HOST:PORT or https://HOST:PORT`);
+  }
   // The URL parser drops a port that is the scheme's default.
   return `${url.protocol}//${url.hostname}:${url.port || (/:(80|443)\/?$/.exec(text)?.[1] ?? '2379')}`;
 }
@@ -38,9 +46,12 @@ function checkedUrls(settings: EtcdSettings): string[] {
   const urls = [...new Set(settings.endpoints.map(checkedUrl))];
   if (urls.length === 0) refuse('EINVAL', 'give at least one etcd endpoint');
   const secure = urls.filter((url) => url.startsWith('https:')).length;
-  if (secure > 0 && secure < urls.length) refuse('EINVAL', 'the etcd endpoints must all use https:// or all use http://');
-  if (secure === 0 && (settings.caFile ?? settings.certFile ?? settings.keyFile) !== undefined)
+  if (secure > 0 && secure < urls.length) {
+    refuse('EINVAL', 'the etcd endpoints must all use https:// or all use http://');
+  }
+  if (secure === 0 && (settings.caFile ?? settings.certFile ?? settings.keyFile) !== undefined) {
     refuse('EINVAL', 'certificates for etcd need endpoints that begin with https://');
+  }
   return urls;
 }
 
@@ -66,23 +77,33 @@ export async function openEndpoints(settings: EtcdSettings, clusterName: string,
   const { log } = options;
   const clock = slowed(options.clock ?? systemClock, timeoutFactor(settings));
   const urls = await currentUrls(settings);
-const prefix = clusterPrefix(clusterName);
+  const prefix = clusterPrefix(clusterName);
   const credentials = await Credentials.read(settings, clock, log);
   const endpointAt = (url: string): Endpoint => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock);
   const first = new Endpoints(urls.map(endpointAt), clock, log);
-  const follow = (): Promise<void> => currentUrls(settings).then((now) => first.replace(now, endpointAt), ignoreFailure);
+  const follow = (): Promise<void> =>
+    currentUrls(settings).then((now) => first.replace(now, endpointAt), ignoreFailure);
   if (settings.membersFile !== undefined) first.onClose = repeatEvery(clock, ETCD_MEMBERS_REREAD_MS, follow);
   return { first, endpointAt, prefix, clock };
 }
 
 /**
- * Creates a client for the keys of one cluster. It connects at its first request, so it can be created while etcd is down.
+ * Creates a client for the keys of one cluster. It connects at its first request, so it can be created while etcd is
+ * down.
  * @throws OperatingError if the settings are invalid or a file cannot be read
  */
-export async function connectEtcd(settings: EtcdSettings, clusterName: string, options: EtcdOptions = {}): Promise<KeyValueStore> {
+export async function connectEtcd(
+  settings: EtcdSettings,
+  clusterName: string,
+  options: EtcdOptions = {},
+): Promise<KeyValueStore> {
   const { first, endpointAt, prefix, clock } = await openEndpoints(settings, clusterName, options);
   const further = (urls: readonly string[]): KeyValueStore =>
-    new EtcdStore(new Endpoints(checkedUrls({ ...settings, endpoints: [...urls] }).map(endpointAt), clock, options.log), prefix, clock);
+    new EtcdStore(
+      new Endpoints(checkedUrls({ ...settings, endpoints: [...urls] }).map(endpointAt), clock, options.log),
+      prefix,
+      clock,
+    );
   return new RoutedStore(new EtcdStore(first, prefix, clock), further, clock);
 }
 

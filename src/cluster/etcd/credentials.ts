@@ -26,10 +26,12 @@ async function read(what: string, path: string | undefined): Promise<Buffer | un
 
 async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Access['tls']> {
   if ((caFile ?? certFile ?? keyFile) === undefined) return undefined;
-  if ((certFile === undefined) !== (keyFile === undefined)) refuse('EINVAL', 'give --etcd-cert and --etcd-key together');
+  if ((certFile === undefined) !== (keyFile === undefined)) {
+    refuse('EINVAL', 'give --etcd-cert and --etcd-key together');
+  }
   const ca = await read('CA file', caFile);
-const cert = await read('client certificate', certFile);
-const key = await read('client key', keyFile);
+  const cert = await read('client certificate', certFile);
+  const key = await read('client key', keyFile);
   if (ca?.includes('-----BEGIN ') === false) refuse('EINVAL', `${caFile ?? ''} holds no certificate in PEM format`);
   try {
     createSecureContext({ ca, cert, key });
@@ -37,18 +39,28 @@ const key = await read('client key', keyFile);
     if (cert?.length === 0 || key?.length === 0) throw new Error('a file is empty');
     if (cert !== undefined) validityOf(cert);
   } catch (thrown) {
-    refuse('EINVAL', `${certFile ?? ''} and ${keyFile ?? ''} are not a certificate and its key: ${asOperatingError(thrown).message}`);
+    refuse(
+      'EINVAL',
+      `${certFile ?? ''} and ${keyFile ?? ''} are not a certificate and its key: ${asOperatingError(thrown).message}`,
+    );
   }
   return { ca, cert, key };
 }
 
 async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['login']> {
-  if ((user === undefined) !== (passwordFile === undefined)) refuse('EINVAL', 'give --etcd-user and --etcd-password-file together');
+  if ((user === undefined) !== (passwordFile === undefined)) {
+    refuse('EINVAL', 'give --etcd-user and --etcd-password-file together');
+  }
   const password = await read('password file', passwordFile);
-  return user === undefined || password === undefined ? undefined : { name: user, password: password.toString().replace(/\r?\n$/, '') };
+  return user === undefined || password === undefined
+    ? undefined
+    : { name: user, password: password.toString().replace(/\r?\n$/, '') };
 }
 
-const readAccess = async (settings: EtcdSettings): Promise<Access> => ({ tls: await readTls(settings), login: await readLogin(settings) });
+const readAccess = async (settings: EtcdSettings): Promise<Access> => ({
+  tls: await readTls(settings),
+  login: await readLogin(settings),
+});
 
 export class Credentials {
   #access: Access;
@@ -83,15 +95,20 @@ export class Credentials {
     const { validFrom, validTo } = validityOf(chain);
     const nowMs = this.clock.now().seconds * 1000;
     const state =
-      nowMs > Date.parse(validTo) ? `expired on ${validTo}` : nowMs < Date.parse(validFrom) ? `is valid only from ${validFrom}` : '';
+      nowMs > Date.parse(validTo)
+        ? `expired on ${validTo}`
+        : nowMs < Date.parse(validFrom)
+          ? `is valid only from ${validFrom}`
+          : '';
     if (state === '') return undefined;
     return `the client certificate from ${this.settings.certFile ?? ''} ${state}${this.#unreadable === undefined ? '' : `, and ${this.#unreadable}`}`;
   }
 
   /** Reads the files again, unless that was done just now. It never rejects. */
   async refresh(): Promise<void> {
-    if (this.clock.monotonicMs() - this.#readMs >= ETCD_REREAD_MS)
+    if (this.clock.monotonicMs() - this.#readMs >= ETCD_REREAD_MS) {
       this.#reading ??= this.#read().finally(() => (this.#reading = undefined));
+    }
     await this.#reading;
   }
 

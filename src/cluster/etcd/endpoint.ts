@@ -40,7 +40,10 @@ function createClient(url: string, { tls }: Access): Client {
     ? ChannelCredentials.createSsl(tls?.ca, tls?.key, tls?.cert, check)
     : ChannelCredentials.createFromSecureContext(trustOf(tls), check);
   // gRPC always sends a server name, and Node refuses an IP address as one.
-  return new Client(address, security, { ...CHANNEL_OPTIONS, 'grpc.ssl_target_name_override': servername || 'etcd.invalid' });
+  return new Client(address, security, {
+    ...CHANNEL_OPTIONS,
+    'grpc.ssl_target_name_override': servername || 'etcd.invalid',
+  });
 }
 
 export class Endpoint {
@@ -70,22 +73,31 @@ export class Endpoint {
   async probe(): Promise<void> {
     const token = this.#token;
     await this.call('KV/Range', { key: this.#probeKey, countOnly: true }, ETCD_PROBE_MS).catch((thrown: unknown) => {
-      // A token names a position in etcd's own log. An etcd that was restored or emptied waits for that position, and never refuses it.
+      // A token names a position in etcd's own log. An etcd that was restored or emptied waits for that position, and
+      // never refuses it.
       if (this.#token === token) this.forgetToken();
       throw thrown;
     });
   }
 
-  /** Connects unless there is a connection. A write that follows then fails ambiguously only if the member has just failed. */
+  /**
+   * Connects unless there is a connection. A write that follows then fails ambiguously only if the member has just
+   * failed.
+   */
   async connect(): Promise<void> {
     try {
-      if (this.#client('KV/Txn').getChannel().getConnectivityState(false) !== connectivityState.READY) await this.probe();
+      if (this.#client('KV/Txn').getChannel().getConnectivityState(false) !== connectivityState.READY) {
+        await this.probe();
+      }
     } catch (thrown) {
       throw Object.assign(etcdFailure(this.url, thrown), { unsent: true });
     }
   }
 
-  /** Sends one request, and repeats it once if etcd has refused credentials that were renewed since. @throws EtcdFailure */
+  /**
+   * Sends one request, and repeats it once if etcd has refused credentials that were renewed since.
+   * @throws EtcdFailure
+   */
   async call<M extends Method>(method: M, request: object, limitMs: number): Promise<Responses[M]> {
     for (let repeated = false; ; repeated = true) {
       const access = this.#access;
@@ -115,8 +127,15 @@ export class Endpoint {
     }
   }
 
-  /** Sends one request on a new stream, and yields the responses until the stream fails or `signal` aborts. @throws EtcdFailure */
-  async *stream<M extends Method>(method: M, request: object, signal: AbortSignal): AsyncGenerator<Responses[M], never> {
+  /**
+   * Sends one request on a new stream, and yields the responses until the stream fails or `signal` aborts.
+   * @throws EtcdFailure
+   */
+  async *stream<M extends Method>(
+    method: M,
+    request: object,
+    signal: AbortSignal,
+  ): AsyncGenerator<Responses[M], never> {
     const metadata = metadataOf(await this.#login());
     const stream = this.#client(method).makeBidiStreamRequest(...wireOf(method), metadata);
     let ended: string | undefined;
@@ -167,16 +186,19 @@ export class Endpoint {
     if (this.#credentials.access === this.#access || this.#closed) return;
     this.reset('the credentials were renewed');
     this.#access = this.#credentials.access;
-this.#token = undefined;
+    this.#token = undefined;
   }
 
   /** Names the client certificate if it is out of date, and a member was there to refuse it. */
   #explain(failure: EtcdFailure): EtcdFailure {
-    const isRefusal = /TLS handshake|ECONNRESET|EPIPE|[Cc]onnection dropped|SSL|socket disconnected|Failed to connect/.test(
-      failure.message,
-    );
+    const isRefusal =
+      /TLS handshake|ECONNRESET|EPIPE|[Cc]onnection dropped|SSL|socket disconnected|Failed to connect/.test(
+        failure.message,
+      );
     const fault = isRefusal ? this.#credentials.certificateFault : undefined;
-    return fault === undefined ? failure : Object.assign(refusedCertificate(this.url, fault), { reason: fault, unsent: failure.unsent });
+    return fault === undefined
+      ? failure
+      : Object.assign(refusedCertificate(this.url, fault), { reason: fault, unsent: failure.unsent });
   }
 
   #login(): Promise<string | undefined> | undefined {
@@ -199,13 +221,18 @@ this.#token = undefined;
     const service = method.slice(0, method.indexOf('/'));
     let client = this.#clients.get(service);
     if (client === undefined) {
-client = createClient(this.url, this.#access);
-this.#clients.set(service, client);
-}
+      client = createClient(this.url, this.#access);
+      this.#clients.set(service, client);
+    }
     return client;
   }
 
-  #unary<M extends Method>(method: M, token: string | undefined, request: object, limitMs: number): Promise<Responses[M]> {
+  #unary<M extends Method>(
+    method: M,
+    token: string | undefined,
+    request: object,
+    limitMs: number,
+  ): Promise<Responses[M]> {
     return new Promise((resolve, reject) => {
       const settle = (): void => {
         cancelTimer();
@@ -216,11 +243,16 @@ this.#clients.set(service, client);
         reject(etcdFailure(this.url, reason));
         call.cancel();
       };
-      const call = this.#client(method).makeUnaryRequest(...wireOf(method), request, metadataOf(token), (error, response) => {
-        settle();
-        if (error === null && response !== undefined) resolve(response);
-        else reject(etcdFailure(this.url, error));
-      });
+      const call = this.#client(method).makeUnaryRequest(
+        ...wireOf(method),
+        request,
+        metadataOf(token),
+        (error, response) => {
+          settle();
+          if (error === null && response !== undefined) resolve(response);
+          else reject(etcdFailure(this.url, error));
+        },
+      );
       const cancelTimer = limitWait(this.#clock, limitMs, () => {
         end('no answer in time');
       });

@@ -1,6 +1,6 @@
 /**
- * Chooses the member of etcd that receives the requests. A slow answer is no reason to leave a member, since all members may be slow. A
- * member is left when it fails, or when another one answers a probe and it does not.
+ * Chooses the member of etcd that receives the requests. A slow answer is no reason to leave a member, since all
+ * members may be slow. A member is left when it fails, or when another one answers a probe and it does not.
  */
 import { assert, must } from '../../base/assert.js';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
@@ -8,7 +8,13 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { orElse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import { ETCD_GRACE_MS, ETCD_RETRY_PAUSE_MS, ETCD_SUSPECT_MS, ETCD_UNREACHABLE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
+import {
+  ETCD_GRACE_MS,
+  ETCD_RETRY_PAUSE_MS,
+  ETCD_SUSPECT_MS,
+  ETCD_UNREACHABLE_MS,
+  ETCD_WATCH_PROBE_MS,
+} from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import { etcdFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
@@ -45,7 +51,9 @@ export class Endpoints {
     this.all = urls.map((url) => before.find((each) => each.url === url) ?? create(url));
     if (!this.all.includes(this.#current)) this.#current = must(this.all[0], 'etcd has an endpoint');
     // A write in progress gets the time to end, because its outcome would otherwise be unknown.
-    for (const gone of before) if (!this.all.includes(gone)) this.#clock.after(ETCD_CALL_MS, () => gone.close());
+    for (const gone of before) {
+      if (!this.all.includes(gone)) this.#clock.after(ETCD_CALL_MS, () => gone.close());
+    }
   }
 
   /**
@@ -67,13 +75,17 @@ export class Endpoints {
           const handshake = failure.message.startsWith('the TLS handshake');
           if (failure.code !== 'ENOTCONN' && !handshake) throw failure;
           failures.set(endpoint, failure);
-          if (endpoint === this.#current) this.#current = this.all[(this.all.indexOf(endpoint) + 1) % this.all.length] ?? endpoint;
+          if (endpoint === this.#current) {
+            this.#current = this.all[(this.all.indexOf(endpoint) + 1) % this.all.length] ?? endpoint;
+          }
           if (!failure.unsent) earlier++;
           const elapsedMs = this.#clock.monotonicMs() - startMs;
           const triedAll = this.all.every((each) => failures.has(each));
           const refused = triedAll && [...failures.values()].every(({ code }) => code === 'EACCES');
           const late = round > 1 && elapsedMs > (triedAll ? ETCD_UNREACHABLE_MS : ETCD_CALL_MS);
-          if (this.#closed || refused || late || !(repeatable || failure.unsent)) throw unreachable([...failures.values()]);
+          if (this.#closed || refused || late || !(repeatable || failure.unsent)) {
+            throw unreachable([...failures.values()]);
+          }
         }
         if (round % this.all.length === 0) await this.#clock.sleep(ETCD_RETRY_PAUSE_MS);
       }
@@ -87,7 +99,7 @@ export class Endpoints {
     if (this.#watches++ === 0) this.#stopMonitoring = this.#monitor(ETCD_WATCH_PROBE_MS);
     return () => {
       this.#watches--;
-if (this.#watches === 0) this.#stopMonitoring?.();
+      if (this.#watches === 0) this.#stopMonitoring?.();
     };
   }
 
@@ -95,7 +107,7 @@ if (this.#watches === 0) this.#stopMonitoring?.();
     return repeatEvery(this.#clock, intervalMs, () => {
       if (this.#closed) return undefined;
       this.#checking ??= this.#check().finally(() => (this.#checking = undefined));
-return this.#checking;
+      return this.#checking;
     });
   }
 
@@ -122,7 +134,9 @@ return this.#checking;
       if (await this.#within(ETCD_GRACE_MS, answered)) return;
       if (other !== undefined) break;
       const last = probe.ended;
-      other = await Promise.any(others.map((endpoint) => endpoint.probe().then(() => endpoint))).catch(orElse(undefined));
+      other = await Promise.any(others.map((endpoint) => endpoint.probe().then(() => endpoint))).catch(
+        orElse(undefined),
+      );
       if (last) break;
     }
     if (other !== undefined && this.#current === suspect && this.all.includes(other)) {

@@ -52,7 +52,9 @@ export class EtcdAdmin {
 
   /** Returns whether a voter runs, and belongs to the majority. */
   isHealthy(member: Member): Promise<boolean> {
-    return member.name === '' ? Promise.resolve(false) : this.#at(member, (own) => own.probe().then(() => true, orElse(false)));
+    return member.name === ''
+      ? Promise.resolve(false)
+      : this.#at(member, (own) => own.probe().then(() => true, orElse(false)));
   }
 
   /** Lets `successor` lead if `member` does, so that the member can pause or leave without an election. */
@@ -72,16 +74,26 @@ export class EtcdAdmin {
     });
   }
 
-  /** Shrinks a member's file, during which the member answers nothing. A full member first drops all history, and then ends its alarm. */
+  /**
+   * Shrinks a member's file, during which the member answers nothing. A full member first drops all history, and then
+   * ends its alarm.
+   */
   defragment(member: Member, isFull: boolean): Promise<void> {
     return this.#at(member, async (own) => {
       const { revision } = (await own.call('Maintenance/Status', {}, ETCD_PROBE_MS)).header;
-      if (isFull)
+      if (isFull) {
         await own.call('KV/Compact', { revision, physical: true }, ETCD_DEFRAGMENT_MS).catch((thrown: unknown) => {
           if (!isErrno(thrown, 'ESTALE')) throw thrown;
         });
+      }
       await own.call('Maintenance/Defragment', {}, ETCD_DEFRAGMENT_MS);
-      if (isFull) await own.call('Maintenance/Alarm', { action: 'DEACTIVATE', memberId: member.id, alarm: 'NOSPACE' }, ETCD_CALL_MS);
+      if (isFull) {
+        await own.call(
+          'Maintenance/Alarm',
+          { action: 'DEACTIVATE', memberId: member.id, alarm: 'NOSPACE' },
+          ETCD_CALL_MS,
+        );
+      }
     });
   }
 

@@ -1,4 +1,6 @@
-/** Turns the errors of gRPC and etcd into operating errors, and tells which of them prove that a request had no effect. */
+/**
+ * Turns the errors of gRPC and etcd into operating errors, and tells which of them prove that a request had no effect.
+ */
 import { crashOnBug } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
@@ -31,33 +33,39 @@ export function refusedCertificate(url: string, reason: string): EtcdFailure {
 }
 
 function describe(url: string, reason: string): EtcdFailure {
-  if (REFUSED_USER.test(reason) || EXPIRED_TOKEN.test(reason))
+  if (REFUSED_USER.test(reason) || EXPIRED_TOKEN.test(reason)) {
     return new EtcdFailure('EACCES', `etcd at ${url} refused access: ${reason}`, {
       summary: "etcd refuses a node's user or password",
       hint: 'Check --etcd-user and --etcd-password-file. The user needs to read and write the keys with the prefix /ostraka/.',
     });
+  }
   if (REFUSED_CERTIFICATE.test(reason)) return refusedCertificate(url, reason);
-  if (reason.includes('database space exceeded'))
+  if (reason.includes('database space exceeded')) {
     return new EtcdFailure('ENOSPC', `etcd at ${url} has used up its quota (NOSPACE)`, {
       summary: 'etcd has used up its quota (NOSPACE), and refuses changes',
       hint: FULL_HINT,
     });
+  }
   const summary = 'etcd has refused a request';
-  if (reason.includes('has been compacted'))
+  if (reason.includes('has been compacted')) {
     return new EtcdFailure('ESTALE', `etcd at ${url} has discarded that part of its history`, { summary });
+  }
   if (reason.includes('lease not found')) return new EtcdFailure('ESTALE', 'the lease in etcd has ended', { summary });
-  if (reason.includes('corrupt cluster'))
+  if (reason.includes('corrupt cluster')) {
     return new EtcdFailure('EBADMSG', `etcd at ${url} has found that its members differ (CORRUPT)`, {
       summary: 'etcd has raised its CORRUPT alarm',
       hint: 'Replace the member that "etcdctl alarm list" names, and run "etcdctl alarm disarm".',
     });
-  if (/request is too large|too many operations|larger than max/.test(reason))
+  }
+  if (/request is too large|too many operations|larger than max/.test(reason)) {
     return new EtcdFailure('EMSGSIZE', `etcd at ${url} refused a request: ${reason}`, {
       summary,
       hint: "Do not set etcd's --max-request-bytes or --max-txn-ops below their defaults.",
     });
-  if (/duplicate key|future revision|TTL is too large|key is not provided/i.test(reason))
+  }
+  if (/duplicate key|future revision|TTL is too large|key is not provided/i.test(reason)) {
     return new EtcdFailure('EINVAL', `etcd at ${url} refused a request: ${reason}`, { summary });
+  }
   return new EtcdFailure('ENOTCONN', `${url}: ${reason}`, { summary: NO_MAJORITY });
 }
 
@@ -66,7 +74,8 @@ export function etcdFailure(url: string, thrown: unknown): EtcdFailure {
   if (thrown instanceof EtcdFailure) return thrown;
   crashOnBug(thrown);
   const details = (thrown as { details?: unknown } | null)?.details;
-  const text = typeof details === 'string' && details !== '' ? details : thrown instanceof Error ? thrown.message : String(thrown);
+  const text =
+    typeof details === 'string' && details !== '' ? details : thrown instanceof Error ? thrown.message : String(thrown);
   const reason = printable(
     text
       .replace(/^No connection established\. Last error: (Error: )?/, '')

@@ -22,7 +22,10 @@ import type { KeyValue, Method, Responses } from './messages.js';
 import { readPlainly, type Read, type ReadRange } from './plain-reads.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
-/** etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd is merely slow. */
+/**
+ * etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd
+ * is merely slow.
+ */
 const attemptMs = (earlier: number): number => ETCD_ATTEMPT_MS * (earlier + 1);
 
 export class EtcdStore implements KeyValueStore {
@@ -41,7 +44,9 @@ export class EtcdStore implements KeyValueStore {
   async transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
     if (!operations.every((operation) => 'get' in operation)) return this.#transact(conditions, operations, false);
     try {
-      if (this.#clock.monotonicMs() - this.#fullMs > ETCD_FULL_MS) return await this.#transact(conditions, operations, true);
+      if (this.#clock.monotonicMs() - this.#fullMs > ETCD_FULL_MS) {
+        return await this.#transact(conditions, operations, true);
+      }
     } catch (thrown) {
       if (!isErrno(thrown, 'ENOSPC')) throw thrown;
       this.#fullMs = this.#clock.monotonicMs();
@@ -56,7 +61,11 @@ export class EtcdStore implements KeyValueStore {
     return { revision: Number(header.revision), values: kvs.map((value) => this.#stored(value)) };
   };
 
-  async #transact(conditions: readonly Condition[], operations: readonly Operation[], reads: boolean): Promise<Outcome> {
+  async #transact(
+    conditions: readonly Condition[],
+    operations: readonly Operation[],
+    reads: boolean,
+  ): Promise<Outcome> {
     const request = {
       compare: conditions.map((condition) => this.#compare(condition)),
       success: operations.map((operation) => this.#request(operation)),
@@ -67,15 +76,23 @@ export class EtcdStore implements KeyValueStore {
       if (!reads) await endpoint.connect();
       return endpoint.call('KV/Txn', request, reads ? attemptMs(earlier) : ETCD_CALL_MS);
     });
-    const read = (index: number): KeyValue[] => (response.succeeded ? (response.responses[index]?.range?.kvs ?? []) : []);
+    const read = (index: number): KeyValue[] =>
+      response.succeeded ? (response.responses[index]?.range?.kvs ?? []) : [];
     return {
       succeeded: response.succeeded,
       revision: Number(response.header.revision),
-      values: operations.map((operation, index) => ('get' in operation ? read(index).map((value) => this.#stored(value)) : [])),
+      values: operations.map((operation, index) =>
+        'get' in operation ? read(index).map((value) => this.#stored(value)) : [],
+      ),
     };
   }
 
-  async *watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncGenerator<readonly KeyChange[]> {
+  async *watch(
+    start: string,
+    end: string,
+    fromRevision: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<readonly KeyChange[]> {
     const stopProbing = this.#endpoints.monitorWatch();
     const ended = (): boolean => signal.aborted || this.#endpoints.closed;
     let next = fromRevision;
@@ -144,7 +161,9 @@ export class EtcdStore implements KeyValueStore {
       timeout.abort();
     });
     try {
-      for await (const { ttl } of endpoint.stream('Lease/LeaseKeepAlive', { id }, timeout.signal)) return Number(ttl) > 0;
+      for await (const { ttl } of endpoint.stream('Lease/LeaseKeepAlive', { id }, timeout.signal)) {
+        return Number(ttl) > 0;
+      }
       return false;
     } catch (thrown) {
       if (!isErrno(thrown, 'EACCES')) throw thrown;
@@ -157,11 +176,20 @@ export class EtcdStore implements KeyValueStore {
     }
   }
 
-  async *#watchOnce(endpoint: Endpoint, start: string, end: string, from: number, signal: AbortSignal): AsyncGenerator<KeyChange[]> {
-    // Some releases of etcd omit a deletion at exactly the compacted revision. Starting one revision earlier turns that into ESTALE.
+  async *#watchOnce(
+    endpoint: Endpoint,
+    start: string,
+    end: string,
+    from: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<KeyChange[]> {
+    // Some releases of etcd omit a deletion at exactly the compacted revision. Starting one revision earlier turns that
+    // into ESTALE.
     const create = { ...this.#keys(start, end), startRevision: Math.max(1, from - 1) };
     for await (const response of endpoint.stream('Watch/Watch', { create }, signal)) {
-      if (Number(response.compactRevision) > 0) throw new OperatingError('ESTALE', `etcd has discarded its history at revision ${from}`);
+      if (Number(response.compactRevision) > 0) {
+        throw new OperatingError('ESTALE', `etcd has discarded its history at revision ${from}`);
+      }
       if (response.canceled) throw etcdFailure(endpoint.url, response.cancelReason || 'the watch was cancelled');
       const changes = response.events
         .map(({ type, kv }) => ({ ...this.#stored(kv), deleted: type === 'DELETE' }))
@@ -191,7 +219,9 @@ export class EtcdStore implements KeyValueStore {
   }
 
   #request(operation: Operation): object {
-    if ('put' in operation) return { put: { key: this.#key(operation.put), value: operation.value, lease: operation.lease?.id } };
+    if ('put' in operation) {
+      return { put: { key: this.#key(operation.put), value: operation.value, lease: operation.lease?.id } };
+    }
     if ('delete' in operation) return { delete: this.#keys(operation.delete, operation.end) };
     return { range: this.#rangeRequest(operation) };
   }
@@ -232,7 +262,14 @@ async function statusOf(endpoint: Endpoint): Promise<EndpointStatus> {
   const alarms = [...new Set(raised.map(({ alarm }) => String(alarm)))];
   try {
     const { version, leader, header, dbSize } = await endpoint.call('Maintenance/Status', {}, ETCD_PROBE_MS);
-    return { url: endpoint.url, error: null, version, leader: leader === header.memberId, databaseBytes: Number(dbSize), alarms };
+    return {
+      url: endpoint.url,
+      error: null,
+      version,
+      leader: leader === header.memberId,
+      databaseBytes: Number(dbSize),
+      alarms,
+    };
   } catch (thrown) {
     // Some releases of etcd give these details only to the root user.
     return { ...unknown, alarms, error: isErrno(thrown, 'EACCES') ? null : asOperatingError(thrown).message };

@@ -55,7 +55,7 @@ class FencedLeadership implements Leadership {
       return this.#asking ?? this.#ask();
     };
     this.#queued ??= this.#asking.then(askAgain, askAgain);
-return this.#queued;
+    return this.#queued;
   }
 
   close(): void {
@@ -65,7 +65,7 @@ return this.#queued;
   #ask(): Promise<void> {
     const asking = this.transact([]).then(() => undefined);
     this.#asking = asking.finally(() => (this.#asking = undefined));
-return this.#asking;
+    return this.#asking;
   }
 
   #end(): OperatingError {

@@ -1,6 +1,7 @@
 /**
- * The methods of etcd's gRPC API that the client calls, and the fields that it uses. Only numbers and types are sent, and those are the
- * same in etcd 3.4, 3.5 and 3.6 (api/etcdserverpb/rpc.proto in its source). A 64-bit integer is decoded as text.
+ * The methods of etcd's gRPC API that the client calls, and the fields that it uses. Only numbers and types are sent,
+ * and those are the same in etcd 3.4, 3.5 and 3.6 (api/etcdserverpb/rpc.proto in its source). A 64-bit integer is
+ * decoded as text.
  */
 import type { Buffer } from 'node:buffer';
 import protobuf from 'protobufjs';
@@ -73,7 +74,12 @@ export interface Responses {
   'KV/Range': { header: { revision: string }; kvs: KeyValue[] };
   'KV/Txn': { header: { revision: string }; succeeded: boolean; responses: { range: { kvs: KeyValue[] } | null }[] };
   'KV/Compact': object;
-  'Watch/Watch': { canceled: boolean; compactRevision: string; cancelReason: string; events: { type: 'PUT' | 'DELETE'; kv: KeyValue }[] };
+  'Watch/Watch': {
+    canceled: boolean;
+    compactRevision: string;
+    cancelReason: string;
+    events: { type: 'PUT' | 'DELETE'; kv: KeyValue }[];
+  };
   'Lease/LeaseGrant': { id: string; ttl: string };
   'Lease/LeaseKeepAlive': { ttl: string };
   'Lease/LeaseRevoke': object;
@@ -100,13 +106,16 @@ export type Method = keyof Responses;
 const { root } = protobuf.parse(MESSAGES);
 
 /** Returns what gRPC needs to call a method: its path, the encoder of its requests and the decoder of its responses. */
-export function wireOf<M extends Method>(method: M): [string, (request: object) => Buffer, (bytes: Buffer) => Responses[M]] {
+export function wireOf<M extends Method>(
+  method: M,
+): [string, (request: object) => Buffer, (bytes: Buffer) => Responses[M]] {
   const name = method.slice(method.indexOf('/') + 1);
   const request = root.lookupType(`${name}Request`);
-const response = root.lookupType(`${name}Response`);
+  const response = root.lookupType(`${name}Response`);
   return [
     `/etcdserverpb.${method}`,
     (fields) => request.encode(request.fromObject(fields)).finish() as Buffer,
-    (bytes) => response.toObject(response.decode(bytes), { longs: String, enums: String, defaults: true }) as Responses[M],
+    (bytes) =>
+      response.toObject(response.decode(bytes), { longs: String, enums: String, defaults: true }) as Responses[M],
   ];
 }

@@ -1,20 +1,32 @@
 /**
- * Answers a transaction that only reads with plain range requests. Older releases of etcd refuse every transaction while their database
- * exceeds its quota, but never a range request.
+ * Answers a transaction that only reads with plain range requests. Older releases of etcd refuse every transaction
+ * while their database exceeds its quota, but never a range request.
  */
 import type { Condition, Operation, Outcome, StoredValue } from '../api/key-value.js';
 
 export type Read = Extract<Operation, { readonly get: string }>;
 
 /** Reads at a revision. With revision 0 the read is linearizable, and tells the present revision. */
-export type ReadRange = (read: Read, revision: number) => Promise<{ readonly revision: number; readonly values: readonly StoredValue[] }>;
+export type ReadRange = (
+  read: Read,
+  revision: number,
+) => Promise<{ readonly revision: number; readonly values: readonly StoredValue[] }>;
 
 function holds(condition: Condition, { createRevision = 0, modRevision = 0 }: Partial<StoredValue> = {}): boolean {
-  return 'createRevision' in condition ? condition.createRevision === createRevision : condition.modRevision === modRevision;
+  return 'createRevision' in condition
+    ? condition.createRevision === createRevision
+    : condition.modRevision === modRevision;
 }
 
-/** The first read decides the revision of the others. @throws OperatingError ESTALE if that revision was compacted meanwhile */
-export async function readPlainly(range: ReadRange, conditions: readonly Condition[], reads: readonly Read[]): Promise<Outcome> {
+/**
+ * The first read decides the revision of the others.
+ * @throws OperatingError ESTALE if that revision was compacted meanwhile
+ */
+export async function readPlainly(
+  range: ReadRange,
+  conditions: readonly Condition[],
+  reads: readonly Read[],
+): Promise<Outcome> {
   const [first = { get: '' }, ...rest] = [...conditions.map(({ key }): Read => ({ get: key })), ...reads];
   const { revision, values } = await range(first, 0);
   const all = [values, ...(await Promise.all(rest.map(async (read) => (await range(read, revision)).values)))];

@@ -39,7 +39,12 @@ class ForwardingStore implements KeyValueStore {
     return this.current().transact(conditions, operations);
   }
 
-  async *watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncGenerator<readonly KeyChange[]> {
+  async *watch(
+    start: string,
+    end: string,
+    fromRevision: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<readonly KeyChange[]> {
     const client = this.current();
     yield* client.watch(start, end, fromRevision, signal);
     if (client !== this.current()) refuse('ESTALE', 'the members of etcd have changed');
@@ -90,7 +95,9 @@ class LogEtcdClients implements LogEtcds {
   ) {}
 
   of(partition: number): Awaitable<KeyValueStore | undefined> {
-    return this.#homes.has(partition) ? this.#homes.get(partition) : this.#read().then((records) => this.#homeIn(records, partition));
+    return this.#homes.has(partition)
+      ? this.#homes.get(partition)
+      : this.#read().then((records) => this.#homeIn(records, partition));
   }
 
   async all(): ReturnType<LogEtcds['all']> {
@@ -104,11 +111,15 @@ class LogEtcdClients implements LogEtcds {
 
   async #read(): Promise<LogEtcdRecord[]> {
     this.#readMs = this.clock.monotonicMs();
-    const [[config] = [], [stored] = []] = (await this.first.transact([], [{ get: CONFIG_KEY }, { get: LOG_ETCDS_KEY }])).values;
+    const [[config] = [], [stored] = []] = (
+      await this.first.transact([], [{ get: CONFIG_KEY }, { get: LOG_ETCDS_KEY }])
+    ).values;
     const records = decodeLogEtcds(stored);
     const count = v.safeParse(countSchema, config?.value.toString());
     for (const record of records) this.#storeOf(record);
-    for (let each = 1; count.success && each < count.output.partitions; each++) this.#homes.set(each, this.#homeIn(records, each));
+    for (let each = 1; count.success && each < count.output.partitions; each++) {
+      this.#homes.set(each, this.#homeIn(records, each));
+    }
     return records;
   }
 
@@ -126,7 +137,9 @@ class LogEtcdClients implements LogEtcds {
     known?.client.close();
     if (known !== undefined) return Object.assign(known, fresh).store;
     const store = new ForwardingStore(() => {
-      if (!this.#closed && this.clock.monotonicMs() - this.#readMs >= LOG_ETCDS_REREAD_MS) this.#read().catch(ignoreFailure);
+      if (!this.#closed && this.clock.monotonicMs() - this.#readMs >= LOG_ETCDS_REREAD_MS) {
+        this.#read().catch(ignoreFailure);
+      }
       return fresh.client;
     });
     this.#connections.set(name, Object.assign(fresh, { store }));

@@ -1,4 +1,7 @@
-/** An object store in a range of etcd keys. It holds the files of a partition's witness, and only the partition's leader changes it. */
+/**
+ * An object store in a range of etcd keys. It holds the files of a partition's witness, and only the partition's leader
+ * changes it.
+ */
 import { Buffer } from 'node:buffer';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import type { ListedObject, ListedPage, ListOptions, ObjectClient } from '../../data/disk/object/object-client.js';
@@ -13,7 +16,8 @@ const WRITE_ATTEMPTS_MAX = 3;
 /** Runs a transaction under a guard, as `Leadership.transact` does. */
 export type GuardedWrite = (operations: readonly Operation[], conditions?: readonly Condition[]) => Promise<Outcome>;
 
-export const witnessAddress = (cluster: string, partition: number): string => `etcd://${cluster}/partition-${partition}`;
+export const witnessAddress = (cluster: string, partition: number): string =>
+  `etcd://${cluster}/partition-${partition}`;
 
 export class WitnessClient implements ObjectClient {
   readonly address: string;
@@ -31,9 +35,13 @@ export class WitnessClient implements ObjectClient {
 
   async create(key: string, content: readonly Uint8Array[]): Promise<void> {
     const value = Buffer.concat(content);
-    const { succeeded } = await this.#change([{ put: this.#prefix + key, value }], [{ key: this.#prefix + key, createRevision: 0 }]);
-    if (!succeeded && !(await this.read(key)).equals(value))
+    const { succeeded } = await this.#change(
+      [{ put: this.#prefix + key, value }],
+      [{ key: this.#prefix + key, createRevision: 0 }],
+    );
+    if (!succeeded && !(await this.read(key)).equals(value)) {
       throw new OperatingError('EEXIST', `the object ${key} already exists`, { disk: this.address });
+    }
   }
 
   async read(key: string, range?: { readonly offset: number; readonly bytes: number }): Promise<Buffer> {
@@ -44,7 +52,9 @@ export class WitnessClient implements ObjectClient {
 
   async delete(keys: readonly string[]): Promise<void> {
     const deletions = [...new Set(keys)].map((key) => ({ delete: this.#prefix + key }));
-    for (let at = 0; at < deletions.length; at += DELETIONS_MAX) await this.#change(deletions.slice(at, at + DELETIONS_MAX));
+    for (let at = 0; at < deletions.length; at += DELETIONS_MAX) {
+      await this.#change(deletions.slice(at, at + DELETIONS_MAX));
+    }
   }
 
   /** A witness has only a few small objects, so all that match are read. */
@@ -75,12 +85,15 @@ export class WitnessClient implements ObjectClient {
   }
 
   async #change(operations: readonly Operation[], conditions?: readonly Condition[]): Promise<Outcome> {
-    if (this.#write === undefined) throw new OperatingError('EROFS', "only the partition's leader may write", { disk: this.address });
-    for (let attempt = 1; ; attempt++)
+    if (this.#write === undefined) {
+      throw new OperatingError('EROFS', "only the partition's leader may write", { disk: this.address });
+    }
+    for (let attempt = 1; ; attempt++) {
       try {
         return await this.#write(operations, conditions);
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOTCONN') || attempt === WRITE_ATTEMPTS_MAX) throw thrown;
       }
+    }
   }
 }

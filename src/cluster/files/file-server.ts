@@ -1,6 +1,6 @@
 /**
- * Serves the mounts of all nodes from a partition's daemon. Like an S3 response, an answer leaves only when all that the call may have seen
- * or changed is durable and the leadership is confirmed.
+ * Serves the mounts of all nodes from a partition's daemon. Like an S3 response, an answer leaves only when all that
+ * the call may have seen or changed is durable and the leadership is confirmed.
  */
 import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
@@ -41,7 +41,10 @@ const helloSchema = v.object({
   setId: v.boolean(),
   devices: v.boolean(),
 });
-/** Their success reveals nothing. A write only fills a buffer, and the `close` or `fsync` that acknowledges it is confirmed. */
+/**
+ * Their success reveals nothing. A write only fills a buffer, and the `close` or `fsync` that acknowledges it is
+ * confirmed.
+ */
 const UNCONFIRMED: ReadonlySet<string> = new Set(['hello', 'write', 'release']);
 const OTHER_VERSION = 'the mount and the leader run different versions of Ostraka';
 
@@ -61,7 +64,9 @@ class Connection {
     private readonly socket: Socket,
     private readonly options: FileServerOptions,
   ) {
-    this.ended = new Promise((resolve) => socket.on('close', resolve)).then(() => this.#running.idle()).then(() => this.#calls?.end());
+    this.ended = new Promise((resolve) => socket.on('close', resolve))
+      .then(() => this.#running.idle())
+      .then(() => this.#calls?.end());
     socket.on('error', () => socket.destroy());
     void this.#serve()
       .catch(ignoreFailure)
@@ -117,7 +122,11 @@ class Connection {
     if (this.#calls === undefined) {
       const hello = v.safeParse(helloSchema, given[0]);
       if (name !== 'hello' || !hello.success) return refuse('EPROTO', OTHER_VERSION);
-      this.#calls = new MountCalls(namespaceFor(hello.output), describe, hello.output.node === self && !hello.output.readOnly);
+      this.#calls = new MountCalls(
+        namespaceFor(hello.output),
+        describe,
+        hello.output.node === self && !hello.output.readOnly,
+      );
       return { writable: this.#calls.writable };
     }
     const change = methodOf(this.#calls.changing, name);

@@ -1,4 +1,7 @@
-/** A mount's connection to its partition's leader. It connects again after a change of leader, and repeats the calls that allow it. */
+/**
+ * A mount's connection to its partition's leader. It connects again after a change of leader, and repeats the calls
+ * that allow it.
+ */
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
@@ -36,7 +39,9 @@ export class Session {
     socket.on('close', () => {
       this.#ended = true;
       onEnd(this);
-      for (const resolve of this.#waiting.values()) resolve({ again: 'the connection to the leader was closed', ran: true });
+      for (const resolve of this.#waiting.values()) {
+        resolve({ again: 'the connection to the leader was closed', ran: true });
+      }
     });
   }
 
@@ -83,7 +88,8 @@ export class LeaderLink {
   /**
    * Runs `attempt` until a leader has answered it, for a bounded time. It must make one call at a time.
    * @param repeatable false for a call that must not run twice
-   * @throws OperatingError the leader's error; EIO if no leader answers, or if it is unknown whether the call took effect
+   * @throws OperatingError the leader's error; EIO if no leader answers, or if it is unknown whether the call took
+   * effect
    */
   async run(attempt: (session: Session) => Promise<Answer>, repeatable: boolean): Promise<unknown> {
     const { peers, partition } = this.#options;
@@ -92,12 +98,15 @@ export class LeaderLink {
       const answer = await this.#slots.run(() => this.#connected().then(attempt, notConnected));
       if ('ok' in answer) return answer.ok;
       if ('code' in answer) throw new OperatingError(answer.code, answer.message);
-      if (answer.ran && !repeatable) throw new OperatingError('EIO', `the change may not have taken effect: ${answer.again}`);
+      if (answer.ran && !repeatable) {
+        throw new OperatingError('EIO', `the change may not have taken effect: ${answer.again}`);
+      }
       // ENOTCONN would make the mount look dead.
-      if (this.#closed || peers.clock.monotonicMs() >= endMs)
+      if (this.#closed || peers.clock.monotonicMs() >= endMs) {
         throw new OperatingError('EIO', `no leader of partition ${partition} answers: ${answer.again}`, {
           hint: 'Run "ostraka cluster status" to see the nodes and the members of etcd.',
         });
+      }
       await peers.clock.sleep(backoffMs(BACKOFF, failures));
     }
   }
@@ -117,7 +126,7 @@ export class LeaderLink {
     if (this.#closed) return Promise.reject(new OperatingError('ENOTCONN', 'the mount has ended'));
     if (this.#session?.ended === false) return Promise.resolve(this.#session);
     this.#connecting ??= this.#connect().finally(() => (this.#connecting = undefined));
-return this.#connecting;
+    return this.#connecting;
   }
 
   async #connect(): Promise<Session> {
@@ -126,11 +135,13 @@ return this.#connecting;
     const answer = await session.ask(encodeCall('hello', { version: FILES_VERSION, node, readOnly, setId, devices }));
     if (!('ok' in answer)) {
       session.socket.destroy();
-      throw 'code' in answer ? new OperatingError(answer.code, answer.message) : new OperatingError('ENOTCONN', answer.again);
+      throw 'code' in answer
+        ? new OperatingError(answer.code, answer.message)
+        : new OperatingError('ENOTCONN', answer.again);
     }
     session.writable = (answer.ok as ReturnType<FileCalls['hello']>).writable;
     this.#session = session;
-return this.#session;
+    return this.#session;
   }
 }
 

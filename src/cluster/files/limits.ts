@@ -9,5 +9,8 @@ export const FILE_MESSAGE_BYTES_MAX = FUSE_IO_BYTES_MAX + 256 * KiB;
 export const LISTED_ENTRIES_MAX = 128;
 /** The files that one mount may have open. Each costs the leader a few hundred bytes. */
 export const OPEN_FILES_MAX = 100_000;
-/** How long a call waits for a leader. Few programs repeat a call that has failed, so this is much longer than the wait of an S3 request. */
+/**
+ * How long a call waits for a leader. Few programs repeat a call that has failed, so this is much longer than the wait
+ * of an S3 request.
+ */
 export const LEADER_WAIT_MS = 120_000;

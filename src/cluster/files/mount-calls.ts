@@ -1,6 +1,6 @@
 /**
- * Carries out the calls of one mount on the leader. The leader keeps nothing for a mount except its open files, which pin what they read
- * (I5). It drops every lookup at once, so an inode that has been deleted and is not open is stale.
+ * Carries out the calls of one mount on the leader. The leader keeps nothing for a mount except its open files, which
+ * pin what they read (I5). It drops every lookup at once, so an inode that has been deleted and is not open is stale.
  */
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../base/async/awaitable.js';
@@ -9,7 +9,14 @@ import { FUSE_IO_BYTES_MAX } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import type { Describe } from '../../frontend/api/mount.js';
 import { opensForWrite, truncatesOnOpen } from '../../engine/namespace/api/modes.js';
-import type { Attributes, Caller, DirectoryEntry, Handle, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
+import type {
+  Attributes,
+  Caller,
+  DirectoryEntry,
+  Handle,
+  Ino,
+  Namespace,
+} from '../../engine/namespace/api/namespace.js';
 import { LISTED_ENTRIES_MAX, OPEN_FILES_MAX } from './limits.js';
 import type { ChangingCalls, RepeatableCalls, SentCaller } from './protocol.js';
 
@@ -49,7 +56,12 @@ export class MountCalls {
     readlink: (ino) => this.namespace.readlink(ino),
     readdir: async (ino, offset) => {
       const entries: DirectoryEntry[] = [];
-      await this.namespace.readdir(ino, offset, false, (entry) => entries.length < LISTED_ENTRIES_MAX && entries.push({ ...entry }) > 0);
+      await this.namespace.readdir(
+        ino,
+        offset,
+        false,
+        (entry) => entries.length < LISTED_ENTRIES_MAX && entries.push({ ...entry }) > 0,
+      );
       return entries;
     },
     getxattr: (ino, name) => this.namespace.getxattr(ino, name),
@@ -61,7 +73,9 @@ export class MountCalls {
       if (this.#isNew(chosen)) await this.#opened(chosen, ino, await this.namespace.open(ino, flags, caller));
     },
     hold: async (chosen, ino) => {
-      if (this.#isNew(chosen)) await this.#keep(chosen, { ino, handle: undefined, release: await this.namespace.hold(ino) });
+      if (this.#isNew(chosen)) {
+        await this.#keep(chosen, { ino, handle: undefined, release: await this.namespace.hold(ino) });
+      }
     },
     read: async (chosen, offset, bytes) => {
       const content = await this.namespace.read(...this.#file(chosen), offset, Math.min(bytes, FUSE_IO_BYTES_MAX));
@@ -84,7 +98,8 @@ export class MountCalls {
     setattr: (ino, change, caller, chosen) =>
       this.namespace.setattr(ino, change, local(caller), chosen === undefined ? undefined : this.#file(chosen)[1]),
     symlink: (parent, name, target, caller) => this.#made(this.namespace.symlink(parent, name, target, local(caller))),
-    mknod: (parent, name, mode, rdev, caller) => this.#made(this.namespace.mknod(parent, name, mode, rdev, local(caller))),
+    mknod: (parent, name, mode, rdev, caller) =>
+      this.#made(this.namespace.mknod(parent, name, mode, rdev, local(caller))),
     mkdir: (parent, name, mode, caller) => this.#made(this.namespace.mkdir(parent, name, mode, local(caller))),
     unlink: (parent, name, caller) => this.namespace.unlink(parent, name, local(caller)),
     rmdir: (parent, name, caller) => this.namespace.rmdir(parent, name, local(caller)),
@@ -100,10 +115,11 @@ export class MountCalls {
       return this.#forgotten(attributes);
     },
     write: (chosen, offset, data, caller) => this.namespace.write(...this.#file(chosen), offset, data, local(caller)),
-    allocate: (chosen, offset, bytes, mode, caller) => this.namespace.allocate(...this.#file(chosen), offset, bytes, mode, local(caller)),
+    allocate: (chosen, offset, bytes, mode, caller) =>
+      this.namespace.allocate(...this.#file(chosen), offset, bytes, mode, local(caller)),
     copyRange: (source, target, bytes, caller) => {
       const from = this.#file(source.handle);
-const to = this.#file(target.handle);
+      const to = this.#file(target.handle);
       const place = ([ino, handle]: [Ino, Handle], offset: number): typeof source => ({ ino, handle, offset });
       return this.namespace.copyRange(place(from, source.offset), place(to, target.offset), bytes, local(caller));
     },
@@ -117,7 +133,9 @@ const to = this.#file(target.handle);
 
   /** Closes the files that the mount has left open. No call may be running. */
   async end(): Promise<void> {
-    for (const chosen of [...this.#open.keys()]) await (async () => this.repeatable.release(chosen))().catch(ignoreFailure);
+    for (const chosen of [...this.#open.keys()]) {
+      await (async () => this.repeatable.release(chosen))().catch(ignoreFailure);
+    }
   }
 
   #file(chosen: Handle): [Ino, Handle] {

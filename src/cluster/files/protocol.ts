@@ -1,7 +1,13 @@
 /** The calls that a mount makes to its partition's leader. README.md describes the design. */
 import type { Buffer } from 'node:buffer';
 import type { ErrnoName } from '../../base/errors.js';
-import type { AllocateMode, AttributeChange, Attributes, Caller, DirectoryEntry } from '../../engine/namespace/api/namespace.js';
+import type {
+  AllocateMode,
+  AttributeChange,
+  Attributes,
+  Caller,
+  DirectoryEntry,
+} from '../../engine/namespace/api/namespace.js';
 import type { FileSystemStatus, Handle, Ino, OpenPlace, RenameFlags } from '../../engine/namespace/api/namespace.js';
 
 export const FILES_SERVICE = 'files';
@@ -20,7 +26,10 @@ export interface Hello {
   readonly devices: boolean;
 }
 
-/** The calls that change nothing, or that may run twice. The mount chooses the handles, so they stay the same with the next leader. */
+/**
+ * The calls that change nothing, or that may run twice. The mount chooses the handles, so they stay the same with the
+ * next leader.
+ */
 export interface RepeatableCalls {
   hello(hello: Hello): { readonly writable: boolean };
   lookup(parent: Ino, name: string, caller: SentCaller): Attributes | undefined;
@@ -52,7 +61,14 @@ export interface ChangingCalls {
   rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags, caller: SentCaller): undefined;
   link(ino: Ino, newParent: Ino, newName: string, caller: SentCaller): Attributes;
   /** Without a name, it creates an unnamed file. */
-  create(handle: Handle, parent: Ino, name: string | undefined, mode: number, flags: number, caller: SentCaller): Attributes;
+  create(
+    handle: Handle,
+    parent: Ino,
+    name: string | undefined,
+    mode: number,
+    flags: number,
+    caller: SentCaller,
+  ): Attributes;
   write(handle: Handle, offset: number, data: Uint8Array, caller: SentCaller): number;
   allocate(handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: SentCaller): undefined;
   copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: SentCaller): number;

@@ -1,15 +1,28 @@
 /**
  * The namespace of a mount on a node. It forwards every call to the partition's leader, and caches nothing (I11).
  *
- * An open file is opened again on the next leader. If it had changes that no `close` or `fsync` had acknowledged, they may be lost, and its
- * writers get EIO until they open it again (I8).
+ * An open file is opened again on the next leader. If it had changes that no `close` or `fsync` had acknowledged, they
+ * may be lost, and its writers get EIO until they open it again (I8).
  */
 import type { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import { createsExclusively, opensForWrite } from '../../engine/namespace/api/modes.js';
-import type { AllocateMode, AttributeChange, Attributes, Caller, DirectoryEntry } from '../../engine/namespace/api/namespace.js';
-import type { FileSystemStatus, Handle, Ino, Namespace, OpenPlace, RenameFlags } from '../../engine/namespace/api/namespace.js';
+import type {
+  AllocateMode,
+  AttributeChange,
+  Attributes,
+  Caller,
+  DirectoryEntry,
+} from '../../engine/namespace/api/namespace.js';
+import type {
+  FileSystemStatus,
+  Handle,
+  Ino,
+  Namespace,
+  OpenPlace,
+  RenameFlags,
+} from '../../engine/namespace/api/namespace.js';
 import { encodeCall, type LeaderLink, type Session } from './leader-link.js';
 import type { Answer, ChangingCalls, FileCalls, RepeatableCalls, SentCaller } from './protocol.js';
 
@@ -107,7 +120,14 @@ export class RemoteNamespace implements Namespace {
   }
 
   /** The kernel caches no listings, so it need not learn which directories have moved. */
-  async rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags, caller: Caller): Promise<readonly Ino[]> {
+  async rename(
+    parent: Ino,
+    name: string,
+    newParent: Ino,
+    newName: string,
+    flags: RenameFlags,
+    caller: Caller,
+  ): Promise<readonly Ino[]> {
     await this.#change([], 'rename', parent, name, newParent, newName, flags, sent(caller));
     return [];
   }
@@ -134,7 +154,12 @@ export class RemoteNamespace implements Namespace {
     return this.#create(parent, undefined, mode, flags, caller);
   }
 
-  async read(_ino: Ino, handle: Handle, offset: number, bytes: number): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
+  async read(
+    _ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+  ): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
     const content = await this.#ask([handle], 'read', handle, offset, bytes);
     return { pieces: content.length === 0 ? [] : [content], release: () => undefined };
   }
@@ -179,7 +204,14 @@ export class RemoteNamespace implements Namespace {
     return this.#ask([handle], 'seek', handle, offset, whence);
   }
 
-  allocate(_ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
+  allocate(
+    _ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+    mode: AllocateMode,
+    caller: Caller,
+  ): Promise<void> {
     return this.#change([handle], 'allocate', handle, offset, bytes, mode, sent(caller));
   }
 
@@ -235,8 +267,18 @@ export class RemoteNamespace implements Namespace {
 
   #newFile(ino: Ino, flags: number, { uid, gid, pid }: Caller): OpenFile {
     this.#lastHandle++;
-const handle = this.#lastHandle;
-    const file = { handle, ino, flags, caller: { uid, gid, pid }, session: undefined, sent: 0, answered: 0, saved: 0, lost: false };
+    const handle = this.#lastHandle;
+    const file = {
+      handle,
+      ino,
+      flags,
+      caller: { uid, gid, pid },
+      session: undefined,
+      sent: 0,
+      answered: 0,
+      saved: 0,
+      lost: false,
+    };
     this.#files.set(handle, file);
     return file;
   }
@@ -259,7 +301,9 @@ const handle = this.#lastHandle;
     return { attributes, handle: file.handle };
   }
 
-  /** Opens files again that an earlier leader had open. Resolves with the answer that prevents this, if there is one. */
+  /**
+   * Opens files again that an earlier leader had open. Resolves with the answer that prevents this, if there is one.
+   */
   async #reopen(session: Session, files: readonly OpenFile[]): Promise<Answer | undefined> {
     for (const file of files) {
       if (file.lost && opensForWrite(file.flags)) return LOST;
@@ -279,7 +323,8 @@ const handle = this.#lastHandle;
   ): Promise<ReturnType<FileCalls[Name]>> {
     const call = encodeCall(name, ...given);
     const files = handles.map((handle) => this.#file(handle));
-    const attempt = async (session: Session): Promise<Answer> => (await this.#reopen(session, files)) ?? session.ask(call);
+    const attempt = async (session: Session): Promise<Answer> =>
+      (await this.#reopen(session, files)) ?? session.ask(call);
     return this.#link.run(attempt, true) as Promise<ReturnType<FileCalls[Name]>>;
   }
 
@@ -308,7 +353,9 @@ const handle = this.#lastHandle;
     const attempt = async (session: Session): Promise<Answer> => {
       const covered = file.answered === file.sent ? file.sent : file.saved;
       const answer =
-        (file.lost ? LOST : undefined) ?? (await this.#reopen(session, [file])) ?? (await session.ask(encodeCall(name, handle)));
+        (file.lost ? LOST : undefined) ??
+        (await this.#reopen(session, [file])) ??
+        (await session.ask(encodeCall(name, handle)));
       if ('ok' in answer) file.saved = Math.max(file.saved, covered);
       return answer;
     };

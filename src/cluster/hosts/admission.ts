@@ -1,6 +1,7 @@
 /**
- * Invitations, and the exchange in which a running host gives the authority's key to an invited machine. An invitation names a host, holds
- * the authority's certificate, and has a token that the authority's key has signed together with the time at which it expires.
+ * Invitations, and the exchange in which a running host gives the authority's key to an invited machine. An invitation
+ * names a host, holds the authority's certificate, and has a token that the authority's key has signed together with
+ * the time at which it expires.
  */
 import { Buffer } from 'node:buffer';
 import { createHmac, timingSafeEqual } from 'node:crypto';
@@ -27,12 +28,17 @@ const ticket = { expires: integer(0, 2 ** 40), token: v.pipe(v.string(), v.regex
 const invitationSchema = v.object({ cluster: v.string(), ...place, authority: v.string(), ...ticket });
 const requestSchema = v.object({ ...place, ...ticket, now: integer(0) });
 const grantSchema = v.object({ authorityKey: v.string(), members: v.string() });
-const refusalSchema = v.object({ code: v.picklist(['EACCES', 'EINVAL', 'ENOTCONN']), message: v.string(), hint: v.optional(v.string()) });
+const refusalSchema = v.object({
+  code: v.picklist(['EACCES', 'EINVAL', 'ENOTCONN']),
+  message: v.string(),
+  hint: v.optional(v.string()),
+});
 
 export type Invitation = v.InferOutput<typeof invitationSchema>;
 type Grant = v.InferOutput<typeof grantSchema>;
 
-const inviteHint = (cluster: string): string => `Get a new one on a host of the cluster: ostraka cluster invite ${cluster}`;
+const inviteHint = (cluster: string): string =>
+  `Get a new one on a host of the cluster: ostraka cluster invite ${cluster}`;
 const CLOCK_HINT = 'Set the clocks of both machines, best with NTP, and run the command again.';
 
 const tokenOf = (authorityKey: string, expires: number): Buffer =>
@@ -41,7 +47,14 @@ const tokenOf = (authorityKey: string, expires: number): Buffer =>
 /** @param expires in seconds since 1970 */
 export async function invite({ cluster, host, port, files }: Host, expires: number): Promise<string> {
   const token = tokenOf(await readFile(files.authorityKey, 'utf8'), expires).toString('hex');
-  const invitation: Invitation = { cluster, host, port, authority: await readFile(files.authority, 'utf8'), expires, token };
+  const invitation: Invitation = {
+    cluster,
+    host,
+    port,
+    authority: await readFile(files.authority, 'utf8'),
+    expires,
+    token,
+  };
   return PREFIX + Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
 
@@ -51,21 +64,37 @@ export function parseInvitation(text: string, cluster: string): Invitation {
     json(invitationSchema),
     text.startsWith(PREFIX) && Buffer.from(text.slice(PREFIX.length), 'base64url').toString(),
   );
-  if (!parsed.success) refuse('EINVAL', 'the invitation is wrong: this is none, or only a part of one', inviteHint(cluster));
-  if (parsed.output.cluster !== cluster)
+  if (!parsed.success) {
+    refuse('EINVAL', 'the invitation is wrong: this is none, or only a part of one', inviteHint(cluster));
+  }
+  if (parsed.output.cluster !== cluster) {
     refuse('EINVAL', `the invitation is wrong: it is for cluster "${parsed.output.cluster}"`, inviteHint(cluster));
+  }
   return parsed.output;
 }
 
 /**
- * @param listening the services that must accept a connection; for the others, a refusal shows that no firewall drops the packets
+ * @param listening the services that must accept a connection; for the others, a refusal shows that no firewall drops
+ * the packets
  * @throws OperatingError ENOTCONN that names the closed ports
  */
-export async function checkPorts(target: Place, from: string, listening: readonly Service[], services = SERVICES): Promise<void> {
+export async function checkPorts(
+  target: Place,
+  from: string,
+  listening: readonly Service[],
+  services = SERVICES,
+): Promise<void> {
   const codes = await Promise.all(services.map((service) => tryPort(target.host, portOf(target, service), PORT_MS)));
-  if (codes.some((code) => code === 'ENOTFOUND' || code === 'EAI_AGAIN'))
-    refuse('ENOTCONN', `the name ${target.host} is unknown to ${from}`, 'Every host must resolve the names of all others.');
-  const closed = services.filter((service, at) => codes[at] !== undefined && (codes[at] !== 'ECONNREFUSED' || listening.includes(service)));
+  if (codes.some((code) => code === 'ENOTFOUND' || code === 'EAI_AGAIN')) {
+    refuse(
+      'ENOTCONN',
+      `the name ${target.host} is unknown to ${from}`,
+      'Every host must resolve the names of all others.',
+    );
+  }
+  const closed = services.filter(
+    (service, at) => codes[at] !== undefined && (codes[at] !== 'ECONNREFUSED' || listening.includes(service)),
+  );
   if (closed.length === 0) return;
   const ports = closed.map((service) => portOf(target, service)).join(', ');
   refuse(
@@ -78,18 +107,25 @@ export async function checkPorts(target: Place, from: string, listening: readonl
 async function admit({ cluster, name, files }: Host, request: IncomingMessage): Promise<Grant> {
   const parsed = v.safeParse(json(requestSchema), (await readBody(request, ADMISSION_BYTES_MAX)).toString());
   const authorityKey = await readFile(files.authorityKey, 'utf8');
-  if (!parsed.success || !timingSafeEqual(tokenOf(authorityKey, parsed.output.expires), Buffer.from(parsed.output.token, 'hex')))
+  if (
+    !parsed.success ||
+    !timingSafeEqual(tokenOf(authorityKey, parsed.output.expires), Buffer.from(parsed.output.token, 'hex'))
+  ) {
     refuse('EACCES', `the invitation is wrong: cluster "${cluster}" has not issued it`, inviteHint(cluster));
+  }
   const { expires, now } = parsed.output;
-const { seconds } = systemClock.now();
-  if (seconds > expires) refuse('EACCES', `the invitation expired at ${formatMoment(expires * 1000)}`, inviteHint(cluster));
+  const { seconds } = systemClock.now();
+  if (seconds > expires) {
+    refuse('EACCES', `the invitation expired at ${formatMoment(expires * 1000)}`, inviteHint(cluster));
+  }
   const skew = Math.abs(now - seconds);
-  if (skew > SKEW_SECONDS_MAX)
+  if (skew > SKEW_SECONDS_MAX) {
     refuse(
       'EINVAL',
       `the new host's clock is ${formatDuration(skew)} ${now > seconds ? 'ahead of' : 'behind'} that of "${name}"`,
       CLOCK_HINT,
     );
+  }
   await checkPorts(parsed.output, `host "${name}"`, SERVICES);
   return { authorityKey, members: await readFile(files.members, 'utf8') };
 }
@@ -110,7 +146,9 @@ export async function serveAdmission(host: Host, log: Log): Promise<Server> {
       (thrown: unknown) => {
         const { code, message, hint } = asOperatingError(thrown);
         log('warn', `a request to join from ${from} was refused: ${message}`);
-        response.writeHead(403).end(JSON.stringify({ code: code === 'EACCES' || code === 'ENOTCONN' ? code : 'EINVAL', message, hint }));
+        response
+          .writeHead(403)
+          .end(JSON.stringify({ code: code === 'EACCES' || code === 'ENOTCONN' ? code : 'EINVAL', message, hint }));
       },
     );
   });
@@ -118,7 +156,10 @@ export async function serveAdmission(host: Host, log: Log): Promise<Server> {
   return server.on('error', ignoreFailure);
 }
 
-/** The token is sent only to a server that has a certificate from the invitation's authority. The caller listens on all its ports. */
+/**
+ * The token is sent only to a server that has a certificate from the invitation's authority. The caller listens on all
+ * its ports.
+ */
 export async function requestAdmission(invitation: Invitation, { host, port }: Place): Promise<Grant> {
   const { cluster, authority, expires, token } = invitation;
   await checkPorts(invitation, 'this machine', ['admission'], ['admission']);
@@ -129,10 +170,16 @@ export async function requestAdmission(invitation: Invitation, { host, port }: P
     .then(async (answer) => (await readBody(answer, ADMISSION_BYTES_MAX)).toString())
     .catch((thrown: unknown) => {
       const { code, message } = asOperatingError(thrown);
-      if (/CERT_NOT_YET_VALID|CERT_HAS_EXPIRED/.test(message))
+      if (/CERT_NOT_YET_VALID|CERT_HAS_EXPIRED/.test(message)) {
         refuse('EINVAL', `this machine's clock is more than a day away from that of ${invitation.host}`, CLOCK_HINT);
-      if (code === 'EPROTO')
-        refuse('EACCES', `the invitation is wrong: ${invitation.host} is no host of the cluster that has issued it`, inviteHint(cluster));
+      }
+      if (code === 'EPROTO') {
+        refuse(
+          'EACCES',
+          `the invitation is wrong: ${invitation.host} is no host of the cluster that has issued it`,
+          inviteHint(cluster),
+        );
+      }
       return refuse('ENOTCONN', `${invitation.host} has not answered the request to join: ${message}`);
     })
     .finally(() => client.close());

@@ -51,12 +51,15 @@ async function produce(
 ): Promise<void> {
   const cwd = await mkdtemp(join(files.folder, 'signing-'));
   try {
-    for (const [name, text] of Object.entries({ index: '', config: configuration('localhost'), ...inputs }))
+    for (const [name, text] of Object.entries({ index: '', config: configuration('localhost'), ...inputs })) {
       await writeFile(join(cwd, name), text);
+    }
     await work(async (...words) => {
       await promisify(execFile)('openssl', words, { cwd }).catch((thrown: unknown) => {
         const { code, message } = asOperatingError(thrown);
-        if (code === 'ENOENT') refuse(code, 'the program openssl is not installed', 'On Debian, run: apt install openssl');
+        if (code === 'ENOENT') {
+          refuse(code, 'the program openssl is not installed', 'On Debian, run: apt install openssl');
+        }
         refuse('EIO', `a certificate could not be made: ${message.replace(/\s+/g, ' ')}`);
       });
     });
@@ -92,12 +95,16 @@ export async function ensureAuthority(host: Host, nowMs: number): Promise<void> 
   if (!(await exists(host.files.authority))) await certify(host, 'authority', nowMs);
 }
 
-/** Makes the host's certificate unless it has one with half of its time left. The key stays, so one rename renews the pair. */
+/**
+ * Makes the host's certificate unless it has one with half of its time left. The key stays, so one rename renews the
+ * pair.
+ */
 export async function ensureCertificate(host: Host, nowMs: number): Promise<boolean> {
   const present = await readFile(host.files.cert)
     .then((pem) => new X509Certificate(pem))
     .catch(ignoreFailure);
-  const isCurrent = present && Date.parse(present.validFrom) <= nowMs && Date.parse(present.validTo) - nowMs > CERTIFICATE_MS / 2;
+  const isCurrent =
+    present && Date.parse(present.validFrom) <= nowMs && Date.parse(present.validTo) - nowMs > CERTIFICATE_MS / 2;
   if (isCurrent === true) return false;
   await certify(host, 'host', nowMs);
   return true;
@@ -106,7 +113,9 @@ export async function ensureCertificate(host: Host, nowMs: number): Promise<bool
 /** Writes the list that etcd consults at each new connection. It is in DER, which every release of etcd reads. */
 export function revokeHosts(signer: Signer, ids: readonly string[], nowMs: number): Promise<void> {
   const { files } = signer;
-  const index = ids.map((id) => `R\t99991231235959Z\t${timeOf(nowMs).slice(2)}\t${serialOf(id)}\tunknown\t/CN=${id}\n`).join('');
+  const index = ids
+    .map((id) => `R\t99991231235959Z\t${timeOf(nowMs).slice(2)}\t${serialOf(id)}\tunknown\t/CN=${id}\n`)
+    .join('');
   return produce(signer, files.revoked, { index }, async (openssl) => {
     const signing = ['-cert', files.authority, '-keyfile', files.authorityKey];
     await openssl('ca', '-config', 'config', '-gencrl', '-crldays', '36500', ...signing, '-out', 'list');

@@ -31,7 +31,12 @@ export class Connection {
 
   static async open(host: Host, progress: (state: string) => void = () => undefined): Promise<Connection> {
     const settings = etcdSettings(host);
-    return new Connection(host, await connectEtcd(settings, host.cluster), await EtcdAdmin.connect(settings, host.cluster), progress);
+    return new Connection(
+      host,
+      await connectEtcd(settings, host.cluster),
+      await EtcdAdmin.connect(settings, host.cluster),
+      progress,
+    );
   }
 
   close(): void {
@@ -57,7 +62,11 @@ export class Connection {
   /** Runs `work` while no other host changes the hosts or pauses a member of etcd. @throws OperatingError EBUSY */
   async exclusively<T>(work: () => Promise<T>): Promise<T> {
     const lease = await this.kv.grantLease(HOST_LEASE_SECONDS);
-    const stopRenewing = repeatEvery(systemClock, ROUND_MS, async () => void (await lease.renew().catch(ignoreFailure)));
+    const stopRenewing = repeatEvery(
+      systemClock,
+      ROUND_MS,
+      async () => void (await lease.renew().catch(ignoreFailure)),
+    );
     try {
       const take = { put: HOSTS_LOCK_KEY, value: Buffer.from(this.host.name), lease };
       const { succeeded } = await this.kv.transact([{ key: HOSTS_LOCK_KEY, createRevision: 0 }], [take]);
@@ -68,7 +77,10 @@ export class Connection {
     }
   }
 
-  /** Repeats a step until it waits for nothing. @throws OperatingError ETIMEDOUT with what it waited for, and the step's lasting errors */
+  /**
+   * Repeats a step until it waits for nothing.
+   * @throws OperatingError ETIMEDOUT with what it waited for, and the step's lasting errors
+   */
   async until(step: () => Promise<Waiting | void>): Promise<void> {
     for (let sinceMs = systemClock.monotonicMs(); ; await systemClock.sleep(POLL_MS)) {
       const waiting = await step().catch((thrown: unknown): Waiting => {
@@ -79,12 +91,13 @@ export class Connection {
       if (waiting === undefined) return;
       this.progress(waiting.state);
       if (waiting.advances === true) sinceMs = systemClock.monotonicMs();
-      if (systemClock.monotonicMs() - sinceMs > STALLED_MS)
+      if (systemClock.monotonicMs() - sinceMs > STALLED_MS) {
         refuse(
           'ETIMEDOUT',
           `the command has not finished: ${waiting.state}`,
           `See ${logOf(this.host, 'host')}. Repeat the command to continue.`,
         );
+      }
     }
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Passes the vote of a dead host in etcd to a host that has none (I19). The partitions decide when a host is dead, by their `rebuild-after`.
- * This only removes the dead member. `followMembers` then fills the place, and lets the old host continue without a member if it returns.
+ * Passes the vote of a dead host in etcd to a host that has none (I19). The partitions decide when a host is dead, by
+ * their `rebuild-after`. This only removes the dead member. `followMembers` then fills the place, and lets the old host
+ * continue without a member if it returns.
  */
 import type { Log } from '../../base/log.js';
 import type { Member } from '../etcd/etcd-admin.js';
@@ -22,7 +23,9 @@ export async function releaseDeadMember(connection: Connection, log: Log, status
   });
 }
 
-/** Returns a member only if this host could replace it. The member does not answer, so its removal costs no majority. */
+/**
+ * Returns a member only if this host could replace it. The member does not answer, so its removal costs no majority.
+ */
 async function deadMember(
   connection: Connection,
   statuses: (connection: Connection) => Promise<StatusReport[]>,
@@ -40,6 +43,8 @@ async function deadMember(
   if (absent.length === 0) return undefined;
   const partitions = await statuses(connection);
   const stages = ['rebuilding', 'blocked', 'rebuilt'];
-  const dead = absent.find((each) => partitions.some((status) => stages.includes(storeIn(status, each)?.rebuild?.state ?? '')));
+  const dead = absent.find((each) =>
+    partitions.some((status) => stages.includes(storeIn(status, each)?.rebuild?.state ?? '')),
+  );
   return dead && memberOf(members, dead);
 }

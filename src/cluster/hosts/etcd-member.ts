@@ -1,10 +1,11 @@
 /**
- * Runs this host's member of etcd. Each host changes only its own membership, one step in a round, and each step follows from etcd's list:
+ * Runs this host's member of etcd. Each host changes only its own membership, one step in a round, and each step
+ * follows from etcd's list:
  *
  *   no member ──it is next, addLearner──▶ learner ──start, promote──▶ voter ──its data is gone, remove──▶ no member
  *
- * etcd admits one learner at a time. `cluster retire` and `join --replace` remove the member of another host (removal.ts), and so does a
- * host that can take the place of a dead one (dead-member.ts).
+ * etcd admits one learner at a time. `cluster retire` and `join --replace` remove the member of another host
+ * (removal.ts), and so does a host that can take the place of a dead one (dead-member.ts).
  */
 import { copyFile, mkdir, rm, stat, truncate } from 'node:fs/promises';
 import { homedir } from 'node:os';
@@ -33,9 +34,14 @@ export function wantedMembers(list: HostList): number {
 export async function findEtcd(): Promise<string> {
   const { PATH = '', XDG_CACHE_HOME: cache } = process.env;
   // In a source tree, native/setup.sh unpacks Debian's package into the cache.
-  for (const folder of [...PATH.split(':'), join(cache || join(homedir(), '.cache'), 'ostraka/etcd/usr/bin')])
+  for (const folder of [...PATH.split(':'), join(cache || join(homedir(), '.cache'), 'ostraka/etcd/usr/bin')]) {
     if (folder.startsWith('/') && (await exists(join(folder, 'etcd')))) return join(folder, 'etcd');
-  return refuse('ENOENT', 'the program etcd is not installed', 'Install etcd 3.4 or newer. On Debian, run: apt install etcd-server');
+  }
+  return refuse(
+    'ENOENT',
+    'the program etcd is not installed',
+    'Install etcd 3.4 or newer. On Debian, run: apt install etcd-server',
+  );
 }
 
 export const hasEtcdData = (host: Host): Promise<boolean> => exists(join(etcdFolder(host), 'member', 'wal'));
@@ -44,39 +50,62 @@ export const stopEtcd = (host: Host): Promise<void> => stopProcess(host, 'etcd',
 /** Starts etcd unless it runs. It uses `members` only if it has no data, and without them it founds a new etcd. */
 export async function ensureEtcd(host: Host, log: Log, members?: readonly Member[]): Promise<void> {
   const path = logOf(host, 'etcd');
-  if (((await stat(path).catch(ignoreFailure))?.size ?? 0) > ETCD_LOG_BYTES_MAX)
+  if (((await stat(path).catch(ignoreFailure))?.size ?? 0) > ETCD_LOG_BYTES_MAX) {
     await copyFile(path, `${path}.1`).then(() => truncate(path));
+  }
   if ((await findProcess(host, 'etcd')) !== undefined) return;
   const { files, name } = host;
   const local = { host: host.bind, port: host.port };
-const own = urlOf(host, 'etcdPeers');
-  const others = members?.flatMap(({ id, name, peerUrls }) => peerUrls.filter((url) => url !== own).map((url) => `${name || id}=${url}`));
-  const tls = { 'cert-file': files.cert, 'key-file': files.key, 'trusted-ca-file': files.authority, 'client-cert-auth': 'true' };
+  const own = urlOf(host, 'etcdPeers');
+  const others = members?.flatMap(({ id, name, peerUrls }) =>
+    peerUrls.filter((url) => url !== own).map((url) => `${name || id}=${url}`),
+  );
+  const tls = {
+    'cert-file': files.cert,
+    'key-file': files.key,
+    'trusted-ca-file': files.authority,
+    'client-cert-auth': 'true',
+  };
   const options = {
-    name, 'data-dir': etcdFolder(host), 'auto-compaction-retention': '5m', 'enable-grpc-gateway': 'false', 'pre-vote': 'true',
-    'listen-client-urls': urlOf(local, 'etcd'), 'advertise-client-urls': urlOf(host, 'etcd'),
-    'listen-peer-urls': urlOf(local, 'etcdPeers'), 'initial-advertise-peer-urls': own,
-    'initial-cluster': [`${name}=${own}`, ...(others ?? [])].join(), 'initial-cluster-token': newUuid(systemRandom),
+    name,
+    'data-dir': etcdFolder(host),
+    'auto-compaction-retention': '5m',
+    'enable-grpc-gateway': 'false',
+    'pre-vote': 'true',
+    'listen-client-urls': urlOf(local, 'etcd'),
+    'advertise-client-urls': urlOf(host, 'etcd'),
+    'listen-peer-urls': urlOf(local, 'etcdPeers'),
+    'initial-advertise-peer-urls': own,
+    'initial-cluster': [`${name}=${own}`, ...(others ?? [])].join(),
+    'initial-cluster-token': newUuid(systemRandom),
     'initial-cluster-state': members === undefined ? 'new' : 'existing',
-      'client-crl-file': files.revoked,
-      'peer-crl-file': files.revoked,
+    'client-crl-file': files.revoked,
+    'peer-crl-file': files.revoked,
     ...tls,
     ...Object.fromEntries(Object.entries(tls).map(([option, value]) => [`peer-${option}`, value])),
   };
-  // A host with several addresses may connect from another than its certificate names. etcd ignores a variable that it does not know.
+  // A host with several addresses may connect from another than its certificate names. etcd ignores a variable that it
+  // does not know.
   const variables = { ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION: 'true', NO_PROXY: '*', no_proxy: '*' };
   await mkdir(etcdFolder(host), { recursive: true, mode: 0o700 });
   log('info', `starting etcd, which logs to ${path}`);
   // The process writes its pid file too, so a crash of this one cannot leave it unknown.
   const shell = ['/bin/sh', '-c', 'echo $$ >"$0" && exec "$@"', pidFile(host, 'etcd'), await findEtcd()];
-  await startProcess(host, 'etcd', [...shell, ...Object.entries(options).map(([option, value]) => `--${option}=${value}`)], variables);
+  await startProcess(
+    host,
+    'etcd',
+    [...shell, ...Object.entries(options).map(([option, value]) => `--${option}=${value}`)],
+    variables,
+  );
 }
 
 /** Tells this host's clients of etcd the voters, its own first. They give up a leaving host's member before it goes. */
 export function writeMembers(host: Host, list: HostList, members: readonly Member[]): Promise<void> {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const staying = activeHosts(list).filter((each) => memberOf(voters, each) !== undefined);
-  const urls = staying.sort((a, b) => Number(b.id === host.id) - Number(a.id === host.id)).map((each) => urlOf(each, 'etcd'));
+  const urls = staying
+    .sort((a, b) => Number(b.id === host.id) - Number(a.id === host.id))
+    .map((each) => urlOf(each, 'etcd'));
   return urls.length === 0 ? Promise.resolve() : updateFile(host.files.members, `${urls.join('\n')}\n`);
 }
 
@@ -85,13 +114,14 @@ export async function followMembers({ host, etcd }: Connection, { list, states }
   const members = await etcd.members();
   await writeMembers(host, list, members);
   const own = memberOf(members, host);
-const active = activeHosts(list);
+  const active = activeHosts(list);
   if (own === undefined) {
     await stopEtcd(host);
     await rm(etcdFolder(host), { recursive: true, force: true });
     const outside = active.filter((each) => memberOf(members, each) === undefined);
     const isNext =
-      !members.some(({ isLearner }) => isLearner) && outside.find(({ id }) => id === host.id || states.has(id))?.id === host.id;
+      !members.some(({ isLearner }) => isLearner) &&
+      outside.find(({ id }) => id === host.id || states.has(id))?.id === host.id;
     if (isNext && active.length - outside.length < wantedMembers(list)) await etcd.addLearner(urlOf(host, 'etcdPeers'));
   } else if (own.name !== '' && !(await hasEtcdData(host))) {
     // A member that has forgotten its votes must not return under its old identity.

@@ -45,7 +45,8 @@ export const STORE_BUCKET = 'shards';
 export const storeAddress = (cluster: string, host: Place & { readonly id: string }): string =>
   `s3://${STORE_BUCKET}/${host.id}?endpoint=${urlOf(host, 'store')}&cluster=${cluster}`;
 export const etcdFolder = ({ folders, cluster, id }: Host): string => join(folders.state, `${cluster}.etcd`, id);
-export const logOf = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string => join(folders.state, `${cluster}.${what}.log`);
+export const logOf = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string =>
+  join(folders.state, `${cluster}.${what}.log`);
 export const alternativeName = (host: string): string => `${isIP(host) === 0 ? 'DNS' : 'IP'}:${host}`;
 
 export function etcdSettings({ files, ...place }: Host): EtcdSettings {
@@ -73,14 +74,19 @@ export async function findHost(folders: Folders, cluster: string): Promise<Host 
 
 export async function readHost(folders: Folders, cluster: string): Promise<Host> {
   const hint = 'Run the command on a machine that "ostraka cluster create" or an invitation has set up.';
-  return (await findHost(folders, cluster)) ?? refuse('ENOENT', `this machine is not a host of a cluster named "${cluster}"`, hint);
+  return (
+    (await findHost(folders, cluster)) ??
+    refuse('ENOENT', `this machine is not a host of a cluster named "${cluster}"`, hint)
+  );
 }
 
-export const writeHost = (host: Host): Promise<void> => updateFile(host.files.settings, JSON.stringify(v.parse(settingsSchema, host)));
+export const writeHost = (host: Host): Promise<void> =>
+  updateFile(host.files.settings, JSON.stringify(v.parse(settingsSchema, host)));
 
 /** Returns the list of hosts as this one last saw it. It is undefined until the host is in that list. */
 export const knownHosts = ({ files }: Host): Promise<HostList | undefined> => readJson(files.hosts, hostListSchema);
-export const rememberHosts = ({ files }: Host, list: HostList): Promise<void> => updateFile(files.hosts, JSON.stringify(list));
+export const rememberHosts = ({ files }: Host, list: HostList): Promise<void> =>
+  updateFile(files.hosts, JSON.stringify(list));
 
 /** Replaces a private file durably, unless it has this text. */
 export async function updateFile(path: string, text: string): Promise<void> {
@@ -88,10 +94,11 @@ export async function updateFile(path: string, text: string): Promise<void> {
 }
 
 export function refuseRemoved({ id, cluster }: Host, list: HostList | undefined): void {
-  if (list?.hosts.some((each) => each.id === id && each.state === 'removed') === true)
+  if (list?.hosts.some((each) => each.id === id && each.state === 'removed') === true) {
     refuse(
       'EPERM',
       `this host has been removed from cluster "${cluster}"`,
       `Forget the cluster with: ostraka cluster leave ${cluster} --force`,
     );
+  }
 }

@@ -21,7 +21,9 @@ export const CERTIFICATE_MS = 365 * DAY_MS;
 export const AUTHORITY_MS = 100 * 365 * DAY_MS;
 /** Certificates are valid from this long before they were made, for hosts whose clocks lag. */
 export const BACKDATE_MS = DAY_MS;
-/** A new host's clock may differ by this much. The stores refuse requests at 15 minutes, so this leaves room for drift. */
+/**
+ * A new host's clock may differ by this much. The stores refuse requests at 15 minutes, so this leaves room for drift.
+ */
 export const SKEW_SECONDS_MAX = 60;
 /** A port that has not answered within this time is taken for closed. It covers two lost packets. */
 export const PORT_MS = 5000;
@@ -34,7 +36,10 @@ export const POLL_MS = 500;
 export const UNUSED_BYTES_MIN = 128 * MiB;
 /** How often a host looks at that. A full etcd refuses all changes meanwhile. */
 export const SPACE_CHECK_MS = 15_000;
-/** After SIGTERM, a leader of etcd tries to hand over to members that may be stopping too. All that it acknowledged is durable. */
+/**
+ * After SIGTERM, a leader of etcd tries to hand over to members that may be stopping too. All that it acknowledged is
+ * durable.
+ */
 export const ETCD_STOP_MS = 3000;
 /** The log of etcd is begun again at this size, and one older file is kept. */
 export const ETCD_LOG_BYTES_MAX = 16 * MiB;

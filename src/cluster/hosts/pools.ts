@@ -53,9 +53,14 @@ export async function admitToStore(client: Client, list: HostList): Promise<void
     for (const { access_key: id } of page.items) known.add(id);
     after = page.next;
   }
-  for (const { id, state } of list.hosts) if (state === 'removed' && known.has(id)) await client.request({ verb: 'key-delete', id });
-  for (const { id, secret } of presentHosts(list))
-    if (!known.has(id)) await client.request({ verb: 'key-create', user: STORE_USER, admin: true, accessKey: id, secretKey: secret });
+  for (const { id, state } of list.hosts) {
+    if (state === 'removed' && known.has(id)) await client.request({ verb: 'key-delete', id });
+  }
+  for (const { id, secret } of presentHosts(list)) {
+    if (!known.has(id)) {
+      await client.request({ verb: 'key-create', user: STORE_USER, admin: true, accessKey: id, secretKey: secret });
+    }
+  }
   await client.request({ verb: 'bucket-show', name: STORE_BUCKET }).catch((thrown: unknown) => {
     if (!isErrno(thrown, 'ENOENT')) throw thrown;
     return client.request({ verb: 'bucket-create', name: STORE_BUCKET, owner: STORE_USER });

@@ -1,4 +1,7 @@
-/** Starts and finds the processes of a host that outlive their parent: the supervisor, and etcd. Their arguments hold the host's id. */
+/**
+ * Starts and finds the processes of a host that outlive their parent: the supervisor, and etcd. Their arguments hold
+ * the host's id.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -22,7 +25,12 @@ export async function findProcess(host: Host, kind: Kind): Promise<number | unde
   return words.includes(kind === 'host' ? `\0${host.id}\0` : `/${host.id}\0`) ? pid : undefined;
 }
 
-export async function startProcess(host: Host, kind: Kind, [program = '', ...words]: readonly string[], variables = {}): Promise<void> {
+export async function startProcess(
+  host: Host,
+  kind: Kind,
+  [program = '', ...words]: readonly string[],
+  variables = {},
+): Promise<void> {
   await ensureFolder(host.folders.state, false);
   await ensureFolder(host.folders.run, true);
   // etcd refuses a variable that sets the same as one of its options.
@@ -53,6 +61,8 @@ export async function stopProcess(host: Host, kind: Kind, killAfterMs?: number):
   if (pid === undefined) return;
   signalProcess(pid, 'SIGTERM');
   const exited = waitForExit(pid).then(() => true);
-  if (killAfterMs !== undefined && (await resultWithin(killAfterMs, exited)) === undefined) signalProcess(pid, 'SIGKILL');
+  if (killAfterMs !== undefined && (await resultWithin(killAfterMs, exited)) === undefined) {
+    signalProcess(pid, 'SIGKILL');
+  }
   await exited;
 }

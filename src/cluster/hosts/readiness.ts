@@ -13,7 +13,9 @@ import { askPool } from './pools.js';
 /** Asks the leaders through this host's node. */
 export async function partitionStates({ kv, host }: Connection): Promise<StatusReport[]> {
   const states: StatusReport[] = [];
-  for (const pool of partitionNames((await readRegistry(kv)).config)) states.push(await askPool(host, pool, requestStatus));
+  for (const pool of partitionNames((await readRegistry(kv)).config)) {
+    states.push(await askPool(host, pool, requestStatus));
+  }
   return states;
 }
 
@@ -21,7 +23,8 @@ export async function partitionStates({ kv, host }: Connection): Promise<StatusR
 export const storesIn = ({ disks }: StatusReport, { id }: Pick<HostRecord, 'id'>): DiskReport[] =>
   disks.filter(({ path }) => path.startsWith(`s3://${STORE_BUCKET}/${id}/`));
 
-export const storeIn = (status: StatusReport, host: Pick<HostRecord, 'id'>): DiskReport | undefined => storesIn(status, host).at(-1);
+export const storeIn = (status: StatusReport, host: Pick<HostRecord, 'id'>): DiskReport | undefined =>
+  storesIn(status, host).at(-1);
 
 interface Wanted {
   /** A rebuild must not wait for etcd, which takes no member while another is down. */
@@ -30,23 +33,33 @@ interface Wanted {
 }
 
 /** Waits until this host and all others that run obey the list, and etcd has as many voters as it should. */
-export function awaitServices(connection: Connection, { ignoresEtcd = false, withNodes = false }: Wanted = {}): Promise<void> {
+export function awaitServices(
+  connection: Connection,
+  { ignoresEtcd = false, withNodes = false }: Wanted = {},
+): Promise<void> {
   const { host, etcd, kv } = connection;
   return connection.until(async (): Promise<Waiting | void> => {
     const { list, states } = await connection.hosts();
     const active = activeHosts(list);
-    const running = presentHosts(list).filter(({ id, state }) => id === host.id || (state === 'active' && states.has(id)));
-    const problems = running.flatMap(({ id, name }) => states.get(id)?.problems.map((text) => `; ${name}: ${text}`) ?? []).join('');
+    const running = presentHosts(list).filter(
+      ({ id, state }) => id === host.id || (state === 'active' && states.has(id)),
+    );
+    const problems = running
+      .flatMap(({ id, name }) => states.get(id)?.problems.map((text) => `; ${name}: ${text}`) ?? [])
+      .join('');
     const late = running.find(({ id }) => (states.get(id)?.obeys ?? 0) < list.version);
     if (late !== undefined) return { state: `host "${late.name}" is not ready${problems}` };
     const members = await etcd.members();
     const voters = active.filter((each) => memberOf(members, each)?.isLearner === false);
-    if (!ignoresEtcd && voters.length < wantedMembers(list))
+    if (!ignoresEtcd && voters.length < wantedMembers(list)) {
       return { state: `etcd has ${voters.length} of its ${wantedMembers(list)} members${problems}` };
+    }
     if (!withNodes) return;
     const { alive, leaders, config } = await readRegistry(kv);
     const hasNode = active.some(({ id }) => id === host.id);
-    if (hasNode && typeof alive.get(host.name)?.endpoint !== 'string') return { state: `the node is not running${problems}` };
+    if (hasNode && typeof alive.get(host.name)?.endpoint !== 'string') {
+      return { state: `the node is not running${problems}` };
+    }
     const idle = partitionsOf(config).find((each) => (leaders.get(each)?.pid ?? null) === null);
     if (idle !== undefined) return { state: `partition ${idle} has no leader` };
   });
@@ -54,20 +67,27 @@ export function awaitServices(connection: Connection, { ignoresEtcd = false, wit
 
 export function waitingFor(what: string, { pool, jobs, problems }: StatusReport): Waiting {
   const job = jobs.find(({ kind, state }) => ['heal', 'drain', 'scrub'].includes(kind) && state === 'running');
-  const detail = job ? ` (${job.kind}: ${job.done_items} of ${job.total_items})` : problems.map(({ message }) => ` ${message}`).join('');
+  const detail = job
+    ? ` (${job.kind}: ${job.done_items} of ${job.total_items})`
+    : problems.map(({ message }) => ` ${message}`).join('');
   return { state: `${what} in pool "${pool}".${detail}`, advances: job !== undefined };
 }
 
-/** Waits until every blob has all its shards on stores that are online and have lost nothing, every replica is current, and every member of etcd answers. */
+/**
+ * Waits until every blob has all its shards on stores that are online and have lost nothing, every replica is current,
+ * and every member of etcd answers.
+ */
 export function awaitRedundancy(connection: Connection): Promise<void> {
   const { etcd, kv } = connection;
   return connection.until(async (): Promise<Waiting | void> => {
     const partitions = await partitionStates(connection);
     for (const status of partitions) {
       const { disks, endangered_blobs: endangered, survival, problems } = status;
-      const isWhole = endangered === 0 && survival?.counting !== true && !problems.some(({ code }) => code.startsWith('blobs-'));
-      if (!isWhole || disks.some(({ state, rebuild }) => state !== 'online' && rebuild?.state !== 'rebuilt'))
+      const isWhole =
+        endangered === 0 && survival?.counting !== true && !problems.some(({ code }) => code.startsWith('blobs-'));
+      if (!isWhole || disks.some(({ state, rebuild }) => state !== 'online' && rebuild?.state !== 'rebuilt')) {
         return waitingFor('redundancy is not back', status);
+      }
     }
     const failing = hostReports(await connection.hosts()).find(({ health }) => health === 'failing');
     if (failing !== undefined) {
@@ -77,10 +97,15 @@ export function awaitRedundancy(connection: Connection): Promise<void> {
     const registry = await readRegistry(kv);
     for (const partition of partitionsOf(registry.config)) {
       const late = holderReports(registry, partition).find(({ state }) => state === 'behind' || state === 'offline');
-      if (late !== undefined)
-        return { state: `the replica of partition ${partition} on "${late.node}" is ${late.state}`, advances: late.state === 'behind' };
+      if (late !== undefined) {
+        return {
+          state: `the replica of partition ${partition} on "${late.node}" is ${late.state}`,
+          advances: late.state === 'behind',
+        };
+      }
     }
-    for (const member of await etcd.members())
+    for (const member of await etcd.members()) {
       if (!(await etcd.isHealthy(member))) return { state: `etcd's member ${member.peerUrls.join()} does not answer` };
+    }
   });
 }

@@ -1,6 +1,7 @@
 /**
- * Takes a host out of a cluster. A leaving host is still trusted, and its store is still read. It is removed, which shuts it out, only when
- * no partition needs that store. The partitions themselves refuse to give up a store that holds the only copy of something.
+ * Takes a host out of a cluster. A leaving host is still trusted, and its store is still read. It is removed, which
+ * shuts it out, only when no partition needs that store. The partitions themselves refuse to give up a store that holds
+ * the only copy of something.
  */
 import { systemRandom } from '../../base/async/clock.js';
 import { isErrno, refuse, type ErrnoName } from '../../base/errors.js';
@@ -18,7 +19,9 @@ import { awaitRedundancy, awaitServices, partitionStates, storeIn, waitingFor } 
 
 export function hostNamed(hosts: readonly HostRecord[], name: string, cluster: string): HostRecord {
   const hint = `"ostraka cluster status ${cluster}" lists the hosts.`;
-  return hosts.findLast((each) => each.name === name) ?? refuse('ENOENT', `cluster "${cluster}" has no host "${name}"`, hint);
+  return (
+    hosts.findLast((each) => each.name === name) ?? refuse('ENOENT', `cluster "${cluster}" has no host "${name}"`, hint)
+  );
 }
 
 /** Removes the node and the member of etcd, unless a successor with the same name or address has made them its own. */
@@ -40,12 +43,13 @@ async function release(connection: Connection, old: HostRecord, isDead: boolean)
 
 async function checkDead(connection: Connection, old: HostRecord): Promise<Waiting | void> {
   const { cluster } = connection.host;
-  if ((await tryPort(old.host, portOf(old, 'admission'), PORT_MS)) === undefined)
+  if ((await tryPort(old.host, portOf(old, 'admission'), PORT_MS)) === undefined) {
     refuse(
       'EEXIST',
       `host "${old.name}" is running`,
       `Join a new host if one is needed, and run: ostraka cluster retire ${cluster} --host ${old.name}`,
     );
+  }
   if ((await connection.hosts()).states.has(old.id)) return { state: `host "${old.name}" still reports to etcd` };
 }
 
@@ -62,23 +66,32 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
   if (old.state === 'removed') return;
   const { host, kv } = connection;
   await connection.until(async (): Promise<Waiting | void> => {
-    const holding = (await findRegistry(kv)) === undefined ? [] : (await partitionStates(connection)).filter((each) => storeIn(each, old));
+    const holding =
+      (await findRegistry(kv)) === undefined
+        ? []
+        : (await partitionStates(connection)).filter((each) => storeIn(each, old));
     const [status] = holding;
     if (status === undefined) return;
-    const lost = holding.find((each) => storeIn(each, old)?.state === 'failed' && each.problems.some(({ code }) => code === 'blobs-lost'));
+    const lost = holding.find(
+      (each) => storeIn(each, old)?.state === 'failed' && each.problems.some(({ code }) => code === 'blobs-lost'),
+    );
     if (lost !== undefined) return takeBack(connection, old, lost);
     const waiting = holding.map((each) => waitingFor(`the store of "${old.name}" still has shards`, each));
     const busy = waiting.find(({ advances }) => advances);
     if (busy !== undefined) return busy;
     const disk = String(storeIn(status, old)?.number);
     // A partition drops a failed store by itself once it has rebuilt the shards.
-    await askPool(host, status.pool, (client) => client.request({ verb: 'disk-remove', disk, force: isDead })).catch(unless('ENOENT'));
+    await askPool(host, status.pool, (client) => client.request({ verb: 'disk-remove', disk, force: isDead })).catch(
+      unless('ENOENT'),
+    );
     return waiting[0];
   });
   // The successor in etcd votes before a living member goes.
   if (!isDead) await awaitServices(connection);
   await connection.until(() =>
-    connection.exclusively(async () => (await release(connection, old, isDead)) ?? connection.putHosts({ ...old, state: 'removed' })),
+    connection.exclusively(
+      async () => (await release(connection, old, isDead)) ?? connection.putHosts({ ...old, state: 'removed' }),
+    ),
   );
 }
 
@@ -87,13 +100,16 @@ async function takeBack(connection: Connection, old: HostRecord, status: StatusR
   const waiting = waitingFor(`some data cannot be rebuilt without the store of "${old.name}"`, status);
   if ((await connection.hosts()).states.has(old.id)) {
     const disk = String(storeIn(status, old)?.number);
-    await askPool(connection.host, status.pool, (client) => client.request({ verb: 'disk-drain', disk, on: true })).catch(unless('ENODEV'));
-  } else if (!status.jobs.some(({ kind, state }) => kind === 'heal' && state === 'running'))
+    await askPool(connection.host, status.pool, (client) =>
+      client.request({ verb: 'disk-drain', disk, on: true }),
+    ).catch(unless('ENODEV'));
+  } else if (!status.jobs.some(({ kind, state }) => kind === 'heal' && state === 'running')) {
     refuse(
       'EIO',
       waiting.state,
       `Start "${old.name}" and every host that is down, and repeat the command. If they are lost, "ostraka lost" lists and gives up those files.`,
     );
+  }
   return waiting;
 }
 
@@ -113,18 +129,28 @@ export async function retireHost(connection: Connection, name: string, isDead: b
   const isFormed = (await findRegistry(kv)) !== undefined;
   const begin = async (): Promise<Waiting | void> => {
     const { list, states } = await connection.hosts();
-    if (isFormed && activeHosts(list).filter(({ id }) => id !== old.id).length < HOSTS_MIN)
-      refuse('EINVAL', `a cluster needs ${HOSTS_MIN} hosts`, isDead ? `Join a new host with --replace ${name}.` : 'Join a new host first.');
-    if (!isDead && !states.has(old.id)) refuse('EINVAL', `host "${name}" is not running`, 'Start it, or add --dead if it will not return.');
+    if (isFormed && activeHosts(list).filter(({ id }) => id !== old.id).length < HOSTS_MIN) {
+      refuse(
+        'EINVAL',
+        `a cluster needs ${HOSTS_MIN} hosts`,
+        isDead ? `Join a new host with --replace ${name}.` : 'Join a new host first.',
+      );
+    }
+    if (!isDead && !states.has(old.id)) {
+      refuse('EINVAL', `host "${name}" is not running`, 'Start it, or add --dead if it will not return.');
+    }
     const waiting = isDead ? await checkDead(connection, old) : undefined;
     if (waiting !== undefined) return waiting;
     // A partition refuses this if too few stores would remain, so it comes before any other change.
     const status = isFormed ? (await partitionStates(connection)).find((each) => storeIn(each, old)) : undefined;
     const disk = String(status && storeIn(status, old)?.number);
-    if (status !== undefined)
+    if (status !== undefined) {
       await askPool(host, status.pool, (client) =>
-        isDead ? client.request({ verb: 'disk-remove', disk, force: true }) : client.request({ verb: 'disk-drain', disk, on: true }),
+        isDead
+          ? client.request({ verb: 'disk-remove', disk, force: true })
+          : client.request({ verb: 'disk-drain', disk, on: true }),
       );
+    }
     return isDead ? releaseDead(connection, old) : connection.putHosts({ ...old, state: 'leaving' });
   };
   if (old.state !== 'removed') await connection.until(() => connection.exclusively(begin));

@@ -1,6 +1,6 @@
 /**
- * What `cluster create` and `cluster join` with an invitation do. Every step first looks whether it has been done, so a command can be
- * repeated. Whatever may refuse a machine comes before the cluster learns of it.
+ * What `cluster create` and `cluster join` with an invitation do. Every step first looks whether it has been done, so a
+ * command can be repeated. Whatever may refuse a machine comes before the cluster learns of it.
  */
 import { Buffer } from 'node:buffer';
 import { lookup } from 'node:dns/promises';
@@ -22,7 +22,13 @@ import { encodeRecord } from '../registry/records.js';
 import { findRegistry } from '../registry/registry.js';
 import { putScope } from '../registry/scope.js';
 import { ensureFolder, type Folders } from '../../pool/config/folders.js';
-import { changeDefinition, checkPoolName, dataPlaces, findDefinition, nameTaken } from '../../pool/config/pool-definition.js';
+import {
+  changeDefinition,
+  checkPoolName,
+  dataPlaces,
+  findDefinition,
+  nameTaken,
+} from '../../pool/config/pool-definition.js';
 import { DEFAULT_REGION, formatListen, type Listening } from '../../pool/config/s3-settings.js';
 import { NO_SUPERBLOCK } from '../../data/disk/identity/superblock-file.js';
 import { createCluster } from '../node/membership.js';
@@ -71,8 +77,13 @@ const nowMs = (): number => systemClock.now().seconds * 1000;
 async function bindOf(host: string): Promise<string> {
   if (isIP(host) !== 0) return host;
   const found = await lookup(host, { all: true }).catch(ignoreFailure);
-  if (found === undefined)
-    refuse('EINVAL', `the name ${host} is unknown to this machine`, 'Give --advertise a name or address that all hosts reach.');
+  if (found === undefined) {
+    refuse(
+      'EINVAL',
+      `the name ${host} is unknown to this machine`,
+      'Give --advertise a name or address that all hosts reach.',
+    );
+  }
   return found.some(({ family }) => family === 6) ? '::' : '0.0.0.0';
 }
 
@@ -85,22 +96,35 @@ async function settle(folders: Folders, wanted: WantedHost): Promise<Host> {
   if (earlier === undefined) {
     if ((await findDefinition(folders, cluster)) !== undefined) throw nameTaken(cluster);
     const store = storePool(cluster);
-    if ((await findDefinition(folders, store)) !== undefined)
+    if ((await findDefinition(folders, store)) !== undefined) {
       refuse(
         'EEXIST',
         `a pool named "${store}" already exists`,
         `If it is left from a host that was removed, run: ostraka destroy ${store}`,
       );
+    }
     const identity = { id: newUuid(systemRandom), secret: Buffer.from(systemRandom.bytes(20)).toString('hex') };
-    return { ...identity, cluster, name, host, port, s3, plan, bind: await bindOf(host), folders, files: hostFiles(folders, cluster) };
+    return {
+      ...identity,
+      cluster,
+      name,
+      host,
+      port,
+      s3,
+      plan,
+      bind: await bindOf(host),
+      folders,
+      files: hostFiles(folders, cluster),
+    };
   }
   refuseRemoved(earlier, await knownHosts(earlier));
-  if (earlier.name !== name || !isSamePlace(earlier, wanted) || !isDeepStrictEqual(earlier.plan, plan))
+  if (earlier.name !== name || !isSamePlace(earlier, wanted) || !isDeepStrictEqual(earlier.plan, plan)) {
     refuse(
       'EEXIST',
       `this machine was set up with other options, as host "${earlier.name}" of cluster "${cluster}" at ${formatListen(earlier)}`,
       `Repeat that command, or forget the cluster with: ostraka cluster leave ${cluster} --force`,
     );
+  }
   return { ...earlier, s3 };
 }
 
@@ -113,7 +137,12 @@ async function withPorts<T>(host: Host, work: () => Promise<T>): Promise<T> {
       const server = createServer((socket) => socket.destroy());
       await once(server.listen(place.port, place.host), 'listening').catch((thrown: unknown) => {
         const { code } = asOperatingError(thrown);
-        const why = code === 'EADDRINUSE' ? 'the port is in use' : code === 'EADDRNOTAVAIL' ? 'this machine has no such address' : code;
+        const why =
+          code === 'EADDRINUSE'
+            ? 'the port is in use'
+            : code === 'EADDRNOTAVAIL'
+              ? 'this machine has no such address'
+              : code;
         refuse(
           'EINVAL',
           `cannot listen on ${formatListen(place)}: ${why}`,
@@ -130,26 +159,28 @@ async function withPorts<T>(host: Host, work: () => Promise<T>): Promise<T> {
 
 async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): Promise<Store> {
   const { folders, files } = host;
-const name = storePool(host.cluster);
+  const name = storePool(host.cluster);
   const present = await findDefinition(folders, name);
   const { definition, warnings } =
     present === undefined
       ? await createPool({ folders, name, disks, code, witnesses: [], zones: [] })
       : { definition: present, warnings: [] };
   const places = dataPlaces(definition.members);
-  if (present !== undefined && !isDeepStrictEqual(places.toSorted(), disks.toSorted()))
+  if (present !== undefined && !isDeepStrictEqual(places.toSorted(), disks.toSorted())) {
     refuse(
       'EEXIST',
       `this host's store has the disks ${places.join(', ')}`,
       `Give those. "ostraka disk" changes the disks of pool "${name}".`,
     );
+  }
   const listening = { host: host.bind, port: portOf(host, 'store'), tls: { cert: files.cert, key: files.key } };
-  if (definition.s3 === undefined)
+  if (definition.s3 === undefined) {
     await changeDefinition(folders, name, (before) => ({
       ...before,
       s3: { ...listening, region: DEFAULT_REGION, signatureV2: false },
       settings: { ...before.settings, scrubIntervalMs: SCRUB_DAYS * DAY_MS },
     }));
+  }
   return { code: definition.code, disks: places, warnings };
 }
 
@@ -175,7 +206,9 @@ export async function prepareFounder(folders: Folders, wanted: WantedHost): Prom
 
 function putFirstList(connection: Connection, list: HostList): Promise<void> {
   const puts = [{ put: HOSTS_KEY, value: encodeRecord(list) }, putScope('all')];
-  return connection.until(async () => void (await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts)));
+  return connection.until(
+    async () => void (await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts)),
+  );
 }
 
 /** Writes the first list of hosts into the etcd that the founder has started. */
@@ -184,33 +217,48 @@ export async function foundCluster(connection: Connection, plan: HostList['plan'
   await awaitServices(connection);
 }
 
-/** Starts an empty etcd in place of a lost one, with the list that this host saw last. The others join it when they start. */
+/**
+ * Starts an empty etcd in place of a lost one, with the list that this host saw last. The others join it when they
+ * start.
+ */
 export async function refoundEtcd(connection: Connection, list: HostList): Promise<void> {
   const { host } = connection;
   const hint = `On every host, run "ostraka cluster stop ${host.cluster}", and move ${dirname(etcdFolder(host))} away.`;
   if (await hasEtcdData(host)) refuse('EEXIST', "this host's member of etcd still has data", hint);
-  for (const other of presentHosts(list))
-    if ((await tryPort(other.host, portOf(other, 'admission'), PORT_MS)) === undefined)
+  for (const other of presentHosts(list)) {
+    if ((await tryPort(other.host, portOf(other, 'admission'), PORT_MS)) === undefined) {
       refuse('EBUSY', `host "${other.name}" is running`, hint);
+    }
+  }
   // The other hosts look for etcd only where it was.
   const members = await readFile(host.files.members, 'utf8');
-  if (!members.split('\n').includes(urlOf(host, 'etcd')))
+  if (!members.split('\n').includes(urlOf(host, 'etcd'))) {
     refuse('EINVAL', 'this host was no member of etcd', 'Run the command on one that was.');
+  }
   await ensureEtcd(host, () => undefined);
   await putFirstList(connection, list);
 }
 
-/** Gets a machine admitted, and writes its files and its store. A host that is in the list already needs no valid invitation. */
-export async function prepareJoiner(folders: Folders, wanted: WantedHost, invitation: Invitation): Promise<{ host: Host; store: Store }> {
+/**
+ * Gets a machine admitted, and writes its files and its store. A host that is in the list already needs no valid
+ * invitation.
+ */
+export async function prepareJoiner(
+  folders: Folders,
+  wanted: WantedHost,
+  invitation: Invitation,
+): Promise<{ host: Host; store: Store }> {
   const host = await settle(folders, wanted);
   const { files, cluster } = host;
-  const authority = (await findHost(folders, cluster)) && (await readFile(files.authority, 'utf8').catch(orElse(undefined)));
-  if (authority !== undefined && authority !== invitation.authority)
+  const authority =
+    (await findHost(folders, cluster)) && (await readFile(files.authority, 'utf8').catch(orElse(undefined)));
+  if (authority !== undefined && authority !== invitation.authority) {
     refuse(
       'EEXIST',
       `this machine belongs to another cluster named "${cluster}"`,
       `Forget it with: ostraka cluster leave ${cluster} --force`,
     );
+  }
   if ((await knownHosts(host)) === undefined) {
     const { authorityKey, members } = await withPorts(host, () => requestAdmission(invitation, host));
     await ensureFolder(files.folder, true);
@@ -221,14 +269,18 @@ export async function prepareJoiner(folders: Folders, wanted: WantedHost, invita
     await writeHost(host);
     await ensureCertificate(host, nowMs());
     await revokeHosts(host, [], nowMs());
-  } else await writeHost(host);
+  } else {
+    await writeHost(host);
+  }
   return { host, store: await ensureStore(host, wanted) };
 }
 
 /** The caller holds the lock. */
 async function changeOwn(connection: Connection, change: Partial<HostRecord>): Promise<void> {
   const own = (await connection.hosts()).list.hosts.find(({ id }) => id === connection.host.id);
-  if (own !== undefined && !isDeepStrictEqual(own, { ...own, ...change })) await connection.putHosts({ ...own, ...change });
+  if (own !== undefined && !isDeepStrictEqual(own, { ...own, ...change })) {
+    await connection.putHosts({ ...own, ...change });
+  }
 }
 
 /** Puts the host into the list. @param replaces the name of a dead host */
@@ -238,7 +290,11 @@ export async function enlist(connection: Connection, store: Store, replaces: str
   const own = first.list.hosts.find(({ id }) => id === host.id);
   refuseRemoved(host, first.list);
   if (own?.state === 'leaving') refuse('EPERM', 'this host is being retired or replaced');
-  if (own !== undefined && replaces !== undefined && first.list.hosts.find(({ id }) => id === own.replaces)?.name !== replaces)
+  if (
+    own !== undefined &&
+    replaces !== undefined &&
+    first.list.hosts.find(({ id }) => id === own.replaces)?.name !== replaces
+  ) {
     refuse(
       'EEXIST',
       `this host has joined already, and not in place of "${replaces}"`,
@@ -246,35 +302,50 @@ export async function enlist(connection: Connection, store: Store, replaces: str
         ? `To give it a new store, run "ostraka cluster stop ${host.cluster}" and "ostraka destroy ${storePool(host.cluster)}", and join without --replace.`
         : `Run: ostraka cluster retire ${host.cluster} --host ${replaces} --dead`,
     );
+  }
   if (own === undefined) {
     const old = replaces === undefined ? undefined : hostNamed(presentHosts(first.list), replaces, host.cluster);
     const members = await etcd.members();
     const isLike = (other: HostRecord): boolean => other.name === host.name || isSamePlace(other, host);
-    for (const other of presentHosts(first.list))
-      if (other !== old && !isLike(other) && first.states.has(other.id))
-        await checkPorts(other, 'this machine', ['admission', ...(memberOf(members, other) ? (['etcd', 'etcdPeers'] as const) : [])]);
+    for (const other of presentHosts(first.list)) {
+      if (other !== old && !isLike(other) && first.states.has(other.id)) {
+        await checkPorts(other, 'this machine', [
+          'admission',
+          ...(memberOf(members, other) ? (['etcd', 'etcdPeers'] as const) : []),
+        ]);
+      }
+    }
     const add = async (): Promise<Waiting | void> => {
       const others = presentHosts((await connection.hosts()).list).filter(({ id }) => id !== old?.id && id !== host.id);
       const same = others.find(isLike);
-      if (same !== undefined)
+      if (same !== undefined) {
         refuse(
           'EEXIST',
           `host "${same.name}" has this name or address`,
           `If that machine is dead, take its place with --replace ${same.name}.`,
         );
+      }
       const successor = old && others.find((each) => each.replaces === old.id);
-      if (successor !== undefined)
+      if (successor !== undefined) {
         refuse('EEXIST', `host "${successor.name}" is replacing "${replaces}" already`, 'Repeat the command there.');
+      }
       const waiting = old && (await releaseDead(connection, old));
-      return waiting ?? connection.putHosts({ ...recordOf(host, store), joining: true, ...(old && { replaces: old.id }) });
+      return (
+        waiting ?? connection.putHosts({ ...recordOf(host, store), joining: true, ...(old && { replaces: old.id }) })
+      );
     };
     await connection.until(() => connection.exclusively(add));
-  } else if (!isDeepStrictEqual([own.code, own.disks], [store.code, store.disks]))
-    await connection.until(() => connection.exclusively(() => changeOwn(connection, { code: store.code, disks: store.disks })));
+  } else if (!isDeepStrictEqual([own.code, own.disks], [store.code, store.disks])) {
+    await connection.until(() =>
+      connection.exclusively(() => changeOwn(connection, { code: store.code, disks: store.disks })),
+    );
+  }
   await rememberHosts(host, (await connection.hosts()).list);
 }
 
-/** Creates the partitions on the stores of all hosts, once enough have joined. Resolves with whether the cluster exists. */
+/**
+ * Creates the partitions on the stores of all hosts, once enough have joined. Resolves with whether the cluster exists.
+ */
 async function form(connection: Connection, warn: (texts: readonly string[]) => void): Promise<boolean> {
   const { kv, host } = connection;
   if ((await findRegistry(kv)) !== undefined) return true;
@@ -287,18 +358,27 @@ async function form(connection: Connection, warn: (texts: readonly string[]) => 
   return true;
 }
 
-/** Puts the host's store into every partition: as a further one, in place of that of `old`, or in place of its own if it is empty again. */
-async function addStore(connection: Connection, old: HostRecord | undefined, { warn, force }: Joining): Promise<Waiting | void> {
+/**
+ * Puts the host's store into every partition: as a further one, in place of that of `old`, or in place of its own if it
+ * is empty again.
+ */
+async function addStore(
+  connection: Connection,
+  old: HostRecord | undefined,
+  { warn, force }: Joining,
+): Promise<Waiting | void> {
   const { host } = connection;
   const { cluster } = host;
   const states = await partitionStates(connection);
   const status = states.find((each) => storeIn(each, host)?.present !== true);
   if (status === undefined) return;
   const own = storeIn(status, host);
-  if (own !== undefined && own.reason?.includes(NO_SUPERBLOCK) !== true) return waitingFor("this host's store is not online", status);
+  if (own !== undefined && own.reason?.includes(NO_SUPERBLOCK) !== true) {
+    return waitingFor("this host's store is not online", status);
+  }
   // The partition that is asked changes last, so the first that needs the change tells what all need.
   const directory = storeAddress(cluster, host);
-const disk = own ?? (old && storeIn(status, old));
+  const disk = own ?? (old && storeIn(status, old));
   const answer = await askPool(host, status.pool, (client) =>
     disk
       ? client.request({ verb: 'disk-replace', disk: String(disk.number), directory, force })
@@ -306,7 +386,11 @@ const disk = own ?? (old && storeIn(status, old));
   ).catch((thrown: unknown) => {
     const { code, message } = asOperatingError(thrown);
     if (code !== 'EIO' || !message.includes('cannot be read without')) throw thrown;
-    return refuse(code, message, 'Start every host that is down, and repeat the command. If they are lost, add --force.');
+    return refuse(
+      code,
+      message,
+      'Start every host that is down, and repeat the command. If they are lost, add --force.',
+    );
   });
   warn(answer.warnings);
   return { state: "this host's store has been added" };
@@ -321,9 +405,11 @@ interface Joining {
 /** Makes the running host's store a part of the cluster. Resolves with false if the cluster waits for more hosts. */
 export async function completeJoin(connection: Connection, joining: Joining): Promise<boolean> {
   const { host } = connection;
-  await awaitServices(connection, { ignoresEtcd: (await findRegistry(connection.kv).catch(ignoreFailure)) !== undefined });
+  await awaitServices(connection, {
+    ignoresEtcd: (await findRegistry(connection.kv).catch(ignoreFailure)) !== undefined,
+  });
   let isFormed: boolean = false;
-let old: HostRecord | undefined = undefined;
+  let old: HostRecord | undefined = undefined;
   let rebuilds = false;
   await connection.until(async () => {
     const { hosts } = (await connection.hosts()).list;
@@ -334,7 +420,8 @@ let old: HostRecord | undefined = undefined;
     await connection.until(() => addStore(connection, old, joining));
     await connection.until(() => scheduleScrubs(connection));
     await connection.until(async () => {
-      rebuilds = old !== undefined || (await partitionStates(connection)).some((status) => storesIn(status, host).length > 1);
+      rebuilds =
+        old !== undefined || (await partitionStates(connection)).some((status) => storesIn(status, host).length > 1);
     });
   }
   if (old !== undefined) await finishRemoval(connection, old, true);
@@ -347,13 +434,16 @@ let old: HostRecord | undefined = undefined;
 /** Only a host with one of the first stores does this, because a later one would undo what the operator has set. */
 async function scheduleScrubs(connection: Connection): Promise<void> {
   const { host } = connection;
-const { plan } = (await connection.hosts()).list;
-  for (const status of await partitionStates(connection))
-    if ((storeIn(status, host)?.number ?? Infinity) <= plan.hosts)
+  const { plan } = (await connection.hosts()).list;
+  for (const status of await partitionStates(connection)) {
+    if ((storeIn(status, host)?.number ?? Infinity) <= plan.hosts) {
       await askPool(host, status.pool, async (client) => {
-        if ((await client.request({ verb: 'scrub-schedule' })).days === 0)
+        if ((await client.request({ verb: 'scrub-schedule' })).days === 0) {
           await client.request({ verb: 'scrub-schedule', days: SCRUB_DAYS });
+        }
       });
+    }
+  }
 }
 
 /** Removes what makes this machine a host, whose services have stopped. The store's pool stays. */

@@ -1,6 +1,7 @@
 /**
- * The process that runs a host. Each duty is a task of its own, so that one that fails or hangs leaves the others working. None needs etcd
- * to start what the host ran before, since etcd itself needs a majority of the hosts after a power cut.
+ * The process that runs a host. Each duty is a task of its own, so that one that fails or hangs leaves the others
+ * working. None needs etcd to start what the host ran before, since etcd itself needs a majority of the hosts after a
+ * power cut.
  */
 import { writeFile } from 'node:fs/promises';
 import type { Server } from 'node:https';
@@ -73,7 +74,10 @@ class Supervisor {
     private readonly log: Log,
   ) {
     const task = (what: string, step: () => Promise<unknown>, everyMs = ROUND_MS): Task =>
-      new Task({ name: what, what, effect: 'writes', everyMs, retry: steady(ROUND_MS), step }, { clock: systemClock, log });
+      new Task(
+        { name: what, what, effect: 'writes', everyMs, retry: steady(ROUND_MS), step },
+        { clock: systemClock, log },
+      );
     this.tasks = [
       task('keeping the certificates', () => this.#certificates()),
       task('running etcd', () => this.#etcd()),
@@ -94,7 +98,7 @@ class Supervisor {
 
   async #certificates(): Promise<void> {
     const { host, list } = this;
-const nowMs = systemClock.now().seconds * 1000;
+    const nowMs = systemClock.now().seconds * 1000;
     if (this.#revoked !== (list?.version ?? 0)) {
       await revokeHosts(host, list?.hosts.flatMap(({ id, state }) => (state === 'removed' ? id : [])) ?? [], nowMs);
       this.#revoked = list?.version ?? 0;
@@ -108,8 +112,11 @@ const nowMs = systemClock.now().seconds * 1000;
 
   /** Once the founder has seen a list, an empty directory means lost data, and not a new cluster. */
   async #etcd(): Promise<void> {
-    if (await hasEtcdData(this.host)) await ensureEtcd(this.host, this.log, []);
-    else if (this.host.plan !== undefined && (await knownHosts(this.host)) === undefined) await ensureEtcd(this.host, this.log);
+    if (await hasEtcdData(this.host)) {
+      await ensureEtcd(this.host, this.log, []);
+    } else if (this.host.plan !== undefined && (await knownHosts(this.host)) === undefined) {
+      await ensureEtcd(this.host, this.log);
+    }
   }
 
   async #follow(): Promise<void> {
@@ -121,7 +128,7 @@ const nowMs = systemClock.now().seconds * 1000;
 
   async #store(): Promise<void> {
     const { host, list } = this;
-const pool = storePool(this.host.cluster);
+    const pool = storePool(this.host.cluster);
     if (!this.started.has(pool)) await startPool(host, pool);
     this.started.add(pool);
     if (list === undefined || list.version === this.#admitted) return;
@@ -132,14 +139,22 @@ const pool = storePool(this.host.cluster);
   async #node(): Promise<void> {
     const { host, connection } = this;
     const { folders, cluster, name } = host;
-    const registry = this.started.has(cluster) || this.state === undefined ? undefined : await findRegistry(connection.kv);
+    const registry =
+      this.started.has(cluster) || this.state === undefined ? undefined : await findRegistry(connection.kv);
     if (registry === undefined) return;
     const definition = await findDefinition(folders, cluster);
     if (definition?.s3 === undefined || registry.nodes.get(name)?.id !== definition.cluster?.node.id) {
       if (this.state !== 'active') return;
       const port = portOf(host, 'node');
-const etcd = etcdSettings(host);
-      await joinCluster(folders, connection.kv, { cluster, etcd, name, listen: { host: host.bind, port }, host: host.host, port });
+      const etcd = etcdSettings(host);
+      await joinCluster(folders, connection.kv, {
+        cluster,
+        etcd,
+        name,
+        listen: { host: host.bind, port },
+        host: host.host,
+        port,
+      });
       const { s3 } = await readHost(folders, cluster);
       await storeS3Settings(folders, cluster, definition?.s3 ?? { ...s3, region: DEFAULT_REGION, signatureV2: false });
     }
@@ -150,10 +165,10 @@ const etcd = etcdSettings(host);
   /** Only the partitions can rebuild what the store has lost, and they learn of it by reading. */
   async #scrubAfterLoss(): Promise<void> {
     const { host, connection } = this;
-const loss = this.#loss;
+    const loss = this.#loss;
     if (loss === undefined) return this.#scrubbed.clear();
-    for (const pool of partitionNames((await readRegistry(connection.kv)).config))
-      if (this.#scrubbed.get(pool) !== loss)
+    for (const pool of partitionNames((await readRegistry(connection.kv)).config)) {
+      if (this.#scrubbed.get(pool) !== loss) {
         await askPool(host, pool, async (client) => {
           // A run in progress may have passed those shards.
           const { job } = await client.request({ verb: 'job', kind: 'scrub', action: 'status' });
@@ -162,6 +177,8 @@ const loss = this.#loss;
           this.#scrubbed.set(pool, loss);
           this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
         });
+      }
+    }
   }
 
   /** A healthy store is not asked in every round, because its status is most of the work of an idle host. */
@@ -169,7 +186,11 @@ const loss = this.#loss;
     const { host } = this;
     const atMs = systemClock.monotonicMs();
     if (this.#asked?.status?.health === 'good' && atMs - this.#asked.atMs < HEALTHY_STORE_MS) return this.#asked.status;
-    const status = await within(systemClock, STORE_ANSWER_MS, askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure));
+    const status = await within(
+      systemClock,
+      STORE_ANSWER_MS,
+      askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure),
+    );
     this.#asked = { status, atMs };
     return status;
   }
@@ -183,9 +204,14 @@ const loss = this.#loss;
     }
     const status = await this.#storeStatus();
     // What a store lacks for want of disks may return.
-    const hasDisks = status?.problems.every(({ code, health }) => code !== 'disks-missing' || health !== 'failing') === true;
-    if (status !== undefined) this.#loss = hasDisks ? status.problems.find(({ code }) => code === 'blobs-lost')?.message : undefined;
-    const failures = this.tasks.slice(0, -1).flatMap(({ spec, failure }) => (failure ? `${spec.what} failed: ${failure.message}.` : []));
+    const hasDisks =
+      status?.problems.every(({ code, health }) => code !== 'disks-missing' || health !== 'failing') === true;
+    if (status !== undefined) {
+      this.#loss = hasDisks ? status.problems.find(({ code }) => code === 'blobs-lost')?.message : undefined;
+    }
+    const failures = this.tasks
+      .slice(0, -1)
+      .flatMap(({ spec, failure }) => (failure ? `${spec.what} failed: ${failure.message}.` : []));
     const state: HostState = {
       obeys: Math.min(this.#revoked ?? 0, this.#admitted),
       health: status?.health ?? 'unknown',
@@ -200,18 +226,25 @@ const loss = this.#loss;
       problems: [...(status?.problems.map(({ message }) => message) ?? ['its store does not answer']), ...failures],
     };
     const text = JSON.stringify({ ...state, disks: state.disks.map((each) => each.state) });
-const atMs = systemClock.monotonicMs();
+    const atMs = systemClock.monotonicMs();
     if (text === this.#reported.text && atMs - this.#reported.atMs < USAGE_REPORT_MS) return;
-    const put = { put: HOST_STATES_PREFIX + host.id, value: encodeRecord(state), ...(this.lease && { lease: this.lease }) };
+    const put = {
+      put: HOST_STATES_PREFIX + host.id,
+      value: encodeRecord(state),
+      ...(this.lease && { lease: this.lease }),
+    };
     await connection.kv.transact([], [put]);
     this.#reported = { text, atMs };
   }
 }
 
-/** Runs until SIGTERM, or until the host is removed, and then stops its services. SIGUSR2 starts the pools that do not run. */
+/**
+ * Runs until SIGTERM, or until the host is removed, and then stops its services. SIGUSR2 starts the pools that do not
+ * run.
+ */
 export async function superviseHost(host: Host, log: Log, ready: () => Promise<void> | undefined): Promise<void> {
   let stopping = false;
-let wakes = false;
+  let wakes = false;
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, () => (stopping = true));
   process.on('SIGUSR2', () => (wakes = true));
   const lock = await takeLocalLock(host.folders, `${host.cluster}.host`, 'node');
@@ -220,7 +253,9 @@ let wakes = false;
   await ensureCertificate(host, systemClock.now().seconds * 1000);
   const connection = await Connection.open(host);
   const supervisor = new Supervisor(host, connection, await knownHosts(host), log);
-  if (supervisor.state !== 'removed') for (const task of supervisor.tasks) task.start(0);
+  if (supervisor.state !== 'removed') {
+    for (const task of supervisor.tasks) task.start(0);
+  }
   await ready();
   for (; !stopping && supervisor.state !== 'removed'; wakes = false) {
     await systemClock.sleep(ROUND_MS / 10);
@@ -231,6 +266,8 @@ let wakes = false;
   supervisor.admission?.close().closeAllConnections();
   await within(systemClock, ROUND_MS, Promise.resolve(supervisor.lease?.revoke().catch(ignoreFailure)));
   connection.close();
-  await stopServices(host).catch((thrown: unknown) => log('error', `the host did not stop cleanly: ${asOperatingError(thrown).message}`));
+  await stopServices(host).catch((thrown: unknown) =>
+    log('error', `the host did not stop cleanly: ${asOperatingError(thrown).message}`),
+  );
   await lock.close();
 }

@@ -1,4 +1,7 @@
-/** Connects the loans of a partition with those of the others, through the peer service `loans`. It also carries their parity. */
+/**
+ * Connects the loans of a partition with those of the others, through the peer service `loans`. It also carries their
+ * parity.
+ */
 import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Code } from '../../base/values/code.js';
 import type { LoanService, OtherStores } from '../../engine/namespace/api/loans.js';
@@ -20,9 +23,15 @@ export interface LoanServiceOptions {
 }
 
 /** @throws OperatingError if the socket cannot be created */
-export async function serveLoans({ pool, leadership, stores, peers, socketOf }: LoanServiceOptions): Promise<CallServer> {
+export async function serveLoans({
+  pool,
+  leadership,
+  stores,
+  peers,
+  socketOf,
+}: LoanServiceOptions): Promise<CallServer> {
   const { loans } = pool.namespace;
-const { partition } = leadership;
+  const { partition } = leadership;
   const confirm = (): Promise<unknown> => Promise.all([pool.index.durable(), leadership.confirm()]);
   const { service } = loans;
   const caller = new Caller<LoanService>(peers, LOAN_SERVICE);
@@ -47,11 +56,13 @@ const { partition } = leadership;
     statement: (page) => service.statement(page).finally(confirm),
     isUndecided: () => service.isUndecided(undefined).finally(confirm),
     // A blob never changes, so only a failure needs a confirmation.
-    read: (range) => service.read(range).catch((error: unknown) => Promise.reject(asOperatingError(error)).finally(confirm)),
+    read: (range) =>
+      service.read(range).catch((error: unknown) => Promise.reject(asOperatingError(error)).finally(confirm)),
   };
   const server = await serveCalls(socketOf(LOAN_SERVICE), methods);
   loans.start();
-  const ownCode = (): Code | undefined => (pool.namespace.metadataStore.classes.areUsed ? pool.diskSet.membership : undefined);
+  const ownCode = (): Code | undefined =>
+    pool.namespace.metadataStore.classes.areUsed ? pool.diskSet.membership : undefined;
   const parity = new Caller<ParityService>(peers, LOAN_SERVICE);
   const stopSpreading = spreadParity(peers, ownCode, async (to, code) =>
     to === partition ? undefined : parity.call(to, 'raiseParity', code),

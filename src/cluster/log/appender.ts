@@ -3,8 +3,9 @@
  *
  *   append ─▶ working replica (committed) ─▶ syncData ─▶ one transaction for each batch ─▶ durable
  *
- * One batch is sent at a time, unchanged, until its outcome is known. While etcd does not answer, the log refuses changes, and keeps its
- * entries. It resumes if the leadership outlasts the outage. An etcd that has used up its quota is treated alike, and is asked less often.
+ * One batch is sent at a time, unchanged, until its outcome is known. While etcd does not answer, the log refuses
+ * changes, and keeps its entries. It resumes if the leadership outlasts the outage. An etcd that has used up its quota
+ * is treated alike, and is asked less often.
  */
 import { Buffer } from 'node:buffer';
 import { within } from '../../base/async/waiting.js';
@@ -21,7 +22,17 @@ import { FLUSH_ROUNDS_MAX } from '../../metadata/quorum/limits.js';
 import type { Operation } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { encodeRecord } from '../registry/records.js';
-import { batchKey, endsKey, headKey, logPoint, replaceOnce, storedPoint, type Head, type LogState, type StoredPoint } from './layout.js';
+import {
+  batchKey,
+  endsKey,
+  headKey,
+  logPoint,
+  replaceOnce,
+  storedPoint,
+  type Head,
+  type LogState,
+  type StoredPoint,
+} from './layout.js';
 import {
   BACKLOG_BYTES_MAX,
   BATCH_BYTES_MAX,
@@ -35,7 +46,10 @@ import {
 } from './limits.js';
 import type { SeenPoint } from './rollback-check.js';
 
-export type AppenderOptions = Pick<QuorumOptions, 'working' | 'cipher' | 'clock' | 'log' | 'syncData' | 'commitIntervalMs'>;
+export type AppenderOptions = Pick<
+  QuorumOptions,
+  'working' | 'cipher' | 'clock' | 'log' | 'syncData' | 'commitIntervalMs'
+>;
 
 /** The log in etcd, as its leader reaches it. */
 export interface LedLog {
@@ -126,7 +140,14 @@ export class Appender {
   }
 
   append(kind: EntryKind, payload: Uint8Array): number {
-    const record = encodeEntry(this.#point, this.epoch, kind, kind === 'lead' ? this.#point.position : 0, payload, this.#options.cipher);
+    const record = encodeEntry(
+      this.#point,
+      this.epoch,
+      kind,
+      kind === 'lead' ? this.#point.position : 0,
+      payload,
+      this.#options.cipher,
+    );
     this.#point = ownPoint(record.point);
     this.#backlog.push(record);
     this.#backlogBytes += record.bytes.length;
@@ -186,7 +207,9 @@ export class Appender {
     // Commits of the same event-loop tick share the transaction.
     await this.#options.clock.yield();
     const covered = await this.#syncData();
-    while (this.durablePosition < covered) if (!(await this.#sendBatch(covered))) return;
+    while (this.durablePosition < covered) {
+      if (!(await this.#sendBatch(covered))) return;
+    }
   }
 
   /** Returns the last position whose file data is synced (I2). */
@@ -217,15 +240,23 @@ export class Appender {
     const { leadership, seen } = this.#led;
     const { partition } = leadership;
     const point = storedPoint(must(records.at(-1), 'an entry is not durable').point);
-    const head: Head = { ...this.#head, point, epoch: this.epoch, logBytes: this.#head.logBytes + bytes + BATCH_OVERHEAD_BYTES };
-    const batch = { put: batchKey(partition, point.position), value: Buffer.concat(records.map((record) => record.bytes)) };
+    const head: Head = {
+      ...this.#head,
+      point,
+      epoch: this.epoch,
+      logBytes: this.#head.logBytes + bytes + BATCH_OVERHEAD_BYTES,
+    };
+    const batch = {
+      put: batchKey(partition, point.position),
+      value: Buffer.concat(records.map((record) => record.bytes)),
+    };
     const change = { key: headKey(partition), revision: this.#headRevision, value: encodeRecord(head) };
     const operations = [batch, ...this.#takeover];
     const revision = await this.#persist(() => replaceOnce(leadership, change, operations));
     if (revision === undefined) return false;
     this.#head = head;
-this.#headRevision = revision;
-this.#takeover = [];
+    this.#headRevision = revision;
+    this.#takeover = [];
     seen.raise(point);
     this.#options.working.holdAfter?.(logPoint(point));
     this.#backlog.splice(0, records.length);
@@ -244,7 +275,10 @@ this.#takeover = [];
     let cause: OperatingError = new ClusterError('ENOTCONN', summary, { summary });
     const cancel = limitWait(clock, timeoutFactor * OUTAGE_MS, () => this.#suspend(cause));
     try {
-      for (let waitMs: number = RESEND_MS.first; this.#ended === undefined && !(this.#closing && this.#outage !== undefined);) {
+      for (
+        let waitMs: number = RESEND_MS.first;
+        this.#ended === undefined && !(this.#closing && this.#outage !== undefined);
+      ) {
         const outcome = await within(clock, timeoutFactor * waitMs, attempt().catch(asOperatingError));
         if (typeof outcome === 'number') return outcome;
         waitMs = Math.min(RESEND_MS.max, 2 * waitMs);
@@ -261,7 +295,9 @@ this.#takeover = [];
   }
 
   #suspend(cause: OperatingError): void {
-    if (this.#outage === undefined) this.#options.log('error', `the log is read-only: ${cause.message}`, { code: cause.code });
+    if (this.#outage === undefined) {
+      this.#options.log('error', `the log is read-only: ${cause.message}`, { code: cause.code });
+    }
     this.#outage = refusal(cause);
     this.#waiters.fail(this.#outage);
     this.room.open();

@@ -1,6 +1,7 @@
 /**
- * Brings a working replica up to the head of the log in etcd. A follower and a new leader both use it. A replica that the log does not
- * continue needs the checkpoint: it is missing, behind the trimmed part, or has entries that its leader never made durable.
+ * Brings a working replica up to the head of the log in etcd. A follower and a new leader both use it. A replica that
+ * the log does not continue needs the checkpoint: it is missing, behind the trimmed part, or has entries that its
+ * leader never made durable.
  */
 import { isErrno, OperatingError } from '../../base/errors.js';
 import { compareAdvance, ownPoint, samePoint } from '../../metadata/quorum/api/point.js';
@@ -15,11 +16,17 @@ import { checkSignal } from './run-rows.js';
 export interface CatchUpOptions extends CheckedLogSource, RestoreOptions {
   /** Called when the replica turns out to be far behind. */
   readonly behind?: () => void;
-  /** Set by a caller that has not compared etcd with the stores. A replica that is ahead of the log may then be its only copy (I14). */
+  /**
+   * Set by a caller that has not compared etcd with the stores. A replica that is ahead of the log may then be its only
+   * copy (I14).
+   */
   readonly keepsAhead?: boolean;
 }
 
-/** Applies the entries of a batch that the replica lacks. Resolves with false if they do not continue it. @throws OperatingError EBADMSG */
+/**
+ * Applies the entries of a batch that the replica lacks. Resolves with false if they do not continue it.
+ * @throws OperatingError EBADMSG
+ */
 export async function applyBatch(options: CatchUpOptions, batch: StoredValue): Promise<boolean> {
   const { replica, ciphers } = options;
   for (const record of decodeBatch(batch, ciphers.log)) {
@@ -35,8 +42,8 @@ export async function applyBatch(options: CatchUpOptions, batch: StoredValue): P
 
 /**
  * Resolves with the state of etcd that the replica has reached.
- * @throws OperatingError ENOENT if etcd lacks the log; EBADMSG if the log is damaged; EIO if no checkpoint can be read; ESTALE if
- *   etcd has gone back in time
+ * @throws OperatingError ENOENT if etcd lacks the log; EBADMSG if the log is damaged; EIO if no checkpoint can be read;
+ *   ESTALE if etcd has gone back in time
  */
 export async function catchUp(options: CatchUpOptions): Promise<LogState> {
   const { replica } = options;
@@ -51,13 +58,18 @@ export async function catchUp(options: CatchUpOptions): Promise<LogState> {
     if (point !== undefined && samePoint(point, logPoint(state.head.point))) return state;
     options.behind?.();
     if (point?.position !== before) continue;
-    if (options.keepsAhead === true && point !== undefined && compareAdvance(point, logPoint(state.head.point)) > 0)
-      throw new OperatingError('EAGAIN', 'the replica is ahead of the log in etcd, and is kept until the partition has a new leader');
+    if (options.keepsAhead === true && point !== undefined && compareAdvance(point, logPoint(state.head.point)) > 0) {
+      throw new OperatingError(
+        'EAGAIN',
+        'the replica is ahead of the log in etcd, and is kept until the partition has a new leader',
+      );
+    }
     const checkpoint = await readCheckpoint(options);
-    if (restoredAt === checkpoint.revision)
+    if (restoredAt === checkpoint.revision) {
       throw new OperatingError('EBADMSG', `the log in etcd does not continue after entry ${point?.position ?? 0}`, {
         hint: 'Keys of the cluster were changed or deleted. Run "ostraka recover" with an empty etcd.',
       });
+    }
     await restore(options, state, checkpoint);
     restoredAt = checkpoint.revision;
   }

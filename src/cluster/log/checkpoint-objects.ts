@@ -1,4 +1,7 @@
-/** Writes, reads, lists and deletes the objects of a checkpoint's runs in the stores. README.md gives their names and format. */
+/**
+ * Writes, reads, lists and deletes the objects of a checkpoint's runs in the stores. README.md gives their names and
+ * format.
+ */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
@@ -14,9 +17,14 @@ const manifestKey = (name: string): string => `${PREFIX}${name}/manifest`;
 const partKey = (name: string, part: number): string => `${PREFIX}${name}/${String(part).padStart(6, '0')}`;
 
 /** Names sort by age. An epoch has one leader, which never uses a serial number twice. */
-export const runName = (epoch: number, serial: number): string => `${String(epoch).padStart(7, '0')}-${String(serial).padStart(10, '0')}`;
+export const runName = (epoch: number, serial: number): string =>
+  `${String(epoch).padStart(7, '0')}-${String(serial).padStart(10, '0')}`;
 
-export async function withStore<T>(connect: ConnectStore, address: string, use: (client: ObjectClient) => Promise<T>): Promise<T> {
+export async function withStore<T>(
+  connect: ConnectStore,
+  address: string,
+  use: (client: ObjectClient) => Promise<T>,
+): Promise<T> {
   const client = await connect(address);
   try {
     return await use(client);
@@ -55,7 +63,7 @@ export async function* partsOf(pieces: AsyncIterable<Buffer>): AsyncGenerator<Bu
     if (bytes < CHECKPOINT_PART_BYTES) continue;
     yield Buffer.concat(waiting);
     waiting = [];
-bytes = 0;
+    bytes = 0;
   }
   if (bytes > 0) yield Buffer.concat(waiting);
 }
@@ -75,23 +83,34 @@ export function writeManifest(client: ObjectClient, manifest: Manifest): Promise
 
 export async function readManifest(client: ObjectClient, name: string, signal?: AbortSignal): Promise<Manifest> {
   const key = manifestKey(name);
-  return decodeRecord(manifestSchema, { key, value: await get(client, key, signal), createRevision: 0, modRevision: 0 });
+  return decodeRecord(manifestSchema, {
+    key,
+    value: await get(client, key, signal),
+    createRevision: 0,
+    modRevision: 0,
+  });
 }
 
 /** Returns the names of the runs in a store, including incomplete ones. */
 export async function listRuns(client: ObjectClient): Promise<string[]> {
   const names: string[] = [];
-  for await (const { prefixes } of listPages(client, PREFIX, true)) names.push(...prefixes.map((each) => each.slice(PREFIX.length, -1)));
+  for await (const { prefixes } of listPages(client, PREFIX, true)) {
+    names.push(...prefixes.map((each) => each.slice(PREFIX.length, -1)));
+  }
   return names.filter((name) => /^\d{7}-\d{10}$/.test(name));
 }
 
 export async function deleteRun(client: ObjectClient, name: string): Promise<void> {
   await client.delete([manifestKey(name)]);
-  for await (const { objects } of listPages(client, `${PREFIX}${name}/`))
+  for await (const { objects } of listPages(client, `${PREFIX}${name}/`)) {
     if (objects.length > 0) await client.delete(objects.map(({ key }) => key));
+  }
 }
 
-/** Yields the export that a run holds. It begins with the store that answers first, and uses the others for parts that fail. */
+/**
+ * Yields the export that a run holds. It begins with the store that answers first, and uses the others for parts that
+ * fail.
+ */
 export async function* readParts(
   connect: ConnectStore,
   { name, parts, stores }: Pick<Manifest, 'name' | 'parts'> & { readonly stores: readonly string[] },
@@ -114,10 +133,11 @@ export async function* readParts(
         preferred = client;
         if (content !== undefined) break;
       }
-      if (content === undefined)
+      if (content === undefined) {
         throw new OperatingError('EIO', `checkpoint ${name} cannot be read from any store: ${failure.message}`, {
           hint: `Bring back one of the stores that hold it: ${stores.join(', ')}`,
         });
+      }
       yield content;
     }
   } finally {

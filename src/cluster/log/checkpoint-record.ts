@@ -1,4 +1,7 @@
-/** The record in etcd of a partition's checkpoint: its runs, and the point up to which the log is trimmed. README.md describes the keys. */
+/**
+ * The record in etcd of a partition's checkpoint: its runs, and the point up to which the log is trimmed. README.md
+ * describes the keys.
+ */
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
@@ -6,7 +9,16 @@ import { OperatingError } from '../../base/errors.js';
 import { prefixEnd, type Operation } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { decodeRecord, encodeRecord } from '../registry/records.js';
-import { batchKey, checkpointsKey, replaceOnce, runKey, runPrefix, runSchema, type LogSource, type Run } from './layout.js';
+import {
+  batchKey,
+  checkpointsKey,
+  replaceOnce,
+  runKey,
+  runPrefix,
+  runSchema,
+  type LogSource,
+  type Run,
+} from './layout.js';
 
 const recordSchema = v.union([
   // Release 0.2.0 cannot decode this form, and so cannot mistake a part of the index for all of it.
@@ -19,7 +31,10 @@ export interface Checkpoint {
   readonly runs: readonly Run[];
   /** The log in etcd continues the point of this run, or begins at position 1. */
   readonly trimmed: Run | null;
-  /** Otherwise the record has the form of release 0.2.0: it has no increments, and the stores keep the run `trimmed` too. */
+  /**
+   * Otherwise the record has the form of release 0.2.0: it has no increments, and the stores keep the run `trimmed`
+   * too.
+   */
   readonly incremental: boolean;
 }
 
@@ -32,7 +47,8 @@ export function keptRuns({ runs, trimmed, incremental }: Checkpoint): readonly R
   return incremental || trimmed === null || trimmed.name === runs[0]?.name ? runs : [...runs, trimmed];
 }
 
-export const hasRun = (runs: readonly Run[], { name }: Pick<Run, 'name'>): boolean => runs.some((each) => each.name === name);
+export const hasRun = (runs: readonly Run[], { name }: Pick<Run, 'name'>): boolean =>
+  runs.some((each) => each.name === name);
 
 /** The last log entry that the checkpoint holds, or 0. */
 export const positionOf = ({ runs }: Checkpoint): number => runs.at(-1)?.point.position ?? 0;
@@ -41,21 +57,33 @@ export const positionOf = ({ runs }: Checkpoint): number => runs.at(-1)?.point.p
 export function isComplete(checkpoint: Checkpoint): boolean {
   const { runs, trimmed } = checkpoint;
   return (
-    runs.every(({ from }, at) => from?.chain === runs[at - 1]?.point.chain) && positionOf(checkpoint) >= (trimmed?.point.position ?? 0)
+    runs.every(({ from }, at) => from?.chain === runs[at - 1]?.point.chain) &&
+    positionOf(checkpoint) >= (trimmed?.point.position ?? 0)
   );
 }
 
-export const incompleteError = (): OperatingError => new OperatingError('EBADMSG', "the list of the checkpoint's runs in etcd has a gap");
+export const incompleteError = (): OperatingError =>
+  new OperatingError('EBADMSG', "the list of the checkpoint's runs in etcd has a gap");
 
 /** @throws OperatingError EBADMSG, and the errors of etcd */
 export async function readCheckpoint({ kv, partition }: Omit<LogSource, 'poolId'>): Promise<RecordedCheckpoint> {
   const prefix = runPrefix(partition);
-  const { values } = await kv.transact([], [{ get: checkpointsKey(partition) }, { get: prefix, end: prefixEnd(prefix) }]);
+  const { values } = await kv.transact(
+    [],
+    [{ get: checkpointsKey(partition) }, { get: prefix, end: prefixEnd(prefix) }],
+  );
   const [[stored] = [], runs = []] = values;
   const record = stored === undefined ? { base: null, newest: null } : decodeRecord(recordSchema, stored);
   const revision = stored?.modRevision ?? 0;
-  if ('base' in record) return { runs: record.newest === null ? [] : [record.newest], trimmed: record.base, incremental: false, revision };
-  return { runs: runs.map((each) => decodeRecord(runSchema, each)), trimmed: record.trimmed, incremental: true, revision };
+  if ('base' in record) {
+    return { runs: record.newest === null ? [] : [record.newest], trimmed: record.base, incremental: false, revision };
+  }
+  return {
+    runs: runs.map((each) => decodeRecord(runSchema, each)),
+    trimmed: record.trimmed,
+    incremental: true,
+    revision,
+  };
 }
 
 /** @param lastAdded makes each value differ from all earlier ones */
@@ -63,7 +91,10 @@ function encodeCheckpoint({ runs, trimmed, incremental }: Checkpoint, lastAdded:
   return encodeRecord(incremental ? { trimmed, lastAdded } : { base: trimmed, newest: runs[0] ?? null });
 }
 
-const putRun = (partition: number, run: Run): Operation => ({ put: runKey(partition, run.point.position), value: encodeRecord(run) });
+const putRun = (partition: number, run: Run): Operation => ({
+  put: runKey(partition, run.point.position),
+  value: encodeRecord(run),
+});
 
 /** Returns the operations that record these runs for a partition that has no log. They need not share a transaction. */
 export function seedOperations(partition: number, runs: readonly Run[]): Operation[] {
@@ -75,8 +106,12 @@ export function seedOperations(partition: number, runs: readonly Run[]): Operati
 /** Returns the runs after one was added. It replaces all that end within its range of the log. */
 export function withRun(runs: readonly Run[], added: Run): Run[] {
   const start = added.from?.position ?? -1;
-const end = added.point.position;
-  return [...runs.filter(({ point }) => point.position <= start), added, ...runs.filter(({ point }) => point.position > end)];
+  const end = added.point.position;
+  return [
+    ...runs.filter(({ point }) => point.position <= start),
+    added,
+    ...runs.filter(({ point }) => point.position > end),
+  ];
 }
 
 /**
@@ -90,13 +125,27 @@ export async function recordRun(
   trimmed: Run | null,
 ): Promise<RecordedCheckpoint> {
   const { partition } = leadership;
-  const next = { runs: withRun(before.runs, added), trimmed, incremental: before.incremental || added.from !== undefined };
-  const operations: Operation[] = [{ delete: batchKey(partition, 0), end: batchKey(partition, (trimmed?.point.position ?? 0) + 1) }];
+  const next = {
+    runs: withRun(before.runs, added),
+    trimmed,
+    incremental: before.incremental || added.from !== undefined,
+  };
+  const operations: Operation[] = [
+    { delete: batchKey(partition, 0), end: batchKey(partition, (trimmed?.point.position ?? 0) + 1) },
+  ];
   const first = (added.from?.position ?? -1) + 1;
-const last = added.point.position;
-  if (before.incremental && first < last) operations.push({ delete: runKey(partition, first), end: runKey(partition, last) });
+  const last = added.point.position;
+  if (before.incremental && first < last) {
+    operations.push({ delete: runKey(partition, first), end: runKey(partition, last) });
+  }
   if (next.incremental) operations.push(putRun(partition, added));
-  if (next.incremental && !before.incremental) operations.push(putRun(partition, must(before.runs[0], 'an increment continues a run')));
-  const change = { key: checkpointsKey(partition), revision: before.revision, value: encodeCheckpoint(next, added.name) };
+  if (next.incremental && !before.incremental) {
+    operations.push(putRun(partition, must(before.runs[0], 'an increment continues a run')));
+  }
+  const change = {
+    key: checkpointsKey(partition),
+    revision: before.revision,
+    value: encodeCheckpoint(next, added.name),
+  };
   return { ...next, revision: await replaceOnce(leadership, change, operations) };
 }

@@ -9,15 +9,21 @@ import { checkSignal, exportRun, type RunAccess, type RunContent } from './run-r
 /** Orders stores so that each zone has one before any has two. */
 export function acrossZones(stores: readonly Member[]): Member[] {
   const rank = (store: Member): number =>
-    store.zone === undefined ? 0 : stores.filter(({ zone, number }) => zone === store.zone && number < store.number).length;
+    store.zone === undefined
+      ? 0
+      : stores.filter(({ zone, number }) => zone === store.zone && number < store.number).length;
   return stores.toSorted((a, b) => rank(a) - rank(b) || a.number - b.number);
 }
 
 /**
- * Returns how many stores must take a checkpoint, or answer a new leader. That is m + 1, unless fewer are left when m are missing.
+ * Returns how many stores must take a checkpoint, or answer a new leader. That is m + 1, unless fewer are left when m
+ * are missing.
  * @param givenUp the addresses of the stores without which the operator has recovered the partition
  */
-export function storesNeeded({ m, members }: Pick<Membership, 'm' | 'members'>, givenUp: readonly string[] = []): number {
+export function storesNeeded(
+  { m, members }: Pick<Membership, 'm' | 'members'>,
+  givenUp: readonly string[] = [],
+): number {
   const active = members.filter(({ role, state }) => role === 'data' && state === 'active');
   const missing = active.filter(({ directory }) => givenUp.includes(directory)).length;
   return Math.max(1, Math.min(m + 1, active.length - Math.max(m, missing)));
@@ -39,7 +45,18 @@ export async function writeRun(options: RunWriting): Promise<Run> {
   const { name, content, membership, connect, clock, signal, failed, keep = (_, client) => client.close() } = options;
   const { from, point, level, seconds, logBytes } = content;
   const startMs = clock.monotonicMs();
-  const manifest = { poolId: membership.poolId, name, from, point, level, parts: 0, bytes: 0, rows: 0, deletions: 0, seconds };
+  const manifest = {
+    poolId: membership.poolId,
+    name,
+    from,
+    point,
+    level,
+    parts: 0,
+    bytes: 0,
+    rows: 0,
+    deletions: 0,
+    seconds,
+  };
   const clients = new Map<string, ObjectClient>();
   const close = (): void => {
     for (const client of clients.values()) client.close();
@@ -55,15 +72,18 @@ export async function writeRun(options: RunWriting): Promise<Run> {
         .catch(ignoreFailure)
         .finally(() => client.close());
     };
-    await Promise.all([...clients].map(([address, client]) => write(client).catch((thrown: unknown) => fail(address, client, thrown))));
+    await Promise.all(
+      [...clients].map(([address, client]) => write(client).catch((thrown: unknown) => fail(address, client, thrown))),
+    );
   };
   signal?.addEventListener('abort', close);
   try {
-    for (const address of options.stores)
+    for (const address of options.stores) {
       await connect(address).then(
         (client) => clients.set(address, client),
         (thrown: unknown) => failed(address, asOperatingError(thrown)),
       );
+    }
     for await (const part of partsOf(exportRun(options, membership, content, manifest))) {
       const number = manifest.parts++;
       manifest.bytes += part.length;

@@ -2,10 +2,11 @@
  * Keeps a leader's checkpoint current, and the log in etcd short.
  *
  *   new entries in etcd ─▶ increment ─┐
- *   view of the index ───▶ full run ──┼─▶ m + 1 stores ─▶ record it and trim the log, in one transaction ─▶ delete what it replaces
- *   earlier runs ────────▶ merge ─────┘
+ *   view of the index ───▶ full run ──┼─▶ m + 1 stores ─▶ record it and trim the log, in one transaction ─▶ delete what
+ *   it replaces earlier runs ────────▶ merge ─────┘
  *
- * Increments and full runs are taken one at a time. Merges run beside them, so the size of the index does not delay an increment.
+ * Increments and full runs are taken one at a time. Merges run beside them, so the size of the index does not delay an
+ * increment.
  */
 import { InFlight } from '../../base/async/in-flight.js';
 import type { Cancel } from '../../base/async/clock.js';
@@ -19,7 +20,15 @@ import type { KeyValueStore } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import type { Appender } from './appender.js';
 import type { CatchUpOptions } from './catch-up.js';
-import { hasRun, isComplete, keptRuns, positionOf, readCheckpoint, recordRun, type RecordedCheckpoint } from './checkpoint-record.js';
+import {
+  hasRun,
+  isComplete,
+  keptRuns,
+  positionOf,
+  readCheckpoint,
+  recordRun,
+  type RecordedCheckpoint,
+} from './checkpoint-record.js';
 import { HistoryCompactor } from './history-compactor.js';
 import type { Run } from './layout.js';
 import {
@@ -84,7 +93,10 @@ export class Checkpointer {
   readonly #taking = new Mutex();
   readonly #recording = new Mutex();
   readonly #takes: Attempts = { failure: undefined, failures: 0, notBeforeMs: 0 };
-  /** One merge runs for each level, one into the full run, and one that only copies. A large one thus holds up no small ones. */
+  /**
+   * One merge runs for each level, one into the full run, and one that only copies. A large one thus holds up no small
+   * ones.
+   */
   readonly #merges = new Map<number | 'full' | 'copy', MergeAttempts>();
   #checkpoint: RecordedCheckpoint;
   /** A record may have taken effect without an answer. */
@@ -104,7 +116,10 @@ export class Checkpointer {
     this.#mayIncrement = checkpoint.incremental;
     this.#stores = new RunStores(this.#options, appender);
     this.#compactor = new HistoryCompactor({ ...options, kv: options.logEtcd ?? options.kv });
-    this.#limitBytes = Math.max(options.logBytesMax(), Math.min(this.#keptBytes + LOG_GRACE_BYTES, 2 * options.logBytesMax()));
+    this.#limitBytes = Math.max(
+      options.logBytesMax(),
+      Math.min(this.#keptBytes + LOG_GRACE_BYTES, 2 * options.logBytesMax()),
+    );
   }
 
   /** The log has reached its limit, and must not grow until a checkpoint has trimmed it. */
@@ -178,7 +193,9 @@ export class Checkpointer {
       await this.#recording.enqueue(() => this.#refresh());
       while (this.#isFullRunDue || positionOf(this.#checkpoint) < position) {
         const increment = await this.#nextIncrement();
-        await (increment === undefined ? this.#writeFull({}) : this.#stores.write(increment, (run) => this.#record(run)));
+        await (increment === undefined
+          ? this.#writeFull({})
+          : this.#stores.write(increment, (run) => this.#record(run)));
       }
     });
   }
@@ -199,7 +216,10 @@ export class Checkpointer {
     return this.#needsFullRun || this.#checkpoint.runs.length >= RUNS_MAX || !isComplete(this.#checkpoint);
   }
 
-  /** Without increments, this rule lets checkpoints write about as much as the log does, until the log's limit forces more. */
+  /**
+   * Without increments, this rule lets checkpoints write about as much as the log does, until the log's limit forces
+   * more.
+   */
   get #dueBytes(): number {
     const runBytes = this.#mayIncrement ? 0 : (this.#checkpoint.runs[0]?.bytes ?? 0);
     return Math.min(this.#options.logBytesMax() / 4, Math.max(CHECKPOINT_LOG_BYTES_MIN, runBytes));
@@ -211,7 +231,9 @@ export class Checkpointer {
     if (last === undefined || this.#isFullRunDue || this.#takes.failure !== undefined) return true;
     if (this.#appender.point.position === last.point.position) return false;
     if (this.#appender.logBytes - last.logBytes >= this.#dueBytes || this.#keptBytes > logBytesMax() / 2) return true;
-    if (this.#mayIncrement) return clock.monotonicMs() - this.#takenMs >= INCREMENT_INTERVAL_MS - CHECKPOINT_POLL_MS / 2;
+    if (this.#mayIncrement) {
+      return clock.monotonicMs() - this.#takenMs >= INCREMENT_INTERVAL_MS - CHECKPOINT_POLL_MS / 2;
+    }
     // The clock may have been set back, or differ from that of the last leader.
     const ageMs = Math.abs(clock.now().seconds - last.seconds) * 1000;
     return ageMs >= Math.max(CHECKPOINT_INTERVAL_MS, CHECKPOINT_INTERVAL_FACTOR * last.durationMs);
@@ -224,7 +246,11 @@ export class Checkpointer {
   }
 
   #mayAttempt({ notBeforeMs }: Attempts): boolean {
-    return this.#appender.failure === undefined && !this.#stopping.signal.aborted && this.#options.clock.monotonicMs() >= notBeforeMs;
+    return (
+      this.#appender.failure === undefined &&
+      !this.#stopping.signal.aborted &&
+      this.#options.clock.monotonicMs() >= notBeforeMs
+    );
   }
 
   /** Notes the outcome of work, and when it may next run. */
@@ -235,8 +261,13 @@ export class Checkpointer {
       Object.assign(attempts, { failure: undefined, failures: 0, notBeforeMs: 0 });
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (attempts.failure === undefined && !this.#stopping.signal.aborted) log('warn', `${what} failed: ${error.message}`);
-      Object.assign(attempts, { failure: error, notBeforeMs: clock.monotonicMs() + backoffMs(CHECKPOINT_BACKOFF, ++attempts.failures) });
+      if (attempts.failure === undefined && !this.#stopping.signal.aborted) {
+        log('warn', `${what} failed: ${error.message}`);
+      }
+      Object.assign(attempts, {
+        failure: error,
+        notBeforeMs: clock.monotonicMs() + backoffMs(CHECKPOINT_BACKOFF, ++attempts.failures),
+      });
       throw error;
     }
   }
@@ -254,7 +285,10 @@ export class Checkpointer {
     if (last === undefined || !this.#mayIncrement || this.#isFullRunDue) return undefined;
     return incrementAfter(this.#options, last).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'EBADMSG')) throw thrown;
-      this.#options.log('warn', `the whole index is written to the stores, because ${asOperatingError(thrown).message}`);
+      this.#options.log(
+        'warn',
+        `the whole index is written to the stores, because ${asOperatingError(thrown).message}`,
+      );
       return undefined;
     });
   }
@@ -265,7 +299,11 @@ export class Checkpointer {
     try {
       const content = fullContent(view, clock, this.#appender.logBytes);
       await this.#appender.durable(view.point.position);
-      const { name, point, rows, bytes, durationMs } = await this.#stores.write(content, (run) => this.#record(run, { alone }), members);
+      const { name, point, rows, bytes, durationMs } = await this.#stores.write(
+        content,
+        (run) => this.#record(run, { alone }),
+        members,
+      );
       this.#needsFullRun = false;
       log('info', 'wrote a checkpoint', { name, position: point.position, rows, bytes, durationMs });
     } finally {
@@ -278,7 +316,8 @@ export class Checkpointer {
     const { runs } = this.#checkpoint;
     const uncovered = this.#stores.uncovered(runs);
     if (uncovered.length === 0) this.#stores.incomplete = undefined;
-    // A merge of a single run gives it the copies that it lacks. It also gets a later name, so one that stays incomplete holds up no other.
+    // A merge of a single run gives it the copies that it lacks. It also gets a later name, so one that stays
+    // incomplete holds up no other.
     const held = (run: Run): number => this.#stores.holders(run).length;
     const copies = uncovered
       .sort((a, b) => held(a) - held(b) || (a.name < b.name ? -1 : 1))
@@ -287,24 +326,36 @@ export class Checkpointer {
     const unused = new Set(this.#merges.keys());
     for (const merge of due) {
       const kind = merge.runs.length === 1 ? 'copy' : merge.runs[0]?.from === undefined ? 'full' : merge.level;
-      const attempts = this.#merges.get(kind) ?? { failure: undefined, failures: 0, notBeforeMs: 0, inputs: [], unreadable: 0 };
+      const attempts = this.#merges.get(kind) ?? {
+        failure: undefined,
+        failures: 0,
+        notBeforeMs: 0,
+        inputs: [],
+        unreadable: 0,
+      };
       this.#merges.set(kind, attempts);
       unused.delete(kind);
       const overlaps = [...this.#merges.values()].some(({ inputs }) => merge.runs.some((run) => hasRun(inputs, run)));
-      if (!overlaps && attempts.inputs.length === 0 && this.#mayAttempt(attempts)) this.#background.track(this.#runMerge(merge, attempts));
+      if (!overlaps && attempts.inputs.length === 0 && this.#mayAttempt(attempts)) {
+        this.#background.track(this.#runMerge(merge, attempts));
+      }
     }
-    for (const kind of unused) if (this.#merges.get(kind)?.inputs.length === 0) this.#merges.delete(kind);
+    for (const kind of unused) {
+      if (this.#merges.get(kind)?.inputs.length === 0) this.#merges.delete(kind);
+    }
   }
 
   async #runMerge(merge: Merge, attempts: MergeAttempts): Promise<void> {
     const { clock } = this.#options;
     const startMs = clock.monotonicMs();
     attempts.inputs = merge.runs;
-    await this.#attempt("a merge of the checkpoint's runs", attempts, () => this.#merge(merge, attempts)).catch((thrown: unknown) => {
-      ignoreFailure(thrown);
-      // A large merge that keeps failing takes at most half of the time.
-      attempts.notBeforeMs += clock.monotonicMs() - startMs;
-    });
+    await this.#attempt("a merge of the checkpoint's runs", attempts, () => this.#merge(merge, attempts)).catch(
+      (thrown: unknown) => {
+        ignoreFailure(thrown);
+        // A large merge that keeps failing takes at most half of the time.
+        attempts.notBeforeMs += clock.monotonicMs() - startMs;
+      },
+    );
     attempts.inputs = [];
     this.#mergeIfDue();
   }
@@ -324,8 +375,9 @@ export class Checkpointer {
       const written = await this.#stores.write({ ...content, pages }, (run) => this.#record(run, { replaces: runs }));
       attempts.unreadable = 0;
       // Without a pause, a run would be copied again and again while a store refuses it.
-      if (runs.length === 1 && this.#stores.uncovered([written]).length > 0)
+      if (runs.length === 1 && this.#stores.uncovered([written]).length > 0) {
         throw this.#stores.incomplete ?? new OperatingError('EIO', 'a store has not taken its copy of the checkpoint');
+      }
     } catch (error) {
       if (!reading.failed) throw error;
       // A full run has replaced them meanwhile.
@@ -341,7 +393,10 @@ export class Checkpointer {
   }
 
   /** Records a run, unless it no longer fits the checkpoint. @param replaces the inputs of a merge */
-  #record(run: Run, { alone = false, replaces }: { alone?: boolean | undefined; replaces?: readonly Run[] } = {}): Promise<void> {
+  #record(
+    run: Run,
+    { alone = false, replaces }: { alone?: boolean | undefined; replaces?: readonly Run[] } = {},
+  ): Promise<void> {
     const { leadership, logBytesMax } = this.#options;
     return this.#recording.enqueue(async () => {
       await this.#refresh();
@@ -350,7 +405,12 @@ export class Checkpointer {
       if (!(replaces?.every((each) => hasRun(before.runs, each)) ?? continues)) return;
       const kept = alone ? run : replaces === undefined ? this.#trimmedWith(run) : before.trimmed;
       this.#isUncertain = true;
-      this.#checkpoint = await recordRun(leadership, before, run, kept?.point.position === run.point.position ? run : kept);
+      this.#checkpoint = await recordRun(
+        leadership,
+        before,
+        run,
+        kept?.point.position === run.point.position ? run : kept,
+      );
       this.#isUncertain = false;
       if (this.#keptBytes < logBytesMax()) this.#limitBytes = logBytesMax();
       this.#appender.room.open();
@@ -359,7 +419,10 @@ export class Checkpointer {
     });
   }
 
-  /** The log keeps the entries of the last few runs if it has room, so that a follower which is slightly behind needs no store. */
+  /**
+   * The log keeps the entries of the last few runs if it has room, so that a follower which is slightly behind needs no
+   * store.
+   */
   #trimmedWith(added: Run): Run | null {
     const { runs, trimmed } = this.#checkpoint;
     const older = runs.at(added.from === undefined ? -1 : -UNTRIMMED_RUNS);
@@ -370,16 +433,21 @@ export class Checkpointer {
   /** A compaction covers the keys of all partitions, so one for each increment would keep etcd busy. */
   async #compactIfDue(atOnce: boolean): Promise<void> {
     const atMs = this.#options.clock.monotonicMs();
-const { logBytes } = this.#appender;
-const last = this.#compacted;
+    const { logBytes } = this.#appender;
+    const last = this.#compacted;
     if (!atOnce && atMs - last.atMs < CHECKPOINT_INTERVAL_MS && logBytes - last.logBytes < this.#dueBytes) return;
     this.#compacted = { atMs, logBytes };
     await this.#compactor.compact(this.#checkpoint.revision, logBytes);
   }
 
-  /** A checkpoint from before a recovery may be newer than the restored index, and stays until the operator has accepted that (I14). */
+  /**
+   * A checkpoint from before a recovery may be newer than the restored index, and stays until the operator has accepted
+   * that (I14).
+   */
   async #sparedBelow(): Promise<number> {
     const { disks, replica } = this.#options;
-    return disks.membership.recovering === true ? this.#appender.epoch : undecidedEpoch({ get: (key) => replica.get(key) });
+    return disks.membership.recovering === true
+      ? this.#appender.epoch
+      : undecidedEpoch({ get: (key) => replica.get(key) });
   }
 }

@@ -1,4 +1,6 @@
-/** The `QuorumLog` of a partition's leader. Its only voter is the witness in etcd, which stands for etcd's own majority. */
+/**
+ * The `QuorumLog` of a partition's leader. Its only voter is the witness in etcd, which stands for etcd's own majority.
+ */
 import { must } from '../../base/assert.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -7,7 +9,13 @@ import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import type { Member } from '../../data/disk/identity/membership.js';
 import type { AuditedPart, AuditOptions } from '../../metadata/quorum/api/audit.js';
-import type { ExternalLog, OpenedLog, QuorumLog, QuorumOptions, VoterStatus } from '../../metadata/quorum/api/quorum-log.js';
+import type {
+  ExternalLog,
+  OpenedLog,
+  QuorumLog,
+  QuorumOptions,
+  VoterStatus,
+} from '../../metadata/quorum/api/quorum-log.js';
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
 import { Appender, type AppenderOptions, type LedLog } from './appender.js';
 import { catchUp } from './catch-up.js';
@@ -22,9 +30,9 @@ import { readCheckedLog } from './rollback-check.js';
 const ONLY_VOTER = 'etcd is the only voter of a partition, and cannot be removed or replaced';
 
 /**
- * Keeps reads working while etcd has used up its quota. No reader may see an entry that etcd has refused, so the leader opens its pool again
- * from what etcd holds, read-only. It does so once more when etcd accepts changes. Both happen under the same leadership, because a full
- * etcd grants no new one.
+ * Keeps reads working while etcd has used up its quota. No reader may see an entry that etcd has refused, so the leader
+ * opens its pool again from what etcd holds, read-only. It does so once more when etcd accepts changes. Both happen
+ * under the same leadership, because a full etcd grants no new one.
  */
 export interface FullEtcdHandler {
   /** The log has opened read-only. */
@@ -56,7 +64,9 @@ class EtcdLog implements QuorumLog, ExternalLog {
     this.#witness = witness;
     this.#openedFull = appender.durablePosition < appender.point.position ? appender.failure : undefined;
     // A rollback halts the cluster, which ends the leadership.
-    this.#stopChecking = repeatEvery(options.clock, ROLLBACK_CHECK_MS, () => readCheckedLog(options).then(() => undefined, ignoreFailure));
+    this.#stopChecking = repeatEvery(options.clock, ROLLBACK_CHECK_MS, () =>
+      readCheckedLog(options).then(() => undefined, ignoreFailure),
+    );
     if (this.#openedFull === undefined) checkpointer.start();
     else options.whenFull?.opened(this.#openedFull);
     if (options.whenFull !== undefined) void this.#reopenWhenNeeded(options.whenFull);
@@ -107,7 +117,9 @@ class EtcdLog implements QuorumLog, ExternalLog {
     if (this.#closed) return new OperatingError('EROFS', 'the log is closed');
     if (this.#openedFull !== undefined) return this.#openedFull;
     const { failure } = this.#checkpointer;
-    if (this.#appender.failure !== undefined || failure === undefined || !this.#checkpointer.logFull) return this.#appender.failure;
+    if (this.#appender.failure !== undefined || failure === undefined || !this.#checkpointer.logFull) {
+      return this.#appender.failure;
+    }
     const message = `the log in etcd is full, and cannot be trimmed (${failure.message})`;
     return new OperatingError(failure.code === 'ENOSPC' ? 'ENOSPC' : 'EROFS', message, {
       hint: 'Bring back the stores, or free space in them. Writing then resumes automatically.',
@@ -141,7 +153,15 @@ class EtcdLog implements QuorumLog, ExternalLog {
   voters(): VoterStatus[] {
     const { failure, durablePosition } = this.#appender;
     const state = failure === undefined ? 'online' : 'absent';
-    return [{ number: this.#witness, state, reason: failure?.message, syncedPosition: durablePosition, replicaPosition: durablePosition }];
+    return [
+      {
+        number: this.#witness,
+        state,
+        reason: failure?.message,
+        syncedPosition: durablePosition,
+        replicaPosition: durablePosition,
+      },
+    ];
   }
 
   audit(options: AuditOptions): Promise<AuditedPart[]> {
@@ -162,12 +182,18 @@ class EtcdLog implements QuorumLog, ExternalLog {
 
   async prepareMembers(members: readonly Member[]): Promise<void> {
     for (const { number, role, state, voter, directory } of members) {
-      if (number === this.#witness ? state !== 'active' || !voter : voter || role !== 'data') refuse('EINVAL', ONLY_VOTER);
-      if (!isStoreAddress(directory)) refuse('EINVAL', `${directory} is not a store: every node of a cluster must be able to reach a disk`);
+      if (number === this.#witness ? state !== 'active' || !voter : voter || role !== 'data') {
+        refuse('EINVAL', ONLY_VOTER);
+      }
+      if (!isStoreAddress(directory)) {
+        refuse('EINVAL', `${directory} is not a store: every node of a cluster must be able to reach a disk`);
+      }
     }
     if (!members.some(({ number }) => number === this.#witness)) refuse('EINVAL', ONLY_VOTER);
     // The index must survive m losses without the stores that leave (I7).
-    const leaves = this.#options.disks.membership.members.some(({ number }) => !members.some((each) => each.number === number));
+    const leaves = this.#options.disks.membership.members.some(
+      ({ number }) => !members.some((each) => each.number === number),
+    );
     if (leaves && !this.#checkpointer.isCoveredBy(members)) await this.#checkpointer.takeFull({ members });
   }
 
@@ -214,7 +240,9 @@ export async function openEtcdLog(quorum: EtcdLogOptions, options: LeaderOptions
   const { leadership, partition, marks, disks, whenFull } = options;
   const { lineage, voters } = quorum;
   const { number, disk } = must(voters[0], 'a pool has a voter');
-  if (voters.length > 1) refuse('EINVAL', `partition ${partition} has ${voters.length} voters; it was probably opened outside its cluster`);
+  if (voters.length > 1) {
+    refuse('EINVAL', `partition ${partition} has ${voters.length} voters; it was probably opened outside its cluster`);
+  }
   if (disk === undefined) refuse('ENOTCONN', `the members of partition ${partition} cannot be read from etcd`);
   if (lineage?.conflict !== undefined) refuse('ESTALE', `partition ${partition} cannot be opened: ${lineage.conflict}`);
   // No earlier leader can write after this, so the head that is read next is final.
@@ -226,8 +254,9 @@ export async function openEtcdLog(quorum: EtcdLogOptions, options: LeaderOptions
   try {
     await appender.durable(appender.append('lead', new Uint8Array(0)));
     marks.begin({ disks, durablePoint: () => appender.durablePoint });
-    if ((await quorum.membershipStands?.()) === false)
+    if ((await quorum.membershipStands?.()) === false) {
       refuse('ESTALE', `the members of partition ${partition} changed while it was opened`);
+    }
     lineage?.begin(appender.epoch);
     await lineage?.promise(disk);
     await lineage?.establish();

@@ -1,4 +1,7 @@
-/** Keeps a working replica up to date with a log that another node leads. It retries after every failure until it is stopped. */
+/**
+ * Keeps a working replica up to date with a log that another node leads. It retries after every failure until it is
+ * stopped.
+ */
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
@@ -57,7 +60,7 @@ export class Follower {
 
   async #run(): Promise<void> {
     const { openReplica, log, partition } = this.#options;
-    for (let failures = 0; !this.#stopped;)
+    for (let failures = 0; !this.#stopped;) {
       try {
         const replica = (this.#replica ??= await openReplica());
         await this.#follow({
@@ -75,11 +78,12 @@ export class Follower {
         if (this.#failure === undefined) log('warn', `partition ${partition} cannot be followed: ${message}`);
         this.#failure = hint === undefined ? message : `${message}. ${hint}`;
         failures++;
-await this.#atMost(
+        await this.#atMost(
           backoffMs(FOLLOW_BACKOFF, failures),
           (ended) => new Promise((resolve) => ended.addEventListener('abort', resolve)),
         );
       }
+    }
     this.#caughtUp = false;
     await this.#replica?.close();
     await this.#options.seen.saved();
@@ -91,8 +95,11 @@ await this.#atMost(
     this.#failure = undefined;
     const prefix = batchPrefix(options.partition);
     await this.#atMost(FOLLOW_CHECK_MS, async (ended) => {
-      for await (const changes of this.#options.kv.watch(prefix, prefixEnd(prefix), revision + 1, ended))
-        for (const change of changes) if (ended.aborted || (!change.deleted && !(await applyBatch(options, change)))) return;
+      for await (const changes of this.#options.kv.watch(prefix, prefixEnd(prefix), revision + 1, ended)) {
+        for (const change of changes) {
+          if (ended.aborted || (!change.deleted && !(await applyBatch(options, change)))) return;
+        }
+      }
     }).catch((thrown: unknown) => {
       // The history was compacted, and the next round reads the log itself.
       if (!isErrno(thrown, 'ESTALE')) throw thrown;

@@ -1,4 +1,7 @@
-/** Wraps the clients of a partition's stores, so that a replaced leader stops changing them (I9) and a dead store delays no failover. */
+/**
+ * Wraps the clients of a partition's stores, so that a replaced leader stops changing them (I9) and a dead store delays
+ * no failover.
+ */
 import { Deferred } from '../../base/async/waiting.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
@@ -8,8 +11,12 @@ import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { CONFIRMATION_MS_MAX, STORE_GRACE_MS } from './limits.js';
 
 /** @param before each call waits for this, and fails with it */
-export function guarded(client: ObjectClient, before: (call: 'create' | 'delete' | 'read') => Promise<void> | undefined): ObjectClient {
-  const after = <T>(waiting: Promise<void> | undefined, call: () => Promise<T>): Promise<T> => waiting?.then(call) ?? call();
+export function guarded(
+  client: ObjectClient,
+  before: (call: 'create' | 'delete' | 'read') => Promise<void> | undefined,
+): ObjectClient {
+  const after = <T>(waiting: Promise<void> | undefined, call: () => Promise<T>): Promise<T> =>
+    waiting?.then(call) ?? call();
   return {
     address: client.address,
     capacityBytes: client.capacityBytes,
@@ -25,9 +32,9 @@ export function guarded(client: ObjectClient, before: (call: 'create' | 'delete'
 }
 
 /**
- * Makes every deletion wait for a confirmation of the leadership, and every write need a recent one. A process can still be stopped between
- * the confirmation and its request. That is harmless, because it deletes only what the durable log no longer refers to, and writes only
- * under new keys.
+ * Makes every deletion wait for a confirmation of the leadership, and every write need a recent one. A process can
+ * still be stopped between the confirmation and its request. That is harmless, because it deletes only what the durable
+ * log no longer refers to, and writes only under new keys.
  */
 export function fencedStores(connect: ConnectStore, leadership: Leadership, clock: Clock): ConnectStore {
   let confirmedMs = -Infinity;
@@ -43,15 +50,25 @@ export function fencedStores(connect: ConnectStore, leadership: Leadership, cloc
   };
   const isRecent = (): boolean => clock.monotonicMs() - confirmedMs <= CONFIRMATION_MS_MAX;
   return async (address) =>
-    guarded(await connect(address), (call) => (call === 'read' || (call === 'create' && isRecent()) ? undefined : confirm()));
+    guarded(await connect(address), (call) =>
+      call === 'read' || (call === 'create' && isRecent()) ? undefined : confirm(),
+    );
 }
 
 /**
- * Asks all stores at once whether they are there. Opening a pool reads each store several times in a row, and would wait for a dead one
- * each time. Once all but `spare` stores have answered and STORE_GRACE_MS have passed, calls to the others fail at once until they answer.
+ * Asks all stores at once whether they are there. Opening a pool reads each store several times in a row, and would
+ * wait for a dead one each time. Once all but `spare` stores have answered and STORE_GRACE_MS have passed, calls to the
+ * others fail at once until they answer.
  */
-export function responsiveStores(connect: ConnectStore, addresses: readonly string[], spare: number, clock: Clock): ConnectStore {
-  const silent = new Map(addresses.map((disk) => [disk, new OperatingError('ETIMEDOUT', 'the store does not answer', { disk })]));
+export function responsiveStores(
+  connect: ConnectStore,
+  addresses: readonly string[],
+  spare: number,
+  clock: Clock,
+): ConnectStore {
+  const silent = new Map(
+    addresses.map((disk) => [disk, new OperatingError('ETIMEDOUT', 'the store does not answer', { disk })]),
+  );
   const asking = new Map<string, Promise<void>>();
   const { promise: grace, resolve: endGrace } = new Deferred();
   const ask = (address: string): Promise<void> => {

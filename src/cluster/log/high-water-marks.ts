@@ -1,10 +1,13 @@
 /**
- * Keeps the evidence of how far a log has reached outside etcd, in every store (I14). One instance serves one leadership.
+ * Keeps the evidence of how far a log has reached outside etcd, in every store (I14). One instance serves one
+ * leadership.
  *
- *   check: read the marks, and halt the cluster if etcd lacks one ─▶ begin: the lead entry is durable ─▶ write marks ─▶ close
+ *   check: read the marks, and halt the cluster if etcd lacks one ─▶ begin: the lead entry is durable ─▶ write marks ─▶
+ *   close
  *
- * A store is not changed before its marks were checked, even if it answers only later. It gets no object of a new epoch before it has a
- * mark of that epoch, and loses none before it has a mark of the entries that dropped it. Otherwise its mark follows within a second.
+ * A store is not changed before its marks were checked, even if it answers only later. It gets no object of a new epoch
+ * before it has a mark of that epoch, and loses none before it has a mark of the entries that dropped it. Otherwise its
+ * mark follows within a second.
  */
 import { Buffer } from 'node:buffer';
 import { within } from '../../base/async/waiting.js';
@@ -77,7 +80,8 @@ export class HighWaterMarks {
   }
 
   /**
-   * Compares etcd with this node and with the stores. A new leader calls it before it changes anything, including its replica.
+   * Compares etcd with this node and with the stores. A new leader calls it before it changes anything, including its
+   * replica.
    * @throws OperatingError ESTALE if etcd has gone back in time; the error of a store if too few can be read
    */
   static async check(options: MarksOptions): Promise<HighWaterMarks> {
@@ -121,7 +125,9 @@ export class HighWaterMarks {
     if (this.#log === undefined) return;
     const { disks, durablePoint } = this.#log;
     const { position } = durablePoint();
-    const online = disks.membership.members.filter(({ role, number }) => role === 'data' && disks.disk(number) !== undefined);
+    const online = disks.membership.members.filter(
+      ({ role, number }) => role === 'data' && disks.disk(number) !== undefined,
+    );
     // The pool's own requests report a store that fails. The time limit of a step bounds the calls that wait for it.
     await Promise.all(online.map(({ directory }) => this.#reach(directory, position).catch(ignoreFailure)));
   }
@@ -131,7 +137,11 @@ export class HighWaterMarks {
     const isMember = log?.disks.membership.members.some(({ directory }) => directory === address) === true;
     if (!isMember && !this.#options.addresses.includes(address)) return undefined;
     const wanted =
-      log === undefined || !isMember ? 0 : call === 'delete' ? log.durablePoint().position : this.#state.head.point.position + 1;
+      log === undefined || !isMember
+        ? 0
+        : call === 'delete'
+          ? log.durablePoint().position
+          : this.#state.head.point.position + 1;
     if ((this.#stores.get(address)?.position ?? -1) >= wanted) return undefined;
     return this.#reach(address, wanted).catch((thrown: unknown) => {
       // Deletions must work in a full store.
@@ -144,9 +154,9 @@ export class HighWaterMarks {
     const store = this.#stores.get(address) ?? { keys: undefined, position: -1, step: undefined, client: undefined };
     this.#stores.set(address, store);
     while (store.position < position) {
-      store.step ??= (store.keys === undefined ? this.#check(address, store) : this.#write(address, store, store.keys)).finally(
-        () => (store.step = undefined),
-      );
+      store.step ??= (
+        store.keys === undefined ? this.#check(address, store) : this.#write(address, store, store.keys)
+      ).finally(() => (store.step = undefined));
       await store.step;
     }
   }
@@ -159,13 +169,19 @@ export class HighWaterMarks {
       // The guard of the leadership tells the mark of a successor from that of a lost history.
       const conditions = this.#log === undefined ? [sameHead(partition, this.#state)] : [];
       const attempt = (): Promise<never> =>
-        halt(this.#options.kv, leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point, forked });
-      // The first store ends the leadership, under which another could not halt the cluster. A late store tries again after a failure.
+        halt(this.#options.kv, leadership.transact.bind(leadership), conditions, {
+          partition,
+          source: 'a store',
+          point,
+          forked,
+        });
+      // The first store ends the leadership, under which another could not halt the cluster. A late store tries again
+      // after a failure.
       this.#halting = this.#log === undefined ? (this.#halting ?? attempt()) : attempt();
-await this.#halting;
+      await this.#halting;
     }
     store.keys = [...keys];
-store.position = 0;
+    store.position = 0;
   }
 
   async #write(address: string, store: StoreState, keys: string[]): Promise<void> {

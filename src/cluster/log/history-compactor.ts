@@ -1,6 +1,7 @@
 /**
- * Compacts etcd's history after a checkpoint. Recent releases of etcd allow that only to the root role. A refusal is harmless as long as
- * etcd compacts its history by itself, so it counts as trouble only once the history has been left alone for long.
+ * Compacts etcd's history after a checkpoint. Recent releases of etcd allow that only to the root role. A refusal is
+ * harmless as long as etcd compacts its history by itself, so it counts as trouble only once the history has been left
+ * alone for long.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -56,11 +57,16 @@ export class HistoryCompactor {
     try {
       await kv.compact(pending.last.revision);
       this.#pending = undefined;
-this.trouble = undefined;
+      this.trouble = undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (error.code === 'EACCES') await this.#refused(pending.first, pending.last).catch(ignoreFailure);
-      else this.trouble = new OperatingError(error.code, `etcd's history could not be compacted: ${error.message}`, { hint: error.hint });
+      if (error.code === 'EACCES') {
+        await this.#refused(pending.first, pending.last).catch(ignoreFailure);
+      } else {
+        this.trouble = new OperatingError(error.code, `etcd's history could not be compacted: ${error.message}`, {
+          hint: error.hint,
+        });
+      }
       this.#retryMs = clock.monotonicMs() + CHECKPOINT_BACKOFF.maxMs;
     }
   }
@@ -72,10 +78,13 @@ this.trouble = undefined;
     // A compaction keeps its own revision, and an idle cluster makes no later one.
     if (await kv.isCompacted(first.revision - 1)) {
       this.#pending = first === last ? undefined : { first: last, last };
-this.trouble = undefined;
+      this.trouble = undefined;
       return;
     }
-    const overdue = clock.monotonicMs() - first.atMs > UNCOMPACTED_MS_MAX || last.logBytes - first.logBytes > logBytesMax();
-    this.trouble = overdue ? new OperatingError('EACCES', `nothing compacts etcd's history. ${COMPACTION_HINT}`) : undefined;
+    const overdue =
+      clock.monotonicMs() - first.atMs > UNCOMPACTED_MS_MAX || last.logBytes - first.logBytes > logBytesMax();
+    this.trouble = overdue
+      ? new OperatingError('EACCES', `nothing compacts etcd's history. ${COMPACTION_HINT}`)
+      : undefined;
   }
 }

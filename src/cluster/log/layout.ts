@@ -23,8 +23,10 @@ export const batchPrefix = (partition: number): string => `${partitionPrefix(par
 export const runPrefix = (partition: number): string => `${partitionPrefix(partition)}runs/`;
 
 /** A batch is named after its last entry, so the first key at or after a position holds that position. */
-export const batchKey = (partition: number, position: number): string => batchPrefix(partition) + String(position).padStart(16, '0');
-export const runKey = (partition: number, position: number): string => runPrefix(partition) + String(position).padStart(16, '0');
+export const batchKey = (partition: number, position: number): string =>
+  batchPrefix(partition) + String(position).padStart(16, '0');
+export const runKey = (partition: number, position: number): string =>
+  runPrefix(partition) + String(position).padStart(16, '0');
 
 export const pointSchema = v.object({
   position: integer(0),
@@ -46,7 +48,10 @@ const headSchema = v.object({
 export const manifestSchema = v.object({
   poolId: uuid,
   name: v.pipe(v.string(), v.regex(/^\d{7}-\d{10}$/)),
-  /** An increment has the rows that the entries after this point have changed. A full run lacks the field, and has all rows. */
+  /**
+   * An increment has the rows that the entries after this point have changed. A full run lacks the field, and has all
+   * rows.
+   */
   from: v.optional(pointSchema),
   point: pointSchema,
   /** The number of merges that its rows have been through. */
@@ -109,22 +114,32 @@ export interface LogState {
  * @param limit the most batches to read
  * @throws OperatingError ENOENT if etcd does not hold the log of this pool
  */
-export async function readLog({ kv, partition, poolId }: LogSource, after?: number, limit = READ_BATCHES_MAX): Promise<LogState> {
+export async function readLog(
+  { kv, partition, poolId }: LogSource,
+  after?: number,
+  limit = READ_BATCHES_MAX,
+): Promise<LogState> {
   const operations: Operation[] = [{ get: headKey(partition) }, { get: endsKey(partition) }];
   // etcd's cost grows with the keys in the range, whatever the limit.
-  if (after !== undefined)
+  if (after !== undefined) {
     operations.push({
       get: batchKey(partition, after + 1),
       end: batchKey(partition, after + 1 + BATCH_ENTRIES_MAX),
       limit,
     });
+  }
   const { revision, values } = await kv.transact([], operations);
   const [[storedHead] = [], [storedEnds] = [], batches = []] = values;
   const head = storedHead && decodeRecord(headSchema, storedHead);
-  if (storedHead === undefined || head?.poolId !== poolId)
-    throw new OperatingError('ENOENT', `etcd holds ${head === undefined ? 'no log' : "another pool's log"} for partition ${partition}`, {
-      hint: 'Check the etcd endpoints. If etcd has lost its data, run "ostraka recover".',
-    });
+  if (storedHead === undefined || head?.poolId !== poolId) {
+    throw new OperatingError(
+      'ENOENT',
+      `etcd holds ${head === undefined ? 'no log' : "another pool's log"} for partition ${partition}`,
+      {
+        hint: 'Check the etcd endpoints. If etcd has lost its data, run "ostraka recover".',
+      },
+    );
+  }
   const ends = storedEnds === undefined ? [] : decodeRecord(v.array(pointSchema), storedEnds);
   const { modRevision: headRevision, createRevision: headCreated } = storedHead;
   return { revision, head, headRevision, headCreated, ends, batches };
@@ -136,7 +151,10 @@ export async function findHead(kv: LogSource['kv'], partition: number): Promise<
   return stored && decodeRecord(headSchema, stored);
 }
 
-/** Returns the limit for the read after one that had `limit`. Pages begin small and grow, so that a slow link always makes progress. */
+/**
+ * Returns the limit for the read after one that had `limit`. Pages begin small and grow, so that a slow link always
+ * makes progress.
+ */
 export function nextLimit(batches: readonly StoredValue[], limit: number): number {
   const largest = Math.max(1, ...batches.map(({ value }) => value.length));
   return Math.max(1, Math.min(READ_BATCHES_MAX, 4 * limit, Math.floor(READ_BYTES / largest)));
@@ -155,8 +173,9 @@ export function decodeBatch({ key, value }: StoredValue, cipher: MessageCipher |
 }
 
 /**
- * Replaces a value that has `revision`, together with other operations, and resolves with its new revision. The call may be repeated after
- * any failure: at most one attempt takes effect, however late it arrives. No key may be given the same value twice.
+ * Replaces a value that has `revision`, together with other operations, and resolves with its new revision. The call
+ * may be repeated after any failure: at most one attempt takes effect, however late it arrives. No key may be given the
+ * same value twice.
  * @throws OperatingError ECANCELED if the key has been given another value; the errors of `Leadership.transact`
  */
 export async function replaceOnce(

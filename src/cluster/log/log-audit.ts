@@ -1,6 +1,15 @@
-/** Verifies a partition's index for scrub and check: the working replica, the log in etcd, and every copy of the checkpoints. */
+/**
+ * Verifies a partition's index for scrub and check: the working replica, the log in etcd, and every copy of the
+ * checkpoints.
+ */
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { afterRepair, failureOf, outcomeOf, type AuditedPart, type AuditOptions } from '../../metadata/quorum/api/audit.js';
+import {
+  afterRepair,
+  failureOf,
+  outcomeOf,
+  type AuditedPart,
+  type AuditOptions,
+} from '../../metadata/quorum/api/audit.js';
 import { originPoint, ownPoint } from '../../metadata/quorum/api/point.js';
 import type { Pause } from '../../metadata/quorum/api/state-machine.js';
 import { followsPoint } from '../../metadata/quorum/format/record.js';
@@ -38,7 +47,12 @@ async function verifyLog(options: CheckpointerOptions, pause: Pause): Promise<st
   return undefined;
 }
 
-async function verifyCopy(options: CheckpointerOptions, { name, parts }: Run, address: string, pause: Pause): Promise<string | undefined> {
+async function verifyCopy(
+  options: CheckpointerOptions,
+  { name, parts }: Run,
+  address: string,
+  pause: Pause,
+): Promise<string | undefined> {
   try {
     await withStore(options.connect, address, async (client) => {
       await readManifest(client, name);
@@ -55,11 +69,18 @@ async function verifyCopy(options: CheckpointerOptions, { name, parts }: Run, ad
  * Verifies a store's runs up to a position. If one is deleted before it was read, its replacement is verified instead.
  * @throws OperatingError EAGAIN if that keeps happening (I8)
  */
-async function verifyCopies(options: CheckpointerOptions, end: number, address: string, pause: Pause): Promise<string | undefined> {
+async function verifyCopies(
+  options: CheckpointerOptions,
+  end: number,
+  address: string,
+  pause: Pause,
+): Promise<string | undefined> {
   const verified: Run[] = [];
   for (let round = 0; round < AUDIT_ROUNDS_MAX; round++) {
     const runs = keptRuns(await readCheckpoint(options));
-    const left = runs.filter((run) => run.stores.includes(address) && (run.from?.position ?? 0) < end && !hasRun(verified, run));
+    const left = runs.filter(
+      (run) => run.stores.includes(address) && (run.from?.position ?? 0) < end && !hasRun(verified, run),
+    );
     for (const run of left) {
       const damage = await verifyCopy(options, run, address, pause);
       if (damage === undefined) verified.push(run);
@@ -87,7 +108,9 @@ async function verifyShared(options: CheckpointerOptions, witness: number, pause
       parts.push({ part: 'replica', disk: number, ...outcome });
     }
   });
-  return failure === undefined ? parts : [...parts, { part: 'replica', disk: witness, state: 'unverified', message: failure }];
+  return failure === undefined
+    ? parts
+    : [...parts, { part: 'replica', disk: witness, state: 'unverified', message: failure }];
 }
 
 /** A full run repairs any damage, because it replaces all others and the log. */
@@ -97,12 +120,21 @@ export async function auditLog(
   witness: number,
   { repair, logs, pause }: AuditOptions,
 ): Promise<AuditedPart[]> {
-  const working: AuditedPart = { part: 'working-replica', disk: null, ...(await outcomeOf(() => options.replica.verify(pause))) };
+  const working: AuditedPart = {
+    part: 'working-replica',
+    disk: null,
+    ...(await outcomeOf(() => options.replica.verify(pause))),
+  };
   if (!logs && working.state !== 'damaged') return [working];
   const parts = await verifyShared(options, witness, pause);
-  if (!repair || working.state !== 'verified' || !parts.some(({ state }) => state === 'damaged')) return [...parts, working];
+  if (!repair || working.state !== 'verified' || !parts.some(({ state }) => state === 'damaged')) {
+    return [...parts, working];
+  }
   const failure = await failureOf(() => checkpointer.takeFull({ alone: true }));
   const left = (await verifyShared(options, witness, pause)).find(({ state }) => state !== 'verified');
   const again = left ?? { state: failure === undefined ? 'verified' : 'damaged', message: null };
-  return [...parts.map((part) => (part.state === 'damaged' ? { ...part, ...afterRepair(part, again, failure) } : part)), working];
+  return [
+    ...parts.map((part) => (part.state === 'damaged' ? { ...part, ...afterRepair(part, again, failure) } : part)),
+    working,
+  ];
 }

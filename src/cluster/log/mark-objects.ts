@@ -1,4 +1,6 @@
-/** Names and reads the high-water marks in a store. The key of a mark holds a point of the log that was durable in etcd. */
+/**
+ * Names and reads the high-water marks in a store. The key of a mark holds a point of the log that was durable in etcd.
+ */
 import { asOperatingError } from '../../base/errors.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import { listRuns, listPages, readManifest } from './checkpoint-objects.js';
@@ -21,13 +23,14 @@ export interface StoredMarks {
 export async function readMarks(client: ObjectClient, poolId: string): Promise<StoredMarks> {
   const keys: string[] = [];
   let point: StoredPoint | undefined;
-  for await (const { objects } of listPages(client, markPrefix(poolId)))
+  for await (const { objects } of listPages(client, markPrefix(poolId))) {
     for (const { key } of objects) {
       const [, epoch, position, chain] = /\/(\d{7})-(\d{16})-([0-9a-f]{32})$/.exec(key) ?? [];
       if (chain === undefined) continue;
       keys.push(key);
       point = { epoch: Number(epoch), position: Number(position), chain };
     }
+  }
   return { keys, point: point ?? (await newestCheckpoint(client, poolId)) };
 }
 

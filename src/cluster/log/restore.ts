@@ -1,4 +1,7 @@
-/** Brings a replica to the end of the checkpoint. It applies only the increments that the replica lacks, if the log has passed its point. */
+/**
+ * Brings a replica to the end of the checkpoint. It applies only the increments that the replica lacks, if the log has
+ * passed its point.
+ */
 import { Buffer } from 'node:buffer';
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -25,7 +28,10 @@ type Reached = Pick<LogPoint, 'epoch' | 'position'>;
 
 /** A replica with a part of a run has epoch 0, so no log continues it. For a full run it has this chain. */
 const RESTORING_CHAIN = Buffer.alloc(CHECKSUM_BYTES, 0xff);
-/** For an increment, the chain is this tag and the entry that the replica had reached. Applying the increment again completes it. */
+/**
+ * For an increment, the chain is this tag and the entry that the replica had reached. Applying the increment again
+ * completes it.
+ */
 const INCREMENT_TAG = Buffer.from('behind');
 
 function chainBehind({ epoch, position }: Reached): Buffer {
@@ -36,19 +42,26 @@ function chainBehind({ epoch, position }: Reached): Buffer {
 
 function reachedBy(point: LogPoint): Reached {
   const chain = Buffer.from(point.chain);
-const at = INCREMENT_TAG.length;
+  const at = INCREMENT_TAG.length;
   if (point.epoch > 0 || !chain.subarray(0, at).equals(INCREMENT_TAG)) return point;
   return { epoch: chain.readUInt32BE(at), position: chain.readUIntBE(at + 4, 6) };
 }
 
 /** Returns the entry up to which the replica has the log, unless it may have entries that the log lacks. */
-function reachedInLog(point: LogPoint | undefined, { head, ends }: LogState, { runs }: Checkpoint): Reached | undefined {
+function reachedInLog(
+  point: LogPoint | undefined,
+  { head, ends }: LogState,
+  { runs }: Checkpoint,
+): Reached | undefined {
   if (point === undefined) return undefined;
   const reached = reachedBy(point);
   const known = [...ends, ...runs.map((run) => run.point)].find(({ position }) => position === reached.position);
   if (known !== undefined && point.epoch > 0) return known.chain === storedPoint(point).chain ? reached : undefined;
-  // An epoch has one leader, so its entries are the same everywhere. A recovery discards the ends of all earlier epochs.
-  const end = [...ends, ...(head.point.epoch === head.epoch ? [head.point] : [])].find(({ epoch }) => epoch === reached.epoch);
+  // An epoch has one leader, so its entries are the same everywhere. A recovery discards the ends of all earlier
+  // epochs.
+  const end = [...ends, ...(head.point.epoch === head.epoch ? [head.point] : [])].find(
+    ({ epoch }) => epoch === reached.epoch,
+  );
   return end !== undefined && reached.position <= end.position ? reached : undefined;
 }
 
@@ -61,7 +74,8 @@ function payloadOf(rows: readonly DecodedWrite[]): Buffer {
 }
 
 /**
- * An increment has the last value of every row that its entries changed, so it fits a replica anywhere within its range.
+ * An increment has the last value of every row that its entries changed, so it fits a replica anywhere within its
+ * range.
  * @param reached how far the replica is, or undefined for a full run
  */
 async function applyRun(options: RestoreOptions, run: Run, reached: Reached | undefined): Promise<void> {
@@ -79,10 +93,20 @@ async function applyRun(options: RestoreOptions, run: Run, reached: Reached | un
   await replica.resumeAt(logPoint(run.point));
 }
 
-/** A usable replica is given up only for runs that have proved readable. @param trimmed the log has the entries after this run */
-async function applyRuns(options: RestoreOptions, runs: readonly Run[], trimmed: Run | null, reached?: Reached): Promise<void> {
+/**
+ * A usable replica is given up only for runs that have proved readable.
+ * @param trimmed the log has the entries after this run
+ */
+async function applyRuns(
+  options: RestoreOptions,
+  runs: readonly Run[],
+  trimmed: Run | null,
+  reached?: Reached,
+): Promise<void> {
   const isNeeded = ({ from }: Run): boolean => from === undefined || from.position < (trimmed?.point.position ?? 0);
-  if ((options.replica.point?.epoch ?? 0) > 0) for (const run of runs.filter(isNeeded)) await verifyRun(options, run);
+  if ((options.replica.point?.epoch ?? 0) > 0) {
+    for (const run of runs.filter(isNeeded)) await verifyRun(options, run);
+  }
   for (const [at, run] of runs.entries()) {
     if (!isNeeded(run)) await verifyRun(options, run);
     await applyRun(options, run, runs[at - 1]?.point ?? reached);
@@ -95,8 +119,9 @@ async function applyRuns(options: RestoreOptions, runs: readonly Run[], trimmed:
 }
 
 /**
- * Tells without etcd whether an increment's history passes through a replica's point. An epoch has one leader, so it does if the increment
- * ends in the replica's epoch. In an earlier epoch, the replica may have entries that were never durable.
+ * Tells without etcd whether an increment's history passes through a replica's point. An epoch has one leader, so it
+ * does if the increment ends in the replica's epoch. In an earlier epoch, the replica may have entries that were never
+ * durable.
  * @param forked two histories may have used the same epoch
  */
 export function continuesReplica({ from, point: end }: Run, point: LogPoint, forked: boolean): boolean {
@@ -111,7 +136,10 @@ export async function applyIncrements(options: RestoreOptions, runs: readonly Ru
   for (const [at, run] of runs.entries()) await applyRun(options, run, runs[at - 1]?.point ?? reachedBy(point));
 }
 
-/** Afterwards the log in etcd continues the replica, unless it was trimmed meanwhile. @throws OperatingError as `readRun` */
+/**
+ * Afterwards the log in etcd continues the replica, unless it was trimmed meanwhile.
+ * @throws OperatingError as `readRun`
+ */
 export async function restore(options: RestoreOptions, state: LogState, checkpoint: Checkpoint): Promise<void> {
   const { replica, log } = options;
   const { runs, trimmed } = checkpoint;
@@ -119,14 +147,17 @@ export async function restore(options: RestoreOptions, state: LogState, checkpoi
   const reached = reachedInLog(replica.point, state, checkpoint);
   const lacking = runs.filter(({ point }) => point.position > (reached?.position ?? positionOf(checkpoint)));
   try {
-    await (lacking[0]?.from === undefined ? applyRuns(options, runs, trimmed) : applyRuns(options, lacking, trimmed, reached));
+    await (lacking[0]?.from === undefined
+      ? applyRuns(options, runs, trimmed)
+      : applyRuns(options, lacking, trimmed, reached));
   } catch (thrown) {
     const { message } = asOperatingError(thrown);
     checkSignal(options);
     // The log may still have the entries of the run that failed.
     const { point } = replica;
     const isContinued = point !== undefined && point.epoch > 0 && reachedInLog(point, state, checkpoint) !== undefined;
-    const suffices = isContinued && point.position >= (trimmed?.point.position ?? 0) && point.position !== reached?.position;
+    const suffices =
+      isContinued && point.position >= (trimmed?.point.position ?? 0) && point.position !== reached?.position;
     const earlier = keptRuns(checkpoint).slice(runs.length);
     if (!suffices && trimmed !== null && earlier.length === 0) throw thrown;
     log('warn', `the newest checkpoint cannot be used, so the log is replayed from an earlier point: ${message}`);

@@ -1,4 +1,7 @@
-/** Compares the log in etcd with points that are known to have been durable, to detect an etcd that has gone back in time (I14). */
+/**
+ * Compares the log in etcd with points that are known to have been durable, to detect an etcd that has gone back in
+ * time (I14).
+ */
 import { isErrno, OperatingError } from '../../base/errors.js';
 import type { Condition, Operation, Outcome } from '../api/key-value.js';
 import type { RollbackRecord } from '../registry/records.js';
@@ -22,16 +25,22 @@ export interface CheckedLogSource extends LogSource {
 type Transact = (operations: readonly Operation[], conditions: readonly Condition[]) => Promise<Outcome>;
 
 /**
- * Returns true if the history in etcd is known to lack a point that was durable before `state` was read. A recovery discards the ends of
- * the earlier epochs, so the points that the operator has given up no longer count.
+ * Returns true if the history in etcd is known to lack a point that was durable before `state` was read. A recovery
+ * discards the ends of the earlier epochs, so the points that the operator has given up no longer count.
  */
 export function lacksPoint({ head, ends }: LogState, point: StoredPoint): boolean {
   if (point.epoch > head.epoch) return true;
   const end = point.epoch === head.epoch ? head.point : ends.find(({ epoch }) => epoch === point.epoch);
-  return end !== undefined && (point.position > end.position || (point.position === end.position && point.chain !== end.chain));
+  return (
+    end !== undefined &&
+    (point.position > end.position || (point.position === end.position && point.chain !== end.chain))
+  );
 }
 
-/** Holds while the head is the one that was read. Some releases of etcd can answer a read with an old state, which must halt nothing. */
+/**
+ * Holds while the head is the one that was read. Some releases of etcd can answer a read with an old state, which must
+ * halt nothing.
+ */
 export function sameHead(partition: number, { headRevision }: LogState): Condition {
   return { key: headKey(partition), modRevision: headRevision };
 }
@@ -49,7 +58,11 @@ export async function halt(
   kv: LogSource['kv'],
   transact: Transact,
   conditions: readonly Condition[],
-  { point, forked, ...rest }: Omit<RollbackRecord, 'position' | 'epoch'> & { readonly point: StoredPoint; readonly forked: boolean },
+  {
+    point,
+    forked,
+    ...rest
+  }: Omit<RollbackRecord, 'position' | 'epoch'> & { readonly point: StoredPoint; readonly forked: boolean },
 ): Promise<never> {
   const record = { ...rest, position: point.position, epoch: point.epoch };
   const notes = forked ? [{ put: forkedKey(rest.partition), value: new Uint8Array(0) }] : [];
@@ -63,20 +76,32 @@ export async function halt(
   throw new OperatingError('EAGAIN', `the log of partition ${rest.partition} changed while it was checked`);
 }
 
-/** Works like `readLog`, but halts the cluster if the log lacks what this node has seen. @throws OperatingError as `readLog` and `halt` */
+/**
+ * Works like `readLog`, but halts the cluster if the log lacks what this node has seen.
+ * @throws OperatingError as `readLog` and `halt`
+ */
 export async function readCheckedLog(source: CheckedLogSource, after?: number, limit?: number): Promise<LogState> {
   const { kv, partition, seen } = source;
   const { point } = seen;
   const transact: Transact = (operations, conditions) => kv.transact(conditions, operations);
   const state = await readLog(source, after, limit).catch(async (thrown: unknown) => {
-    if (point === undefined || !isErrno(thrown, 'ENOENT') || (await kv.logEtcds?.of(partition)) === undefined) throw thrown;
+    if (point === undefined || !isErrno(thrown, 'ENOENT') || (await kv.logEtcds?.of(partition)) === undefined) {
+      throw thrown;
+    }
     // A further etcd has lost the whole log, while the first still has the cluster.
-    return halt(kv, transact, [{ key: headKey(partition), createRevision: 0 }], { partition, source: 'a node', point, forked: false });
+    return halt(kv, transact, [{ key: headKey(partition), createRevision: 0 }], {
+      partition,
+      source: 'a node',
+      point,
+      forked: false,
+    });
   });
   if (point !== undefined && lacksPoint(state, point)) {
     const forked = hasForked(state, point);
     // The end of an earlier epoch never changes, but the head of a history that has continued does.
-    const condition = forked ? { key: headKey(partition), createRevision: state.headCreated } : sameHead(partition, state);
+    const condition = forked
+      ? { key: headKey(partition), createRevision: state.headCreated }
+      : sameHead(partition, state);
     await halt(kv, transact, [condition], { partition, source: 'a node', point, forked });
   }
   seen.raise(state.head.point);

@@ -1,4 +1,6 @@
-/** Decides which runs of a checkpoint to merge, and which checkpoints the runs in the stores make up. It does no I/O. */
+/**
+ * Decides which runs of a checkpoint to merge, and which checkpoints the runs in the stores make up. It does no I/O.
+ */
 import { compareStored, type Run } from './layout.js';
 import { DELETED_SHARE_MAX, FULL_MERGE_AGE_SECONDS, MERGE_RUNS, UNMERGED_RUNS } from './limits.js';
 
@@ -9,8 +11,8 @@ export interface Merge {
 }
 
 /**
- * Returns the merges that are due. They may overlap. A row is written once for each level, and the full run is written again only if that
- * drops many deleted rows.
+ * Returns the merges that are due. They may overlap. A row is written once for each level, and the full run is written
+ * again only if that drops many deleted rows.
  * @param fanIn the most runs in one merge
  */
 export function dueMerges(runs: readonly Run[], nowSeconds: number, fanIn = MERGE_RUNS): Merge[] {
@@ -18,10 +20,15 @@ export function dueMerges(runs: readonly Run[], nowSeconds: number, fanIn = MERG
   for (let start = 1, end = 1; start < runs.length; start = end) {
     const level = runs[start]?.level ?? 0;
     while (runs[end]?.level === level) end++;
-    if (end - start >= fanIn + UNMERGED_RUNS) merges.unshift({ runs: runs.slice(start, start + fanIn), level: level + 1 });
+    if (end - start >= fanIn + UNMERGED_RUNS) {
+      merges.unshift({ runs: runs.slice(start, start + fanIn), level: level + 1 });
+    }
   }
   // The clock may have been set back, or differ from that of an earlier leader.
-  const old = runs.slice(0, runs.findLastIndex(({ seconds }) => Math.abs(nowSeconds - seconds) >= FULL_MERGE_AGE_SECONDS) + 1);
+  const old = runs.slice(
+    0,
+    runs.findLastIndex(({ seconds }) => Math.abs(nowSeconds - seconds) >= FULL_MERGE_AGE_SECONDS) + 1,
+  );
   const total = (count: 'rows' | 'deletions'): number => old.reduce((sum, run) => sum + run[count], 0);
   if (total('deletions') > DELETED_SHARE_MAX * total('rows')) {
     // If they are too many for one merge, the newest are merged first.
@@ -51,5 +58,7 @@ export function chainsOf(runs: readonly Run[], isFirst = ({ from }: Run): boolea
     chains.push({ name, point, seconds, runs: chain });
     if (chain.length <= (shortest.get(point.chain)?.length ?? Infinity)) shortest.set(point.chain, chain);
   }
-  return chains.sort((a, b) => compareStored(b.point, a.point) || a.runs.length - b.runs.length || (a.name < b.name ? 1 : -1));
+  return chains.sort(
+    (a, b) => compareStored(b.point, a.point) || a.runs.length - b.runs.length || (a.name < b.name ? 1 : -1),
+  );
 }

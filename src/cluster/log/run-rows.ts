@@ -1,4 +1,7 @@
-/** The rows of runs. They come from a view of the index, from the log in etcd or from other runs, and are stored as an index export. */
+/**
+ * The rows of runs. They come from a view of the index, from the log in etcd or from other runs, and are stored as an
+ * index export.
+ */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -13,7 +16,16 @@ import { compareKeys } from '../../metadata/index/kv/keys.js';
 import type { ReplicaView } from '../../metadata/index/kv/readable-replica.js';
 import { followsPoint } from '../../metadata/quorum/format/record.js';
 import { readParts, type ConnectStore } from './checkpoint-objects.js';
-import { decodeBatch, logPoint, nextLimit, readLog, storedPoint, type LogSource, type Manifest, type Run } from './layout.js';
+import {
+  decodeBatch,
+  logPoint,
+  nextLimit,
+  readLog,
+  storedPoint,
+  type LogSource,
+  type Manifest,
+  type Run,
+} from './layout.js';
 import { BATCH_OVERHEAD_BYTES, INCREMENT_LOG_BYTES_MAX, INCREMENT_ROWS_MAX } from './limits.js';
 
 /** Both are undefined unless the pool is encrypted. */
@@ -45,7 +57,8 @@ const PRESENT = Buffer.of(1);
 const DELETED = Buffer.alloc(0);
 
 /** The export of an increment names its start, so it cannot be imported as an index or be applied at another point. */
-const ownerOf = (poolId: string, { from }: Pick<Run, 'from'>): string => (from === undefined ? poolId : `${poolId}+${from.chain}`);
+const ownerOf = (poolId: string, { from }: Pick<Run, 'from'>): string =>
+  from === undefined ? poolId : `${poolId}+${from.chain}`;
 
 export function checkSignal({ signal }: Pick<RunAccess, 'signal'>): void {
   if (signal?.aborted === true) throw new OperatingError('ECANCELED', 'the work on the checkpoint was cancelled');
@@ -68,7 +81,10 @@ export function exportRun(
       const rows =
         content.from === undefined
           ? page.filter((row): row is Row => row.value !== undefined)
-          : page.map(({ key, value }) => ({ key, value: value === undefined ? DELETED : Buffer.concat([PRESENT, value]) }));
+          : page.map(({ key, value }) => ({
+              key,
+              value: value === undefined ? DELETED : Buffer.concat([PRESENT, value]),
+            }));
       counts.rows += rows.length;
       counts.deletions += rows.filter(({ value }) => value === DELETED).length;
       yield rows;
@@ -87,11 +103,14 @@ export async function* readRun(access: RunAccess, run: Run): AsyncGenerator<read
   try {
     const reader = await ExportReader.open(parts, `checkpoint ${name}`, access.ciphers.export);
     const { poolId, position, epoch } = reader.about;
-    if (poolId !== ownerOf(access.poolId, run) || position !== point.position || epoch !== point.epoch)
+    if (poolId !== ownerOf(access.poolId, run) || position !== point.position || epoch !== point.epoch) {
       throw new OperatingError('EBADMSG', `checkpoint ${name} holds another index than its manifest says`);
+    }
     for await (const rows of reader.rows()) {
       await pause(access);
-      yield from === undefined ? rows : rows.map(({ key, value }) => ({ key, value: value.length === 0 ? undefined : value.subarray(1) }));
+      yield from === undefined
+        ? rows
+        : rows.map(({ key, value }) => ({ key, value: value.length === 0 ? undefined : value.subarray(1) }));
     }
   } finally {
     await parts.return();
@@ -104,16 +123,19 @@ export async function verifyRun(access: RunAccess, run: Run): Promise<void> {
 }
 
 /** Of the rows with one key, that of the last source counts. It holds one page of each source. */
-async function* mergePages(sources: readonly AsyncGenerator<readonly DecodedWrite[], void>[]): AsyncGenerator<DecodedWrite[]> {
+async function* mergePages(
+  sources: readonly AsyncGenerator<readonly DecodedWrite[], void>[],
+): AsyncGenerator<DecodedWrite[]> {
   let open = sources.map((source) => ({ source, rows: [] as readonly DecodedWrite[], done: false }));
   try {
     for (;;) {
-      for (const each of open)
+      for (const each of open) {
         while (each.rows.length === 0 && !each.done) {
           const next = await each.source.next();
           if (next.done === true) each.done = true;
           else each.rows = next.value;
         }
+      }
       open = open.filter(({ done }) => !done);
       // No source has unread rows up to this key.
       const [through] = open.map(({ rows }) => must(rows.at(-1), 'the page has rows').key).sort(compareKeys);
@@ -139,40 +161,57 @@ async function* mergePages(sources: readonly AsyncGenerator<readonly DecodedWrit
 /** Returns the run that has the effect of several consecutive ones. */
 export function mergedContent(access: RunAccess, runs: readonly Run[], level = 0): RunContent {
   const { point, seconds, logBytes } = must(runs.at(-1), 'there is a run');
-  return { from: runs[0]?.from, point, seconds, logBytes, level, pages: () => mergePages(runs.map((run) => readRun(access, run))) };
+  return {
+    from: runs[0]?.from,
+    point,
+    seconds,
+    logBytes,
+    level,
+    pages: () => mergePages(runs.map((run) => readRun(access, run))),
+  };
 }
 
 /** The view must be durable, or the best that a recovery has. */
 export function fullContent(view: ReplicaView, clock: Clock, logBytes = 0): RunContent {
-  return { point: storedPoint(view.point), seconds: clock.now().seconds, logBytes, level: 0, pages: () => allRows(view) };
+  return {
+    point: storedPoint(view.point),
+    seconds: clock.now().seconds,
+    logBytes,
+    level: 0,
+    pages: () => allRows(view),
+  };
 }
 
 /**
- * Returns the net effect of the entries in etcd that follow a run. It reaches the present head, unless that exceeds the size of an increment.
+ * Returns the net effect of the entries in etcd that follow a run. It reaches the present head, unless that exceeds the
+ * size of an increment.
  * @throws OperatingError EBADMSG if the log is damaged, or has no such entry
  */
 export async function incrementAfter(source: LogSource & RunAccess, last: Run): Promise<RunContent> {
   const changes = new Map<string, DecodedWrite>();
   const { seconds } = source.clock.now();
   let point = logPoint(last.point);
-let bytes = 0;
-let end = Infinity;
-let limit = 1;
+  let bytes = 0;
+  let end = Infinity;
+  let limit = 1;
   let { logBytes } = last;
   const isFull = (): boolean => bytes >= INCREMENT_LOG_BYTES_MAX || changes.size >= INCREMENT_ROWS_MAX;
-  const gap = (): OperatingError => new OperatingError('EBADMSG', `the log in etcd does not continue after entry ${point.position}`);
+  const gap = (): OperatingError =>
+    new OperatingError('EBADMSG', `the log in etcd does not continue after entry ${point.position}`);
   while (point.position < end && !isFull()) {
     const before = point.position;
     const { head, batches } = await readLog(source, before, limit);
     end = Math.min(end, head.point.position);
-limit = nextLimit(batches, limit);
+    limit = nextLimit(batches, limit);
     for (const batch of batches) {
       if (isFull()) break;
       for (const record of decodeBatch(batch, source.ciphers.log)) {
         if (record.position <= point.position) continue;
         if (!followsPoint(record, point)) throw gap();
         ({ point } = record);
-        if (record.kind === 'data') visitWrites(record.payload, (key, value) => changes.set(key.toString('latin1'), { key, value }));
+        if (record.kind === 'data') {
+          visitWrites(record.payload, (key, value) => changes.set(key.toString('latin1'), { key, value }));
+        }
       }
       bytes += batch.value.length + BATCH_OVERHEAD_BYTES;
       await pause(source);

@@ -1,4 +1,7 @@
-/** The runs of one leader in the stores: it places new ones, knows which lack copies, and deletes those that no leader can need. */
+/**
+ * The runs of one leader in the stores: it places new ones, knows which lack copies, and deletes those that no leader
+ * can need.
+ */
 import { InFlight } from '../../base/async/in-flight.js';
 import { ignoreFailure, OperatingError, asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -18,7 +21,10 @@ export interface RunStoresOptions extends RunAccess {
   readonly log: Log;
 }
 
-/** What was true when etcd accepted a record. Every later record names only these runs, those in progress, and ones with later names. */
+/**
+ * What was true when etcd accepted a record. Every later record names only these runs, those in progress, and ones with
+ * later names.
+ */
 interface Kept {
   readonly runs: readonly Run[];
   readonly inProgress: readonly string[];
@@ -51,7 +57,8 @@ export class RunStores {
 
   /** Returns those of the members that are online and have the run. */
   holders(run: Run, members = this.options.disks.membership.members): Member[] {
-    const has = (address: string): boolean => run.stores.includes(address) && !hasRun(this.#lacking.get(address) ?? [], run);
+    const has = (address: string): boolean =>
+      run.stores.includes(address) && !hasRun(this.#lacking.get(address) ?? [], run);
     return members.filter(({ number, directory }) => has(directory) && this.options.disks.disk(number) !== undefined);
   }
 
@@ -70,7 +77,11 @@ export class RunStores {
    * Writes a run to m + 1 stores. It is safe from deletion until `record` has ended.
    * @throws OperatingError if too few stores take it; the errors of the content and of `record`
    */
-  async write(content: RunContent, record: (run: Run) => Promise<void>, members = this.options.disks.membership.members): Promise<Run> {
+  async write(
+    content: RunContent,
+    record: (run: Run) => Promise<void>,
+    members = this.options.disks.membership.members,
+  ): Promise<Run> {
     const { membership } = this.options.disks;
     const { m } = membership;
     const needed = storesNeeded({ m, members }, this.appender.missingStores);
@@ -82,7 +93,7 @@ export class RunStores {
     for (let stores = usable(); stores.length >= needed; stores = usable()) {
       checkSignal(this.options);
       this.#serial++;
-const name = runName(this.appender.epoch, this.#serial);
+      const name = runName(this.appender.epoch, this.#serial);
       this.#inProgress.add(name);
       try {
         const run = await writeRun({ ...writing, name, stores: stores.slice(0, m + 1) });
@@ -97,15 +108,24 @@ const name = runName(this.appender.epoch, this.#serial);
     }
     const cause = [...refused.values()].at(-1);
     const why = cause?.message ?? 'too few are online';
-    throw new OperatingError(cause?.code ?? 'EIO', `a checkpoint needs ${plural(needed, 'store')}: ${why}`, { hint: cause?.hint });
+    throw new OperatingError(cause?.code ?? 'EIO', `a checkpoint needs ${plural(needed, 'store')}: ${why}`, {
+      hint: cause?.hint,
+    });
   }
 
   /** etcd has accepted a record that names these runs, and the caller has sent no later one. */
   recorded(runs: readonly Run[], sparedBelow: number): void {
     const before = this.#kept;
-    if (this.#hasLeftovers || before?.sparedBelow !== sparedBelow || before.runs.some((run) => !hasRun(runs, run))) this.#compared.clear();
+    if (this.#hasLeftovers || before?.sparedBelow !== sparedBelow || before.runs.some((run) => !hasRun(runs, run))) {
+      this.#compared.clear();
+    }
     this.#hasLeftovers = false;
-    this.#kept = { runs, sparedBelow, inProgress: [...this.#inProgress], lastName: runName(this.appender.epoch, this.#serial) };
+    this.#kept = {
+      runs,
+      sparedBelow,
+      inProgress: [...this.#inProgress],
+      lastName: runName(this.appender.epoch, this.#serial),
+    };
     this.pruneIfDue();
   }
 
@@ -115,8 +135,9 @@ const name = runName(this.appender.epoch, this.#serial);
     if (kept === undefined || signal?.aborted === true) return;
     for (const { role, number, directory } of disks.membership.members) {
       // A store may return with less than it had.
-      if (role !== 'data' || disks.disk(number) === undefined) this.#compared.delete(directory);
-      else if (!this.#compared.has(directory) && !this.#comparing.has(directory)) {
+      if (role !== 'data' || disks.disk(number) === undefined) {
+        this.#compared.delete(directory);
+      } else if (!this.#compared.has(directory) && !this.#comparing.has(directory)) {
         this.#compared.add(directory);
         this.#comparing.set(directory, undefined);
         const pruned = withStore(connect, directory, (client) => this.#prune(directory, client, kept))
@@ -149,26 +170,44 @@ const name = runName(this.appender.epoch, this.#serial);
     else this.#idle.set(address, client);
   };
 
-  async #prune(address: string, client: ObjectClient, { runs, inProgress, lastName, sparedBelow }: Kept): Promise<void> {
+  async #prune(
+    address: string,
+    client: ObjectClient,
+    { runs, inProgress, lastName, sparedBelow }: Kept,
+  ): Promise<void> {
     checkSignal(this.options);
     this.#comparing.set(address, client);
     const names = await listRuns(client);
     const lacking = runs.filter(({ name, stores }) => stores.includes(address) && !names.includes(name));
     this.#lacking.set(address, lacking);
     // If etcd has forgotten a merge, a run that it does not name may be the only copy of their rows.
-    if (lacking.length > 0) return this.options.log('warn', `${address} lacks ${plural(lacking.length, 'run')} of the checkpoint`);
-    // A store that has returned keeps its old runs until their replacements have all copies, unless it needs the room for those.
-    const awaitsCopy = runs.some(({ stores }) => stores.length <= this.options.disks.membership.m && !stores.includes(address));
+    if (lacking.length > 0) {
+      return this.options.log('warn', `${address} lacks ${plural(lacking.length, 'run')} of the checkpoint`);
+    }
+    // A store that has returned keeps its old runs until their replacements have all copies, unless it needs the room
+    // for those.
+    const awaitsCopy = runs.some(
+      ({ stores }) => stores.length <= this.options.disks.membership.m && !stores.includes(address),
+    );
     if (awaitsCopy && this.incomplete?.code !== 'ENOSPC') return;
-    for (const name of names)
-      if (name <= lastName && !hasRun(runs, { name }) && !inProgress.includes(name) && Number.parseInt(name) >= sparedBelow)
+    for (const name of names) {
+      if (
+        name <= lastName &&
+        !hasRun(runs, { name }) &&
+        !inProgress.includes(name) &&
+        Number.parseInt(name) >= sparedBelow
+      ) {
         await deleteRun(client, name);
+      }
+    }
   }
 
   #candidates(members: readonly Member[]): Member[] {
     const { disks } = this.options;
     return acrossZones(
-      members.filter(({ role, state, number }) => role === 'data' && state === 'active' && disks.disk(number) !== undefined),
+      members.filter(
+        ({ role, state, number }) => role === 'data' && state === 'active' && disks.disk(number) !== undefined,
+      ),
     );
   }
 }

@@ -1,6 +1,7 @@
 /**
- * The process that makes a machine a node of a cluster. It follows or leads some partitions, accepts its peers, routes S3 requests, and
- * answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the design.
+ * The process that makes a machine a node of a cluster. It follows or leads some partitions, accepts its peers, routes
+ * S3 requests, and answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the
+ * design.
  */
 import { rm } from 'node:fs/promises';
 import type { NodeDependencies } from './partition/node-dependencies.js';
@@ -44,7 +45,12 @@ import { updateDefinition } from './definitions.js';
 import { reportHalted } from './halted-report.js';
 import { NodeConsole } from './node-console.js';
 import { PartitionRole, type RoleOptions } from './partition-role.js';
-import { deletePartitionReplica, followPartition, hasPartitionReplica, type PartitionOnNode } from './partition/follow.js';
+import {
+  deletePartitionReplica,
+  followPartition,
+  hasPartitionReplica,
+  type PartitionOnNode,
+} from './partition/follow.js';
 import { partitionOf } from './partition/front.js';
 import { takeLocalLock } from './partition/local-lock.js';
 import { partitionKeys } from './partition/partition-keys.js';
@@ -62,7 +68,10 @@ import { WholeClusterService } from './whole/whole-cluster.js';
 const MEMBER_CHECK_MS = 500;
 /** How often it copies the partitions' lists of stores to its pool definitions. */
 const DEFINITIONS_MS = 30_000;
-/** How many replicas it loads at a time in place of their holders. The last running node would otherwise load all at once. */
+/**
+ * How many replicas it loads at a time in place of their holders. The last running node would otherwise load all at
+ * once.
+ */
 const STAND_IN_LOADS_MAX = 2;
 
 export interface NodeOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'log'> {
@@ -116,9 +125,15 @@ export class ClusterNode {
     const { cluster } = this.#options;
     const led = this.#roles.flatMap((role, partition) => (role.serves ? [partition] : []));
     const { view, router } = this.#parts ?? {};
-    const shared = [view?.failure, view?.halted === true ? view.whyLeaderless(0) : undefined, router?.failure, this.#growth?.failure];
+    const shared = [
+      view?.failure,
+      view?.halted === true ? view.whyLeaderless(0) : undefined,
+      router?.failure,
+      this.#growth?.failure,
+    ];
     const failures = [...shared.map((error) => error?.message), ...this.#roles.map(({ failure }) => failure)];
-    const role = led.length === 0 ? 'leads no partition' : `leads partition${led.length > 1 ? 's' : ''} ${led.join(', ')}`;
+    const role =
+      led.length === 0 ? 'leads no partition' : `leads partition${led.length > 1 ? 's' : ''} ${led.join(', ')}`;
     return [`Node ${cluster.node.name} ${role}`, ...new Set(failures.filter((text) => text !== undefined))].join('; ');
   }
 
@@ -180,7 +195,8 @@ export class ClusterNode {
     this.#closers.push(() => peers.close());
     const buckets = await watchBuckets({ kv, masterKey: keys?.exportMaster(), log });
     this.#closers.push(() => buckets.close());
-    const consoleSettings = (): ConsoleSettings | undefined => (this.#parts ? this.#parts.web.settings : this.#options.definition.console);
+    const consoleSettings = (): ConsoleSettings | undefined =>
+      this.#parts ? this.#parts.web.settings : this.#options.definition.console;
     const router = new RouterService({ ...this.#options, kv, view, peers, buckets, consoleSettings });
     this.#closers.push(() => router.stop());
     await router.start();
@@ -201,7 +217,9 @@ export class ClusterNode {
     const placer = new ReplicaPlacer(kv, systemClock, self);
     this.#closers.push(
       watchForDeadLeaders({ kv, view, self, clock: systemClock, log }),
-      repeatEvery(systemClock, MEMBER_CHECK_MS, () => placer.update(view.failure ? undefined : view.registry).catch(ignoreFailure)),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () =>
+        placer.update(view.failure ? undefined : view.registry).catch(ignoreFailure),
+      ),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => rememberFeatures(kv, view.registry, self).catch(ignoreFailure)),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => this.#stopUnlessMember(view)),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => router.followCluster()),
@@ -258,12 +276,16 @@ export class ClusterNode {
     view.ownObstacle = (partition) => presence.failure ?? this.#roles[partition]?.obstacle;
     // A daemon that is starting should have the processors to itself.
     const isWanted = (): boolean =>
-      !view.halted && this.#roles.some(({ follows }) => follows) && this.#roles.every(({ follows, serves }) => follows || serves);
+      !view.halted &&
+      this.#roles.some(({ follows }) => follows) &&
+      this.#roles.every(({ follows, serves }) => follows || serves);
     const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
     this.#closers.push(() => standby.close());
     this.#closers.push(async () => void (await Promise.all(this.#roles.map((role) => role.stop()))));
-    const mayStandIn = (): boolean => !disk.full && this.#roles.filter((role) => role.loadsAsStandIn).length < STAND_IN_LOADS_MAX;
-    const round = (): Promise<void> => this.#openPartitions({ self, kv, view, presence, standby, disk, mayStandIn, log });
+    const mayStandIn = (): boolean =>
+      !disk.full && this.#roles.filter((role) => role.loadsAsStandIn).length < STAND_IN_LOADS_MAX;
+    const round = (): Promise<void> =>
+      this.#openPartitions({ self, kv, view, presence, standby, disk, mayStandIn, log });
     const opening = round();
     this.#closers.push(() => opening.catch(ignoreFailure).then(() => this.#growth?.stop()));
     await opening;
@@ -283,13 +305,20 @@ export class ClusterNode {
       if (partition >= view.partitions) {
         // An etcd that was rolled back may have forgotten a partition, whose replica must still be saved.
         if (!view.halted || (await findDefinition(folders, pool))?.cluster?.name !== cluster.name) return;
-      } else if (partition === this.#controls.length) await this.#openControl(kv, partition);
+      } else if (partition === this.#controls.length) {
+        await this.#openControl(kv, partition);
+      }
       const own = async (): Promise<PartitionOnNode> => ({
-        folders, kv, log, keys: partitionKeys(keys, partition),
+        folders,
+        kv,
+        log,
+        keys: partitionKeys(keys, partition),
         definition: await readDefinition(folders, pool),
       });
       const replica = new Replica({
-        folders, pool, log,
+        folders,
+        pool,
+        log,
         // If the folder cannot be read, the attempt to follow reports that.
         exists: (await hasPartitionReplica(folders, await readDefinition(folders, pool)).catch(ignoreFailure)) ?? true,
         delete: async (isUnneeded) => deletePartitionReplica(await own(), isUnneeded),
@@ -304,7 +333,8 @@ export class ClusterNode {
     const { folders, cluster, log } = this.#options;
     // A further etcd that is down or empty must not keep the node from serving the other partitions.
     const known = (await kv.logEtcds?.of(partition)) && (await findDefinition(folders, this.#poolOf(partition)));
-    const definition = known?.cluster?.name === cluster.name ? known : await updateDefinition(folders, kv, cluster, partition);
+    const definition =
+      known?.cluster?.name === cluster.name ? known : await updateDefinition(folders, kv, cluster, partition);
     const paths = poolPaths(folders, definition.name);
     await writePid(folders, definition.name);
     const control = await ControlServer.open(paths.socket, operations, (call) => this.#handle(partition, call));
@@ -322,7 +352,9 @@ export class ClusterNode {
   async #updateDefinitions(): Promise<void> {
     const { folders, cluster } = this.#options;
     const { kv, view } = must(this.#parts, 'the node is running');
-    for (const partition of partitionsOf(view)) await updateDefinition(folders, kv, cluster, partition).catch(ignoreFailure);
+    for (const partition of partitionsOf(view)) {
+      await updateDefinition(folders, kv, cluster, partition).catch(ignoreFailure);
+    }
   }
 
   #poolOf(partition: number): string {
@@ -333,17 +365,24 @@ export class ClusterNode {
   async #handle(asked: number, call: Call): Promise<unknown> {
     const { view, buckets } = must(this.#parts, 'the node is running');
     const { operation, request } = call;
-    if (this.#stopping && operation.whileStopping !== true) throw new OperatingError('ECONNRESET', 'the node is shutting down');
+    if (this.#stopping && operation.whileStopping !== true) {
+      throw new OperatingError('ECONNRESET', 'the node is shutting down');
+    }
     if (operation.on === 'service') {
       const run = (): unknown => operation.run(this.#service(asked), request, call);
       return !isChange(call) || operation.audit?.byLeader === true ? run() : this.#audited(call, run);
     }
     const ask: AskLeader = (partition, work) => this.#askLeader(partition, call, work);
-    if (operation.route === 'stores') return changeStores(request, asked, view, ask).finally(() => this.#updateDefinitions());
+    if (operation.route === 'stores') {
+      return changeStores(request, asked, view, ask).finally(() => this.#updateDefinitions());
+    }
     return ask((await partitionOf(call, buckets)) ?? asked, (leader) => leader.forward(request));
   }
 
-  /** @throws OperatingError the leader's error; ENOTCONN if there is no leader; ECONNRESET if the leader changed during the request */
+  /**
+   * @throws OperatingError the leader's error; ENOTCONN if there is no leader; ECONNRESET if the leader changed during
+   * the request
+   */
   async #askLeader<T>(partition: number, origin: Origin, work: (leader: ControlClient) => Promise<T>): Promise<T> {
     const leader = await must(this.#parts, 'the node is running').relay.clientOf(partition, origin);
     try {
@@ -368,7 +407,10 @@ export class ClusterNode {
         console: web.report,
         cluster: this.#placeOf(asked, view),
       }),
-      writers: async () => ({ mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'), paths: [] }),
+      writers: async () => ({
+        mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'),
+        paths: [],
+      }),
       release: () => true,
       restart: (command) => {
         this.nextCommand = command;
@@ -379,7 +421,8 @@ export class ClusterNode {
       configureS3: (settings) => router.change(settings).then(() => router.report),
       configureWebsites: (settings) => router.configureWebsites(settings),
       configureConsole: (settings) => web.configure(settings).then(() => web.report),
-      login: (origin) => web.login(() => this.#askLeader(0, origin, (leader) => leader.request({ verb: 'console-login' }))),
+      login: (origin) =>
+        web.login(() => this.#askLeader(0, origin, (leader) => leader.request({ verb: 'console-login' }))),
       clusterReport: () => readClusterReport(kv),
       whole,
     };
@@ -390,12 +433,21 @@ export class ClusterNode {
     const { folders, cluster, keys, log } = this.#options;
     const failed = ({ message }: OperatingError): void => log('warn', `the audit log cannot be written: ${message}`);
     const cipher = cipherFor('audit', { keys, random: systemRandom });
-    return new ControlAudit(new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher)).run(call, action);
+    return new ControlAudit(new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher)).run(
+      call,
+      action,
+    );
   }
 
   #placeOf(partition: number, view: WatchedCluster): StatusReport['cluster'] {
     const { name, node } = this.#options.cluster;
-    return { name, partition, partitions: view.partitions, node: node.name, leader: view.leaderOf(partition)?.name ?? null };
+    return {
+      name,
+      partition,
+      partitions: view.partitions,
+      node: node.name,
+      leader: view.leaderOf(partition)?.name ?? null,
+    };
   }
 
   /** A halted cluster has no leader to ask. */
@@ -413,7 +465,9 @@ export class ClusterNode {
   /** Adds this node's mount of the partition to the leader's status. */
   async #withMount(partition: number, report: StatusReport): Promise<StatusReport> {
     const mountpoint = await nodeMountpoint(this.#options.folders, this.#poolOf(partition), 'status');
-    return mountpoint === null ? report : { ...report, mountpoint, state: report.state === 'read-only' ? 'read-only' : 'mounted' };
+    return mountpoint === null
+      ? report
+      : { ...report, mountpoint, state: report.state === 'read-only' ? 'read-only' : 'mounted' };
   }
 
   #stopProgress(): StopProgress {

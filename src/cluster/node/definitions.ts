@@ -1,9 +1,18 @@
-/** Keeps the pool definitions of a cluster's partitions on this machine. etcd is authoritative, and the definitions follow it. */
+/**
+ * Keeps the pool definitions of a cluster's partitions on this machine. etcd is authoritative, and the definitions
+ * follow it.
+ */
 import { OperatingError } from '../../base/errors.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import type { ClusterSettings } from '../../pool/config/cluster-settings.js';
 import type { Folders } from '../../pool/config/folders.js';
-import { addDefinition, changeDefinition, findDefinition, nameTaken, type PoolDefinition } from '../../pool/config/pool-definition.js';
+import {
+  addDefinition,
+  changeDefinition,
+  findDefinition,
+  nameTaken,
+  type PoolDefinition,
+} from '../../pool/config/pool-definition.js';
 import { readPartition } from './partition/read-partition.js';
 
 /** @throws OperatingError EEXIST if `present` is the definition of another pool */
@@ -15,7 +24,10 @@ export function checkSamePool(present: PoolDefinition, wanted: PoolDefinition): 
   });
 }
 
-/** Creates or updates the definition of a partition, and returns it. @throws OperatingError as `checkSamePool` and `readPartition` */
+/**
+ * Creates or updates the definition of a partition, and returns it.
+ * @throws OperatingError as `checkSamePool` and `readPartition`
+ */
 export async function updateDefinition(
   folders: Folders,
   kv: KeyValueStore,
@@ -24,7 +36,9 @@ export async function updateDefinition(
 ): Promise<PoolDefinition> {
   const { definition } = await readPartition(kv, node.name, partition);
   const cluster = { ...node, partition };
-  if ((await findDefinition(folders, definition.name)) === undefined) await addDefinition(folders, { ...definition, cluster });
+  if ((await findDefinition(folders, definition.name)) === undefined) {
+    await addDefinition(folders, { ...definition, cluster });
+  }
   return changeDefinition(folders, definition.name, (present) => {
     checkSamePool(present, definition);
     return { ...present, members: definition.members, cluster };

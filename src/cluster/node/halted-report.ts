@@ -6,7 +6,11 @@ import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import type { HealthProblem, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { isAboutDisk } from '../../admin/monitoring/health/verdict.js';
 
-export async function reportHalted(folders: Folders, definition: PoolDefinition, rollback: RollbackRecord): Promise<StatusReport> {
+export async function reportHalted(
+  folders: Folders,
+  definition: PoolDefinition,
+  rollback: RollbackRecord,
+): Promise<StatusReport> {
   const { reportClosedPool } = await import('../../admin/monitoring/status/closed-pool-report.js');
   const stores = definition.members.filter(({ role }) => role === 'data');
   const report = await reportClosedPool(folders, { ...definition, members: stores }, undefined);
@@ -16,5 +20,12 @@ export async function reportHalted(folders: Folders, definition: PoolDefinition,
     { code: 'etcd-rolled-back', health: 'failing', message: rollbackProblem(rollback) },
     ...report.problems.filter((problem) => disks.some((disk) => isAboutDisk(problem, disk))),
   ];
-  return { ...report, disks, voters: [], health: 'failing', problems, messages: problems.map(({ message }) => message) };
+  return {
+    ...report,
+    disks,
+    voters: [],
+    health: 'failing',
+    problems,
+    messages: problems.map(({ message }) => message),
+  };
 }

@@ -64,7 +64,10 @@ export interface NewNode extends Omit<NodeRecord, 'id' | 'features'> {
   readonly listen: ClusterSettings['node']['listen'];
 }
 
-/** Registers this machine as a node, and writes the definitions of the partitions. It may be repeated, to change the node's addresses. */
+/**
+ * Registers this machine as a node, and writes the definitions of the partitions. It may be repeated, to change the
+ * node's addresses.
+ */
 export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: NewNode): Promise<void> {
   const { cluster, etcd, name, listen, ...address } = wanted;
   const { config } = await readRegistry(kv);
@@ -75,10 +78,11 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
   }
   await withStoppedNode(folders, cluster, async () => {
     const earlier = (await findDefinition(folders, cluster))?.cluster?.node;
-    if (earlier !== undefined && earlier.name !== name)
+    if (earlier !== undefined && earlier.name !== name) {
       throw new OperatingError('EEXIST', `this machine has already joined as node "${earlier.name}"`, {
         hint: `Give --node ${earlier.name}, or leave first: ostraka cluster leave ${cluster}`,
       });
+    }
     const id = earlier?.id ?? newUuid(systemRandom);
     await registerNode(kv, name, { id, ...address, features: [...NODE_FEATURES] });
     const settings = { name: cluster, partition: 0, etcd, node: { name, id, listen } };
@@ -86,7 +90,10 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
   });
 }
 
-/** Removes a cluster's definitions and replicas from this machine. Its logs stay, because each node has audit records of its own. */
+/**
+ * Removes a cluster's definitions and replicas from this machine. Its logs stay, because each node has audit records of
+ * its own.
+ */
 export async function forgetCluster(folders: Folders, cluster: string, keepsReplicas: boolean): Promise<void> {
   await withStoppedNode(folders, cluster, async () => {
     // The definition of partition 0 goes last, so that an interrupted command can be repeated.

@@ -1,6 +1,7 @@
 /**
- * Runs a node's listener for the console. It answers /healthz and /metrics for this node, and forwards all else to the leader of partition
- * 0, which has the accounts and the sessions. The listener's code is loaded only if the console is enabled.
+ * Runs a node's listener for the console. It answers /healthz and /metrics for this node, and forwards all else to the
+ * leader of partition 0, which has the accounts and the sessions. The listener's code is loaded only if the console is
+ * enabled.
  */
 import type { LoginReport } from '../../admin/api/host.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
@@ -33,10 +34,15 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
 
   /** @param create asks the leader for a link @throws OperatingError ENOTCONN */
   login(create: () => Promise<LoginReport>): Promise<LoginReport> {
-    return this.link(() => create().then(({ url, expires_at }) => ({ secret: url.replace(/^.*#login=/, ''), expiresSeconds: expires_at })));
+    return this.link(() =>
+      create().then(({ url, expires_at }) => ({ secret: url.replace(/^.*#login=/, ''), expiresSeconds: expires_at })),
+    );
   }
 
-  /** A partition without a leader affects all nodes alike, so a load balancer should keep using them for the other partitions. */
+  /**
+   * A partition without a leader affects all nodes alike, so a load balancer should keep using them for the other
+   * partitions.
+   */
   #isServing(): boolean {
     const { view, routes } = this.#options;
     const nowMs = systemClock.monotonicMs();
@@ -61,6 +67,13 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
     const names = [settings.host, ...hostNamesOf(settings)];
     const { host, port, tls, trustedProxies } = settings;
     const environment = { peers, buckets, limits: HTTP_LIMITS, clock: systemClock, random: systemRandom, log };
-    return startRouter({ host, port, tls, trustedProxies, ...environment, console: (request) => screenRequest(request, names, backend) });
+    return startRouter({
+      host,
+      port,
+      tls,
+      trustedProxies,
+      ...environment,
+      console: (request) => screenRequest(request, names, backend),
+    });
   }
 }

@@ -34,7 +34,7 @@ export class NodeMetrics {
   /** Scrapes at the same time share one result. */
   render(): Promise<Rendered> {
     this.#rendering ??= this.#render().finally(() => (this.#rendering = undefined));
-return this.#rendering;
+    return this.#rendering;
   }
 
   async #render(): Promise<Rendered> {
@@ -58,7 +58,9 @@ return this.#rendering;
       scrape.gauge('cluster_partition_leader', 'Whether this node leads a partition.', perPartition(leads));
     }
     const own = await scrape.render();
-    const led = await Promise.all(partitions.filter(leads).map((partition) => this.#ofPartition(partition).catch(orElse(''))));
+    const led = await Promise.all(
+      partitions.filter(leads).map((partition) => this.#ofPartition(partition).catch(orElse(''))),
+    );
     return { ...own, text: join([own.text, ...led]) };
   }
 

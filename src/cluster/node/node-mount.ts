@@ -1,6 +1,7 @@
 /**
- * The mount of a partition on a node. It has a process of its own, which forwards every request to the leader (../../cluster/files/). It
- * therefore stays in place when the leader changes or the node restarts, and it needs no key.
+ * The mount of a partition on a node. It has a process of its own, which forwards every request to the leader
+ * (../../cluster/files/). It therefore stays in place when the leader changes or the node restarts, and it needs no
+ * key.
  */
 import * as v from 'valibot';
 import type { NodeDependencies } from './partition/node-dependencies.js';
@@ -39,9 +40,17 @@ export interface NodeMountOptions extends Pick<NodeDependencies, 'folders' | 'cl
 }
 
 const mountOperation = declaring<NodeMount, object>({});
-const place = { access: 'token', changes: false, request: {}, answer: v.object({ mountpoint: v.nullable(text) }) } as const;
+const place = {
+  access: 'token',
+  changes: false,
+  request: {},
+  answer: v.object({ mountpoint: v.nullable(text) }),
+} as const;
 
-/** The process answers three of a daemon's operations, with the fields that concern a mount. Only its socket serves them. */
+/**
+ * The process answers three of a daemon's operations, with the fields that concern a mount. Only its socket serves
+ * them.
+ */
 const MOUNT_OPERATIONS = new OperationTable<OperationOn<NodeMount>>([
   mountOperation({
     name: 'status',
@@ -93,17 +102,23 @@ export class NodeMount {
   async stop(lazy: boolean): Promise<void> {
     if (lazy) await this.#stopping?.catch(ignoreFailure);
     this.#stopping ??= this.#unmount(lazy).finally(() => (this.#stopping = undefined));
-await this.#stopping;
+    await this.#stopping;
   }
 
   async #mount(): Promise<FuseMount> {
     const { folders, pool, cluster, mountpoint, mountOptions, log } = this.#options;
     const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, salvage } = mountOptions;
-    if (binding !== 'channel' || salvage)
-      throw new OperatingError('EINVAL', `a partition of a cluster cannot be mounted with ${salvage ? 'salvage' : `binding=${binding}`}`);
+    if (binding !== 'channel' || salvage) {
+      throw new OperatingError(
+        'EINVAL',
+        `a partition of a cluster cannot be mounted with ${salvage ? 'salvage' : `binding=${binding}`}`,
+      );
+    }
     const lock = await takeLocalLock(folders, pool, 'mount').catch((error: unknown) => {
       if (!isErrno(error, 'EBUSY')) throw error;
-      throw new OperatingError('EBUSY', `pool "${pool}" is already mounted on this node`, { hint: `Run "ostraka unmount ${pool}" first.` });
+      throw new OperatingError('EBUSY', `pool "${pool}" is already mounted on this node`, {
+        hint: `Run "ostraka unmount ${pool}" first.`,
+      });
     });
     this.#closers.push(() => lock.close());
     const kv = await connectEtcd(cluster.etcd, cluster.name, { log });
@@ -117,8 +132,9 @@ await this.#stopping;
     this.#closers.push(() => peers.close());
     // This fails sooner than a call of the mount would, and says why.
     await this.#patiently(async () => (await peers.connect(cluster.partition, FILES_SERVICE)).destroy());
-    if (!(await this.#patiently(() => namespace.isWritable())) && !readOnly)
+    if (!(await this.#patiently(() => namespace.isWritable())) && !readOnly) {
       this.readOnlyReason = `node "${view.leaderOf(cluster.partition)?.name ?? '?'}" leads it; the mount accepts changes whenever this node does`;
+    }
     await cleanStaleMount(mountpoint).catch(orElse(0));
     const describe = namespace.describe.bind(namespace);
     await ensureFolder(folders.run, true);
@@ -128,7 +144,16 @@ await this.#stopping;
     this.#closers.push(() => control.close());
     const flags = { readOnly, noExec, noAtime, setId, devices, idMap, ...(allowOther !== undefined && { allowOther }) };
     // Every request waits for the network, so polling for the next one would only take time from the leader.
-    const mount = await mountFuse({ ...flags, mountpoint, namespace, describe, source: pool, uncached: true, spinMicroseconds: 0, log });
+    const mount = await mountFuse({
+      ...flags,
+      mountpoint,
+      namespace,
+      describe,
+      source: pool,
+      uncached: true,
+      spinMicroseconds: 0,
+      log,
+    });
     this.#open = { mount, namespace };
     log('info', 'mounted', { mountpoint: mount.mountpoint });
     return mount;
@@ -152,7 +177,8 @@ await this.#stopping;
   }
 
   #patiently<T>(attempt: () => Promise<T>): Promise<T> {
-    const mayPass = (error: unknown): boolean => !this.#options.attended && (isErrno(error, 'ENOTCONN') || isErrno(error, 'EIO'));
+    const mayPass = (error: unknown): boolean =>
+      !this.#options.attended && (isErrno(error, 'ENOTCONN') || isErrno(error, 'EIO'));
     return retry(systemClock, steady(RETRY_MS), attempt, mayPass);
   }
 
@@ -167,17 +193,22 @@ await this.#stopping;
   }
 
   async #unmount(lazy: boolean): Promise<void> {
-    if (this.#open === undefined) throw new OperatingError('EBUSY', 'the mount is starting', { hint: 'Try again in a moment.' });
+    if (this.#open === undefined) {
+      throw new OperatingError('EBUSY', 'the mount is starting', { hint: 'Try again in a moment.' });
+    }
     const { mount, namespace } = this.#open;
     try {
       return await mount.unmount();
     } catch (error) {
       if (!lazy || !isErrno(error, 'EBUSY')) throw error;
     }
-    const within = (work: Promise<void>): Promise<unknown> => Promise.race([work, systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late')]);
+    const within = (work: Promise<void>): Promise<unknown> =>
+      Promise.race([work, systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late')]);
     if ((await within(mount.unmount({ lazy: true }))) !== 'late') return;
     await within(this.writeBack());
-    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', { mountpoint: mount.mountpoint });
+    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', {
+      mountpoint: mount.mountpoint,
+    });
     mount.abort();
     await namespace.close();
     await mount.closed;

@@ -5,8 +5,9 @@
  *       ▲                                    │           │ the lease ends, or the daemon fails               │
  *       └────────────────────────────────────┴───────────┴───────────────────────────────────────────────────┘
  *
- * A node without a replica waits until it should hold one, or until the holders leave the partition without a leader. It deletes the replica
- * once others have relieved it. While the cluster is halted, the node neither follows nor leads, and saves its replica to the stores.
+ * A node without a replica waits until it should hold one, or until the holders leave the partition without a leader.
+ * It deletes the replica once others have relieved it. While the cluster is halted, the node neither follows nor leads,
+ * and saves its replica to the stores.
  */
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock } from '../../base/async/clock.js';
@@ -20,17 +21,28 @@ import type { Replica } from './replica.js';
 import type { Standby } from './standby.js';
 
 const STEP_MS = 100;
-/** How long a node leaves a partition without a leader to the node that the plan names. That node may have died just now. */
+/**
+ * How long a node leaves a partition without a leader to the node that the plan names. That node may have died just
+ * now.
+ */
 const DEFER_MS = 2000;
 /** A node whose replica is not current waits longer, because it needs longer to take over. */
 const DEFER_BEHIND_MS = 4000;
-/** A node without a replica lets each node before it in the line of succession try, for this time and then for twice as long each. */
+/**
+ * A node without a replica lets each node before it in the line of succession try, for this time and then for twice as
+ * long each.
+ */
 const STAND_IN_MS = 4000;
 /** A leader hands a partition over for the sake of balance only when the plan has asked for that this long. */
 const SETTLE_MS = 3000;
-/** After its daemon has failed, a node leaves the partition to others for a time that grows with each failure in a row. */
+/**
+ * After its daemon has failed, a node leaves the partition to others for a time that grows with each failure in a row.
+ */
 const REST_MS = { first: 1000, factor: 4, max: 600_000 } as const;
-/** It rests only this long before it may take a partition that has no leader. No working leader hands over to it until the rest ends. */
+/**
+ * It rests only this long before it may take a partition that has no leader. No working leader hands over to it until
+ * the rest ends.
+ */
 const VACANT_REST_MS_MAX = 30_000;
 /** A daemon that served this long ends a series of failures. */
 const STABLE_MS = 60_000;
@@ -98,7 +110,9 @@ export class PartitionRole {
 
   /** Why the partition's daemon last failed on this node, or why the node cannot follow the log. */
   get failure(): string | undefined {
-    return this.#serves ? undefined : (this.#options.replica.failure ?? (this.#hasRested(this.#restMs) ? undefined : this.#failure));
+    return this.#serves
+      ? undefined
+      : (this.#options.replica.failure ?? (this.#hasRested(this.#restMs) ? undefined : this.#failure));
   }
 
   /** Why the partition has not got this node as its leader. */
@@ -144,11 +158,12 @@ export class PartitionRole {
 
   async #run(): Promise<void> {
     const { replica, view } = this.#options;
-    while (!this.#stopping)
+    while (!this.#stopping) {
       if (view.halted) await this.#halt();
       else if (!replica.exists) await this.#awaitNeed();
       else if (this.#isUnneeded) await this.#deleteReplica();
       else await this.#followAndLead();
+    }
   }
 
   async #followAndLead(): Promise<void> {
@@ -168,7 +183,9 @@ export class PartitionRole {
     for (let vacantMs = -1000 * view.registry.config.leaseSeconds; this.#isActive; await systemClock.sleep(STEP_MS)) {
       vacantMs = view.isTaken(partition) || view.failure !== undefined ? 0 : vacantMs + STEP_MS;
       const rank = vacantMs > 0 ? lineOfSuccession(view.registry, partition).indexOf(self) : -1;
-      if (this.#isHolder || (rank >= 0 && vacantMs >= STAND_IN_MS * (2 ** rank - 1) && mayStandIn())) return this.#followAndLead();
+      if (this.#isHolder || (rank >= 0 && vacantMs >= STAND_IN_MS * (2 ** rank - 1) && mayStandIn())) {
+        return this.#followAndLead();
+      }
     }
   }
 
@@ -176,7 +193,9 @@ export class PartitionRole {
     const { replica, view } = this.#options;
     const goesOn = (): boolean => replica.exists && this.#isActive && this.#isUnneeded;
     // A node that has just returned may be about to get the replica back.
-    for (let waitedMs = 0; waitedMs < SETTLE_MS; waitedMs += STEP_MS, await systemClock.sleep(STEP_MS)) if (!goesOn()) return;
+    for (let waitedMs = 0; waitedMs < SETTLE_MS; waitedMs += STEP_MS, await systemClock.sleep(STEP_MS)) {
+      if (!goesOn()) return;
+    }
     replica.delete(() => view.refresh().then(goesOn));
     while (goesOn()) await systemClock.sleep(STEP_MS);
     await replica.release();
@@ -203,7 +222,12 @@ export class PartitionRole {
       if (leader !== undefined || !this.#hasRested(Math.min(this.#restMs, VACANT_REST_MS_MAX))) continue;
       // A holder that returns meanwhile can serve sooner.
       if (this.loadsAsStandIn) continue;
-      if (planLeaders(view.registry)[partition] !== self && vacantMs < (replica.caughtUp ? DEFER_MS : DEFER_BEHIND_MS)) continue;
+      if (
+        planLeaders(view.registry)[partition] !== self &&
+        vacantMs < (replica.caughtUp ? DEFER_MS : DEFER_BEHIND_MS)
+      ) {
+        continue;
+      }
       const outcome = await session.campaign(partition).catch(asOperatingError);
       this.#refusal = outcome instanceof OperatingError ? outcome : undefined;
       if (typeof outcome === 'number') return { session, revision: outcome };
@@ -262,7 +286,8 @@ export class PartitionRole {
       const planned = planLeaders(view.registry)[partition] ?? self;
       const isAnnounced = isUpToDate(view.registry, self, partition) || this.#isRelieved || this.#options.disk.full;
       unwantedMs = planned === self || !isAnnounced ? 0 : unwantedMs + STEP_MS;
-      // The next leader could not take the partition, because a full etcd refuses that as it has refused the announcement.
+      // The next leader could not take the partition, because a full etcd refuses that as it has refused the
+      // announcement.
       if (!published) unwantedMs = 0;
       if (this.#stopping || unwantedMs >= (planned === view.registry.preferred.get(partition) ? STEP_MS : SETTLE_MS)) {
         daemon.stop();

@@ -1,4 +1,6 @@
-/** Keeps a node known to the others as running. It begins a new session whenever the lease of the last one has ended. */
+/**
+ * Keeps a node known to the others as running. It begins a new session whenever the lease of the last one has ended.
+ */
 import { systemClock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';

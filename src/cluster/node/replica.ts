@@ -1,4 +1,6 @@
-/** A node's working replica of one partition while another node leads it. The partition's daemon opens the same replica. */
+/**
+ * A node's working replica of one partition while another node leads it. The partition's daemon opens the same replica.
+ */
 import { once } from 'node:events';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -59,7 +61,10 @@ export class Replica {
     return this.#saved;
   }
 
-  /** Follows the log until `release`. It keeps trying if it cannot begin, as while the daemon of a killed node still has the replica. */
+  /**
+   * Follows the log until `release`. It keeps trying if it cannot begin, as while the daemon of a killed node still has
+   * the replica.
+   */
   follow(): void {
     this.#exists = true;
     this.#start('updated', (released) => this.#followUntil(released));
@@ -70,7 +75,7 @@ export class Replica {
     this.#start('saved', async (released) => {
       await this.#options.save(released);
       this.#saved = true;
-this.#failure = undefined;
+      this.#failure = undefined;
     });
   }
 
@@ -78,9 +83,11 @@ this.#failure = undefined;
   delete(isUnneeded: () => Promise<boolean>): void {
     const { pool, log } = this.#options;
     this.#start('deleted', async () => {
-      if (!(await this.#options.delete(isUnneeded))) throw new OperatingError('ECANCELED', 'the replica may still be needed');
+      if (!(await this.#options.delete(isUnneeded))) {
+        throw new OperatingError('ECANCELED', 'the replica may still be needed');
+      }
       this.#exists = false;
-this.#failure = undefined;
+      this.#failure = undefined;
       log('info', `this node has deleted its replica of pool ${pool}, because three other nodes have one`);
     });
   }
@@ -99,21 +106,24 @@ this.#failure = undefined;
 
   async #run(done: string, work: (released: AbortSignal) => Promise<void>, released: AbortSignal): Promise<void> {
     const { folders, pool, log } = this.#options;
-    for (; !released.aborted; await systemClock.sleep(RETRY_MS))
+    for (; !released.aborted; await systemClock.sleep(RETRY_MS)) {
       try {
         const lock = await takeLocalLock(folders, pool, 'replica');
         return await work(released).finally(() => lock.close());
       } catch (thrown) {
         const { code, message } = asOperatingError(thrown);
-        if (message !== this.#failure && code !== 'ECANCELED') log('warn', `the replica of pool ${pool} cannot be ${done}: ${message}`);
+        if (message !== this.#failure && code !== 'ECANCELED') {
+          log('warn', `the replica of pool ${pool} cannot be ${done}: ${message}`);
+        }
         this.#failure = message;
       }
+    }
   }
 
   async #followUntil(released: AbortSignal): Promise<void> {
     const following = await this.#options.follow();
     this.#following = following;
-this.#failure = undefined;
+    this.#failure = undefined;
     if (!released.aborted) await once(released, 'abort');
     this.#following = undefined;
     await following.stop();

@@ -15,7 +15,10 @@ import { shareSettings, withSharedSettings } from './partition/shared-settings.j
 import { S3Runner, type S3RunnerOptions } from '../../admin/servers/s3-runner.js';
 
 export interface RouterServiceOptions
-  extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'>, Pick<NodeDependencies, 'cluster' | 'kv' | 'view'> {}
+  extends
+    S3RunnerOptions,
+    Pick<RouterOptions, 'peers' | 'buckets'>,
+    Pick<NodeDependencies, 'cluster' | 'kv' | 'view'> {}
 
 export class RouterService extends S3Runner {
   readonly #options: RouterServiceOptions;
@@ -24,7 +27,8 @@ export class RouterService extends S3Runner {
 
   constructor(options: RouterServiceOptions) {
     const { folders, definition, cluster, view, peers, buckets, log } = options;
-    const complete = (own: S3Settings | undefined): S3Settings | undefined => own && withSharedSettings(own, view.registry);
+    const complete = (own: S3Settings | undefined): S3Settings | undefined =>
+      own && withSharedSettings(own, view.registry);
     const transfers = new TransferWorkers({
       workersMax: Math.min(Math.ceil(availableParallelism() / 2), TRANSFER_WORKERS_MAX),
       leads: (partition) => view.leaderOf(partition)?.name === cluster.node.name,
@@ -36,7 +40,8 @@ export class RouterService extends S3Runner {
     super(options, {
       settings: complete(definition.s3),
       read: async () => complete((await readDefinition(folders, definition.name)).s3),
-      listen: (settings) => startRouter({ ...settings, peers, buckets, transfers, clock: systemClock, random: systemRandom, log }),
+      listen: (settings) =>
+        startRouter({ ...settings, peers, buckets, transfers, clock: systemClock, random: systemRandom, log }),
     });
     this.#options = options;
     this.#transfers = transfers;
@@ -47,7 +52,10 @@ export class RouterService extends S3Runner {
     await this.#transfers.close();
   }
 
-  /** Applies the operator's settings to this node, and their shared part to all nodes. Undefined stops only this node's router. */
+  /**
+   * Applies the operator's settings to this node, and their shared part to all nodes. Undefined stops only this node's
+   * router.
+   */
   async change(settings: S3Settings | undefined): Promise<void> {
     const { kv, view } = this.#options;
     if (settings?.compat !== undefined) checkNodesKnow(await readRegistry(kv), 'minio-compat', '--compat minio');
@@ -64,6 +72,8 @@ export class RouterService extends S3Runner {
   /** Applies what has changed through another node. */
   async followCluster(): Promise<void> {
     const { settings } = this;
-    if (settings !== undefined && this.#changes === 0) await this.follow(() => withSharedSettings(settings, this.#options.view.registry));
+    if (settings !== undefined && this.#changes === 0) {
+      await this.follow(() => withSharedSettings(settings, this.#options.view.registry));
+    }
   }
 }

@@ -1,4 +1,7 @@
-/** Keeps one daemon process waiting with its code loaded. Loading takes most of a start, and would otherwise delay every failover. */
+/**
+ * Keeps one daemon process waiting with its code loaded. Loading takes most of a start, and would otherwise delay every
+ * failover.
+ */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
@@ -33,7 +36,7 @@ export class Standby {
   take(): LeaderProcess {
     const taken = this.#waiting ?? new LeaderProcess(this.#options);
     this.#waiting = undefined;
-this.#nextMs = 0;
+    this.#nextMs = 0;
     return taken;
   }
 

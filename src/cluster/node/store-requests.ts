@@ -1,6 +1,7 @@
 /**
- * Applies a change of a cluster's stores to every partition. Each partition has a prefix of its own in a store, so the addresses in a request
- * differ between them. The named partition comes last, and one that needs no change is skipped, so a command that failed can be repeated.
+ * Applies a change of a cluster's stores to every partition. Each partition has a prefix of its own in a store, so the
+ * addresses in a request differ between them. The named partition comes last, and one that needs no change is skipped,
+ * so a command that failed can be repeated.
  */
 import type { AnyRequest } from '../../admin/api/operation.js';
 import type { DiskAnswer } from '../../admin/disks/operations.js';
@@ -20,13 +21,17 @@ import { partitionAddress } from './partition/create-partition.js';
 export type AskLeader = <T>(partition: number, work: (leader: ControlClient) => Promise<T>) => Promise<T>;
 
 async function storesOf(ask: AskLeader, partition: number): Promise<readonly DiskReport[]> {
-  return (await ask(partition, (leader) => leader.request({ verb: 'status' }))).disks.filter(({ role }) => role === 'data');
+  return (await ask(partition, (leader) => leader.request({ verb: 'status' }))).disks.filter(
+    ({ role }) => role === 'data',
+  );
 }
 
 /** Finds a store of a partition by its number, its id, or its address with or without the partition's prefix. */
 function findStore(stores: readonly DiskReport[], text: string): DiskReport {
   const [only, other] = stores.filter(({ number, id, path }) =>
-    isStoreAddress(text) ? storesOverlap(path, text) : String(number) === text || (text.length >= 4 && id.startsWith(text)),
+    isStoreAddress(text)
+      ? storesOverlap(path, text)
+      : String(number) === text || (text.length >= 4 && id.startsWith(text)),
   );
   if (only !== undefined && other === undefined) return only;
   throw new OperatingError(
@@ -39,13 +44,19 @@ function findStore(stores: readonly DiskReport[], text: string): DiskReport {
 }
 
 /** Resolves with the answer of the partition `named`. A store is `gone` only if it has left all partitions. */
-export async function changeStores(request: AnyRequest, named: number, view: WatchedCluster, ask: AskLeader): Promise<unknown> {
+export async function changeStores(
+  request: AnyRequest,
+  named: number,
+  view: WatchedCluster,
+  ask: AskLeader,
+): Promise<unknown> {
   const { partitions } = view;
   if (typeof request.directory === 'string' && !isStoreAddress(request.directory)) throw notAStore(request.directory);
   const added = typeof request.directory === 'string' ? normaliseStoreAddress(request.directory) : undefined;
   // A release without this feature does not know the option either, and would reject the list of stores.
-  if (added !== undefined && parseStoreAddress(added).timeoutMs !== undefined)
+  if (added !== undefined && parseStoreAddress(added).timeoutMs !== undefined) {
     checkNodesKnow(view.registry, 'incremental-checkpoints', 'the option "timeout" of a store');
+  }
   const old = typeof request.disk === 'string' ? findStore(await storesOf(ask, named), request.disk) : undefined;
   const apply = (partition: number, disk: DiskReport | undefined): Promise<unknown> =>
     ask(partition, (leader) =>
@@ -64,11 +75,16 @@ export async function changeStores(request: AnyRequest, named: number, view: Wat
     const isAdded = added !== undefined && at(added).some((each) => each !== disk);
     if (!isAdded && (old === undefined || disk !== undefined)) answers.push(await apply(partition, disk));
   };
-  for (const partition of partitionsOf({ partitions }).slice(1)) if (partition !== named) await follow(partition);
+  for (const partition of partitionsOf({ partitions }).slice(1)) {
+    if (partition !== named) await follow(partition);
+  }
   // A new partition gets the stores of partition 0, and would miss this change.
   await view.refresh();
-  if (view.partitions > partitions || view.isTaken(partitions))
-    throw new OperatingError('EBUSY', 'a partition is being added', { hint: 'Run the command again when that has finished.' });
+  if (view.partitions > partitions || view.isTaken(partitions)) {
+    throw new OperatingError('EBUSY', 'a partition is being added', {
+      hint: 'Run the command again when that has finished.',
+    });
+  }
   if (named !== 0) await follow(0);
   const answer = (await apply(named, old)) as Partial<DiskAnswer>;
   if (answer.gone === undefined) return answer;

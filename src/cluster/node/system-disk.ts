@@ -1,4 +1,7 @@
-/** Watches the file system that holds a node's replicas. While it takes no writes, other nodes should lead and hold them. */
+/**
+ * Watches the file system that holds a node's replicas. While it takes no writes, other nodes should lead and hold
+ * them.
+ */
 import { access, constants, statfs } from 'node:fs/promises';
 import { ignoreFailure, isErrno } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';

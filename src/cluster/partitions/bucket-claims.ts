@@ -1,6 +1,7 @@
 /**
- * A leader's entries in the bucket map. An entry is written before its bucket is created, and removed after the deletion is durable, so
- * every bucket has one. An entry without a bucket only decides where the name will be created, until the next leader removes it.
+ * A leader's entries in the bucket map. An entry is written before its bucket is created, and removed after the
+ * deletion is durable, so every bucket has one. An entry without a bucket only decides where the name will be created,
+ * until the next leader removes it.
  */
 import { Buffer } from 'node:buffer';
 import { Mutex } from '../../base/async/mutex.js';
@@ -73,7 +74,9 @@ export class BucketClaims implements BucketNames {
     for (let entry: StoredValue | undefined; ;) {
       if ((await leadership.transact([put], [{ key, modRevision: entry?.modRevision ?? 0 }])).succeeded) return;
       entry = await map.entryOf(name);
-      if (entry !== undefined && partitionIn(entry) !== leadership.partition) throw new Misdirected(name, partitionIn(entry));
+      if (entry !== undefined && partitionIn(entry) !== leadership.partition) {
+        throw new Misdirected(name, partitionIn(entry));
+      }
       if (entry !== undefined && hasLayout(entry)) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
     }
   }
@@ -89,7 +92,8 @@ export class BucketClaims implements BucketNames {
   async #remove(entry: StoredValue): Promise<void> {
     const { leadership } = this.options;
     const { key, modRevision } = entry;
-    if (partitionIn(entry) === leadership.partition && !hasLayout(entry))
+    if (partitionIn(entry) === leadership.partition && !hasLayout(entry)) {
       await leadership.transact([{ delete: key }], [{ key, modRevision }]);
+    }
   }
 }

@@ -20,11 +20,17 @@ export interface BucketMapOptions {
   readonly masterKey?: Uint8Array | undefined;
 }
 
-/** What a router asks. The answers may be out of date, since a leader redirects a request for a bucket of another partition. */
+/**
+ * What a router asks. The answers may be out of date, since a leader redirects a request for a bucket of another
+ * partition.
+ */
 export interface BucketLocator {
   /** Without a key, it returns the bucket's primary partition. */
   partitionOf(bucket: string, key?: string): number | undefined;
-  /** Returns the partition for a request that names no known bucket: the one with the fewest buckets for a new one, or else any. */
+  /**
+   * Returns the partition for a request that names no known bucket: the one with the fewest buckets for a new one, or
+   * else any.
+   */
   choose(view: Pick<ClusterView, 'leaderOf' | 'partitions'>, creates: boolean): number;
 }
 
@@ -47,7 +53,8 @@ export class BucketMap {
   layoutIn(entry: StoredValue): Layout | undefined {
     if (!hasLayout(entry)) return undefined;
     const stored = Buffer.from(entry.value.subarray(entry.value.indexOf('\n') + 1));
-    const value = this.#cipher === undefined ? stored : (this.#cipher.unseal(stored, Buffer.from(entry.key)) ?? Buffer.alloc(0));
+    const value =
+      this.#cipher === undefined ? stored : (this.#cipher.unseal(stored, Buffer.from(entry.key)) ?? Buffer.alloc(0));
     return decodeRecord(layoutSchema, { ...entry, value });
   }
 
@@ -64,13 +71,18 @@ export class BucketMap {
   /** Sorts partitions by how many buckets and ranges they have, the emptiest first. */
   async byLoad(partitions: readonly number[]): Promise<number[]> {
     const counts = new Map<number, number>();
-    for (const entry of (await this.readAll()).entries)
-      for (const { partition } of this.layoutIn(entry)?.ranges ?? [{ partition: partitionIn(entry) }])
+    for (const entry of (await this.readAll()).entries) {
+      for (const { partition } of this.layoutIn(entry)?.ranges ?? [{ partition: partitionIn(entry) }]) {
         counts.set(partition, (counts.get(partition) ?? 0) + 1);
+      }
+    }
     return [...partitions].sort((a, b) => (counts.get(a) ?? 0) - (counts.get(b) ?? 0));
   }
 
-  /** Returns the key of a bucket's entry, which in an encrypted cluster does not reveal the name (I13), or undefined if it can have none. */
+  /**
+   * Returns the key of a bucket's entry, which in an encrypted cluster does not reveal the name (I13), or undefined if
+   * it can have none.
+   */
   keyOf(bucket: string): string | undefined {
     if (!/^[a-z0-9.-]{3,63}$/.test(bucket)) return undefined;
     return BUCKETS_PREFIX + (this.#keys?.derive('bucket-map', Buffer.from(bucket)).toString('hex') ?? bucket);
@@ -92,7 +104,10 @@ export class BucketMap {
     const entries: StoredValue[] = [];
     let revision: number | undefined;
     for (let start = BUCKETS_PREFIX; ;) {
-      const outcome = await this.options.kv.transact([], [{ get: start, end: prefixEnd(BUCKETS_PREFIX), limit: MAP_PAGE_ENTRIES }]);
+      const outcome = await this.options.kv.transact(
+        [],
+        [{ get: start, end: prefixEnd(BUCKETS_PREFIX), limit: MAP_PAGE_ENTRIES }],
+      );
       const page = outcome.values[0] ?? [];
       revision ??= outcome.revision;
       entries.push(...page);
@@ -139,10 +154,15 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
   /** Follows the map until `close`. It never rejects. */
   async follow(log: Log): Promise<void> {
     const { signal } = this.#closed;
-    for (let failures = 0; !signal.aborted;)
+    for (let failures = 0; !signal.aborted;) {
       try {
         if (failures > 0) await this.load();
-        for await (const changes of this.options.kv.watch(BUCKETS_PREFIX, prefixEnd(BUCKETS_PREFIX), this.#revision + 1, signal)) {
+        for await (const changes of this.options.kv.watch(
+          BUCKETS_PREFIX,
+          prefixEnd(BUCKETS_PREFIX),
+          this.#revision + 1,
+          signal,
+        )) {
           failures = 0;
           for (const change of changes) this.#set(change.key, change.deleted ? undefined : change);
         }
@@ -150,20 +170,24 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
         return;
       } catch (thrown) {
         const { message } = asOperatingError(thrown);
-        if (failures++ === 0 && !isErrno(thrown, 'ESTALE')) log('warn', `the map of the buckets cannot be followed: ${message}`);
+        if (failures++ === 0 && !isErrno(thrown, 'ESTALE')) {
+          log('warn', `the map of the buckets cannot be followed: ${message}`);
+        }
         await new Promise<void>((resolve) => systemClock.after(MAP_RETRY_MS, resolve));
       }
+    }
   }
 
   #set(key: string, entry: StoredValue | undefined): void {
     const partition = entry && partitionIn(entry);
-const layout = entry && this.layoutIn(entry);
+    const layout = entry && this.layoutIn(entry);
     if (layout === undefined) this.#layouts.delete(key);
     else this.#layouts.set(key, layout);
     const before = this.#partitions.get(key);
     if (before !== undefined) this.#counts.set(before, this.#count(before) - 1);
-    if (partition === undefined) this.#partitions.delete(key);
-    else {
+    if (partition === undefined) {
+      this.#partitions.delete(key);
+    } else {
       this.#partitions.set(key, partition);
       this.#counts.set(partition, this.#count(partition) + 1);
     }

@@ -1,4 +1,7 @@
-/** Calls between the leaders of two partitions. A payload is in V8's serialisation, and a connection has one call at a time. */
+/**
+ * Calls between the leaders of two partitions. A payload is in V8's serialisation, and a connection has one call at a
+ * time.
+ */
 import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import { InFlight } from '../../base/async/in-flight.js';
@@ -34,14 +37,20 @@ export interface CallServer {
 }
 
 /** @throws OperatingError if the socket cannot be created */
-export async function serveCalls<M extends Methods<M>>(path: string, methods: M, callsMax = CALLS_MAX): Promise<CallServer> {
+export async function serveCalls<M extends Methods<M>>(
+  path: string,
+  methods: M,
+  callsMax = CALLS_MAX,
+): Promise<CallServer> {
   const sockets = new Set<Socket>();
-const running = new InFlight();
-const slots = new Semaphore(callsMax);
+  const running = new InFlight();
+  const slots = new Semaphore(callsMax);
   const answer = async ({ name, argument }: { name: keyof M; argument: never }): Promise<Answer> => {
     try {
       if (!server.listening) return { again: true };
-      if (!Object.hasOwn(methods, name)) throw new OperatingError('EPROTO', 'the nodes of the cluster run different versions');
+      if (!Object.hasOwn(methods, name)) {
+        throw new OperatingError('EPROTO', 'the nodes of the cluster run different versions');
+      }
       return { ok: await slots.run(() => methods[name](argument)) };
     } catch (thrown) {
       const { code, message, hint } = asOperatingError(thrown);
@@ -121,7 +130,9 @@ export class Caller<M extends Methods<M>> {
   ): Promise<Awaited<ReturnType<M[Name]>>> {
     const hold = new Hold(this.peers.view, this.peers.clock);
     for (let resends = 0; ;) {
-      if (this.#isAborted) throw unreachable('the leader is stopping', `its call to partition ${partition} was given up`);
+      if (this.#isAborted) {
+        throw unreachable('the leader is stopping', `its call to partition ${partition} was given up`);
+      }
       let socket: Socket | undefined;
       let answer: Answer = { again: true };
       let reason = 'the leader is stopping';
@@ -133,8 +144,9 @@ export class Caller<M extends Methods<M>> {
         answer = await exchange(messages, name, argument);
       } catch (thrown) {
         reason = asOperatingError(thrown).message;
-        if (socket !== undefined && (!repeatable || resends++ >= CALL_RESENDS_MAX))
+        if (socket !== undefined && (!repeatable || resends++ >= CALL_RESENDS_MAX)) {
           throw unreachable(`the leader of partition ${partition} changed before it answered`, reason);
+        }
       } finally {
         if (socket !== undefined) this.#busy.delete(socket);
       }
@@ -149,7 +161,9 @@ export class Caller<M extends Methods<M>> {
   }
 
   close(): void {
-    for (const idle of this.#idle.values()) for (const socket of idle.keys()) socket.destroy();
+    for (const idle of this.#idle.values()) {
+      for (const socket of idle.keys()) socket.destroy();
+    }
   }
 
   /** Works like `close`, and also fails the calls in progress and all later ones. */

@@ -5,11 +5,19 @@ import { MiB } from '../../base/limits.js';
 export const MAP_PAGE_ENTRIES = 2000;
 /** The pause before a router reads the map again after its watch has failed. */
 export const MAP_RETRY_MS = 1000;
-/** A new partition asks another one this often whether it has learnt of it. A watch normally tells it within milliseconds. */
+/**
+ * A new partition asks another one this often whether it has learnt of it. A watch normally tells it within
+ * milliseconds.
+ */
 export const COUNT_POLL_MS = 100;
-/** A partition compares its accounts with those of partition 0 this often, so that its copy is current when that one loses its leader. */
+/**
+ * A partition compares its accounts with those of partition 0 this often, so that its copy is current when that one
+ * loses its leader.
+ */
 export const ACCOUNTS_POLL_MS = 1000;
-/** A partition with owner quotas asks each other one for its usage this often. With many partitions it asks less often. */
+/**
+ * A partition with owner quotas asks each other one for its usage this often. With many partitions it asks less often.
+ */
 export const USAGE_POLL_MS = 1000;
 export const USAGE_CALLS_PER_POLL = 16;
 /** The largest message. The largest real one holds all accounts, which take less than 16 MiB at their limits. */
@@ -28,6 +36,9 @@ export const COPIES_MAX = 16;
 
 /** A write that has run this long may not finish within the grace period of a handover. */
 export const SLOW_WRITE_MS = 5000;
-/** The longest that slow writes may put off a handover. With the grace period it stays below the five minutes that a service has to stop. */
+/**
+ * The longest that slow writes may put off a handover. With the grace period it stays below the five minutes that a
+ * service has to stop.
+ */
 export const HANDOVER_DELAY_MS = 180_000;
 export const HANDOVER_POLL_MS = 50;

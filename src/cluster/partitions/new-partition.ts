@@ -12,8 +12,8 @@ export interface Templates {
 }
 
 /**
- * Waits until the earlier partitions know of this one, so that no list of buckets and no later definition leaves it out. Their next leaders
- * read the count when they start.
+ * Waits until the earlier partitions know of this one, so that no list of buckets and no later definition leaves it
+ * out. Their next leaders read the count when they start.
  * @param countOf asks a leader how many partitions it knows
  */
 export async function introduceIfNew(
@@ -24,7 +24,9 @@ export async function introduceIfNew(
   const { partition } = leadership;
   const key = newPartitionKey(partition);
   if ((await leadership.transact([{ get: key }])).values[0]?.[0] === undefined) return;
-  for (let other = 0; other < partition; other++) while ((await countOf(other)) <= partition) await systemClock.sleep(COUNT_POLL_MS);
+  for (let other = 0; other < partition; other++) {
+    while ((await countOf(other)) <= partition) await systemClock.sleep(COUNT_POLL_MS);
+  }
   await copyTemplate();
   await leadership.transact([{ delete: key }]);
 }

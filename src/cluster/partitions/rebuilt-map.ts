@@ -3,18 +3,26 @@ import { holdersOf, wholeLayout, type Layout } from '../../base/data/bucket-layo
 
 export interface RebuiltMap {
   readonly layouts: readonly Layout[];
-  /** A bucket that was deleted and created again can be in two indexes. These are the copies that the map does not lead to. */
+  /**
+   * A bucket that was deleted and created again can be in two indexes. These are the copies that the map does not lead
+   * to.
+   */
   readonly shadowed: readonly { readonly bucket: string; readonly partition: number }[];
 }
 
-/** The newest layout counts. A checkpoint of each owner has its keys, because a move waits for that before it changes the layout. */
+/**
+ * The newest layout counts. A checkpoint of each owner has its keys, because a move waits for that before it changes
+ * the layout.
+ */
 export function rebuiltMap(
   partitions: readonly { readonly buckets: readonly string[]; readonly layouts: readonly Layout[] }[],
 ): RebuiltMap {
   const newest = new Map<string, Layout>();
-  for (const [partition, { buckets, layouts }] of partitions.entries())
-    for (const layout of [...layouts, ...buckets.map((name) => wholeLayout(name, partition))])
+  for (const [partition, { buckets, layouts }] of partitions.entries()) {
+    for (const layout of [...layouts, ...buckets.map((name) => wholeLayout(name, partition))]) {
       if (layout.generation > (newest.get(layout.name)?.generation ?? -1)) newest.set(layout.name, layout);
+    }
+  }
   const holders = new Map([...newest].map(([name, layout]) => [name, holdersOf(layout)]));
   const shadowed = partitions.flatMap(({ buckets }, partition) =>
     buckets.flatMap((bucket) => (holders.get(bucket)?.includes(partition) === true ? [] : { bucket, partition })),

@@ -1,13 +1,19 @@
 /**
- * Reads the source of a copy from another partition. Every call stands alone, so a copy continues with the source's next leader. The
- * partition of the destination authorises the copy, with the source's bucket and metadata.
+ * Reads the source of a copy from another partition. Every call stands alone, so a copy continues with the source's
+ * next leader. The partition of the destination authorises the copy, with the source's bucket and metadata.
  */
 import { Buffer } from 'node:buffer';
 import type { Semaphore } from '../../base/async/semaphore.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
-import { ObjectError, type Bucket, type ObjectInfo, type ObjectReader, type ObjectStore } from '../../engine/namespace/api/object-store.js';
+import {
+  ObjectError,
+  type Bucket,
+  type ObjectInfo,
+  type ObjectReader,
+  type ObjectStore,
+} from '../../engine/namespace/api/object-store.js';
 import { COPY_RANGE_BYTES } from './limits.js';
 
 /** A smaller object arrives with its description, and so cannot change in between. */
@@ -22,7 +28,8 @@ interface Name {
 /** `content` identifies the content that the caller has opened. */
 type Opened = Name & { readonly content: string };
 
-const contentOf = ({ etag, size, modified, version }: ObjectInfo): string => JSON.stringify([etag, size, modified, version]);
+const contentOf = ({ etag, size, modified, version }: ObjectInfo): string =>
+  JSON.stringify([etag, size, modified, version]);
 const storedBytes = (info: ObjectInfo): number => info.customerKey?.storedBytes ?? info.size;
 
 async function readRange(reader: ObjectReader, start: number, end: number): Promise<Buffer> {
@@ -52,8 +59,9 @@ class SourceServer {
   async with<T>({ bucket, key, version, content }: Opened, use: (reader: ObjectReader) => Promise<T>): Promise<T> {
     const reader = await this.store.open(bucket, key, version);
     try {
-      if (reader === undefined || contentOf(reader.info) !== content)
+      if (reader === undefined || contentOf(reader.info) !== content) {
         throw new ObjectError('ObjectChanged', 'the source was replaced or deleted while it was copied');
+      }
       return await use(reader);
     } finally {
       await reader?.close();
@@ -90,7 +98,12 @@ const nameOf = (bucket: Bucket, key: string, version: number | undefined): Name 
 });
 
 /** Yields the ranges in order, and reads one ahead. */
-async function* readRanges(source: SourceMethods, name: Opened, start: number, end: number): AsyncGenerator<Buffer, void, undefined> {
+async function* readRanges(
+  source: SourceMethods,
+  name: Opened,
+  start: number,
+  end: number,
+): AsyncGenerator<Buffer, void, undefined> {
   const read = (at: number): Promise<Buffer> | undefined => {
     const range = at < end ? source.read({ ...name, start: at, end: Math.min(at + COPY_RANGE_BYTES, end) }) : undefined;
     range?.catch(ignoreFailure);
@@ -99,7 +112,7 @@ async function* readRanges(source: SourceMethods, name: Opened, start: number, e
   for (let at = start, next = read(at); next !== undefined;) {
     const data = await next;
     at += COPY_RANGE_BYTES;
-next = read(at);
+    next = read(at);
     for (let offset = 0; offset < data.length; offset += MiB) yield data.subarray(offset, offset + MiB);
   }
 }
@@ -116,10 +129,16 @@ export function remoteSource(source: SourceMethods, copies: Semaphore): SourceSt
       const opened = await source.open(nameOf(bucket, key, version));
       if (opened === undefined) return undefined;
       const { info, data } = opened;
-      const name = { ...nameOf(bucket, key, bucket.versioning === undefined ? version : info.version), content: contentOf(info) };
+      const name = {
+        ...nameOf(bucket, key, bucket.versioning === undefined ? version : info.version),
+        content: contentOf(info),
+      };
       let close = (): void => undefined;
-      if (data === undefined)
-        await new Promise<void>((granted) => void copies.run(() => new Promise<void>((done) => granted(void (close = done)))));
+      if (data === undefined) {
+        await new Promise<void>(
+          (granted) => void copies.run(() => new Promise<void>((done) => granted(void (close = done)))),
+        );
+      }
       return {
         info,
         parts: () => source.parts(name),

@@ -1,6 +1,7 @@
 /**
- * Keeps the accounts the same in all partitions. Partition 0 writes a key in etcd before each change, and the other partitions read that
- * key before each request. Their copy is therefore current if the key's revision is the one that they got with it.
+ * Keeps the accounts the same in all partitions. Partition 0 writes a key in etcd before each change, and the other
+ * partitions read that key before each request. Their copy is therefore current if the key's revision is the one that
+ * they got with it.
  */
 import { Mutex } from '../../base/async/mutex.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -62,17 +63,21 @@ export class CopiedAccounts {
     private readonly notices: AccountNotices,
     private readonly fetch: () => Promise<AccountsCopy>,
   ) {
-    accounts.aroundEdit = () => Promise.reject(new OperatingError('EROFS', 'only partition 0 changes users, keys and policies'));
+    accounts.aroundEdit = () =>
+      Promise.reject(new OperatingError('EROFS', 'only partition 0 changes users, keys and policies'));
   }
 
-  /** Resolves when the copy has every change that was acknowledged before this call. @throws OperatingError ENOTCONN, ESTALE */
+  /**
+   * Resolves when the copy has every change that was acknowledged before this call.
+   * @throws OperatingError ENOTCONN, ESTALE
+   */
   async refresh(): Promise<void> {
     this.#nextRead ??= this.#read();
-const wanted = await this.#nextRead;
+    const wanted = await this.#nextRead;
     while (this.#revision < wanted) {
-this.#fetching ??= this.#fetch().finally(() => (this.#fetching = undefined));
-await this.#fetching;
-}
+      this.#fetching ??= this.#fetch().finally(() => (this.#fetching = undefined));
+      await this.#fetching;
+    }
   }
 
   async #read(): Promise<number> {

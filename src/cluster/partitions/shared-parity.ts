@@ -1,6 +1,6 @@
 /**
- * Gives the indexes of all partitions the parity of the strongest. Each partition needs the accounts of partition 0, and a recovery needs
- * all partitions, so none survives more than the weakest index (I7).
+ * Gives the indexes of all partitions the parity of the strongest. Each partition needs the accounts of partition 0,
+ * and a recovery needs all partitions, so none survives more than the weakest index (I7).
  */
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';

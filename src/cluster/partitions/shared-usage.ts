@@ -1,6 +1,7 @@
 /**
- * Makes the quota of an S3 user, a uid or a gid hold across partitions. Each leader asks the others for their usage at intervals, and adds
- * the last answers to its own. No write waits for another partition, so a limit can be exceeded by what the others have not reported yet.
+ * Makes the quota of an S3 user, a uid or a gid hold across partitions. Each leader asks the others for their usage at
+ * intervals, and adds the last answers to its own. No write waits for another partition, so a limit can be exceeded by
+ * what the others have not reported yet.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -16,7 +17,10 @@ export function ownUsage(quotas: OwnerQuotas): PartitionUsage {
   return new Map([...quotas.rows.keys()].map((owner) => [owner, quotas.localUsage(owner)]));
 }
 
-/** A partition that does not answer keeps its last figures, and does not delay the others. Without owner quotas, nothing is asked. */
+/**
+ * A partition that does not answer keeps its last figures, and does not delay the others. Without owner quotas, nothing
+ * is asked.
+ */
 export function followUsage(
   quotas: OwnerQuotas,
   clock: Pick<Clock, 'after'>,
@@ -32,6 +36,8 @@ export function followUsage(
     asking.delete(partition);
   };
   return repeatEvery(clock, pauseMs, () => {
-    for (const partition of others()) if (!asking.has(partition)) void update(partition);
+    for (const partition of others()) {
+      if (!asking.has(partition)) void update(partition);
+    }
   });
 }

@@ -7,7 +7,14 @@ import type { Clock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { FIRST_LINE_BYTES_MAX, HANDSHAKE_MS, HANDSHAKES_MAX, KEEP_ALIVE_MS, PEER_CONNECTIONS_MAX, STRANGER_LOG_MS } from './limits.js';
+import {
+  FIRST_LINE_BYTES_MAX,
+  HANDSHAKE_MS,
+  HANDSHAKES_MAX,
+  KEEP_ALIVE_MS,
+  PEER_CONNECTIONS_MAX,
+  STRANGER_LOG_MS,
+} from './limits.js';
 import { ACCEPTED, connectLocally, NOT_SERVED, PSK_IDENTITY, TLS_OPTIONS, type SocketOf } from './wire.js';
 
 export interface PeerListenerOptions {
@@ -40,7 +47,8 @@ class Listener implements PeerListener {
 
   constructor(private readonly options: PeerListenerOptions) {
     // Without a certificate, a handshake can succeed only with the key.
-    const pskCallback = (_: TLSSocket, identity: string): Buffer | null => (identity === PSK_IDENTITY ? Buffer.from(options.secret) : null);
+    const pskCallback = (_: TLSSocket, identity: string): Buffer | null =>
+      identity === PSK_IDENTITY ? Buffer.from(options.secret) : null;
     this.#server = createServer({ ...TLS_OPTIONS, pskCallback, allowHalfOpen: true });
     this.#server.maxConnections = PEER_CONNECTIONS_MAX;
     this.#server.on('connection', (socket: Socket) => this.#accept(socket));
@@ -55,9 +63,13 @@ class Listener implements PeerListener {
     } catch (error) {
       const { code, message } = asOperatingError(error);
       const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;
-      throw new OperatingError(code, `cannot listen for other nodes on ${host}, port ${port}: ${reason}`, { cause: error });
+      throw new OperatingError(code, `cannot listen for other nodes on ${host}, port ${port}: ${reason}`, {
+        cause: error,
+      });
     }
-    this.#server.on('error', (error: Error) => log('warn', `a connection of another node could not be accepted: ${error.message}`));
+    this.#server.on('error', (error: Error) =>
+      log('warn', `a connection of another node could not be accepted: ${error.message}`),
+    );
     this.port = (this.#server.address() as AddressInfo).port;
   }
 

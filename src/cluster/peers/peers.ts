@@ -7,7 +7,14 @@ import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
 import { Hold } from './hold.js';
-import { CUT_OFF_MS, FIRST_LINE_BYTES_MAX, FORMER_LEADER_MS, HANDSHAKE_MS, KEEP_ALIVE_MS, STREAM_CHECK_MS } from './limits.js';
+import {
+  CUT_OFF_MS,
+  FIRST_LINE_BYTES_MAX,
+  FORMER_LEADER_MS,
+  HANDSHAKE_MS,
+  KEEP_ALIVE_MS,
+  STREAM_CHECK_MS,
+} from './limits.js';
 import { ACCEPTED, connectLocally, PSK_IDENTITY, TLS_OPTIONS, type SocketOf } from './wire.js';
 
 export interface PeersOptions {
@@ -25,7 +32,10 @@ interface Stream {
   readonly node: string;
   /** What the socket had read at the last check. */
   bytesRead: number;
-  /** The time for which etcd has been out of reach, and for which the node has not been the leader, in steps of STREAM_CHECK_MS. */
+  /**
+   * The time for which etcd has been out of reach, and for which the node has not been the leader, in steps of
+   * STREAM_CHECK_MS.
+   */
   cutOffMs: number;
   obsoleteMs: number;
 }
@@ -43,8 +53,8 @@ export class Peers {
   }
 
   /**
-   * Returns a stream to a service of the partition's leader, and waits for a bounded time while there is none. The stream does not flow
-   * yet. An error closes it, and needs no listener.
+   * Returns a stream to a service of the partition's leader, and waits for a bounded time while there is none. The
+   * stream does not flow yet. An error closes it, and needs no listener.
    * @param signal ends the wait, but not the stream
    * @throws OperatingError ENOTCONN; ECANCELED if `signal` has aborted
    */
@@ -70,7 +80,10 @@ export class Peers {
     return this.#track(await connectLocally(path), partition, self);
   }
 
-  /** Returns a stream to a service of a node itself. No change of a leader ends it, so the caller must. @throws OperatingError */
+  /**
+   * Returns a stream to a service of a node itself. No change of a leader ends it, so the caller must.
+   * @throws OperatingError
+   */
   toNode(node: NodeAddress, service: string): Promise<Socket> {
     const path = node.name === this.options.self ? this.options.socketOf?.(0, service) : undefined;
     return path === undefined ? this.#dial(node, 0, service, false) : connectLocally(path);
@@ -95,21 +108,29 @@ export class Peers {
       host,
       port,
       pskCallback: () => ({ psk: Buffer.from(this.options.secret), identity: PSK_IDENTITY }),
-      // A server that presents a certificate has not proved that it knows the secret, whoever has signed the certificate.
+      // A server that presents a certificate has not proved that it knows the secret, whoever has signed the
+      // certificate.
       ca: [],
       rejectUnauthorized: true,
       checkServerIdentity: () => new Error("it does not know the cluster's secret"),
     });
     socket.on('error', () => socket.destroy());
-    socket.once('secureConnect', () => socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS).write(`${partition} ${service}\n`));
+    socket.once('secureConnect', () =>
+      socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS).write(`${partition} ${service}\n`),
+    );
     if (toLeader) this.#track(socket, partition, name);
     const cancel = this.clock.after(HANDSHAKE_MS, () => socket.destroy(new Error('it did not answer in time')));
     try {
       if ((await MessageStream.firstLine(socket, FIRST_LINE_BYTES_MAX)) === ACCEPTED) return socket;
-      throw new OperatingError('ENOTCONN', toLeader ? `it does not serve partition ${partition}` : 'it is starting or stopping');
+      throw new OperatingError(
+        'ENOTCONN',
+        toLeader ? `it does not serve partition ${partition}` : 'it is starting or stopping',
+      );
     } catch (error) {
       socket.destroy();
-      throw new OperatingError('ENOTCONN', `node "${name}" cannot be used: ${asOperatingError(error).message}`, { cause: error });
+      throw new OperatingError('ENOTCONN', `node "${name}" cannot be used: ${asOperatingError(error).message}`, {
+        cause: error,
+      });
     } finally {
       cancel();
     }
@@ -121,15 +142,24 @@ export class Peers {
     return socket.on('close', () => this.#streams.delete(socket));
   }
 
-  /** A stream to a former leader ends as soon as its reader waits in vain, so that a slow reader still gets a complete answer. */
+  /**
+   * A stream to a former leader ends as soon as its reader waits in vain, so that a slow reader still gets a complete
+   * answer.
+   */
   #check(): void {
     for (const [socket, stream] of this.#streams) {
       const silent = socket.bytesRead === stream.bytesRead && socket.readableLength === 0;
       stream.bytesRead = socket.readableLength === 0 ? socket.bytesRead : -1;
       stream.cutOffMs = this.view.failure === undefined || !silent ? 0 : stream.cutOffMs + STREAM_CHECK_MS;
       stream.obsoleteMs = this.isCurrent(socket) ? 0 : stream.obsoleteMs + STREAM_CHECK_MS;
-      if (stream.cutOffMs >= CUT_OFF_MS || stream.obsoleteMs > (silent ? STREAM_CHECK_MS : FORMER_LEADER_MS))
-        socket.destroy(new OperatingError('ECONNRESET', `node "${stream.node}" is no longer known to lead partition ${stream.partition}`));
+      if (stream.cutOffMs >= CUT_OFF_MS || stream.obsoleteMs > (silent ? STREAM_CHECK_MS : FORMER_LEADER_MS)) {
+        socket.destroy(
+          new OperatingError(
+            'ECONNRESET',
+            `node "${stream.node}" is no longer known to lead partition ${stream.partition}`,
+          ),
+        );
+      }
     }
     this.#cancelCheck = this.#streams.size === 0 ? undefined : this.clock.after(STREAM_CHECK_MS, () => this.#check());
   }

@@ -7,12 +7,19 @@ import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 /** OpenSSL's SSL_OP_NO_TICKET. With a session ticket, a removed node could connect without the current secret. */
 const NO_TICKETS = 0x4000;
 /** TLS 1.3 combines a pre-shared key with a Diffie-Hellman exchange. OpenSSL ties such a key to SHA-256. */
-export const TLS_OPTIONS = { minVersion: 'TLSv1.3', ciphers: 'TLS_AES_128_GCM_SHA256', secureOptions: NO_TICKETS } as const;
+export const TLS_OPTIONS = {
+  minVersion: 'TLSv1.3',
+  ciphers: 'TLS_AES_128_GCM_SHA256',
+  secureOptions: NO_TICKETS,
+} as const;
 export const PSK_IDENTITY = 'ostraka-peer-1';
 export const ACCEPTED = 'ok';
 export const NOT_SERVED = 'absent';
 
-/** Returns the path of the Unix socket at which this node serves a partition, if it does. `service` is a word in lower case. */
+/**
+ * Returns the path of the Unix socket at which this node serves a partition, if it does. `service` is a word in lower
+ * case.
+ */
 export type SocketOf = (partition: number, service: string) => string | undefined;
 
 /** Listens on a Unix socket that only this user can reach. @throws OperatingError */

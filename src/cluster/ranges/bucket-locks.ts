@@ -13,7 +13,7 @@ export class BucketLocks {
       return await lock.mutex.enqueue(action);
     } finally {
       lock.users--;
-if (lock.users === 0) this.#locks.delete(name);
+      if (lock.users === 0) this.#locks.delete(name);
     }
   }
 }

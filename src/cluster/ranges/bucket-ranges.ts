@@ -1,4 +1,7 @@
-/** Connects the parts of this folder for the leader of one partition. It knows no sockets, so the simulation runs it too. */
+/**
+ * Connects the parts of this folder for the leader of one partition. It knows no sockets, so the simulation runs it
+ * too.
+ */
 import { InFlight } from '../../base/async/in-flight.js';
 import type { Clock } from '../../base/async/clock.js';
 import { membersOf, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
@@ -96,7 +99,8 @@ export class BucketRanges {
     const { layouts, partition } = this.#context;
     if (this.#busy.has(name) || this.#isStopping) return;
     const layout = layouts.known(name);
-    const work = layout?.primary === partition && layout.move !== undefined ? this.#primary.run(name) : this.#member.follow(name);
+    const work =
+      layout?.primary === partition && layout.move !== undefined ? this.#primary.run(name) : this.#member.follow(name);
     this.#busy.add(name);
     this.#background.track(work.catch(ignoreFailure).finally(() => this.#busy.delete(name)));
   }
@@ -106,17 +110,22 @@ export class BucketRanges {
     return this.#calls[name](argument as never);
   }
 
-  /** Like the answer to a client, it waits until what it shows is durable, and this process is known to be the leader. */
+  /**
+   * Like the answer to a client, it waits until what it shows is durable, and this process is known to be the leader.
+   */
   answer(question: Question): Promise<Answer> {
     const { index, classes } = this.options.dependencies.metadataStore;
-const { leadership } = this.options;
+    const { leadership } = this.options;
     return answerOf(
       this.#run(question).finally(() => Promise.all([index.durable(), leadership.confirm()])),
       classes,
     );
   }
 
-  /** Returns the partition that serves a key, or with an empty one the bucket. The result is undefined if it is this one, or none. */
+  /**
+   * Returns the partition that serves a key, or with an empty one the bucket. The result is undefined if it is this
+   * one, or none.
+   */
   async elsewhere(name: string, key = ''): Promise<number | undefined> {
     const { layouts, partition } = this.#context;
     const other = (layout: Layout | undefined): number | undefined => {
@@ -135,7 +144,9 @@ const { leadership } = this.options;
   /** Why a move is held up, unless that is a passing race. */
   get failure(): OperatingError | undefined {
     const { layouts, partition } = this.#context;
-    return [...this.#primary.failures].find(([name, { code }]) => code !== 'EAGAIN' && layouts.known(name)?.primary === partition)?.[1];
+    return [...this.#primary.failures].find(
+      ([name, { code }]) => code !== 'EAGAIN' && layouts.known(name)?.primary === partition,
+    )?.[1];
   }
 
   /** Returns what one restore of a snapshot needs. */

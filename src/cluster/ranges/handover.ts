@@ -3,10 +3,18 @@
  *
  *   begin ─▶ freeze changes ─▶ add … ─▶ finish ─▶ freeze reads ─▶ change the map ─▶ thaw
  *
- * The change of the map requires the revision that the receiver wrote in `begin`. The receiver writes the entry again before it deletes any
- * row, so the change succeeds only if it still has all that was sent.
+ * The change of the map requires the revision that the receiver wrote in `begin`. The receiver writes the entry again
+ * before it deletes any row, so the change succeeds only if it still has all that was sent.
  */
-import { holds, intersection, overlaps, reassigned, type KeySpan, type Layout, type OwnedSpan } from '../../base/data/bucket-layout.js';
+import {
+  holds,
+  intersection,
+  overlaps,
+  reassigned,
+  type KeySpan,
+  type Layout,
+  type OwnedSpan,
+} from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import type { OptionalFeature } from '../../data/disk/identity/features.js';
 import { extentsIn } from '../../engine/partitioning/ranges/records.js';
@@ -28,17 +36,27 @@ async function freeze(context: RangeContext, directory: number, span: KeySpan): 
   const { metadataStore } = context.dependencies;
   const { splitBuckets } = metadataStore;
   splitBuckets.freeze(directory, span, 'copy');
-  const isIdle = (): boolean => ![...splitBuckets.copying].some((use) => use.directory === directory && holds(span, use.key));
-  if (!(await waitFor(context, OUTBOX_WAIT_MS, isIdle))) refuse('EAGAIN', 'a key is being copied to a replication target');
+  const isIdle = (): boolean =>
+    ![...splitBuckets.copying].some((use) => use.directory === directory && holds(span, use.key));
+  if (!(await waitFor(context, OUTBOX_WAIT_MS, isIdle))) {
+    refuse('EAGAIN', 'a key is being copied to a replication target');
+  }
   // The lock lets a transaction that has passed its check commit first.
   await metadataStore.exclusively(() => splitBuckets.freeze(directory, span, 'change'));
 }
 
-async function send({ dependencies, call, checkRunning }: RangeContext, reader: SpanReader, to: number, transfer: Transfer): Promise<void> {
+async function send(
+  { dependencies, call, checkRunning }: RangeContext,
+  reader: SpanReader,
+  to: number,
+  transfer: Transfer,
+): Promise<void> {
   for await (const records of reader.batches()) {
     checkRunning();
     const held = await reader.extents.hold(extentsIn(records));
-    await call(to, 'add', { ...transfer, records, nextId: dependencies.metadataStore.counters.nextIno }).finally(() => held.close());
+    await call(to, 'add', { ...transfer, records, nextId: dependencies.metadataStore.counters.nextIno }).finally(() =>
+      held.close(),
+    );
   }
   await Promise.all([call(to, 'finish', transfer), dependencies.objects.settled()]);
 }
@@ -50,7 +68,7 @@ export async function handOver(context: RangeContext, name: string): Promise<voi
   context.checkRunning();
   const { layout } = await layouts.read(name);
   const { move, generation } = layout;
-const next = nextToMove(layout);
+  const next = nextToMove(layout);
   if (move === undefined || next?.partition !== partition) return;
   const { directory } = localBucket(context, name);
   if (layout.ranges.length === 1) await waitFor(context, OUTBOX_WAIT_MS, () => dependencies.outbox.delayed === 0);

@@ -14,7 +14,9 @@ export class KeyRouter {
   /** @param remote without it, the whole request must go to the owner */
   at<T>(bucket: Bucket, key: string, local: () => Promise<T>, remote?: (partition: number) => Promise<T>): Promise<T> {
     return this.inRange(bucket, toBytes(key), ({ partition }) =>
-      partition === this.context.partition ? local() : (remote?.(partition) ?? Promise.reject(new Misdirected(bucket.name, partition))),
+      partition === this.context.partition
+        ? local()
+        : (remote?.(partition) ?? Promise.reject(new Misdirected(bucket.name, partition))),
     );
   }
 
@@ -40,8 +42,9 @@ export class KeyRouter {
     for (let failures = 1; ; failures++) {
       const layout = layouts.known(name);
       // A bucket that is gone or hidden here may be another one elsewhere, for which the request is not authorised.
-      if (layout === undefined || (!isSplit(layout) && layout.primary !== partition))
+      if (layout === undefined || (!isSplit(layout) && layout.primary !== partition)) {
         throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
+      }
       const range = rangeOf(layout, key);
       try {
         return await attempt(range);

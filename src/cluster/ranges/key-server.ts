@@ -7,12 +7,18 @@ import { sourceMethods } from '../partitions/remote-source.js';
 import { RemoteListeners } from './listeners.js';
 import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft } from './protocol.js';
 
-function withDraft<T>({ dependencies, call }: RangeContext, sent: SentDraft, publish: (draft: Draft) => Promise<T>): Promise<T> {
+function withDraft<T>(
+  { dependencies, call }: RangeContext,
+  sent: SentDraft,
+  publish: (draft: Draft) => Promise<T>,
+): Promise<T> {
   return receiveDraft(dependencies, sent.from, sent, async (draft, lenders) => {
     const involved = sent.extents.some(({ kind }) => kind === 'blob') ? [...new Set([sent.from, ...lenders])] : [];
     const [epoch = sent.epoch] = await Promise.all(involved.map((each) => call(each, 'checkpoint', undefined)));
     // A later leader may have freed the blobs before they were borrowed.
-    return epoch === sent.epoch ? publish(draft) : refuse('EAGAIN', 'the leader that has received the upload was replaced');
+    return epoch === sent.epoch
+      ? publish(draft)
+      : refuse('EAGAIN', 'the leader that has received the upload was replaced');
   });
 }
 
@@ -21,7 +27,9 @@ export function keyCalls(context: RangeContext): KeyCalls {
   const { versions, uploads, buckets } = objects;
   const listeners = new RemoteListeners(context);
   const source = sourceMethods(objects);
-  /** Replaces the caller's copy of the bucket by this partition's. The caller may know of keys that this one has gained. */
+  /**
+   * Replaces the caller's copy of the bucket by this partition's. The caller may know of keys that this one has gained.
+   */
   const own =
     <Wanted extends OnBucket, T>(run: (bucket: Bucket, wanted: Wanted) => Promise<T>) =>
     async (wanted: Wanted): Promise<T> => {
@@ -52,7 +60,9 @@ export function keyCalls(context: RangeContext): KeyCalls {
     upload: own((bucket, name) => uploads.get(bucket, name)),
     usage: own(async (bucket, name) => uploads.usage(await uploads.get(bucket, name))),
     abort: own((bucket, name) => uploads.abort(bucket, name)),
-    putPart: own((bucket, { draft, part, ...name }) => withDraft(context, draft, (made) => uploads.putPart(bucket, name, made, part))),
+    putPart: own((bucket, { draft, part, ...name }) =>
+      withDraft(context, draft, (made) => uploads.putPart(bucket, name, made, part)),
+    ),
     uploadTotals: own(async ({ directory }) => (await uploads.totals()).get(directory)),
     listen: own((bucket) => listeners.add(bucket)),
     events: async (id) => listeners.take(id),

@@ -1,6 +1,7 @@
 /**
- * Reads and changes the layouts in the bucket map, and tells the namespace which keys are its own. Only the owner of a key gives it away,
- * so a partition may be late to learn of a key that it has gained, but never of one that it has lost.
+ * Reads and changes the layouts in the bucket map, and tells the namespace which keys are its own. Only the owner of a
+ * key gives it away, so a partition may be late to learn of a key that it has gained, but never of one that it has
+ * lost.
  */
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -29,7 +30,8 @@ export interface LayoutsOptions {
   readonly checkRunning: () => void;
 }
 
-const changedMeanwhile = (name: string): never => refuse('EAGAIN', `the layout of the bucket "${name}" has changed meanwhile`);
+const changedMeanwhile = (name: string): never =>
+  refuse('EAGAIN', `the layout of the bucket "${name}" has changed meanwhile`);
 
 export class Layouts {
   /** The names of the split buckets of which this partition may have a copy. */
@@ -53,7 +55,10 @@ export class Layouts {
   known(name: string): Layout | undefined {
     const { dependencies, leadership } = this.options;
     const bucket = dependencies.objects.buckets.get(name);
-    return bucket && (dependencies.metadataStore.splitBuckets.layoutOf(bucket.directory) ?? wholeLayout(name, leadership.partition));
+    return (
+      bucket &&
+      (dependencies.metadataStore.splitBuckets.layoutOf(bucket.directory) ?? wholeLayout(name, leadership.partition))
+    );
   }
 
   async find(name: string): Promise<Entry | undefined> {
@@ -82,8 +87,8 @@ export class Layouts {
   async #adopt(read: Entry): Promise<Entry> {
     const { dependencies, copies, leadership } = this.options;
     const { splitBuckets, quotas } = dependencies.metadataStore;
-const { partition } = leadership;
-const { name } = read.layout;
+    const { partition } = leadership;
+    const { name } = read.layout;
     const [newest = read, bucket] = [this.#newest.get(name), dependencies.objects.buckets.get(name)];
     const entry = newest.revision < read.revision ? read : newest;
     const { layout } = entry;
@@ -103,7 +108,10 @@ const { name } = read.layout;
   async #write(layout: Layout, modRevision: number): Promise<Entry | undefined> {
     const { map, leadership } = this.options;
     const key = must(map.keyOf(layout.name), 'the bucket has an entry');
-    const { succeeded, revision } = await leadership.transact([{ put: key, value: map.encode(layout) }], [{ key, modRevision }]);
+    const { succeeded, revision } = await leadership.transact(
+      [{ put: key, value: map.encode(layout) }],
+      [{ key, modRevision }],
+    );
     if (!succeeded) return undefined;
     await this.#adopt({ layout, revision });
     return { layout, revision };
@@ -123,7 +131,7 @@ const { name } = read.layout;
     const { clock, checkRunning } = this.options;
     // The time lets the layouts of a new bucket outrank those of a deleted one with its name.
     const next = { ...layout, ...changes, generation: Math.max(layout.generation + 1, Math.floor(toMs(clock.now()))) };
-    for (; ; await clock.sleep(BACKOFF.maxMs))
+    for (; ; await clock.sleep(BACKOFF.maxMs)) {
       try {
         if ((await this.#write(next, revision)) !== undefined) return next;
         await this.find(layout.name);
@@ -133,6 +141,7 @@ const { name } = read.layout;
         if (isErrno(thrown, 'ESTALE')) throw thrown;
         checkRunning();
       }
+    }
     return this.known(layout.name)?.generation === next.generation ? next : changedMeanwhile(layout.name);
   }
 }

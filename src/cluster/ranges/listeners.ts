@@ -1,4 +1,6 @@
-/** Lets a client listen to the events of all partitions of a bucket. It is disconnected whenever it may have missed one. */
+/**
+ * Lets a client listen to the events of all partitions of a bucket. It is disconnected whenever it may have missed one.
+ */
 import type { Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { membersOf } from '../../base/data/bucket-layout.js';
@@ -18,13 +20,15 @@ export class RemoteListeners {
   async add(bucket: Bucket): Promise<string> {
     const { dependencies, clock } = this.context;
     const id = `${dependencies.epoch}.${this.#count++}`;
-const listener = { events: [] as EventRow[], wasAsked: false };
+    const listener = { events: [] as EventRow[], wasAsked: false };
     const stop = await dependencies.outbox.listen(bucket, (event) => {
       if (listener.events.length < LISTEN_EVENTS_MAX) listener.events.push(event);
       else this.#listeners.delete(id);
     });
     const stopChecking = repeatEvery(clock, LISTEN_IDLE_MS, () => {
-      if (!listener.wasAsked) for (const end of [stop, stopChecking, () => this.#listeners.delete(id)]) end();
+      if (!listener.wasAsked) {
+        for (const end of [stop, stopChecking, () => this.#listeners.delete(id)]) end();
+      }
       listener.wasAsked = false;
     });
     this.#listeners.set(id, listener);
@@ -44,8 +48,12 @@ async function listen(
   hear: (event?: EventRow) => void,
 ): Promise<Cancel> {
   const others = (): number[] =>
-    [layouts.known(bucket.name)].flatMap((layout) => (layout ? membersOf(layout) : [])).filter((each) => each !== partition);
-  const ids = new Map(await Promise.all(others().map(async (each) => [each, await call(each, 'listen', { bucket })] as const)));
+    [layouts.known(bucket.name)]
+      .flatMap((layout) => (layout ? membersOf(layout) : []))
+      .filter((each) => each !== partition);
+  const ids = new Map(
+    await Promise.all(others().map(async (each) => [each, await call(each, 'listen', { bucket })] as const)),
+  );
   const stop = await dependencies.outbox.listen(bucket, hear);
   const stopPolling = repeatEvery(clock, LISTEN_POLL_MS, async () => {
     const batches = await Promise.all([...ids].map(([each, id]) => call(each, 'events', id).catch(ignoreFailure)));

@@ -1,11 +1,17 @@
-/** Builds one page of a listing from the ranges of a bucket. Each key is asked of its owner once, so none appears twice or is skipped. */
+/**
+ * Builds one page of a listing from the ranges of a bucket. Each key is asked of its owner once, so none appears twice
+ * or is skipped.
+ */
 import type { KeySpan } from '../../base/data/bucket-layout.js';
 import type * as api from '../../engine/namespace/api/object-store.js';
 import { pastPrefix, toBytes } from '../../engine/objects/keys.js';
 import { inBytes } from '../../engine/objects/listing.js';
 
 /** Lists the keys of `span` up to the end of the range in which it begins, and returns that end. */
-export type ListRange<Options, Page> = (options: Options, span: KeySpan) => Promise<{ readonly page: Page; readonly end: string }>;
+export type ListRange<Options, Page> = (
+  options: Options,
+  span: KeySpan,
+) => Promise<{ readonly page: Page; readonly end: string }>;
 
 interface Joined<Item> {
   readonly items: Item[];
@@ -21,14 +27,18 @@ async function join<
 >(given: Options, list: ListRange<Options, Page>, itemsOf: (page: Page) => readonly Item[]): Promise<Joined<Item>> {
   const { prefix, after, limit } = inBytes(given);
   const items: Item[] = [];
-const prefixes: string[] = [];
+  const prefixes: string[] = [];
   let last: Joined<Item>['last'];
   for (let start = after > prefix ? after : prefix, end = pastPrefix(prefix); start < end && limit > 0;) {
     const room = limit - items.length - prefixes.length;
-    // A common prefix can span ranges, and is skipped in the later ones. A full page only asks whether anything follows.
-    const { page, end: reached } = await list({ ...given, after: last?.key ?? given.after, limit: Math.max(1, room) }, { start, end });
+    // A common prefix can span ranges, and is skipped in the later ones. A full page only asks whether anything
+    // follows.
+    const { page, end: reached } = await list(
+      { ...given, after: last?.key ?? given.after, limit: Math.max(1, room) },
+      { start, end },
+    );
     const item = itemsOf(page).at(-1);
-const common = page.prefixes.at(-1);
+    const common = page.prefixes.at(-1);
     if (room === 0 && (item ?? common) !== undefined) return { items, prefixes, last };
     items.push(...itemsOf(page));
     prefixes.push(...page.prefixes);
@@ -40,7 +50,10 @@ const common = page.prefixes.at(-1);
   return { items, prefixes, last: undefined };
 }
 
-export async function joinObjects(options: api.ListOptions, list: ListRange<api.ListOptions, api.Listing>): Promise<api.Listing> {
+export async function joinObjects(
+  options: api.ListOptions,
+  list: ListRange<api.ListOptions, api.Listing>,
+): Promise<api.Listing> {
   const { items, prefixes, last } = await join(options, list, (page) => page.objects);
   return { objects: items, prefixes, next: last?.key };
 }

@@ -1,4 +1,7 @@
-/** What any partition does for a split bucket: it follows the primary's settings, receives keys, and deletes those that it does not own. */
+/**
+ * What any partition does for a split bucket: it follows the primary's settings, receives keys, and deletes those that
+ * it does not own.
+ */
 import { gapsOf, isSplit, membersOf, wholeLayout } from '../../base/data/bucket-layout.js';
 import { refuse } from '../../base/errors.js';
 import { undecidedEpoch } from '../../engine/durability/space/older-index.js';
@@ -16,18 +19,26 @@ import { localBucket, waitFor, type MoveCalls, type RangeContext, type Transfer 
 
 type Argument<Name extends keyof MoveCalls> = Parameters<MoveCalls[Name]>[0];
 
-const sum = (all: readonly Usage[]): Usage => all.reduce((a, b) => ({ bytes: a.bytes + b.bytes, inodes: a.inodes + b.inodes }), NOTHING);
+const sum = (all: readonly Usage[]): Usage =>
+  all.reduce((a, b) => ({ bytes: a.bytes + b.bytes, inodes: a.inodes + b.inodes }), NOTHING);
 
 /** An index that may be older than the data neither gives keys away nor deletes any (I14). */
 export async function checkDecided({ dependencies, partition }: RangeContext): Promise<void> {
   if ((await undecidedEpoch(dependencies.metadataStore.index)) === 0) return;
-  refuse('EBUSY', `partition ${partition} was recovered, and is still undecided`, 'End that with "ostraka recover --discard-unknown".');
+  refuse(
+    'EBUSY',
+    `partition ${partition} was recovered, and is still undecided`,
+    'End that with "ostraka recover --discard-unknown".',
+  );
 }
 
 export class Member {
   readonly #receiving = new BucketLocks();
   readonly #sending = new BucketLocks();
-  readonly #transfers = new Map<string, { readonly revision: number; readonly generation: number; readonly writer: SpanWriter }>();
+  readonly #transfers = new Map<
+    string,
+    { readonly revision: number; readonly generation: number; readonly writer: SpanWriter }
+  >();
   /** For the buckets whose primary this is, what the other partitions have reported. */
   readonly #usages = new Map<string, Map<number, Usage>>();
 
@@ -48,12 +59,19 @@ export class Member {
       follow: (name) => layouts.read(name).then(() => this.follow(name, true)),
       checkVersioning: async (name) => {
         const bucket = dependencies.objects.buckets.get(name);
-        if (bucket !== undefined) await dependencies.objects.buckets.prepared(bucket, { ...bucket, versioning: 'enabled' }, async () => undefined);
+        if (bucket !== undefined) {
+          await dependencies.objects.buckets.prepared(
+            bucket,
+            { ...bucket, versioning: 'enabled' },
+            async () => undefined,
+          );
+        }
       },
       middle: async ({ name, span }) => new SpanRows(dependencies, localBucket(context, name).directory, span).middle(),
       handOver: (name) => this.#sending.run(name, () => checkDecided(context).then(() => handOver(context, name))),
       begin: (sender) => this.#receiving.run(sender.name, () => this.#begin(sender)),
-      add: (batch) => this.#receiving.run(batch.name, async () => this.#writerOf(batch).add(batch.records, batch.nextId)),
+      add: (batch) =>
+        this.#receiving.run(batch.name, async () => this.#writerOf(batch).add(batch.records, batch.nextId)),
       finish: (transfer) => this.#receiving.run(transfer.name, () => this.#finish(transfer)),
       tidy: (wanted) => this.#tidy(wanted),
       checkpoint: () => this.checkpoint().then(() => dependencies.epoch),
@@ -73,10 +91,12 @@ export class Member {
   async #describe({ name, partition: caller, usage }: Argument<'describe'>): ReturnType<MoveCalls['describe']> {
     const { dependencies, layouts, copies, partition } = this.context;
     const bucket = dependencies.objects.buckets.get(name);
-const layout = layouts.known(name);
+    const layout = layouts.known(name);
     if (bucket === undefined || layout === undefined) return undefined;
     const usages = new Map(
-      [...(this.#usages.get(name) ?? []), [caller, usage] as const].filter(([each]) => membersOf(layout).includes(each)),
+      [...(this.#usages.get(name) ?? []), [caller, usage] as const].filter(([each]) =>
+        membersOf(layout).includes(each),
+      ),
     );
     if (layout.primary === partition && isSplit(layout)) {
       this.#usages.set(name, usages);
@@ -93,7 +113,8 @@ const layout = layouts.known(name);
 
   /**
    * Brings this partition's copy up to date. It asks for the settings, so a replaced primary cannot set them back.
-   * @param isWanted the primary has asked for this; otherwise those of an index that may have gone back are ignored (I14)
+   * @param isWanted the primary has asked for this; otherwise those of an index that may have gone back are ignored
+   * (I14)
    */
   follow(name: string, isWanted = false): Promise<void> {
     const { dependencies, layouts, copies, call, partition } = this.context;
@@ -124,7 +145,9 @@ const layout = layouts.known(name);
       await layouts.read(name);
       return;
     }
-    if (entry.layout.primary === partition) await layouts.change(entry, { ...wholeLayout(name, partition), move: undefined });
+    if (entry.layout.primary === partition) {
+      await layouts.change(entry, { ...wholeLayout(name, partition), move: undefined });
+    }
   }
 
   /** Ends every transfer to this partition, and deletes the rows of all keys that it does not own. */
@@ -133,8 +156,10 @@ const layout = layouts.known(name);
     await checkDecided(this.context);
     const entry = await layouts.fence(name);
     const bucket = localBucket(this.context, name);
-const { move } = entry.layout;
-    if (move === undefined || ![move.to, ...move.from].includes(partition)) refuse('EAGAIN', `the move of "${name}" has ended`);
+    const { move } = entry.layout;
+    if (move === undefined || ![move.to, ...move.from].includes(partition)) {
+      refuse('EAGAIN', `the move of "${name}" has ended`);
+    }
     await this.#transfers.get(name)?.writer.close();
     this.#transfers.delete(name);
     await copies.saveLayout(name);
@@ -145,20 +170,30 @@ const { move } = entry.layout;
   async #begin({ name, from, generation, features }: Argument<'begin'>): Promise<Transfer> {
     const { dependencies } = this.context;
     const failed = this.#transfers.get(name);
-    // Only a checkpoint trims a log, so attempts that keep failing at theirs would fill it, and the partition would refuse all changes.
+    // Only a checkpoint trims a log, so attempts that keep failing at theirs would fill it, and the partition would
+    // refuse all changes.
     if (failed?.generation === generation) await this.#checkpointAll(failed.writer);
-    for (const feature of features)
-      if (!dependencies.metadataStore.features.has(feature)) await dependencies.objects.changes.first(feature, async () => undefined);
+    for (const feature of features) {
+      if (!dependencies.metadataStore.features.has(feature)) {
+        await dependencies.objects.changes.first(feature, async () => undefined);
+      }
+    }
     const { layout, revision } = await this.#clear(name);
     if (layout.generation !== generation) refuse('EAGAIN', `the move of "${name}" has changed`);
     await dependencies.writeBack.room();
-    this.#transfers.set(name, { revision, generation, writer: new SpanWriter(dependencies, localBucket(this.context, name), from) });
+    this.#transfers.set(name, {
+      revision,
+      generation,
+      writer: new SpanWriter(dependencies, localBucket(this.context, name), from),
+    });
     return { name, revision };
   }
 
   #writerOf({ name, revision }: Transfer): SpanWriter {
     const transfer = this.#transfers.get(name);
-    return transfer?.revision === revision ? transfer.writer : refuse('EAGAIN', `the move of "${name}" was interrupted`);
+    return transfer?.revision === revision
+      ? transfer.writer
+      : refuse('EAGAIN', `the move of "${name}" was interrupted`);
   }
 
   async #finish(transfer: Transfer): Promise<void> {
@@ -167,14 +202,19 @@ const { move } = entry.layout;
   }
 
   async #checkpointAll({ lenders }: SpanWriter): Promise<void> {
-    await Promise.all([this.checkpoint(), ...[...lenders].map((lender) => this.context.call(lender, 'checkpoint', undefined))]);
+    await Promise.all([
+      this.checkpoint(),
+      ...[...lenders].map((lender) => this.context.call(lender, 'checkpoint', undefined)),
+    ]);
   }
 
   async #tidy({ name, isLast }: Argument<'tidy'>): Promise<void> {
     const { dependencies, layouts, copies, partition } = this.context;
     const leaves = ({ layout }: Entry): boolean => isLast && !membersOf(layout).includes(partition);
     // An upload needs the bucket here until it passes its content on.
-    if (isLast && leaves(await layouts.read(name))) await waitFor(this.context, UPLOADS_WAIT_MS, () => !dependencies.objects.drafts.has(name));
+    if (isLast && leaves(await layouts.read(name))) {
+      await waitFor(this.context, UPLOADS_WAIT_MS, () => !dependencies.objects.drafts.has(name));
+    }
     await this.#receiving.run(name, async () => {
       const bucket = dependencies.objects.buckets.get(name);
       if (bucket === undefined) return;

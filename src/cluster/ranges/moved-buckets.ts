@@ -22,17 +22,24 @@ export function movedBuckets(
   const write = async (to: number, bucket: Bucket, key: string, object: SavedObject): Promise<boolean> => {
     const { options } = object;
     const present = await call(to, 'head', { bucket, key, version: undefined });
-    if (present?.etag === options.etag && isDeepStrictEqual(withoutAcl(present.metadata), withoutAcl(options.metadata))) return false;
-    if (object.isPrivate)
+    if (
+      present?.etag === options.etag &&
+      isDeepStrictEqual(withoutAcl(present.metadata), withoutAcl(options.metadata))
+    ) {
+      return false;
+    }
+    if (object.isPrivate) {
       refuse(
         'EPERM',
         'it was private in the mount, which it cannot be in a bucket that has moved; give --old-permissions, or --to with a directory',
       );
+    }
     const draft = await draftOf(dependencies, object);
     try {
       const own = to === partition ? dependencies.objects.buckets.get(bucket.name) : undefined;
-      if (own !== undefined) await dependencies.objects.put(own, key, draft, options);
-      else
+      if (own !== undefined) {
+        await dependencies.objects.put(own, key, draft, options);
+      } else {
         await sendDraft(dependencies, draft, (moved) =>
           call(to, 'put', {
             bucket,
@@ -41,6 +48,7 @@ export function movedBuckets(
             options: { ...options, precondition: undefined },
           }),
         );
+      }
       return true;
     } finally {
       await draft.close();
@@ -51,17 +59,25 @@ export function movedBuckets(
       const layout = (await layouts.find(name))?.layout;
       if (layout === undefined || (!isSplit(layout) && layout.primary === partition)) return undefined;
       const bucket = dependencies.objects.buckets.get(name) ?? (await bucketIn(layout.primary, name));
-      return bucket ?? refuse('EEXIST', `the bucket "${name}" is being created or deleted in partition ${layout.primary}`);
+      return (
+        bucket ?? refuse('EEXIST', `the bucket "${name}" is being created or deleted in partition ${layout.primary}`)
+      );
     },
     async put(bucket, key, object) {
       const endMs = clock.monotonicMs() + KEY_WAIT_MS;
-      for (let failures = 1; ; failures++)
+      for (let failures = 1; ; failures++) {
         try {
-          return await write(rangeOf((await layouts.read(bucket.name)).layout, toBytes(key)).partition, bucket, key, object);
+          return await write(
+            rangeOf((await layouts.read(bucket.name)).layout, toBytes(key)).partition,
+            bucket,
+            key,
+            object,
+          );
         } catch (thrown) {
           if (!(isKeyAway(thrown) || isErrno(thrown, 'EAGAIN')) || clock.monotonicMs() > endMs) throw thrown;
           await clock.sleep(backoffMs(BACKOFF, failures));
         }
+      }
     },
   };
 }

@@ -1,9 +1,18 @@
 /**
- * What the primary partition of a bucket does: it changes the settings, and starts and runs moves. A move is a field of the bucket's entry,
- * and each step follows from that entry, so the next leader continues it.
+ * What the primary partition of a bucket does: it changes the settings, and starts and runs moves. A move is a field of
+ * the bucket's entry, and each step follows from that entry, so the next leader continues it.
  */
 import { must } from '../../base/assert.js';
-import { ALL_KEYS, holdersOf, isSplit, rangeOf, rangesOf, reassigned, type KeySpan, type Layout } from '../../base/data/bucket-layout.js';
+import {
+  ALL_KEYS,
+  holdersOf,
+  isSplit,
+  rangeOf,
+  rangesOf,
+  reassigned,
+  type KeySpan,
+  type Layout,
+} from '../../base/data/bucket-layout.js';
 import { asOperatingError, refuse, type OperatingError } from '../../base/errors.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Bucket } from '../../engine/namespace/api/object-store.js';
@@ -55,10 +64,17 @@ export class Primary implements BucketSharing {
 
   async gather(bucket: Bucket): Promise<void> {
     const { call, partition } = this.context;
-const { name } = bucket;
+    const { name } = bucket;
     if (!this.#isSplit(name)) return;
     for (const span of (await this.#entry(name)).layout.ranges) {
-      const { versions } = await call(span.partition, 'listVersions', { bucket, span, prefix: '', delimiter: '', after: '', limit: 1 });
+      const { versions } = await call(span.partition, 'listVersions', {
+        bucket,
+        span,
+        prefix: '',
+        delimiter: '',
+        after: '',
+        limit: 1,
+      });
       if (versions.length > 0) throw new ObjectError('BucketNotEmpty', `the bucket "${name}" is split, and not empty`);
     }
     await this.move(name, partition, undefined, true);
@@ -71,7 +87,8 @@ const { name } = bucket;
   }
 
   /**
-   * Starts the move of the keys from `given` to the end of its range. By default it halves the range with the most versions.
+   * Starts the move of the keys from `given` to the end of its range. By default it halves the range with the most
+   * versions.
    * @param candidates the possible targets, the best first; one that has no range of the bucket is preferred
    */
   async split(name: string, given: string | undefined, candidates: readonly number[], force: boolean): Promise<Layout> {
@@ -87,14 +104,21 @@ const { name } = bucket;
       const others = candidates.filter((each) => each !== range.partition);
       const to = others.find((each) => rangesOf(layout, each).length === 0) ?? others[0];
       const hint = 'Name another with --to, or add one with "ostraka cluster partition add".';
-      return { start, end: range.end, to: to ?? refuse('EINVAL', `the keys need a partition other than ${range.partition}`, hint) };
+      return {
+        start,
+        end: range.end,
+        to: to ?? refuse('EINVAL', `the keys need a partition other than ${range.partition}`, hint),
+      };
     });
   }
 
   async #middle({ name, ranges }: Layout): Promise<string> {
     const found = await Promise.all(ranges.map((span) => this.context.call(span.partition, 'middle', { name, span })));
     const largest = found.sort((a, b) => b.count - a.count).find(({ key }) => key !== undefined);
-    return largest?.key ?? refuse('EINVAL', `no range of the bucket "${name}" has two keys`, 'Name the first key to move with --at.');
+    return (
+      largest?.key ??
+      refuse('EINVAL', `no range of the bucket "${name}" has two keys`, 'Name the first key to move with --at.')
+    );
   }
 
   /** @param force skips `checkBackups` */
@@ -103,16 +127,29 @@ const { name } = bucket;
     return this.#locks.run(name, async () => {
       const { layout } = await this.#entry(name);
       const { start, end, to } = plan(layout);
-const old = layout.move;
+      const old = layout.move;
       const move = { start, end, to, from: holdersOf(layout).filter((each) => each !== to), files: 0 };
       this.failures.delete(name);
-      if (old === undefined ? nextToMove({ ...layout, move }) === undefined : old.start === start && old.end === end && old.to === to)
+      if (
+        old === undefined
+          ? nextToMove({ ...layout, move }) === undefined
+          : old.start === start && old.end === end && old.to === to
+      ) {
         return layout;
-      if (reassigned(layout, move, to).length > RANGES_MAX) refuse('E2BIG', `a bucket has at most ${RANGES_MAX} ranges`);
+      }
+      if (reassigned(layout, move, to).length > RANGES_MAX) {
+        refuse('E2BIG', `a bucket has at most ${RANGES_MAX} ranges`);
+      }
       await checkDecided(this.context);
       if (!force) await checkBackups(this.context, layout, move);
-      await call(to, 'admit', { name, classes: dependencies.objects.classes.names(), isNew: !holdersOf(layout).includes(to) });
-      return copies.release(localBucket(this.context, name), layout, async () => layouts.change(await this.#entry(name), { move }));
+      await call(to, 'admit', {
+        name,
+        classes: dependencies.objects.classes.names(),
+        isNew: !holdersOf(layout).includes(to),
+      });
+      return copies.release(localBucket(this.context, name), layout, async () =>
+        layouts.change(await this.#entry(name), { move }),
+      );
     });
   }
 
@@ -128,8 +165,9 @@ const old = layout.move;
       for (let goesOn = true; goesOn; this.failures.delete(name)) goesOn = await this.#step(name);
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (this.failures.get(name)?.code !== error.code)
+      if (this.failures.get(name)?.code !== error.code) {
         this.context.log('warn', `a move will be tried again: ${error.message}`, { bucket: name });
+      }
       this.failures.set(name, error);
       throw error;
     }
@@ -140,11 +178,12 @@ const old = layout.move;
     checkRunning();
     const { layout } = await layouts.read(name);
     const { move } = layout;
-const next = nextToMove(layout);
+    const next = nextToMove(layout);
     if (move === undefined || layout.primary !== partition) return false;
     await checkDecided(this.context);
-    if (next === undefined) await (rangesOf(layout, partition).length === 0 ? this.#resign(layout) : this.#end(layout));
-    else {
+    if (next === undefined) {
+      await (rangesOf(layout, partition).length === 0 ? this.#resign(layout) : this.#end(layout));
+    } else {
       await this.#unlessChanged(layout, async () => {
         await this.#tell([move.to, next.partition], 'follow', name);
         await call(next.partition, 'handOver', name);
@@ -162,19 +201,25 @@ const next = nextToMove(layout);
     });
   }
 
-  /** A snapshot of all partitions must find the keys in one of them, so the source keeps them if the target has just taken its part. */
+  /**
+   * A snapshot of all partitions must find the keys in one of them, so the source keeps them if the target has just
+   * taken its part.
+   */
   async #tidy({ name, move }: Layout, partition: number, isLast: boolean): Promise<void> {
     const { call } = this.context;
-    const [ofTarget, own] = await Promise.all([move?.to ?? partition, partition].map((each) => call(each, 'newestSnapshot', undefined)));
-    if (ofTarget !== undefined && ofTarget.name !== own?.name)
+    const [ofTarget, own] = await Promise.all(
+      [move?.to ?? partition, partition].map((each) => call(each, 'newestSnapshot', undefined)),
+    );
+    if (ofTarget !== undefined && ofTarget.name !== own?.name) {
       await waitFor(this.context, SNAPSHOT_GAP_MS - Math.abs(ofTarget.ageMs), () => false);
+    }
     await call(partition, 'tidy', { name, isLast });
   }
 
   /** A primary without keys hands its role to the target, which ends the move. */
   async #resign(layout: Layout): Promise<void> {
     const { layouts, call } = this.context;
-const { to } = must(layout.move, 'the bucket is moving');
+    const { to } = must(layout.move, 'the bucket is moving');
     await this.#unlessChanged(layout, async (entry) => {
       await call(to, 'follow', layout.name);
       await layouts.change(entry, { primary: to });
@@ -190,7 +235,10 @@ const { to } = must(layout.move, 'the bucket is moving');
     for (const holder of holdersOf(layout)) await this.#tidy(layout, holder, true);
     await this.#unlessChanged(layout, async (entry) => {
       await layouts.change(entry, { move: undefined });
-      log('info', `the move to partition ${layout.move?.to} has ended`, { bucket: layout.name, files: layout.move?.files });
+      log('info', `the move to partition ${layout.move?.to} has ended`, {
+        bucket: layout.name,
+        files: layout.move?.files,
+      });
     });
   }
 }

@@ -1,4 +1,6 @@
-/** The calls between the partitions of a split bucket, and what their implementations share. A bucket goes by its name. */
+/**
+ * The calls between the partitions of a split bucket, and what their implementations share. A bucket goes by its name.
+ */
 import type { Clock } from '../../base/async/clock.js';
 import type { KeySpan } from '../../base/data/bucket-layout.js';
 import type { Log } from '../../base/log.js';
@@ -33,7 +35,10 @@ export interface MoveCalls {
     readonly name: string;
     readonly partition: number;
     readonly usage: Usage;
-  }): Promise<(SharedBucket & { readonly elsewhere: Usage; readonly generation: number; readonly isUndecided: boolean }) | undefined>;
+  }): Promise<
+    | (SharedBucket & { readonly elsewhere: Usage; readonly generation: number; readonly isUndecided: boolean })
+    | undefined
+  >;
   /** Makes the partition read the layout, and copy the primary's settings. */
   follow(name: string): Promise<void>;
   /** @throws ObjectError InvalidBucketState if the partition's files cannot have versions */
@@ -50,7 +55,10 @@ export interface MoveCalls {
   add(batch: Transfer & { readonly records: readonly MovedRecord[]; readonly nextId: number }): Promise<void>;
   /** Resolves when the rows and their loans would survive the loss of etcd. */
   finish(transfer: Transfer): Promise<void>;
-  /** Deletes the rows of other partitions' keys. At the end of a move, a partition that does not need the bucket also removes it. */
+  /**
+   * Deletes the rows of other partitions' keys. At the end of a move, a partition that does not need the bucket also
+   * removes it.
+   */
   tidy(wanted: { readonly name: string; readonly isLast: boolean }): Promise<void>;
   /** Resolves with the leader's epoch once a checkpoint has all that is committed. */
   checkpoint(nothing: undefined): Promise<number>;
@@ -68,15 +76,20 @@ export interface KeyCalls extends SourceMethods {
   list(wanted: OnBucket & api.ListOptions): Promise<api.Listing>;
   listVersions(wanted: OnBucket & Parameters<api.Versions['list']>[1]): Promise<api.VersionListing>;
   listUploads(wanted: OnBucket & Parameters<api.MultipartUploads['list']>[1]): Promise<api.UploadListing>;
-  versionsOf(wanted: OnKey & { readonly limit: number; readonly after: number | undefined }): Promise<api.ListedVersion[]>;
+  versionsOf(
+    wanted: OnKey & { readonly limit: number; readonly after: number | undefined },
+  ): Promise<api.ListedVersion[]>;
   restore(wanted: OnKey & { readonly version: number }): Promise<api.ObjectSummary | undefined>;
   delete(wanted: OnKey & { readonly options: WithTerms<api.DeleteOptions> }): Promise<api.Deleted>;
-  put(wanted: OnKey & { readonly draft: SentDraft; readonly options: WithTerms<api.PutOptions> }): Promise<api.ObjectSummary>;
+  put(
+    wanted: OnKey & { readonly draft: SentDraft; readonly options: WithTerms<api.PutOptions> },
+  ): Promise<api.ObjectSummary>;
   upload(wanted: OnBucket & api.UploadName): Promise<api.Upload>;
   usage(wanted: OnBucket & api.UploadName): Promise<api.UploadUsage>;
   abort(wanted: OnBucket & api.UploadName): Promise<void>;
   putPart(
-    wanted: OnBucket & api.UploadName & { readonly draft: SentDraft; readonly part: Pick<api.Part, 'number' | 'etag' | 'checksum'> },
+    wanted: OnBucket &
+      api.UploadName & { readonly draft: SentDraft; readonly part: Pick<api.Part, 'number' | 'etag' | 'checksum'> },
   ): Promise<api.Part>;
   uploadTotals(wanted: OnBucket): Promise<api.UploadTotals | undefined>;
   /** Starts to collect the bucket's events, and returns the id with which `events` fetches them. */
@@ -118,7 +131,11 @@ export function localBucket({ dependencies }: RangeContext, name: string): api.B
 }
 
 /** Resolves with false if the condition does not hold within the time. */
-export async function waitFor({ clock, checkRunning }: RangeContext, limitMs: number, holds: () => boolean): Promise<boolean> {
+export async function waitFor(
+  { clock, checkRunning }: RangeContext,
+  limitMs: number,
+  holds: () => boolean,
+): Promise<boolean> {
   const endMs = clock.monotonicMs() + limitMs;
   for (let failures = 1; !holds(); failures++) {
     if (clock.monotonicMs() >= endMs) return false;

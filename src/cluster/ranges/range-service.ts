@@ -25,7 +25,7 @@ export class RangeService {
 
   constructor(private readonly options: RangeServiceOptions) {
     const caller = new Caller<Methods>(options.peers, RANGE_SERVICE);
-this.#caller = caller;
+    this.#caller = caller;
     this.ranges = new BucketRanges({
       ...options,
       ask: (to, question) => caller.call(to, 'ask', question, !UNREPEATABLE.has(question.name)),

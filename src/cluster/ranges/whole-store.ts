@@ -1,6 +1,7 @@
 /**
- * The object store that requests use in a cluster. It shows all keys of a split bucket, while the namespace's own store has only those of
- * this partition. Routers send a request to the owner of its key, so only listings, copies and a few others need a second partition.
+ * The object store that requests use in a cluster. It shows all keys of a split bucket, while the namespace's own store
+ * has only those of this partition. Routers send a request to the owner of its key, so only listings, copies and a few
+ * others need a second partition.
  */
 import { Semaphore } from '../../base/async/semaphore.js';
 import { isSplit } from '../../base/data/bucket-layout.js';
@@ -19,19 +20,27 @@ import type { OnBucket, RangeContext, SentDraft } from './protocol.js';
 const on = ({ name, owner }: api.Bucket): OnBucket => ({ bucket: { name, owner } });
 
 /** Returns undefined if the condition is a function that cannot go to another process. */
-function withTerms<T extends { readonly precondition?: api.Precondition | undefined }>(options: T): WithTerms<T> | undefined {
+function withTerms<T extends { readonly precondition?: api.Precondition | undefined }>(
+  options: T,
+): WithTerms<T> | undefined {
   const terms = (options.precondition as Partial<Condition> | undefined)?.terms;
   return options.precondition !== undefined && terms === undefined ? undefined : { ...options, precondition: terms };
 }
 
-function withSent<T>({ dependencies, partition }: RangeContext, draft: api.Draft, send: (sent: SentDraft) => Promise<T>): Promise<T> {
+function withSent<T>(
+  { dependencies, partition }: RangeContext,
+  draft: api.Draft,
+  send: (sent: SentDraft) => Promise<T>,
+): Promise<T> {
   return sendDraft(dependencies, draft, (moved) => send({ ...moved, from: partition, epoch: dependencies.epoch }));
 }
 
 /** Each call finds the owner again, so a read continues after a move. */
 function sourceOf({ call }: RangeContext, router: KeyRouter): SourceStore {
-  const ask = <T>({ bucket, key }: { bucket: api.Bucket; key: string }, remote: (partition: number) => Promise<T>): Promise<T> =>
-    router.inRange(bucket, toBytes(key), ({ partition }) => remote(partition));
+  const ask = <T>(
+    { bucket, key }: { bucket: api.Bucket; key: string },
+    remote: (partition: number) => Promise<T>,
+  ): Promise<T> => router.inRange(bucket, toBytes(key), ({ partition }) => remote(partition));
   return remoteSource(
     {
       head: (name) => ask(name, (to) => call(to, 'head', name)),
@@ -51,7 +60,9 @@ function wholeVersions({ dependencies, call }: RangeContext, router: KeyRouter, 
     list: (bucket, given) =>
       joinVersions(
         given,
-        router.listing(bucket, own.list.bind(own, bucket), (to, options) => call(to, 'listVersions', { ...options, ...on(bucket) })),
+        router.listing(bucket, own.list.bind(own, bucket), (to, options) =>
+          call(to, 'listVersions', { ...options, ...on(bucket) }),
+        ),
       ),
     of: (bucket, key, limit, after) =>
       router.at(
@@ -91,7 +102,11 @@ type FoundUpload = api.Upload & { readonly inBucket?: string };
 function wholeUploads(context: RangeContext, router: KeyRouter): api.MultipartUploads {
   const { dependencies, call } = context;
   const own = dependencies.objects.uploads;
-  const named = (bucket: api.Bucket, { key, id }: api.UploadName): OnBucket & api.UploadName => ({ ...on(bucket), key, id });
+  const named = (bucket: api.Bucket, { key, id }: api.UploadName): OnBucket & api.UploadName => ({
+    ...on(bucket),
+    key,
+    id,
+  });
   const found = ({ name }: api.Bucket, upload: api.Upload): FoundUpload => ({ ...upload, inBucket: name });
   return {
     create: (bucket, upload) => router.at(bucket, upload.key, () => own.create(bucket, upload)),
@@ -120,11 +135,18 @@ function wholeUploads(context: RangeContext, router: KeyRouter): api.MultipartUp
     parts: (bucket, name, ...rest) => router.at(bucket, name.key, () => own.parts(bucket, name, ...rest)),
     complete: (bucket, name, ...rest) => router.at(bucket, name.key, () => own.complete(bucket, name, ...rest)),
     abort: (bucket, name, check) =>
-      router.at(bucket, name.key, () => own.abort(bucket, name, check), check ? undefined : (to) => call(to, 'abort', named(bucket, name))),
+      router.at(
+        bucket,
+        name.key,
+        () => own.abort(bucket, name, check),
+        check ? undefined : (to) => call(to, 'abort', named(bucket, name)),
+      ),
     usage: (upload: FoundUpload) => {
       const bucket = dependencies.objects.buckets.get(upload.inBucket ?? '');
       if (bucket === undefined) return own.usage(upload);
-      return router.inRange(bucket, toBytes(upload.key), ({ partition }) => call(partition, 'usage', named(bucket, upload)));
+      return router.inRange(bucket, toBytes(upload.key), ({ partition }) =>
+        call(partition, 'usage', named(bucket, upload)),
+      );
     },
     totals: () => own.totals(),
   };
@@ -142,7 +164,9 @@ function wholeBuckets({ dependencies, layouts, call, partition }: RangeContext):
     // The first object with an ACL changes a setting, in whichever partition it is.
     configure: (bucket, setting, value) => {
       const layout = layouts.known(bucket.name);
-      if (layout === undefined || !isSplit(layout) || layout.primary === partition) return own.configure(bucket, setting, value);
+      if (layout === undefined || !isSplit(layout) || layout.primary === partition) {
+        return own.configure(bucket, setting, value);
+      }
       return call(layout.primary, 'configure', { ...on(bucket), setting, value });
     },
   };
@@ -150,12 +174,15 @@ function wholeBuckets({ dependencies, layouts, call, partition }: RangeContext):
 
 export function wholeStore(context: RangeContext): api.ObjectStore {
   const own = context.dependencies.objects;
-const { call } = context;
-const router = new KeyRouter(context);
+  const { call } = context;
+  const router = new KeyRouter(context);
   const source = sourceOf(context, router);
   const { accounts, classes, blobBytesMax, uploadMemoryBytes } = own;
   return {
-    accounts, classes, blobBytesMax, uploadMemoryBytes,
+    accounts,
+    classes,
+    blobBytesMax,
+    uploadMemoryBytes,
     outbox: wholeOutbox(context),
     buckets: wholeBuckets(context),
     uploads: wholeUploads(context, router),
@@ -185,13 +212,17 @@ const router = new KeyRouter(context);
     list: (bucket, given) =>
       joinObjects(
         given,
-        router.listing(bucket, own.list.bind(own, bucket), (to, options) => call(to, 'list', { ...options, ...on(bucket) })),
+        router.listing(bucket, own.list.bind(own, bucket), (to, options) =>
+          call(to, 'list', { ...options, ...on(bucket) }),
+        ),
       ),
     draft: (...wanted) => own.draft(...wanted),
     put: (bucket, key, draft, given) => {
       const options = withTerms(given);
       const remote =
-        options && ((to: number) => withSent(context, draft, (sent) => call(to, 'put', { ...on(bucket), key, draft: sent, options })));
+        options &&
+        ((to: number) =>
+          withSent(context, draft, (sent) => call(to, 'put', { ...on(bucket), key, draft: sent, options })));
       return router.at(bucket, key, () => own.put(bucket, key, draft, given), remote);
     },
     delete: (bucket, key, given = {}) => {

@@ -1,4 +1,7 @@
-/** Converts the answers of `RangeCalls` for another partition, which needs the class of an error and has other numbers for storage classes. */
+/**
+ * Converts the answers of `RangeCalls` for another partition, which needs the class of an error and has other numbers
+ * for storage classes.
+ */
 import { asOperatingError } from '../../base/errors.js';
 import { errorOf, failureOf, type Failure } from '../../frontend/s3/remote/failures.js';
 import type { ClassSet } from '../../engine/namespace/transactions/class-set.js';
@@ -9,7 +12,9 @@ export interface Question {
   readonly argument: unknown;
 }
 
-export type Answer = { readonly value: unknown; readonly classes: ReadonlyMap<number, string> } | { readonly failure: Failure };
+export type Answer =
+  | { readonly value: unknown; readonly classes: ReadonlyMap<number, string> }
+  | { readonly failure: Failure };
 
 /** These must not run twice. */
 export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([
@@ -23,7 +28,9 @@ export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([
   'configure',
 ] as const);
 
-/** A call waits only for those of a lower rank. Each rank has its own queue, so full queues cannot wait for each other. */
+/**
+ * A call waits only for those of a lower rank. Each rank has its own queue, so full queues cannot wait for each other.
+ */
 export const RANKS: Partial<Record<keyof RangeCalls, number>> = {
   configure: 3,
   handOver: 2,
@@ -49,9 +56,11 @@ export function resultOf(answer: Answer, classes: ClassSet): unknown {
   if ('failure' in answer) throw errorOf(answer.failure);
   const renumber = (value: unknown): void => {
     if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return;
-    if ('storageClass' in value && typeof value.storageClass === 'number')
+    if ('storageClass' in value && typeof value.storageClass === 'number') {
       value.storageClass = classes.numberOf(answer.classes.get(value.storageClass) ?? '');
-    else Object.values(value).forEach(renumber);
+    } else {
+      Object.values(value).forEach(renumber);
+    }
   };
   if (answer.classes.size > 1) renumber(answer.value);
   return answer.value;

@@ -1,7 +1,8 @@
 /**
- * Spares the first etcd the check of the accounts that precedes each request. Partition 0 repeats the announcement of each change in the
- * further etcds, and their partitions ask the first one only after such a notice, or when their last answer is old. An etcd that is down or
- * full cannot take a notice, and must not prevent the revocation of a key, so partition 0 then waits until all answers have expired.
+ * Spares the first etcd the check of the accounts that precedes each request. Partition 0 repeats the announcement of
+ * each change in the further etcds, and their partitions ask the first one only after such a notice, or when their last
+ * answer is old. An etcd that is down or full cannot take a notice, and must not prevent the revocation of a key, so
+ * partition 0 then waits until all answers have expired.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
@@ -35,8 +36,9 @@ export class AccountNotices {
     if (own === undefined) return read();
     const notice = (await own.transact([], [{ get: ACCOUNTS_NOTICE_KEY }])).values[0]?.[0]?.modRevision ?? 0;
     const askedMs = this.clock.monotonicMs();
-    if (this.#last?.notice !== notice || askedMs - this.#last.askedMs >= ACCOUNTS_TRUST_MS)
+    if (this.#last?.notice !== notice || askedMs - this.#last.askedMs >= ACCOUNTS_TRUST_MS) {
       this.#last = { notice, askedMs, revision: await read() };
+    }
     return this.#last.revision;
   }
 }

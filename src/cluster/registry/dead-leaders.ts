@@ -1,7 +1,7 @@
 /**
- * Ends the lease of a dead leader early. That takes two signs: the node has missed renewals, and it does not answer on its port. A leader
- * that only its peers cannot reach keeps its lease, and so does one that only cannot reach etcd. A wrong verdict costs a failover and
- * nothing else, because every write of a leader depends on its key (I9).
+ * Ends the lease of a dead leader early. That takes two signs: the node has missed renewals, and it does not answer on
+ * its port. A leader that only its peers cannot reach keeps its lease, and so does one that only cannot reach etcd. A
+ * wrong verdict costs a failover and nothing else, because every write of a leader depends on its key (I9).
  */
 import { connect } from 'node:net';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
@@ -30,7 +30,10 @@ export interface DeadLeaderOptions {
   readonly log: Log;
 }
 
-/** The kernel accepts connections for a process that hangs, so the probe ends its side and waits for the node to end the other. */
+/**
+ * The kernel accepts connections for a process that hangs, so the probe ends its side and waits for the node to end the
+ * other.
+ */
 class Probe {
   state: 'waiting' | 'silent' | 'absent' | 'answered' = 'waiting';
   readonly ended = new Deferred();
@@ -48,14 +51,16 @@ class Probe {
       this.state = state;
       this.ended.resolve();
     };
-    socket.on('end', () => end('answered')).on('error', ({ code }: NodeJS.ErrnoException) => end(ABSENT.has(code) ? 'absent' : 'answered'));
+    socket
+      .on('end', () => end('answered'))
+      .on('error', ({ code }: NodeJS.ErrnoException) => end(ABSENT.has(code) ? 'absent' : 'answered'));
   }
 }
 
 async function endIfDead({ kv, view: { registry }, clock, log }: DeadLeaderOptions, name: string): Promise<void> {
   const node = registry.nodes.get(name);
-const id = registry.alive.get(name)?.lease;
-const { leaseSeconds } = registry.config;
+  const id = registry.alive.get(name)?.lease;
+  const { leaseSeconds } = registry.config;
   const lease = id === undefined ? undefined : kv.leaseOf?.(id);
   if (node === undefined || lease === undefined) return;
   const checkMs = (1000 * leaseSeconds) / CHECKS_PER_LEASE;
@@ -97,6 +102,6 @@ export async function endDeadLeaders(options: DeadLeaderOptions, checking = new 
 
 export function watchForDeadLeaders(options: DeadLeaderOptions): Cancel {
   const checking = new Set<string>();
-const checkMs = (1000 * options.view.registry.config.leaseSeconds) / CHECKS_PER_LEASE;
+  const checkMs = (1000 * options.view.registry.config.leaseSeconds) / CHECKS_PER_LEASE;
   return repeatEvery(options.clock, checkMs, () => void endDeadLeaders(options, checking));
 }

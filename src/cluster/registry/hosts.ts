@@ -1,4 +1,7 @@
-/** The hosts of a cluster that `cluster create` has made, and what each says about itself. src/cluster/hosts/README.md describes their use. */
+/**
+ * The hosts of a cluster that `cluster create` has made, and what each says about itself. src/cluster/hosts/README.md
+ * describes their use.
+ */
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -68,7 +71,9 @@ export async function findHosts(kv: KeyValueStore): Promise<Hosts | undefined> {
   return {
     list: decodeRecord(hostListSchema, stored),
     revision: stored.modRevision,
-    states: new Map(states.map((each) => [each.key.slice(HOST_STATES_PREFIX.length), decodeRecord(hostStateSchema, each)])),
+    states: new Map(
+      states.map((each) => [each.key.slice(HOST_STATES_PREFIX.length), decodeRecord(hostStateSchema, each)]),
+    ),
   };
 }
 
@@ -83,7 +88,11 @@ export function hostReports({ list, states }: Hosts): HostReport[] {
     const own = states.get(id);
     const unknown = disks.map((path) => ({ path, state: 'unknown', size_bytes: null, used_bytes: null }));
     return {
-      name, address: host, online: own !== undefined, leaving: state === 'leaving', code,
+      name,
+      address: host,
+      online: own !== undefined,
+      leaving: state === 'leaving',
+      code,
       health: own?.health ?? 'unknown',
       disks: own === undefined || own.disks.length === 0 ? unknown : own.disks,
       problems: [...(own?.problems ?? []), ...(state === 'leaving' ? [LEAVING] : joining === true ? [JOINING] : [])],
@@ -109,7 +118,8 @@ export function hostProblems({ list, states }: Hosts): HostProblem[] {
 export async function followHostProblems(kv: KeyValueStore, clock: Clock): Promise<() => readonly HostProblem[]> {
   let hosts = await findHosts(kv);
   // A cluster has its hosts before it has partitions.
-  if (hosts !== undefined)
+  if (hosts !== undefined) {
     repeatEvery(clock, HOSTS_REREAD_MS, async () => void (hosts = (await findHosts(kv).catch(ignoreFailure)) ?? hosts));
+  }
   return () => (hosts === undefined ? [] : hostProblems(hosts));
 }

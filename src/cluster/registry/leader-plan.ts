@@ -1,6 +1,6 @@
 /**
- * Decides which node should lead each partition. Every node computes the plan from the same registry, so they agree without talking to each
- * other. The plan affects only speed and balance: the leader's key in etcd decides who leads.
+ * Decides which node should lead each partition. Every node computes the plan from the same registry, so they agree
+ * without talking to each other. The plan affects only speed and balance: the leader's key in etcd decides who leads.
  */
 import { partitionsOf, type Registry } from './registry.js';
 import { runningNodes } from './replica-plan.js';
@@ -11,22 +11,24 @@ type Plan = (string | undefined)[];
 const plans = new WeakMap<Registry, Plan>();
 
 /**
- * Returns the node for each partition, or undefined where no node is up to date. A partition goes to the node that the operator prefers.
- * Otherwise it stays with its leader, unless another node would lead at least two partitions fewer.
+ * Returns the node for each partition, or undefined where no node is up to date. A partition goes to the node that the
+ * operator prefers. Otherwise it stays with its leader, unless another node would lead at least two partitions fewer.
  */
 export function planLeaders(registry: Registry): Readonly<Plan> {
   const known = plans.get(registry);
   if (known !== undefined) return known;
   const plan = planSingleMoves(registry);
   // Nodes with different plans would hand a partition back and forth.
-  if ([...registry.alive.values()].every(({ replicas }) => replicas !== undefined)) while (shiftAlongChain(registry, plan));
+  if ([...registry.alive.values()].every(({ replicas }) => replicas !== undefined)) {
+    while (shiftAlongChain(registry, plan));
+  }
   plans.set(registry, plan);
   return plan;
 }
 
 /**
- * An idle node may hold no replica of a busy node's partitions. This finds the shortest chain of nodes between the two, and lets each take
- * one partition from the next. Returns false if there is no such chain.
+ * An idle node may hold no replica of a busy node's partitions. This finds the shortest chain of nodes between the two,
+ * and lets each take one partition from the next. Returns false if there is no such chain.
  */
 function shiftAlongChain(registry: Registry, plan: Plan): boolean {
   const running = runningNodes(registry);
@@ -35,8 +37,10 @@ function shiftAlongChain(registry: Registry, plan: Plan): boolean {
   for (const level of [...new Set(load.values())].sort((a, b) => a - b)) {
     /** For each node that the search has reached, what it would hand over. */
     const hops = new Map<string, { partition: number; to: string } | undefined>();
-    for (const name of running) if (loadOf(name) === level) hops.set(name, undefined);
-    for (const to of hops.keys())
+    for (const name of running) {
+      if (loadOf(name) === level) hops.set(name, undefined);
+    }
+    for (const to of hops.keys()) {
       for (const partition of registry.alive.get(to)?.upToDate.toReversed() ?? []) {
         const from = plan[partition];
         if (from === undefined || hops.has(from) || from === registry.preferred.get(partition)) continue;
@@ -45,6 +49,7 @@ function shiftAlongChain(registry: Registry, plan: Plan): boolean {
         for (let hop = hops.get(from); hop !== undefined; hop = hops.get(hop.to)) plan[hop.partition] = hop.to;
         return true;
       }
+    }
   }
   return false;
 }
@@ -56,7 +61,9 @@ function planSingleMoves(registry: Registry): Plan {
   const isAble = (name: string | undefined, partition: number): name is string =>
     name !== undefined && nodes.has(name) && alive.get(name)?.upToDate.includes(partition) === true;
   const partitions = partitionsOf(config);
-  const plan = partitions.map((partition) => [preferred.get(partition), leaders.get(partition)?.node].find((n) => isAble(n, partition)));
+  const plan = partitions.map((partition) =>
+    [preferred.get(partition), leaders.get(partition)?.node].find((n) => isAble(n, partition)),
+  );
   const load = new Map(running.map((name) => [name, plan.filter((planned) => planned === name).length]));
   const loadOf = (name: string): number => load.get(name) ?? 0;
   const idlest = (partition: number): string | undefined =>
@@ -74,7 +81,7 @@ function planSingleMoves(registry: Registry): Plan {
   // Partition 0 holds the accounts, so it moves last.
   for (const partition of partitions.toReversed()) {
     const planned = plan[partition];
-const name = idlest(partition);
+    const name = idlest(partition);
     if (planned === undefined || name === undefined || planned === preferred.get(partition)) continue;
     if (loadOf(planned) - loadOf(name) >= 2) assign(partition, name);
   }

@@ -17,19 +17,29 @@ export async function changeLogEtcds(
     const stored = (await transact([{ get: LOG_ETCDS_KEY }])).values[0]?.[0];
     const value = encodeRecord(change(decodeLogEtcds(stored)));
     if (value.equals(stored?.value ?? Buffer.from('[]'))) return;
-    if ((await transact([{ put: LOG_ETCDS_KEY, value }], [{ key: LOG_ETCDS_KEY, modRevision: stored?.modRevision ?? 0 }])).succeeded)
+    if (
+      (await transact([{ put: LOG_ETCDS_KEY, value }], [{ key: LOG_ETCDS_KEY, modRevision: stored?.modRevision ?? 0 }]))
+        .succeeded
+    ) {
       return;
+    }
   }
 }
 
 /** @throws OperatingError ENOENT */
 export function namedLogEtcd<Named extends LogEtcdRecord>(records: readonly Named[] | undefined, name: string): Named {
   const hint = `Give its members with "ostraka cluster etcd set NAME ${name} --members URL,...".`;
-  return records?.find((each) => each.name === name) ?? refuse('ENOENT', `the cluster has no etcd named "${name}"`, hint);
+  return (
+    records?.find((each) => each.name === name) ?? refuse('ENOENT', `the cluster has no etcd named "${name}"`, hint)
+  );
 }
 
 /** Decides where a partition that is not published has its log. @param name undefined for the first etcd */
-export function assignLogEtcd(transact: Leadership['transact'], partition: number, name: string | undefined): Promise<void> {
+export function assignLogEtcd(
+  transact: Leadership['transact'],
+  partition: number,
+  name: string | undefined,
+): Promise<void> {
   return changeLogEtcds(transact, (records) => {
     const chosen = name === undefined ? undefined : namedLogEtcd(records, name);
     return records.map((each) => ({
@@ -40,7 +50,10 @@ export function assignLogEtcd(transact: Leadership['transact'], partition: numbe
 }
 
 /** Counts the partitions that have their logs in the same etcd as this one, including itself. */
-export function partitionsSharing({ config, logEtcds }: Pick<Registry, 'config' | 'logEtcds'>, partition: number): number {
+export function partitionsSharing(
+  { config, logEtcds }: Pick<Registry, 'config' | 'logEtcds'>,
+  partition: number,
+): number {
   const own = logEtcdOf(logEtcds, partition);
   return 1 + partitionsOf(config).filter((each) => each !== partition && logEtcdOf(logEtcds, each) === own).length;
 }

@@ -1,4 +1,7 @@
-/** Tells which format features the nodes know. A node that lacks one can no longer follow or lead a partition that has gained it. */
+/**
+ * Tells which format features the nodes know. A node that lacks one can no longer follow or lead a partition that has
+ * gained it.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { refuse } from '../../base/errors.js';
 import { OPTIONAL_FEATURES, type OptionalFeature } from '../../data/disk/identity/features.js';
@@ -22,7 +25,10 @@ export function nodesWithout({ nodes, alive }: Registry, feature: NodeFeature): 
     .map(([name]) => name);
 }
 
-/** Returns whether a partition may gain a feature that nobody has asked for. That also waits for the nodes that etcd has forgotten. */
+/**
+ * Returns whether a partition may gain a feature that nobody has asked for. That also waits for the nodes that etcd has
+ * forgotten.
+ */
 export function allNodesKnow(registry: Registry, feature: OptionalFeature, nowSeconds: number): boolean {
   const { nodesLostSeconds = -Infinity } = registry.config;
   return Math.abs(nowSeconds - nodesLostSeconds) >= REJOIN_SECONDS && nodesWithout(registry, feature).length === 0;
@@ -34,22 +40,35 @@ export function allNodesKnow(registry: Registry, feature: OptionalFeature, nowSe
  */
 export function checkNodesKnow(registry: Registry, feature: NodeFeature, what = `the feature "${feature}"`): void {
   const names = nodesWithout(registry, feature).map((name) => (registry.alive.has(name) ? name : `${name} (stopped)`));
-  if (names.length > 0)
+  if (names.length > 0) {
     refuse(
       'EBUSY',
       `these nodes have an earlier release, which cannot use ${what}: ${names.join(', ')}`,
       `Upgrade and start them, or remove them with "ostraka cluster leave ${registry.config.name} --node NAME".`,
     );
+  }
 }
 
-/** Copies what a node announces to its lasting record. It also does so for nodes that have gone back to release 0.2.0, which cannot. */
+/**
+ * Copies what a node announces to its lasting record. It also does so for nodes that have gone back to release 0.2.0,
+ * which cannot.
+ */
 export async function rememberFeatures(kv: KeyValueStore, { nodes, alive }: Registry, self: string): Promise<void> {
   for (const [name, { features }] of alive) {
     const key = NODES_PREFIX + name;
-const known = nodes.get(name);
-    if (known === undefined || (name !== self && features !== undefined) || isDeepStrictEqual(known.features, features)) continue;
+    const known = nodes.get(name);
+    if (
+      known === undefined ||
+      (name !== self && features !== undefined) ||
+      isDeepStrictEqual(known.features, features)
+    ) {
+      continue;
+    }
     const stored = (await kv.transact([], [{ get: key }])).values[0]?.[0];
     if (stored === undefined || !isDeepStrictEqual(decodeRecord(nodeSchema, stored), known)) continue;
-    await kv.transact([{ key, modRevision: stored.modRevision }], [{ put: key, value: encodeRecord({ ...known, features }) }]);
+    await kv.transact(
+      [{ key, modRevision: stored.modRevision }],
+      [{ put: key, value: encodeRecord({ ...known, features }) }],
+    );
   }
 }

@@ -1,6 +1,7 @@
 /**
- * The lease of a running node. It holds the node's key below `alive/` and the keys of the partitions that the node leads, so all of them
- * vanish when the node stops renewing it. A session that has ended never resumes: the node begins another.
+ * The lease of a running node. It holds the node's key below `alive/` and the keys of the partitions that the node
+ * leads, so all of them vanish when the node stops renewing it. A session that has ended never resumes: the node begins
+ * another.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -39,7 +40,10 @@ export class NodeSession {
     return new NodeSession(kv, clock, name, await kv.grantLease(leaseSeconds));
   }
 
-  /** Aborts when the lease has ended, or may have. The node then stops leading, but safety does not depend on when it does. */
+  /**
+   * Aborts when the lease has ended, or may have. The node then stops leading, but safety does not depend on when it
+   * does.
+   */
   get ended(): AbortSignal {
     return this.#ended.signal;
   }
@@ -53,7 +57,10 @@ export class NodeSession {
     this.#announced = value.toString();
   }
 
-  /** Takes the lead of a partition. Returns the revision that identifies the leadership, or undefined if it has a leader or is halted. */
+  /**
+   * Takes the lead of a partition. Returns the revision that identifies the leadership, or undefined if it has a leader
+   * or is halted.
+   */
   async campaign(partition: number): Promise<number | undefined> {
     const key = leaderKey(partition);
     const put = { put: key, value: encodeRecord({ node: this.#name, pid: null }), lease: this.#lease };
@@ -95,7 +102,10 @@ export class NodeSession {
   }
 }
 
-/** Ends a leadership, unless it has ended already. Anyone may do that at any time, because every write of a leader depends on its key. */
+/**
+ * Ends a leadership, unless it has ended already. Anyone may do that at any time, because every write of a leader
+ * depends on its key.
+ */
 export async function resign(kv: KeyValueStore, partition: number, revision: number): Promise<void> {
   const key = leaderKey(partition);
   await kv.transact([{ key, createRevision: revision }], [{ delete: key }]);

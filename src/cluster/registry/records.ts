@@ -1,6 +1,6 @@
 /**
- * The values of the registry: a cluster's configuration, its nodes and its leaders. They are JSON. A reader ignores fields that it does not
- * know, so that nodes can be upgraded one at a time.
+ * The values of the registry: a cluster's configuration, its nodes and its leaders. They are JSON. A reader ignores
+ * fields that it does not know, so that nodes can be upgraded one at a time.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -46,7 +46,10 @@ export const aliveSchema = v.object({
   endpoint: v.nullable(v.string()),
   /** The partitions that the node is willing to lead, and of which it has a current replica. */
   upToDate: v.array(integer(0)),
-  /** The partitions of which it has a replica, or is loading one. Release 0.2.0 follows all of them, and lacks this field. */
+  /**
+   * The partitions of which it has a replica, or is loading one. Release 0.2.0 follows all of them, and lacks this
+   * field.
+   */
   replicas: v.optional(v.array(integer(0))),
   /** The disk of its replicas is full or read-only. */
   full: v.optional(v.boolean()),

@@ -46,7 +46,9 @@ export interface Registry {
   readonly leaders: ReadonlyMap<number, Leader>;
   /** The node that the operator chose for a partition. */
   readonly preferred: ReadonlyMap<number, string>;
-  /** The stored placement of the replicas, which `holdersOf` interprets. Its revision is 0 until a node has written it. */
+  /**
+   * The stored placement of the replicas, which `holdersOf` interprets. Its revision is 0 until a node has written it.
+   */
   readonly placement: { readonly holders: readonly (readonly string[])[]; readonly revision: number };
   /** Settings that all nodes share, by name. The registry does not interpret them. */
   readonly settings: ReadonlyMap<string, StoredValue>;
@@ -55,18 +57,27 @@ export interface Registry {
   readonly rollback?: RollbackRecord | undefined;
 }
 
-/** Returns undefined if etcd holds no such cluster. @throws OperatingError EBADMSG, and the errors of `KeyValueStore` */
+/**
+ * Returns undefined if etcd holds no such cluster.
+ * @throws OperatingError EBADMSG, and the errors of `KeyValueStore`
+ */
 export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefined> {
   const { revision, values } = await kv.transact([], [{ get: REGISTRY_PREFIX, end: prefixEnd(REGISTRY_PREFIX) }]);
   const [all = []] = values;
   const stored = all.find(({ key }) => key === CONFIG_KEY);
   if (stored === undefined) return undefined;
   const config = decodeRecord(configSchema, stored);
-  if (config.version > CONFIG_VERSION.severalEtcds)
-    throw new OperatingError('ENOTSUP', `cluster "${config.name}" needs a newer version of Ostraka`, { hint: 'Upgrade this machine.' });
+  if (config.version > CONFIG_VERSION.severalEtcds) {
+    throw new OperatingError('ENOTSUP', `cluster "${config.name}" needs a newer version of Ostraka`, {
+      hint: 'Upgrade this machine.',
+    });
+  }
   const below = (prefix: string): [string, StoredValue][] =>
     all.filter(({ key }) => key.startsWith(prefix)).map((value) => [value.key.slice(prefix.length), value]);
-  const leader = (value: StoredValue): Leader => ({ ...decodeRecord(leaderSchema, value), revision: value.createRevision });
+  const leader = (value: StoredValue): Leader => ({
+    ...decodeRecord(leaderSchema, value),
+    revision: value.createRevision,
+  });
   const rollback = all.find(({ key }) => key === ROLLBACK_KEY);
   const placement = all.find(({ key }) => key === PLACEMENT_KEY);
   return {
@@ -75,8 +86,13 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
     nodes: new Map(below(NODES_PREFIX).map(([name, value]) => [name, decodeRecord(nodeSchema, value)])),
     alive: new Map(below(ALIVE_PREFIX).map(([name, value]) => [name, decodeRecord(aliveSchema, value)])),
     leaders: new Map(below(LEADERS_PREFIX).map(([number, value]) => [Number(number), leader(value)])),
-    preferred: new Map(below(PREFERRED_PREFIX).map(([number, value]) => [Number(number), decodeRecord(preferredSchema, value).node])),
-    placement: { holders: placement ? decodeRecord(placementSchema, placement).holders : [], revision: placement?.modRevision ?? 0 },
+    preferred: new Map(
+      below(PREFERRED_PREFIX).map(([number, value]) => [Number(number), decodeRecord(preferredSchema, value).node]),
+    ),
+    placement: {
+      holders: placement ? decodeRecord(placementSchema, placement).holders : [],
+      revision: placement?.modRevision ?? 0,
+    },
     settings: new Map(below(SETTINGS_PREFIX)),
     logEtcds: decodeLogEtcds(all.find(({ key }) => key === LOG_ETCDS_KEY)),
     rollback: rollback && decodeRecord(rollbackSchema, rollback),

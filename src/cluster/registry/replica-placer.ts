@@ -1,4 +1,7 @@
-/** Keeps the placement of the replicas in etcd current. Every node notes how long the others have been away, and the first one writes. */
+/**
+ * Keeps the placement of the replicas in etcd current. Every node notes how long the others have been away, and the
+ * first one writes.
+ */
 import type { Clock } from '../../base/async/clock.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { PLACEMENT_KEY, ROLLBACK_KEY } from '../api/keys.js';
@@ -33,8 +36,12 @@ export class ReplicaPlacer {
     const nowMs = this.clock.monotonicMs();
     const away = [...nodes.keys()].filter((name) => !alive.has(name));
     this.#awaySinceMs = new Map(away.map((name) => [name, this.#awaySinceMs.get(name) ?? nowMs]));
-    for (const [name, { full }] of alive) if (full === true) this.#lastFullMs.set(name, nowMs);
-    for (const [name, lastMs] of this.#lastFullMs) if (nowMs - lastMs >= FULL_NODE_REST_MS) this.#lastFullMs.delete(name);
+    for (const [name, { full }] of alive) {
+      if (full === true) this.#lastFullMs.set(name, nowMs);
+    }
+    for (const [name, lastMs] of this.#lastFullMs) {
+      if (nowMs - lastMs >= FULL_NODE_REST_MS) this.#lastFullMs.delete(name);
+    }
     if (placingNode(registry) !== this.self) return;
     const gone = [...this.#awaySinceMs].flatMap(([name, sinceMs]) => (nowMs - sinceMs >= NODE_GONE_MS ? [name] : []));
     const holders = planReplicas(registry, new Set([...gone, ...this.#lastFullMs.keys()]));

@@ -1,6 +1,6 @@
 /**
- * Decides which nodes should hold the replicas of each partition. The plan affects only speed and balance: the log and the checkpoints hold
- * the index, and any node can load it from them.
+ * Decides which nodes should hold the replicas of each partition. The plan affects only speed and balance: the log and
+ * the checkpoints hold the index, and any node can load it from them.
  */
 import { partitionsOf, type Registry } from './registry.js';
 
@@ -12,7 +12,9 @@ const GAIN = { preferred: 1e8, gone: 1e6, zone: 1e4, replica: 10 } as const;
 
 /** Returns the nodes that should hold a partition's replicas. */
 export function holdersOf({ nodes, placement }: Registry, partition: number): string[] {
-  return nodes.size <= HOLDERS ? [...nodes.keys()] : (placement.holders[partition] ?? []).filter((name) => nodes.has(name));
+  return nodes.size <= HOLDERS
+    ? [...nodes.keys()]
+    : (placement.holders[partition] ?? []).filter((name) => nodes.has(name));
 }
 
 /** A running node has a replica, or is loading one. A node of release 0.2.0 has all of them. */
@@ -25,10 +27,15 @@ export function isUpToDate({ alive }: Registry, node: string, partition: number)
   return alive.get(node)?.upToDate.includes(partition) === true;
 }
 
-/** The partition no longer needs a replica on this node, because three others should hold it and all of them have caught up. */
+/**
+ * The partition no longer needs a replica on this node, because three others should hold it and all of them have caught
+ * up.
+ */
 export function isRelieved(registry: Registry, node: string, partition: number): boolean {
   const holders = holdersOf(registry, partition);
-  if (registry.rollback !== undefined || holders.length < HOLDERS || registry.preferred.get(partition) === node) return false;
+  if (registry.rollback !== undefined || holders.length < HOLDERS || registry.preferred.get(partition) === node) {
+    return false;
+  }
   return holders.every((holder) => holder !== node && isUpToDate(registry, holder, partition));
 }
 
@@ -36,10 +43,13 @@ export function runningNodes({ nodes, alive }: Registry): string[] {
   return [...alive.keys()].filter((name) => nodes.has(name));
 }
 
-/** Returns the running nodes in the order in which they should take a partition that has no leader. It differs between partitions. */
+/**
+ * Returns the running nodes in the order in which they should take a partition that has no leader. It differs between
+ * partitions.
+ */
 export function lineOfSuccession(registry: Registry, partition: number): string[] {
   const running = runningNodes(registry);
-const holders = holdersOf(registry, partition);
+  const holders = holdersOf(registry, partition);
   const first = partition % running.length;
   const isReady = (name: string): number => Number(holders.includes(name) || hasReplica(registry, name, partition));
   return [...running.slice(first), ...running.slice(0, first)].sort((a, b) => isReady(b) - isReady(a));
@@ -94,12 +104,16 @@ class ReplicaPlanner {
 
   /** Breaks ties in favour of a node that has the replica, and most of all of the leader. */
   #attachment(name: string, partition: number): number {
-    return Number(hasReplica(this.registry, name, partition)) + Number(this.registry.leaders.get(partition)?.node === name);
+    return (
+      Number(hasReplica(this.registry, name, partition)) + Number(this.registry.leaders.get(partition)?.node === name)
+    );
   }
 
   #fill(partition: number, holders: string[]): void {
     const cost = (name: string): number =>
-      GAIN.zone * Number(this.#sharesZone(name, holders)) + GAIN.replica * this.#load(name) - this.#attachment(name, partition);
+      GAIN.zone * Number(this.#sharesZone(name, holders)) +
+      GAIN.replica * this.#load(name) -
+      this.#attachment(name, partition);
     while (holders.length < HOLDERS) {
       const [name] = this.#running.filter((each) => !holders.includes(each)).sort((a, b) => cost(a) - cost(b));
       if (name === undefined) return;
@@ -114,13 +128,19 @@ class ReplicaPlanner {
     for (const [partition, holders] of this.#plan.entries()) {
       const preferred = this.registry.preferred.get(partition);
       const isFree = (name: string): boolean => !holders.includes(name);
-      const candidates = [preferred && this.#running.find((name) => name === preferred && isFree(name)), idlestFirst.find(isFree)];
+      const candidates = [
+        preferred && this.#running.find((name) => name === preferred && isFree(name)),
+        idlestFirst.find(isFree),
+      ];
       for (const from of holders) {
         const staying = holders.filter((name) => name !== from);
         const worth = (name: string): number =>
           (this.gone.has(name) ? -GAIN.gone : name === preferred ? GAIN.preferred : 0) -
           GAIN.zone * Number(this.#sharesZone(name, staying));
-        for (const to of [...candidates, idlestFirst.find((name) => isFree(name) && !this.#sharesZone(name, staying))]) {
+        for (const to of [
+          ...candidates,
+          idlestFirst.find((name) => isFree(name) && !this.#sharesZone(name, staying)),
+        ]) {
           if (to === undefined) continue;
           const reason = worth(to) - worth(from) + GAIN.replica * (this.#load(from) - this.#load(to) - 1);
           if (reason <= 0) continue;
@@ -134,8 +154,8 @@ class ReplicaPlanner {
 }
 
 /**
- * Returns the holders of each partition. A replica moves only to the node that the operator prefers, away from a node that is gone, into a
- * further zone, or to a node that has at least two replicas fewer.
+ * Returns the holders of each partition. A replica moves only to the node that the operator prefers, away from a node
+ * that is gone, into a further zone, or to a node that has at least two replicas fewer.
  * @param gone the nodes that have not been running for a long time, or have no room
  */
 export function planReplicas(registry: Registry, gone: ReadonlySet<string>): string[][] {

@@ -1,5 +1,11 @@
 /** Builds the report on a cluster from etcd alone. */
-import type { ClusterReport, EtcdReport, HolderReport, NodeReport, PartitionReport } from '../../admin/monitoring/api/cluster-report.js';
+import type {
+  ClusterReport,
+  EtcdReport,
+  HolderReport,
+  NodeReport,
+  PartitionReport,
+} from '../../admin/monitoring/api/cluster-report.js';
 import { FULL_HINT, type KeyValueStore } from '../api/key-value.js';
 import { logEtcdOf } from '../api/log-etcds.js';
 import { partitionName } from '../../pool/config/partition-name.js';
@@ -30,7 +36,12 @@ export function holderReports(registry: Registry, partition: number): HolderRepo
   const holders = holdersOf(registry, partition);
   return [...registry.nodes.keys()].flatMap((node): HolderReport[] => {
     if (!holders.includes(node)) return hasReplica(registry, node, partition) ? [{ node, state: 'extra' }] : [];
-    return [{ node, state: isUpToDate(registry, node, partition) ? 'current' : registry.alive.has(node) ? 'behind' : 'offline' }];
+    return [
+      {
+        node,
+        state: isUpToDate(registry, node, partition) ? 'current' : registry.alive.has(node) ? 'behind' : 'offline',
+      },
+    ];
   });
 }
 
@@ -63,7 +74,9 @@ export async function readEtcdReports(kv: KeyValueStore): Promise<EtcdReport[]> 
 
 async function readFurtherReports(kv: KeyValueStore): Promise<EtcdReport[]> {
   const further = (await kv.logEtcds?.all()) ?? [];
-  const reports = further.map(async (each) => (await readEtcdReports(each.kv)).map((member) => ({ ...member, label: each.name })));
+  const reports = further.map(async (each) =>
+    (await readEtcdReports(each.kv)).map((member) => ({ ...member, label: each.name })),
+  );
   return (await Promise.all(reports)).flat();
 }
 
@@ -76,17 +89,30 @@ function alarmProblem(alarm: string, label: string | undefined): string {
 
 function problemsOf({ rollback, alive, logEtcds = [] }: Registry, etcd: readonly EtcdReport[]): string[] {
   const alarms = new Set(etcd.flatMap((member) => member.alarms.map((alarm) => alarmProblem(alarm, member.label))));
-  for (const [name, { full }] of alive)
-    if (full === true) alarms.add(`The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`);
+  for (const [name, { full }] of alive) {
+    if (full === true) {
+      alarms.add(
+        `The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`,
+      );
+    }
+  }
   const away = logEtcds
     .filter(({ name }) => !etcd.some(({ label, online }) => label === name && online))
-    .map(({ name }) => `etcd "${name}" is unreachable or has no majority, so its partitions serve nothing. Check its members.`);
+    .map(
+      ({ name }) =>
+        `etcd "${name}" is unreachable or has no majority, so its partitions serve nothing. Check its members.`,
+    );
   return [...(rollback === undefined ? [] : [rollbackProblem(rollback)]), ...alarms, ...away];
 }
 
 /** @throws OperatingError as `readRegistry` */
 export async function readClusterReport(kv: KeyValueStore): Promise<ClusterReport> {
-  const [registry, hosts, ...members] = await Promise.all([readRegistry(kv), findHosts(kv), readEtcdReports(kv), readFurtherReports(kv)]);
+  const [registry, hosts, ...members] = await Promise.all([
+    readRegistry(kv),
+    findHosts(kv),
+    readEtcdReports(kv),
+    readFurtherReports(kv),
+  ]);
   const etcd = members.flat();
   const { name, encrypted, leaseSeconds } = registry.config;
   return {

@@ -1,6 +1,6 @@
 /**
- * Halts a cluster whose etcd has gone back in time (I14). The registry, the bucket map and the accounts are shared, so evidence from one
- * partition halts all of them. Only `ostraka recover` removes the record.
+ * Halts a cluster whose etcd has gone back in time (I14). The registry, the bucket map and the accounts are shared, so
+ * evidence from one partition halts all of them. Only `ostraka recover` removes the record.
  */
 import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { prefixEnd, type Operation } from '../api/key-value.js';
@@ -11,7 +11,9 @@ const HINT =
   'The cluster serves and frees nothing. Start every node, wait until "ostraka cluster status" shows each as halted, ' +
   'stop them all, and run "ostraka recover" on one.';
 
-/** Returns the operations that record a rollback and end every leadership. No node can campaign while the record exists. */
+/**
+ * Returns the operations that record a rollback and end every leadership. No node can campaign while the record exists.
+ */
 export function haltOperations(record: RollbackRecord): Operation[] {
   return [
     { put: ROLLBACK_KEY, value: encodeRecord(record) },

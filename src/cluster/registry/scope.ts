@@ -1,9 +1,11 @@
-/** What the name of a cluster stands for in a command: all of its partitions, or partition 0 alone, as in the first releases. */
+/**
+ * What the name of a cluster stands for in a command: all of its partitions, or partition 0 alone, as in the first
+ * releases.
+ */
 import { Buffer } from 'node:buffer';
 import { SETTINGS_PREFIX } from '../api/keys.js';
 import type { Registry } from './registry.js';
 import type { Scope } from '../../pool/config/cluster-settings.js';
-
 
 const NAME = 'scope';
 
@@ -11,4 +13,7 @@ export function scopeOf({ settings }: Pick<Registry, 'settings'>): Scope {
   return Buffer.from(settings.get(NAME)?.value ?? []).toString() === 'all' ? 'all' : 'one';
 }
 
-export const putScope = (scope: Scope): { put: string; value: Buffer } => ({ put: SETTINGS_PREFIX + NAME, value: Buffer.from(scope) });
+export const putScope = (scope: Scope): { put: string; value: Buffer } => ({
+  put: SETTINGS_PREFIX + NAME,
+  value: Buffer.from(scope),
+});

@@ -1,9 +1,11 @@
 /**
- * The leadership of a partition whose log is in a further etcd. No transaction spans two etcds, so two keys connect them:
+ * The leadership of a partition whose log is in a further etcd. No transaction spans two etcds, so two keys connect
+ * them:
  *
- * - The fence, in the log's etcd, takes the place of the leader's key there (I9). A leader replaces it before it does anything else.
- * - The stamp, in the first etcd, is written with each of the leader's changes there, and its revision is noted beside the log. A first etcd
- *   that has lost such a change is thus noticed, even if none of its own logs has changed (I14).
+ * - The fence, in the log's etcd, takes the place of the leader's key there (I9). A leader replaces it before it does
+ *   anything else.
+ * - The stamp, in the first etcd, is written with each of the leader's changes there, and its revision is noted beside
+ *   the log. A first etcd that has lost such a change is thus noticed, even if none of its own logs has changed (I14).
  */
 import { Buffer } from 'node:buffer';
 import type { Cancel } from '../../base/async/clock.js';
@@ -21,12 +23,19 @@ import { haltOperations, rollbackError } from './rollback.js';
 type OpenLeadership = ReturnType<typeof fencedLeadership>;
 
 /**
- * Shuts all earlier writers out of a partition's log, and returns the condition that holds until the next one does so. The fence is read
- * before the confirmation and replaced only if it is unchanged, so a writer that was paused cannot take it from its successor.
- * @param holder identifies the right to write. A later process with the same right needs no change, which a full etcd would refuse.
+ * Shuts all earlier writers out of a partition's log, and returns the condition that holds until the next one does so.
+ * The fence is read before the confirmation and replaced only if it is unchanged, so a writer that was paused cannot
+ * take it from its successor.
+ * @param holder identifies the right to write. A later process with the same right needs no change, which a full etcd
+ * would refuse.
  * @param confirm rejects unless the first etcd still grants that right
  */
-export async function takeFence(kv: KeyValueStore, partition: number, holder: string, confirm: () => Promise<unknown>): Promise<Condition> {
+export async function takeFence(
+  kv: KeyValueStore,
+  partition: number,
+  holder: string,
+  confirm: () => Promise<unknown>,
+): Promise<Condition> {
   const key = fenceKey(partition);
   for (;;) {
     const found = (await kv.transact([], [{ get: key }])).values[0]?.[0];
@@ -56,14 +65,17 @@ class SplitLeadership implements Leadership {
     this.lost = Promise.race([inFirst.lost, inLog.lost]).then((reason) => {
       this.close();
       this.#ended = reason;
-return this.#ended;
+      return this.#ended;
     });
   }
 
   async begin(): Promise<void> {
-    this.#noted = Number((await this.inLog.transact([{ get: notedStampKey(this.partition) }])).values[0]?.[0]?.value.toString() ?? 0);
+    this.#noted = Number(
+      (await this.inLog.transact([{ get: notedStampKey(this.partition) }])).values[0]?.[0]?.value.toString() ?? 0,
+    );
     await this.#readStamp();
-    const check = (): Promise<void> => this.#stamping.enqueue(async () => this.#note(await this.#readStamp())).catch(ignoreFailure);
+    const check = (): Promise<void> =>
+      this.#stamping.enqueue(async () => this.#note(await this.#readStamp())).catch(ignoreFailure);
     this.#stopChecking = repeatEvery(this.options.clock, STAMP_CHECK_MS, check);
   }
 
@@ -98,7 +110,9 @@ return this.#ended;
         [...conditions, { key, modRevision }],
       );
       if (outcome.succeeded) await this.#note(outcome.revision);
-      if (outcome.succeeded || (await this.#readStamp()) === modRevision) return { ...outcome, values: outcome.values.slice(0, -1) };
+      if (outcome.succeeded || (await this.#readStamp()) === modRevision) {
+        return { ...outcome, values: outcome.values.slice(0, -1) };
+      }
     }
   }
 
@@ -110,7 +124,9 @@ return this.#ended;
       const modRevision = (await this.inFirst.transact([{ get: key }])).values[0]?.[0]?.modRevision ?? 0;
       if (modRevision >= this.#noted) return modRevision;
       const record = { partition, source: "the partition's own etcd", position: 0, epoch: 0, revision: this.#noted };
-      if ((await this.inFirst.transact(haltOperations(record), [{ key, modRevision }])).succeeded) throw rollbackError(record);
+      if ((await this.inFirst.transact(haltOperations(record), [{ key, modRevision }])).succeeded) {
+        throw rollbackError(record);
+      }
     }
   }
 

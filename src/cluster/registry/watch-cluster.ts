@@ -56,7 +56,10 @@ export class WatchedCluster implements ClusterView {
     return rollback === undefined ? this.ownObstacle(partition) : rollbackError(rollback);
   }
 
-  /** The key with which nodes authenticate each other. It changes when a node is removed, so it must be read for each connection. */
+  /**
+   * The key with which nodes authenticate each other. It changes when a node is removed, so it must be read for each
+   * connection.
+   */
   get secret(): Uint8Array {
     return Buffer.from(this.#registry.config.secret, 'hex');
   }
@@ -88,7 +91,7 @@ export class WatchedCluster implements ClusterView {
   refresh(): Promise<void> {
     this.#outdated = true;
     this.#reading ??= this.#read().finally(() => (this.#reading = undefined));
-return this.#reading;
+    return this.#reading;
   }
 
   close(): void {
@@ -108,7 +111,9 @@ return this.#reading;
       } catch (thrown) {
         this.#failure = asOperatingError(thrown);
       }
-      if (this.#summary() !== before) for (const done of [...this.#waiting]) done();
+      if (this.#summary() !== before) {
+        for (const done of [...this.#waiting]) done();
+      }
     }
   }
 
@@ -116,20 +121,35 @@ return this.#reading;
   #summary(): string {
     const { nodes, alive, leaders, preferred, settings } = this.#registry;
     const revisions = [...settings.values()].map(({ modRevision }) => modRevision);
-    return JSON.stringify([this.#failure?.message, this.halted, [...nodes], [...alive], [...leaders], [...preferred], revisions]);
+    return JSON.stringify([
+      this.#failure?.message,
+      this.halted,
+      [...nodes],
+      [...alive],
+      [...leaders],
+      [...preferred],
+      revisions,
+    ]);
   }
 
   async #watch(clock: Clock): Promise<void> {
     const { signal } = this.#closed;
-    while (!signal.aborted)
+    while (!signal.aborted) {
       try {
-        for await (const changes of this.#kv.watch(REGISTRY_PREFIX, prefixEnd(REGISTRY_PREFIX), this.#registry.revision + 1, signal))
+        for await (const changes of this.#kv.watch(
+          REGISTRY_PREFIX,
+          prefixEnd(REGISTRY_PREFIX),
+          this.#registry.revision + 1,
+          signal,
+        )) {
           if (changes.length > 0) void this.refresh();
+        }
       } catch (thrown) {
         crashOnBug(thrown);
         await clock.sleep(WATCH_RETRY_MS);
         await this.refresh();
       }
+    }
   }
 }
 

@@ -17,14 +17,19 @@ export class ConnectionPool {
     private readonly service: string,
   ) {}
 
-  /** Returns a connection whose server will answer the next request unless it fails. It tries once. @throws OperatingError */
+  /**
+   * Returns a connection whose server will answer the next request unless it fails. It tries once.
+   * @throws OperatingError
+   */
   async take(partition: number): Promise<LeaderConnection> {
     const { peers } = this;
     const idle = this.#idle.get(partition);
     for (const [connection, usedMs] of idle ?? []) {
       idle?.delete(connection);
       connection.onUnexpected = undefined;
-      if (peers.isCurrent(connection.socket) && peers.clock.monotonicMs() - usedMs < IDLE_CONNECTION_MS) return connection;
+      if (peers.isCurrent(connection.socket) && peers.clock.monotonicMs() - usedMs < IDLE_CONNECTION_MS) {
+        return connection;
+      }
       connection.close();
     }
     const socket = await peers.attempt(partition, this.service);
@@ -63,10 +68,12 @@ export class ConnectionPool {
   #sweep(): void {
     const usedMsMin = this.#closed ? Infinity : this.peers.clock.monotonicMs() - IDLE_CONNECTION_MS;
     let kept = false;
-    for (const idle of this.#idle.values())
-      for (const [connection, usedMs] of idle)
+    for (const idle of this.#idle.values()) {
+      for (const [connection, usedMs] of idle) {
         if (usedMs < usedMsMin) connection.close();
         else kept = true;
+      }
+    }
     this.#cancelSweep = kept ? this.peers.clock.after(IDLE_CONNECTION_MS, () => this.#sweep()) : undefined;
   }
 }

@@ -1,4 +1,7 @@
-/** Connects one request with a transfer worker of this node. The router only copies bytes, and understands none of the calls. */
+/**
+ * Connects one request with a transfer worker of this node. The router only copies bytes, and understands none of the
+ * calls.
+ */
 import type { Socket } from 'node:net';
 import { ignoreFailure } from '../../base/errors.js';
 import { HOP_HEADERS } from '../../frontend/s3/http/hop.js';
@@ -41,7 +44,10 @@ export class DirectLink {
     }
   }
 
-  /** Relays the calls of a download until the leader closes its connection. The worker then closes `body`, which can be read to its end. */
+  /**
+   * Relays the calls of a download until the leader closes its connection. The worker then closes `body`, which can be
+   * read to its end.
+   */
   follow(): void {
     const relayAll = async (): Promise<void> => {
       for (;;) await this.relay(await this.leader.readHead());

@@ -1,6 +1,7 @@
 /**
- * Takes one request to the leader of its partition, and its response back. A request is sent again only if the server has said that it did
- * not execute it, or if it is a read. Until the server asks for a long body, that stays with the client, so it can go to the next leader.
+ * Takes one request to the leader of its partition, and its response back. A request is sent again only if the server
+ * has said that it did not execute it, or if it is a read. Until the server asks for a long body, that stays with the
+ * client, so it can go to the next leader.
  */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
@@ -53,7 +54,10 @@ const valueOf = (head: ResponseHead, name: string): string | undefined => head.h
 
 /** Returns what must be equal in two responses whose bodies are joined. */
 const identityOf = (head: ResponseHead): string =>
-  JSON.stringify([head.status, ...['etag', 'content-length', 'content-range', 'x-amz-version-id'].map((name) => valueOf(head, name))]);
+  JSON.stringify([
+    head.status,
+    ...['etag', 'content-length', 'content-range', 'x-amz-version-id'].map((name) => valueOf(head, name)),
+  ]);
 
 export class Forwarding {
   #connection: LeaderConnection | undefined;
@@ -82,8 +86,11 @@ export class Forwarding {
   async send(): Promise<ForwardedResponse> {
     const head = await this.#exchange();
     const headers: Record<string, string> = {};
-    for (const [key, { name, value }] of head.headers) if (!NOT_RELAYED.has(key)) headers[name] = value;
-    const content = this.#unreadBytes === 0 ? undefined : this.#unreadBytes === Infinity ? this.#endless() : this.#content(head);
+    for (const [key, { name, value }] of head.headers) {
+      if (!NOT_RELAYED.has(key)) headers[name] = value;
+    }
+    const content =
+      this.#unreadBytes === 0 ? undefined : this.#unreadBytes === Infinity ? this.#endless() : this.#content(head);
     return {
       status: head.status,
       headers,
@@ -100,11 +107,14 @@ export class Forwarding {
   }
 
   #release(): void {
-    if (this.#connection !== undefined && this.#reusable && this.#unreadBytes === 0) this.pool.release(this.#connection);
-    else this.#connection?.close();
+    if (this.#connection !== undefined && this.#reusable && this.#unreadBytes === 0) {
+      this.pool.release(this.#connection);
+    } else {
+      this.#connection?.close();
+    }
     this.#connection = undefined;
-this.#reusable = false;
-this.#unreadBytes = 0;
+    this.#reusable = false;
+    this.#unreadBytes = 0;
   }
 
   #mayRepeatRead(): boolean {
@@ -152,11 +162,14 @@ this.#unreadBytes = 0;
       throw unavailable(`${etcd}the connection to the leader was lost, and the request may have taken effect`, message);
     }
     const other = valueOf(head, HOP_HEADERS.resend);
-    if (other !== undefined && this.#streamed) throw unavailable('the bucket has moved to another partition', undefined);
+    if (other !== undefined && this.#streamed) {
+      throw unavailable('the bucket has moved to another partition', undefined);
+    }
     if (other !== undefined && other !== '') this.#redirected = Number(other);
     if (other !== undefined) return 'the leader does not accept the request';
-    if (head.headers.has(HOP_HEADERS.unconfirmed) && this.peers.view.failure === undefined && this.#mayRepeatRead())
+    if (head.headers.has(HOP_HEADERS.unconfirmed) && this.peers.view.failure === undefined && this.#mayRepeatRead()) {
       return 'the leader is in doubt';
+    }
     return head;
   }
 
@@ -167,7 +180,7 @@ this.#unreadBytes = 0;
   async #link(leader: LeaderConnection): Promise<DirectLink> {
     const transfers = this.transfers ?? refuse('EPROTO', 'the leader has begun a direct transfer that was not offered');
     this.#isDirect = true;
-this.#reusable = false;
+    this.#reusable = false;
     return new DirectLink(leader, await transfers.open(this.#passedBytes));
   }
 
@@ -182,7 +195,8 @@ this.#reusable = false;
 
   #requestHead({ token, partition }: LeaderConnection, waits: boolean): string {
     const { method, url, rawHeaders, envelope } = this.request;
-    const direct = method === (waits ? 'PUT' : 'GET') && this.transfers?.offers(partition) === true ? DIRECT_VERSION : undefined;
+    const direct =
+      method === (waits ? 'PUT' : 'GET') && this.transfers?.offers(partition) === true ? DIRECT_VERSION : undefined;
     let text = `${method} ${url} HTTP/1.1\r\n${envelopeLine({ token, waits, direct, ...envelope })}`;
     for (let at = 0; at < rawHeaders.length; at += 2) text += `${rawHeaders[at]}: ${rawHeaders[at + 1]}\r\n`;
     return `${text}\r\n`;
@@ -218,7 +232,8 @@ this.#reusable = false;
           // The server may close a connection on which it has to discard a stranger's body.
           const mayClose = head.status >= 300 && signer === undefined && !(isSmall && body.length === 0);
           this.#reusable = upload.sent && !mayClose && valueOf(head, 'connection') !== 'close';
-          this.#unreadBytes = method === 'HEAD' ? 0 : Number(valueOf(head, 'content-length') ?? (head.status === 200 ? Infinity : 0));
+          this.#unreadBytes =
+            method === 'HEAD' ? 0 : Number(valueOf(head, 'content-length') ?? (head.status === 200 ? Infinity : 0));
           return head;
         }
         if (isSmall) continue;
@@ -233,7 +248,8 @@ this.#reusable = false;
     } finally {
       link?.close();
       if (!isSmall && this.#streamed && !upload.sent) {
-        // The leader has answered early. Its response must still be read, so the interruption must not close the connection.
+        // The leader has answered early. Its response must still be read, so the interruption must not close the
+        // connection.
         upload.sent = true;
         body.interrupt();
       }
@@ -257,7 +273,13 @@ this.#reusable = false;
       } catch (error) {
         crashOnBug(error);
         this.#release();
-        if (first.headers.has('etag') && this.#mayRepeatRead() && identityOf(await this.#exchange()) === identityOf(first)) continue;
+        if (
+          first.headers.has('etag') &&
+          this.#mayRepeatRead() &&
+          identityOf(await this.#exchange()) === identityOf(first)
+        ) {
+          continue;
+        }
         throw unavailable('the connection to the leader was lost', error);
       }
       this.#unreadBytes -= piece.length;
@@ -273,7 +295,9 @@ this.#reusable = false;
 async function sendBody(connection: LeaderConnection, body: StreamedBody, ended: () => void): Promise<void> {
   for (let piece = await body.next(); piece !== undefined; piece = await body.next()) {
     if (piece.length === 0) continue;
-    await (body.chunked ? connection.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n') : connection.write(piece));
+    await (body.chunked
+      ? connection.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n')
+      : connection.write(piece));
     if (connection.socket.destroyed) return;
     body.free(piece);
   }

@@ -1,6 +1,7 @@
 /**
- * Bounds the requests that a router holds or forwards. The leaders apply the limits for each key and the rates, since only they know the
- * signers. Requests of strangers are counted apart, so that they cannot take the places of clients that have shown a valid signature.
+ * Bounds the requests that a router holds or forwards. The leaders apply the limits for each key and the rates, since
+ * only they know the signers. Requests of strangers are counted apart, so that they cannot take the places of clients
+ * that have shown a valid signature.
  */
 import type { Limits, Refusals } from '../../frontend/s3/api/load.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
@@ -40,7 +41,9 @@ export class InFlight {
   /** @throws S3Error SlowDown */
   enter(group: string, isKnown: boolean): Place {
     const first = isKnown ? this.#known : this.#strangers;
-    if ((first.byAddress.get(group) ?? 0) >= this.limits.address_requests) this.#makeRoom('address_requests', isKnown, group);
+    if ((first.byAddress.get(group) ?? 0) >= this.limits.address_requests) {
+      this.#makeRoom('address_requests', isKnown, group);
+    }
     if (first.total >= this.limits.requests) this.#makeRoom('requests', isKnown);
     let take: (() => void) | undefined;
     let count: Count | undefined = first;
@@ -49,7 +52,7 @@ export class InFlight {
       if (take !== undefined) this.#offered.delete(take);
       count.add(group, -1);
       count = next;
-count?.add(group, 1);
+      count?.add(group, 1);
     };
     first.add(group, 1);
     const offer = (evict: () => void): void => {
@@ -65,7 +68,9 @@ count?.add(group, 1);
 
   #makeRoom(limit: keyof Refusals, isKnown: boolean, group?: string): void {
     this.refusals[limit]++;
-    for (const [take, owner] of isKnown ? [] : this.#offered) if (owner === (group ?? owner)) return take();
+    for (const [take, owner] of isKnown ? [] : this.#offered) {
+      if (owner === (group ?? owner)) return take();
+    }
     throw new S3Error('SlowDown');
   }
 }

@@ -1,6 +1,7 @@
 /**
- * One connection to a partition's S3 server. Node's HTTP client would add, drop and re-encode headers that a signature may cover, so this
- * class writes requests as they are. It reads only what that server writes: every body has an announced length.
+ * One connection to a partition's S3 server. Node's HTTP client would add, drop and re-encode headers that a signature
+ * may cover, so this class writes requests as they are. It reads only what that server writes: every body has an
+ * announced length.
  */
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
@@ -23,7 +24,7 @@ function parseHead(text: string): ResponseHead {
   for (const line of lines) {
     const colon = line.indexOf(':');
     const name = line.slice(0, colon);
-const value = line.slice(colon + 2);
+    const value = line.slice(colon + 2);
     const earlier = headers.get(name.toLowerCase());
     if (earlier === undefined) headers.set(name.toLowerCase(), { name, value });
     else earlier.value += `, ${value}`;
@@ -47,7 +48,7 @@ export class LeaderConnection {
     socket.on('data', (data: Buffer) => {
       this.#queue.push(data);
       this.#queuedBytes += data.length;
-if (this.#queuedBytes >= RESPONSE_QUEUE_BYTES) socket.pause();
+      if (this.#queuedBytes >= RESPONSE_QUEUE_BYTES) socket.pause();
       this.#notify();
     });
     socket.on('end', () => this.close()).on('close', () => this.#notify());
@@ -58,14 +59,17 @@ if (this.#queuedBytes >= RESPONSE_QUEUE_BYTES) socket.pause();
     return this.#queue.length > 0;
   }
 
-  /** Resolves when the kernel has taken the pieces, or the connection has closed. Text has one character for each byte. */
+  /**
+   * Resolves when the kernel has taken the pieces, or the connection has closed. Text has one character for each byte.
+   */
   write(...pieces: readonly (string | Uint8Array)[]): Promise<void> {
     const { socket } = this;
     if (!socket.writable) return Promise.resolve();
     return new Promise((resolve) => {
       socket.cork();
-      for (const [index, piece] of pieces.entries())
+      for (const [index, piece] of pieces.entries()) {
         socket.write(piece, 'latin1', index === pieces.length - 1 ? () => resolve() : undefined);
+      }
       socket.uncork();
     });
   }
@@ -75,7 +79,9 @@ if (this.#queuedBytes >= RESPONSE_QUEUE_BYTES) socket.pause();
     let data = await this.read(Infinity);
     let end: number;
     while ((end = data.indexOf(HEAD_END)) < 0) {
-      if (data.length > HEAD_BYTES_MAX) throw new OperatingError('EPROTO', 'the leader has sent a response with too many headers');
+      if (data.length > HEAD_BYTES_MAX) {
+        throw new OperatingError('EPROTO', 'the leader has sent a response with too many headers');
+      }
       data = Buffer.concat([data, await this.read(Infinity)]);
     }
     this.#putBack(data.subarray(end + HEAD_END.length));
@@ -92,8 +98,9 @@ if (this.#queuedBytes >= RESPONSE_QUEUE_BYTES) socket.pause();
         if (this.#queuedBytes < RESPONSE_QUEUE_BYTES / 2) this.socket.resume();
         return data.length > bytesMax ? data.subarray(0, bytesMax) : data;
       }
-      if (this.socket.destroyed)
+      if (this.socket.destroyed) {
         throw new OperatingError('ECONNRESET', this.socket.errored?.message ?? 'the leader has closed the connection');
+      }
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
   }

@@ -1,4 +1,7 @@
-/** The public S3 listener of a node. It has the listener of a single machine, but forwards each request in place of running it. */
+/**
+ * The public S3 listener of a node. It has the listener of a single machine, but forwards each request in place of
+ * running it.
+ */
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { randomIdText } from '../../base/data/ids.js';
@@ -39,12 +42,21 @@ export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partitio
   readonly transfers?: Transfers | undefined;
   /** With this, the router serves the websites of buckets. */
   readonly websites?: WebsiteHosts | undefined;
-  /** With this, the router serves the console. The function answers a request itself, or leaves it to the leader of partition 0. */
+  /**
+   * With this, the router serves the console. The function answers a request itself, or leaves it to the leader of
+   * partition 0.
+   */
   readonly console?: (request: ScreenedRequest) => Promise<S3Response | undefined>;
 }
 
-/** `Connection: close` would cost the router its connection to the leader, so that header is dropped unless it may be signed. */
-function headersToForward({ rawHeaders, url = '' }: IncomingMessage, headers: ReadonlyMap<string, string>): readonly string[] {
+/**
+ * `Connection: close` would cost the router its connection to the leader, so that header is dropped unless it may be
+ * signed.
+ */
+function headersToForward(
+  { rawHeaders, url = '' }: IncomingMessage,
+  headers: ReadonlyMap<string, string>,
+): readonly string[] {
   if (!headers.has('connection') || /connection/i.test(url + (headers.get('authorization') ?? ''))) return rawHeaders;
   return rawHeaders.filter((_, at) => rawHeaders[at - (at % 2)]?.toLowerCase() !== 'connection');
 }
@@ -54,14 +66,20 @@ function headersToForward({ rawHeaders, url = '' }: IncomingMessage, headers: Re
  * @param streams is called when that begins
  * @throws S3Error
  */
-async function bodyOf({ connection, awaitsContinue }: Arrival, incoming: Incoming, streams: () => void): Promise<ForwardedRequest['body']> {
+async function bodyOf(
+  { connection, awaitsContinue }: Arrival,
+  incoming: Incoming,
+  streams: () => void,
+): Promise<ForwardedRequest['body']> {
   const { length, headers } = incoming;
   const coding = headers.get('transfer-encoding');
   // The leader must find the end of the body where the router has found it.
-  if (coding !== undefined && (!/(^|,)\s*chunked$/i.test(coding) || headers.has('content-length')))
+  if (coding !== undefined && (!/(^|,)\s*chunked$/i.test(coding) || headers.has('content-length'))) {
     throw new S3Error('NotImplemented', 'A Transfer-Encoding other than chunked is not implemented.');
-  if (length > 0 && (awaitsContinue || length > (connection.verified ? SMALL_BODY_BYTES : UNVERIFIED_BODY_BYTES)))
+  }
+  if (length > 0 && (awaitsContinue || length > (connection.verified ? SMALL_BODY_BYTES : UNVERIFIED_BODY_BYTES))) {
     return streamedBody(connection, incoming, streams);
+  }
   const body = Buffer.allocUnsafe(length);
   // The body is charged to the connection here, and not a second time as it is parsed.
   connection.streaming = true;
@@ -116,7 +134,7 @@ class Router implements Responder {
 
   nextId(): string {
     this.#requests++;
-return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
+    return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
   }
 
   async dispatch(arrival: Arrival): Promise<void> {
@@ -133,10 +151,14 @@ return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0
     connection.socket.on('close', end);
     try {
       checkHeaderCount(request);
-      const client = connection.peer.isProxy ? this.proxies.clientOf(connection.client, incoming.headers) : connection.client;
+      const client = connection.peer.isProxy
+        ? this.proxies.clientOf(connection.client, incoming.headers)
+        : connection.client;
       if (connection.peer.isProxy) ticket.group = addressGroup(client.address);
       const { method = '', url = '' } = request;
-      const own = await this.options.console?.(screenedRequest({ method, url, client, incoming, ticket, signed: undefined }));
+      const own = await this.options.console?.(
+        screenedRequest({ method, url, client, incoming, ticket, signed: undefined }),
+      );
       if (own !== undefined) return await outgoing.send(own);
       // A stranger that is slow to send a small body holds no place.
       if (connection.verified && !connection.peer.isProxy) place = this.#inFlight.enter(ticket.group, true);
@@ -161,18 +183,29 @@ return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0
     }
   }
 
-  async #describe(arrival: Arrival, incoming: Incoming, client: Client, streams: () => void): Promise<Omit<ForwardedRequest, 'signed'>> {
+  async #describe(
+    arrival: Arrival,
+    incoming: Incoming,
+    client: Client,
+    streams: () => void,
+  ): Promise<Omit<ForwardedRequest, 'signed'>> {
     const { method = '', url = '' } = arrival.request;
     const { websites } = this.options;
     const website = websites && bucketOfSite(incoming.headers.get('host'), websites);
-    const partition = this.options.console === undefined ? this.#locate(method, url, incoming, website) : (): number => 0;
+    const partition =
+      this.options.console === undefined ? this.#locate(method, url, incoming, website) : (): number => 0;
     const rawHeaders = headersToForward(arrival.request, incoming.headers);
     return {
       method,
       url: website === undefined ? url : WEBSITE_HOP + url,
       rawHeaders,
       partition,
-      envelope: { client, domain: this.#domain, website, compat: website === undefined ? this.options.compat : undefined },
+      envelope: {
+        client,
+        domain: this.#domain,
+        website,
+        compat: website === undefined ? this.options.compat : undefined,
+      },
       body: await bodyOf(arrival, incoming, streams),
     };
   }
@@ -184,7 +217,8 @@ return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0
       website === undefined
         ? storedTarget(parseRequestUri(url, headers.get('host') ?? '', this.#domain), compat)
         : parseSiteTarget(method, url, website);
-    return () => buckets.partitionOf(target.bucket, target.key) ?? buckets.choose(peers.view, createsBucket(method, target));
+    return () =>
+      buckets.partitionOf(target.bucket, target.key) ?? buckets.choose(peers.view, createsBucket(method, target));
   }
 
   /**
@@ -192,7 +226,11 @@ return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0
    * @param end frees what the request holds, which a delayed failure must not keep
    * @throws S3Error SlowDown after the longest delay
    */
-  async #delayFailure({ status, headers = {}, content }: S3Response, ticket: Ticket, end: () => void): Promise<S3Response> {
+  async #delayFailure(
+    { status, headers = {}, content }: S3Response,
+    ticket: Ticket,
+    end: () => void,
+  ): Promise<S3Response> {
     const pieces: Uint8Array[] = [];
     for await (const piece of content ?? []) pieces.push(piece);
     end();
@@ -225,7 +263,9 @@ return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0
     const id = this.nextId();
     const { status, headers } = error;
     outgoing.addHeaders({ 'x-amz-request-id': id, Server: 'Ostraka' });
-    await outgoing.send(this.options.websites ? errorPage(error, id) : { status, headers, xml: errorDocument(error, undefined, id) });
+    await outgoing.send(
+      this.options.websites ? errorPage(error, id) : { status, headers, xml: errorDocument(error, undefined, id) },
+    );
   }
 }
 

@@ -1,4 +1,6 @@
-/** Runs the transfer workers of a node. One starts when all others are busy, so a node without large requests has none. */
+/**
+ * Runs the transfer workers of a node. One starts when all others are busy, so a node without large requests has none.
+ */
 import { connect, type Socket } from 'node:net';
 import type { Clock } from '../../base/async/clock.js';
 import { closeDescriptor } from '../../base/async/descriptors.js';
@@ -43,12 +45,15 @@ export function connectTransfer(path: string, id: number, skipBytes: number): Tr
     return socket;
   };
   const control = open('control');
-const body = open('body');
+  const body = open('body');
   // The worker would wait for the other connection for ever.
-  for (const socket of [control, body])
+  for (const socket of [control, body]) {
     socket.on('error', ({ syscall }: NodeJS.ErrnoException) => {
-      if (syscall === 'connect') for (const each of [control, body]) each.destroy();
+      if (syscall === 'connect') {
+        for (const each of [control, body]) each.destroy();
+      }
     });
+  }
   return { control, body };
 }
 
@@ -67,7 +72,10 @@ export class TransferWorkers implements Transfers {
 
   async open(skipBytes: number): Promise<TransferSockets> {
     if (!this.#hasRoom) refuse('EAGAIN', 'no transfer worker is available');
-    const loads = Array.from({ length: this.options.workersMax }, (_, number) => this.#workers.get(number)?.transfers ?? 0);
+    const loads = Array.from(
+      { length: this.options.workersMax },
+      (_, number) => this.#workers.get(number)?.transfers ?? 0,
+    );
     const number = loads.indexOf(Math.min(...loads));
     const worker = this.#workers.get(number) ?? { process: this.#start(number), transfers: 0 };
     this.#workers.set(number, worker);
@@ -101,7 +109,10 @@ export class TransferWorkers implements Transfers {
     return clock.monotonicMs() >= this.#pausedUntilMs && this.#transfers < workersMax * TRANSFERS_PER_WORKER_MAX;
   }
 
-  /** Connections wait in the kernel until the worker has loaded its code. Only it keeps the socket, so they fail if it ends. */
+  /**
+   * Connections wait in the kernel until the worker has loaded its code. Only it keeps the socket, so they fail if it
+   * ends.
+   */
   async #start(number: number): Promise<LaunchedWorker> {
     const { socketOf, launch, clock, log } = this.options;
     try {
@@ -130,6 +141,9 @@ export class TransferWorkers implements Transfers {
     this.#workers.delete(number);
     if (this.#pausedUntilMs === Infinity) return;
     this.#pausedUntilMs = clock.monotonicMs() + TRANSFER_PAUSE_MS;
-    log('error', `a transfer worker has failed (${cause}): large requests pass through the leaders for ${TRANSFER_PAUSE_MS / 1000} s`);
+    log(
+      'error',
+      `a transfer worker has failed (${cause}): large requests pass through the leaders for ${TRANSFER_PAUSE_MS / 1000} s`,
+    );
   }
 }

@@ -1,4 +1,7 @@
-/** The status of a pool's backups and mirrors, as `--json` prints it. The field names are stable. Times are in seconds since 1970. */
+/**
+ * The status of a pool's backups and mirrors, as `--json` prints it. The field names are stable. Times are in seconds
+ * since 1970.
+ */
 import * as v from 'valibot';
 import { about, count, decimal, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 
@@ -56,18 +59,27 @@ export type BackupReport = Infer<typeof backupReportSchema>;
 export const mirrorReportSchema = v.object({
   path: about('The read-only directory, from the root of the pool.', text),
   source: about("The sending pool's id and the path there.", v.nullable(v.object({ pool: text, path: text }))),
-  state_at: about("The time of the sender's snapshot that the mirror shows. It is null before the first is complete.", v.nullable(count)),
+  state_at: about(
+    "The time of the sender's snapshot that the mirror shows. It is null before the first is complete.",
+    v.nullable(count),
+  ),
   received_at: v.nullable(count),
   transfer: about('`incomplete` is running or can be resumed.', v.nullable(v.picklist(['incomplete', 'applying']))),
   failure: about('Why received changes cannot be applied. The mirror shows the old state meanwhile.', v.nullable(text)),
 });
 export type MirrorReport = Infer<typeof mirrorReportSchema>;
 
-export const copiesReportSchema = v.object({ backups: v.array(backupReportSchema), replicas: v.array(mirrorReportSchema) });
+export const copiesReportSchema = v.object({
+  backups: v.array(backupReportSchema),
+  replicas: v.array(mirrorReportSchema),
+});
 export type CopiesReport = Infer<typeof copiesReportSchema>;
 
 /** `BackupService` implements this. */
 export interface CopiesReporter {
-  /** It reads only the index, and never contacts a destination. @throws OperatingError if the definitions cannot be read */
+  /**
+   * It reads only the index, and never contacts a destination.
+   * @throws OperatingError if the definitions cannot be read
+   */
   reports(): Promise<CopiesReport>;
 }

@@ -1,6 +1,6 @@
 /**
- * One run of a backup. It first completes an interrupted transfer, then takes a snapshot and sends what has changed. It takes no snapshot
- * before the destination has answered, so an absent destination costs the pool nothing but the base.
+ * One run of a backup. It first completes an interrupted transfer, then takes a snapshot and sends what has changed. It
+ * takes no snapshot before the destination has answered, so an absent destination costs the pool nothing but the base.
  */
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { type MissingFiles, NO_FILES } from '../../engine/namespace/api/missing-files.js';
@@ -21,9 +21,14 @@ import type { Delivery, Destination } from './destination.js';
 import { Verification } from './verification.js';
 import { watchOwnership } from './part-record.js';
 
-/** An interrupted transfer that does not fit is dropped once the present files need less than this share of its room. */
+/**
+ * An interrupted transfer that does not fit is dropped once the present files need less than this share of its room.
+ */
 const SMALLER_SHARE = 0.9;
-/** A run makes this many copies at most: the changes, then what the destination turns out to lack, and then the whole tree. */
+/**
+ * A run makes this many copies at most: the changes, then what the destination turns out to lack, and then the whole
+ * tree.
+ */
 const COPIES_MAX = 3;
 
 export class BackupRun {
@@ -40,7 +45,9 @@ export class BackupRun {
     private readonly destination: Destination,
     private readonly work: Work & { readonly force: boolean; readonly isScheduled?: boolean },
   ) {
-    this.#verification = new Verification(site, destination, backup, (fields) => definitions.update(backup.name, fields));
+    this.#verification = new Verification(site, destination, backup, (fields) =>
+      definitions.update(backup.name, fields),
+    );
   }
 
   private get backup(): Backup {
@@ -57,21 +64,24 @@ export class BackupRun {
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
     const { interrupted, ...standing } = await destination.standing(states, own, work.force);
     let base = await this.#usable(standing.base);
-    const canResume = interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
+    const canResume =
+      interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
     const pending = canResume ? own.find(({ state }) => state.id === interrupted.target.id) : undefined;
     await this.#dropExcept(base?.snapshot, pending?.snapshot);
     const resumed = pending !== undefined && (await this.#resume(pending.snapshot, interrupted?.base && base));
     if (resumed) base = await this.#usable(pending);
     for (let copies = 1; ; copies++) {
       const snapshot = await this.#snapshotOrPresent();
-const before = this.#missingOf(base);
+      const before = this.#missingOf(base);
       const { kept, isFull, unreadable } = await this.#send(snapshot, base);
       const { damage, missing = NO_FILES, startsOver } = this.backup;
       // The list had no room for all, and some of its files can be read again.
       const needsWhole = startsOver === true || (before.count > before.files.length && missing.count < before.count);
-      const canImprove = needsWhole || missing.count === 0 || (!isFull && missing.count > Math.max(before.count, unreadable));
-      if (damage?.newest !== true || !canImprove || copies === COPIES_MAX || isPresent(snapshot))
+      const canImprove =
+        needsWhole || missing.count === 0 || (!isFull && missing.count > Math.max(before.count, unreadable));
+      if (damage?.newest !== true || !canImprove || copies === COPIES_MAX || isPresent(snapshot)) {
         return this.#result(snapshot, isFull, resumed);
+      }
       base = needsWhole ? undefined : kept;
     }
   }
@@ -80,7 +90,10 @@ const before = this.#missingOf(base);
   async #usable(base: KeptState | undefined): Promise<KeptState | undefined> {
     const { lastState, startsOver, damage } = this.backup;
     if (base?.state.id === lastState) return startsOver === true ? undefined : base;
-    const damaged = damage === undefined ? [] : (await this.destination.points()).filter(({ point }) => damage.points.includes(point));
+    const damaged =
+      damage === undefined
+        ? []
+        : (await this.destination.points()).filter(({ point }) => damage.points.includes(point));
     return damaged.some(({ state }) => state === base?.state.id) ? undefined : base;
   }
 
@@ -92,12 +105,19 @@ const before = this.#missingOf(base);
     const { backup } = this;
     const { damage, missing, risks = [] } = backup;
     const lacks = incompleteOf(backup.path, [missing]);
-    if (damage?.newest === true && lacks.incomplete === undefined)
-      refuse('EBADMSG', 'the destination does not return the copy that it has accepted', '"ostraka backup check" has the details.');
-    if (damage?.newest === false)
+    if (damage?.newest === true && lacks.incomplete === undefined) {
+      refuse(
+        'EBADMSG',
+        'the destination does not return the copy that it has accepted',
+        '"ostraka backup check" has the details.',
+      );
+    }
+    if (damage?.newest === false) {
       this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
+    }
     for (const { message } of risks) this.#notes.add(message);
-    const lastFailure = damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
+    const lastFailure =
+      damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
     await this.#verification.update({ lastFailure, checkFailed: undefined });
     const copied = {
       snapshot: name,
@@ -107,7 +127,13 @@ const before = this.#missingOf(base);
       resumed,
       bucket_map: this.#mapMark,
     };
-    return { ...copied, ...lacks, expired_points: this.#expired, repaired_objects: this.#repaired, notes: [...this.#notes] };
+    return {
+      ...copied,
+      ...lacks,
+      expired_points: this.#expired,
+      repaired_objects: this.#repaired,
+      notes: [...this.#notes],
+    };
   }
 
   /** Completes an interrupted transfer. Returns false if it would only stand in the way of the present files. */
@@ -117,7 +143,9 @@ const before = this.#missingOf(base);
       return true;
     } catch (thrown) {
       const isTooLarge = isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT');
-      if (isErrno(thrown, 'ESTALE') || (isTooLarge && (await this.#hasShrunk(pending, base).catch(ignoreFailure)))) return false;
+      if (isErrno(thrown, 'ESTALE') || (isTooLarge && (await this.#hasShrunk(pending, base).catch(ignoreFailure)))) {
+        return false;
+      }
       throw thrown;
     }
   }
@@ -149,7 +177,10 @@ const before = this.#missingOf(base);
     await this.#verification.update({ snapshots });
   }
 
-  /** A read-only pool may be out of date, or have a successor. Only the operator therefore makes its files the newest point (I14). */
+  /**
+   * A read-only pool may be out of date, or have a successor. Only the operator therefore makes its files the newest
+   * point (I14).
+   */
   async #snapshotOrPresent(): Promise<Snapshot> {
     const { pool, clock } = this.site;
     try {
@@ -157,7 +188,9 @@ const before = this.#missingOf(base);
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       if (code !== 'EROFS' && code !== 'ENOSPC') throw thrown;
-      if (this.work.isScheduled === true) refuse(code, `${message}; "ostraka backup run" copies its files without a snapshot`);
+      if (this.work.isScheduled === true) {
+        refuse(code, `${message}; "ostraka backup run" copies its files without a snapshot`);
+      }
       this.#notes.add(`The present files were copied without a snapshot, and no point has expired: ${message}.`);
       return presentFiles(clock.now());
     }
@@ -166,14 +199,14 @@ const before = this.#missingOf(base);
   /** The snapshot does not belong to the snapshot schedule, which therefore never deletes it. */
   async #takeSnapshot(): Promise<Snapshot> {
     const { snapshots } = this.site.pool.namespace;
-const { cluster } = this.site;
+    const { cluster } = this.site;
     const prefix = `backup-${this.backup.name}-`;
     const name = prefix + timeName(this.site.clock.now().seconds, (each) => snapshots.get(prefix + each) !== undefined);
     const earlier = this.#own;
     this.work.signal.throwIfAborted();
     await this.#record([...earlier, { name }]);
     const revision = await cluster?.mapRevision().catch(ignoreFailure);
-const ownership = watchOwnership(this.site);
+    const ownership = watchOwnership(this.site);
     const snapshot = await snapshots.create(name, false, 'index', true).catch(async (thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
       throw thrown;
@@ -189,7 +222,10 @@ const ownership = watchOwnership(this.site);
     if (left.length < this.#own.length) await this.#record(left);
   }
 
-  /** Sends a snapshot, verifies the copy, and frees what is no longer needed. `unreadable` counts the files that the pool could not read. */
+  /**
+   * Sends a snapshot, verifies the copy, and frees what is no longer needed. `unreadable` counts the files that the
+   * pool could not read.
+   */
   async #send(
     snapshot: Snapshot,
     base: KeptState | undefined,
@@ -208,10 +244,17 @@ const ownership = watchOwnership(this.site);
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
     const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot);
-    if (keepsAll && (await destination.canKeepAll?.()) === false)
-      this.#notes.add('The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.');
+    if (keepsAll && (await destination.canKeepAll?.()) === false) {
+      this.#notes.add(
+        'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
+      );
+    }
     const delivery: Delivery = {
-      transfer, force: work.force, isReturn, keepsAll, expiresOthers: backup.expiresOthers,
+      transfer,
+      force: work.force,
+      isReturn,
+      keepsAll,
+      expiresOthers: backup.expiresOthers,
       accounts: backup.accounts ? await this.#accounts() : undefined,
       definitions: await definitionsFor(site, this.backup, snapshot, this.#notes),
       keep: keepsAll ? undefined : backup.keep,
@@ -225,8 +268,9 @@ const ownership = watchOwnership(this.site);
     } catch (thrown) {
       const error = asOperatingError(thrown);
       // A repository may have the base from another pool, or of a directory that was replaced.
-      if (error.code === 'ESTALE' && increment !== undefined && !isResumed && !isSshAddress(backup.target.address))
+      if (error.code === 'ESTALE' && increment !== undefined && !isResumed && !isSshAddress(backup.target.address)) {
         return this.#send(snapshot, undefined);
+      }
       // A lower --keep is the way to make room.
       if (error.code === 'ENOSPC') await this.#expire(delivery).catch(ignoreFailure);
       // The destination has published the state, and only its answer was lost.
@@ -238,8 +282,9 @@ const ownership = watchOwnership(this.site);
     const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
     work.gauge.begin('checking');
     // What the destination itself has lost may be missing from its older points too.
-    if (missing.count > Math.max(outgoing.missing.count, this.#missingOf(base).count))
+    if (missing.count > Math.max(outgoing.missing.count, this.#missingOf(base).count)) {
       await this.#verification.update({ suspects: this.backup.suspects ?? [] });
+    }
     this.#repaired += await this.#verification.afterRun({ state: transfer.target.id, report, missing, sources });
     // Nothing can continue from the present files, so the base stays.
     if (!isPresent(snapshot)) await this.#dropExcept(snapshot);
@@ -256,8 +301,9 @@ const ownership = watchOwnership(this.site);
   }
 
   async #expire(delivery: Delivery): Promise<void> {
-    if (this.site.pool.namespace.gate.undecided)
+    if (this.site.pool.namespace.gate.undecided) {
       return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
+    }
     this.work.gauge.begin('expiring');
     try {
       this.#count(await this.destination.expire(delivery, this.backup));
@@ -281,8 +327,10 @@ export async function dropOwnSnapshots(
   kept: readonly (Snapshot | undefined)[],
 ): Promise<Backup['snapshots']> {
   const left: Backup['snapshots'][number][] = [];
-  for (const { name, id = site.pool.namespace.snapshots.get(name)?.id, owned } of own)
-    if (id !== undefined && (kept.some((each) => each?.id === id) || !(await site.dropSnapshot({ name, id }))))
+  for (const { name, id = site.pool.namespace.snapshots.get(name)?.id, owned } of own) {
+    if (id !== undefined && (kept.some((each) => each?.id === id) || !(await site.dropSnapshot({ name, id })))) {
       left.push({ name, id, ...(owned && { owned }) });
+    }
+  }
   return left;
 }

@@ -1,6 +1,7 @@
 /**
- * Keeps the backups of a pool and runs them by their schedules. All work on copies passes through `perform`, so that the daemon can end it.
- * One piece of work at a time has a backup to itself: a run, a check, or a change of its definition.
+ * Keeps the backups of a pool and runs them by their schedules. All work on copies passes through `perform`, so that
+ * the daemon can end it. One piece of work at a time has a backup to itself: a run, a check, or a change of its
+ * definition.
  */
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse, orElse } from '../../base/errors.js';
@@ -56,12 +57,21 @@ interface Performance extends Work {
   readonly abort: AbortController;
 }
 
-/** A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour. */
-function isDue({ everySeconds, lastGood, lastRunSeconds = lastGood?.at, lastFailure, damage }: Backup, nowSeconds: number): boolean {
+/**
+ * A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour.
+ */
+function isDue(
+  { everySeconds, lastGood, lastRunSeconds = lastGood?.at, lastFailure, damage }: Backup,
+  nowSeconds: number,
+): boolean {
   if (everySeconds === undefined) return false;
   // A retry would not find the files that the pool cannot read.
   const needsRetry = lastFailure === undefined ? damage?.newest === true : lastFailure.code !== INCOMPLETE;
-  return lastRunSeconds === undefined || needsRetry || Math.floor(nowSeconds / everySeconds) !== Math.floor(lastRunSeconds / everySeconds);
+  return (
+    lastRunSeconds === undefined ||
+    needsRetry ||
+    Math.floor(nowSeconds / everySeconds) !== Math.floor(lastRunSeconds / everySeconds)
+  );
 }
 
 export class BackupService implements CopiesReporter {
@@ -92,7 +102,9 @@ export class BackupService implements CopiesReporter {
 
   /** The status reports definitions that cannot be read. */
   async #readable(): Promise<Backup[]> {
-    const all = await Promise.all((await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)));
+    const all = await Promise.all(
+      (await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)),
+    );
     return all.filter((backup) => backup !== undefined);
   }
 
@@ -111,12 +123,18 @@ export class BackupService implements CopiesReporter {
   /** Ends all transfers, and waits until they have saved their progress. The service can be started again. */
   async stop(): Promise<void> {
     const why = 'the transfer was interrupted, because the daemon is stopping or restarting';
-    for (const { abort } of this.#performing.keys()) abort.abort(new OperatingError('ECANCELED', why, { hint: 'Run the command again.' }));
+    for (const { abort } of this.#performing.keys()) {
+      abort.abort(new OperatingError('ECANCELED', why, { hint: 'Run the command again.' }));
+    }
     await Promise.all([this.#task.stop(), this.site.mirrors.pause(), ...this.#performing.values()]);
   }
 
   /** @param connection ends the work when it aborts */
-  perform<T>(connection: AbortSignal | undefined, act: (work: Performance) => Promise<T>, gauge = new Meter(this.site.clock)): Promise<T> {
+  perform<T>(
+    connection: AbortSignal | undefined,
+    act: (work: Performance) => Promise<T>,
+    gauge = new Meter(this.site.clock),
+  ): Promise<T> {
     const abort = new AbortController();
     const work = { clock: this.site.clock, gauge, signal: abort.signal, abort };
     const end = (): void => abort.abort(cancelled('the command has ended'));
@@ -150,12 +168,16 @@ export class BackupService implements CopiesReporter {
   }
 
   #report(backup: Backup): BackupReport {
-    return backupReport(backup, this.site.clock.now().seconds, this.#owners.get(backup.name)?.work.gauge.report() ?? null);
+    return backupReport(
+      backup,
+      this.site.clock.now().seconds,
+      this.#owners.get(backup.name)?.work.gauge.report() ?? null,
+    );
   }
 
   async reports(): Promise<CopiesReport> {
     const backups = await this.definitions.all();
-const replicas = await this.site.mirrors.all();
+    const replicas = await this.site.mirrors.all();
     return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(mirrorReport) };
   }
 
@@ -168,11 +190,18 @@ const replicas = await this.site.mirrors.all();
     return withDestination(access, { ...work, random: this.site.random, limit }, use);
   }
 
-  #withDestinationOf<T>({ target, limit, parityPercent }: Backup, work: Work, use: (destination: Destination) => Promise<T>): Promise<T> {
+  #withDestinationOf<T>(
+    { target, limit, parityPercent }: Backup,
+    work: Work,
+    use: (destination: Destination) => Promise<T>,
+  ): Promise<T> {
     return this.withDestination(target, limit, { ...work, parityPercent }, use);
   }
 
-  /** Works like `withDestination`, for a restore. Damage at the destination of one of this pool's backups goes on record. */
+  /**
+   * Works like `withDestination`, for a restore. Damage at the destination of one of this pool's backups goes on
+   * record.
+   */
   readFrom<T extends Restored>(
     access: DestinationAccess,
     limit: number | undefined,
@@ -187,7 +216,10 @@ const replicas = await this.site.mirrors.all();
     );
   }
 
-  /** Works like `readFrom`, for the backup of a whole cluster at `access`. Only the damage in this partition's part goes on record. */
+  /**
+   * Works like `readFrom`, for the backup of a whole cluster at `access`. Only the damage in this partition's part goes
+   * on record.
+   */
   readFromParts<T extends Restored>(
     access: DestinationAccess,
     whole: string,
@@ -208,7 +240,11 @@ const replicas = await this.site.mirrors.all();
     });
   }
 
-  async #noteDamage<T extends Restored>(access: DestinationAccess, work: Work, read: (opened: Destination[]) => Promise<T>): Promise<T> {
+  async #noteDamage<T extends Restored>(
+    access: DestinationAccess,
+    work: Work,
+    read: (opened: Destination[]) => Promise<T>,
+  ): Promise<T> {
     const opened: Destination[] = [];
     let isIncomplete = false;
     try {
@@ -220,7 +256,9 @@ const replicas = await this.site.mirrors.all();
       throw thrown;
     } finally {
       const packs = opened.flatMap(({ suspects = [] }) => [...suspects]);
-      if (isIncomplete || packs.length > 0) await this.#suspect(access, { packs, isIncomplete }, work).catch(ignoreFailure);
+      if (isIncomplete || packs.length > 0) {
+        await this.#suspect(access, { packs, isIncomplete }, work).catch(ignoreFailure);
+      }
     }
   }
 
@@ -229,15 +267,26 @@ const replicas = await this.site.mirrors.all();
     { packs, isIncomplete }: { packs: string[]; isIncomplete: boolean },
     work: Work,
   ): Promise<void> {
-    const backup = (await this.definitions.all()).find(({ target }) => (target.key?.store ?? target.address) === (key?.store ?? address));
+    const backup = (await this.definitions.all()).find(
+      ({ target }) => (target.key?.store ?? target.address) === (key?.store ?? address),
+    );
     if (backup === undefined) return;
-    await this.definitions.update(backup.name, { suspects: [...new Set([...(backup.suspects ?? []), ...packs])].slice(0, SUSPECTS_MAX) });
+    await this.definitions.update(backup.name, {
+      suspects: [...new Set([...(backup.suspects ?? []), ...packs])].slice(0, SUSPECTS_MAX),
+    });
     // The restore must not wait for a run. The next one examines the suspects.
-    if (isIncomplete && !this.#owners.has(backup.name))
-      await this.perform(work.signal, (own) => this.check(backup.name, { latest: false, quick: true }, own), work.gauge);
+    if (isIncomplete && !this.#owners.has(backup.name)) {
+      await this.perform(
+        work.signal,
+        (own) => this.check(backup.name, { latest: false, quick: true }, own),
+        work.gauge,
+      );
+    }
   }
 
-  /** Returns undefined for an empty prefix. For the address of a cluster's backup, it returns the header of partition 0. */
+  /**
+   * Returns undefined for an empty prefix. For the address of a cluster's backup, it returns the header of partition 0.
+   */
   async repositoryHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
     const [{ findRepository }, { repositoryOptions }] = await Promise.all([
       import('./repository/open-repository.js'),
@@ -251,24 +300,36 @@ const replicas = await this.site.mirrors.all();
    * @param header creates the repository
    * @param replaces changes an existing backup, which keeps its base if its destination and path stay
    */
-  add(settings: Settings, header: RepositoryHeader | undefined, replaces: boolean, work: Performance): Promise<BackupReport> {
+  add(
+    settings: Settings,
+    header: RepositoryHeader | undefined,
+    replaces: boolean,
+    work: Performance,
+  ): Promise<BackupReport> {
     const { name, target, path } = settings;
     checkBackupName(name);
     return this.#adding.enqueue(async () => {
       const all = await this.definitions.all();
       const others = all.filter((each) => each.name !== name);
-      if (others.length < all.length && !replaces)
+      if (others.length < all.length && !replaces) {
         refuse('EEXIST', `the backup "${name}" exists`, 'To change it, give all its options with --replace.');
+      }
       if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
       const rival = others.find((each) => destinationsOverlap(each.target.address, target.address));
-      if (rival !== undefined)
-        refuse('EEXIST', `the backup "${rival.name}" already uses this address`, 'Give each backup a directory or a prefix of its own.');
+      if (rival !== undefined) {
+        refuse(
+          'EEXIST',
+          `the backup "${rival.name}" already uses this address`,
+          'Give each backup a directory or a prefix of its own.',
+        );
+      }
       await this.#create(settings, header, work);
       await this.withDestination(target, undefined, work, (opened) => opened.points());
       return this.#own(name, work, true, async () => {
         const old = (await this.definitions.all()).find((each) => each.name === name);
         const isSame =
-          old?.path.join('/') === path.join('/') && (old.target.key?.store ?? old.target.address) === (target.key?.store ?? target.address);
+          old?.path.join('/') === path.join('/') &&
+          (old.target.key?.store ?? old.target.address) === (target.key?.store ?? target.address);
         const backup = {
           ...(isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] }),
           ...settings,
@@ -281,7 +342,11 @@ const replicas = await this.site.mirrors.all();
   }
 
   /** Creates a repository with `header`. The further partitions of a cluster make theirs like that of partition 0. */
-  async #create({ target, whole }: Pick<Backup, 'target' | 'whole'>, header: RepositoryHeader | undefined, work: Work): Promise<void> {
+  async #create(
+    { target, whole }: Pick<Backup, 'target' | 'whole'>,
+    header: RepositoryHeader | undefined,
+    work: Work,
+  ): Promise<void> {
     const follows = whole !== undefined && target.key !== undefined && this.site.cluster?.partition !== 0;
     if (header === undefined && !follows) return;
     const [{ createRepository, createSibling }, { repositoryOptions }] = await Promise.all([
@@ -304,7 +369,11 @@ const replicas = await this.site.mirrors.all();
       if (!(await this.definitions.names()).includes(name)) noSuchBackup(name);
       // A definition that cannot be read must be removable too.
       const own = (await this.definitions.get(name).catch(ignoreFailure))?.snapshots ?? [];
-      const left = await dropOwnSnapshots(this.site, own, keepsSnapshots ? this.site.pool.namespace.snapshots.all() : []);
+      const left = await dropOwnSnapshots(
+        this.site,
+        own,
+        keepsSnapshots ? this.site.pool.namespace.snapshots.all() : [],
+      );
       await this.definitions.delete(name);
       this.#retries.delete(name);
       return left.map((snapshot) => snapshot.name);
@@ -320,7 +389,11 @@ const replicas = await this.site.mirrors.all();
         if (backup.lastState === undefined) await this.#create(backup, undefined, work);
         const result = await this.#withDestinationOf(backup, work, async (destination) => {
           isOpen = true;
-          return new BackupRun(site, definitions, await definitions.get(name), destination, { ...work, force, isScheduled }).run();
+          return new BackupRun(site, definitions, await definitions.get(name), destination, {
+            ...work,
+            force,
+            isScheduled,
+          }).run();
         });
         this.#retries.delete(name);
         site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
@@ -349,16 +422,25 @@ const replicas = await this.site.mirrors.all();
     const isUnplugged = code === 'ENXIO' && isDirectoryAddress(backup.target.address);
     const isGone = !isOpen && !isUnplugged && REPOSITORY_IS_GONE.includes(code) && backup.lastState !== undefined;
     const fields = {
-      lastFailure: { at, code, message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX) },
+      lastFailure: {
+        at,
+        code,
+        message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX),
+      },
       checkFailed: isCheck && (backup.lastFailure === undefined || backup.checkFailed === true),
-      ...(isGone && { lastGood: undefined, damage: { at, newest: true, files: null, points: [], unrepaired_objects: 0 } }),
+      ...(isGone && {
+        lastGood: undefined,
+        damage: { at, newest: true, files: null, points: [], unrepaired_objects: 0 },
+      }),
     };
     await this.definitions.update(backup.name, fields).catch(ignoreFailure);
   }
 
   /** A pool that is read-only can check its backup too, but keeps the record only in memory. */
   #verification(backup: Backup, destination: Destination): Verification {
-    return new Verification(this.site, destination, backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
+    return new Verification(this.site, destination, backup, (fields) =>
+      this.definitions.update(backup.name, fields).catch(ignoreFailure),
+    );
   }
 
   check(name: string, how: Parameters<Verification['onRequest']>[0], work: Performance): Promise<CheckResult> {
@@ -384,25 +466,31 @@ const replicas = await this.site.mirrors.all();
     return this.#own(name, work, false, async () => {
       const backup = await this.definitions.get(name);
       return this.#withDestinationOf(backup, work, async (destination) => {
-        if (destination.forget === undefined)
+        if (destination.forget === undefined) {
           refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
-        if (this.site.pool.namespace.gate.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
+        }
+        if (this.site.pool.namespace.gate.undecided) {
+          refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
+        }
         const verification = this.#verification(backup, destination);
         // What was missing at the last check may be back.
         const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
-        if (named === 'damaged' && mayReturn === true)
+        if (named === 'damaged' && mayReturn === true) {
           refuse(
             'EBUSY',
             'the store refuses to serve some objects, so it is unknown whether their points are lost',
             '"ostraka backup check" shows its answers. To remove a point all the same, give its number.',
           );
+        }
         const { lastState, goodState } = verification.backup;
         const kept = (await destination.points())
           .filter(({ state }) => state === lastState || state === goodState)
           .map(({ point }) => point);
-        const points = named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
-        if (points.some((point) => kept.includes(point)))
+        const points =
+          named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
+        if (points.some((point) => kept.includes(point))) {
           refuse('EBUSY', 'the last copy and the last good copy cannot be removed', 'Run the backup first.');
+        }
         const result = await destination.forget(points);
         await verification.afterExpiry();
         return result;
@@ -417,7 +505,8 @@ const replicas = await this.site.mirrors.all();
     const due = (await this.#readable()).filter((backup) => isDue(backup, clock.now().seconds));
     const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
     for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
-      const mustWait = busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
+      const mustWait =
+        busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
       if (mustWait || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
       this.#scheduled.add(name);
       void this.perform(undefined, (work) => this.run(name, false, work, true))

@@ -1,4 +1,7 @@
-/** What a point carries apart from its tree and the accounts, as JSON. A pool that receives it keeps it with the state, for a restore. */
+/**
+ * What a point carries apart from its tree and the accounts, as JSON. A pool that receives it keeps it with the state,
+ * for a restore.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
@@ -6,7 +9,12 @@ import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { BLOB_SHARDS_MAX, CHANGE_STEP_BYTES, MiB } from '../../base/limits.js';
 import { COMPRESSION_LEVEL_MAX } from '../../base/values/compression.js';
 import { decodeReceived, encodeReceived, receivedKey } from '../../metadata/index/schema/mirror-rows.js';
-import { barriersSchema, identityOf, quotasSchema, treeSettingsSchema } from '../../engine/namespace/api/restore-plan.js';
+import {
+  barriersSchema,
+  identityOf,
+  quotasSchema,
+  treeSettingsSchema,
+} from '../../engine/namespace/api/restore-plan.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { ACCOUNT_LIMITS, CLASSES_MAX } from '../../engine/namespace/limits.js';
 import { TARGETS_MAX } from '../../engine/objects/outbox/limits.js';
@@ -28,7 +36,13 @@ const classSchema = v.object({
   group: text,
 });
 /** Only `access` is secret. */
-const targetSchema = v.object({ name: text, address: text, buckets: texts, backlogMax: integer(0), access: v.optional(text) });
+const targetSchema = v.object({
+  name: text,
+  address: text,
+  buckets: texts,
+  backlogMax: integer(0),
+  access: v.optional(text),
+});
 
 const carriedSchema = v.object({
   version: v.literal(1),
@@ -61,11 +75,18 @@ export function stateAt({ pool, clock }: Site, snapshot?: Snapshot): SavedState 
 }
 
 /** Returns the JSON. It lacks the secrets unless they are wanted and can be sealed or opened. */
-async function encode({ pool }: Site, carried: Carried, convert: 'seal' | 'open', withSecrets: boolean): Promise<string> {
+async function encode(
+  { pool }: Site,
+  carried: Carried,
+  convert: 'seal' | 'open',
+  withSecrets: boolean,
+): Promise<string> {
   const converted = async (access?: string): Promise<string | undefined> =>
     withSecrets && access !== undefined ? pool.secrets[convert](access) : undefined;
   const targets = [];
-  for (const target of carried.targets) targets.push({ ...target, access: await converted(target.access).catch(ignoreFailure) });
+  for (const target of carried.targets) {
+    targets.push({ ...target, access: await converted(target.access).catch(ignoreFailure) });
+  }
   return JSON.stringify({ ...carried, targets });
 }
 
@@ -94,10 +115,16 @@ export async function exportDefinitions(
     deletedUsers: objects.accounts.deletedUsers().map(({ name }) => name),
     barriers: await barriersAbove(state, stored(path)),
     settings,
-    ownerQuotas: [...metadataStore.ownerQuotas.rows].map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, bytesMax, inodesMax]),
+    ownerQuotas: [...metadataStore.ownerQuotas.rows].map(([owner, { bytesMax = null, inodesMax = null }]) => [
+      owner,
+      bytesMax,
+      inodesMax,
+    ]),
     classes: metadataStore.classes
       .all()
-      .flatMap(({ number, name, k, m, compressionLevel, group }) => (number === 0 ? [] : { name, k, m, compressionLevel, group })),
+      .flatMap(({ number, name, k, m, compressionLevel, group }) =>
+        number === 0 ? [] : { name, k, m, compressionLevel, group },
+      ),
     targets: outbox
       .targets()
       .filter(({ name, kind }) => kind !== 's3' && (path.length === 0 || named.has(name)))
@@ -107,7 +134,10 @@ export async function exportDefinitions(
   return bounded(await encode(site, carried, 'open', withSecrets), DEFINITIONS_BYTES_MAX);
 }
 
-/** The secrets of targets go only to an encrypted repository, or together with those of the accounts. A failure becomes a note. */
+/**
+ * The secrets of targets go only to an encrypted repository, or together with those of the accounts. A failure becomes
+ * a note.
+ */
 export async function definitionsFor(
   site: Site,
   { path, accounts, target, snapshots }: Backup,

@@ -1,6 +1,7 @@
 /**
- * Chooses the points from which a cluster is restored, and decides which keys each supplies. The partitions take their points at different
- * moments, so a key that moved meanwhile can be in two of them, or in none. The newest point that owned a key supplies it.
+ * Chooses the points from which a cluster is restored, and decides which keys each supplies. The partitions take their
+ * points at different moments, so a key that moved meanwhile can be in two of them, or in none. The newest point that
+ * owned a key supplies it.
  */
 import { ALL_KEYS, type KeySpan, otherSpans } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
@@ -47,7 +48,11 @@ const POINTS_APART_SECONDS = 60;
 /** These mean that an address has no backup. */
 const ABSENT = ['ENOENT', 'ENXIO'] as const;
 
-export async function withPart<T>(open: OpenPart, partition: number, use: (destination: Destination) => Promise<T>): Promise<T> {
+export async function withPart<T>(
+  open: OpenPart,
+  partition: number,
+  use: (destination: Destination) => Promise<T>,
+): Promise<T> {
   const destination = await open(partition);
   return use(destination).finally(() => destination.close());
 }
@@ -62,12 +67,13 @@ export function pointsOfPart(open: OpenPart, partition: number): Promise<PointRe
 async function sourceOf(open: OpenPart, partition: number, point: PointReport): Promise<Source> {
   const { definitions } = await withPart(open, partition, (destination) => destination.download(point, [], false));
   const carried = parseDefinitions(definitions?.toString());
-  if (carried?.cluster === undefined)
+  if (carried?.cluster === undefined) {
     refuse(
       'EBADMSG',
       `point ${point.point} of partition ${partition} has no readable record of its buckets`,
       `Choose an earlier time with --at, or restore each partition from its own address, which ends in /partition-${partition}.`,
     );
+  }
   return { partition, point, carried, record: carried.cluster };
 }
 
@@ -83,11 +89,17 @@ async function matching(
   // A run reaches the partitions in their order, which decides between two points that are equally near.
   const points = (await pointsOfPart(open, partition)).filter((each) => each.at <= at);
   const tried = new Set<PointReport['pool']>();
-  for (const nearest of (partition > anchor.partition ? points.toReversed() : points).sort((a, b) => distance(a) - distance(b))) {
+  for (const nearest of (partition > anchor.partition ? points.toReversed() : points).sort(
+    (a, b) => distance(a) - distance(b),
+  )) {
     if (tried.has(nearest.pool)) continue;
     tried.add(nearest.pool);
     const choice = point === undefined ? { at, source: nearest.pool ?? undefined } : { point: nearest.point };
-    const source = await sourceOf(open, partition, await withPart(open, partition, (destination) => choosePoint(destination, choice)));
+    const source = await sourceOf(
+      open,
+      partition,
+      await withPart(open, partition, (destination) => choosePoint(destination, choice)),
+    );
     if (source.record.id === anchor.record.id) return source;
   }
   return undefined;
@@ -114,8 +126,14 @@ class Shares {
   }
 }
 
-/** A key that is in no newest point has left its partition since the oldest of them, so only the points from then on can have it. */
-async function earlierPoints(open: OpenPart, newest: readonly Source[]): Promise<{ partition: number; point: PointReport }[]> {
+/**
+ * A key that is in no newest point has left its partition since the oldest of them, so only the points from then on can
+ * have it.
+ */
+async function earlierPoints(
+  open: OpenPart,
+  newest: readonly Source[],
+): Promise<{ partition: number; point: PointReport }[]> {
   const since = Math.min(...newest.map(({ point }) => point.at));
   const found = [];
   for (const { partition, point: last } of newest) {
@@ -145,43 +163,52 @@ async function earlierPoints(open: OpenPart, newest: readonly Source[]): Promise
 export async function chooseParts(open: OpenPart, own: number, choice: PointChoice): Promise<Parts> {
   const first = await sourceOf(open, own, await withPart(open, own, (destination) => choosePoint(destination, choice)));
   const newest = new Array<Source>();
-const notes = new Array<string>();
-const lacking = new Array<string>();
-const shares = new Shares();
+  const notes = new Array<string>();
+  const lacking = new Array<string>();
+  const shares = new Shares();
   const absent: number[] = [];
   for (let partition = 0; partition < PARTITIONS_MAX; partition++) {
     const source = await matching(open, partition, choice, first);
-    if (source !== undefined) newest.push(source);
-    else if (partition === 0)
+    if (source !== undefined) {
+      newest.push(source);
+    } else if (partition === 0) {
       refuse(
         'ENOENT',
         'the backup has no such point of partition 0',
         'Restore each other partition from its own address, which ends in /partition-N.',
       );
-    else if ([first, ...newest].some(({ record }) => partition < record.partitions)) absent.push(partition);
-    else break;
+    } else if ([first, ...newest].some(({ record }) => partition < record.partitions)) {
+      absent.push(partition);
+    } else {
+      break;
+    }
   }
   lacking.push(...absent.map((partition) => `(partition ${partition}, which has no point in time)`));
   const byTime = newest.toSorted(newestFirst);
   for (const source of byTime) shares.take(source, () => true);
   const [latest = first, oldest = first] = [byTime[0], byTime.at(-1)];
-  if (latest.point.at - oldest.point.at > POINTS_APART_SECONDS)
+  if (latest.point.at - oldest.point.at > POINTS_APART_SECONDS) {
     notes.push(
       `Partition ${oldest.partition} has the state of ${formatMoment(oldest.point.at * 1000)}, and partition ${latest.partition} that of ${formatMoment(latest.point.at * 1000)}.`,
     );
+  }
   const wanted = new Set([...shares.all.keys(), ...namesOf(latest)]);
   const incomplete = (): string[] => [...wanted].filter((bucket) => shares.open(bucket).length > 0);
   for (const { partition, point } of incomplete().length === 0 ? [] : await earlierPoints(open, newest)) {
     if (incomplete().length === 0) break;
-    for (const { bucket, spans } of shares.take(await sourceOf(open, partition, point), (name) => wanted.has(name)))
+    for (const { bucket, spans } of shares.take(await sourceOf(open, partition, point), (name) => wanted.has(name))) {
       notes.push(
         `The bucket "${bucket}" moved during the backup, so ${spans.map(spanText).join(' and ')} have the state of ${formatMoment(point.at * 1000)}.`,
       );
+    }
   }
   const known = new Set(namesOf(oldest));
-  for (const bucket of incomplete())
-    if (shares.all.has(bucket) || known.has(bucket))
+  for (const bucket of incomplete()) {
+    if (shares.all.has(bucket) || known.has(bucket)) {
       lacking.push(...shares.open(bucket).map((gap) => `(${spanText(gap)} of the bucket "${bucket}")`));
-    else notes.push(`The bucket "${bucket}" is left out, because it is newer than the point of its partition.`);
+    } else {
+      notes.push(`The bucket "${bucket}" is left out, because it is newer than the point of its partition.`);
+    }
+  }
   return { newest, shares: shares.all, notes, lacking };
 }

@@ -6,15 +6,25 @@ import type { BackupReport } from './backup-report.js';
 export const isAtRisk = ({ risks = [] }: BackupReport): boolean => risks.some(({ certain }) => certain);
 
 /** Completes a sentence about a backup. It names no file, because it reaches logs and alerts. */
-export function damageText({ newest, files, points, unrepaired_objects: objects }: NonNullable<BackupReport['damage']>): string {
-  if (newest) return files ? `its last copy lacks data of ${plural(files, 'file')}` : 'its last copy does not restore completely';
+export function damageText({
+  newest,
+  files,
+  points,
+  unrepaired_objects: objects,
+}: NonNullable<BackupReport['damage']>): string {
+  if (newest) {
+    return files ? `its last copy lacks data of ${plural(files, 'file')}` : 'its last copy does not restore completely';
+  }
   if (points.length > 0) return `${plural(points.length, 'older point')} cannot be restored completely`;
   return `${plural(objects, 'object')} in its repository could not be repaired`;
 }
 
 export function damageRemedy({ name, damage }: Pick<BackupReport, 'name' | 'damage'>, pool: string): string {
-  if (damage?.newest === true)
+  if (damage?.newest === true) {
     return `"ostraka backup run ${pool} ${name}" sends the data again, and names the files that the pool cannot read.`;
-  const forget = damage?.points.length ? `, and "ostraka backup forget ${pool} ${name} --damaged" removes those points` : '';
+  }
+  const forget = damage?.points.length
+    ? `, and "ostraka backup forget ${pool} ${name} --damaged" removes those points`
+    : '';
   return `"ostraka backup check ${pool} ${name}" has the details${forget}.`;
 }

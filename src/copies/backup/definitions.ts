@@ -5,7 +5,14 @@ import { DecodeError } from '../../base/data/bytes.js';
 import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
-import { BACKUP_PREFIX, backupKey, backupRange, decodeSetting, encodeSetting, parseSettingKey } from '../../metadata/index/schema/pool-rows.js';
+import {
+  BACKUP_PREFIX,
+  backupKey,
+  backupRange,
+  decodeSetting,
+  encodeSetting,
+  parseSettingKey,
+} from '../../metadata/index/schema/pool-rows.js';
 import { missingFilesSchema } from '../../engine/namespace/api/missing-files.js';
 import type { BackupScope } from '../../engine/partitioning/ranges/bucket-backups.js';
 import { isSshAddress } from './ssh/address.js';
@@ -19,10 +26,18 @@ import { damageSchema, failureSchema, goodCopySchema, riskSchema } from './backu
 export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));
 
 const secret = v.pipe(text, v.nonEmpty(), v.maxLength(4096));
-export const credentialsSchema = v.object({ accessKeyId: secret, secretAccessKey: secret, sessionToken: v.optional(secret) });
+export const credentialsSchema = v.object({
+  accessKeyId: secret,
+  secretAccessKey: secret,
+  sessionToken: v.optional(secret),
+});
 
 /** A destination, and what opens it if it is a repository. `key` and `credentials` are secret. */
-export const accessSchema = v.object({ address: text, key: v.optional(repositoryKeySchema), credentials: v.optional(credentialsSchema) });
+export const accessSchema = v.object({
+  address: text,
+  key: v.optional(repositoryKeySchema),
+  credentials: v.optional(credentialsSchema),
+});
 const secretsSchema = v.pipe(text, v.parseJson(), v.omit(accessSchema, ['address']));
 
 /** In a row, `sealed` replaces the secrets. It is left in a backup that was read only if the pool cannot open it. */
@@ -45,7 +60,10 @@ const backupSchema = v.looseObject({
   accounts: flag,
   expiresOthers: flag,
   createdSeconds: count,
-  /** The snapshots that the runs have taken and not deleted. A name is recorded before its snapshot exists, and the id afterwards. */
+  /**
+   * The snapshots that the runs have taken and not deleted. A name is recorded before its snapshot exists, and the id
+   * afterwards.
+   */
   snapshots: v.array(v.object({ name: text, id: v.optional(count), owned: v.optional(ownedSchema) })),
   lastGood: v.optional(goodCopySchema),
   /** The id of the last state that was found complete. It does not expire. */
@@ -80,7 +98,9 @@ function decode(name: string, value: Uint8Array, secrets: StoredSecrets): Backup
   const stored = parse(name, value);
   const { sealed, ...target } = stored.target;
   try {
-    return sealed === undefined ? stored : { ...stored, target: { ...target, ...v.parse(secretsSchema, secrets.open(sealed)) } };
+    return sealed === undefined
+      ? stored
+      : { ...stored, target: { ...target, ...v.parse(secretsSchema, secrets.open(sealed)) } };
   } catch (error) {
     if (isErrno(error, 'ENOKEY')) return stored;
     throw error;
@@ -89,12 +109,13 @@ function decode(name: string, value: Uint8Array, secrets: StoredSecrets): Backup
 
 /** The name becomes part of a key and of the names of snapshots. @throws OperatingError EINVAL */
 export function checkBackupName(name: string): void {
-  if (!/^[A-Za-z\d][\w.-]{0,63}$/.test(name))
+  if (!/^[A-Za-z\d][\w.-]{0,63}$/.test(name)) {
     refuse(
       'EINVAL',
       'the name of the backup is not valid',
       'Begin with a letter or a digit, and use at most 64 of those, dots, dashes and underscores.',
     );
+  }
 }
 
 export function noSuchBackup(name: string): never {
@@ -119,7 +140,9 @@ export class Definitions {
   ) {}
 
   async names(): Promise<string[]> {
-    return (await this.index.scan(backupRange(BACKUPS_MAX))).map(({ key }) => parseSettingKey(key).slice(BACKUP_PREFIX.length));
+    return (await this.index.scan(backupRange(BACKUPS_MAX))).map(({ key }) =>
+      parseSettingKey(key).slice(BACKUP_PREFIX.length),
+    );
   }
 
   /** @throws DecodeError */
@@ -142,13 +165,19 @@ export class Definitions {
   async put(backup: Backup): Promise<void> {
     const { key, credentials } = backup.target;
     const hasSecrets = key?.master !== undefined || credentials !== undefined;
-    const destination = (hasSecrets ? sealedDestination(backup.target, await this.secrets.sealer()) : undefined) ?? backup.target;
-    await this.index.transact((tx) => tx.put(backupKey(backup.name), encodeSetting(JSON.stringify({ ...backup, target: destination }))));
+    const destination =
+      (hasSecrets ? sealedDestination(backup.target, await this.secrets.sealer()) : undefined) ?? backup.target;
+    await this.index.transact((tx) =>
+      tx.put(backupKey(backup.name), encodeSetting(JSON.stringify({ ...backup, target: destination }))),
+    );
     this.#unsaved.delete(backup.name);
     await this.index.durable();
   }
 
-  /** It leaves the destination as it is stored, so a run does not depend on the disks taking a share of the key for secrets. */
+  /**
+   * It leaves the destination as it is stored, so a run does not depend on the disks taking a share of the key for
+   * secrets.
+   */
   async update(name: string, fields: Partial<Backup> & { readonly target?: never }): Promise<void> {
     const all = { ...this.#unsaved.get(name), ...fields };
     if (!this.index.writable) return void this.#unsaved.set(name, all);

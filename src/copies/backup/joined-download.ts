@@ -1,6 +1,7 @@
 /**
- * Downloads the points of a cluster's partitions as one tree. Partition 0 is its top. A bucket in the root of another partition goes there
- * too, and all else of that partition goes into `partition-N`. A split bucket is joined in the place of its first part.
+ * Downloads the points of a cluster's partitions as one tree. Partition 0 is its top. A bucket in the root of another
+ * partition goes there too, and all else of that partition goes into `partition-N`. A split bucket is joined in the
+ * place of its first part.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
@@ -62,7 +63,9 @@ class Plan {
   placeOf(source: Source, path: Path): Path | undefined {
     const bucket = source.record.buckets.find((each) => beginsWith(path, each.path));
     if (bucket === undefined) return source.partition === 0 ? path : [asideName(source.partition), ...path];
-    return this.parts.shares.has(bucket.name) ? [...this.#homeOf(bucket.name), ...path.slice(bucket.path.length)] : undefined;
+    return this.parts.shares.has(bucket.name)
+      ? [...this.#homeOf(bucket.name), ...path.slice(bucket.path.length)]
+      : undefined;
   }
 
   async kindAt({ partition, point }: Source, path: Path): Promise<'directory' | 'file' | undefined> {
@@ -80,9 +83,11 @@ class Plan {
   }
 
   async isDirectoryElsewhere(own: Share, key: string): Promise<boolean> {
-    for (const share of this.#sharesOf(own.bucket))
-      if (share !== own && share.spans.some((span) => overlaps(span, keysBelow(`${key}/`))))
+    for (const share of this.#sharesOf(own.bucket)) {
+      if (share !== own && share.spans.some((span) => overlaps(span, keysBelow(`${key}/`)))) {
         if ((await this.kindAt(share.source, [...share.path, ...key.split('/')])) === 'directory') return true;
+      }
+    }
     return false;
   }
 
@@ -104,15 +109,16 @@ class Plan {
 
   async #inBucket(bucket: string, rest: Path): Promise<Fetch[]> {
     const fetches = new Array<Fetch>();
-const files = new Array<Fetch>();
+    const files = new Array<Fetch>();
     for (const share of this.#sharesOf(bucket)) {
       const { source } = share;
-const path = [...share.path, ...rest];
-const top = { share, prefix: '', isEscaped: false };
+      const path = [...share.path, ...rest];
+      const top = { share, prefix: '', isEscaped: false };
       const kind = await this.kindAt(source, path);
       if (kind === 'directory') fetches.push({ source, path, buckets: [], inside: rest.reduce(descend, top) });
-      if (kind === 'file' && supplies(share, keyIn(rest.slice(0, -1).reduce(descend, top), rest.at(-1) ?? '')))
+      if (kind === 'file' && supplies(share, keyIn(rest.slice(0, -1).reduce(descend, top), rest.at(-1) ?? ''))) {
         files.push({ source, path, buckets: [] });
+      }
     }
     return fetches.length > 0 ? fetches : files;
   }
@@ -120,15 +126,20 @@ const top = { share, prefix: '', isEscaped: false };
   async fetches(path: Path): Promise<Fetch[]> {
     const { newest, shares } = this.parts;
     const names = [...shares.keys()];
-    if (path.length === 0)
+    if (path.length === 0) {
       return [
         ...newest.map((source) => this.#base(source, [], true)),
         ...[...shares.values()].flat().flatMap((share) => (this.#isNewest(share) ? [] : this.#alone(share))),
       ];
+    }
     const around = names.find((name) => beginsWith(path, this.#homeOf(name)));
     if (around !== undefined) return this.#inBucket(around, path.slice(this.#homeOf(around).length));
     const aside = newest.find(({ partition }) => partition > 0 && path[0] === asideName(partition));
-    const base = this.#base(aside ?? must(newest[0], 'partition 0 has a point'), path.slice(aside === undefined ? 0 : 1), false);
+    const base = this.#base(
+      aside ?? must(newest[0], 'partition 0 has a point'),
+      path.slice(aside === undefined ? 0 : 1),
+      false,
+    );
     const within = new Set(names.filter((name) => beginsWith(this.#homeOf(name), path)));
     const buckets = base.buckets.map((each) => (within.has(each.name) ? each : { ...each, share: undefined }));
     return [
@@ -147,13 +158,14 @@ const top = { share, prefix: '', isEscaped: false };
     const { carried } = must(newest[0], 'partition 0 has a point');
     const moved = <T>(of: (source: Source) => readonly (readonly [string, T])[]): [string, T][] => {
       const found = new Map<string, T>();
-      for (const source of newest)
+      for (const source of newest) {
         for (const [path, value] of of(source)) {
           const place = this.placeOf(source, path.split('/').slice(1))
             ?.map((name) => `/${name}`)
             .join('');
           if (place !== undefined && !found.has(place)) found.set(place, value);
         }
+      }
       return [...found];
     };
     const quotas = moved((each) => each.carried.settings.quotas.map(([path, ...limits]) => [path, limits] as const));
@@ -161,7 +173,11 @@ const top = { share, prefix: '', isEscaped: false };
     return {
       ...carried,
       cluster: undefined,
-      classes: [...new Map(newest.toReversed().flatMap((each) => each.carried.classes.map((one) => [one.name, one] as const))).values()],
+      classes: [
+        ...new Map(
+          newest.toReversed().flatMap((each) => each.carried.classes.map((one) => [one.name, one] as const)),
+        ).values(),
+      ],
       settings: {
         ...carried.settings,
         quotas: quotas.map(([path, limits]) => [path, ...limits]),
@@ -193,14 +209,27 @@ class JoinedOutgoing implements Outgoing {
   ) {}
 
   get missing(): MissingFiles {
-    return { files: this.#missing.flatMap(({ files }) => files), count: this.#missing.reduce((sum, { count }) => sum + count, 0) };
+    return {
+      files: this.#missing.flatMap(({ files }) => files),
+      count: this.#missing.reduce((sum, { count }) => sum + count, 0),
+    };
   }
 
-  /** A piece cannot tell where a position of the joined tree lies, so a resumed transfer reads the earlier changes again. */
-  async *changes(from?: Position, _mayReuse?: boolean, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
+  /**
+   * A piece cannot tell where a position of the joined tree lies, so a resumed transfer reads the earlier changes
+   * again.
+   */
+  async *changes(
+    from?: Position,
+    _mayReuse?: boolean,
+    mayShare = false,
+  ): AsyncGenerator<readonly Change[], void, undefined> {
     const { plan, fetches } = this;
-    const names = new Set(fetches.flatMap(({ buckets }) => buckets.flatMap(({ name, goesToTop }) => (goesToTop ? name : []))));
-    const contested = (name: string): boolean => names.has(name) || names.has(name.replace(/\.\d+$/, '')) || name.startsWith('partition-');
+    const names = new Set(
+      fetches.flatMap(({ buckets }) => buckets.flatMap(({ name, goesToTop }) => (goesToTop ? name : []))),
+    );
+    const contested = (name: string): boolean =>
+      names.has(name) || names.has(name.replace(/\.\d+$/, '')) || name.startsWith('partition-');
     const tree = new JoinedTree(
       contested,
       (share, key) => plan.isDirectoryElsewhere(share, key),
@@ -213,10 +242,12 @@ class JoinedOutgoing implements Outgoing {
       try {
         const { outgoing } = await destination.download(piece.source.point, piece.path.map(toText), false);
         // A share must not refer to a file that is left out.
-        const keepsAll = piece.inside === undefined && piece.buckets.every(({ share }) => share !== undefined && isWhole(share));
+        const keepsAll =
+          piece.inside === undefined && piece.buckets.every(({ share }) => share !== undefined && isWhole(share));
         tree.begin(piece);
-        for await (const changes of outgoing.changes(undefined, false, mayShare && keepsAll))
+        for await (const changes of outgoing.changes(undefined, false, mayShare && keepsAll)) {
           yield (await tree.rewrite(changes)).flatMap((change) => lacking(resumption, change));
+        }
         if (outgoing.missing !== undefined) this.#missing.push(outgoing.missing);
       } finally {
         await destination.close();
@@ -237,23 +268,41 @@ class JoinedOutgoing implements Outgoing {
 }
 
 /** @param notes gets what the changes show */
-export async function joinedDownload(open: OpenPart, parts: Parts, path: Path, withAccounts: boolean, notes: string[]): Promise<Download> {
+export async function joinedDownload(
+  open: OpenPart,
+  parts: Parts,
+  path: Path,
+  withAccounts: boolean,
+  notes: string[],
+): Promise<Download> {
   const plan = new Plan(open, parts);
   const fetches = await plan.fetches(path);
   const head =
-    fetches[0] ?? refuse('ENOENT', `this point in time has no ${shown(path.map(toText))}`, 'Give a path from the top of the backup.');
+    fetches[0] ??
+    refuse('ENOENT', `this point in time has no ${shown(path.map(toText))}`, 'Give a path from the top of the backup.');
   const { outgoing, barriers } = await withPart(open, head.source.partition, (destination) =>
     destination.download(head.source.point, head.path.map(toText), false),
   );
   const { accounts, damaged, source } = await withPart(open, 0, async (destination) => {
-    const download = await destination.download(must(parts.newest[0], 'partition 0 has a point').point, [], withAccounts);
+    const download = await destination.download(
+      must(parts.newest[0], 'partition 0 has a point').point,
+      [],
+      withAccounts,
+    );
     // Over ssh the accounts follow the changes.
     const changes = download.outgoing.changes();
-    if (withAccounts && (await download.accounts()) === undefined && download.damaged === undefined)
+    if (withAccounts && (await download.accounts()) === undefined && download.damaged === undefined) {
       while ((await changes.next()).done !== true);
-    return { accounts: await download.accounts(), damaged: download.damaged, source: download.outgoing.transfer.source };
+    }
+    return {
+      accounts: await download.accounts(),
+      damaged: download.damaged,
+      source: download.outgoing.transfer.source,
+    };
   });
-  const id = checksum(Buffer.from(JSON.stringify(fetches.map((each) => [each.source.point.state, each.path])))).toString('hex');
+  const id = checksum(
+    Buffer.from(JSON.stringify(fetches.map((each) => [each.source.point.state, each.path]))),
+  ).toString('hex');
   assert(isUuid(id), 'a digest is hexadecimal');
   const transfer = { source, path: shown(path.map(toText)), target: { ...outgoing.transfer.target, id } };
   return {

@@ -1,6 +1,7 @@
 /**
- * Rewrites the changes of several points into those of one tree. Directories that the parts of a split bucket have in common are merged, and
- * each part keeps only the keys of its share. Only the directories on the way to a bucket or to a boundary are remembered.
+ * Rewrites the changes of several points into those of one tree. Directories that the parts of a split bucket have in
+ * common are merged, and each part keeps only the keys of its share. Only the directories on the way to a bucket or to
+ * a boundary are remembered.
  */
 import { Buffer } from 'node:buffer';
 import { covers, holds, KEYS_END, overlaps } from '../../base/data/bucket-layout.js';
@@ -13,7 +14,10 @@ import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapedPathOf, unescapeKey } from '.
 import { isMetadata } from '../../engine/objects/metadata.js';
 import type { Share } from './choose-parts.js';
 
-/** The ids of each piece, and those of the directories that are made here, have a range of this size. No pool has a larger id. */
+/**
+ * The ids of each piece, and those of the directories that are made here, have a range of this size. No pool has a
+ * larger id.
+ */
 const ID_RANGE = 2 ** 41;
 const NOTHING = Buffer.alloc(0);
 
@@ -68,19 +72,30 @@ export interface Piece {
 }
 
 export function descend({ share, prefix, isEscaped }: InBucket, name: string): InBucket {
-  if (isEscaped) return { share, isEscaped, prefix: prefix + (name.endsWith(CONTINUED) ? name.slice(0, -1) : `${name}/`) };
+  if (isEscaped) {
+    return { share, isEscaped, prefix: prefix + (name.endsWith(CONTINUED) ? name.slice(0, -1) : `${name}/`) };
+  }
   return prefix === '' && name === ESCAPED_KEYS_DIRECTORY
     ? { share, prefix, isEscaped: true }
     : { share, isEscaped, prefix: `${prefix}${name}/` };
 }
 
-export const keyIn = ({ prefix, isEscaped }: InBucket, name: string): string => (isEscaped ? unescapeKey(prefix + name) : prefix + name);
+export const keyIn = ({ prefix, isEscaped }: InBucket, name: string): string =>
+  isEscaped ? unescapeKey(prefix + name) : prefix + name;
 export const supplies = ({ spans }: Share, key: string): boolean => spans.some((span) => holds(span, key));
-export const keysBelow = (prefix: string): { start: string; end: string } => ({ start: prefix, end: prefix + KEYS_END });
+export const keysBelow = (prefix: string): { start: string; end: string } => ({
+  start: prefix,
+  end: prefix + KEYS_END,
+});
 
 const withoutObject = (attributes: NodeAttributes): NodeAttributes => ({
   ...attributes,
-  flags: INODE_IMPLICIT, lockedUntilMs: 0, etag: '', version: 0, object: NOTHING, parts: NOTHING,
+  flags: INODE_IMPLICIT,
+  lockedUntilMs: 0,
+  etag: '',
+  version: 0,
+  object: NOTHING,
+  parts: NOTHING,
 });
 
 const newMerged = (): Merged => ({ below: new Map() });
@@ -121,8 +136,8 @@ export class JoinedTree {
 
   begin(piece: Piece): void {
     this.#piece = piece;
-this.#directories = new Map<NodeId, Directory>();
-this.#dropped = new IdSet();
+    this.#directories = new Map<NodeId, Directory>();
+    this.#dropped = new IdSet();
     this.#pieces++;
   }
 
@@ -131,11 +146,17 @@ this.#dropped = new IdSet();
     for (const change of changes) {
       if (change.kind !== 'xattr') this.#dropsMetadata = false;
       else if (this.#dropsMetadata && isMetadata(change.name)) continue;
-      if (change.kind === 'node' && isDirectory(change.attributes.mode)) this.#directory(change);
-      else if (change.kind === 'node' || change.kind === 'link' || change.kind === 'marker') await this.#entry(change);
-      else if (change.kind === 'bucket') this.#bucket(change);
-      else if (change.kind === 'share' && this.#following === 'out') this.#out.push({ ...change, node: this.#idOf(change.node) });
-      else (this.#following === 'out' ? this.#out : this.#following)?.push(change);
+      if (change.kind === 'node' && isDirectory(change.attributes.mode)) {
+        this.#directory(change);
+      } else if (change.kind === 'node' || change.kind === 'link' || change.kind === 'marker') {
+        await this.#entry(change);
+      } else if (change.kind === 'bucket') {
+        this.#bucket(change);
+      } else if (change.kind === 'share' && this.#following === 'out') {
+        this.#out.push({ ...change, node: this.#idOf(change.node) });
+      } else {
+        (this.#following === 'out' ? this.#out : this.#following)?.push(change);
+      }
     }
     return this.#out;
   }
@@ -158,7 +179,7 @@ this.#dropped = new IdSet();
     this.#out.push({ ...node, place }, ...xattrs);
     merged.attributes = node.attributes;
     merged.id = node.id;
-return merged.id;
+    return merged.id;
   }
 
   #freePlace(parent: Directory, wanted: string): NamePlace {
@@ -180,7 +201,9 @@ return merged.id;
     const { id, place } = node;
     const { name: topName, inside } = this.#piece;
     if (place.kind !== 'name') {
-      if (inside !== undefined) return this.#inBucket(node, { merged: this.#top, parent: undefined, name: '', waiting: [], place: inside });
+      if (inside !== undefined) {
+        return this.#inBucket(node, { merged: this.#top, parent: undefined, name: '', waiting: [], place: inside });
+      }
       return this.#outside(node, topName === undefined ? undefined : this.#root, topName ?? '', []);
     }
     const parent = this.#directories.get(place.parent);
@@ -188,9 +211,11 @@ return merged.id;
     if (!('share' in parent.place)) return this.#outside(node, parent, place.name, [...parent.place, place.name]);
     const within = descend(parent.place, place.name);
     const { spans } = within.share;
-const keys = keysBelow(within.prefix);
+    const keys = keysBelow(within.prefix);
     if (!within.isEscaped && !spans.some((span) => overlaps(span, keys))) return this.#drop(id);
-    if (!within.isEscaped && spans.some((span) => covers(span, keys))) return this.#pass(node, this.#freePlace(parent, place.name));
+    if (!within.isEscaped && spans.some((span) => covers(span, keys))) {
+      return this.#pass(node, this.#freePlace(parent, place.name));
+    }
     this.#inBucket(node, {
       merged: below(parent.merged, place.name),
       parent,
@@ -208,11 +233,24 @@ const keys = keysBelow(within.prefix);
       const merged = this.#buckets.get(bucket.name) ?? (parent === undefined ? this.#top : newMerged());
       this.#buckets.set(bucket.name, merged);
       const home = bucket.goesToTop ? { parent: this.#root, name: bucket.name } : { parent, name };
-      return this.#inBucket(node, { ...home, merged, waiting: [], place: { share: bucket.share, prefix: '', isEscaped: false } });
+      return this.#inBucket(node, {
+        ...home,
+        merged,
+        waiting: [],
+        place: { share: bucket.share, prefix: '', isEscaped: false },
+      });
     }
     if (parent !== undefined && bucket !== undefined) return this.#drop(node.id);
-    if (parent !== undefined && path.length > 0 && onTheWay.length === 0) return this.#pass(node, this.#freePlace(parent, name));
-    const directory = { merged: parent === undefined ? this.#top : newMerged(), parent, name, waiting: [], place: path };
+    if (parent !== undefined && path.length > 0 && onTheWay.length === 0) {
+      return this.#pass(node, this.#freePlace(parent, name));
+    }
+    const directory = {
+      merged: parent === undefined ? this.#top : newMerged(),
+      parent,
+      name,
+      waiting: [],
+      place: path,
+    };
     // The top of a further partition is needed only for what does not go elsewhere.
     this.#remember(node, directory, parent === undefined || path.length > 0);
   }
@@ -221,9 +259,13 @@ const keys = keysBelow(within.prefix);
   #inBucket(node: NodeChange, directory: Directory & { readonly place: InBucket }): void {
     const { share, prefix, isEscaped } = directory.place;
     directory.top ??= directory;
-const isTop = directory.top === directory;
+    const isTop = directory.top === directory;
     const isOwn = isEscaped || prefix === '' || supplies(share, prefix);
-    const isKey = isOwn && !isEscaped && prefix !== '' && (node.attributes.etag !== '' || (node.attributes.flags & INODE_IMPLICIT) === 0);
+    const isKey =
+      isOwn &&
+      !isEscaped &&
+      prefix !== '' &&
+      (node.attributes.etag !== '' || (node.attributes.flags & INODE_IMPLICIT) === 0);
     const { id } = directory.merged;
     this.#remember(isOwn ? node : { ...node, attributes: withoutObject(node.attributes) }, directory, isTop || isKey);
     this.#dropsMetadata = !isOwn;
@@ -246,28 +288,33 @@ const isTop = directory.top === directory;
     if (place === change.place && place.kind !== 'top') {
       const parent = place.kind === 'name' ? place.parent : place.bucket;
       if (this.#dropped.has(parent)) return change.kind === 'node' ? this.#drop(id) : undefined;
-      place = place.kind === 'name' ? { ...place, parent: this.#idOf(parent) } : { ...place, bucket: this.#idOf(parent) };
+      place =
+        place.kind === 'name' ? { ...place, parent: this.#idOf(parent) } : { ...place, bucket: this.#idOf(parent) };
     }
-    if (change.kind === 'link' && this.#dropped.has(id))
+    if (change.kind === 'link' && this.#dropped.has(id)) {
       return this.missing.add(
         place.kind === 'version'
           ? { path: [], version: { key: place.key, id: place.version } }
           : { path: ['…', place.kind === 'name' ? place.name : ''] },
       );
+    }
     this.#out.push({ ...change, ...('id' in change && { id: this.#idOf(id) }), place } as Change);
     this.#following = 'out';
   }
 
   async #entry(change: Extract<Change, { kind: 'node' | 'link' | 'marker' }>): Promise<void> {
     const { place } = change;
-    const parent = place.kind === 'top' ? undefined : this.#directories.get(place.kind === 'name' ? place.parent : place.bucket);
+    const parent =
+      place.kind === 'top' ? undefined : this.#directories.get(place.kind === 'name' ? place.parent : place.bucket);
     if (parent === undefined || place.kind === 'top') return this.#pass(change);
     const within = 'share' in parent.place ? parent.place : undefined;
     const key = place.kind === 'version' ? place.key : within && keyIn(within, place.name);
-    if (within !== undefined && key !== undefined && !supplies(within.share, key))
+    if (within !== undefined && key !== undefined && !supplies(within.share, key)) {
       return change.kind === 'node' ? this.#drop(change.id) : undefined;
+    }
     if (place.kind === 'version') return this.#pass(change, { ...place, bucket: this.#keep(parent) });
-    const mayCollide = within?.isEscaped === false && !within.share.spans.some((span) => covers(span, keysBelow(`${key}/`)));
+    const mayCollide =
+      within?.isEscaped === false && !within.share.spans.some((span) => covers(span, keysBelow(`${key}/`)));
     const yields = mayCollide && key !== undefined && (await this.isDirectoryElsewhere(within.share, key));
     this.#pass(change, yields ? this.#escapedPlace(parent.top ?? parent, key) : this.#freePlace(parent, place.name));
   }
@@ -276,13 +323,13 @@ const isTop = directory.top === directory;
   #escapedPlace(top: Directory, key: string): NamePlace {
     const names = escapedPathOf(key);
     let merged = top.merged;
-let parent = this.#keep(top);
+    let parent = this.#keep(top);
     for (const name of names.slice(0, -1)) {
       merged = below(merged, name);
       if (merged.id === undefined && top.merged.attributes !== undefined) {
         const attributes = withoutObject(top.merged.attributes);
         merged.id = ++this.#madeIds;
-this.#out.push({
+        this.#out.push({
           kind: 'node',
           id: merged.id,
           place: { kind: 'name', parent, name },
@@ -302,7 +349,9 @@ this.#out.push({
     if (directory !== undefined) directory.merged.isBucket = true;
     // A pool that mirrors several parts of a bucket has renamed all but one.
     const bucket =
-      change.bucket && directory && 'share' in directory.place ? { ...change.bucket, name: directory.place.share.bucket } : change.bucket;
+      change.bucket && directory && 'share' in directory.place
+        ? { ...change.bucket, name: directory.place.share.bucket }
+        : change.bucket;
     this.#out.push({ ...change, bucket, id: directory === undefined ? this.#idOf(change.id) : this.#keep(directory) });
   }
 }

@@ -1,7 +1,13 @@
-/** The sizes and bounds of backups, each with the reason for its value. A repository's reader depends on none of the writer's choices. */
+/**
+ * The sizes and bounds of backups, each with the reason for its value. A repository's reader depends on none of the
+ * writer's choices.
+ */
 import { KiB, MiB } from '../../base/limits.js';
 
-/** A pack is closed at this stored size. A PUT then costs far less than a month of its storage, and three packs fit in memory. */
+/**
+ * A pack is closed at this stored size. A PUT then costs far less than a month of its storage, and three packs fit in
+ * memory.
+ */
 export const PACK_BYTES = 8 * MiB;
 /** Content that compresses very well closes a pack at this size, which keeps its index within the first read. */
 export const PACK_CONTENT_BYTES = 64 * MiB;
@@ -9,7 +15,10 @@ export const PACK_CONTENT_BYTES = 64 * MiB;
 export const PREFIX_PACKS = 4096;
 /** The packs that are uploaded while the next is filled. */
 export const UPLOADS_MAX = 2;
-/** A frame is the unit of compression and of reading. Data gets the codec's largest, and a tree smaller ones for its scattered reads. */
+/**
+ * A frame is the unit of compression and of reading. Data gets the codec's largest, and a tree smaller ones for its
+ * scattered reads.
+ */
 export const DATA_FRAME_BYTES = 64 * KiB;
 export const TREE_FRAME_BYTES = 16 * KiB;
 /** The content of one call to the codec's threads, and the calls at a time for one pack. */
@@ -36,7 +45,10 @@ export const NODE_CACHE_BYTES = 2 * MiB;
 /** A reader that moves through a tree's pack fetches up to this many frames at once. */
 export const READ_AHEAD_FRAMES = 32;
 
-/** A checkpoint follows when this share of the transfer so far has been added again, but at least one pack and at most the given bytes. */
+/**
+ * A checkpoint follows when this share of the transfer so far has been added again, but at least one pack and at most
+ * the given bytes.
+ */
 export const CHECKPOINT_SHARE = 1 / 8;
 export const CHECKPOINT_BYTES_MAX = 1024 * MiB;
 /** It also follows after this time, for a slow sender. */
@@ -59,7 +71,10 @@ export const ENTRIES_AT_ONCE = 4096;
 export const MARKS_MAX = 1_000_000;
 /** What a marked pack costs, in ranges. */
 export const PACK_MARKS = 8;
-/** The nodes that a pass remembers, so that it reads the shared parts of the trees once. Half of the room is kept for branches. */
+/**
+ * The nodes that a pass remembers, so that it reads the shared parts of the trees once. Half of the room is kept for
+ * branches.
+ */
 export const VISITED_MAX = 400_000;
 /** A pack is rewritten once this share of it is dead. Freeing a byte then uploads little more than two. */
 export const DEAD_SHARE = 0.3;
@@ -96,5 +111,8 @@ export const REPAIR_PIECES_MAX = 100_000;
 /** A transfer outlasts the restart of a router or a server. Its pauses double from the first value to the second. */
 export const OUTAGE_MS_MAX = 600_000;
 export const OUTAGE_BACKOFF = { firstMs: 500, maxMs: 15_000 };
-/** An object counts as unreadable once the store has failed on it this often in a row, while it has served others in between. */
+/**
+ * An object counts as unreadable once the store has failed on it this often in a row, while it has served others in
+ * between.
+ */
 export const UNREADABLE_ROUNDS = 5;

@@ -33,17 +33,17 @@ export class Meter implements Gauge {
   begin(step: Step): void {
     this.#retrying = null;
     if (step === 'sending' || step === 'receiving' || step === 'checking') {
-this.#doneBytes = 0;
-this.#totalBytes = null;
-}
+      this.#doneBytes = 0;
+      this.#totalBytes = null;
+    }
     this.#step = step;
-this.#progress = new Progress(this.clock);
-this.#isMirror = false;
+    this.#progress = new Progress(this.clock);
+    this.#isMirror = false;
   }
 
   expect(total: Amount): void {
     this.#totalBytes = total.bytes;
-this.#progress.totalBytes = weightOf(total);
+    this.#progress.totalBytes = weightOf(total);
   }
 
   advance(done: Amount): void {
@@ -60,13 +60,17 @@ this.#progress.totalBytes = weightOf(total);
   }
 
   /** Takes over the counts of a step that is measured elsewhere. `advance` then adds nothing. */
-  mirror({ done_bytes: done, total_bytes: total, fraction }: Pick<TransferProgress, 'done_bytes' | 'total_bytes' | 'fraction'>): void {
+  mirror({
+    done_bytes: done,
+    total_bytes: total,
+    fraction,
+  }: Pick<TransferProgress, 'done_bytes' | 'total_bytes' | 'fraction'>): void {
     if (this.#step === 'connecting' || (this.#step === 'publishing' && total !== null)) return;
     this.#isMirror = true;
     if (this.#step !== 'publishing') {
-this.#doneBytes = done;
-this.#totalBytes = total;
-}
+      this.#doneBytes = done;
+      this.#totalBytes = total;
+    }
     if (fraction !== null) this.reach(Math.max(0, Math.min(1, fraction)));
   }
 

@@ -1,4 +1,6 @@
-/** Checks the addresses of destinations, and connects to them. The code of each kind is loaded when it is first used. */
+/**
+ * Checks the addresses of destinations, and connects to them. The code of each kind is loaded when it is first used.
+ */
 import { asOperatingError, crashOnBug, refuse } from '../../base/errors.js';
 import { isDirectoryAddress, isRelativePath, normaliseDirectory } from '../../data/disk/object/directory-address.js';
 import { normaliseStoreAddress, storesOverlap } from '../../data/disk/s3/address.js';
@@ -44,15 +46,19 @@ export function destinationsOverlap(a: string, b: string): boolean {
 
 /** @throws OperatingError ENOKEY */
 export function refuseSealed(access: DestinationAccess): void {
-  if (access.sealed !== undefined)
+  if (access.sealed !== undefined) {
     refuse(
       'ENOKEY',
       'the pool has lost the key and the credentials of this backup',
       'Give them again with "ostraka backup add --replace".',
     );
+  }
 }
 
-/** If an ssh session breaks during a transfer, `use` is called again with a new one. A repository repeats its single requests instead. */
+/**
+ * If an ssh session breaks during a transfer, `use` is called again with a new one. A repository repeats its single
+ * requests instead.
+ */
 export function withDestination<T>(
   access: DestinationAccess,
   options: DestinationOptions,
@@ -62,7 +68,10 @@ export function withDestination<T>(
   return isSshAddress(access.address) ? reconnecting(options, attempt) : attempt();
 }
 
-/** Repeats work that resumes by itself. A failure before the work has begun is more likely a wrong address than an outage. */
+/**
+ * Repeats work that resumes by itself. A failure before the work has begun is more likely a wrong address than an
+ * outage.
+ */
 export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: () => Promise<T>): Promise<T> {
   let retries: Retries | undefined;
   for (let attempts = 1; ; attempts++) {
@@ -71,9 +80,10 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
       return await attempt();
     } catch (thrown) {
       const error = asOperatingError(thrown);
-const hasBegun = gauge.report().step !== 'connecting';
-      if (hasBegun && (retries === undefined || clock.monotonicMs() - startMs > RECOVERED_MS))
+      const hasBegun = gauge.report().step !== 'connecting';
+      if (hasBegun && (retries === undefined || clock.monotonicMs() - startMs > RECOVERED_MS)) {
         retries = new Retries({ clock, signal, onRetry: gauge.onRetry });
+      }
       // The other machine holds the directory for the broken session until it notices the silence.
       const mayPass = BROKEN_LINK.includes(error.code) || (error.code === 'EBUSY' && attempts > 1);
       if (retries === undefined || signal.aborted || attempts >= SESSIONS_MAX || !mayPass) throw error;

@@ -1,4 +1,6 @@
-/** What a point of one partition records about its cluster, so that a restore can put the partitions' points together. */
+/**
+ * What a point of one partition records about its cluster, so that a restore can put the partitions' points together.
+ */
 import * as v from 'valibot';
 import { ALL_KEYS, intersection, isSplit, KEYS_END, type KeySpan, otherSpans } from '../../base/data/bucket-layout.js';
 import { count, type Infer, text, texts } from '../../base/data/schemas.js';
@@ -33,14 +35,14 @@ export function commonSpans(a: readonly KeySpan[], b: readonly KeySpan[]): KeySp
 
 export function spanText({ start, end }: KeySpan): string {
   const from = JSON.stringify(toText(start));
-const before = JSON.stringify(toText(end));
+  const before = JSON.stringify(toText(end));
   if (start === '') return end === KEYS_END ? 'all keys' : `the keys before ${before}`;
   return end === KEYS_END ? `the keys from ${from} on` : `the keys from ${from} up to ${before}`;
 }
 
 /**
- * Returns a function that tells which keys this partition has owned ever since this call. A snapshot does not hold the layouts, so the two
- * calls enclose its creation.
+ * Returns a function that tells which keys this partition has owned ever since this call. A snapshot does not hold the
+ * layouts, so the two calls enclose its creation.
  */
 export function watchOwnership({ pool }: Site): () => Owned {
   const { buckets, splitBuckets } = pool.namespace.metadataStore;
@@ -56,17 +58,26 @@ export function watchOwnership({ pool }: Site): () => Owned {
   return () =>
     [...read()].flatMap(([name, now]) => {
       const then = before.has(name) ? before.get(name) : now && [];
-      return then === undefined && now === undefined ? [] : { name, spans: commonSpans(then ?? [ALL_KEYS], now ?? [ALL_KEYS]) };
+      return then === undefined && now === undefined
+        ? []
+        : { name, spans: commonSpans(then ?? [ALL_KEYS], now ?? [ALL_KEYS]) };
     });
 }
 
-export async function partRecordOf(site: Site, cluster: SiteCluster, state: SavedState, owned: Owned): Promise<PartRecord> {
+export async function partRecordOf(
+  site: Site,
+  cluster: SiteCluster,
+  state: SavedState,
+  owned: Owned,
+): Promise<PartRecord> {
   const paths = new StatePaths(state, site.clock);
-const buckets = new Array<PartRecord['buckets'][number]>();
+  const buckets = new Array<PartRecord['buckets'][number]>();
   for await (const { name, directory } of tableRows(state, 'bucket', site.clock)) {
     const entry = directory === ROOT_INO ? undefined : await paths.directory(directory);
     const path = directory === ROOT_INO ? [] : entry && (await paths.pathOf(entry));
-    if (path !== undefined) buckets.push({ name, path: [...path], spans: owned.find((each) => each.name === name)?.spans });
+    if (path !== undefined) {
+      buckets.push({ name, path: [...path], spans: owned.find((each) => each.name === name)?.spans });
+    }
   }
   return {
     id: await cluster.id(),
@@ -80,7 +91,9 @@ const buckets = new Array<PartRecord['buckets'][number]>();
 /** Returns a sentence for each bucket at, above or below a path of which the point has only some keys. */
 export function partNotes({ partition, buckets }: PartRecord, path: readonly string[]): string[] {
   return buckets.flatMap(({ name, path: own, spans }) => {
-    if (spans === undefined || otherSpans(spans).length === 0 || own.some((each, at) => each !== (path[at] ?? each))) return [];
+    if (spans === undefined || otherSpans(spans).length === 0 || own.some((each, at) => each !== (path[at] ?? each))) {
+      return [];
+    }
     const lacking = otherSpans(spans).map(spanText).join(' and ');
     return `The bucket "${name}" was split, and this is only the part of partition ${partition}. It lacks ${lacking}.`;
   });

@@ -30,11 +30,21 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
   };
 }
 
-export function checkResult({ path }: Backup, { points, readBytes, problems, damaged, repaired, risks }: Verdict): CheckResult {
-  const summary = damaged.length === 0 ? [] : [`These points do not restore completely: ${damaged.map(({ point }) => point).join(', ')}.`];
-  const messages = (isCertain: boolean): string[] => risks.filter(({ certain }) => certain === isCertain).map(({ message }) => message);
+export function checkResult(
+  { path }: Backup,
+  { points, readBytes, problems, damaged, repaired, risks }: Verdict,
+): CheckResult {
+  const summary =
+    damaged.length === 0
+      ? []
+      : [`These points do not restore completely: ${damaged.map(({ point }) => point).join(', ')}.`];
+  const messages = (isCertain: boolean): string[] =>
+    risks.filter(({ certain }) => certain === isCertain).map(({ message }) => message);
   return {
-    points, read_bytes: readBytes, repaired_objects: repaired, notes: messages(false),
+    points,
+    read_bytes: readBytes,
+    repaired_objects: repaired,
+    notes: messages(false),
     problems: [...problems, ...messages(true), ...summary],
     damaged_points: damaged.map(({ point, missing }) => ({ point, ...incompleteOf(path, [missing]) })),
   };

@@ -11,7 +11,15 @@ import type { Backup, DestinationAccess } from './definitions.js';
 import type { PointReport } from './results.js';
 import { expiredPoints } from './retention.js';
 import { stored } from './site.js';
-import type { CheckRequest, Delivered, Delivery, Download, Destination, DestinationOptions, Verdict } from './destination.js';
+import type {
+  CheckRequest,
+  Delivered,
+  Delivery,
+  Download,
+  Destination,
+  DestinationOptions,
+  Verdict,
+} from './destination.js';
 
 export function repositoryOptions(
   { address, credentials }: DestinationAccess,
@@ -92,18 +100,21 @@ export class RepositoryDestination implements Destination {
     // What the last copy lacks may be left only in a point before a whole copy, which therefore stays too.
     const mayBeNeeded = (point: Point, at = own.indexOf(point)): boolean =>
       at === good ||
-      (damage?.newest === true && (point.source !== transfer.source || (at > good && (point.isFull || own[at + 1]?.isFull === true))));
+      (damage?.newest === true &&
+        (point.source !== transfer.source || (at > good && (point.isFull || own[at + 1]?.isFull === true))));
     const { expired, notes } = await this.#remove(old.filter((point) => !mayBeNeeded(point)));
-    if (keep !== undefined && own.length < all.length)
+    if (keep !== undefined && own.length < all.length) {
       notes.push(
         `The repository keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,
       );
+    }
     return { expired, notes };
   }
 
   async download({ point }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
     const found =
-      (await this.repository.points()).find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
+      (await this.repository.points()).find(({ number }) => String(number) === point) ??
+      refuse('ENOENT', 'the point has just expired');
     const damaged: string[] = [];
     const leaveOut =
       (what: string) =>
@@ -130,16 +141,22 @@ export class RepositoryDestination implements Destination {
   async check({ state, latest, quick, sources, ...how }: CheckRequest): Promise<Verdict> {
     const { gauge } = this.options;
     const all = await this.repository.points();
-    const numberOf = (id: string | undefined): number | undefined => all.findLast((each) => each.state.id === id)?.number;
+    const numberOf = (id: string | undefined): number | undefined =>
+      all.findLast((each) => each.state.id === id)?.number;
     const { damagedPoints, ...checked } = await this.repository.check({
       ...how,
       onlyFrom: latest === true ? (numberOf(state) ?? all.at(-1)?.number) : undefined,
       readsData: quick !== true,
       sources: sources && new Map([...sources].map(([id, read]) => [numberOf(id) ?? 0, read])),
-      onProgress: (done, total) => gauge.mirror({ done_bytes: done, total_bytes: total, fraction: total === 0 ? null : done / total }),
+      onProgress: (done, total) =>
+        gauge.mirror({ done_bytes: done, total_bytes: total, fraction: total === 0 ? null : done / total }),
     });
     const damaged = damagedPoints.map(({ number, missing }) => {
-      return { point: String(number), missing, needsWholeCopy: missing?.files.some(({ range }) => range === undefined) ?? true };
+      return {
+        point: String(number),
+        missing,
+        needsWholeCopy: missing?.files.some(({ range }) => range === undefined) ?? true,
+      };
     });
     const risks = (await this.repository.risks()).map(({ isCertain: certain, message }) => ({ certain, message }));
     return { ...checked, damaged, risks };
@@ -154,7 +171,10 @@ export class RepositoryDestination implements Destination {
   }
 
   async forget(points: readonly string[]): Promise<Delivered> {
-    const all = [...(await this.repository.points()), ...(await this.repository.unreadablePoints()).map((number) => ({ number }))];
+    const all = [
+      ...(await this.repository.points()),
+      ...(await this.repository.unreadablePoints()).map((number) => ({ number })),
+    ];
     const find = (point: string): Expiring =>
       all.find(({ number }) => String(number) === point) ?? refuse('ENOENT', `the backup has no point "${point}"`);
     return this.#remove(points.map(find));
@@ -162,12 +182,16 @@ export class RepositoryDestination implements Destination {
 
   async #remove(points: readonly Expiring[]): Promise<Delivered & { readonly notes: string[] }> {
     const { removedPoints, retainedPoints, vanishedPoints, obstacle } = await this.repository.expire(points);
-    const notes = retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that should go.`];
-    if (vanishedPoints > 0) notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the repository.`);
-    if (obstacle !== undefined)
+    const notes =
+      retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that should go.`];
+    if (vanishedPoints > 0) {
+      notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the repository.`);
+    }
+    if (obstacle !== undefined) {
       notes.push(
         `No space is freed while ${obstacle}. Put it back, or remove the points that need it with "ostraka backup forget --damaged".`,
       );
+    }
     return { expired: removedPoints, notes };
   }
 

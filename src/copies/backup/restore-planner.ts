@@ -1,6 +1,6 @@
 /**
- * Decides what a restore brings back (I17). A whole point that returns to its path, or becomes a whole pool, comes with everything. Any
- * other restore makes a plain copy, as one from a snapshot to another path does.
+ * Decides what a restore brings back (I17). A whole point that returns to its path, or becomes a whole pool, comes with
+ * everything. Any other restore makes a plain copy, as one from a snapshot to another path does.
  */
 import type { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
@@ -8,7 +8,12 @@ import { refuse, orElse, ignoreFailure } from '../../base/errors.js';
 import { ownUid } from '../../pool/config/folders.js';
 import { PUBLIC_BLOCKS } from '../../frontend/s3/access/bucket-rules.js';
 import type { InodeRow } from '../../metadata/index/schema/inode-row.js';
-import { identityOf, ownerOfBarrier, type RestorePlan, type TreeSettings } from '../../engine/namespace/api/restore-plan.js';
+import {
+  identityOf,
+  ownerOfBarrier,
+  type RestorePlan,
+  type TreeSettings,
+} from '../../engine/namespace/api/restore-plan.js';
 import { barriersAbove, directoriesOn, settingsWithin } from '../../engine/history/mirrors/tree-settings.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
 import { accessText, admitsEveryone, admitsOnly } from '../../engine/namespace/tree/private-paths.js';
@@ -67,7 +72,10 @@ export class RestorePlanner {
     return (this.#carried?.pool ?? this.download.outgoing.transfer.source) === this.site.id;
   }
 
-  /** Returns the directories on the way to the new files. @throws OperatingError EINVAL if a bucket would publish those */
+  /**
+   * Returns the directories on the way to the new files.
+   * @throws OperatingError EINVAL if a bucket would publish those
+   */
   async #destination(): Promise<InodeRow[]> {
     const { into, exact } = this.options;
     const { metadataStore } = this.site.pool.namespace;
@@ -76,12 +84,13 @@ export class RestorePlanner {
     // The buckets of a restore that the pool is completing are that restore's own.
     const isChanging = metadataStore.mirrors.changing?.directory === rows.at(-1)?.ino;
     const wasInBucket = (bucket?.createdSeconds ?? 0) <= this.download.outgoing.transfer.target.createdSeconds;
-    if (bucket !== undefined && !exact && !isChanging && !(this.#isInPlace && this.#isOwn && wasInBucket))
+    if (bucket !== undefined && !exact && !isChanging && !(this.#isInPlace && this.#isOwn && wasInBucket)) {
       refuse(
         'EINVAL',
         `${shown(into)} is in the bucket "${bucket.name}", whose users could read the files, and whose rules could delete them`,
         'Restore into a directory that is in no bucket, or give --exact.',
       );
+    }
     return rows;
   }
 
@@ -89,7 +98,10 @@ export class RestorePlanner {
     if (this.notes.length < NOTES_MAX) this.notes.push(text);
   };
 
-  /** After a crash the pool completes a publication by itself. The accounts and the pool's definitions therefore come first, here. */
+  /**
+   * After a crash the pool completes a publication by itself. The accounts and the pool's definitions therefore come
+   * first, here.
+   */
   async plan(): Promise<RestorePlan> {
     const { site, download, options, isCopy } = this;
     const destination = await this.#destination();
@@ -100,11 +112,17 @@ export class RestorePlanner {
     const isBeside = isCopy && hasOriginals && !this.#isInPlace;
     const original = isBeside ? await this.#original() : 0;
     const blocks = this.#carried?.blocksPublicAccess === true && site.blocksPublicAccess?.() !== true;
-    if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0)
+    if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
       this.#note("The copies count against their owners' quotas until you delete them.");
+    }
     return {
-      isCopy, original, strangers, publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,
-      ...(options.exact ? { isExposed: false, keepers: [] } : await this.#exposure(destination, hasOriginals, isBeside && original === 0)),
+      isCopy,
+      original,
+      strangers,
+      publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,
+      ...(options.exact
+        ? { isExposed: false, keepers: [] }
+        : await this.#exposure(destination, hasOriginals, isBeside && original === 0)),
       settings: isCopy ? undefined : await this.#define(strangers),
     };
   }
@@ -114,14 +132,18 @@ export class RestorePlanner {
     const { path = [], identity = '' } = this.#carried ?? {};
     const rows = await directoriesOn(stateAt(this.site), stored(path));
     // A point without an identity may be of this tree, unless the pool holds nothing but the restore.
-    return this.#isOwn || (identity === '' ? (rows[0]?.size ?? 0) > 1 : rows.some((row) => identityOf(row) === identity));
+    return (
+      this.#isOwn || (identity === '' ? (rows[0]?.size ?? 0) > 1 : rows.some((row) => identityOf(row) === identity))
+    );
   }
 
   /** The top of a single file is its directory. */
   async #original(): Promise<number> {
     const live = stateAt(this.site);
-const path = stored(this.#origin);
-    return (await rowAt(live, path).catch(ignoreFailure)) === undefined ? 0 : ((await directoriesOn(live, path)).at(-1)?.ino ?? 0);
+    const path = stored(this.#origin);
+    return (await rowAt(live, path).catch(ignoreFailure)) === undefined
+      ? 0
+      : ((await directoriesOn(live, path)).at(-1)?.ino ?? 0);
   }
 
   #strangers(sent: Buffer | undefined): Promise<string[]> {
@@ -133,7 +155,8 @@ const path = stored(this.#origin);
   }
 
   /**
-   * The files are exposed if a directory above the originals kept or keeps users out, and nothing above the new files stands for it.
+   * The files are exposed if a directory above the originals kept or keeps users out, and nothing above the new files
+   * stands for it.
    * @param isMoved the originals are not at their path any more
    */
   async #exposure(
@@ -143,8 +166,8 @@ const path = stored(this.#origin);
   ): Promise<Pick<RestorePlan, 'isExposed' | 'keepers' | 'replaced'>> {
     const { site, download, options } = this;
     const live = stateAt(site);
-const parents = destination.slice(0, -1);
-const top = must(destination.at(-1), 'the root');
+    const parents = destination.slice(0, -1);
+    const top = must(destination.at(-1), 'the root');
     const operator = ownUid();
     if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
     const isPrepared = site.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
@@ -155,8 +178,11 @@ const top = must(destination.at(-1), 'the root');
       ...(download.barriers ?? (options.path.length > 0 ? UNKNOWN : [])),
       ...(hasOriginals ? await barriersAbove(live, stored(this.#origin)) : []),
     ].filter((barrier) => !present.includes(barrier));
-    if (barriers.includes(''))
-      this.#note('The backup does not say who could enter the directories above these files, so they count as private.');
+    if (barriers.includes('')) {
+      this.#note(
+        'The backup does not say who could enter the directories above these files, so they count as private.',
+      );
+    }
     // The owner of the top may be one of those who are kept out, unless all those directories are that user's too.
     const owners = new Set([...barriers.map(ownerOfBarrier), ...(replaced === undefined ? [] : [top.uid])]);
     const keepers = [operator, ...(owners.size === 1 ? [...owners].filter(Number.isInteger) : [])];
@@ -167,15 +193,19 @@ const top = must(destination.at(-1), 'the root');
     const { into, path, definer } = this.options;
     const carried = this.#carried;
     if (carried === undefined) {
-      this.#note('This point has no readable record of quotas, storage classes and notification rules, so none are restored.');
+      this.#note(
+        'This point has no readable record of quotas, storage classes and notification rules, so none are restored.',
+      );
       return undefined;
     }
     const definitions = new RestoredDefinitions(this.site, definer, carried, this.#note);
     await definitions.classes();
     await definitions.deletedUsers();
-    if (into.length === 0) await definitions.ownerQuotas(strangers);
-    else if (carried.ownerQuotas.length > 0 && !this.#isOwn)
+    if (into.length === 0) {
+      await definitions.ownerQuotas(strangers);
+    } else if (carried.ownerQuotas.length > 0 && !this.#isOwn) {
       this.#note('The quotas of users, uids and gids concern a whole pool, so only a restore into / brings them back.');
+    }
     return definitions.targets(settingsWithin(carried.settings, stored(path)), into.length === 0);
   }
 }

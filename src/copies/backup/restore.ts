@@ -1,4 +1,7 @@
-/** Restores a point in time into a directory, which is writable afterwards. An interrupted restore continues when it is repeated. */
+/**
+ * Restores a point in time into a directory, which is writable afterwards. An interrupted restore continues when it is
+ * repeated.
+ */
 import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
 import { pump } from './transfer/pump.js';
@@ -17,20 +20,39 @@ export type RestoreOptions = PointChoice & PlanOptions;
 async function refuseMirror(site: Site, into: readonly string[]): Promise<void> {
   // A mirror would take a later state of its source in place of its files.
   const { holds, receipt } = (await site.mirrors.at(stored(into))) ?? {};
-  if (holds !== undefined && receipt?.promotes !== true) refuse('ENOTEMPTY', `${shown(into)} is a mirror`, 'Restore into a new directory.');
+  if (holds !== undefined && receipt?.promotes !== true) {
+    refuse('ENOTEMPTY', `${shown(into)} is a mirror`, 'Restore into a new directory.');
+  }
 }
 
-export async function restore(site: Site, destination: Destination, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+export async function restore(
+  site: Site,
+  destination: Destination,
+  options: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
   await refuseMirror(site, options.into);
   const point = await choosePoint(destination, options);
   const download = await destination.download(point, options.path, options.accounts);
   const result = await receive(site, download, point.at, options, work);
   const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
-  return { ...result, notes: [...result.notes, ...(cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path])))] };
+  return {
+    ...result,
+    notes: [...result.notes, ...(cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path])))],
+  };
 }
 
-/** Restores the backup of a whole cluster as one tree, in which each split bucket is whole. @param own the partition to whose points the choice refers */
-export async function restoreCluster(site: Site, open: OpenPart, own: number, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+/**
+ * Restores the backup of a whole cluster as one tree, in which each split bucket is whole.
+ * @param own the partition to whose points the choice refers
+ */
+export async function restoreCluster(
+  site: Site,
+  open: OpenPart,
+  own: number,
+  options: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
   await refuseMirror(site, options.into);
   const parts = await chooseParts(open, own, options);
   const notes = [...parts.notes];
@@ -39,7 +61,13 @@ export async function restoreCluster(site: Site, open: OpenPart, own: number, op
   return { ...result, notes: [...result.notes, ...notes] };
 }
 
-async function receive(site: Site, download: Download, at: number, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+async function receive(
+  site: Site,
+  download: Download,
+  at: number,
+  options: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
   const into = stored(options.into);
   const { transfer } = download.outgoing;
   if (transfer.base !== undefined) refuse('EPROTO', 'the destination offers only changes, and not the whole tree');
@@ -69,22 +97,38 @@ async function isInterrupted(site: Site, into: readonly string[]): Promise<boole
   return (await site.mirrors.at(stored(into)).catch(ignoreFailure))?.receipt?.phase === 'staging';
 }
 
-async function explainRefusal(site: Site, into: readonly string[], transfer: Transfer, thrown: unknown): Promise<never> {
+async function explainRefusal(
+  site: Site,
+  into: readonly string[],
+  transfer: Transfer,
+  thrown: unknown,
+): Promise<never> {
   if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
-  if (await isInterrupted(site, into))
+  if (await isInterrupted(site, into)) {
     refuse(
       'ENOTEMPTY',
       `${shown(into)} has got other files since its restore was interrupted`,
       `To continue, move them away, or repeat the command with another --into and with --exact if you need that. ${abortHint(into)}`,
     );
+  }
   const isDone = (await site.states(into)).some(({ state }) => state.id === transfer.target.id);
   const why = isDone ? ', because an earlier restore of this point is complete' : '';
-  const perhaps = isDone ? '' : ' If a restore was interrupted while its files were published, the pool has completed it.';
-  return refuse('ENOTEMPTY', `${shown(into)} is not empty${why}`, `Restore into a new directory, and move the files from there.${perhaps}`);
+  const perhaps = isDone
+    ? ''
+    : ' If a restore was interrupted while its files were published, the pool has completed it.';
+  return refuse(
+    'ENOTEMPTY',
+    `${shown(into)} is not empty${why}`,
+    `Restore into a new directory, and move the files from there.${perhaps}`,
+  );
 }
 
 async function explainFailure(site: Site, into: readonly string[], thrown: unknown): Promise<never> {
   const { code, message, hint = '', disk, path } = asOperatingError(thrown);
   if (!(await isInterrupted(site, into))) throw thrown;
-  throw new OperatingError(code, message, { hint: `${hint} Repeat the command to continue. ${abortHint(into)}`.trim(), disk, path });
+  throw new OperatingError(code, message, {
+    hint: `${hint} Repeat the command to continue. ${abortHint(into)}`.trim(),
+    disk,
+    path,
+  });
 }

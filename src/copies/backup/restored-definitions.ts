@@ -1,4 +1,7 @@
-/** Gives a pool the classes, targets and owners' quotas of a point. What the pool has defined itself stays, so this can be repeated. */
+/**
+ * Gives a pool the classes, targets and owners' quotas of a point. What the pool has defined itself stays, so this can
+ * be repeated.
+ */
 import { asOperatingError, refuse } from '../../base/errors.js';
 import { formatCode } from '../../base/values/code.js';
 import { isOwnerId, type OwnerId } from '../../metadata/index/schema/quota-row.js';
@@ -11,7 +14,10 @@ type CarriedTarget = Carried['targets'][number];
 /** It makes the checks of the operator's commands. Its methods throw an OperatingError. */
 export interface Definer {
   defineClass(wanted: Carried['classes'][number]): Promise<void>;
-  setOwnerQuota(owner: OwnerId, limits: { readonly bytesMax: number | null; readonly inodesMax: number | null }): Promise<void>;
+  setOwnerQuota(
+    owner: OwnerId,
+    limits: { readonly bytesMax: number | null; readonly inodesMax: number | null },
+  ): Promise<void>;
   /** @param access as JSON */
   addTarget(name: string, access: string, settings: Pick<CarriedTarget, 'buckets' | 'backlogMax'>): Promise<void>;
 }
@@ -33,8 +39,11 @@ export class RestoredDefinitions {
     for (const wanted of this.carried.classes) {
       const what = `The storage class ${wanted.name} (${formatCode(wanted)})`;
       const present = classes.all().find(({ name }) => name === wanted.name);
-      if (present === undefined) await this.definer.defineClass(wanted).catch(this.#leftOut(what));
-      else if (formatCode(present) !== formatCode(wanted)) this.note(`${what} keeps this pool's code, ${formatCode(present)}.`);
+      if (present === undefined) {
+        await this.definer.defineClass(wanted).catch(this.#leftOut(what));
+      } else if (formatCode(present) !== formatCode(wanted)) {
+        this.note(`${what} keeps this pool's code, ${formatCode(present)}.`);
+      }
     }
   }
 
@@ -42,22 +51,27 @@ export class RestoredDefinitions {
   async deletedUsers(): Promise<void> {
     const { accounts } = this.site.pool.namespace.objects;
     const taken = new Set([...accounts.users(), ...accounts.deletedUsers()].map(({ name }) => name));
-    for (const name of this.carried.deletedUsers.filter((each) => !taken.has(each)))
+    for (const name of this.carried.deletedUsers.filter((each) => !taken.has(each))) {
       await accounts
         .edit(
           (edit) =>
-            edit.user(name) ?? edit.deleteUser(edit.putUser({ name, uid: 0, gid: 0, policies: [], groups: [], disabled: true }).name),
+            edit.user(name) ??
+            edit.deleteUser(edit.putUser({ name, uid: 0, gid: 0, policies: [], groups: [], disabled: true }).name),
         )
         .catch(this.#leftOut(`The reserved name "${name}"`));
+    }
   }
 
   async ownerQuotas(strangers: readonly string[]): Promise<void> {
     const { metadataStore } = this.site.pool.namespace;
     const others = new Set(strangers.map((name) => `user:${name}`));
-    for (const [owner, bytesMax, inodesMax] of this.carried.ownerQuotas)
-      if (others.has(owner)) this.note(`The quota of ${owner} is left out, because this pool has its own user of that name.`);
-      else if (isOwnerId(owner) && !metadataStore.ownerQuotas.rows.has(owner))
+    for (const [owner, bytesMax, inodesMax] of this.carried.ownerQuotas) {
+      if (others.has(owner)) {
+        this.note(`The quota of ${owner} is left out, because this pool has its own user of that name.`);
+      } else if (isOwnerId(owner) && !metadataStore.ownerQuotas.rows.has(owner)) {
         await this.definer.setOwnerQuota(owner, { bytesMax, inodesMax }).catch(this.#leftOut(`The quota of ${owner}`));
+      }
+    }
   }
 
   /**
@@ -71,22 +85,35 @@ export class RestoredDefinitions {
     for (const target of carried.targets) {
       const { name, address } = target;
       const found = present.get(name);
-      if (found?.address === address) present.delete(name);
-      else if (found === undefined && (all || named.has(name)))
+      if (found?.address === address) {
+        present.delete(name);
+      } else if (found === undefined && (all || named.has(name))) {
         await this.#add(target).catch(
-          this.#leftOut(`The target "${name}" at ${address}`, 'Its rules take effect once you add it with "ostraka target add".'),
+          this.#leftOut(
+            `The target "${name}" at ${address}`,
+            'Its rules take effect once you add it with "ostraka target add".',
+          ),
         );
+      }
     }
-    for (const name of named)
-      if (present.has(name)) this.note(`The rules for the target "${name}" are left out, because it is another server in this pool.`);
+    for (const name of named) {
+      if (present.has(name)) {
+        this.note(`The rules for the target "${name}" are left out, because it is another server in this pool.`);
+      }
+    }
     return {
       ...settings,
-      rules: settings.rules.map((each) => ({ ...each, notification: each.notification.filter(({ target }) => !present.has(target)) })),
+      rules: settings.rules.map((each) => ({
+        ...each,
+        notification: each.notification.filter(({ target }) => !present.has(target)),
+      })),
     };
   }
 
   async #add({ name, access, buckets, backlogMax }: CarriedTarget): Promise<void> {
-    if (access === undefined) refuse('ENOKEY', 'its URL and token travel only to an encrypted repository, or with --accounts');
+    if (access === undefined) {
+      refuse('ENOKEY', 'its URL and token travel only to an encrypted repository, or with --accounts');
+    }
     await this.definer.addTarget(name, access, { buckets, backlogMax });
   }
 }

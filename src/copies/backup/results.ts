@@ -37,12 +37,21 @@ export function incompleteOf(
   return total === 0 ? {} : { incomplete: { count: total, paths: [...paths] } };
 }
 
-export const sendResultSchema = v.object({ snapshot: text, since: v.nullable(text), path: text, sent_bytes: count, incomplete });
+export const sendResultSchema = v.object({
+  snapshot: text,
+  since: v.nullable(text),
+  path: text,
+  sent_bytes: count,
+  incomplete,
+});
 export type SendResult = Infer<typeof sendResultSchema>;
 
 export const receiveResultSchema = v.object({
   into: text,
-  snapshot: about('The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy.', text),
+  snapshot: about(
+    'The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy.',
+    text,
+  ),
   state_at: about("The time of the sender's snapshot.", count),
   is_full: flag,
   incomplete,
@@ -56,7 +65,10 @@ export const runResultSchema = v.object({
   sent_bytes: count,
   is_full: flag,
   resumed: about('The run has first completed an interrupted transfer.', flag),
-  bucket_map: about('In a cluster: if two partitions give the same text, no key has moved between their snapshots.', v.optional(text)),
+  bucket_map: about(
+    'In a cluster: if two partitions give the same text, no key has moved between their snapshots.',
+    v.optional(text),
+  ),
   expired_points: count,
   repaired_objects: v.optional(count),
   incomplete,
@@ -74,7 +86,12 @@ export const checkResultSchema = v.object({
 });
 export type CheckResult = Infer<typeof checkResultSchema>;
 
-export const putBackResultSchema = v.object({ files: about('The files that are whole again.', count), bytes: count, incomplete, notes });
+export const putBackResultSchema = v.object({
+  files: about('The files that are whole again.', count),
+  bytes: count,
+  incomplete,
+  notes,
+});
 export type PutBackResult = Infer<typeof putBackResultSchema>;
 
 export const serveResultSchema = v.object({

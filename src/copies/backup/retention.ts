@@ -1,12 +1,22 @@
 /** Decides which points in time a `--keep` lets expire. The periods are those of the snapshot schedule. */
 import { refuse } from '../../base/errors.js';
 import { parseCount } from '../../base/values/number.js';
-import { activePeriods, expired, formatSchedule, NO_SCHEDULE, PERIODS, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import {
+  activePeriods,
+  expired,
+  formatSchedule,
+  NO_SCHEDULE,
+  PERIODS,
+  type Schedule,
+} from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 
 export const formatKeep = (keep: Schedule): string => formatSchedule(keep).replaceAll(' ', ',');
 
-/** Parses "hourly=24,daily=30", also with spaces or colons. Returns undefined for "all". @throws OperatingError EINVAL */
+/**
+ * Parses "hourly=24,daily=30", also with spaces or colons. Returns undefined for "all".
+ * @throws OperatingError EINVAL
+ */
 export function parseKeep(text: string): Schedule | undefined {
   if (/^\s*(all|forever)\s*$/i.test(text)) return undefined;
   const invalid = (): never =>
@@ -30,11 +40,15 @@ export function parseKeep(text: string): Schedule | undefined {
 }
 
 /**
- * Returns the points that are neither the newest nor the first of a period that is kept. Later points of a period therefore displace
- * nothing but each other, however many there are.
+ * Returns the points that are neither the newest nor the first of a period that is kept. Later points of a period
+ * therefore displace nothing but each other, however many there are.
  * @param points in the order in which they were made
  */
-export function expiredPoints<T>(keep: Schedule | undefined, points: readonly T[], secondsOf: (point: T) => number): T[] {
+export function expiredPoints<T>(
+  keep: Schedule | undefined,
+  points: readonly T[],
+  secondsOf: (point: T) => number,
+): T[] {
   const dated = points.map((point) => ({
     point,
     created: { seconds: secondsOf(point), nanoseconds: 0 },

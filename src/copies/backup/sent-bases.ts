@@ -1,4 +1,7 @@
-/** Remembers the snapshots that `ostraka send` has sent last, so that the snapshot schedule keeps them as the bases of the next streams. */
+/**
+ * Remembers the snapshots that `ostraka send` has sent last, so that the snapshot schedule keeps them as the bases of
+ * the next streams.
+ */
 import * as v from 'valibot';
 import { count, text } from '../../base/data/schemas.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
@@ -25,11 +28,18 @@ export async function sentBases(index: Pick<IndexStore, 'get'>): Promise<Readonl
  * The sender does not learn whether a stream has arrived, so its base is kept too.
  * @param tree a short name of the directory
  */
-export async function recordSent(index: IndexStore, tree: string, sent: readonly (Snapshot | undefined)[]): Promise<void> {
+export async function recordSent(
+  index: IndexStore,
+  tree: string,
+  sent: readonly (Snapshot | undefined)[],
+): Promise<void> {
   const snapshots = sent.flatMap((each) => (each?.scheduled === true ? [each.id] : []));
   if (snapshots.length === 0 && !(await read(index)).some((each) => each.tree === tree)) return;
   await index.transact(async (tx) => {
-    const trees = [...(await read(tx)).filter((each) => each.tree !== tree), ...(snapshots.length > 0 ? [{ tree, snapshots }] : [])];
+    const trees = [
+      ...(await read(tx)).filter((each) => each.tree !== tree),
+      ...(snapshots.length > 0 ? [{ tree, snapshots }] : []),
+    ];
     tx.put(sentBasesKey(), encodeSetting(JSON.stringify(trees.slice(-TREES_MAX))));
   });
   await index.durable();

@@ -1,6 +1,7 @@
 /**
- * The serving end of a session over ssh, which `ostraka backup serve` connects to the daemon. ssh/README.md describes the
- * protocol. A confined session trusts nothing that the source says: it only adds states below its directory, and reads them.
+ * The serving end of a session over ssh, which `ostraka backup serve` connects to the daemon. ssh/README.md describes
+ * the protocol. A confined session trusts nothing that the source says: it only adds states below its directory, and
+ * reads them.
  */
 import { Buffer } from 'node:buffer';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -26,7 +27,9 @@ import { shown, type Site, stored, type Work } from './site.js';
 import { applyStream, writeStream } from './streams.js';
 
 const PROGRESS_MS = 500;
-/** A source needs a few requests for each transfer. The limit bounds what one session can add to the audit log's line. */
+/**
+ * A source needs a few requests for each transfer. The limit bounds what one session can add to the audit log's line.
+ */
 const REQUESTS_MAX = 100;
 
 export interface ServeOptions {
@@ -59,7 +62,10 @@ export class ServedSession {
     this.#channel = new Channel(pipes.input, pipes.output, protocol.requestSchema, site.clock);
   }
 
-  /** Answers requests until the source ends the session. @throws the error of the last request, which the source has got too */
+  /**
+   * Answers requests until the source ends the session.
+   * @throws the error of the last request, which the source has got too
+   */
   async run(): Promise<ServeResult> {
     const stop = repeatEvery(this.site.clock, PROGRESS_MS, () =>
       this.#channel.offer({ kind: 'progress', progress: this.work.gauge.report() }),
@@ -67,7 +73,12 @@ export class ServedSession {
     let failure: unknown;
     try {
       for (let request, count = 0; (request = await this.#next()) !== undefined;) {
-        if (Buffer.isBuffer(request) || (request.kind !== 'read' && request.kind !== 'check' && count++ >= REQUESTS_MAX)) unexpected();
+        if (
+          Buffer.isBuffer(request) ||
+          (request.kind !== 'read' && request.kind !== 'check' && count++ >= REQUESTS_MAX)
+        ) {
+          unexpected();
+        }
         failure = await this.#handle(request).catch((thrown: unknown) => {
           const error = asOperatingError(thrown);
           if (this.#isInStream) throw error;
@@ -126,25 +137,40 @@ export class ServedSession {
   }
 
   #refuseIfConfined(what: string): void {
-    if (this.options.confinedTo !== undefined)
-      refuse('EPERM', `the forced command of this ssh key does not let the source ${what}`, 'Use a key without a forced command for this.');
+    if (this.options.confinedTo !== undefined) {
+      refuse(
+        'EPERM',
+        `the forced command of this ssh key does not let the source ${what}`,
+        'Use a key without a forced command for this.',
+      );
+    }
   }
 
   async #hello({ version, pool, path }: RequestOf<'hello'>): Promise<protocol.Hello> {
     const { site, options } = this;
     const { confinedTo = [] } = options;
-    if (version !== protocol.PROTOCOL_VERSION)
-      refuse('ENOTSUP', 'the two machines speak different versions of the protocol', 'Upgrade Ostraka on the older one.');
-    if (pool !== options.pool || confinedTo.some((name, at) => path[at] !== name))
+    if (version !== protocol.PROTOCOL_VERSION) {
+      refuse(
+        'ENOTSUP',
+        'the two machines speak different versions of the protocol',
+        'Upgrade Ostraka on the older one.',
+      );
+    }
+    if (pool !== options.pool || confinedTo.some((name, at) => path[at] !== name)) {
       refuse(
         'EPERM',
         `this ssh key reaches only ${shown(confinedTo)} in the pool "${options.pool}"`,
         'Change the address, or the forced command.',
       );
+    }
     this.#path = path;
     // In this order, a state that is being published appears in at least one of the two.
     const { holds, receipt } = (await site.mirrors.at(stored(path))) ?? {};
-    const states = (await site.states(path)).map(({ state, snapshot, isReceived }) => ({ state, snapshot: snapshot.name, isReceived }));
+    const states = (await site.states(path)).map(({ state, snapshot, isReceived }) => ({
+      state,
+      snapshot: snapshot.name,
+      isReceived,
+    }));
     return {
       states,
       holds: holds?.state,
@@ -154,22 +180,46 @@ export class ServedSession {
     };
   }
 
-  async #receive(path: readonly string[], { transfer, force, ...request }: RequestOf<'receive'>): Promise<protocol.Published> {
+  async #receive(
+    path: readonly string[],
+    { transfer, force, ...request }: RequestOf<'receive'>,
+  ): Promise<protocol.Published> {
     const { site, options, work } = this;
     const isConfined = options.confinedTo !== undefined;
     if (force) this.#refuseIfConfined('use --force');
     // Each run would copy the copy again.
-    if (transfer.source === site.id && `${shown(path)}/`.startsWith(transfer.path.replace(/\/?$/, '/')))
-      refuse('EINVAL', `${shown(path)} lies inside the directory that the backup copies`, 'Give the address of another pool.');
+    if (transfer.source === site.id && `${shown(path)}/`.startsWith(transfer.path.replace(/\/?$/, '/'))) {
+      refuse(
+        'EINVAL',
+        `${shown(path)} lies inside the directory that the backup copies`,
+        'Give the address of another pool.',
+      );
+    }
     const requested = isConfined || request.keep === undefined ? undefined : parseKeep(request.keep);
     const keep = request.keepsAll === true ? undefined : (options.keep ?? requested);
     // A source must not get round this pool's counts to use up its snapshots.
-    if (options.keep !== undefined && keep === undefined && site.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2)
-      refuse('EMLINK', 'the pool has too many snapshots to take a state without expiring any', 'Accept the recovery of the source first.');
+    if (
+      options.keep !== undefined &&
+      keep === undefined &&
+      site.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2
+    ) {
+      refuse(
+        'EMLINK',
+        'the pool has too many snapshots to take a state without expiring any',
+        'Accept the recovery of the source first.',
+      );
+    }
     // This comes first too, because a lower count is the way to make room in a full pool.
     let expired = await this.#expire(path, keep);
     const incoming = await site.mirrors
-      .incoming({ pool: site.id, path: stored(path), transfer, from: 'any', force, adopt: request.adopt && !isConfined })
+      .incoming({
+        pool: site.id,
+        path: stored(path),
+        transfer,
+        from: 'any',
+        force,
+        adopt: request.adopt && !isConfined,
+      })
       .catch((thrown: unknown) => this.#explainRefusal(path, transfer, thrown));
     const reader = new StreamReader({
       next: async () => {
@@ -181,7 +231,9 @@ export class ServedSession {
     try {
       await this.#answer({ position: incoming.position, takesShares: incoming.takesShares });
       const header = await reader.header();
-      if (header.transfer.target.id !== transfer.target.id || !isSamePosition(header.from, incoming.position)) unexpected();
+      if (header.transfer.target.id !== transfer.target.id || !isSamePosition(header.from, incoming.position)) {
+        unexpected();
+      }
     } catch (thrown) {
       await incoming.close();
       throw thrown;
@@ -190,12 +242,19 @@ export class ServedSession {
     this.#isInStream = false;
     this.#result.received.push(received.snapshot.name);
     const notes = [...received.notes];
-    if (reader.accounts !== undefined)
+    if (reader.accounts !== undefined) {
       notes.push(...(await site.importAccounts(transfer.source, reader.accounts, options.accounts || !isConfined)));
-    if (request.definitions !== undefined)
-      notes.push(...(await keepDefinitions(site, received.snapshot, path, request.definitions, options.accounts || !isConfined)));
-    if (request.keep !== undefined && (isConfined || options.keep !== undefined))
-      notes.push('The receiver ignores the --keep of this backup. Its own "ostraka backup serve --keep" decides what expires.');
+    }
+    if (request.definitions !== undefined) {
+      notes.push(
+        ...(await keepDefinitions(site, received.snapshot, path, request.definitions, options.accounts || !isConfined)),
+      );
+    }
+    if (request.keep !== undefined && (isConfined || options.keep !== undefined)) {
+      notes.push(
+        'The receiver ignores the --keep of this backup. Its own "ostraka backup serve --keep" decides what expires.',
+      );
+    }
     expired += await this.#expire(path, keep);
     return { expired, notes, missing: await site.mirrors.knownMissing(stored(path), received.snapshot) };
   }
@@ -206,13 +265,24 @@ export class ServedSession {
     const { code, message } = asOperatingError(thrown);
     const force = `run the backup with --force${options.confinedTo === undefined ? '' : ', and with a key that has no forced command'}`;
     const isWritable = site.pool.readOnlyReason === undefined && (await site.mirrors.at(stored(path))) === undefined;
-    if (code === 'EROFS' && isWritable && (await site.states(path)).some(({ state }) => state.id === base?.id))
-      refuse('ENOTEMPTY', `${shown(path)} is not a mirror any more`, `It may have been promoted. To make it one again, ${force}.`);
+    if (code === 'EROFS' && isWritable && (await site.states(path)).some(({ state }) => state.id === base?.id)) {
+      refuse(
+        'ENOTEMPTY',
+        `${shown(path)} is not a mirror any more`,
+        `It may have been promoted. To make it one again, ${force}.`,
+      );
+    }
     if (code !== 'ESTALE' && code !== 'EXDEV' && code !== 'ENOTEMPTY') throw thrown;
-    return refuse(code, message, `Give the backup another directory, or ${force}. A snapshot then keeps the present files.`);
+    return refuse(
+      code,
+      message,
+      `Give the backup another directory, or ${force}. A snapshot then keeps the present files.`,
+    );
   }
 
-  /** The periods are those in which the states have arrived. A source can forge the times of its states, but not these. */
+  /**
+   * The periods are those in which the states have arrived. A source can forge the times of its states, but not these.
+   */
   async #expire(path: readonly string[], keep: Schedule | undefined): Promise<number> {
     const { site } = this;
     // The states of a promoted directory are the operator's.
@@ -222,18 +292,28 @@ export class ServedSession {
     const old = expiredPoints(keep, received, (kept) => kept.snapshot.created.seconds);
     // The newest complete state may hold the only copy of a file that the source has lost.
     let complete: KeptState | undefined;
-    for (const kept of old.length === 0 ? [] : received.toReversed())
-      if (complete === undefined && (await site.mirrors.knownMissing(stored(path), kept.snapshot)).count === 0) complete = kept;
-    for (const kept of old) if (kept !== complete && (await site.dropSnapshot(kept.snapshot))) count++;
+    for (const kept of old.length === 0 ? [] : received.toReversed()) {
+      if (complete === undefined && (await site.mirrors.knownMissing(stored(path), kept.snapshot)).count === 0) {
+        complete = kept;
+      }
+    }
+    for (const kept of old) {
+      if (kept !== complete && (await site.dropSnapshot(kept.snapshot))) count++;
+    }
     this.#result.expired_points += count;
     return count;
   }
 
   async #state(path: readonly string[], id: Uuid): Promise<KeptState> {
-    return (await this.site.states(path)).findLast(({ state }) => state.id === id) ?? refuse('ENOENT', 'the point has just expired');
+    return (
+      (await this.site.states(path)).findLast(({ state }) => state.id === id) ??
+      refuse('ENOENT', 'the point has just expired')
+    );
   }
 
-  /** Returns what a restore must know apart from the tree. A confined source learns none of this pool's own definitions. */
+  /**
+   * Returns what a restore must know apart from the tree. A confined source learns none of this pool's own definitions.
+   */
   async #surroundings(path: readonly string[], request: RequestOf<'open'>): Promise<Omit<protocol.Opened, 'transfer'>> {
     const { site, options } = this;
     const { snapshot, isReceived } = await this.#state(path, request.state);
@@ -244,11 +324,22 @@ export class ServedSession {
     };
   }
 
-  async #outgoing(path: readonly string[], id: Uuid, within: readonly string[], base?: protocol.CheckedState): Promise<PoolOutgoing> {
+  async #outgoing(
+    path: readonly string[],
+    id: Uuid,
+    within: readonly string[],
+    base?: protocol.CheckedState,
+  ): Promise<PoolOutgoing> {
     const { site } = this;
     const { snapshot } = await this.#state(path, id);
     const since = base && (await this.#state(path, base.state)).snapshot;
-    return site.mirrors.outgoing({ pool: site.id, snapshot, path: stored([...path, ...within]), since, missing: base?.missing });
+    return site.mirrors.outgoing({
+      pool: site.id,
+      snapshot,
+      path: stored([...path, ...within]),
+      since,
+      missing: base?.missing,
+    });
   }
 
   async #check(path: readonly string[], { state, since }: RequestOf<'check'>): Promise<protocol.StateChecked> {
@@ -258,13 +349,14 @@ export class ServedSession {
     const problems: string[] = [];
     let { missing } = outgoing;
     let readBytes = 0;
-let lostBytes = 0;
+    let lostBytes = 0;
     this.work.gauge.begin('checking');
     try {
       await readChanges(outgoing, { position: START, copiesData: true, takesShares: true }, this.work, (changes) => {
-        for (const change of changes)
+        for (const change of changes) {
           if (change.kind === 'data') readBytes += change.bytes;
           else if (change.kind === 'lost') lostBytes += change.bytes;
+        }
       });
     } catch (thrown) {
       const { code, message, path: file } = asOperatingError(thrown);

@@ -56,7 +56,13 @@ export class Site implements SiteOptions {
   readonly #imports = new Mutex();
 
   constructor(options: SiteOptions) {
-    ({ pool: this.pool, clock: this.clock, random: this.random, log: this.log, blocksPublicAccess: this.blocksPublicAccess } = options);
+    ({
+      pool: this.pool,
+      clock: this.clock,
+      random: this.random,
+      log: this.log,
+      blocksPublicAccess: this.blocksPublicAccess,
+    } = options);
     this.cluster = options.cluster;
   }
 
@@ -78,16 +84,27 @@ export class Site implements SiteOptions {
 
   /** Returns notes. A failure is one of them, because it must not hold up the files. */
   async importAccounts(source: Uuid, accounts: Buffer | undefined, isWanted: boolean): Promise<string[]> {
-    if (accounts === undefined) return isWanted ? ['The copy has no accounts, because the sender did not give --accounts.'] : [];
-    if (!isWanted) return ['The accounts in the copy were left out, because the receiving side did not give --accounts.'];
+    if (accounts === undefined) {
+      return isWanted ? ['The copy has no accounts, because the sender did not give --accounts.'] : [];
+    }
+    if (!isWanted) {
+      return ['The accounts in the copy were left out, because the receiving side did not give --accounts.'];
+    }
     const { importAccounts } = await import('./transfer/accounts.js');
-    const receiver = { accounts: this.pool.namespace.objects.accounts, index: this.pool.index, secrets: this.pool.secrets };
+    const receiver = {
+      accounts: this.pool.namespace.objects.accounts,
+      index: this.pool.index,
+      secrets: this.pool.secrets,
+    };
     return this.#imports
       .enqueue(() => importAccounts(receiver, source, accounts))
       .catch((thrown: unknown) => [`The accounts were not imported: ${asOperatingError(thrown).message}.`]);
   }
 
-  /** Returns false if the snapshot has to stay, because it is held or because the index may be older than the data (I14). */
+  /**
+   * Returns false if the snapshot has to stay, because it is held or because the index may be older than the data
+   * (I14).
+   */
   async dropSnapshot({ id, name }: Pick<Snapshot, 'id' | 'name'>): Promise<boolean> {
     const { snapshots } = this.pool.namespace;
     if (snapshots.get(name)?.id !== id) return true;

@@ -1,4 +1,7 @@
-/** A directory in another machine's pool as the destination of a backup. That machine applies `--keep` itself, by its own clock. */
+/**
+ * A directory in another machine's pool as the destination of a backup. That machine applies `--keep` itself, by its
+ * own clock.
+ */
 import { Buffer } from 'node:buffer';
 import { refuse } from '../../base/errors.js';
 import type { FileRange, MissingFile } from '../../engine/namespace/api/missing-files.js';
@@ -12,7 +15,16 @@ import type { CheckedState } from './ssh/protocol.js';
 import { Session } from './ssh/session.js';
 import type { PointReport } from './results.js';
 import { formatKeep } from './retention.js';
-import type { CheckRequest, DamagedPoint, Delivered, Delivery, Download, Destination, DestinationOptions, Verdict } from './destination.js';
+import type {
+  CheckRequest,
+  DamagedPoint,
+  Delivered,
+  Delivery,
+  Download,
+  Destination,
+  DestinationOptions,
+  Verdict,
+} from './destination.js';
 
 export function connectOverSsh(text: string, options: DestinationOptions): Destination {
   const address = parseSshAddress(text);
@@ -58,13 +70,29 @@ export class SshDestination implements Destination {
     const ours = new Map(states.map((kept) => [kept.state.id, kept]));
     const common = remote.states.findLast(({ state }) => ours.has(state.id))?.state;
     // Unless the mirror may return to an earlier state, it gets the whole tree if this pool lacks its present one.
-    const base = holds === undefined || ((force || remote.takesEarlierBase === true) && !ours.has(holds.id)) ? common : holds;
+    const base =
+      holds === undefined || ((force || remote.takesEarlierBase === true) && !ours.has(holds.id)) ? common : holds;
     return { base: base && ours.get(base.id), interrupted };
   }
 
-  incoming({ transfer, accounts, definitions, isReturn, force, keep, keepsAll }: Delivery): Promise<Incoming<Delivered>> {
+  incoming({
+    transfer,
+    accounts,
+    definitions,
+    isReturn,
+    force,
+    keep,
+    keepsAll,
+  }: Delivery): Promise<Incoming<Delivered>> {
     return this.#session.incoming(
-      { transfer, adopt: isReturn, force, keep: keep && formatKeep(keep), keepsAll, definitions: definitions?.toString() },
+      {
+        transfer,
+        adopt: isReturn,
+        force,
+        keep: keep && formatKeep(keep),
+        keepsAll,
+        definitions: definitions?.toString(),
+      },
       accounts,
     );
   }
@@ -79,7 +107,11 @@ export class SshDestination implements Destination {
 
   async download({ state }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
     if (!this.#hasListed) await this.points();
-    const outgoing = await this.#session.outgoing(isUuid(state) ? state : refuse('EINVAL', 'no such point'), path, withAccounts);
+    const outgoing = await this.#session.outgoing(
+      isUuid(state) ? state : refuse('EINVAL', 'no such point'),
+      path,
+      withAccounts,
+    );
     const definitions = outgoing.definitions === undefined ? undefined : Buffer.from(outgoing.definitions);
     return { outgoing, accounts: async () => outgoing.accounts, definitions, barriers: outgoing.barriers };
   }
@@ -88,7 +120,10 @@ export class SshDestination implements Destination {
     return isUuid(state) ? this.#session.readFile(state, file) : undefined;
   }
 
-  /** The other machine reads its states, all at once when a run's share reaches 1. An earlier release reads only the newest. */
+  /**
+   * The other machine reads its states, all at once when a run's share reaches 1. An earlier release reads only the
+   * newest.
+   */
   async check({ share = 1, suspects, latest, quick }: CheckRequest): Promise<Verdict> {
     const { states, isExtended } = await this.#session.hello();
     const received = states.filter(({ isReceived }) => isReceived).reverse();

@@ -1,4 +1,7 @@
-/** Writes a snapshot as a stream, and applies a stream to a mirror. `send`, `receive` and the serving end of ssh all use these. */
+/**
+ * Writes a snapshot as a stream, and applies a stream to a mirror. `send`, `receive` and the serving end of ssh all use
+ * these.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { lengthOf } from '../../base/data/bytes.js';
@@ -37,7 +40,10 @@ export async function writeStream(
   await write(writer.end(accounts));
 }
 
-/** Adds the changes that follow a stream's header, and publishes them. It closes `incoming`. @param atEnd may still refuse the stream */
+/**
+ * Adds the changes that follow a stream's header, and publishes them. It closes `incoming`.
+ * @param atEnd may still refuse the stream
+ */
 export async function applyStream(
   reader: StreamReader,
   incoming: Incoming<Received>,
@@ -59,10 +65,21 @@ export async function applyStream(
 
 /** A token holds the sender's path, the id and name of the target and of the base, and the position. */
 const named = v.tuple([uuid, text]);
-const tokenSchema = v.pipe(text, v.parseJson(), v.tuple([text, named, v.nullable(named), integer(0), integer(0), integer(0)]));
+const tokenSchema = v.pipe(
+  text,
+  v.parseJson(),
+  v.tuple([text, named, v.nullable(named), integer(0), integer(0), integer(0)]),
+);
 
 function encodeToken({ path, target, base }: Transfer, { count, offset, hash }: Position): string {
-  const fields = [path, [target.id, target.name], base === undefined ? null : [base.id, base.name], count, offset, hash];
+  const fields = [
+    path,
+    [target.id, target.name],
+    base === undefined ? null : [base.id, base.name],
+    count,
+    offset,
+    hash,
+  ];
   return Buffer.from(JSON.stringify(fields)).toString('base64url');
 }
 
@@ -84,7 +101,9 @@ interface Sending {
 /** @throws OperatingError EINVAL, ENOENT */
 export async function resumed(site: Site, token: string): Promise<Sending> {
   const parsed = v.safeParse(tokenSchema, Buffer.from(token.trim(), 'base64url').toString());
-  if (!parsed.success) refuse('EINVAL', 'the token is not valid', '"ostraka receive POOL --into DIR --token" prints it again.');
+  if (!parsed.success) {
+    refuse('EINVAL', 'the token is not valid', '"ostraka receive POOL --into DIR --token" prints it again.');
+  }
   const [place, target, base, count, offset, hash] = parsed.output;
   const path = place.split('/').filter((name) => name !== '');
   const states = await site.states(path);
@@ -93,22 +112,33 @@ export async function resumed(site: Site, token: string): Promise<Sending> {
     states.find(({ state }) => state.id === id)?.snapshot ??
     site.pool.namespace.snapshots.get(name) ??
     (name === PRESENT_FILES ? presentFiles(site.clock.now()) : lacksSnapshot(name));
-  return { snapshot: find(target), since: base === null ? undefined : find(base), path, from: { count, offset, hash }, state: target[0] };
+  return {
+    snapshot: find(target),
+    since: base === null ? undefined : find(base),
+    path,
+    from: { count, offset, hash },
+    state: target[0],
+  };
 }
 
 /** Returns what `send` copies if it is given no snapshot. @throws OperatingError EINVAL if the pool can take one */
 export function withoutSnapshot({ pool, clock }: Site): Snapshot {
-  if (pool.readOnlyReason === undefined && !pool.namespace.full)
+  if (pool.readOnlyReason === undefined && !pool.namespace.full) {
     refuse(
       'EINVAL',
       "missing required argument 'SNAPSHOT'",
       'Take one with "ostraka snapshot create". Only a read-only or full pool needs none.',
     );
+  }
   return presentFiles(clock.now());
 }
 
 function lacksSnapshot(name: string): never {
-  refuse('ENOENT', `this pool does not have the snapshot "${name}" of the interrupted transfer`, 'Send a whole stream without --resume.');
+  refuse(
+    'ENOENT',
+    `this pool does not have the snapshot "${name}" of the interrupted transfer`,
+    'Send a whole stream without --resume.',
+  );
 }
 
 export async function send(
@@ -121,15 +151,22 @@ export async function send(
   const outgoing = await site.mirrors.outgoing({ pool: site.id, snapshot, since, path: stored(path) });
   if (state !== undefined && state !== outgoing.transfer.target.id) lacksSnapshot(snapshot.name);
   // A pool that has become read-only must still let its files out.
-  if (!isPresent(snapshot))
-    await recordSent(site.pool.index, checksum(Buffer.from(shown(path))).toString('hex'), [since, snapshot]).catch(ignoreFailure);
+  if (!isPresent(snapshot)) {
+    await recordSent(site.pool.index, checksum(Buffer.from(shown(path))).toString('hex'), [since, snapshot]).catch(
+      ignoreFailure,
+    );
+  }
   let sentBytes = 0;
   const write = (pieces: readonly Buffer[]): Promise<void> => {
     sentBytes += lengthOf(pieces);
     return output.write(pieces);
   };
   const takesShares = sending.plain !== true && (await outgoing.sharesData?.(work.signal));
-  await writeStream({ outgoing, from, takesShares, accounts: sending.accounts ? await site.exportAccounts() : undefined }, write, work);
+  await writeStream(
+    { outgoing, from, takesShares, accounts: sending.accounts ? await site.exportAccounts() : undefined },
+    write,
+    work,
+  );
   return {
     snapshot: snapshot.name,
     since: since?.name ?? null,
@@ -164,16 +201,27 @@ export async function receive(
     },
   });
   const { transfer, from } = await reader.header();
-  const incoming = await site.mirrors.incoming({ pool: site.id, path: stored(into), transfer, from, adopt: true, force });
-  const { snapshot, notes } = await applyStream(reader, incoming, work, () => reader.checkEnd()).catch(async (thrown: unknown) => {
-    const { code, message, hint } = asOperatingError(thrown);
-    // Nothing of an altered stream is kept, unless it continues a transfer whose earlier part was sound.
-    if (code === 'EBADMSG' && isSamePosition(from, START)) await site.mirrors.abort(stored(into)).catch(ignoreFailure);
-    const token = await resumeToken(site, into).catch(ignoreFailure);
-    if (token === undefined) throw thrown;
-    const ways = `What has arrived is kept out of sight. Discard it with --abort, send the whole stream again, or send the rest with: ostraka send POOL --resume ${token}`;
-    throw new OperatingError(code, message, { hint: hint === undefined ? ways : `${hint} ${ways}` });
+  const incoming = await site.mirrors.incoming({
+    pool: site.id,
+    path: stored(into),
+    transfer,
+    from,
+    adopt: true,
+    force,
   });
+  const { snapshot, notes } = await applyStream(reader, incoming, work, () => reader.checkEnd()).catch(
+    async (thrown: unknown) => {
+      const { code, message, hint } = asOperatingError(thrown);
+      // Nothing of an altered stream is kept, unless it continues a transfer whose earlier part was sound.
+      if (code === 'EBADMSG' && isSamePosition(from, START)) {
+        await site.mirrors.abort(stored(into)).catch(ignoreFailure);
+      }
+      const token = await resumeToken(site, into).catch(ignoreFailure);
+      if (token === undefined) throw thrown;
+      const ways = `What has arrived is kept out of sight. Discard it with --abort, send the whole stream again, or send the rest with: ostraka send POOL --resume ${token}`;
+      throw new OperatingError(code, message, { hint: hint === undefined ? ways : `${hint} ${ways}` });
+    },
+  );
   const accountNotes = await site.importAccounts(transfer.source, reader.accounts, accounts);
   const times = { state_at: transfer.target.createdSeconds, is_full: transfer.base === undefined };
   const lacks = incompleteOf(into, [await site.mirrors.knownMissing(stored(into), snapshot)]);

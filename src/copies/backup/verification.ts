@@ -45,10 +45,12 @@ export class Verification {
     // The share is that of the next run's time, so the period is never exceeded.
     const due = verifySeconds === 0 ? 0 : Math.min(1, (now + everySeconds - since) / verifySeconds);
     let share = this.backup.verifying?.share ?? 0;
-let repaired = 0;
+    let repaired = 0;
     do {
       share = Math.min(due, share + Math.max(STEP_SHARE, STEP_BYTES / (findings?.bytes ?? 0)));
-      repaired += (await this.#check({ share, sources: copy.sources }, share === 1, { verifying: { since, share } }, copy)).repaired;
+      repaired += (
+        await this.#check({ share, sources: copy.sources }, share === 1, { verifying: { since, share } }, copy)
+      ).repaired;
     } while (share < due);
     return repaired;
   }
@@ -60,38 +62,59 @@ let repaired = 0;
   /** Records that points have gone. */
   async afterExpiry(): Promise<void> {
     const findings = await this.destination.findings?.();
-const { damage } = this.backup;
-    if (findings !== undefined) await this.update({ findings, damage: withPoints(damage, findings.damaged.map(String)) });
+    const { damage } = this.backup;
+    if (findings !== undefined) {
+      await this.update({ findings, damage: withPoints(damage, findings.damaged.map(String)) });
+    }
   }
 
-  async #check(how: CheckRequest, readsAll: boolean, fields: Partial<Omit<Backup, 'target'>>, copy?: NewCopy): Promise<Verdict> {
+  async #check(
+    how: CheckRequest,
+    readsAll: boolean,
+    fields: Partial<Omit<Backup, 'target'>>,
+    copy?: NewCopy,
+  ): Promise<Verdict> {
     const { site, destination, backup } = this;
     const state = copy?.state ?? backup.lastState;
     const verdict = await destination.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
     const points = await destination.points();
-const findings = await destination.findings?.();
-const at = site.clock.now().seconds;
+    const findings = await destination.findings?.();
+    const at = site.clock.now().seconds;
     const newest = points.findLast((each) => each.state === state);
     const problems = [...verdict.problems];
-    if (state !== undefined && newest === undefined) problems.unshift('The destination lacks the last copy that this backup has made.');
+    if (state !== undefined && newest === undefined) {
+      problems.unshift('The destination lacks the last copy that this backup has made.');
+    }
     if (points.length === 0 || verdict.points === 0) problems.unshift('The destination has no point in time.');
     const lacks: DamagedPoint | undefined =
       verdict.damaged.find(({ point }) => point === newest?.point) ??
-      (copy?.missing.count && newest ? { point: newest.point, missing: copy.missing, needsWholeCopy: false } : undefined);
+      (copy?.missing.count && newest
+        ? { point: newest.point, missing: copy.missing, needsWholeCopy: false }
+        : undefined);
     // A point stays damaged until it has been read again.
     const unread = backup.damage?.points.filter((point) => verdict.unread?.includes(point)) ?? [];
     const found = [...verdict.damaged, lacks].flatMap((each) => each?.point ?? []);
     const damaged = findings?.damaged.map(String) ?? [...new Set([...unread, ...found])];
     const isBad = state !== undefined && (newest === undefined || lacks !== undefined || unread.includes(newest.point));
     const good = isBad ? this.#olderGood(points, damaged, findings !== undefined) : newest;
-    const damage = { at, newest: isBad, files: lacks?.missing?.count ?? null, points: [], unrepaired_objects: verdict.unrepaired };
+    const damage = {
+      at,
+      newest: isBad,
+      files: lacks?.missing?.count ?? null,
+      points: [],
+      unrepaired_objects: verdict.unrepaired,
+    };
     await this.update({
       ...fields,
       ...(backup.suspects !== undefined && { suspects: undefined }),
       ...(readsAll && verdict.points > 0 && { verifiedSeconds: at, verifying: { since: at, share: 0 } }),
       ...(copy !== undefined && { lastState: state, lastRunSeconds: copy.report.at }),
-      findings, risks: [...verdict.risks], damage: withPoints(damage, damaged), startsOver: lacks?.needsWholeCopy,
-      // A repository first gets the lost bytes back into their packs, which repairs its older points too. Only a run can do that.
+      findings,
+      risks: [...verdict.risks],
+      damage: withPoints(damage, damaged),
+      startsOver: lacks?.needsWholeCopy,
+      // A repository first gets the lost bytes back into their packs, which repairs its older points too. Only a run
+      // can do that.
       ...((copy !== undefined || findings === undefined) && {
         missing: lacks?.missing && { files: lacks.missing.files, count: lacks.missing.count },
       }),
@@ -101,7 +124,9 @@ const at = site.clock.now().seconds;
     return { ...verdict, problems };
   }
 
-  /** A repository is checked as a whole. Of another pool's states, only the one that was good when it arrived is known. */
+  /**
+   * A repository is checked as a whole. Of another pool's states, only the one that was good when it arrived is known.
+   */
   #olderGood(points: readonly PointReport[], damaged: readonly string[], knowsAll: boolean): PointReport | undefined {
     const isKnown = ({ pool, state }: PointReport): boolean =>
       knowsAll ? pool === this.site.id : state === this.backup.goodState && this.backup.lastGood !== undefined;
@@ -116,5 +141,7 @@ const at = site.clock.now().seconds;
 
 /** Returns undefined if nothing is wrong any more. */
 function withPoints(damage: Backup['damage'], points: string[]): Backup['damage'] {
-  return damage && (damage.newest || points.length > 0 || damage.unrepaired_objects > 0) ? { ...damage, points } : undefined;
+  return damage && (damage.newest || points.length > 0 || damage.unrepaired_objects > 0)
+    ? { ...damage, points }
+    : undefined;
 }

@@ -21,9 +21,13 @@ export interface SourceAccess {
 /** Returns the keys of a profile, or those in the environment. @throws OperatingError EACCES */
 export async function keysOf({ from, profile, region = 'us-east-1' }: SourceAccess, clock: Clock): Promise<Keys> {
   const { AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: secret, AWS_SESSION_TOKEN: token } = process.env;
-  if (profile === undefined && id && secret) return { accessKeyId: id, secretAccessKey: secret, sessionToken: token || undefined };
+  if (profile === undefined && id && secret) {
+    return { accessKeyId: id, secretAccessKey: secret, sessionToken: token || undefined };
+  }
   const { credentialsFor } = await import('../../data/disk/s3/credentials.js');
-  const found = credentialsFor(from, profile, region, clock) ?? refuse('EACCES', 'there are no keys for the source', 'Give --profile.');
+  const found =
+    credentialsFor(from, profile, region, clock) ??
+    refuse('EACCES', 'there are no keys for the source', 'Give --profile.');
   const read = async () => (typeof found === 'function' ? found() : found);
   const { accessKeyId, secretAccessKey, sessionToken, expiration } = await read().catch((thrown: unknown) =>
     refuse(
@@ -32,7 +36,12 @@ export async function keysOf({ from, profile, region = 'us-east-1' }: SourceAcce
       'Put aws_access_key_id and aws_secret_access_key into that profile in ~/.aws/credentials, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
     ),
   );
-  return { accessKeyId, secretAccessKey, sessionToken, expiresSeconds: expiration && Math.floor(expiration.getTime() / 1000) };
+  return {
+    accessKeyId,
+    secretAccessKey,
+    sessionToken,
+    expiresSeconds: expiration && Math.floor(expiration.getTime() / 1000),
+  };
 }
 
 function checked(keys: Keys): Keys {
@@ -40,14 +49,21 @@ function checked(keys: Keys): Keys {
   return refuse('EINVAL', 'the access key for the source has a space or another character that a header cannot carry');
 }
 
-/** Returns the function that gives each request its keys. It renews temporary ones from the profile, and keeps them while that fails. */
+/**
+ * Returns the function that gives each request its keys. It renews temporary ones from the profile, and keeps them
+ * while that fails.
+ */
 export async function renewedKeys(access: SourceAccess, clock: Clock): Promise<() => Promise<Keys>> {
   let keys = checked(access.credentials ?? (await keysOf(access, clock)));
-  if (keys.sessionToken === undefined || (access.credentials && access.profile === undefined)) return () => Promise.resolve(keys);
+  if (keys.sessionToken === undefined || (access.credentials && access.profile === undefined)) {
+    return () => Promise.resolve(keys);
+  }
   const nextSeconds = (): number => {
     const { seconds } = clock.now();
     const left = (keys.expiresSeconds ?? Infinity) - seconds;
-    return seconds + (left > 0 ? Math.max(left / 2, left - CREDENTIALS_MARGIN_MS / 1000) : CREDENTIALS_REREAD_MS / 1000);
+    return (
+      seconds + (left > 0 ? Math.max(left / 2, left - CREDENTIALS_MARGIN_MS / 1000) : CREDENTIALS_REREAD_MS / 1000)
+    );
   };
   // The keys of a command may have expired on their way.
   let dueSeconds = Math.min(nextSeconds(), keys.expiresSeconds ?? Infinity);
@@ -57,7 +73,7 @@ export async function renewedKeys(access: SourceAccess, clock: Clock): Promise<(
     // Permanent keys show that the daemon has another profile of this name than the command.
     if (found?.sessionToken !== undefined) keys = found;
     dueSeconds = nextSeconds();
-renewing = undefined;
+    renewing = undefined;
     return keys;
   };
   return () => (clock.now().seconds < dueSeconds ? Promise.resolve(keys) : (renewing ??= renew()));

@@ -1,6 +1,6 @@
 /**
- * Keeps the connections to a source. They all read into one large buffer, out of which Node's HTTP parser copies at once. By default each
- * read allocates 64 KiB, which costs more than the rest of a download.
+ * Keeps the connections to a source. They all read into one large buffer, out of which Node's HTTP parser copies at
+ * once. By default each read allocates 64 KiB, which costs more than the rest of a download.
  */
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';

@@ -1,6 +1,6 @@
 /**
- * Migrates one bucket: its versioning and settings, its keys, second listings that verify them, and then its lifecycle rules. The rules
- * come last, because a half-copied history shows an old version as the current one.
+ * Migrates one bucket: its versioning and settings, its keys, second listings that verify them, and then its lifecycle
+ * rules. The rules come last, because a half-copied history shows an old version as the current one.
  */
 import type { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
@@ -71,20 +71,31 @@ export class BucketRun {
 
   async #hasVersions(): Promise<boolean> {
     const bucket = this.#bucket;
-    const page = bucket && (await this.dependencies.store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }));
+    const page =
+      bucket &&
+      (await this.dependencies.store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }));
     return page?.versions[0] !== undefined || page?.next !== undefined;
   }
 
   /** A second server with a bucket of the same name would replace and remove what the first has given. */
   async #checkAddress(): Promise<void> {
     const earlier = recordOf(this.#bucket).last?.from;
-    if (earlier === undefined || earlier === this.dependencies.tally.report.from || this.request.hasNewAddress || !(await this.#hasVersions()))
+    if (
+      earlier === undefined ||
+      earlier === this.dependencies.tally.report.from ||
+      this.request.hasNewAddress ||
+      !(await this.#hasVersions())
+    ) {
       return;
+    }
     const hint = 'If this is the same server, add --new-address. A bucket cannot be migrated from two servers.';
     refuse('EEXIST', `the bucket "${this.request.bucket}" was copied from ${earlier}`, hint);
   }
 
-  /** Creates the bucket once the source has shown that it exists. It has no owner, so policies alone decide who may use it. */
+  /**
+   * Creates the bucket once the source has shown that it exists. It has no owner, so policies alone decide who may use
+   * it.
+   */
   async prepare(): Promise<void> {
     const { store, source } = this.dependencies;
     const { bucket: name, owner: creator, dryRun } = this.request;
@@ -104,16 +115,23 @@ export class BucketRun {
     const { bucket: name, dryRun } = this.request;
     const { report } = tally;
     const protection = await protectionOf({ source, name });
-    const from = { source, name, isVersioned: protection.state !== undefined && (await listsVersions({ source, name })) };
-    if (protection.state !== undefined && !from.isVersioned) this.#leaveOut('the older versions: the source does not list them as S3 does');
+    const from = {
+      source,
+      name,
+      isVersioned: protection.state !== undefined && (await listsVersions({ source, name })),
+    };
+    if (protection.state !== undefined && !from.isVersioned) {
+      this.#leaveOut('the older versions: the source does not list them as S3 does');
+    }
     const hadVersions = await this.#hasVersions();
-this.#hasOwnObjects = hadVersions;
+    this.#hasOwnObjects = hadVersions;
     await this.#protect(protection);
     if (!dryRun) await this.#settings(false);
     const bucket = dryRun ? this.#bucket : bucketNamed(store, name);
     // A source that has lost its disks, or is still starting, can look like this.
     let doubt: string | undefined = 'the source lists nothing at all in this bucket';
-    const lostVersioning = !from.isVersioned && 'versioning' in this.#seen ? 'the bucket at the source has lost its versioning' : undefined;
+    const lostVersioning =
+      !from.isVersioned && 'versioning' in this.#seen ? 'the bucket at the source has lost its versioning' : undefined;
     const copiedMs = finishedMs(recordOf(bucket));
     const copier = new KeyCopier({
       ...this.request,
@@ -127,7 +145,8 @@ this.#hasOwnObjects = hadVersions;
       unrecordedMs: bucket !== undefined && (await origins.recordedMs(bucket)) < copiedMs ? copiedMs : 0,
       doubt: () => doubt ?? lostVersioning,
     });
-    // The listed metadata shows what has changed in versions that the pool has, and in a dry run which ones have a customer key.
+    // The listed metadata shows what has changed in versions that the pool has, and in a dry run which ones have a
+    // customer key.
     const metadata = source.isMinio && (dryRun || hadVersions) ? 'true' : undefined;
     async function* batches(): AsyncGenerator<KeyPair[], void, undefined> {
       for await (const batch of sourceKeys(from, { metadata })) {
@@ -139,34 +158,43 @@ this.#hasOwnObjects = hadVersions;
     await this.#copy(pairedKeys(batches(), store, bucket), copier).finally(stopCounting);
     this.#hasOwnObjects = copier.hasOwnObjects;
     report.total_versions = report.done_versions;
-report.total_bytes = report.done_bytes;
-report.state = 'verifying';
+    report.total_bytes = report.done_bytes;
+    report.state = 'verifying';
     if (!dryRun && report.failures === 0) await origins.setRecorded(bucketNamed(store, name), report.started_at);
     await store.settled();
     // A run that has changed nothing was itself a comparison of the histories.
-    if (!dryRun && from.isVersioned && report.copied_versions + report.removed_versions > 0) await this.#verifyHistories(from);
+    if (!dryRun && from.isVersioned && report.copied_versions + report.removed_versions > 0) {
+      await this.#verifyHistories(from);
+    }
     if (!dryRun) await verifyCurrent(from, store, bucketNamed(store, name), tally, copier);
     report.total_versions = report.done_versions;
-report.total_bytes = report.done_bytes;
+    report.total_bytes = report.done_bytes;
     await store.settled();
-    if (JSON.stringify(await protectionOf(from)) !== JSON.stringify(protection))
-      tally.problem({ key: null, version: null, reason: 'the versioning or Object Lock has changed during the run', failed: true });
+    if (JSON.stringify(await protectionOf(from)) !== JSON.stringify(protection)) {
+      tally.problem({
+        key: null,
+        version: null,
+        reason: 'the versioning or Object Lock has changed during the run',
+        failed: true,
+      });
+    }
     await this.#settings(true);
   }
 
   async #count(from: SourceBucket): Promise<void> {
     const { report } = this.dependencies.tally;
     let versions = 0;
-let bytes = 0;
-    for await (const batch of sourceKeys(from))
+    let bytes = 0;
+    for await (const batch of sourceKeys(from)) {
       for (const { size } of batch.flatMap(({ there }) => there)) {
-versions = versions + 1;
-bytes = bytes + size;
-}
+        versions = versions + 1;
+        bytes = bytes + size;
+      }
+    }
     if (report.state === 'copying') {
-report.total_versions = versions;
-report.total_bytes = bytes;
-}
+      report.total_versions = versions;
+      report.total_bytes = bytes;
+    }
   }
 
   async #copy(pairs: AsyncGenerator<KeyPair, void, undefined>, copier: KeyCopier): Promise<void> {
@@ -179,17 +207,20 @@ report.total_bytes = bytes;
     const work = async (pair: KeyPair): Promise<void> => {
       const versions = Math.max(pair.there.length, pair.here.length);
       running.keys = running.keys + 1;
-running.versions = running.versions + versions;
+      running.versions = running.versions + versions;
       await copier.copy(pair).catch((thrown: unknown) => running.failures.push(asOperatingError(thrown)));
       running.keys = running.keys - 1;
-running.versions = running.versions - versions;
+      running.versions = running.versions - versions;
       running.wake();
     };
     try {
       for await (const pair of pairs) {
         source.signal.throwIfAborted();
-        for (const { storageClass: name } of pair.there)
-          if (store.classes.numberOf(name) === undefined && unknownClasses.size < KEYS_AT_A_TIME) unknownClasses.add(name);
+        for (const { storageClass: name } of pair.there) {
+          if (store.classes.numberOf(name) === undefined && unknownClasses.size < KEYS_AT_A_TIME) {
+            unknownClasses.add(name);
+          }
+        }
         void work(pair);
         await until(() => running.keys < KEYS_AT_A_TIME && running.versions < KEY_VERSIONS_MAX);
         if (running.failures.length > 0) break;
@@ -198,8 +229,9 @@ running.versions = running.versions - versions;
       await until(() => running.keys === 0);
     }
     if (running.failures[0] !== undefined) throw running.failures[0];
-    for (const name of unknownClasses)
+    for (const name of unknownClasses) {
       this.#leaveOut(`the storage class "${name}": the pool has none of this name, so the objects get its default`);
+    }
   }
 
   async #verifyHistories(from: SourceBucket): Promise<void> {
@@ -209,8 +241,14 @@ running.versions = running.versions - versions;
       const { newer, gaps, extra } = compareHistories(there, own);
       // The order is left to the plain listing, which shows the current version.
       const missing = gaps[0] ?? compareHistories(newer, extra).newer[0];
-      if (missing !== undefined && !tally.hasProblem(key))
-        tally.problem({ key, version: from.isVersioned ? missing.id : null, reason: 'the key has changed during the run', failed: true });
+      if (missing !== undefined && !tally.hasProblem(key)) {
+        tally.problem({
+          key,
+          version: from.isVersioned ? missing.id : null,
+          reason: 'the key has changed during the run',
+          failed: true,
+        });
+      }
     }
   }
 
@@ -233,11 +271,14 @@ running.versions = running.versions - versions;
     const { store, tally } = this.dependencies;
     const [wanted, present, seen = digestOf('')] = [digestOf(theirs ?? ''), digestOf(ours ?? ''), this.#seen[name]];
     if (wanted === seen) return;
-    if (present !== wanted && present !== seen) throw new LeftOut('the bucket in this pool has a setting of its own, which stays');
-    if (present !== wanted && harm !== undefined && this.#hasOwnObjects)
+    if (present !== wanted && present !== seen) {
+      throw new LeftOut('the bucket in this pool has a setting of its own, which stays');
+    }
+    if (present !== wanted && harm !== undefined && this.#hasOwnObjects) {
       throw new LeftOut(
         `the setting would also ${harm} objects that clients have written in this pool; apply it yourself if you want that`,
       );
+    }
     if (present !== wanted) tally.report.changed_settings++;
     if (this.request.dryRun) return;
     if (present !== wanted) await apply(bucketNamed(store, this.request.bucket));
@@ -252,15 +293,19 @@ running.versions = running.versions - versions;
       if (!(error instanceof LeftOut || error.code === 'EINVAL') || this.#bucket?.versioning === undefined) throw error;
       this.#leaveOut(`${title}: ${error.message}`);
     };
-    const text = (rule: Protection['defaultRetention']): string | undefined => rule && `${rule.mode} ${rule.count} ${rule.unit}`;
-    if (hasExemptions) this.#leaveOut('the prefixes that are exempt from versioning: all keys of the bucket get versions');
+    const text = (rule: Protection['defaultRetention']): string | undefined =>
+      rule && `${rule.mode} ${rule.count} ${rule.unit}`;
+    if (hasExemptions) {
+      this.#leaveOut('the prefixes that are exempt from versioning: all keys of the bucket get versions');
+    }
     if (state === undefined) return;
-    await this.#follow('versioning', state, this.#bucket?.versioning, (bucket) => buckets.setVersioning(bucket, { state })).catch(
-      report('the versioning'),
-    );
+    await this.#follow('versioning', state, this.#bucket?.versioning, (bucket) =>
+      buckets.setVersioning(bucket, { state }),
+    ).catch(report('the versioning'));
     const bucket = this.#bucket;
-    if (objectLock && bucket !== undefined && !bucket.objectLock && !this.request.dryRun)
+    if (objectLock && bucket !== undefined && !bucket.objectLock && !this.request.dryRun) {
       await buckets.setVersioning(bucket, { state, objectLock });
+    }
     if (unknownLock !== undefined) return this.#leaveOut(`Object Lock: ${unknownLock}`);
     await this.#follow('retention', text(defaultRetention), text(bucket?.defaultRetention), (now) =>
       buckets.setVersioning(now, { defaultRetention: defaultRetention ?? null }),
@@ -271,7 +316,10 @@ running.versions = running.versions - versions;
   async #quota(bytes: string | undefined, waitsForKeys: boolean): Promise<void> {
     const { quotas } = this.dependencies;
     const directory = this.#bucket?.directory;
-    const own = directory === undefined ? undefined : (await quotas.quotasAround(directory)).find(([ino]) => ino === directory)?.[1];
+    const own =
+      directory === undefined
+        ? undefined
+        : (await quotas.quotasAround(directory)).find(([ino]) => ino === directory)?.[1];
     if (waitsForKeys && own?.bytesMax === undefined) return;
     await this.#follow(QUOTA, bytes, own?.bytesMax?.toString(), (bucket) =>
       quotas.setQuota(bucket.directory, { bytesMax: bytes === undefined ? null : Number(bytes) }),
@@ -282,7 +330,9 @@ running.versions = running.versions - versions;
   async #dropOutdatedRules(theirs: string | undefined): Promise<void> {
     const ours = this.#bucket?.settings.get(LIFECYCLE_SETTING);
     if (ours === undefined || ours === theirs || digestOf(ours) !== this.#seen[LIFECYCLE_SETTING]) return;
-    await this.#follow(LIFECYCLE_SETTING, undefined, ours, (now) => this.dependencies.store.buckets.configure(now, LIFECYCLE_SETTING, undefined));
+    await this.#follow(LIFECYCLE_SETTING, undefined, ours, (now) =>
+      this.dependencies.store.buckets.configure(now, LIFECYCLE_SETTING, undefined),
+    );
   }
 
   /**
@@ -308,7 +358,8 @@ running.versions = running.versions - versions;
     for (const { title, stored, read, harm } of SETTINGS) {
       if (stored === undefined && !isLast) continue;
       const bucket = this.#bucket;
-      const blocksPublicPolicy = blocksPublic || (bucket && storedBlocks(bucket))?.includes('BlockPublicPolicy') === true;
+      const blocksPublicPolicy =
+        blocksPublic || (bucket && storedBlocks(bucket))?.includes('BlockPublicPolicy') === true;
       const isPolicy = stored === ACCESS_SETTINGS.policy;
       try {
         const context = { source, name, classes: store.classes.names(), isEncrypted, blocksPublicPolicy, leaveOut };
@@ -318,25 +369,40 @@ running.versions = running.versions - versions;
         });
         const damage = value && harm?.(value, name);
         if (isPolicy && damage !== undefined && this.#hasOwnObjects) await this.#dropOutdatedGrants(value);
-        if (stored === QUOTA) await this.#quota(value, waitsForKeys);
-        else if (stored === LIFECYCLE_SETTING && waitsForKeys) await this.#dropOutdatedRules(value);
-        else if (stored !== undefined) {
+        if (stored === QUOTA) {
+          await this.#quota(value, waitsForKeys);
+        } else if (stored === LIFECYCLE_SETTING && waitsForKeys) {
+          await this.#dropOutdatedRules(value);
+        } else if (stored !== undefined) {
           const apply = (now: Bucket): Promise<void> => store.buckets.configure(now, stored, value);
           await this.#follow(stored, value, this.#bucket?.settings.get(stored), apply, damage);
-          if (stored === LIFECYCLE_SETTING && value === undefined && !this.request.dryRun && this.#bucket?.settings.has(stored) === true)
-            leaveOut('the source has no lifecycle rules, but those of the bucket in this pool stay, and can expire the copied versions');
+          if (
+            stored === LIFECYCLE_SETTING &&
+            value === undefined &&
+            !this.request.dryRun &&
+            this.#bucket?.settings.has(stored) === true
+          ) {
+            leaveOut(
+              'the source has no lifecycle rules, but those of the bucket in this pool stay, and can expire the copied versions',
+            );
+          }
         }
       } catch (thrown) {
         const error = asOperatingError(thrown);
         const isLeftOut =
-          error instanceof LeftOut || isUnknownAnswer(error) || (error instanceof ObjectError && error.reason === 'MetadataTooLarge');
+          error instanceof LeftOut ||
+          isUnknownAnswer(error) ||
+          (error instanceof ObjectError && error.reason === 'MetadataTooLarge');
         if (!(isLeftOut || error instanceof Refusal)) throw error;
         // The source may keep its own public policy from taking effect (I17).
         blocksPublic ||= stored === ACCESS_SETTINGS.publicBlocks;
         // A server that does not know a request may call it invalid.
         if (stored === undefined && error instanceof Refusal && error.status === 400) continue;
-        const note = isPolicy && this.#hasNarrowed ? '; the outdated grants of the earlier policy were removed here' : '';
-        if (isLast) tally.problem({ key: null, version: null, reason: `${title}: ${error.message}${note}`, failed: !isLeftOut });
+        const note =
+          isPolicy && this.#hasNarrowed ? '; the outdated grants of the earlier policy were removed here' : '';
+        if (isLast) {
+          tally.problem({ key: null, version: null, reason: `${title}: ${error.message}${note}`, failed: !isLeftOut });
+        }
       }
     }
   }

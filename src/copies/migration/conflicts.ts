@@ -1,6 +1,6 @@
 /**
- * Finds out whether a client of this pool has changed a key, so that a run neither covers nor revives it. A write leaves a version without
- * a mark. A deletion leaves a delete marker, or an origin row whose version is gone.
+ * Finds out whether a client of this pool has changed a key, so that a run neither covers nor revives it. A write
+ * leaves a version without a mark. A deletion leaves a delete marker, or an origin row whose version is gone.
  */
 import { originDigest, type OriginRow } from '../../metadata/index/schema/origin-rows.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
@@ -10,8 +10,10 @@ import { NULL_ID, type SourceVersion } from './listings.js';
 
 export const WRITTEN = 'a client has written this key in this pool, and its content stays';
 export const HIDDEN = 'a client or a lifecycle rule has deleted this key in this pool, and that delete marker hides it';
-export const RESTORED = 'a client has made an older version current in this pool; it stays, although the source has deleted it';
-const DELETED = 'a client or a lifecycle rule has deleted the newest copy of this key in this pool; --recopy brings the key back';
+export const RESTORED =
+  'a client has made an older version current in this pool; it stays, although the source has deleted it';
+const DELETED =
+  'a client or a lifecycle rule has deleted the newest copy of this key in this pool; --recopy brings the key back';
 
 /** Returns the rows whose versions are gone. */
 export function lostOf(rows: readonly OriginRow[], own: readonly OwnVersion[]): OriginRow[] {
@@ -20,9 +22,13 @@ export function lostOf(rows: readonly OriginRow[], own: readonly OwnVersion[]): 
 }
 
 /** Returns the rows that copied versions lack. */
-export function unrecorded(rows: readonly OriginRow[], own: readonly OwnVersion[], { matched }: Comparison): OriginRow[] {
+export function unrecorded(
+  rows: readonly OriginRow[],
+  own: readonly OwnVersion[],
+  { matched }: Comparison,
+): OriginRow[] {
   const versions = new Set(rows.map(({ version }) => version));
-const origins = new Set(rows.map(({ origin }) => origin));
+  const origins = new Set(rows.map(({ origin }) => origin));
   const ids = new Map(matched.map(([{ id }, mine]) => [mine, id]));
   return own.flatMap((each) => {
     const { listed, mark } = each;
@@ -35,13 +41,16 @@ const origins = new Set(rows.map(({ origin }) => origin));
   });
 }
 
-/** A version that a client has restored has the mark of its original. This takes the mark from each copy that no row names. */
+/**
+ * A version that a client has restored has the mark of its original. This takes the mark from each copy that no row
+ * names.
+ */
 export function withoutRestored(own: readonly OwnVersion[], rows: readonly OriginRow[]): OwnVersion[] {
   const copies = new Map(rows.map(({ origin, version }) => [origin, version]));
   return own.map((each) => {
     if (each.mark === undefined) return each;
     const origin = originDigest(sourceIdOf(each.mark.id));
-const { version } = each.listed;
+    const { version } = each.listed;
     const copy = copies.get(origin) ?? version;
     copies.set(origin, copy);
     // An older one is a copy that a run has repeated to correct the order.
@@ -50,11 +59,17 @@ const { version } = each.listed;
 }
 
 /** Returns why the source's newer versions must not be appended, if there is a reason. */
-export function conflictOf(newer: readonly SourceVersion[], own: readonly OwnVersion[], lost: readonly OriginRow[]): string | undefined {
+export function conflictOf(
+  newer: readonly SourceVersion[],
+  own: readonly OwnVersion[],
+  lost: readonly OriginRow[],
+): string | undefined {
   const isWritten = (each: OwnVersion): boolean => !each.listed.isMarker && !isCopied(each);
   const hasNull = newer.some(({ id }) => id === NULL_ID);
   const since = own.slice(own.findLastIndex(({ mark }) => mark !== undefined) + 1);
-  if (since.some(isWritten) || (hasNull && own.some((each) => each.listed.version === 0 && isWritten(each)))) return WRITTEN;
+  if (since.some(isWritten) || (hasNull && own.some((each) => each.listed.version === 0 && isWritten(each)))) {
+    return WRITTEN;
+  }
   // Both sides may have deleted the key, as they do with the same lifecycle rules.
   if (!since.every(isCopied) && (hasNull || newer.some(({ isMarker }) => !isMarker))) return HIDDEN;
   const top = own.findLast(isCopied)?.listed;

@@ -1,4 +1,7 @@
-/** Reads one version from the source into a draft, with its parts, and verifies the bytes against its ETag and its checksum. */
+/**
+ * Reads one version from the source into a draft, with its parts, and verifies the bytes against its ETag and its
+ * checksum.
+ */
 import type { IncomingMessage } from 'node:http';
 import { freeChunk } from '../../base/data/free-chunk.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
@@ -23,9 +26,11 @@ export class LeftOut extends OperatingError {
   }
 }
 
-export const customerKeyNeeded = (): LeftOut => new LeftOut('it is encrypted with a key that only its client has (SSE-C)');
+export const customerKeyNeeded = (): LeftOut =>
+  new LeftOut('it is encrypted with a key that only its client has (SSE-C)');
 
-const archived = (): LeftOut => new LeftOut('it is archived at the source, and cannot be read until it is restored there');
+const archived = (): LeftOut =>
+  new LeftOut('it is archived at the source, and cannot be read until it is restored there');
 const changed = (): OperatingError => new OperatingError('ESTALE', 'it has changed at the source during the run');
 
 /** The source serves, but cannot send all of this version. */
@@ -41,7 +46,9 @@ export function explained(thrown: unknown): OperatingError {
   if (!(error instanceof Refusal)) return error;
   if (error.status === 400 && /encrypt|customer/i.test(error.message)) return customerKeyNeeded();
   if (error.reason === 'InvalidObjectState') return archived();
-  if (error.status === 404) return new OperatingError('ESTALE', 'it has changed at the source during the run, or the source has lost it');
+  if (error.status === 404) {
+    return new OperatingError('ESTALE', 'it has changed at the source during the run, or the source has lost it');
+  }
   return error.status === 412 ? changed() : error;
 }
 
@@ -61,7 +68,9 @@ export function lockOfHeaders(header: (name: string) => string | undefined): Obj
   const untilMs = parseTimestamp(header('x-amz-object-lock-retain-until-date') ?? '');
   const legalHold = header('x-amz-object-lock-legal-hold')?.toUpperCase() === 'ON';
   if (!mode) return { retention: undefined, legalHold };
-  if ((mode !== 'governance' && mode !== 'compliance') || untilMs === undefined) return refuse('EBADMSG', 'its retention cannot be read');
+  if ((mode !== 'governance' && mode !== 'compliance') || untilMs === undefined) {
+    return refuse('EBADMSG', 'its retention cannot be read');
+  }
   return { retention: untilMs > 0 ? { mode, untilMs } : undefined, legalHold };
 }
 
@@ -83,7 +92,8 @@ function checksumOf(response: IncomingMessage): (Checksum & { readonly algorithm
 }
 
 const lengthOf = (response: IncomingMessage): number => Number(headerOf(response, 'content-length') ?? NaN);
-const startOf = (response: IncomingMessage): number => Number(/^bytes (\d+)-/.exec(headerOf(response, 'content-range') ?? '')?.[1] ?? 0);
+const startOf = (response: IncomingMessage): number =>
+  Number(/^bytes (\d+)-/.exec(headerOf(response, 'content-range') ?? '')?.[1] ?? 0);
 
 export class Download {
   /** The bytes that the draft has. */
@@ -97,7 +107,8 @@ export class Download {
 
   #request(query: Request['query'] = {}, headers: Request['headers'] = {}): Request {
     const { key, id, etag, isLatest } = this.version;
-    // A client of the source can replace the null version at any time. SeaweedFS applies the condition to the current one.
+    // A client of the source can replace the null version at any time. SeaweedFS applies the condition to the current
+    // one.
     const pinned = id === NULL_ID && isLatest && /^[\x21-\x7e]+$/.test(etag) ? `"${etag}"` : undefined;
     return {
       path: `/${this.bucket.name}/${key}`,
@@ -117,7 +128,10 @@ export class Download {
     (await source.retrying(() => source.send(this.#request()))).destroy();
   }
 
-  /** Google and R2 decompress a stored gzip unless the request accepts it. A proxy would compress any object if every request did. */
+  /**
+   * Google and R2 decompress a stored gzip unless the request accepts it. A proxy would compress any object if every
+   * request did.
+   */
   async #asStored(ask: () => Promise<IncomingMessage>): Promise<IncomingMessage> {
     for (const acceptsGzip of [true, false]) {
       const response = await ask();
@@ -134,7 +148,9 @@ export class Download {
       .catch((thrown: unknown) => {
         if (!(thrown instanceof Refusal && (thrown.isUnsupported || thrown.reason === 'NoSuchTagSet'))) throw thrown;
       });
-    return storedTags((document?.all('TagSet')[0]?.children ?? []).map((tag) => [textOf(tag, 'Key') ?? '', textOf(tag, 'Value') ?? '']));
+    return storedTags(
+      (document?.all('TagSet')[0]?.children ?? []).map((tag) => [textOf(tag, 'Key') ?? '', textOf(tag, 'Value') ?? '']),
+    );
   }
 
   acl(): Promise<XmlElement> {
@@ -148,11 +164,11 @@ export class Download {
   }
 
   /**
-   * A source leaves the tags and the lock out of its headers if the keys may not read them. This fails in that case, and returns false if
-   * the version cannot show it, because the keys may not read any of it.
+   * A source leaves the tags and the lock out of its headers if the keys may not read them. This fails in that case,
+   * and returns false if the version cannot show it, because the keys may not read any of it.
    */
   async checkRights(mayHaveLock: boolean): Promise<boolean> {
-    for (const part of mayHaveLock ? ['tagging', 'retention', 'legal-hold'] : ['tagging'])
+    for (const part of mayHaveLock ? ['tagging', 'retention', 'legal-hold'] : ['tagging']) {
       try {
         await this.bucket.source.bytes(this.#request({ [part]: '' }, { 'if-match': undefined }));
       } catch (thrown) {
@@ -161,6 +177,7 @@ export class Download {
         if ((await this.head().catch(ignoreFailure)) === undefined) return false;
         refuse('EACCES', `the keys may not read the ${part} of objects at the source`, thrown.hint);
       }
+    }
     return true;
   }
 
@@ -182,8 +199,15 @@ export class Download {
     const read: (ObjectPart & { readonly etag: string })[] = [];
     for (const number of numbers ?? [1]) {
       // Some servers refuse the request for an empty last part.
-      const response = !hasParts ? described : this.#offset < size ? await get({ partNumber: String(number) }) : undefined;
-      read.push({ number, ...(await this.#read(response, hasParts, checksum?.algorithm, { draft, hasher, advanced })) });
+      const response = !hasParts
+        ? described
+        : this.#offset < size
+          ? await get({ partNumber: String(number) })
+          : undefined;
+      read.push({
+        number,
+        ...(await this.#read(response, hasParts, checksum?.algorithm, { draft, hasher, advanced })),
+      });
     }
     if (this.#offset !== size) throw new Incomplete(`the source has sent ${this.#offset} of its ${size} bytes`);
     const isComparable = checksum !== undefined && (hasParts || checksum.type === 'FULL_OBJECT');
@@ -195,7 +219,8 @@ export class Download {
     const digest = hasParts ? joinEtags(read) : (read[0]?.etag ?? '');
     const isVerified = matchesChecksum || digest === etag.toLowerCase();
     const encryption = headerOf(described, 'x-amz-server-side-encryption');
-    // The ETag of an encrypted object may be that of the ciphertext. Old releases of MinIO give other values that end in "-1".
+    // The ETag of an encrypted object may be that of the ciphertext. Old releases of MinIO give other values that end
+    // in "-1".
     const isMd5 = hasParts
       ? encryption === undefined && !(source.isMinio && count === 1)
       : /^[\da-f]{32}$/i.test(etag) && !encryption?.includes('kms');
@@ -211,17 +236,22 @@ export class Download {
     };
   }
 
-  /** Returns the numbers by which the source serves the parts, which can have gaps, or undefined unless they add up to the object. */
+  /**
+   * Returns the numbers by which the source serves the parts, which can have gaps, or undefined unless they add up to
+   * the object.
+   */
   async #partNumbers(count: number): Promise<number[] | undefined> {
     const numbers: number[] = [];
     let offset = 0;
     for (let number = 1; numbers.length < count && number <= Math.min(PARTS_MAX, count + MISSING_PARTS_MAX); number++) {
       // Only the last part can be empty, and some servers refuse the request for it.
       if (offset === this.version.size) return numbers.length === count - 1 ? [...numbers, number] : undefined;
-      const response = await this.bucket.source.head(this.#request({ partNumber: String(number) })).catch((thrown: unknown) => {
-        if (!(thrown instanceof Refusal && [400, 404, 416, 501].includes(thrown.status))) throw thrown;
-        return thrown;
-      });
+      const response = await this.bucket.source
+        .head(this.#request({ partNumber: String(number) }))
+        .catch((thrown: unknown) => {
+          if (!(thrown instanceof Refusal && [400, 404, 416, 501].includes(thrown.status))) throw thrown;
+          return thrown;
+        });
       if (response instanceof Refusal) {
         if (response.status === 404 || response.status === 416 || response.reason.startsWith('InvalidPart')) continue;
         return undefined;
@@ -239,7 +269,11 @@ export class Download {
     first: IncomingMessage | undefined,
     isPart: boolean,
     algorithm: ChecksumAlgorithm | undefined,
-    { draft, hasher, advanced }: { readonly draft: Draft; readonly hasher: Hasher; readonly advanced: (bytes: number) => void },
+    {
+      draft,
+      hasher,
+      advanced,
+    }: { readonly draft: Draft; readonly hasher: Hasher; readonly advanced: (bytes: number) => void },
   ): Promise<{ size: number; etag: string; checksum: string }> {
     const { source } = this.bucket;
     const size = first === undefined ? 0 : isPart ? lengthOf(first) : this.version.size;
@@ -249,8 +283,11 @@ export class Download {
       refuse('EBADMSG', 'the source has sent a part without a length, or with too large a one');
     }
     let response = first;
-let attemptOffset = this.#offset;
-    const stream = await hasher.open({ algorithms: algorithm === undefined ? ['MD5'] : ['MD5', algorithm], chunks: false }, size);
+    let attemptOffset = this.#offset;
+    const stream = await hasher.open(
+      { algorithms: algorithm === undefined ? ['MD5'] : ['MD5', algorithm], chunks: false },
+      size,
+    );
     const attempt = async (): Promise<void> => {
       attemptOffset = this.#offset;
       if (response === undefined && this.#offset === end) return;
@@ -274,7 +311,8 @@ let attemptOffset = this.#offset;
       const values = await stream.finish();
       return { size, etag: values.MD5 ?? '', checksum: algorithm === undefined ? '' : hexToBase64(values[algorithm]) };
     } catch (thrown) {
-      // A server that finds an object damaged can only break off its answer. That must not end the run as a lost connection does.
+      // A server that finds an object damaged can only break off its answer. That must not end the run as a lost
+      // connection does.
       if (asOperatingError(thrown).code !== 'ENOTCONN') throw thrown;
       (await source.send({ ...this.#request(), method: 'HEAD' })).resume();
       throw new Incomplete(`the source breaks off after ${this.#offset} of its ${this.version.size} bytes`);

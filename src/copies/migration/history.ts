@@ -1,6 +1,7 @@
 /**
- * Compares the history of a key at the source with the one in this pool. Both are the record of a migration's progress, so a run that
- * was killed leaves nothing to repair. README.md describes the mark that tells a copied version from one that a client has written.
+ * Compares the history of a key at the source with the one in this pool. Both are the record of a migration's progress,
+ * so a run that was killed leaves nothing to repair. README.md describes the mark that tells a copied version from one
+ * that a client has written.
  */
 import type { Time } from '../../base/async/clock.js';
 import { percentEncode } from '../../frontend/s3/protocol/request-uri.js';
@@ -37,7 +38,10 @@ export function digestsOf({ tags, lock: { retention, legalHold } }: Mutable): Pi
 
 export const mutableOf = ({ metadata, lock }: ObjectInfo): Mutable => ({ tags: metadata.get(TAGS) ?? '', lock });
 
-/** A delete marker has no metadata. One from the source has a time in whole milliseconds, and no other has (`markerTime`). */
+/**
+ * A delete marker has no metadata. One from the source has a time in whole milliseconds, and no other has
+ * (`markerTime`).
+ */
 export const isCopied = ({ listed, mark }: OwnVersion): boolean =>
   listed.isMarker ? listed.modified.nanoseconds % 1e6 === 0 : mark !== undefined;
 
@@ -52,8 +56,9 @@ export interface Comparison {
 }
 
 /**
- * Matches versions in their order by ETag, size and time. Some listings have only whole seconds. Ids only tell equal versions apart, so
- * that a source whose ids have changed, such as this very pool after it has taken over the old address, does not seem to have lost everything.
+ * Matches versions in their order by ETag, size and time. Some listings have only whole seconds. Ids only tell equal
+ * versions apart, so that a source whose ids have changed, such as this very pool after it has taken over the old
+ * address, does not seem to have lost everything.
  */
 export function compareHistories(there: readonly SourceVersion[], here: readonly OwnVersion[]): Comparison {
   const ids = new Set(there.map(({ id }) => percentEncode(id)));
@@ -68,7 +73,8 @@ export function compareHistories(there: readonly SourceVersion[], here: readonly
   const used = new Set<number>();
   const match = (version: SourceVersion, after: number): number | undefined => {
     const print = `${version.id === NULL_ID} ${timeOf(version.modifiedMs).seconds} ${version.isMarker ? '' : `${version.size} ${version.etag}`}`;
-    const fits = (id: string | undefined): boolean => id === undefined || id === percentEncode(version.id) || !ids.has(id);
+    const fits = (id: string | undefined): boolean =>
+      id === undefined || id === percentEncode(version.id) || !ids.has(id);
     const at = places.get(print)?.find((each) => each > after && !used.has(each) && fits(here[each]?.mark?.id)) ?? -1;
     const own = here[at];
     if (own === undefined) return undefined;
@@ -77,12 +83,15 @@ export function compareHistories(there: readonly SourceVersion[], here: readonly
     return at;
   };
   const gaps: SourceVersion[] = [];
-const newer: SourceVersion[] = [];
+  const newer: SourceVersion[] = [];
   let last = -1;
   for (const version of there) {
     const at = match(version, last);
-    if (at === undefined) newer.push(version);
-    else for (const gap of newer.splice(0)) gaps.push(gap);
+    if (at === undefined) {
+      newer.push(version);
+    } else {
+      for (const gap of newer.splice(0)) gaps.push(gap);
+    }
     last = at ?? last;
   }
   // An earlier run may have had other evidence of the order. Only the current version is copied again for that.

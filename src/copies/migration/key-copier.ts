@@ -1,6 +1,6 @@
 /**
- * Brings one key up to date: it appends the source's newer versions in their order, and updates tags and locks. It never replaces,
- * covers or revives what a client has written or deleted in this pool.
+ * Brings one key up to date: it appends the source's newer versions in their order, and updates tags and locks. It
+ * never replaces, covers or revives what a client has written or deleted in this pool.
  */
 import type { Semaphore } from '../../base/async/semaphore.js';
 import { must } from '../../base/assert.js';
@@ -12,7 +12,13 @@ import { percentEncode } from '../../frontend/s3/protocol/request-uri.js';
 import { originDigest, type OriginRow } from '../../metadata/index/schema/origin-rows.js';
 import { LockError } from '../../engine/namespace/api/locks.js';
 import { MARK_ENTRY, markOf, markText, sourceIdOf } from '../../engine/namespace/api/migration-marks.js';
-import { ObjectError, type Bucket, type Metadata, type ObjectStore, type Owner } from '../../engine/namespace/api/object-store.js';
+import {
+  ObjectError,
+  type Bucket,
+  type Metadata,
+  type ObjectStore,
+  type Owner,
+} from '../../engine/namespace/api/object-store.js';
 import { ABSENT_VERSION, versionIdText } from '../../engine/namespace/api/version-ids.js';
 import type { Arrival, ImportedVersions, VersionState } from '../../engine/objects/imports/imported-versions.js';
 import type { Origins } from '../../engine/objects/imports/origins.js';
@@ -83,11 +89,12 @@ export class KeyCopier {
   async copy({ key, there, here }: KeyPair): Promise<void> {
     const { store, origins, bucket, from, hasObjectLock } = this.#options;
     const sample = there.find(({ isMarker }) => !isMarker);
-    if (sample !== undefined)
-      {
-this.#rightsChecked = this.#rightsChecked.then((isDone) => isDone || new Download(from, sample).checkRights(hasObjectLock));
-await this.#rightsChecked;
-}
+    if (sample !== undefined) {
+      this.#rightsChecked = this.#rightsChecked.then(
+        (isDone) => isDone || new Download(from, sample).checkRights(hasObjectLock),
+      );
+      await this.#rightsChecked;
+    }
     const read: OwnVersion[] = [];
     await this.#attempt(key, null, async () => {
       for (const listed of here) {
@@ -107,8 +114,12 @@ await this.#rightsChecked;
     await this.#attempt(key, null, async () => {
       const there = await historyAtSource(from, key);
       const here = (await store.versions.of(this.#bucket, key, KEY_VERSIONS_MAX)).reverse();
-      if (there.length >= PAGE_ENTRIES)
-        refuse('EBADMSG', 'the source has skipped it in the listing of the bucket, and its history is longer than a page');
+      if (there.length >= PAGE_ENTRIES) {
+        refuse(
+          'EBADMSG',
+          'the source has skipped it in the listing of the bucket, and its history is longer than a page',
+        );
+      }
       if (there.length > 0) return this.copy({ key, there, here });
       const response = await from.source.head({ path: `/${from.name}/${key}` }).catch(ifAbsent);
       if (response === undefined || etagOf(response) !== current.etag) return;
@@ -118,41 +129,70 @@ await this.#rightsChecked;
     });
   }
 
-  async #follow(key: string, there: readonly SourceVersion[], own: readonly OwnVersion[], recorded: readonly OriginRow[]): Promise<void> {
+  async #follow(
+    key: string,
+    there: readonly SourceVersion[],
+    own: readonly OwnVersion[],
+    recorded: readonly OriginRow[],
+  ): Promise<void> {
     const { origins, dryRun, recopies, tally } = this.#options;
     const comparison = compareHistories(there, own);
     const { matched, newer, gaps, extra } = comparison;
-    const added = [...(recorded.length === 0 ? await this.#presumed(newer, extra) : []), ...unrecorded(recorded, own, comparison)];
+    const added = [
+      ...(recorded.length === 0 ? await this.#presumed(newer, extra) : []),
+      ...unrecorded(recorded, own, comparison),
+    ];
     const rows = [...new Map([...recorded, ...added].map((row) => [row.origin, row])).values()];
     const lost = own.length < KEY_VERSIONS_MAX ? lostOf(rows, own) : [];
     if (!dryRun) await origins.add(this.#bucket, key, added);
     if (!dryRun && recopies) await origins.forget(this.#bucket, key, lost);
-    for (const [version, mine] of matched)
+    for (const [version, mine] of matched) {
       if (mine.mark !== undefined) await this.#attempt(key, version.id, () => this.#update(version, mine));
+    }
     for (const version of gaps) await this.#attempt(key, version.id, () => this.#explainGap(version));
     for (const version of [...matched.map(([each]) => each), ...gaps]) tally.passed(version);
     const appended = await this.#append(there, newer, own, conflictOf(newer, own, recopies ? [] : lost));
     const current = there.at(-1);
-const top = own.at(-1);
-    if (current !== undefined && newer.length > 0 && appended.at(-1) !== current) tally.explain(key);
-    else if (current?.isMarker === false && newer.length === 0 && top !== undefined && !isCopied(top) && extra.includes(top)) {
+    const top = own.at(-1);
+    if (current !== undefined && newer.length > 0 && appended.at(-1) !== current) {
+      tally.explain(key);
+    } else if (
+      current?.isMarker === false &&
+      newer.length === 0 &&
+      top !== undefined &&
+      !isCopied(top) &&
+      extra.includes(top)
+    ) {
       this.#leaveOut(current, top.listed.isMarker ? HIDDEN : WRITTEN);
       tally.explain(key);
     }
-    if (this.#readsAcls && current?.isMarker === false && !tally.isExplained(key))
+    if (this.#readsAcls && current?.isMarker === false && !tally.isExplained(key)) {
       await this.#attempt(key, current.id, () => this.#checkAcl(current));
+    }
     const replaced = appended.some(({ id }) => id === NULL_ID);
     // A client has made this copy current by deleting the newer ones.
-    const restored = extra.find((each) => each === top && isCopied(each) && !recopies && conflictOf([], own, lost) !== undefined);
+    const restored = extra.find(
+      (each) => each === top && isCopied(each) && !recopies && conflictOf([], own, lost) !== undefined,
+    );
     if (restored !== undefined) {
       tally.problem({ key, version: null, reason: RESTORED, failed: false });
       tally.explain(key);
     }
-    const stale = extra.filter((each) => isCopied(each) && each !== restored && !(replaced && each.listed.version === 0));
-    if (Math.max(there.length, own.length) >= KEY_VERSIONS_MAX)
-      return tally.problem({ key, version: null, reason: `only its newest ${KEY_VERSIONS_MAX} versions are copied`, failed: false });
+    const stale = extra.filter(
+      (each) => isCopied(each) && each !== restored && !(replaced && each.listed.version === 0),
+    );
+    if (Math.max(there.length, own.length) >= KEY_VERSIONS_MAX) {
+      return tally.problem({
+        key,
+        version: null,
+        reason: `only its newest ${KEY_VERSIONS_MAX} versions are copied`,
+        failed: false,
+      });
+    }
     // A key that has failed keeps what it has, because that may be its only content.
-    if (stale.length > 0 && !tally.hasFailed(key)) await this.#remove(key, stale, there, appended.length === 0 ? top : undefined);
+    if (stale.length > 0 && !tally.hasFailed(key)) {
+      await this.#remove(key, stale, there, appended.length === 0 ? top : undefined);
+    }
   }
 
   /** Returns origin rows for the versions that a run must have copied without any, and that are gone. */
@@ -162,8 +202,9 @@ const top = own.at(-1);
       const { id, modifiedMs, isMarker } = version;
       // Some listings have only whole seconds.
       const isOld = modifiedMs + (modifiedMs % 1000 === 0 ? 1000 : 0) < this.#options.unrecordedMs;
-      if (isOld && (isMarker || (await this.#isReadable(version))))
+      if (isOld && (isMarker || (await this.#isReadable(version)))) {
         rows.push({ origin: originDigest(id), version: ABSENT_VERSION, modifiedMs });
+      }
     }
     return rows;
   }
@@ -196,7 +237,12 @@ const top = own.at(-1);
       from.source.signal.throwIfAborted();
       const reason = error instanceof ObjectError ? error.reason : undefined;
       if (FATAL.has(error.code) || reason === 'NoSuchBucket') throw error;
-      const failed = !(error instanceof LeftOut || error instanceof LockError || reason === 'KeyTooLong' || reason === 'MetadataTooLarge');
+      const failed = !(
+        error instanceof LeftOut ||
+        error instanceof LockError ||
+        reason === 'KeyTooLong' ||
+        reason === 'MetadataTooLarge'
+      );
       tally.problem({ key, version: id === NULL_ID && !from.isVersioned ? null : id, reason: error.message, failed });
       return !failed;
     }
@@ -212,17 +258,20 @@ const top = own.at(-1);
     } catch (thrown) {
       throw thrown instanceof Refusal ? new LeftOut(explained(thrown).message) : thrown;
     }
-    throw new LeftOut(`this pool has newer versions of the key without it; it was deleted here or could not be read; ${FILL_GAP}`);
+    throw new LeftOut(
+      `this pool has newer versions of the key without it; it was deleted here or could not be read; ${FILL_GAP}`,
+    );
   }
 
   /**
-   * An older version that the source cannot send must not hold back the later ones. Its place in the history is then gone, so another
-   * version has to show that the source serves.
+   * An older version that the source cannot send must not hold back the later ones. Its place in the history is then
+   * gone, so another version has to show that the source serves.
    */
   async #skipUnreadable(thrown: unknown, version: SourceVersion, there: readonly SourceVersion[]): Promise<never> {
     const error = explained(thrown);
     const isUnreadable =
-      thrown instanceof Incomplete || (thrown instanceof Refusal && thrown.status !== 429 && thrown.reason !== 'SlowDown');
+      thrown instanceof Incomplete ||
+      (thrown instanceof Refusal && thrown.status !== 429 && thrown.reason !== 'SlowDown');
     const other = there.findLast((each) => !each.isMarker && each !== version);
     if (error instanceof LeftOut || !isUnreadable || version === there.at(-1) || other === undefined) throw error;
     throw (await this.#isReadable(other)) ? new LeftOut(`it cannot be read: ${error.message}; ${FILL_GAP}`) : error;
@@ -244,12 +293,17 @@ const top = own.at(-1);
       const { key, id } = version;
       const isNull = id === NULL_ID;
       const append = async (): Promise<void> => {
-        if (conflict !== undefined) throw new LeftOut(`${conflict}; this version is not copied, and exists only at the source`);
+        if (conflict !== undefined) {
+          throw new LeftOut(`${conflict}; this version is not copied, and exists only at the source`);
+        }
         const removes = isNull && version.isMarker && nullVersion?.isMarker === false;
-        if (removes && (!deletes || doubt() !== undefined))
+        if (removes && (!deletes || doubt() !== undefined)) {
           throw new LeftOut('this delete marker would remove the copied null version, which only --delete may do');
+        }
         const arrival = { key, id, modified: timeOf(version.modifiedMs), isNull, latest, nullVersion };
-        latest = await this.#add(version, arrival).catch((thrown: unknown) => this.#skipUnreadable(thrown, version, there));
+        latest = await this.#add(version, arrival).catch((thrown: unknown) =>
+          this.#skipUnreadable(thrown, version, there),
+        );
         appended.push(version);
         if (removes) tally.report.removed_versions++;
         tally.report.copied_versions++;
@@ -264,16 +318,25 @@ const top = own.at(-1);
 
   async #add(version: SourceVersion, arrival: Arrival): Promise<VersionState | undefined> {
     const { imports, large, from, dryRun } = this.#options;
-    if (version.listed?.headers.has('x-amz-server-side-encryption-customer-algorithm') === true) throw customerKeyNeeded();
-    if (!version.isMarker && !/^[\x21-\x7e]{1,128}$/.test(version.etag)) throw new LeftOut('the source lists no usable ETag for it');
-    if (dryRun && !version.isMarker && ARCHIVE_CLASSES.has(version.storageClass)) await new Download(from, version).checkReadable();
+    if (version.listed?.headers.has('x-amz-server-side-encryption-customer-algorithm') === true) {
+      throw customerKeyNeeded();
+    }
+    if (!version.isMarker && !/^[\x21-\x7e]{1,128}$/.test(version.etag)) {
+      throw new LeftOut('the source lists no usable ETag for it');
+    }
+    if (dryRun && !version.isMarker && ARCHIVE_CLASSES.has(version.storageClass)) {
+      await new Download(from, version).checkReadable();
+    }
     if (dryRun) return undefined;
     if (version.isMarker) return imports.addMarker(this.#bucket, arrival);
-    // If the source itself has damaged bytes, they are still the only copy. A second read tells that from damage on the way.
+    // If the source itself has damaged bytes, they are still the only copy. A second read tells that from damage on the
+    // way.
     const transfer = async (): Promise<VersionState> => {
       const first = await this.#transfer(version, arrival, undefined);
       const second = typeof first === 'string' ? await this.#transfer(version, arrival, first) : first;
-      return typeof second === 'string' ? refuse('EBADMSG', 'the bytes from the source do not match its ETag or its checksum') : second;
+      return typeof second === 'string'
+        ? refuse('EBADMSG', 'the bytes from the source do not match its ETag or its checksum')
+        : second;
     };
     return version.size < LARGE_BYTES_MIN ? transfer() : large.run(transfer);
   }
@@ -282,7 +345,11 @@ const top = own.at(-1);
    * Returns the digest of the bytes, and stores nothing, if they contradict the ETag or the checksum.
    * @param accepted such a digest from an earlier read
    */
-  async #transfer(version: SourceVersion, arrival: Arrival, accepted: string | undefined): Promise<VersionState | string> {
+  async #transfer(
+    version: SourceVersion,
+    arrival: Arrival,
+    accepted: string | undefined,
+  ): Promise<VersionState | string> {
     const { store, imports, hasher, from, tally } = this.#options;
     // As with an anonymous write, the quota of the bucket's owner is charged.
     const owner = { ...this.#options.owner, name: this.#bucket.owner };
@@ -301,12 +368,23 @@ const top = own.at(-1);
       const isShown = copiedDescription(metadata).size === metadata.size;
       if (tags !== '') metadata.set(TAGS, tags);
       metadata.set(MARK_ENTRY, markText({ ...arrival, etag }, { id: percentEncode(id), ...digestsOf(got), isSuspect }));
-      const state = await imports.put(this.#bucket, arrival, draft, { owner, etag, metadata, lock, checksum, parts, storageClass });
+      const state = await imports.put(this.#bucket, arrival, draft, {
+        owner,
+        etag,
+        metadata,
+        lock,
+        checksum,
+        parts,
+        storageClass,
+      });
       if (isSuspect) this.#leaveOut(version, SUSPECT);
       else if (!got.isVerified) tally.report.unverified_versions++;
-      const reason = 'it was copied, but S3 cannot show all of its metadata or tags here; the mount shows them as extended attributes';
+      const reason =
+        'it was copied, but S3 cannot show all of its metadata or tags here; the mount shows them as extended attributes';
       if (!isShown || objectTags(metadata).length < decodeTags(tags).length) this.#leaveOut(version, reason);
-      if (got.lacksMetadata) this.#leaveOut(version, 'it was copied without some metadata, which the source cannot send');
+      if (got.lacksMetadata) {
+        this.#leaveOut(version, 'it was copied without some metadata, which the source cannot send');
+      }
       return state;
     } finally {
       tally.report.done_bytes -= movedBytes;
@@ -319,22 +397,33 @@ const top = own.at(-1);
     const { store, from, hasObjectLock, dryRun, tally } = this.#options;
     if (info === undefined || mark === undefined) return;
     if (mark.isSuspect) this.#leaveOut(version, SUSPECT);
-    const isAsMarked = ({ tags, lock }: ReturnType<typeof digestsOf>): boolean => tags === mark.tags && lock === mark.lock;
+    const isAsMarked = ({ tags, lock }: ReturnType<typeof digestsOf>): boolean =>
+      tags === mark.tags && lock === mark.lock;
     const hint = version.listed;
-    if (hint && isAsMarked(digestsOf({ tags: hint.tags, lock: lockOfHeaders((name) => hint.headers.get(name)) }))) return;
+    if (hint && isAsMarked(digestsOf({ tags: hint.tags, lock: lockOfHeaders((name) => hint.headers.get(name)) }))) {
+      return;
+    }
     const wanted = await new Download(from, version).mutable(hasObjectLock);
     const theirs = digestsOf(wanted);
-const ours = digestsOf(mutableOf(info));
+    const ours = digestsOf(mutableOf(info));
     if (isAsMarked(theirs)) return;
     const follows = (part: 'tags' | 'lock'): boolean => theirs[part] !== mark[part] && ours[part] !== theirs[part];
-    if ((['tags', 'lock'] as const).some((part) => follows(part) && ours[part] !== mark[part]))
-      throw new LeftOut('its tags or its lock have changed both at the source and in this pool, and stay as they are here');
+    if ((['tags', 'lock'] as const).some((part) => follows(part) && ours[part] !== mark[part])) {
+      throw new LeftOut(
+        'its tags or its lock have changed both at the source and in this pool, and stay as they are here',
+      );
+    }
     const unchanged = (metadata: Metadata): void => {
-      if ([MARK_ENTRY, TAGS].some((name) => metadata.get(name) !== info.metadata.get(name)))
+      if ([MARK_ENTRY, TAGS].some((name) => metadata.get(name) !== info.metadata.get(name))) {
         throw new ObjectError('ObjectChanged', 'a client has changed the key in this pool meanwhile');
+      }
     };
     if (!dryRun) {
-      const lock = { retention: wanted.lock.retention ?? null, legalHold: wanted.lock.legalHold, bypassGovernance: true };
+      const lock = {
+        retention: wanted.lock.retention ?? null,
+        legalHold: wanted.lock.legalHold,
+        bypassGovernance: true,
+      };
       if (follows('lock')) await store.versions.lock(this.#bucket, version.key, lock, listed.version, unchanged);
       // The mark comes last, so a run that ends before it repeats the update.
       const changes = new Map<string, string | undefined>([[MARK_ENTRY, markText(info, { ...mark, ...theirs })]]);
@@ -360,9 +449,16 @@ const ours = digestsOf(mutableOf(info));
   }
 
   /** @param top the key's newest version in this pool, unless this run has added one */
-  async #remove(key: string, stale: readonly OwnVersion[], there: readonly SourceVersion[], top: OwnVersion | undefined): Promise<void> {
+  async #remove(
+    key: string,
+    stale: readonly OwnVersion[],
+    there: readonly SourceVersion[],
+    top: OwnVersion | undefined,
+  ): Promise<void> {
     const { imports, origins, from, deletes, doubt, dryRun, tally } = this.#options;
-    if (there.length === 0 && ((await historyAtSource(from, key)).length > 0 || (await this.#isHidden(key, stale)))) return;
+    if (there.length === 0 && ((await historyAtSource(from, key)).length > 0 || (await this.#isHidden(key, stale)))) {
+      return;
+    }
     const rows = new Map((await origins.of(this.#bucket, key)).map(({ version, origin }) => [version, origin]));
     const kept = new Set(stale);
     for (const each of stale) {
@@ -370,8 +466,9 @@ const ours = digestsOf(mutableOf(info));
       const id = mark && sourceIdOf(mark.id);
       await this.#attempt(key, id ?? versionIdText(listed.version), async () => {
         const isUnlisted = from.isVersioned && id !== undefined && !there.some((version) => version.id === id);
-        if (isUnlisted && deletes && (await etagAtSource(from, key, id)) === each.info?.etag)
+        if (isUnlisted && deletes && (await etagAtSource(from, key, id)) === each.info?.etag) {
           throw new LeftOut('it stays here despite --delete, because the source still serves it');
+        }
         if (!deletes) throw new LeftOut('it was deleted at the source, and stays here unless --delete is given');
         const reason = doubt();
         if (reason !== undefined) throw new LeftOut(`it stays here despite --delete, because ${reason}`);

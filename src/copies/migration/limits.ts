@@ -14,7 +14,10 @@ export const PAGE_ENTRIES = 1000;
 export const SECOND_PAGE_ENTRIES = 997;
 /** A page of this length fits the limits of the XML parser, even with the longest keys. */
 export const SHORT_PAGE_ENTRIES = 200;
-/** The histories of the keys in progress are in memory, with about 2 KB for each version. Of a longer one, the newest part is copied. */
+/**
+ * The histories of the keys in progress are in memory, with about 2 KB for each version. Of a longer one, the newest
+ * part is copied.
+ */
 export const KEY_VERSIONS_MAX = 15_000;
 /** A bucket that takes longer than this is counted by another listing, so that the progress has a total. */
 export const COUNT_AFTER_MS = 5000;
@@ -22,7 +25,9 @@ export const COUNT_AFTER_MS = 5000;
 export const PROBLEMS_MAX = 20_000;
 /** The keys that a run remembers as different for a listed reason. Further ones are only counted. */
 export const EXPLAINED_KEYS_MAX = 200_000;
-/** The search for an object's parts ends after this many numbers that it lacks. The object is then read in one piece. */
+/**
+ * The search for an object's parts ends after this many numbers that it lacks. The object is then read in one piece.
+ */
 export const MISSING_PARTS_MAX = 100;
 /** A request may be sent to another endpoint, and learn only there for which region it must be signed. */
 export const REDIRECTS_MAX = 3;

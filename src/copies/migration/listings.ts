@@ -1,6 +1,6 @@
 /**
- * Lists the keys of a bucket with their histories, at the source and in this pool, and pairs the two. A history begins with its oldest
- * entry, and has at most the newest KEY_VERSIONS_MAX.
+ * Lists the keys of a bucket with their histories, at the source and in this pool, and pairs the two. A history begins
+ * with its oldest entry, and has at most the newest KEY_VERSIONS_MAX.
  */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
@@ -25,7 +25,10 @@ export interface SourceVersion {
   readonly etag: string;
   readonly size: number;
   readonly storageClass: string;
-  /** MinIO can list the tags and the lock too, which saves requests for each version. The headers have names in lower case. */
+  /**
+   * MinIO can list the tags and the lock too, which saves requests for each version. The headers have names in lower
+   * case.
+   */
   readonly listed: { readonly tags: string; readonly headers: ReadonlyMap<string, string> } | undefined;
 }
 
@@ -49,7 +52,9 @@ const invalid = (what: string): never => refuse('EBADMSG', `the listing of the s
 function flagOf(parent: XmlElement, name: string): boolean | undefined {
   const text = textOf(parent, name)?.trim().toLowerCase();
   if (!text) return undefined;
-  return /^(?:true|false|0|1)$/.test(text) ? text === 'true' || text === '1' : invalid(`has an ${name} that is neither true nor false`);
+  return /^(?:true|false|0|1)$/.test(text)
+    ? text === 'true' || text === '1'
+    : invalid(`has an ${name} that is neither true nor false`);
 }
 
 export async function bucketNames(source: Source): Promise<string[]> {
@@ -57,7 +62,9 @@ export async function bucketNames(source: Source): Promise<string[]> {
   for (let token: string | undefined; ;) {
     const page = await source.xml({ path: '/', query: { 'continuation-token': token } }, 'ListAllMyBucketsResult');
     const found = (page.all('Buckets')[0]?.children ?? []).map((bucket) => textOf(bucket, 'Name') ?? '');
-    if (names.push(...found) > RUNS_MAX) refuse('E2BIG', `the source has more than ${RUNS_MAX} buckets`, 'Choose some with --bucket.');
+    if (names.push(...found) > RUNS_MAX) {
+      refuse('E2BIG', `the source has more than ${RUNS_MAX} buckets`, 'Choose some with --bucket.');
+    }
     token = textOf(page, 'ContinuationToken');
     if (!token || found.length === 0) return names;
   }
@@ -66,15 +73,19 @@ export async function bucketNames(source: Source): Promise<string[]> {
 function entryOf(entry: XmlElement, decode: (text: string) => string): SourceVersion {
   const isMarker = entry.name === 'DeleteMarker';
   const size = Number(textOf(entry, 'Size') ?? (isMarker ? 0 : NaN));
-const modifiedMs = parseTimestamp(textOf(entry, 'LastModified') ?? '');
+  const modifiedMs = parseTimestamp(textOf(entry, 'LastModified') ?? '');
   const key = decode(textOf(entry, 'Key') ?? '');
-  if (key === '' || modifiedMs === undefined || !Number.isSafeInteger(size) || size < 0)
+  if (key === '' || modifiedMs === undefined || !Number.isSafeInteger(size) || size < 0) {
     return invalid('has an entry without a key, a time or a size');
+  }
   const headers = entry.all('UserMetadata')[0]?.children.map(({ name, text }) => [name.toLowerCase(), text] as const);
   // Releases of MinIO without this element do not list the tags.
   const isComplete = entry.all('Internal').length > 0;
   return {
-    key, size, modifiedMs: Math.max(0, modifiedMs), id: textOf(entry, 'VersionId') || NULL_ID,
+    key,
+    size,
+    modifiedMs: Math.max(0, modifiedMs),
+    id: textOf(entry, 'VersionId') || NULL_ID,
     isMarker,
     isLatest: flagOf(entry, 'IsLatest') !== false,
     etag: (textOf(entry, 'ETag') ?? '').replaceAll('"', ''),
@@ -83,11 +94,14 @@ const modifiedMs = parseTimestamp(textOf(entry, 'LastModified') ?? '');
   };
 }
 
-/** Some servers list all delete markers before or after all versions. Their times then give the order, and the document breaks ties. */
+/**
+ * Some servers list all delete markers before or after all versions. Their times then give the order, and the document
+ * breaks ties.
+ */
 function interleaved(entries: SourceVersion[]): SourceVersion[] {
   const split = entries.findIndex(({ isMarker }) => isMarker !== entries[0]?.isMarker);
   const first = entries.slice(0, split);
-const second = entries.slice(split);
+  const second = entries.slice(split);
   if (split < 0 || second.some(({ isMarker }) => isMarker === entries[0]?.isMarker)) return entries;
   const precedes = (a: SourceVersion, b: SourceVersion): boolean =>
     (compare(a.key, b.key) || Number(b.isLatest) - Number(a.isLatest) || b.modifiedMs - a.modifiedMs) < 0;
@@ -110,7 +124,12 @@ async function readPage({ source, name, isVersioned }: SourceBucket, query: Requ
     source.xml(
       {
         path: `/${name}`,
-        query: { ...(isVersioned ? { versions: '' } : { 'list-type': '2' }), 'encoding-type': 'url', ...query, ...more },
+        query: {
+          ...(isVersioned ? { versions: '' } : { 'list-type': '2' }),
+          'encoding-type': 'url',
+          ...query,
+          ...more,
+        },
       },
       isVersioned ? 'ListVersionsResult' : 'ListBucketResult',
     );
@@ -123,7 +142,8 @@ async function readPage({ source, name, isVersioned }: SourceBucket, query: Requ
     textOf(page, 'EncodingType') === 'url' ? (parseQuery(`k=${text.replaceAll('&', '%26')}`).get('k') ?? '') : text;
   const listed = page.children.filter((child) => ['Contents', 'Version', 'DeleteMarker'].includes(child.name));
   const entries = interleaved(listed.map((entry) => entryOf(entry, decode)));
-  const hasMore = flagOf(page, 'IsTruncated') ?? Boolean(textOf(page, isVersioned ? 'NextKeyMarker' : 'NextContinuationToken'));
+  const hasMore =
+    flagOf(page, 'IsTruncated') ?? Boolean(textOf(page, isVersioned ? 'NextKeyMarker' : 'NextContinuationToken'));
   const prefixes = page.all('CommonPrefixes').map((each) => decode(textOf(each, 'Prefix') ?? ''));
   if (!hasMore) return { entries, prefixes, next: undefined };
   // Ceph encodes the keys but not the marker, which then reads exactly like the last key.
@@ -134,7 +154,9 @@ async function readPage({ source, name, isVersioned }: SourceBucket, query: Requ
         'version-id-marker': textOf(page, 'NextVersionIdMarker') || undefined,
       }
     : { 'continuation-token': textOf(page, 'NextContinuationToken') ?? '' };
-  if (Object.entries(next).every(([field, value]) => (value ?? '') === (query?.[field] ?? ''))) invalid('does not advance');
+  if (Object.entries(next).every(([field, value]) => (value ?? '') === (query?.[field] ?? ''))) {
+    invalid('does not advance');
+  }
   return { entries, prefixes, next };
 }
 
@@ -144,12 +166,13 @@ export async function listsVersions({ source, name }: Omit<SourceBucket, 'isVers
 }
 
 /**
- * Orders a key's entries, given from the oldest as listed. The one that the source calls the latest is last, and times order the others.
- * Another pool lists them exactly, while its files can have any time.
+ * Orders a key's entries, given from the oldest as listed. The one that the source calls the latest is last, and times
+ * order the others. Another pool lists them exactly, while its files can have any time.
  */
 function ordered({ isSeaweedfs }: Source, entries: SourceVersion[]): SourceVersion[] {
   const isPool = entries.every(({ id }) => parseVersionId(id) !== undefined);
-  // SeaweedFS lists whole seconds, and the null version anywhere among its equals. It is usually from before the versioning.
+  // SeaweedFS lists whole seconds, and the null version anywhere among its equals. It is usually from before the
+  // versioning.
   const timeOf = ({ id, modifiedMs }: SourceVersion): number => modifiedMs - Number(isSeaweedfs && id === NULL_ID);
   return entries.sort((a, b) => Number(a.isLatest) - Number(b.isLatest) || (isPool ? 0 : timeOf(a) - timeOf(b)));
 }
@@ -158,9 +181,17 @@ function ordered({ isSeaweedfs }: Source, entries: SourceVersion[]): SourceVersi
  * Asks the source which version it serves, if its listing leaves a doubt, and puts that one last.
  * @throws OperatingError ESTALE if the history lacks it
  */
-export async function withCurrentLast({ source, name }: SourceBucket, there: readonly SourceVersion[]): Promise<readonly SourceVersion[]> {
+export async function withCurrentLast(
+  { source, name }: SourceBucket,
+  there: readonly SourceVersion[],
+): Promise<readonly SourceVersion[]> {
   const last = there.at(-1);
-  if (last === undefined || there.every((each) => each.isLatest === (each === last) && each.modifiedMs <= last.modifiedMs)) return there;
+  if (
+    last === undefined ||
+    there.every((each) => each.isLatest === (each === last) && each.modifiedMs <= last.modifiedMs)
+  ) {
+    return there;
+  }
   const response = await source.head({ path: `/${name}/${last.key}` }).catch((thrown: unknown) => {
     if (!(thrown instanceof Refusal)) throw thrown;
     return thrown;
@@ -170,7 +201,8 @@ export async function withCurrentLast({ source, name }: SourceBucket, there: rea
   const current =
     response instanceof Refusal
       ? there.findLast(({ isMarker }) => isMarker)
-      : (there.find(({ id }) => id === headerOf(response, 'x-amz-version-id')) ?? there.findLast(({ etag }) => etag === etagOf(response)));
+      : (there.find(({ id }) => id === headerOf(response, 'x-amz-version-id')) ??
+        there.findLast(({ etag }) => etag === etagOf(response)));
   if (current === undefined) return refuse('ESTALE', 'the source has not listed its current version');
   return [
     ...ordered(
@@ -190,31 +222,48 @@ export async function historyAtSource(bucket: SourceBucket, key: string): Promis
 const BEFORE_SLASH = Array.from({ length: '/'.charCodeAt(0) - 1 }, (_, at) => String.fromCharCode(at + 1));
 
 /**
- * SeaweedFS fills a page of versions in the order of its directories, where `a/1` precedes `a-1`, and that precedes `a`. It then sorts the
- * page and continues after the last key. This lists the keys that a page from `start` to `end` can have skipped.
+ * SeaweedFS fills a page of versions in the order of its directories, where `a/1` precedes `a-1`, and that precedes
+ * `a`. It then sorts the page and continues after the last key. This lists the keys that a page from `start` to `end`
+ * can have skipped.
  */
-async function* skippedKeys(bucket: SourceBucket, prefix: string, start: string, end: string): AsyncGenerator<KeyPair[], void, undefined> {
+async function* skippedKeys(
+  bucket: SourceBucket,
+  prefix: string,
+  start: string,
+  end: string,
+): AsyncGenerator<KeyPair[], void, undefined> {
   for (let at = Math.max(1, prefix.length); at < end.length; at++) {
     const key = end.slice(0, at);
     if (end.charAt(at) > '/' || start.startsWith(`${key}/`)) continue;
     const there = compare(key, start) >= 0 ? await historyAtSource(bucket, key) : [];
     if (there.length > 0 && there.length < PAGE_ENTRIES) yield [{ key, there, here: [] }];
     if (end[at] !== '/') continue;
-    const { entries, prefixes, next } = await readPage(bucket, { prefix: key, delimiter: '/', 'max-keys': String(PAGE_ENTRIES) });
+    const { entries, prefixes, next } = await readPage(bucket, {
+      prefix: key,
+      delimiter: '/',
+      'max-keys': String(PAGE_ENTRIES),
+    });
     const seen = new Set([...entries.map((entry) => entry.key), ...prefixes].map((name) => name[at]));
-    for (const character of BEFORE_SLASH.filter((each) => next !== undefined || seen.has(each)))
-      for await (const batch of sourceKeys(bucket, { prefix: key + character }))
+    for (const character of BEFORE_SLASH.filter((each) => next !== undefined || seen.has(each))) {
+      for await (const batch of sourceKeys(bucket, { prefix: key + character })) {
         yield batch.filter((pair) => pair.key.startsWith(key + character) && compare(pair.key, start) >= 0);
+      }
+    }
   }
 }
 
 /** Yields the histories of the source's keys, in sorted batches. It reads one page ahead. */
-export async function* sourceKeys(bucket: SourceBucket, options: Request['query'] = {}): AsyncGenerator<KeyPair[], void, undefined> {
+export async function* sourceKeys(
+  bucket: SourceBucket,
+  options: Request['query'] = {},
+): AsyncGenerator<KeyPair[], void, undefined> {
   const fixed = { 'max-keys': String(PAGE_ENTRIES), ...options };
   const histories = new Map<string, Map<string, SourceVersion>>();
   const take = (isWanted: (key: string) => boolean): KeyPair[] =>
     [...histories].flatMap(([key, history]) =>
-      isWanted(key) && histories.delete(key) ? { key, there: ordered(bucket.source, [...history.values()].reverse()), here: [] } : [],
+      isWanted(key) && histories.delete(key)
+        ? { key, there: ordered(bucket.source, [...history.values()].reverse()), here: [] }
+        : [],
     );
   const sorted = (batch: KeyPair[]): KeyPair[] => batch.sort((a, b) => compare(a.key, b.key));
   let start = '';
@@ -245,16 +294,36 @@ export async function* sourceKeys(bucket: SourceBucket, options: Request['query'
  * Asks the source for an object by its name, because MinIO does not list `a/b` while it has `a`.
  * @param id the default is the current version
  */
-export async function etagAtSource({ source, name, isVersioned }: SourceBucket, key: string, id?: string): Promise<string | undefined> {
-  const response = await source.head({ path: `/${name}/${key}`, query: { versionId: isVersioned ? id : undefined } }).catch(ifAbsent);
+export async function etagAtSource(
+  { source, name, isVersioned }: SourceBucket,
+  key: string,
+  id?: string,
+): Promise<string | undefined> {
+  const response = await source
+    .head({ path: `/${name}/${key}`, query: { versionId: isVersioned ? id : undefined } })
+    .catch(ifAbsent);
   return response && etagOf(response);
 }
 
-async function* ownKeys(store: ObjectStore, bucket: Bucket | undefined, after: string): AsyncGenerator<KeyPair, void, undefined> {
+async function* ownKeys(
+  store: ObjectStore,
+  bucket: Bucket | undefined,
+  after: string,
+): AsyncGenerator<KeyPair, void, undefined> {
   let history: ListedVersion[] = [];
-  const finished = (): KeyPair[] => (history[0] === undefined ? [] : [{ key: history[0].key, there: [], here: history.reverse() }]);
-  for (let next: VersionListing['next'] = { key: after, version: undefined }; bucket !== undefined && next !== undefined;) {
-    const options = { prefix: '', delimiter: '', after: next.key, afterVersion: next.version, limit: SHORT_PAGE_ENTRIES };
+  const finished = (): KeyPair[] =>
+    history[0] === undefined ? [] : [{ key: history[0].key, there: [], here: history.reverse() }];
+  for (
+    let next: VersionListing['next'] = { key: after, version: undefined };
+    bucket !== undefined && next !== undefined;
+  ) {
+    const options = {
+      prefix: '',
+      delimiter: '',
+      after: next.key,
+      afterVersion: next.version,
+      limit: SHORT_PAGE_ENTRIES,
+    };
     const page: VersionListing = await store.versions.list(bucket, options);
     for (const version of page.versions) {
       if (history[0]?.key !== version.key) {
@@ -269,7 +338,8 @@ async function* ownKeys(store: ObjectStore, bucket: Bucket | undefined, after: s
 }
 
 /**
- * Yields each key of either side. If the source lists a key too late, that key is first yielded as if the source lacked it.
+ * Yields each key of either side. If the source lists a key too late, that key is first yielded as if the source lacked
+ * it.
  * @param bucket is undefined in a dry run for a bucket that does not exist
  */
 export async function* pairedKeys(
@@ -280,7 +350,9 @@ export async function* pairedKeys(
   let after = '';
   for await (const batch of batches) {
     const late = batch.filter(({ key }) => compare(key, after) <= 0);
-    for (const pair of late) yield { ...pair, here: bucket ? (await store.versions.of(bucket, pair.key, KEY_VERSIONS_MAX)).reverse() : [] };
+    for (const pair of late) {
+      yield { ...pair, here: bucket ? (await store.versions.of(bucket, pair.key, KEY_VERSIONS_MAX)).reverse() : [] };
+    }
     const rest = batch.slice(late.length).reverse();
     const last = rest[0]?.key;
     if (last === undefined) continue;

@@ -1,6 +1,6 @@
 /**
- * Runs the migrations of a daemon, a few buckets at a time. The keys of a source stay in memory, so a run ends with its daemon, and the
- * operator starts it again. The code that copies is loaded at the first run.
+ * Runs the migrations of a daemon, a few buckets at a time. The keys of a source stay in memory, so a run ends with its
+ * daemon, and the operator starts it again. The code that copies is loaded at the first run.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock, Random } from '../../base/async/clock.js';
@@ -12,7 +12,14 @@ import { toMs } from '../../engine/namespace/api/locks.js';
 import type { Pool } from '../../pool/pool.js';
 import type { SourceAccess } from './access.js';
 import type { BucketRun, RunRequest } from './bucket-run.js';
-import { BUCKETS_AT_A_TIME, FIRST_RETRY_PAUSES_MS, LARGE_AT_A_TIME, PROBLEMS_MAX, RETRY_PAUSES_MS, RUNS_MAX } from './limits.js';
+import {
+  BUCKETS_AT_A_TIME,
+  FIRST_RETRY_PAUSES_MS,
+  LARGE_AT_A_TIME,
+  PROBLEMS_MAX,
+  RETRY_PAUSES_MS,
+  RUNS_MAX,
+} from './limits.js';
 import { finishedMs, recordOf, updateRecord } from './record.js';
 import { isRunning } from './progress.js';
 import type { Migration, Problem } from './reports.js';
@@ -34,8 +41,20 @@ interface Run {
 }
 
 const NOTHING_DONE = {
-  error: null, ended_at: null, total_versions: null, total_bytes: null, done_versions: 0, done_bytes: 0, copied_versions: 0,
-  copied_bytes: 0, updated_versions: 0, removed_versions: 0, changed_settings: 0, unverified_versions: 0, left_out: 0, failures: 0,
+  error: null,
+  ended_at: null,
+  total_versions: null,
+  total_bytes: null,
+  done_versions: 0,
+  done_bytes: 0,
+  copied_versions: 0,
+  copied_bytes: 0,
+  updated_versions: 0,
+  removed_versions: 0,
+  changed_settings: 0,
+  unverified_versions: 0,
+  left_out: 0,
+  failures: 0,
 };
 
 const STOPPED = 'the daemon has stopped or restarted';
@@ -60,7 +79,9 @@ export class MigrationService {
   constructor(options: MigrationOptions) {
     this.#options = options;
     const { tasks, objects } = options.pool.namespace;
-    tasks.include(async () => this.reports().map((run) => statusOf(run, recordOf(objects.buckets.get(run.bucket)).completed)));
+    tasks.include(async () =>
+      this.reports().map((run) => statusOf(run, recordOf(objects.buckets.get(run.bucket)).completed)),
+    );
   }
 
   /** Allows runs again after `stop`. */
@@ -74,11 +95,18 @@ export class MigrationService {
   }
 
   /** Ends the runs of some buckets, by default of all, and returns their names. */
-  async cancel(buckets: readonly string[] | undefined, reason = 'the operator has cancelled the run'): Promise<string[]> {
-    const runs = [...this.#runs].filter(([name, { tally }]) => isRunning(tally.report) && buckets?.includes(name) !== false);
+  async cancel(
+    buckets: readonly string[] | undefined,
+    reason = 'the operator has cancelled the run',
+  ): Promise<string[]> {
+    const runs = [...this.#runs].filter(
+      ([name, { tally }]) => isRunning(tally.report) && buckets?.includes(name) !== false,
+    );
     for (const [, { abort }] of runs) abort.abort(new OperatingError('ECANCELED', reason));
     // A waiting run ends in its turn, and changes nothing until then.
-    await Promise.all(runs.flatMap(([, { tally, ended }]) => (tally.report.state === 'waiting' && !this.#isStopped ? [] : [ended])));
+    await Promise.all(
+      runs.flatMap(([, { tally, ended }]) => (tally.report.state === 'waiting' && !this.#isStopped ? [] : [ended])),
+    );
     return runs.map(([name]) => name);
   }
 
@@ -93,8 +121,9 @@ export class MigrationService {
   /** @throws OperatingError EBUSY */
   checkIdle(bucket: string): void {
     const run = this.#runs.get(bucket);
-    if (run !== undefined && isRunning(run.tally.report))
+    if (run !== undefined && isRunning(run.tally.report)) {
       refuse('EBUSY', `the bucket "${bucket}" is being migrated`, 'Wait for the migration.');
+    }
   }
 
   /** Creates the bucket and queues its run. If the same run is in progress, it returns that one. */
@@ -103,22 +132,45 @@ export class MigrationService {
     const { bucket, dryRun } = request;
     if (this.#isStopped) refuse('EBUSY', 'the daemon is stopping or restarting', 'Try again in a moment.');
     if (!dryRun) pool.namespace.objects.checkWritable();
-    if (pool.namespace.metadataStore.splitBuckets.all().some(({ name }) => name === bucket))
-      refuse('EBUSY', `the bucket "${bucket}" is split or moving`, 'Bring it into one partition first, with "ostraka bucket move".');
+    if (pool.namespace.metadataStore.splitBuckets.all().some(({ name }) => name === bucket)) {
+      refuse(
+        'EBUSY',
+        `the bucket "${bucket}" is split or moving`,
+        'Bring it into one partition first, with "ostraka bucket move".',
+      );
+    }
     const last = this.#runs.get(bucket);
     if (last !== undefined && isRunning(last.tally.report) && !last.abort.signal.aborted) {
       const { report } = last.tally;
-      if (report.from === access.from && (['dryRun', 'deletes', 'recopies'] as const).every((name) => last.request[name] === request[name]))
+      if (
+        report.from === access.from &&
+        (['dryRun', 'deletes', 'recopies'] as const).every((name) => last.request[name] === request[name])
+      ) {
         return { ...report };
-      refuse('EBUSY', `the bucket "${bucket}" is being migrated with other options`, 'Wait for that run, or end it with --cancel.');
+      }
+      refuse(
+        'EBUSY',
+        `the bucket "${bucket}" is being migrated with other options`,
+        'Wait for that run, or end it with --cancel.',
+      );
     }
-    if (last === undefined && this.#runs.size >= RUNS_MAX) refuse('E2BIG', `a daemon migrates at most ${RUNS_MAX} buckets`);
-    const names = { id: Buffer.from(random.bytes(8)).toString('hex'), bucket, from: access.from, from_minio: false, dry_run: dryRun };
+    if (last === undefined && this.#runs.size >= RUNS_MAX) {
+      refuse('E2BIG', `a daemon migrates at most ${RUNS_MAX} buckets`);
+    }
+    const names = {
+      id: Buffer.from(random.bytes(8)).toString('hex'),
+      bucket,
+      from: access.from,
+      from_minio: false,
+      dry_run: dryRun,
+    };
     const tally = new Tally({ ...names, ...NOTHING_DONE, state: 'waiting', started_at: toMs(clock.now()) }, this.#room);
     const run: Run = { tally, request, abort: new AbortController(), ended: Promise.resolve() };
     this.#runs.set(bucket, run);
     // A run that was cancelled may still be ending.
-    const prepared = (last?.tally.report.state === 'waiting' ? run : (last ?? run)).ended.then(() => this.#prepare(access, request, run));
+    const prepared = (last?.tally.report.state === 'waiting' ? run : (last ?? run)).ended.then(() =>
+      this.#prepare(access, request, run),
+    );
     run.ended = prepared.then(
       (work) => {
         this.#room.problems += last?.tally.problems.length ?? 0;
@@ -186,7 +238,12 @@ export class MigrationService {
     if (!report.dry_run && this.#runs.get(report.bucket)?.abort === abort) await save().catch(ignoreFailure);
     Object.assign(report, last);
     abort.abort(new OperatingError('ECANCELED', 'the run has ended'));
-    const fields = { id: report.id, copiedVersions: report.copied_versions, leftOut: report.left_out, failures: report.failures };
+    const fields = {
+      id: report.id,
+      copiedVersions: report.copied_versions,
+      leftOut: report.left_out,
+      failures: report.failures,
+    };
     log(end.state === 'failed' ? 'error' : 'info', `the migration of a bucket has ended: ${end.state}`, fields);
   }
 
@@ -195,8 +252,13 @@ export class MigrationService {
     const reports = new Map<string, Migration>();
     for (const bucket of this.#options.pool.namespace.objects.buckets.all()) {
       const { last } = recordOf(bucket);
-      if (last !== undefined)
-        reports.set(bucket.name, { ...last, bucket: bucket.name, ...(isRunning(last) && { state: 'interrupted', error: STOPPED }) });
+      if (last !== undefined) {
+        reports.set(bucket.name, {
+          ...last,
+          bucket: bucket.name,
+          ...(isRunning(last) && { state: 'interrupted', error: STOPPED }),
+        });
+      }
     }
     for (const [name, { tally, abort }] of this.#runs) {
       const isCancelled = abort.signal.aborted && tally.report.state === 'waiting';

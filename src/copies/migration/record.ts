@@ -20,7 +20,10 @@ type MigrationRecord = Infer<typeof recordSchema>;
 
 /** A record that cannot be read counts as absent, after which a run changes no setting that the bucket has. */
 export function recordOf(bucket: Bucket | undefined): MigrationRecord {
-  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), recordSchema), bucket?.settings.get(MIGRATION_SETTING) ?? '{}');
+  const parsed = v.safeParse(
+    v.pipe(v.string(), v.parseJson(), recordSchema),
+    bucket?.settings.get(MIGRATION_SETTING) ?? '{}',
+  );
   return parsed.success ? parsed.output : { seen: {} };
 }
 
@@ -32,5 +35,9 @@ export function finishedMs({ last, finished = 0 }: MigrationRecord): number {
 export function updateRecord(store: ObjectStore, name: string, fields: Partial<MigrationRecord>): Promise<void> {
   const bucket = bucketNamed(store, name);
   const success = fields.last?.state === 'complete' && { completed: fields.last.ended_at ?? undefined };
-  return store.buckets.configure(bucket, MIGRATION_SETTING, JSON.stringify({ ...recordOf(bucket), ...fields, ...success }));
+  return store.buckets.configure(
+    bucket,
+    MIGRATION_SETTING,
+    JSON.stringify({ ...recordOf(bucket), ...fields, ...success }),
+  );
 }

@@ -1,4 +1,7 @@
-/** Finds the endpoint of a bucket in another region. A request can carry a session token, so it stays within the source's domain. */
+/**
+ * Finds the endpoint of a bucket in another region. A request can carry a session token, so it stays within the
+ * source's domain.
+ */
 import { isIP } from 'node:net';
 
 export interface Redirect {
@@ -13,7 +16,8 @@ const AWS_HOST = /^(s3(?:-fips)?(?:\.dualstack)?)(?:[.-][a-z\d-]+)?(\.amazonaws\
 /** Returns undefined if the redirect must not be followed. The protocol never changes. */
 export function redirected(from: URL, { bucket, region, host }: Redirect, present = from): URL | undefined {
   // AWS may name an endpoint that serves the bucket only as a virtual host.
-  const regional = region !== undefined && AWS_HOST.test(from.host) ? from.host.replace(AWS_HOST, `$1.${region}$2`) : undefined;
+  const regional =
+    region !== undefined && AWS_HOST.test(from.host) ? from.host.replace(AWS_HOST, `$1.${region}$2`) : undefined;
   const named = regional ?? (host?.startsWith(`${bucket}.`) === true ? host.slice(bucket.length + 1) : host);
   if (named === undefined) return present;
   if (!/^[\w.:[\]-]+$/.test(named) || !URL.canParse(`${from.protocol}//${named}`)) return undefined;
@@ -21,7 +25,8 @@ export function redirected(from: URL, { bucket, region, host }: Redirect, presen
   if (from.hostname.includes('.amazonaws.com')) return AWS_HOST.test(to.host) ? to : undefined;
   const labels = from.hostname.split('.');
   const domain = labels.slice(labels.length > 2 ? 1 : 0).join('.');
-  return to.hostname === from.hostname || (isIP(from.hostname) === 0 && labels.length > 1 && to.hostname.endsWith(`.${domain}`))
+  return to.hostname === from.hostname ||
+    (isIP(from.hostname) === 0 && labels.length > 1 && to.hostname.endsWith(`.${domain}`))
     ? to
     : undefined;
 }

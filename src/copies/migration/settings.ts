@@ -42,7 +42,12 @@ export interface Protection {
 
 type At = Pick<SettingsContext, 'source' | 'name'>;
 
-async function documentOf({ source, name }: At, query: string, root: string, alias?: string): Promise<XmlElement | undefined> {
+async function documentOf(
+  { source, name }: At,
+  query: string,
+  root: string,
+  alias?: string,
+): Promise<XmlElement | undefined> {
   const body = await source.setting({ path: `/${name}`, query: { [query]: '' } });
   return body && source.parse(body, root, alias);
 }
@@ -64,7 +69,9 @@ function converted<T>(convert: () => T): T {
 
 export async function protectionOf(at: At): Promise<Protection> {
   const versioning = await documentOf(at, 'versioning', 'VersioningConfiguration');
-  const state = (['enabled', 'suspended'] as const).find((each) => each === textOf(versioning, 'Status')?.toLowerCase());
+  const state = (['enabled', 'suspended'] as const).find(
+    (each) => each === textOf(versioning, 'Status')?.toLowerCase(),
+  );
   let unknownLock: string | undefined;
   const noteUnknown = (thrown: unknown): undefined => {
     if (!isUnknownAnswer(asOperatingError(thrown))) throw thrown;
@@ -73,15 +80,17 @@ export async function protectionOf(at: At): Promise<Protection> {
   const lock = state && (await documentOf(at, 'object-lock', 'ObjectLockConfiguration').catch(noteUnknown));
   const rule = lock?.all('Rule')[0]?.all('DefaultRetention')[0];
   const days = Number(textOf(rule, 'Days') ?? 0);
-const years = Number(textOf(rule, 'Years') ?? 0);
+  const years = Number(textOf(rule, 'Years') ?? 0);
   if (!(days >= 0 && years >= 0)) unknownLock = 'the default retention at the source cannot be read';
   const mode = textOf(rule, 'Mode') === 'COMPLIANCE' ? 'compliance' : 'governance';
   return {
     state,
     unknownLock,
     objectLock: textOf(lock, 'ObjectLockEnabled') === 'Enabled' || undefined,
-    defaultRetention: days > 0 || years > 0 ? { mode, count: days || years, unit: days > 0 ? 'days' : 'years' } : undefined,
-    hasExemptions: versioning?.all('ExcludedPrefixes')[0] !== undefined || textOf(versioning, 'ExcludeFolders') === 'true',
+    defaultRetention:
+      days > 0 || years > 0 ? { mode, count: days || years, unit: days > 0 ? 'days' : 'years' } : undefined,
+    hasExemptions:
+      versioning?.all('ExcludedPrefixes')[0] !== undefined || textOf(versioning, 'ExcludeFolders') === 'true',
   };
 }
 
@@ -97,11 +106,16 @@ async function policy({ source, name, blocksPublicPolicy }: SettingsContext): Pr
   if (!given) return undefined;
   const text = converted(() => (source.isMinio ? asMinioPolicy(given) : given));
   const parsed = converted(() => parsePolicy(text, { kind: 'bucket', bucket: name }));
-  if (blocksPublicPolicy && isPublic(parsed)) throw new LeftOut('it is public, and Block Public Access forbids that or is unknown');
+  if (blocksPublicPolicy && isPublic(parsed)) {
+    throw new LeftOut('it is public, and Block Public Access forbids that or is unknown');
+  }
   return text;
 }
 
-/** A rule that cannot be carried does not hold back the others, and neither does a transition to a class that the pool lacks. */
+/**
+ * A rule that cannot be carried does not hold back the others, and neither does a transition to a class that the pool
+ * lacks.
+ */
 async function lifecycle(context: SettingsContext): Promise<string | undefined> {
   const { classes, leaveOut } = context;
   const document = await documentOf(context, 'lifecycle', 'LifecycleConfiguration', 'BucketLifecycleConfiguration');
@@ -117,16 +131,20 @@ async function lifecycle(context: SettingsContext): Promise<string | undefined> 
     if (!kept.some(({ name }) => /Expiration|Transition|Abort/.test(name))) continue;
     try {
       rules.push(
-        ...validConfiguration({ Rules: [ruleOfXml(new XmlElement(rule.name, rule.text, kept))] }, classes).Rules.map((each) => ({
-          ...each,
-          ID: textOf(rule, 'ID'),
-        })),
+        ...validConfiguration({ Rules: [ruleOfXml(new XmlElement(rule.name, rule.text, kept))] }, classes).Rules.map(
+          (each) => ({
+            ...each,
+            ID: textOf(rule, 'ID'),
+          }),
+        ),
       );
     } catch (thrown) {
       leaveOut(`${title}: ${asOperatingError(thrown).message}`);
     }
   }
-  return rules.length === 0 ? undefined : converted(() => JSON.stringify(validConfiguration({ Rules: rules }, classes)));
+  return rules.length === 0
+    ? undefined
+    : converted(() => JSON.stringify(validConfiguration({ Rules: rules }, classes)));
 }
 
 async function encryption(context: SettingsContext): Promise<string | undefined> {
@@ -138,7 +156,12 @@ async function encryption(context: SettingsContext): Promise<string | undefined>
   return 'AES256';
 }
 
-function fromDocument(query: string, root: string, convert: (document: XmlElement) => string | undefined, alias?: string): Setting['read'] {
+function fromDocument(
+  query: string,
+  root: string,
+  convert: (document: XmlElement) => string | undefined,
+  alias?: string,
+): Setting['read'] {
   return async (context) => {
     const document = await documentOf(context, query, root, alias);
     return document && converted(() => convert(document));
@@ -146,7 +169,12 @@ function fromDocument(query: string, root: string, convert: (document: XmlElemen
 }
 
 /** Returns the reader of a setting that is only reported. */
-function reported(query: string, root: string, isUsed: (document: XmlElement) => boolean, reason: string): Setting['read'] {
+function reported(
+  query: string,
+  root: string,
+  isUsed: (document: XmlElement) => boolean,
+  reason: string,
+): Setting['read'] {
   return fromDocument(query, root, (document) => {
     if (isUsed(document)) throw new LeftOut(reason);
     return undefined;
@@ -159,15 +187,19 @@ export function grantsToOthers(document: XmlElement): boolean {
   const grantees = document.all('AccessControlList')[0]?.children.map((grant) => grant.all('Grantee')[0]) ?? [];
   // Garage names no owner, and only the key that asks.
   const owner = textOf(document.all('Owner')[0] ?? grantees[0], 'ID') ?? '';
-  return grantees.some((grantee) => (textOf(grantee, 'URI') ?? textOf(grantee, 'EmailAddress') ?? textOf(grantee, 'ID') ?? '') !== owner);
+  return grantees.some(
+    (grantee) => (textOf(grantee, 'URI') ?? textOf(grantee, 'EmailAddress') ?? textOf(grantee, 'ID') ?? '') !== owner,
+  );
 }
 
 /** Returns the limit of MinIO's quota in bytes. It needs an administrator's keys, and counts as absent without them. */
 async function quota({ source, name }: SettingsContext): Promise<string | undefined> {
   if (!source.isMinio) return undefined;
-  const answer = await source.bytes({ path: '/minio/admin/v3/get-bucket-quota', query: { bucket: name } }).catch((thrown: unknown) => {
-    if (!(thrown instanceof Refusal && (thrown.status < 500 || thrown.isUnsupported))) throw thrown;
-  });
+  const answer = await source
+    .bytes({ path: '/minio/admin/v3/get-bucket-quota', query: { bucket: name } })
+    .catch((thrown: unknown) => {
+      if (!(thrown instanceof Refusal && (thrown.status < 500 || thrown.isUnsupported))) throw thrown;
+    });
   const limits = v.object({ quota: v.optional(v.number(), 0), size: v.optional(v.number(), 0) });
   const found = answer ? converted(() => v.parse(limits, JSON.parse(answer.toString()))) : undefined;
   const bytes = found?.size || found?.quota;
@@ -197,7 +229,8 @@ export const SETTINGS: readonly Setting[] = [
     read: fromDocument(
       'publicAccessBlock',
       'PublicAccessBlockConfiguration',
-      (document) => PUBLIC_BLOCKS.filter((name) => textOf(document, name)?.toLowerCase() === 'true').join(',') || undefined,
+      (document) =>
+        PUBLIC_BLOCKS.filter((name) => textOf(document, name)?.toLowerCase() === 'true').join(',') || undefined,
       // This is Ceph's name.
       'BlockPublicAccessBlockConfiguration',
     ),
@@ -220,12 +253,23 @@ export const SETTINGS: readonly Setting[] = [
   {
     title: 'the website',
     stored: WEBSITE_SETTING,
-    read: fromDocument('website', 'WebsiteConfiguration', (site) => (site.children.length === 0 ? undefined : storedWebsite(site))),
+    read: fromDocument('website', 'WebsiteConfiguration', (site) =>
+      site.children.length === 0 ? undefined : storedWebsite(site),
+    ),
   },
-  { title: 'the notification rules', read: reported('notification', 'NotificationConfiguration', has(/Configuration$/), NEEDS_TARGET) },
-  { title: 'the replication rules', read: reported('replication', 'ReplicationConfiguration', has(/^Rule$/), NEEDS_TARGET) },
+  {
+    title: 'the notification rules',
+    read: reported('notification', 'NotificationConfiguration', has(/Configuration$/), NEEDS_TARGET),
+  },
+  {
+    title: 'the replication rules',
+    read: reported('replication', 'ReplicationConfiguration', has(/^Rule$/), NEEDS_TARGET),
+  },
   { title: 'the ACL', read: reported('acl', 'AccessControlPolicy', grantsToOthers, 'grant the same with a policy') },
-  { title: 'the access logging', read: reported('logging', 'BucketLoggingStatus', has(/^LoggingEnabled$/), 'use the audit log') },
+  {
+    title: 'the access logging',
+    read: reported('logging', 'BucketLoggingStatus', has(/^LoggingEnabled$/), 'use the audit log'),
+  },
   {
     title: 'the unfinished multipart uploads',
     read: reported('uploads', 'ListMultipartUploadsResult', has(/^Upload$/), 'their clients must start them again'),

@@ -1,6 +1,7 @@
 /**
- * Sends signed GET and HEAD requests to the source of a migration, and nothing else, so a migration cannot change its source. It does not
- * use the AWS SDK, which separates versions from delete markers in a listing and so loses their order.
+ * Sends signed GET and HEAD requests to the source of a migration, and nothing else, so a migration cannot change its
+ * source. It does not use the AWS SDK, which separates versions from delete markers in a listing and so loses their
+ * order.
  */
 import type { IncomingMessage } from 'node:http';
 import type { Clock } from '../../base/async/clock.js';
@@ -35,7 +36,8 @@ export class Refusal extends OperatingError {
   ) {
     const code: ErrnoName = status === 403 || status === 401 ? 'EACCES' : status === 404 ? 'ENOENT' : 'EPROTO';
     const answer = reason === '' ? `HTTP status ${status}` : `${reason}: ${words}`;
-    const hint = code === 'EACCES' ? "Check the keys. Those of the source's administrator can read everything." : undefined;
+    const hint =
+      code === 'EACCES' ? "Check the keys. Those of the source's administrator can read everything." : undefined;
     super(code, `the source has answered "${answer.slice(0, REASON_CHARACTERS_MAX)}"`, { hint });
   }
 
@@ -46,7 +48,9 @@ export class Refusal extends OperatingError {
 }
 
 const isTransient = (error: OperatingError): boolean =>
-  error instanceof Refusal ? (error.status >= 500 && error.status !== 501) || [408, 429].includes(error.status) : error.code === 'ENOTCONN';
+  error instanceof Refusal
+    ? (error.status >= 500 && error.status !== 501) || [408, 429].includes(error.status)
+    : error.code === 'ENOTCONN';
 
 export function headerOf({ headers }: Pick<IncomingMessage, 'headers'>, name: string): string | undefined {
   const value = headers[name];
@@ -84,15 +88,20 @@ export class Source {
   /** A proxy may replace the header by which MinIO is known. All its buckets have the same owner, though. */
   async identify(): Promise<void> {
     if (this.isMinio) return;
-    const page = await this.xml({ path: '/', query: { 'max-buckets': '1' } }, 'ListAllMyBucketsResult').catch((thrown: unknown) => {
-      if (isTransient(asOperatingError(thrown))) throw thrown;
-    });
+    const page = await this.xml({ path: '/', query: { 'max-buckets': '1' } }, 'ListAllMyBucketsResult').catch(
+      (thrown: unknown) => {
+        if (isTransient(asOperatingError(thrown))) throw thrown;
+      },
+    );
     this.isMinio = page?.all('Owner')[0]?.all('DisplayName')[0]?.text === 'minio';
   }
 
-  /** Repeats `act` after a failure that may pass. @param hasAdvanced returns true if the failed attempt has achieved something */
+  /**
+   * Repeats `act` after a failure that may pass.
+   * @param hasAdvanced returns true if the failed attempt has achieved something
+   */
   async retrying<T>(act: () => Promise<T>, hasAdvanced = (): boolean => false): Promise<T> {
-    for (let failures = 0; ; failures++)
+    for (let failures = 0; ; failures++) {
       try {
         return await act();
       } catch (thrown) {
@@ -103,12 +112,16 @@ export class Source {
         if (pauseMs === undefined || !isTransient(error)) throw error;
         await pause(this.clock, pauseMs, 100, this.signal);
       }
+    }
   }
 
-  /** Makes one attempt. The caller must read the body with `pieces`, or destroy it. @throws Refusal; OperatingError ENOTCONN */
+  /**
+   * Makes one attempt. The caller must read the body with `pieces`, or destroy it.
+   * @throws Refusal; OperatingError ENOTCONN
+   */
   async send(request: Request, redirects = 0): Promise<IncomingMessage> {
     const sentTo = this.#url;
-const signedFor = this.#region;
+    const signedFor = this.#region;
     const response = await this.#exchange(request);
     const { statusCode: status = 0 } = response;
     this.isMinio ||= /^minio/i.test(headerOf(response, 'server') ?? '');
@@ -116,19 +129,29 @@ const signedFor = this.#region;
     if (status >= 200 && status < 300) return response;
     const document = await readXml(await this.#body(response), 'Error', this.clock).catch(ignoreFailure);
     const field = (name: string): string | undefined => document?.all(name)[0]?.text;
-    const region = [field('Region'), headerOf(response, 'x-amz-bucket-region')].find((each) => /^[\w-]{1,63}$/.test(each ?? ''));
-    if (([301, 302, 307, 308].includes(status) || (status === 400 && region !== undefined)) && redirects < REDIRECTS_MAX) {
+    const region = [field('Region'), headerOf(response, 'x-amz-bucket-region')].find((each) =>
+      /^[\w-]{1,63}$/.test(each ?? ''),
+    );
+    if (
+      ([301, 302, 307, 308].includes(status) || (status === 400 && region !== undefined)) &&
+      redirects < REDIRECTS_MAX
+    ) {
       const host = field('Endpoint') ?? /^https?:\/\/([^/?#]+)/i.exec(headerOf(response, 'location') ?? '')?.[1];
-      const url = redirected(new URL(this.access.from), { bucket: request.path.split('/')[1] ?? '', region, host }, sentTo);
-      if (url === undefined || (!this.#clients.has(url.origin) && this.#clients.size > REDIRECTS_MAX))
+      const url = redirected(
+        new URL(this.access.from),
+        { bucket: request.path.split('/')[1] ?? '', region, host },
+        sentTo,
+      );
+      if (url === undefined || (!this.#clients.has(url.origin) && this.#clients.size > REDIRECTS_MAX)) {
         throw new Refusal(
           status,
           field('Code') ?? 'Redirect',
           `the bucket is at ${host ?? ''}; if you trust that server, give it as --from`,
         );
+      }
       if (url.origin !== sentTo.origin || (region ?? signedFor) !== signedFor) {
         this.#url = url;
-this.#region = region ?? signedFor;
+        this.#region = region ?? signedFor;
         return this.send(request, redirects + 1);
       }
     }
@@ -162,10 +185,11 @@ this.#region = region ?? signedFor;
     const { code, message: reason } = error;
     if (code === 'EINVAL') return error;
     if (code === 'EBADMSG') return new Refusal(101, '', '');
-    if (code === 'EPROTO')
+    if (code === 'EPROTO') {
       return new OperatingError('EPROTO', `the TLS connection to ${this.#url.origin} has failed: ${reason}`, {
         hint: 'Check that the source uses TLS under this name. For a private certificate authority, give --ca FILE.',
       });
+    }
     return new OperatingError('ENOTCONN', `the connection to ${this.#url.origin} has failed: ${reason}`, {
       hint: 'Check the URL, the network, and that the source is running.',
     });
@@ -191,7 +215,10 @@ this.#region = region ?? signedFor;
     return this.retrying(async () => this.#body(await this.send(request)));
   }
 
-  /** Returns undefined if the source has no such setting. One that does not know the request may send nothing, or list the bucket. */
+  /**
+   * Returns undefined if the source has no such setting. One that does not know the request may send nothing, or list
+   * the bucket.
+   */
   async setting(request: Request): Promise<Buffer | undefined> {
     const body = await this.bytes(request).catch(ifAbsent);
     return /^\s*(?:<\?[^>]*>\s*)?(?:$|<ListBucketResult\b)/.test(body?.toString() ?? '') ? undefined : body;
@@ -220,5 +247,10 @@ this.#region = region ?? signedFor;
 
 /** A rejection handler for the request of a configuration that may be absent, or unknown to the source. */
 export function ifAbsent(thrown: unknown): undefined {
-  if (!(thrown instanceof Refusal) || !(thrown.isUnsupported || (thrown.status === 404 && thrown.reason !== 'NoSuchBucket'))) throw thrown;
+  if (
+    !(thrown instanceof Refusal) ||
+    !(thrown.isUnsupported || (thrown.status === 404 && thrown.reason !== 'NoSuchBucket'))
+  ) {
+    throw thrown;
+  }
 }

@@ -34,7 +34,12 @@ export class Tally {
     this.room.problems--;
     const cut = (text: string | null): string | null => text?.slice(0, 1024) ?? null;
     // A key can be a slice of a listing, which would stay in memory with it.
-    const kept = structuredClone({ key: cut(key), version: cut(version), failed, reason: reason.slice(0, REASON_CHARACTERS_MAX) });
+    const kept = structuredClone({
+      key: cut(key),
+      version: cut(version),
+      failed,
+      reason: reason.slice(0, REASON_CHARACTERS_MAX),
+    });
     this.problems.push(kept);
     if (key !== null && kept.key !== null) this.#keys.set(kept.key, failed || this.#keys.get(key) === true);
   }

@@ -1,6 +1,7 @@
 /**
- * Takes the second look at a bucket, on which "verified" rests (I15). It compares what a client sees on each side: the source's plain
- * listing with this pool's current versions. Its pages end at other keys than those of the listing that the run has copied from.
+ * Takes the second look at a bucket, on which "verified" rests (I15). It compares what a client sees on each side: the
+ * source's plain listing with this pool's current versions. Its pages end at other keys than those of the listing that
+ * the run has copied from.
  */
 import { asOperatingError, refuse } from '../../base/errors.js';
 import { markOf } from '../../engine/namespace/api/migration-marks.js';
@@ -11,12 +12,22 @@ import { etagAtSource, pairedKeys, sourceKeys, type KeyPair, type SourceBucket }
 import { Refusal } from './source.js';
 import type { Tally } from './tally.js';
 
-async function differenceOf(from: SourceBucket, store: ObjectStore, bucket: Bucket, key: string): Promise<string | undefined> {
+async function differenceOf(
+  from: SourceBucket,
+  store: ObjectStore,
+  bucket: Bucket,
+  key: string,
+): Promise<string | undefined> {
   // A listing can be wrong or outdated too, so the objects themselves decide.
   const etag = await etagAtSource(from, key);
-const info = await store.head(bucket, key);
+  const info = await store.head(bucket, key);
   if (etag === info?.etag || (etag === undefined && info !== undefined && markOf(info) === undefined)) return undefined;
-  const what = info === undefined ? 'this pool lacks it' : etag === undefined ? 'the source no longer serves it' : 'its contents differ';
+  const what =
+    info === undefined
+      ? 'this pool lacks it'
+      : etag === undefined
+        ? 'the source no longer serves it'
+        : 'its contents differ';
   return `the key has changed during the run, or the source has listed it wrongly: ${what}`;
 }
 
@@ -43,7 +54,9 @@ export async function verifyCurrent(
       } = pair;
       if (tally.isExplained(key) || (await agrees(pair)) || tally.takeUnnamed()) continue;
       // A newer one shows that clients still write to the source, which the operator must learn.
-      if (from.isVersioned && theirs !== undefined && theirs.modifiedMs < tally.report.started_at) await copier.copySkipped(theirs);
+      if (from.isVersioned && theirs !== undefined && theirs.modifiedMs < tally.report.started_at) {
+        await copier.copySkipped(theirs);
+      }
       if (tally.isExplained(key)) continue;
       const reason = await differenceOf(from, store, bucket, key).catch((thrown: unknown) => {
         if (!(thrown instanceof Refusal)) throw thrown;

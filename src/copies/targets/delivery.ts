@@ -1,8 +1,9 @@
 /**
- * Delivers the queue of one target. It holds a window of durable events, and sends those of different keys at the same time. An event waits
- * until the one before it with its key has arrived. A row is deleted once it and all before it have arrived, so a crash only repeats events.
- * Events that have failed are repeated one at a time, with growing pauses. The others do not wait for them, because the target may refuse
- * only those. The window bounds the first attempts that a dead target gets.
+ * Delivers the queue of one target. It holds a window of durable events, and sends those of different keys at the same
+ * time. An event waits until the one before it with its key has arrived. A row is deleted once it and all before it
+ * have arrived, so a crash only repeats events. Events that have failed are repeated one at a time, with growing
+ * pauses. The others do not wait for them, because the target may refuse only those. The window bounds the first
+ * attempts that a dead target gets.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure } from '../../base/errors.js';
@@ -129,14 +130,20 @@ export class Delivery {
     this.#unread = Math.max(this.#unread, first);
     if (this.#unread >= next || this.#window.length >= WINDOW_EVENTS) return;
     // An event that a power cut could undo must not leave the pool.
-    for (const untilMs = clock.monotonicMs() + DURABLE_WAIT_MS; index.durablePosition < position && clock.monotonicMs() < untilMs;)
+    for (
+      const untilMs = clock.monotonicMs() + DURABLE_WAIT_MS;
+      index.durablePosition < position && clock.monotonicMs() < untilMs;
+    ) {
       if (this.#task.stopped) return;
       else await clock.sleep(TICK_MS);
+    }
     await index.durable(position);
     while (this.#unread < next && this.#window.length < WINDOW_EVENTS) {
       const rows = (await queues.read(name, this.#unread, READ_ROWS)).filter(({ number }) => number < next);
       this.#unread = rows.length < READ_ROWS ? next : (rows.at(-1)?.number ?? next) + 1;
-      for (const { number, event } of rows) if (event !== undefined) this.#add({ number, event, isDone: false });
+      for (const { number, event } of rows) {
+        if (event !== undefined) this.#add({ number, event, isDone: false });
+      }
       const damaged = rows.filter(({ event }) => event === undefined);
       if (damaged.length > 0) await queues.change(name, (change) => damaged.forEach(() => change.drop(name)));
       if (this.#unread < next) await clock.yield();
@@ -184,7 +191,9 @@ export class Delivery {
             if (repeated !== undefined || this.#refused.length + this.#repeating === 0) this.#recovered();
           },
           (error: unknown) => {
-            for (const entry of entries) (entries.length > 1 ? this.#ready : this.#refused).push(Object.assign(entry, { hasFailed: true }));
+            for (const entry of entries) {
+              (entries.length > 1 ? this.#ready : this.#refused).push(Object.assign(entry, { hasFailed: true }));
+            }
             this.#failed(error);
           },
         )
@@ -211,8 +220,8 @@ export class Delivery {
     if (this.failure === undefined) return;
     log('info', 'a target takes changes again', { id: name });
     this.failure = undefined;
-this.#retry = { failures: 0, atMs: 0 };
-this.#roundLeft = 0;
+    this.#retry = { failures: 0, atMs: 0 };
+    this.#roundLeft = 0;
   }
 
   #failed(thrown: unknown): void {
@@ -220,7 +229,10 @@ this.#roundLeft = 0;
     const { code, message } = asOperatingError(thrown);
     if (this.#task.stopped) return;
     if (this.failure === undefined) log('warn', `the delivery to a target has failed: ${message}`, { id: name, code });
-    this.failure = { since: this.failure?.since ?? clock.now().seconds, message: message.slice(0, MESSAGE_CHARACTERS_MAX) };
+    this.failure = {
+      since: this.failure?.since ?? clock.now().seconds,
+      message: message.slice(0, MESSAGE_CHARACTERS_MAX),
+    };
     // The requests that were in progress together count as one failure.
     if (clock.monotonicMs() < this.#retry.atMs) return;
     const failures = this.#retry.failures + 1;

@@ -1,4 +1,7 @@
-/** The requests that copy versions to a bucket of another S3 server. A copy has the parts of its source, and so the same ETag. */
+/**
+ * The requests that copy versions to a bucket of another S3 server. A copy has the parts of its source, and so the same
+ * ETag.
+ */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import * as s3 from '@aws-sdk/client-s3';
@@ -25,13 +28,18 @@ import { Watchdog } from './sender.js';
 type Headers = Readonly<Record<string, string>>;
 type Next = (call: never) => Promise<never>;
 interface Command {
-  readonly middlewareStack: { add(middleware: (next: Next) => Next, options: { step: 'build' } | { step: 'deserialize' }): void };
+  readonly middlewareStack: {
+    add(middleware: (next: Next) => Next, options: { step: 'build' } | { step: 'deserialize' }): void;
+  };
 }
 
 const UNLIKE_A_PATH = /^\/|\/\/|\\|(^|\/)\.\.?(\/|$)/;
 const NOT_ASCII = /[\u0080-\uffff]/;
 
-/** The SDK signs a header as UTF-8, and Node sends one byte for each character. The values are therefore converted after the signing. */
+/**
+ * The SDK signs a header as UTF-8, and Node sends one byte for each character. The values are therefore converted after
+ * the signing.
+ */
 function withHeaders<C>(command: C, headers: Headers): C {
   const edit = (change: (all: Record<string, string>) => void) => (next: Next) => (call: never) => {
     change((call as { request: { headers: Record<string, string> } }).request.headers);
@@ -43,15 +51,17 @@ function withHeaders<C>(command: C, headers: Headers): C {
     { step: 'build' },
   );
   const toBytes = (all: Record<string, string>): void => {
-    for (const [name, value] of Object.entries(headers)) if (NOT_ASCII.test(value)) all[name] = Buffer.from(value).toString('latin1');
+    for (const [name, value] of Object.entries(headers)) {
+      if (NOT_ASCII.test(value)) all[name] = Buffer.from(value).toString('latin1');
+    }
   };
   middlewareStack.add(edit(toBytes), { step: 'deserialize' });
   return command;
 }
 
 /**
- * Bytes that are no UTF-8 cannot be signed, and servers disagree on the signature of Unicode's spaces. Such a value becomes an encoded word,
- * as Amazon S3 shows it.
+ * Bytes that are no UTF-8 cannot be signed, and servers disagree on the signature of Unicode's spaces. Such a value
+ * becomes an encoded word, as Amazon S3 shows it.
  */
 function headerText(value: string): string {
   const bytes = Buffer.from(value, 'latin1');
@@ -70,7 +80,11 @@ class StreamedBody extends UploadBody {
     private readonly watchdog: Watchdog,
     clock: Clock,
   ) {
-    super([], { signal: watchdog.signal, sent: watchdog.progress, received: watchdog.progress, watchQueue: () => undefined }, clock);
+    super(
+      [],
+      { signal: watchdog.signal, sent: watchdog.progress, received: watchdog.progress, watchQueue: () => undefined },
+      clock,
+    );
   }
 
   override _read(): void {
@@ -123,7 +137,9 @@ export class Destination {
   }
 
   async isVersioned(): Promise<boolean> {
-    const { Status } = await this.#call((options) => this.#sdk.send(new s3.GetBucketVersioningCommand({ Bucket: this.#bucket }), options));
+    const { Status } = await this.#call((options) =>
+      this.#sdk.send(new s3.GetBucketVersioningCommand({ Bucket: this.#bucket }), options),
+    );
     return Status === 'Enabled';
   }
 
@@ -132,8 +148,9 @@ export class Destination {
     await this.#checkKey(key, 0);
     const command = withHeaders(new s3.DeleteObjectCommand(this.#place(key)), {});
     const answer = await this.#call((options) => this.#sdk.send(command, options));
-    if (answer.$metadata.httpStatusCode !== 204 && (answer.DeleteMarker ?? answer.$metadata.requestId) === undefined)
+    if (answer.$metadata.httpStatusCode !== 204 && (answer.DeleteMarker ?? answer.$metadata.requestId) === undefined) {
       throw this.#unproven();
+    }
     return idOf(answer);
   }
 
@@ -151,7 +168,7 @@ export class Destination {
 
   async #put(reader: ObjectReader, headers: Headers): Promise<string> {
     const { info } = reader;
-const place = this.#place(reader.info.key);
+    const place = this.#place(reader.info.key);
     const sizes = await partSizes(reader);
     if (sizes === undefined) {
       const md5 = /^[\da-f]{32}$/.test(info.etag) ? Buffer.from(info.etag, 'hex').toString('base64') : undefined;
@@ -173,21 +190,30 @@ const place = this.#place(reader.info.key);
         ...upload,
         MultipartUpload: { Parts: await this.#parts(reader, upload, sizes) },
       });
-      const answer = await this.#call((options) => this.#sdk.send(withHeaders(complete, {}), options), COMPLETION_SILENCE_MS);
+      const answer = await this.#call(
+        (options) => this.#sdk.send(withHeaders(complete, {}), options),
+        COMPLETION_SILENCE_MS,
+      );
       if (answer.ETag === undefined) throw this.#unproven();
       return idOf(answer);
     } catch (error) {
-      await this.#call((options) => this.#sdk.send(new s3.AbortMultipartUploadCommand(upload), options)).catch(ignoreFailure);
+      await this.#call((options) => this.#sdk.send(new s3.AbortMultipartUploadCommand(upload), options)).catch(
+        ignoreFailure,
+      );
       throw error;
     }
   }
 
   /** Makes sure that a copy has the tags and the lock of its source, and returns what the target cannot hold. */
-  async update(info: ObjectInfo, id: string, { hasLocks, isNew }: { hasLocks: boolean; isNew: boolean }): Promise<Lack[]> {
+  async update(
+    info: ObjectInfo,
+    id: string,
+    { hasLocks, isNew }: { hasLocks: boolean; isNew: boolean },
+  ): Promise<Lack[]> {
     const name = { ...this.#place(info.key), VersionId: id || undefined };
     const copy: Copy = { name, call: (send) => this.#call((options) => send(this.#sdk, options)) };
     const { lock } = info;
-const nowMs = toMs(this.clock.now());
+    const nowMs = toMs(this.clock.now());
     const lacks: Lack[] = [];
     const lacking = (lack: Lack) => (thrown: unknown) => {
       const error = asOperatingError(thrown);
@@ -195,47 +221,70 @@ const nowMs = toMs(this.clock.now());
       if (!isUnsupported(error) && !(isNew && statusOf(error) === 403)) throw error;
       lacks.push(lack);
     };
-    if (isNew ? lock.legalHold || inForce(lock.retention, nowMs) !== undefined : hasLocks)
+    if (isNew ? lock.legalHold || inForce(lock.retention, nowMs) !== undefined : hasLocks) {
       await copyLock(copy, lock, nowMs, isNew).catch(lacking('locks'));
+    }
     if (!isNew || objectTags(info.metadata).length > 0) await copyTags(copy, info).catch(lacking('tags'));
     return lacks;
   }
 
-  /** An ETag that is not the MD5, as of a server that encrypts, counts only if the server then shows the object with it. */
-  async #checkStored({ key, size }: ObjectInfo, { ETag, VersionId, ServerSideEncryption }: s3.PutObjectOutput, md5 = ''): Promise<void> {
+  /**
+   * An ETag that is not the MD5, as of a server that encrypts, counts only if the server then shows the object with it.
+   */
+  async #checkStored(
+    { key, size }: ObjectInfo,
+    { ETag, VersionId, ServerSideEncryption }: s3.PutObjectOutput,
+    md5 = '',
+  ): Promise<void> {
     if (ETag === undefined) throw this.#unproven();
-    if (ServerSideEncryption !== undefined || ETag.toLowerCase().includes(Buffer.from(md5, 'base64').toString('hex'))) return;
-    const found = await this.#call((options) => this.#sdk.send(new s3.HeadObjectCommand({ ...this.#place(key), VersionId }), options));
+    if (ServerSideEncryption !== undefined || ETag.toLowerCase().includes(Buffer.from(md5, 'base64').toString('hex'))) {
+      return;
+    }
+    const found = await this.#call((options) =>
+      this.#sdk.send(new s3.HeadObjectCommand({ ...this.#place(key), VersionId }), options),
+    );
     if (found.ETag !== ETag || found.ContentLength !== size) throw this.#unproven();
   }
 
   /**
-   * A server that treats keys as paths would store "a//b" over "a/b", and "../b" outside the prefix. The answer to a new upload shows how it
-   * reads a key, and changes no object. Such a server always merges slashes, unless it refuses them.
+   * A server that treats keys as paths would store "a//b" over "a/b", and "../b" outside the prefix. The answer to a
+   * new upload shows how it reads a key, and changes no object. Such a server always merges slashes, unless it refuses
+   * them.
    */
   async #checkKey(key: string, size: number): Promise<void> {
     if (!UNLIKE_A_PATH.test(key) && !(key.endsWith('/') && size > 0)) return;
     const keeps = async (tried: string): Promise<boolean> => {
       const place = this.#place(tried);
-      const { Key, UploadId } = await this.#call((options) => this.#sdk.send(new s3.CreateMultipartUploadCommand(place), options));
-      if (UploadId === undefined) throw this.#unproven();
-      await this.#call((options) => this.#sdk.send(new s3.AbortMultipartUploadCommand({ ...place, UploadId }), options)).catch(
-        ignoreFailure,
+      const { Key, UploadId } = await this.#call((options) =>
+        this.#sdk.send(new s3.CreateMultipartUploadCommand(place), options),
       );
+      if (UploadId === undefined) throw this.#unproven();
+      await this.#call((options) =>
+        this.#sdk.send(new s3.AbortMultipartUploadCommand({ ...place, UploadId }), options),
+      ).catch(ignoreFailure);
       return Key === place.Key;
     };
     const isKept = await keeps(`${key}//x`).catch((thrown: unknown) => {
       if (!isUnsupported(asOperatingError(thrown))) throw thrown;
       return keeps(key);
     });
-    if (!isKept) throw new VersionFailure('EINVAL', 'the target treats keys as paths, and would store this one in the place of another');
+    if (!isKept) {
+      throw new VersionFailure(
+        'EINVAL',
+        'the target treats keys as paths, and would store this one in the place of another',
+      );
+    }
   }
 
   #unproven(): StoreError {
-    return new StoreError('EIO', 'the answer does not confirm the change, so it may come from a gateway and not from the S3 server', {
-      disk: this.address,
-      transience: 'failed',
-    });
+    return new StoreError(
+      'EIO',
+      'the answer does not confirm the change, so it may come from a gateway and not from the S3 server',
+      {
+        disk: this.address,
+        transience: 'failed',
+      },
+    );
   }
 
   #place(key: string): { Bucket: string; Key: string } {
@@ -246,22 +295,30 @@ const nowMs = toMs(this.clock.now());
     const retention = inForce(info.lock.retention, toMs(this.clock.now()));
     const all = {
       ...metadataHeaders(info),
-      [TAG_COUNT]: undefined, 'x-amz-missing-meta': undefined,
+      [TAG_COUNT]: undefined,
+      'x-amz-missing-meta': undefined,
       'x-amz-tagging': copiedTags(info.metadata),
       'x-amz-storage-class': storageClass,
       'x-amz-object-lock-mode': retention && MODES[retention.mode],
       'x-amz-object-lock-retain-until-date': retention && new Date(retention.untilMs).toISOString(),
       'x-amz-object-lock-legal-hold': info.lock.legalHold ? 'ON' : undefined,
     };
-    return Object.fromEntries(Object.entries(all).flatMap(([name, value]) => (value === undefined ? [] : [[name, headerText(value)]])));
+    return Object.fromEntries(
+      Object.entries(all).flatMap(([name, value]) => (value === undefined ? [] : [[name, headerText(value)]])),
+    );
   }
 
-  async #parts(reader: ObjectReader, upload: s3.AbortMultipartUploadRequest, sizes: readonly number[]): Promise<s3.CompletedPart[]> {
+  async #parts(
+    reader: ObjectReader,
+    upload: s3.AbortMultipartUploadRequest,
+    sizes: readonly number[],
+  ): Promise<s3.CompletedPart[]> {
     const parts: s3.CompletedPart[] = [];
-    const mayRetry = (thrown: unknown, failures: number): boolean => isTransient(asOperatingError(thrown)) && failures < PART_ATTEMPTS_MAX;
+    const mayRetry = (thrown: unknown, failures: number): boolean =>
+      isTransient(asOperatingError(thrown)) && failures < PART_ATTEMPTS_MAX;
     for (let start = 0; parts.length < sizes.length;) {
       const PartNumber = parts.length + 1;
-const end = start + (sizes[parts.length] ?? 0);
+      const end = start + (sizes[parts.length] ?? 0);
       const put = (content: Content, more: Headers, options: SendOptions): Promise<s3.UploadPartCommandOutput> =>
         this.#sdk.send(withHeaders(new s3.UploadPartCommand({ ...upload, PartNumber, ...content }), more), options);
       const { ETag } = await retry(this.clock, PART_BACKOFF, () => this.#upload(reader, { start, end }, put), mayRetry);
@@ -294,7 +351,11 @@ const end = start + (sizes[parts.length] ?? 0);
     const pieces = copiesOf(reader.read(start, end));
     try {
       return await this.#call((options, watchdog) =>
-        send({ Body: new StreamedBody(pieces, watchdog, clock), ContentLength, ContentMD5 }, { Expect: '100-continue' }, options),
+        send(
+          { Body: new StreamedBody(pieces, watchdog, clock), ContentLength, ContentMD5 },
+          { Expect: '100-continue' },
+          options,
+        ),
       );
     } finally {
       await pieces.return();
@@ -316,7 +377,9 @@ interface HttpMessage {
 
 /** S3 answers with XML or with nothing, except that a HEAD has the type of its object. */
 function isPage({ method }: HttpMessage, { statusCode, headers }: HttpMessage): boolean {
-  if (method === 'HEAD' || statusCode === 204 || headers['content-length'] === '0' || 'x-amz-request-id' in headers) return false;
+  if (method === 'HEAD' || statusCode === 204 || headers['content-length'] === '0' || 'x-amz-request-id' in headers) {
+    return false;
+  }
   return method === 'PUT' || /html|json/.test(headers['content-type'] ?? '');
 }
 
@@ -326,7 +389,8 @@ interface SendOptions {
   readonly abortSignal: AbortSignal;
 }
 
-const idOf = ({ VersionId = '' }: { readonly VersionId?: string | undefined }): string => (VersionId === 'null' ? '' : VersionId);
+const idOf = ({ VersionId = '' }: { readonly VersionId?: string | undefined }): string =>
+  VersionId === 'null' ? '' : VersionId;
 
 /** Returns undefined if one request carries the version. */
 async function partSizes(reader: ObjectReader): Promise<number[] | undefined> {

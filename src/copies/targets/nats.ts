@@ -1,4 +1,7 @@
-/** Publishes events to a NATS server. Without JetStream, an event counts as delivered once the server has read it and has not objected. */
+/**
+ * Publishes events to a NATS server. Without JetStream, an event counts as delivered once the server has read it and
+ * has not objected.
+ */
 import { Buffer } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import { jetstream } from '@nats-io/jetstream';
@@ -23,7 +26,8 @@ interface Link {
 
 function loginOf({ token }: Access, url: URL): NodeConnectionOptions {
   if (token?.includes('-----BEGIN') === true) return { authenticator: credsAuthenticator(Buffer.from(token)) };
-  const [user = '', ...rest] = token?.split(':') ?? [url.username, ...(url.password === '' ? [] : [url.password])].map(decodeURIComponent);
+  const [user = '', ...rest] =
+    token?.split(':') ?? [url.username, ...(url.password === '' ? [] : [url.password])].map(decodeURIComponent);
   return rest.length > 0 ? { user, pass: rest.join(':') } : user === '' ? {} : { token: user };
 }
 
@@ -32,7 +36,10 @@ function natsFailure(thrown: unknown): never {
   if (thrown instanceof OperatingError) throw thrown;
   const reason = thrown instanceof Error ? thrown.message || thrown.name : 'unknown';
   const hasNoStream = /no responders|jetstream is not enabled/i.test(reason);
-  throw new OperatingError('EIO', hasNoStream ? 'no NATS stream takes the subject' : `NATS failed: ${reason.slice(0, 200)}`);
+  throw new OperatingError(
+    'EIO',
+    hasNoStream ? 'no NATS stream takes the subject' : `NATS failed: ${reason.slice(0, 200)}`,
+  );
 }
 
 export class NatsSender implements Sender {
@@ -54,7 +61,9 @@ export class NatsSender implements Sender {
   }
 
   send(events: readonly EventRow[]): Promise<void> {
-    return this.#publish(events.map((event) => ({ text: messageOf([event], this.region()), id: `${this.origin}-${sequencerOf(event)}` })));
+    return this.#publish(
+      events.map((event) => ({ text: messageOf([event], this.region()), id: `${this.origin}-${sequencerOf(event)}` })),
+    );
   }
 
   async test(text: string | undefined): Promise<string[]> {
@@ -76,16 +85,25 @@ export class NatsSender implements Sender {
     const { access, ca } = this;
     const url = natsUrl(access);
     // The delivery retries by itself, and must not follow the server to other addresses.
-    const fixed = { reconnect: false, ignoreClusterUpdates: true, name: 'ostraka', timeout: SILENCE_MS, noAsyncTraces: true };
+    const fixed = {
+      reconnect: false,
+      ignoreClusterUpdates: true,
+      name: 'ostraka',
+      timeout: SILENCE_MS,
+      noAsyncTraces: true,
+    };
     const options = { servers: url.host, ...fixed, ...loginOf(access, url) };
-    const secure = () => connect({ ...options, tls: { ca, ...identityOf(url.hostname), secureContext: trustOf({ ca }) } });
+    const secure = () =>
+      connect({ ...options, tls: { ca, ...identityOf(url.hostname), secureContext: trustOf({ ca }) } });
     // The library also begins TLS if the server offers it, but then takes no options.
     const ifDistrusted = (thrown: unknown) => (String(thrown).includes('certificate') ? secure() : natsFailure(thrown));
     const link: Link = {
       connection: await (url.protocol === 'tls:' || ca !== undefined ? secure() : connect(options).catch(ifDistrusted)),
     };
     const watch = async (): Promise<void> => {
-      for await (const status of link.connection.status()) if (status.type === 'error') link.refusal = status.error;
+      for await (const status of link.connection.status()) {
+        if (status.type === 'error') link.refusal = status.error;
+      }
     };
     watch().catch(natsFailure).catch(ignoreFailure);
     return link;
@@ -94,22 +112,26 @@ export class NatsSender implements Sender {
   async #publish(messages: readonly { readonly text: string; readonly id?: string }[]): Promise<void> {
     if (this.#closing.signal.aborted) throw new OperatingError('ECANCELED', 'the delivery has stopped');
     this.#link ??= this.#connect().catch(natsFailure);
-const linking = this.#link;
+    const linking = this.#link;
     const publish = async (): Promise<void> => {
       const link = await linking;
       const { connection } = link;
       if (this.access.jetstream === true) {
         const stream = jetstream(connection, { timeout: SILENCE_MS });
         await Promise.all(messages.map(({ text, id }) => stream.publish(this.#subject, text, { msgID: id })));
-      } else for (const { text } of messages) connection.publish(this.#subject, text);
+      } else {
+        for (const { text } of messages) connection.publish(this.#subject, text);
+      }
       await connection.flush();
       // An objection precedes the answer to the flush, but reaches `watch` some promises later.
       await this.clock.yield();
       if (link.refusal !== undefined) throw link.refusal;
     };
-    await new Watchdog(this.clock, SILENCE_MS, this.#closing.signal).guard(publish().catch(natsFailure)).catch((error: unknown) => {
-      this.#disconnect(linking);
-      throw error;
-    });
+    await new Watchdog(this.clock, SILENCE_MS, this.#closing.signal)
+      .guard(publish().catch(natsFailure))
+      .catch((error: unknown) => {
+        this.#disconnect(linking);
+        throw error;
+      });
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Copies the versions that a queue names to an S3 target, and records each copy in the version's row. A row of the queue only says where to
- * look: what is sent follows from the version and its row, so a repeated one sends nothing.
+ * Copies the versions that a queue names to an S3 target, and records each copy in the version's row. A row of the
+ * queue only says where to look: what is sent follows from the version and its row, so a repeated one sends nothing.
  */
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -19,7 +19,9 @@ import type { Sender } from './sender.js';
 const REFUSALS: ReadonlySet<number | undefined> = new Set([400, 409, 411, 413, 414, 431, 501]);
 
 function isFinal(error: OperatingError): boolean {
-  return error instanceof VersionFailure || (error.code === 'EIO' && !isTransient(error) && REFUSALS.has(statusOf(error)));
+  return (
+    error instanceof VersionFailure || (error.code === 'EIO' && !isTransient(error) && REFUSALS.has(statusOf(error)))
+  );
 }
 
 /** The id of a copy, which is undefined if its version is gone, and what the copy lacks. */
@@ -52,17 +54,20 @@ export class Replicator implements Sender {
   async send(events: readonly EventRow[]): Promise<void> {
     for (const { bucket: name, directory, key, version } of events) {
       const bucket = this.#options.store.buckets.get(name);
-      if (bucket?.directory === directory && bucket.versioning !== undefined)
+      if (bucket?.directory === directory && bucket.versioning !== undefined) {
         await this.#options.queues.whileOwned(bucket, key, () =>
           version === undefined ? this.#copyKey(bucket, key) : this.#copy({ bucket, key, version }),
         );
+      }
       this.#denied.delete(key);
     }
   }
 
   async test(): Promise<string[]> {
     if (await this.#options.destination.isVersioned()) return [];
-    return ['versioning is not enabled at the target, so it keeps only the current versions, and a delete marker deletes the copy there.'];
+    return [
+      'versioning is not enabled at the target, so it keeps only the current versions, and a delete marker deletes the copy there.',
+    ];
   }
 
   close(): void {
@@ -89,8 +94,11 @@ export class Replicator implements Sender {
     const lacking: VersionName[] = (await this.#stateOf(removal)).copy === undefined ? [] : [removal];
     for (let page: ListedVersion[] | undefined; page === undefined || page.length === SCAN_VERSIONS;) {
       page = await store.versions.of(bucket, key, SCAN_VERSIONS, page?.at(-1)?.version);
-      for (const listed of page)
-        if ((await lacksCopy(this.#options, target, bucket, listed)) !== false) lacking.push({ bucket, key, version: listed.version });
+      for (const listed of page) {
+        if ((await lacksCopy(this.#options, target, bucket, listed)) !== false) {
+          lacking.push({ bucket, key, version: listed.version });
+        }
+      }
     }
     for (const name of lacking.reverse()) {
       const retried = (old: CopyState | undefined): CopyState =>
@@ -105,43 +113,54 @@ export class Replicator implements Sender {
     const { copy, isReplica } = await this.#stateOf(name);
     if (copy?.state !== 'pending') return;
     // A copy that goes back only to stay current must not cause another, or two pools could answer each other for ever.
-    if (copy.id === undefined && name.version !== REMOVAL && (!isReplica || name.version < (target.refillBelow ?? 0)))
+    if (copy.id === undefined && name.version !== REMOVAL && (!isReplica || name.version < (target.refillBelow ?? 0))) {
       await this.#keepNewerCurrent(name);
+    }
     const outcome = await this.#attempt(name, copy.id);
     const refusal = outcome instanceof OperatingError ? outcome : undefined;
     const { id, lacks = [] } = outcome instanceof OperatingError ? copy : outcome;
     const next = (old: CopyState | undefined): CopyState | undefined => {
       const state = refusal ? 'failed' : old?.revision === copy.revision ? 'completed' : 'pending';
-      if (old === undefined || (name.version === REMOVAL && state === 'completed' && lacks.length === 0)) return undefined;
+      if (old === undefined || (name.version === REMOVAL && state === 'completed' && lacks.length === 0)) {
+        return undefined;
+      }
       // A version that has become current again meanwhile has lost its id, and needs a new copy.
       const keepsId = name.version !== REMOVAL && (copy.id === undefined || old.id !== undefined);
       return { ...this.#fresh(old), state, ...(keepsId && { id }), ...(lacks.length > 0 && { lacks: [...lacks] }) };
     };
     await queues.change(target.name, async (change, { target: { failed, lacks: known = [] } }) => {
-      if (lacks.some((lack) => !known.includes(lack))) change.update(target.name, { lacks: [...new Set([...known, ...lacks])].sort() });
+      if (lacks.some((lack) => !known.includes(lack))) {
+        change.update(target.name, { lacks: [...new Set([...known, ...lacks])].sort() });
+      }
       if (!(await queues.updateCopy(change, name, target.name, next)) || refusal === undefined) return;
       const lastRefusal = `"${name.bucket.name}/${name.key}": ${refusal.message}`.slice(0, MESSAGE_CHARACTERS_MAX);
       change.update(target.name, { lastRefusal });
-      if (failed === 0) change.change.onCommit(() => log('warn', `a version was not replicated: ${lastRefusal}`, { id: target.name }));
+      if (failed === 0) {
+        change.change.onCommit(() => log('warn', `a version was not replicated: ${lastRefusal}`, { id: target.name }));
+      }
     });
   }
 
   /**
-   * Returns the result of `#transfer`, or the refusal of this one version. The status 403 may also mean that the credentials are not valid
-   * at present, so it is final only if it is repeated after the target has accepted another request.
+   * Returns the result of `#transfer`, or the refusal of this one version. The status 403 may also mean that the
+   * credentials are not valid at present, so it is final only if it is repeated after the target has accepted another
+   * request.
    */
   async #attempt(name: VersionName, id: string | undefined, isAdmitted = false): Promise<Sent | OperatingError> {
     this.#begun++;
-const number = this.#begun;
+    const number = this.#begun;
     const outcome = await this.#transfer(name, id).catch(asOperatingError);
-    if (!(outcome instanceof OperatingError) && outcome.id !== undefined && id === undefined)
+    if (!(outcome instanceof OperatingError) && outcome.id !== undefined && id === undefined) {
       this.#accepted = Math.max(this.#accepted, number);
+    }
     if (!(outcome instanceof OperatingError) || isFinal(outcome)) return outcome;
     if (outcome.code !== 'EACCES' || statusOf(outcome) !== 403) throw outcome;
     if (isAdmitted) return outcome;
     const takesOthers = this.#accepted > (this.#denied.get(name.key) ?? Infinity);
     this.#denied.set(name.key, this.#begun);
-    if (!takesOthers && (await this.#options.destination.isVersioned().catch(ignoreFailure)) === undefined) throw outcome;
+    if (!takesOthers && (await this.#options.destination.isVersioned().catch(ignoreFailure)) === undefined) {
+      throw outcome;
+    }
     return this.#attempt(name, id, true);
   }
 
@@ -149,20 +168,30 @@ const number = this.#begun;
     const { store, destination, target } = this.#options;
     if (version === REMOVAL) return (await store.head(bucket, key)) === undefined ? this.#sendRemoval(key) : { id };
     const reader = await store.open(bucket, key, version);
-    if (reader === undefined)
-      return { id: id ?? ((await store.versions.marker(bucket, key, version)) && (await destination.markDeleted(key))) };
+    if (reader === undefined) {
+      return {
+        id: id ?? ((await store.versions.marker(bucket, key, version)) && (await destination.markDeleted(key))),
+      };
+    }
     try {
       const { info } = reader;
       if (info.customerKey !== undefined) throw new VersionFailure('ENOKEY', 'only its S3 client has the key (SSE-C)');
-      const rule = replicationRuleFor(rulesOf(bucket).replication, target.name, key, new Map(objectTags(info.metadata)));
+      const rule = replicationRuleFor(
+        rulesOf(bucket).replication,
+        target.name,
+        key,
+        new Map(objectTags(info.metadata)),
+      );
       // Without versions, the target has only the current one.
       if (id === '' && !info.age.isCurrent) return { id };
       const isNew = id === undefined;
-const hasLocks = bucket.objectLock === true;
+      const hasLocks = bucket.objectLock === true;
       const copy = id ?? (await destination.put(reader, rule?.storage_class));
       const lacks = await destination.update(info, copy, { hasLocks, isNew }).catch((thrown: unknown) => {
         // The target's own rules may have removed the copy.
-        if (isNew || statusOf(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') throw thrown;
+        if (isNew || statusOf(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') {
+          throw thrown;
+        }
         return [];
       });
       return { id: copy, lacks };
@@ -180,7 +209,10 @@ const hasLocks = bucket.objectLock === true;
     return isVersioned === true ? { id: await destination.markDeleted(key) } : { id: undefined, lacks: ['deletions'] };
   }
 
-  /** A copy becomes the current version at the target. If the target has a newer one already, that is sent again afterwards. */
+  /**
+   * A copy becomes the current version at the target. If the target has a newer one already, that is sent again
+   * afterwards.
+   */
   async #keepNewerCurrent({ bucket, key, version }: VersionName): Promise<void> {
     const { store, queues, target } = this.#options;
     for (const newer of await store.versions.of(bucket, key, NEWER_VERSIONS)) {
@@ -190,8 +222,9 @@ const hasLocks = bucket.objectLock === true;
       if (copy?.state === 'pending' && copy.id === undefined) return;
       if (copy?.id === undefined && !isReplica) continue;
       await queues.change(target.name, async (change) => {
-        if (await queues.updateCopy(change, name, target.name, (old) => this.#fresh(old)))
+        if (await queues.updateCopy(change, name, target.name, (old) => this.#fresh(old))) {
           queues.ask(change, target.name, bucket, key, newer.version);
+        }
       });
       // The older copy must not outlast the reminder.
       return store.settled();

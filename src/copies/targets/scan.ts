@@ -16,9 +16,12 @@ export async function lacksCopy(
 ): Promise<boolean | 'unmarked'> {
   const { copies, isReplica } = await queues.replicationOf({ bucket, key, version });
   const copy = copies.find((each) => each.target === target.name);
-  if (copy !== undefined) return copy.generation !== target.generation || copy.state !== 'completed' || copy.lacks !== undefined;
+  if (copy !== undefined) {
+    return copy.generation !== target.generation || copy.state !== 'completed' || copy.lacks !== undefined;
+  }
   const rules = rulesForScan(target, { bucket, key, version }, isReplica);
-  const info = !isMarker && rules.some(({ tags }) => tags.length > 0) ? await store.head(bucket, key, version) : undefined;
+  const info =
+    !isMarker && rules.some(({ tags }) => tags.length > 0) ? await store.head(bucket, key, version) : undefined;
   const tags = isMarker ? undefined : new Map(info && objectTags(info.metadata));
   return replicationRuleFor(rules, target.name, key, tags) !== undefined && 'unmarked';
 }
@@ -36,22 +39,27 @@ export async function scanStep(store: ObjectStore, queues: TargetQueues, name: s
   const { after, afterVersion, ofRemovals = false } = scan;
   const limit = Math.min(room, SCAN_VERSIONS);
   const listing =
-    bucket && !ofRemovals ? await store.versions.list(bucket, { prefix: '', delimiter: '', after, afterVersion, limit }) : undefined;
+    bucket && !ofRemovals
+      ? await store.versions.list(bucket, { prefix: '', delimiter: '', after, afterVersion, limit })
+      : undefined;
   // No listing shows a key that is gone, so a second pass reads the replication rows.
   const removals = bucket && ofRemovals ? await queues.removals(bucket, after, afterVersion ?? 0, limit) : undefined;
   const keys = new Set(removals?.keys);
   const unmarked: VersionName[] = [];
-  if (bucket !== undefined)
+  if (bucket !== undefined) {
     for (const listed of listing?.versions ?? []) {
       // The delivery of its key reports a version that cannot be read.
       const verdict = await lacksCopy({ store, queues }, queue.target, bucket, listed).catch(ignoreFailure);
       if (verdict !== false) keys.add(listed.key);
       if (verdict === 'unmarked') unmarked.push({ bucket, key: listed.key, version: listed.version });
     }
+  }
   await queues.change(name, async (change, { target, first, next }) => {
     // Another scan has begun meanwhile, or the queue has filled up.
     if (target.scan?.serial !== scan.serial || next - first + keys.size > target.backlogMax) return;
-    if (bucket !== undefined) for (const key of keys) queues.ask(change, name, bucket, key);
+    if (bucket !== undefined) {
+      for (const key of keys) queues.ask(change, name, bucket, key);
+    }
     // The mark keeps lifecycle rules from a version after the scan has ended.
     const pending = { target: name, generation: target.generation, state: 'pending', revision: 0 } as const;
     for (const version of unmarked) await queues.updateCopy(change, version, name, (old) => old ?? pending);

@@ -6,7 +6,10 @@ import type { EventRow } from '../../engine/namespace/api/outbox.js';
 export interface Sender {
   /** The most events that one call of `send` takes. */
   readonly batch: number;
-  /** Resolves when the target has the events. No two events in progress have the same key. @throws OperatingError, and is then repeated */
+  /**
+   * Resolves when the target has the events. No two events in progress have the same key.
+   * @throws OperatingError, and is then repeated
+   */
   send(events: readonly EventRow[]): Promise<void>;
   /**
    * Contacts the target, and resolves with warnings.
@@ -36,7 +39,9 @@ export class Watchdog {
 
   readonly progress = (): void => {
     this.#cancel();
-    if (!this.signal.aborted) this.#cancel = limitWait(this.clock, this.limitMs, () => this.abort(silence(this.limitMs)));
+    if (!this.signal.aborted) {
+      this.#cancel = limitWait(this.clock, this.limitMs, () => this.abort(silence(this.limitMs)));
+    }
   };
 
   abort(reason: unknown): void {
@@ -45,7 +50,10 @@ export class Watchdog {
     this.#abort.abort(reason);
   }
 
-  /** Returns the outcome of `work`, or fails when the signal aborts. After a failure, the signal ends the rest of the work. */
+  /**
+   * Returns the outcome of `work`, or fails when the signal aborts. After a failure, the signal ends the rest of the
+   * work.
+   */
   async guard<T>(work: Promise<T>): Promise<T> {
     try {
       return await new Promise<T>((resolve, reject) => {

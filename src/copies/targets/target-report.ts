@@ -1,4 +1,7 @@
-/** The status of a target, as `--json` prints it, and its wording. The console shares this file, so it needs nothing of Node. */
+/**
+ * The status of a target, as `--json` prints it, and its wording. The console shares this file, so it needs nothing of
+ * Node.
+ */
 import * as v from 'valibot';
 import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 
@@ -30,7 +33,10 @@ export function mergeTargetReports(reports: readonly TargetReport[]): TargetRepo
     const sum = (field: 'backlog' | 'delivered' | 'dropped' | 'failed'): number => each[field] + (other?.[field] ?? 0);
     merged.set(each.name, {
       ...(other ?? each),
-      backlog: sum('backlog'), delivered: sum('delivered'), dropped: sum('dropped'), failed: sum('failed'),
+      backlog: sum('backlog'),
+      delivered: sum('delivered'),
+      dropped: sum('dropped'),
+      failed: sum('failed'),
       used_by: [...(other?.used_by ?? []), ...each.used_by].sort(),
       lag_seconds: Math.max(each.lag_seconds, other?.lag_seconds ?? 0),
       last_refusal: other?.last_refusal ?? each.last_refusal,

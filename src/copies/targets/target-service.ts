@@ -1,4 +1,7 @@
-/** Keeps the targets of a pool, and runs a delivery for each. The code of a kind of target is loaded when it is first used. */
+/**
+ * Keeps the targets of a pool, and runs a delivery for each. The code of a kind of target is loaded when it is first
+ * used.
+ */
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { readAuthorities } from '../../base/crypto/authorities.js';
@@ -64,8 +67,16 @@ export class TargetService {
     return this.#queues.get(name) !== undefined;
   }
 
-  /** A target that is replaced keeps its backlog. Adding one again as it is has no effect, so a cluster can repeat the request. */
-  async add(name: string, access: Access, settings: Pick<TargetRow, 'buckets' | 'backlogMax'>, replaces: boolean): Promise<void> {
+  /**
+   * A target that is replaced keeps its backlog. Adding one again as it is has no effect, so a cluster can repeat the
+   * request.
+   */
+  async add(
+    name: string,
+    access: Access,
+    settings: Pick<TargetRow, 'buckets' | 'backlogMax'>,
+    replaces: boolean,
+  ): Promise<void> {
     const { pool, random } = this.#options;
     checkTargetName(name);
     const described = describeAccess(access);
@@ -73,14 +84,18 @@ export class TargetService {
     if (ca !== undefined) await readAuthorities(ca);
     const json = JSON.stringify(access);
     const sealed = await pool.secrets.seal(json);
-const generation = randomIdText(random, 8);
+    const generation = randomIdText(random, 8);
     const define = (old: TargetRow | undefined): TargetRow => {
       const isSame = (row: TargetRow): boolean =>
-        pool.secrets.open(row.access) === json && row.backlogMax === settings.backlogMax && row.buckets.join() === settings.buckets.join();
-      if (old !== undefined && !replaces && !isSame(old))
+        pool.secrets.open(row.access) === json &&
+        row.backlogMax === settings.backlogMax &&
+        row.buckets.join() === settings.buckets.join();
+      if (old !== undefined && !replaces && !isSame(old)) {
         refuse('EEXIST', `the target "${name}" exists`, 'To change it, give all its options with --replace.');
-      if (old !== undefined && (old.kind === 's3') !== (access.kind === 's3'))
+      }
+      if (old !== undefined && (old.kind === 's3') !== (access.kind === 's3')) {
         refuse('EINVAL', 'a target for replication and one for notifications cannot replace each other');
+      }
       const isMoved = old?.kind === 's3' && !isSameStore(old.address, described.address);
       return {
         dropped: 0,
@@ -101,18 +116,25 @@ const generation = randomIdText(random, 8);
   remove(name: string, isForced: boolean): Promise<void> {
     return this.#paused(name, async () => {
       const users = this.#usersOf(name);
-const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
-      if (!isForced && users.length > 0)
-        refuse('EBUSY', `the bucket "${users.join('", "')}" uses the target`, 'Remove its rules first, or give --force.');
-      if (!isForced && next > first) refuse('EBUSY', `${next - first} changes wait for the target`, 'To discard them, give --force.');
+      const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
+      if (!isForced && users.length > 0) {
+        refuse(
+          'EBUSY',
+          `the bucket "${users.join('", "')}" uses the target`,
+          'Remove its rules first, or give --force.',
+        );
+      }
+      if (!isForced && next > first) {
+        refuse('EBUSY', `${next - first} changes wait for the target`, 'To discard them, give --force.');
+      }
       await this.#queues.trim(name, Infinity, (change) => change.remove(name));
       this.#delivered.delete(name);
     });
   }
 
   /**
-   * Discards the oldest changes, by default all, and resets the counts. Returns their number. An S3 target that a rule names still lacks
-   * its versions, so it keeps its counts, and a scan finds them again.
+   * Discards the oldest changes, by default all, and resets the counts. Returns their number. An S3 target that a rule
+   * names still lacks its versions, so it keeps its counts, and a scan finds them again.
    */
   clear(name: string, count = Infinity): Promise<number> {
     return this.#paused(name, async () => {
@@ -126,7 +148,10 @@ const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
     });
   }
 
-  /** Searches the bucket for versions without a copy. @param isAll no earlier copy counts, and the copies received so far are sent too */
+  /**
+   * Searches the bucket for versions without a copy.
+   * @param isAll no earlier copy counts, and the copies received so far are sent too
+   */
   resync(name: string, isAll: boolean): Promise<void> {
     const generation = randomIdText(this.#options.random, 8);
     return this.#paused(name, () =>
@@ -147,7 +172,9 @@ const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
     const Time = new Date(toMs(this.#options.clock.now())).toISOString();
     connection.addEventListener('abort', close);
     try {
-      return await sender.test(sends ? JSON.stringify({ Service: 'Ostraka', Event: 's3:TestEvent', Time, Records: [] }) : undefined);
+      return await sender.test(
+        sends ? JSON.stringify({ Service: 'Ostraka', Event: 's3:TestEvent', Time, Records: [] }) : undefined,
+      );
     } finally {
       connection.removeEventListener('abort', close);
       close();
@@ -163,12 +190,22 @@ const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
       const { name, kind, address, buckets, dropped, failed } = target;
       const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
       const [oldest] = (await this.#queues.read(name, first, 1).catch(ignoreFailure)) ?? [];
-      const held = refusal && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: refusal.message } : null;
+      const held =
+        refusal && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: refusal.message } : null;
       reports.push({
-        name, arn: arnOf(name), kind, address, buckets, used_by: this.#usersOf(name), backlog: next - first,
+        name,
+        arn: arnOf(name),
+        kind,
+        address,
+        buckets,
+        used_by: this.#usersOf(name),
+        backlog: next - first,
         backlog_max: target.backlogMax,
         lag_seconds: Math.max(0, Math.floor((toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity)) / 1000)),
-        delivered: this.#delivered.get(name) ?? 0, dropped, failed, last_refusal: (failed > 0 && target.lastRefusal) || null,
+        delivered: this.#delivered.get(name) ?? 0,
+        dropped,
+        failed,
+        last_refusal: (failed > 0 && target.lastRefusal) || null,
         lacks: [...(target.lacks ?? [])],
         scanning: target.scan !== undefined,
         failure: this.#deliveries.get(name)?.failure ?? held,
@@ -182,7 +219,9 @@ const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
     const names = ({ target }: { readonly target: string }): boolean => target === name;
     return buckets
       .all()
-      .flatMap((each) => (rulesOf(each).notification.some(names) || rulesOf(each).replication.some(names) ? each.name : []));
+      .flatMap((each) =>
+        rulesOf(each).notification.some(names) || rulesOf(each).replication.some(names) ? each.name : [],
+      );
   }
 
   /** Changes a target while its delivery is stopped, and waits until the change is durable. */
@@ -205,10 +244,15 @@ const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
   #deliver(name: string): void {
     const { pool, clock, log } = this.#options;
     const queues = this.#queues;
-const target = this.#queues.get(name)?.target;
+    const target = this.#queues.get(name)?.target;
     if (!this.#isRunning || target === undefined || this.#deliveries.has(name)) return;
     const delivery = new Delivery({
-      name, queues, clock, log, index: pool.index, parallel: PARALLEL[target.kind],
+      name,
+      queues,
+      clock,
+      log,
+      index: pool.index,
+      parallel: PARALLEL[target.kind],
       tasks: pool.namespace.tasks.group({ clock, log }),
       connect: () => this.#connect(target),
       scan: () => scanStep(pool.namespace.objects, queues, name),
@@ -225,8 +269,13 @@ const target = this.#queues.get(name)?.target;
     const path = access.kind === 's3' ? parseStoreAddress(target.address).ca : access.ca;
     const ca = path === undefined ? undefined : await readAuthorities(path);
     if (access.kind === 'webhook') return new (await import('./webhook.js')).WebhookSender(access, ca, clock, region);
-    if (access.kind === 'nats') return new (await import('./nats.js')).NatsSender(access, ca, clock, region, target.generation);
-    const [{ Replicator }, { Destination }] = await Promise.all([import('./replicator.js'), import('./destination.js')]);
+    if (access.kind === 'nats') {
+      return new (await import('./nats.js')).NatsSender(access, ca, clock, region, target.generation);
+    }
+    const [{ Replicator }, { Destination }] = await Promise.all([
+      import('./replicator.js'),
+      import('./destination.js'),
+    ]);
     const destination = new Destination(target.address, ca, access.credentials, clock);
     return new Replicator({ target, store: pool.namespace.objects, queues: this.#queues, destination, log });
   }

@@ -44,7 +44,9 @@ export class WebhookSender implements Sender {
     const request = { method: 'POST', headers: this.#headers, body, limitMs: SILENCE_MS };
     const attempt = () => (this.#isClosed ? refuse('ECANCELED', 'the delivery has stopped') : this.#http.send(request));
     // A server may close an idle connection just as it is used again.
-    const response = await attempt().catch((thrown: unknown) => (isErrno(thrown, 'ECONNRESET') ? attempt() : Promise.reject(thrown)));
+    const response = await attempt().catch((thrown: unknown) =>
+      isErrno(thrown, 'ECONNRESET') ? attempt() : Promise.reject(thrown),
+    );
     // Waiting for the end of the answer keeps the number of connections bounded.
     if (!response.closed) await new Promise((resolve) => response.resume().on('close', resolve));
     const { statusCode: status = 0 } = response;

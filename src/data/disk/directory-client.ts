@@ -1,9 +1,10 @@
 /**
  * Keeps the objects of a backup as files below a directory, each under its key.
  *
- * Creation needs neither hard links nor locks, which FAT and some network file systems lack. A writer syncs a temporary file, deletes the
- * other temporary files of that key, sees that the key is free, and renames its file. Of two writers, at least one finds the other's file
- * under one of its two names, so no rename replaces an object. A writer whose file was deleted begins again.
+ * Creation needs neither hard links nor locks, which FAT and some network file systems lack. A writer syncs a temporary
+ * file, deletes the other temporary files of that key, sees that the key is free, and renames its file. Of two writers,
+ * at least one finds the other's file under one of its two names, so no rename replaces an object. A writer whose file
+ * was deleted begins again.
  */
 import { Buffer } from 'node:buffer';
 import { basename, dirname } from 'node:path';
@@ -79,7 +80,7 @@ export class DirectoryClient implements VersionedClient {
     const { clock, random } = this.options;
     await this.held.checkMounted();
     this.#cleaned ??= this.#removeTemporary('').catch(ignoreFailure);
-await this.#cleaned;
+    await this.#cleaned;
     const stem = checksum(Buffer.from(key)).toString('hex');
     for (let attempt = 1; ; attempt++) {
       const temporary = `${TEMPORARY}/${stem}-${Buffer.from(random.bytes(8)).toString('hex')}`;
@@ -93,10 +94,16 @@ await this.#cleaned;
         await this.#unlink(temporary).catch(ignoreFailure);
         await this.held.checkReadable();
         const disk = this.address;
-        if (code === 'ENOSPC' || code === 'EDQUOT')
-          throw new OperatingError('ENOSPC', "the backup's disk is full", { disk, hint: 'Free space on it, or keep fewer points.' });
+        if (code === 'ENOSPC' || code === 'EDQUOT') {
+          throw new OperatingError('ENOSPC', "the backup's disk is full", {
+            disk,
+            hint: 'Free space on it, or keep fewer points.',
+          });
+        }
         if (code !== 'ENOENT' && code !== 'ESTALE') throw thrown;
-        if (attempt === ATTEMPTS_MAX) throw new OperatingError('EBUSY', 'another program keeps deleting new files of the backup', { disk });
+        if (attempt === ATTEMPTS_MAX) {
+          throw new OperatingError('EBUSY', 'another program keeps deleting new files of the backup', { disk });
+        }
         await clock.sleep(random.below(backoffMs({ firstMs: 2 * PAUSE_MS, maxMs: Infinity }, attempt)));
       }
     }
@@ -108,13 +115,14 @@ await this.#cleaned;
     await held.call('create', TEMPORARY, (io, disk) => io.makeDirectory(disk, TEMPORARY));
     await held.withFile(path, 'create', async (file) => {
       let offset = 0;
-      for (const part of content)
+      for (const part of content) {
         for (let at = 0; at < part.length; at += step) {
           const piece = part.subarray(at, at + step);
           await pace?.(piece.length);
           await held.call('write', path, (io) => io.write(file, offset, [piece]));
           offset += piece.length;
         }
+      }
       await held.call('sync', path, (io) => io.sync(file));
       await held.call('sync', path, (io) => io.dropCache(file));
     });
@@ -123,16 +131,21 @@ await this.#cleaned;
   async #publish(temporary: string, key: string, content: readonly Uint8Array[]): Promise<void> {
     const { held } = this;
     await this.#makeDirectories(parentOf(key));
-    if ((await held.stat(key).catch(unlessMissing)) === undefined)
+    if ((await held.stat(key).catch(unlessMissing)) === undefined) {
       await held.call('create', key, (io, disk) => io.rename(disk, temporary, key));
-    else {
+    } else {
       const wanted = Buffer.concat(content);
-      if (!wanted.equals(await held.read(key, 0, wanted.length + 1)))
-        throw new OperatingError('EEXIST', 'the store already has another object with this key', { disk: this.address, path: key });
+      if (!wanted.equals(await held.read(key, 0, wanted.length + 1))) {
+        throw new OperatingError('EEXIST', 'the store already has another object with this key', {
+          disk: this.address,
+          path: key,
+        });
+      }
       await this.#unlink(temporary);
     }
     await this.#listing.note(key, true);
-    // FAT has no journal, and keeps a file's size beside its name. The old name must not return, and the new one needs the file's sync.
+    // FAT has no journal, and keeps a file's size beside its name. The old name must not return, and the new one needs
+    // the file's sync.
     await held.syncDirectory(TEMPORARY);
     await held.withFile(key, 'write', (file) => held.call('sync', key, (io) => io.sync(file)));
     await held.syncDirectory(parentOf(key));
@@ -148,8 +161,9 @@ await this.#cleaned;
   }
 
   async #removeTemporary(stem: string, own?: string): Promise<void> {
-    for (const name of await this.held.names(TEMPORARY))
+    for (const name of await this.held.names(TEMPORARY)) {
       if (name.startsWith(stem) && `${TEMPORARY}/${name}` !== own) await this.#unlink(`${TEMPORARY}/${name}`);
+    }
   }
 
   async #unlink(path: string): Promise<void> {
@@ -176,10 +190,11 @@ await this.#cleaned;
     }
     for (const parent of new Set(keys.map(parentOf))) {
       await held.syncDirectory(parent).catch(unlessMissing);
-      if (parent !== '')
+      if (parent !== '') {
         await held
           .call('delete', parent, (io, disk) => io.removeDirectory(disk, parent))
           .then(() => this.#listing.note(parent, false), ignoreFailure);
+      }
     }
   }
 

@@ -1,7 +1,7 @@
 /**
- * The interface to the disks of one pool. A disk set opens and locks the disks and probes them every `DISK_PROBE_INTERVAL_MS`. It takes a
- * disk offline when the disk vanishes, is replaced, fails or stalls, and brings it back automatically. Storage and the replicated log both
- * get their disks from the set and listen for its changes.
+ * The interface to the disks of one pool. A disk set opens and locks the disks and probes them every
+ * `DISK_PROBE_INTERVAL_MS`. It takes a disk offline when the disk vanishes, is replaced, fails or stalls, and brings it
+ * back automatically. Storage and the replicated log both get their disks from the set and listen for its changes.
  *
  *   online ──(probe fails, I/O error, stall)──▶ offline ──(probe finds it good and locks it again)──▶ online
  */
@@ -53,8 +53,8 @@ export interface DiskSet {
   /** The disk's state. A number that belongs to no member is offline. */
   state(number: DiskNumber): DiskState;
   /**
-   * Reports a failed call. An error that a healthy disk does not produce (such as EIO, ENODEV, ESTALE, ETIMEDOUT or EROFS, but not ENOSPC)
-   * takes the disk offline until a later retry succeeds.
+   * Reports a failed call. An error that a healthy disk does not produce (such as EIO, ENODEV, ESTALE, ETIMEDOUT or
+   * EROFS, but not ENOSPC) takes the disk offline until a later retry succeeds.
    */
   reportFailure(number: DiskNumber, error: OperatingError): void;
   /** Counts an error that disk calls and stripe I/O have not already counted in `health`. The disk stays online. */
@@ -62,19 +62,24 @@ export interface DiskSet {
   /** Marks a disk as suspect because its reads repeatedly take `ms` or longer. A value of 0 clears the mark. */
   reportSlow(number: DiskNumber, ms: number): void;
   onChange(listener: DiskChange): void;
-  /** Set while some stored data lacks redundancy. Read-only disks then stay in use, because they may hold its remaining shards. */
+  /**
+   * Set while some stored data lacks redundancy. Read-only disks then stay in use, because they may hold its remaining
+   * shards.
+   */
   endangered: boolean;
   /** The parity of the weakest storage class. */
   parityMin?: number;
   /** A member that is about to be removed. It gets no new shards, even if the other disks are too few. */
   leaving: DiskNumber | undefined;
   /**
-   * Writes a new membership durably to a majority of the old voters and a majority of the new voters. The two may differ by at most one
-   * voter. The directories of new members become disks, and removed members are closed. `next.epoch` must be the leader's epoch, and the
-   * set assigns the version. Resolves with the membership that was written.
+   * Writes a new membership durably to a majority of the old voters and a majority of the new voters. The two may
+   * differ by at most one voter. The directories of new members become disks, and removed members are closed.
+   * `next.epoch` must be the leader's epoch, and the set assigns the version. Resolves with the membership that was
+   * written.
    *
    * Only the log's leader calls it (../../metadata/quorum/change-membership.ts). A failed call may be repeated.
-   * @throws OperatingError EROFS if no majority was written; EEXIST, ENOTEMPTY, ENOENT or another error from a new member's directory.
+   * @throws OperatingError EROFS if no majority was written; EEXIST, ENOTEMPTY, ENOENT or another error from a new
+   * member's directory.
    */
   changeMembership(next: Membership, fence: Fence): Promise<Membership>;
   /** Rereads all superblocks. Resolves with true if none has a newer membership than the current one. */

@@ -1,15 +1,16 @@
 /**
- * Monitors one member of a pool: it holds the open disk, or the reason why the disk is offline and the time of the next retry.
- * watched-disk-set.ts owns one watch per member.
+ * Monitors one member of a pool: it holds the open disk, or the reason why the disk is offline and the time of the next
+ * retry. watched-disk-set.ts owns one watch per member.
  *
- *   offline ──check: opened, identified, locked──▶ online ──check: probe failed; takeOffline: I/O error, stall──▶ offline
+ *   offline ──check: opened, identified, locked──▶ online ──check: probe failed; takeOffline: I/O error, stall──▶
+ *   offline
  *
- * A disk whose file system becomes read-only also goes offline, unless the set needs it for reads. It then stays open as a read-only member
- * until it accepts writes again.
+ * A disk whose file system becomes read-only also goes offline, unless the set needs it for reads. It then stays open
+ * as a read-only member until it accepts writes again.
  *
- * An absent disk, whose directory is missing or holds something else, is retried at every check. A disk that failed is retried with
- * exponential backoff. A disk is reopened only after all calls on the old handle have ended, so an old failure is never blamed on the new
- * handle.
+ * An absent disk, whose directory is missing or holds something else, is retried at every check. A disk that failed is
+ * retried with exponential backoff. A disk is reopened only after all calls on the old handle have ended, so an old
+ * failure is never blamed on the new handle.
  */
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
@@ -119,7 +120,9 @@ export class DiskWatch implements SetMember {
     if (!this.#disk) return 'offline';
     const nowMs = this.#host.clock.monotonicMs();
     const late = this.#probingSinceMs !== undefined && nowMs - this.#probingSinceMs > DISK_SUSPECT_MS;
-    return this.slow || (late && this.#disk.isAlive?.() !== true) || nowMs < this.#suspectUntilMs ? 'suspect' : 'online';
+    return this.slow || (late && this.#disk.isAlive?.() !== true) || nowMs < this.#suspectUntilMs
+      ? 'suspect'
+      : 'online';
   }
 
   get returned(): boolean {
@@ -139,7 +142,10 @@ export class DiskWatch implements SetMember {
     return !this.#disk && this.#reason !== undefined && absentCodes.has(this.#reason.code);
   }
 
-  /** Opens the disk for the first time. Rejects only with EBUSY, if another process owns it. Any other error becomes `reason`. */
+  /**
+   * Opens the disk for the first time. Rejects only with EBUSY, if another process owns it. Any other error becomes
+   * `reason`.
+   */
   async start(): Promise<void> {
     // Open it through `check`, so that the next check does not open it a second time concurrently.
     await this.check(true);
@@ -152,17 +158,18 @@ export class DiskWatch implements SetMember {
    */
   check(now = false): Promise<void> {
     if (this.#closed) return Promise.resolve();
-    if (now && this.#checking)
-      {
-this.#checkingAgain ??= this.#checking.then(() => {
+    if (now && this.#checking) {
+      this.#checkingAgain ??= this.#checking.then(() => {
         this.#checkingAgain = undefined;
         return this.check(true);
       });
-return this.#checkingAgain;
-}
+      return this.#checkingAgain;
+    }
     if (this.#disk) this.#noteFailures(this.#disk);
     if (!this.#disk && !now && this.#host.clock.monotonicMs() < this.#retryAtMs) return Promise.resolve();
-    if (this.#disk?.remote && !now && this.#host.clock.monotonicMs() - this.#probedMs < STORE_PROBE_INTERVAL_MS) return Promise.resolve();
+    if (this.#disk?.remote && !now && this.#host.clock.monotonicMs() - this.#probedMs < STORE_PROBE_INTERVAL_MS) {
+      return Promise.resolve();
+    }
     this.#checking ??= (this.#disk ? this.#probe(this.#disk) : this.#bringOnline()).finally(() => {
       this.#checking = undefined;
     });
@@ -217,8 +224,11 @@ return this.#checkingAgain;
     this.#reserve?.end();
     if (disk) this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
     const checking = this.#checking ?? Promise.resolve();
-    // An attempt to bring back a disk that stalled probably hangs as well. If it ever succeeds, it closes the disk itself.
-    await (this.#reason?.code === 'ETIMEDOUT' ? this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreFailure) : checking);
+    // An attempt to bring back a disk that stalled probably hangs as well. If it ever succeeds, it closes the disk
+    // itself.
+    await (this.#reason?.code === 'ETIMEDOUT'
+      ? this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreFailure)
+      : checking);
     await this.#closing;
   }
 
@@ -236,12 +246,14 @@ return this.#checkingAgain;
   #failed(error: OperatingError, opening = false): void {
     this.#reason = error;
     const nowMs = this.#host.clock.monotonicMs();
-    if (absentCodes.has(error.code)) this.#retryAtMs = nowMs;
-    else if (opening && isStoreAddress(this.directory)) this.#retryAtMs = nowMs + STORE_RETRY_MS;
-    else {
+    if (absentCodes.has(error.code)) {
+      this.#retryAtMs = nowMs;
+    } else if (opening && isStoreAddress(this.directory)) {
+      this.#retryAtMs = nowMs + STORE_RETRY_MS;
+    } else {
       const maxMs = error.code === 'ETIMEDOUT' ? LATE_RETRY_MS_MAX : DISK_RETRY_MS_MAX;
       this.#failuresInRow++;
-this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, this.#failuresInRow);
+      this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, this.#failuresInRow);
     }
   }
 
@@ -282,12 +294,17 @@ this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, 
   }
 
   /**
-   * Makes a trial write to a disk that timed out or was read-only. After a timeout a local one must be quick. Resolves with false if the disk is
-   * still read-only but is needed for reads.
+   * Makes a trial write to a disk that timed out or was read-only. After a timeout a local one must be quick. Resolves
+   * with false if the disk is still read-only but is needed for reads.
    */
   async #try(disk: Disk, failedBy: ErrnoName): Promise<boolean> {
     try {
-      await this.#limitLocal(disk, tryWriting(disk), 'a trial write', failedBy === 'ETIMEDOUT' ? TRIAL_MS : PROBE_LIMIT_MS);
+      await this.#limitLocal(
+        disk,
+        tryWriting(disk),
+        'a trial write',
+        failedBy === 'ETIMEDOUT' ? TRIAL_MS : PROBE_LIMIT_MS,
+      );
       return true;
     } catch (error) {
       if (asOperatingError(error).code === 'EROFS' && this.#host.wantsReadOnly) return false;
@@ -300,8 +317,9 @@ this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, 
     this.#probingSinceMs = this.#probedMs = this.#host.clock.monotonicMs();
     try {
       await this.#limitLocal(disk, disk.probe(), 'a probe');
-      if (this.#readOnly) await this.#tryAgain(disk);
-      else if (disk.writeRefusal) {
+      if (this.#readOnly) {
+        await this.#tryAgain(disk);
+      } else if (disk.writeRefusal) {
         const refusal = await disk.writeRefusal();
         if (refusal && this.#disk === disk) this.#host.reportFailure(this.member.number, refusal);
       }

@@ -7,7 +7,9 @@ export const RESERVE_FILE_BYTES_MAX = 64 * MiB;
 export const LATE_RETRY_MS_MAX = 300_000;
 /** The retry delay after a timeout returns to 1 s once the disk has stayed online this long. */
 export const LATE_STEADY_MS = 600_000;
-/** A call that takes longer than this takes its disk offline. A slow disk may need this long to sync UNSYNCED_BYTES_MAX. */
+/**
+ * A call that takes longer than this takes its disk offline. A slow disk may need this long to sync UNSYNCED_BYTES_MAX.
+ */
 export const DISK_STALL_MS = 30_000;
 /** How often running calls are checked for stalls. */
 export const DISK_STALL_CHECK_MS = 1_000;
@@ -16,7 +18,10 @@ export const DISK_STALL_CHECK_MS = 1_000;
 export const DISK_PROBE_INTERVAL_MS = 1_000;
 /** A disk that failed is retried after 1 s, 2 s, 4 s and so on up to this, so that a dying disk does not flap. */
 export const DISK_RETRY_MS_MAX = 30_000;
-/** A store that cannot be opened is tried this often, however long the outage lasts. The attempts hold up no read or write. */
+/**
+ * A store that cannot be opened is tried this often, however long the outage lasts. The attempts hold up no read or
+ * write.
+ */
 export const STORE_RETRY_MS = 3000;
 /** The retry delay after other failures returns to 1 s once the disk has stayed online this long. */
 export const DISK_STEADY_MS = 60_000;
@@ -29,23 +34,38 @@ export const DISK_SEARCH_INTERVAL_MS = 5_000;
 /** The number of directories that are inspected concurrently. Each uses threads while it is open. */
 export const DISK_INSPECTIONS_MAX = 16;
 
-/** How often a store is probed. Each probe is a request that a provider may bill, and failed I/O reveals an outage sooner. */
+/**
+ * How often a store is probed. Each probe is a request that a provider may bill, and failed I/O reveals an outage
+ * sooner.
+ */
 export const STORE_PROBE_INTERVAL_MS = 5_000;
 /** The size of a store's trial write. It takes well under a second on a slow uplink. */
 export const STORE_TRIAL_BYTES = 64 * KiB;
-/** The free space that a store without a nominal size reports. The sum over POOL_DISKS_MAX stores is far more than one pool holds. */
+/**
+ * The free space that a store without a nominal size reports. The sum over POOL_DISKS_MAX stores is far more than one
+ * pool holds.
+ */
 export const STORE_FREE_BYTES = 2 ** 45;
-/** A store's records are counted again after this time, because a repeated or late request makes the running total drift. */
+/**
+ * A store's records are counted again after this time, because a repeated or late request makes the running total
+ * drift.
+ */
 export const STORE_RECOUNT_MS = 86_400_000;
 /** The requests that one read of a file or segment has in flight. */
 export const STORE_READS_MAX = 16;
 /** A large file on a store is split into objects of this size, and its writer holds one of them in memory. */
 export const STORE_PART_BYTES = 4 * MiB;
-/** A piece of a superblock or lineage file up to this size is kept in the store's catalog, so that reading it needs no request. */
+/**
+ * A piece of a superblock or lineage file up to this size is kept in the store's catalog, so that reading it needs no
+ * request.
+ */
 export const STORE_INLINE_BYTES_MAX = 64 * KiB;
 /** No object of a segment is larger. The largest record is a blob of a 1+m code with its encoding and header. */
 export const STORE_RECORD_BYTES_MAX = BLOB_BYTES_MAX + 128 * KiB;
-/** The listings of segments that a store caches, at about a page each. Scrub, the search for stranded records and a probe each need one. */
+/**
+ * The listings of segments that a store caches, at about a page each. Scrub, the search for stranded records and a
+ * probe each need one.
+ */
 export const STORE_LISTINGS_MAX = 8;
 /** A cached listing is used for this long. Only a late request or another program can make it wrong. */
 export const STORE_LISTING_MS = 10_000;

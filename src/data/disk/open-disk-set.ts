@@ -11,7 +11,8 @@ import { openWatchedDiskSet, type WatchedDiskSetOptions } from './watched-disk-s
 export function nativeOpener(clock: Clock): DiskOpener {
   return {
     openDirectory: (path) => openNativeDirectory(path, { clock }),
-    openDisk: (path, identify, forReading) => openNativeDisk(path, identify, { clock, forReading, identityFile: SUPERBLOCK_FILE }),
+    openDisk: (path, identify, forReading) =>
+      openNativeDisk(path, identify, { clock, forReading, identityFile: SUPERBLOCK_FILE }),
   };
 }
 

@@ -1,4 +1,7 @@
-/** Opens the place of a disk, which is a directory or the address of an S3 store. The daemon and the commands open disks only through here. */
+/**
+ * Opens the place of a disk, which is a directory or the address of an S3 store. The daemon and the commands open disks
+ * only through here.
+ */
 import { join, resolve } from 'node:path';
 import { systemClock } from '../../base/async/clock.js';
 import type { Capacity } from './device/disk.js';
@@ -12,7 +15,10 @@ import { connectS3 } from './s3/connect.js';
 
 export type OpenPlace = NativeDirectory | ObjectDirectory;
 
-/** Returns what a user typed as an absolute path, or as a store's address in normal form. @throws OperatingError EINVAL */
+/**
+ * Returns what a user typed as an absolute path, or as a store's address in normal form.
+ * @throws OperatingError EINVAL
+ */
 export function resolvePlace(text: string): string {
   return isStoreAddress(text) ? normaliseStoreAddress(text) : resolve(text);
 }

@@ -1,9 +1,10 @@
 /**
- * Keeps the key slots of an open, encrypted pool on its superblocks. The list in force is the newest authentic one, by (epoch, version).
+ * Keeps the key slots of an open, encrypted pool on its superblocks. The list in force is the newest authentic one, by
+ * (epoch, version).
  *
  * - A change succeeds once it is on a majority of the voters, so every later leader finds it.
- * - An interrupted change may survive on an absent disk. A leader that starts without all disks therefore writes the list again with its
- *   own epoch, so that the keys do not change when that disk returns.
+ * - An interrupted change may survive on an absent disk. A leader that starts without all disks therefore writes the
+ *   list again with its own epoch, so that the keys do not change when that disk returns.
  */
 import { Mutex } from '../../base/async/mutex.js';
 import { compareSlotLists, sameSlots, type KeySlotList } from '../../base/crypto/key-slot-format.js';
@@ -43,7 +44,10 @@ export class PoolKeySlots {
   readonly #options: PoolKeySlotsOptions;
   readonly #poolId: Uuid;
   readonly #writing = new Mutex();
-  /** The directories whose last write failed. After a failed sync, the page cache may show a list that is not on the disk. */
+  /**
+   * The directories whose last write failed. After a failed sync, the page cache may show a list that is not on the
+   * disk.
+   */
   readonly #failed = new Set<string>();
   #list: KeySlotList;
   /** The highest version that this process has assigned. */
@@ -61,7 +65,9 @@ export class PoolKeySlots {
   /** Reads the list from the locked disks and, unless the pool is read-only, brings all of them up to date. */
   static async open(options: PoolKeySlotsOptions): Promise<PoolKeySlots> {
     const { diskSet, keys, leader, readOnly } = options;
-    const found = await Promise.all(diskSet.members().map(async ({ disk }) => disk && readSuperblock(disk).catch(ignoreFailure)));
+    const found = await Promise.all(
+      diskSet.members().map(async ({ disk }) => disk && readSuperblock(disk).catch(ignoreFailure)),
+    );
     const lists = found.map((superblock) => superblock?.keySlots);
     const list = newestAuthentic(keys, diskSet.membership.poolId, lists);
     if (list === undefined) throw new OperatingError('EIO', "no disk that is online holds the pool's key slots");
@@ -83,15 +89,20 @@ export class PoolKeySlots {
 
   /**
    * Replaces the slots on all disks that are online, durably. Resolves with the members that still hold the old slots.
-   * @throws OperatingError EACCES without a valid proof; EBUSY if the list has changed meanwhile; EINVAL if no slot would remain; EROFS
-   * without a majority of the voters
+   * @throws OperatingError EACCES without a valid proof; EBUSY if the list has changed meanwhile; EINVAL if no slot
+   * would remain; EROFS without a majority of the voters
    */
   change(change: SlotChange): Promise<Member[]> {
     return this.#writing.enqueue(async () => {
       const { diskSet, keys, leader } = this.#options;
-      if (!isProven(keys, change.base, change, change.proof)) throw new OperatingError('EACCES', 'a change of keys needs a valid key');
-      if (change.base !== this.#list.mac)
-        throw new OperatingError('EBUSY', 'another command has changed the keys in the meantime', { hint: 'Run the command again.' });
+      if (!isProven(keys, change.base, change, change.proof)) {
+        throw new OperatingError('EACCES', 'a change of keys needs a valid key');
+      }
+      if (change.base !== this.#list.mac) {
+        throw new OperatingError('EBUSY', 'another command has changed the keys in the meantime', {
+          hint: 'Run the command again.',
+        });
+      }
       if (change.slots.length === 0) throw new OperatingError('EINVAL', 'the last key of a pool cannot be removed');
       const writable = diskSet.members().filter(takesWrites);
       if (!leader.writable || !this.#isMajority(writable.map(({ member }) => member))) throw this.#minority();
@@ -99,7 +110,9 @@ export class PoolKeySlots {
       this.#updatesDisks = true;
       this.#list = this.#stamp(change);
       const written = await this.#updateAll();
-      if (this.#isMajority(written)) return diskSet.membership.members.filter(({ id }) => !written.some((member) => member.id === id));
+      if (this.#isMajority(written)) {
+        return diskSet.membership.members.filter(({ id }) => !written.some((member) => member.id === id));
+      }
       // The next start would believe any disk that got the change, so override it with a newer copy of the old list.
       this.#list = this.#stamp(before);
       await this.#updateAll();
@@ -135,7 +148,12 @@ export class PoolKeySlots {
   #stamp({ lastNumber, slots }: SlotContent): KeySlotList {
     const { keys, leader } = this.#options;
     this.#version = Math.max(this.#version, this.#list.version) + 1;
-    return signSlots(keys, this.#poolId, { epoch: Math.max(leader.epoch, this.#list.epoch), version: this.#version, lastNumber, slots });
+    return signSlots(keys, this.#poolId, {
+      epoch: Math.max(leader.epoch, this.#list.epoch),
+      version: this.#version,
+      lastNumber,
+      slots,
+    });
   }
 
   #isMajority(members: readonly Member[]): boolean {
@@ -158,14 +176,18 @@ export class PoolKeySlots {
   async #arrived(disk: Disk): Promise<void> {
     const { keys, leader } = this.#options;
     const found = (await readSuperblock(disk).catch(ignoreFailure))?.keySlots;
-    if (found !== undefined && isAuthentic(keys, this.#poolId, found) && compareSlotLists(found, this.#list) > 0) this.#list = found;
+    if (found !== undefined && isAuthentic(keys, this.#poolId, found) && compareSlotLists(found, this.#list) > 0) {
+      this.#list = found;
+    }
     if (this.#updatesDisks && leader.writable) await this.#updateAll();
   }
 
   /** Resolves with the members that hold the list in force. */
   async #updateAll(): Promise<Member[]> {
     const members = this.#options.diskSet.members().filter(takesWrites);
-    const updated = await Promise.all(members.map(async ({ member, disk }) => (disk && (await this.#update(disk)) ? [member] : [])));
+    const updated = await Promise.all(
+      members.map(async ({ member, disk }) => (disk && (await this.#update(disk)) ? [member] : [])),
+    );
     return updated.flat();
   }
 
@@ -174,8 +196,12 @@ export class PoolKeySlots {
     try {
       const superblock = await readSuperblock(disk);
       const fault = this.#faultOf(superblock);
-      if (fault === undefined && superblock.keySlots?.mac === this.#list.mac && !this.#failed.has(disk.directory)) return true;
-      if (fault?.endsWith('outdated') === false) log('warn', `the superblock of ${disk.directory} is rewritten: ${fault}`);
+      if (fault === undefined && superblock.keySlots?.mac === this.#list.mac && !this.#failed.has(disk.directory)) {
+        return true;
+      }
+      if (fault?.endsWith('outdated') === false) {
+        log('warn', `the superblock of ${disk.directory} is rewritten: ${fault}`);
+      }
       await writeKeySlots(disk, this.#list);
       this.#failed.delete(disk.directory);
       return true;

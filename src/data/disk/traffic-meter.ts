@@ -1,4 +1,7 @@
-/** Sums the I/O of each member of a disk set. A disk's own counters start again whenever it is reopened, but these sums do not. */
+/**
+ * Sums the I/O of each member of a disk set. A disk's own counters start again whenever it is reopened, but these sums
+ * do not.
+ */
 import type { Clock } from '../../base/async/clock.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { addTraffic, noTraffic, type Traffic } from '../../base/data/traffic.js';
@@ -31,6 +34,8 @@ export class TrafficMeter {
   }
 
   #follow(number: DiskNumber, disk: Disk | undefined): void {
-    if (disk !== undefined && disk !== this.#members.get(number)?.disk) this.#members.set(number, { disk, earlier: this.of(number) });
+    if (disk !== undefined && disk !== this.#members.get(number)?.disk) {
+      this.#members.set(number, { disk, earlier: this.of(number) });
+    }
   }
 }

@@ -1,9 +1,9 @@
 /**
- * Implements `DiskSet` over any `DiskOpener`. disk-set.ts has the contract, and disk-watch.ts the states of one disk. The daemon opens the
- * set before the rest of the pool and closes it last.
+ * Implements `DiskSet` over any `DiskOpener`. disk-set.ts has the contract, and disk-watch.ts the states of one disk.
+ * The daemon opens the set before the rest of the pool and closes it last.
  *
- * It keeps I9: all present disks are locked before any is used, and if another process owns one, the whole pool is refused. A directory is
- * never written unless its superblock identifies it as a member.
+ * It keeps I9: all present disks are locked before any is used, and if another process owns one, the whole pool is
+ * refused. A directory is never written unless its superblock identifies it as a member.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { must } from '../../base/assert.js';
@@ -67,7 +67,9 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     this.#writer = new MembershipWriter(options.membership, {
       disk: (number) => this.members().find((each) => each.member.number === number && takesWrites(each))?.disk,
       failed: (number, error) => {
-        options.log('warn', `the superblock of disk ${number} could not be brought up to date: ${error.message}`, { disk: number });
+        options.log('warn', `the superblock of disk ${number} could not be brought up to date: ${error.message}`, {
+          disk: number,
+        });
       },
     });
   }
@@ -105,13 +107,15 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     const watch = this.#watches.get(number);
     if (!watch?.disk || watch.slow === ms > 0) return;
     watch.slow = ms > 0;
-    if (ms > 0)
+    if (ms > 0) {
       this.#options.log(
         'warn',
         `disk ${number} is slow: its reads take over ${Math.round(ms)} ms, so other disks are preferred`,
         describe(watch),
       );
-    else this.#options.log('info', `disk ${number} is no longer slow`, describe(watch));
+    } else {
+      this.#options.log('info', `disk ${number} is no longer slow`, describe(watch));
+    }
   }
 
   onChange(listener: DiskChange): void {
@@ -146,10 +150,15 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
 
   async #openAll(): Promise<void> {
     const found = await this.#readCandidates(this.#candidates());
-    for (const { superblock } of found.values())
+    for (const { superblock } of found.values()) {
       if (isNewer(superblock.membership, this.membership)) this.#writer.adopt(superblock.membership);
-    for (const member of this.membership.members)
-      this.#watches.set(member.number, new DiskWatch(this, member, found.get(member.id)?.directory ?? member.directory));
+    }
+    for (const member of this.membership.members) {
+      this.#watches.set(
+        member.number,
+        new DiskWatch(this, member, found.get(member.id)?.directory ?? member.directory),
+      );
+    }
     const watches = [...this.#watches.values()];
     // Lock one disk first. Two processes that start together could otherwise each lock some disks, and both would fail.
     const tried = new Set<DiskWatch>();
@@ -193,28 +202,38 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   async start(): Promise<void> {
     for (let tries = 0; ; tries++) {
       await this.#openAll();
-      if (this.#newerSeen === undefined && this.wantsReadOnly)
+      if (this.#newerSeen === undefined && this.wantsReadOnly) {
         await this.#startAll([...this.#watches.values()].filter(({ reason }) => reason?.code === 'EROFS'));
+      }
       // The superblocks were read under the locks, so no other process can change them now.
       const newer = this.#newerSeen;
       if (newer === undefined) break;
       this.#newerSeen = undefined;
       await this.#closeAll();
-      if (tries >= MEMBERSHIP_TRIES_MAX)
-        throw new OperatingError('ESTALE', `the members of pool "${newer.poolName}" kept changing while it was being opened`, {
-          hint: 'Try again.',
-        });
+      if (tries >= MEMBERSHIP_TRIES_MAX) {
+        throw new OperatingError(
+          'ESTALE',
+          `the members of pool "${newer.poolName}" kept changing while it was being opened`,
+          {
+            hint: 'Try again.',
+          },
+        );
+      }
       this.#writer.adopt(newer);
     }
-    for (const watch of this.#watches.values())
-      if (watch.reason) this.#options.log('warn', `disk ${watch.member.number} is absent: ${watch.reason.message}`, describe(watch));
+    for (const watch of this.#watches.values()) {
+      if (watch.reason) {
+        this.#options.log('warn', `disk ${watch.member.number} is absent: ${watch.reason.message}`, describe(watch));
+      }
+    }
     this.#started = true;
     this.#arm();
   }
 
   /**
-   * Whether the pool would need its read-only disks if `watch` were not writable. It needs them for a majority of the log, for a drain, for
-   * data that already lacks shards, and when m data disks are missing, because any further damage would then lose data.
+   * Whether the pool would need its read-only disks if `watch` were not writable. It needs them for a majority of the
+   * log, for a drain, for data that already lacks shards, and when m data disks are missing, because any further damage
+   * would then lose data.
    */
   #tooFewWithout(watch: DiskWatch | undefined): boolean {
     const { members, m } = this.membership;
@@ -222,19 +241,27 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     if (this.endangered || data.some(({ state }) => state === 'draining')) return true;
     const there = this.members().filter((each) => each !== watch && takesWrites(each));
     const voters = members.filter(({ voter }) => voter).length;
-    const missing = data.length - there.filter(({ member }) => member.role === 'data' && member.state !== 'failed').length;
+    const missing =
+      data.length - there.filter(({ member }) => member.role === 'data' && member.state !== 'failed').length;
     return there.filter(({ member }) => member.voter).length <= voters / 2 || missing >= Math.min(m, this.parityMin);
   }
 
-  /** Brings read-only disks online while they are needed, and takes them offline when enough other disks are writable. */
+  /**
+   * Brings read-only disks online while they are needed, and takes them offline when enough other disks are writable.
+   */
   #arrangeReadOnly(): void {
     const wanted = this.wantsReadOnly;
-    for (const watch of this.#watches.values())
-      if (wanted && watch.reason?.code === 'EROFS') void watch.check(true);
-      else if (!wanted && watch.readOnly)
+    for (const watch of this.#watches.values()) {
+      if (wanted && watch.reason?.code === 'EROFS') {
+        void watch.check(true);
+      } else if (!wanted && watch.readOnly) {
         watch.takeOffline(
-          new OperatingError('EROFS', 'its file system is read-only, and enough other disks are writable', { disk: watch.directory }),
+          new OperatingError('EROFS', 'its file system is read-only, and enough other disks are writable', {
+            disk: watch.directory,
+          }),
         );
+      }
+    }
   }
 
   // WatchHost
@@ -244,10 +271,15 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   async open(member: Member, directory: string, forReading: boolean): Promise<Disk> {
-    if (member.state === 'failed' && !member.voter)
-      throw new OperatingError('ENODEV', `disk ${member.number} was marked as failed by "ostraka disk replace" or "disk remove --force"`, {
-        disk: directory,
-      });
+    if (member.state === 'failed' && !member.voter) {
+      throw new OperatingError(
+        'ENODEV',
+        `disk ${member.number} was marked as failed by "ostraka disk replace" or "disk remove --force"`,
+        {
+          disk: directory,
+        },
+      );
+    }
     const { opener, gate } = this.#options;
     // Every probe identifies the disk again. The gate is asked only once, before the lock is taken.
     let admitted = false;
@@ -268,7 +300,9 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       return disk;
     } catch (error) {
       // A full or read-only disk can still be read. It gets the newer membership when it accepts writes again.
-      if (error instanceof OperatingError && (error.code === 'ENOSPC' || (error.code === 'EROFS' && forReading))) return disk;
+      if (error instanceof OperatingError && (error.code === 'ENOSPC' || (error.code === 'EROFS' && forReading))) {
+        return disk;
+      }
       await disk.close();
       throw error;
     }
@@ -279,24 +313,40 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     const { membership: seen } = await readSuperblock(disk);
     this.#writer.saw(seen);
     if (isNewer(seen, this.membership)) {
-      // It comes from a change that never took effect. Once the log has a leader, the next change overrides it (see `#change`).
+      // It comes from a change that never took effect. Once the log has a leader, the next change overrides it (see
+      // `#change`).
       if (isNewer(seen, this.#newerSeen)) this.#newerSeen = seen;
-    } else if (isNewer(this.membership, seen) && this.#options.gate?.contested !== true) await updateSuperblock(disk, this.membership);
+    } else if (isNewer(this.membership, seen) && this.#options.gate?.contested !== true) {
+      await updateSuperblock(disk, this.membership);
+    }
   }
 
   changed(watch: DiskWatch): void {
     if (!this.#started || this.#closed) return;
     const { number } = watch.member;
-    if (watch.disk)
-      this.#options.log('info', `disk ${number} is online${watch.readOnly ? ' (read-only)' : ''}: ${watch.directory}`, describe(watch));
-    else this.#options.log('warn', `disk ${number} is offline: ${watch.reason?.message ?? ''}`, describe(watch));
+    if (watch.disk) {
+      this.#options.log(
+        'info',
+        `disk ${number} is online${watch.readOnly ? ' (read-only)' : ''}: ${watch.directory}`,
+        describe(watch),
+      );
+    } else {
+      this.#options.log('warn', `disk ${number} is offline: ${watch.reason?.message ?? ''}`, describe(watch));
+    }
     for (const listener of this.#listeners) listener(number, watch.disk, watch.reason);
   }
 
   reserved(watch: DiskWatch, held: boolean): void {
     const { number } = watch.member;
-    if (held) this.#options.log('info', `disk ${number} has allocated its reserve space`, describe(watch));
-    else this.#options.log('warn', `disk ${number} is full: its reserve space was released so that files can be deleted`, describe(watch));
+    if (held) {
+      this.#options.log('info', `disk ${number} has allocated its reserve space`, describe(watch));
+    } else {
+      this.#options.log(
+        'warn',
+        `disk ${number} is full: its reserve space was released so that files can be deleted`,
+        describe(watch),
+      );
+    }
   }
 
   // Changing the membership
@@ -305,7 +355,9 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     const created: OpenDirectory[] = [];
     try {
       const changed = await this.#writer.change(next, fence, async (stamped) => {
-        for (const member of stamped.members) if (!this.#watches.has(member.number)) created.push(await this.#makeDisk(member, stamped));
+        for (const member of stamped.members) {
+          if (!this.#watches.has(member.number)) created.push(await this.#makeDisk(member, stamped));
+        }
       });
       // The watches lock the new ones again.
       for (const directory of created.splice(0)) await directory.close();
@@ -341,27 +393,34 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       if (member !== undefined) watch.member = member;
       if (member !== undefined && (member.state !== 'failed' || member.voter)) continue;
       watch.takeOffline(
-        new OperatingError('ENODEV', `disk ${number} is no longer a disk of pool "${poolName}"`, { disk: watch.directory }),
+        new OperatingError('ENODEV', `disk ${number} is no longer a disk of pool "${poolName}"`, {
+          disk: watch.directory,
+        }),
       );
       if (member !== undefined) continue;
       this.#watches.delete(number);
       await watch.close();
     }
-    for (const member of members)
+    for (const member of members) {
       if (!this.#watches.has(member.number)) {
         const watch = new DiskWatch(this, member, member.directory, true);
         this.#watches.set(member.number, watch);
         await watch.start();
       }
+    }
   }
 
   #checkIdentity(member: Member, directory: string, found: Superblock): void {
     if (found.diskId === member.id && found.membership.poolId === this.membership.poolId) return;
     const actual = `disk ${found.diskNumber} of pool "${found.membership.poolName}" (${found.diskId})`;
-    throw new OperatingError('ESTALE', `${directory} holds ${actual}, not disk ${member.number} of "${this.membership.poolName}"`, {
-      disk: directory,
-      hint: 'Mount the disk that belongs there.',
-    });
+    throw new OperatingError(
+      'ESTALE',
+      `${directory} holds ${actual}, not disk ${member.number} of "${this.membership.poolName}"`,
+      {
+        disk: directory,
+        hint: 'Mount the disk that belongs there.',
+      },
+    );
   }
 
   #arm(): void {
@@ -384,17 +443,23 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     const directories = new Set([...this.#named.values(), ...(this.#options.searchDirectories ?? [])]);
     for (const member of this.membership.members) directories.add(member.directory);
     for (const watch of this.#watches.values()) directories.add(watch.directory);
-    for (const watch of this.#watches.values()) if (watch.disk) directories.delete(watch.directory);
+    for (const watch of this.#watches.values()) {
+      if (watch.disk) directories.delete(watch.directory);
+    }
     return [...directories];
   }
 
-  async #readCandidates(directories: readonly string[]): Promise<Map<Uuid, { directory: string; superblock: Superblock }>> {
+  async #readCandidates(
+    directories: readonly string[],
+  ): Promise<Map<Uuid, { directory: string; superblock: Superblock }>> {
     const superblocks = await forEachBounded(directories, async (directory) => {
       try {
         return await withDirectory(this.#options.opener, directory, async (opened) => {
           const superblock = await readSuperblock(opened);
           // The membership of another history must not be adopted.
-          if (superblock.membership.poolId === this.membership.poolId) await this.#options.gate?.admit(opened, superblock);
+          if (superblock.membership.poolId === this.membership.poolId) {
+            await this.#options.gate?.admit(opened, superblock);
+          }
           return superblock;
         });
       } catch (error) {
@@ -407,9 +472,11 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     for (const [index, directory] of directories.entries()) {
       const superblock = superblocks[index];
       if (superblock?.membership.poolId !== this.membership.poolId) continue;
-      // Between a disk and its copy, prefer the newer membership, and then the earlier directory, which the operator named.
-      if (isNewer(superblock.membership, found.get(superblock.diskId)?.superblock.membership))
+      // Between a disk and its copy, prefer the newer membership, and then the earlier directory, which the operator
+      // named.
+      if (isNewer(superblock.membership, found.get(superblock.diskId)?.superblock.membership)) {
         found.set(superblock.diskId, { directory, superblock });
+      }
     }
     return found;
   }

@@ -1,12 +1,18 @@
 /**
- * Assembles blob storage from its parts, forwards calls to them, and bounds how many run at once. The daemon calls `createStorage` after it
- * has become the pool's leader, when the epoch is known.
+ * Assembles blob storage from its parts, forwards calls to them, and bounds how many run at once. The daemon calls
+ * `createStorage` after it has become the pool's leader, when the epoch is known.
  */
 import { assert } from '../../base/assert.js';
 import { withFinally } from '../../base/async/awaitable.js';
 import { refuse, type OperatingError } from '../../base/errors.js';
 import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../../base/data/ids.js';
-import { BLOB_BYTES_MAX, BLOB_SHARDS_MAX, COMMIT_INLINE_BYTES_MAX, FRAME_BYTES, STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
+import {
+  BLOB_BYTES_MAX,
+  BLOB_SHARDS_MAX,
+  COMMIT_INLINE_BYTES_MAX,
+  FRAME_BYTES,
+  STORES_IN_FLIGHT_MAX,
+} from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import type { DigestRequest } from '../disk/device/stripe.js';
@@ -149,7 +155,7 @@ class BlobStorage implements Storage {
 
   readonly #ended = (): void => {
     this.#running--;
-if (this.#running === 0) this.#idle?.();
+    if (this.#running === 0) this.#idle?.();
   };
 
   store(data: Uint8Array, streamed = false, profile = this.profileOf(0)): Promise<StoredBlob> {
@@ -168,7 +174,15 @@ if (this.#running === 0) this.#idle?.();
     return this.#run(async () => {
       if (content.length > this.blobBytesMax) refuse('EFBIG', 'another node has offered a blob that is too large');
       await this.#boundUnsynced();
-      return stored(await storeFrom(this.#pool, this.#writer, makeBlobId(this.#pool.options.epoch, this.#blobs++), content, profile));
+      return stored(
+        await storeFrom(
+          this.#pool,
+          this.#writer,
+          makeBlobId(this.#pool.options.epoch, this.#blobs++),
+          content,
+          profile,
+        ),
+      );
     });
   }
 
@@ -179,13 +193,31 @@ if (this.#running === 0) this.#idle?.();
   async #write(blob: BlobId, { fields, data }: Encoded, profile: BlobProfile, streamed: boolean): Promise<StoredBlob> {
     const { k, m, storageClass, usesReserve } = profile;
     const shards = Array.from({ length: k + m }, (_, shard) => shard);
-    const location: Location = { blob, ...fields, k, m, shards: shards.map(() => MISSING), ...(storageClass > 0 && { storageClass }) };
+    const location: Location = {
+      blob,
+      ...fields,
+      k,
+      m,
+      shards: shards.map(() => MISSING),
+      ...(storageClass > 0 && { storageClass }),
+    };
     const { stripeIo, poolId } = this.#pool.options;
     let digests: readonly number[] | undefined;
-    const request: DigestRequest = { seeds: recordSeeds(poolId, location), computed: (computed) => (digests = computed) };
+    const request: DigestRequest = {
+      seeds: recordSeeds(poolId, location),
+      computed: (computed) => (digests = computed),
+    };
     const fill: Fill = (records, watch) =>
       stripeIo.store(geometryOf(location), data, records, watch, streamed, digests ? undefined : request);
-    const result = await this.#writer.write({ purpose: 'store', usesReserve, location, shards, fill, streamed, digests: () => digests });
+    const result = await this.#writer.write({
+      purpose: 'store',
+      usesReserve,
+      location,
+      shards,
+      fill,
+      streamed,
+      digests: () => digests,
+    });
     return stored(result.blob.location);
   }
 
@@ -195,7 +227,12 @@ if (this.#running === 0) this.#idle?.();
 
   profileOf(number: number): BlobProfile {
     const { storageClass, k, m, compressionLevel } = this.#pool.classes.get(number);
-    return { storageClass, k, m, compressionLevel: storageClass > 0 ? compressionLevel : (this.#pool.options.compressionLevel?.() ?? 0) };
+    return {
+      storageClass,
+      k,
+      m,
+      compressionLevel: storageClass > 0 ? compressionLevel : (this.#pool.options.compressionLevel?.() ?? 0),
+    };
   }
 
   disksFor(location: Location): ReadonlySet<DiskNumber> | undefined {
@@ -217,7 +254,10 @@ if (this.#running === 0) this.#idle?.();
   }
 
   verify(location: Location): Promise<boolean> {
-    return this.#runOn(location, async () => (await this.#reader.goodShards(location, presentShards(location))).length >= location.k);
+    return this.#runOn(
+      location,
+      async () => (await this.#reader.goodShards(location, presentShards(location))).length >= location.k,
+    );
   }
 
   isReadable(location: Location, fresh = false): Promise<boolean> {
@@ -230,10 +270,11 @@ if (this.#running === 0) this.#idle?.();
       return this.#syncer.clean || (await this.#run(() => this.#syncer.sync()));
     } finally {
       // Cleanup runs in the background, because a disk may be slow.
-      if (!this.#closed && this.#tidying === undefined)
+      if (!this.#closed && this.#tidying === undefined) {
         this.#tidying = this.#run(() => this.#tidy()).finally(() => {
           this.#tidying = undefined;
         });
+      }
     }
   }
 
@@ -280,8 +321,12 @@ if (this.#running === 0) this.#idle?.();
   }
 
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob> {
-    const bytes = location.digests ? (location.k + shards.length) * shardBytesOf(location.bytes, location.k) : comparedBytes(location);
-    return this.#runOn(location, () => this.#rebuilds.run(() => this.#rebuilder.rebuild(location, shards, options), bytes));
+    const bytes = location.digests
+      ? (location.k + shards.length) * shardBytesOf(location.bytes, location.k)
+      : comparedBytes(location);
+    return this.#runOn(location, () =>
+      this.#rebuilds.run(() => this.#rebuilder.rebuild(location, shards, options), bytes),
+    );
   }
 
   inspect(location: Location, depth: InspectionDepth, shards?: readonly number[]): Promise<ShardDamage[]> {
@@ -297,7 +342,9 @@ if (this.#running === 0) this.#idle?.();
   }
 
   compareParity(location: Location): Promise<ParityVerdict> {
-    return this.#runOn(location, () => this.#rebuilds.run(() => this.#reader.compareParity(location), comparedBytes(location)));
+    return this.#runOn(location, () =>
+      this.#rebuilds.run(() => this.#reader.compareParity(location), comparedBytes(location)),
+    );
   }
 
   segmentFiles(disk: DiskNumber): Promise<readonly SegmentId[]> {
@@ -364,10 +411,11 @@ if (this.#running === 0) this.#idle?.();
     if (this.#closed) return;
     this.#closed = true;
     this.#pool.slowDisks.close();
-    if (this.#running > 0)
+    if (this.#running > 0) {
       await new Promise<void>((resolve) => {
         this.#idle = resolve;
       });
+    }
     for (const diskSegments of this.#pool.allDiskSegments()) await diskSegments.retireAll();
     await this.#freeing.retry();
     await this.#freeing.sweep();

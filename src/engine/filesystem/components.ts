@@ -63,7 +63,17 @@ export interface NamespaceState {
 }
 
 export function createComponents(options: NamespaceOptions, { stopped, checkWritable }: NamespaceState) {
-  const { index, storage, clock, random, secrets, log, settings, epoch, onInvalidate = (): void => undefined } = options;
+  const {
+    index,
+    storage,
+    clock,
+    random,
+    secrets,
+    log,
+    settings,
+    epoch,
+    onInvalidate = (): void => undefined,
+  } = options;
   const metadataStore = new MetadataStore(index, storage, log, clock);
   const pins = new Pins();
   const gate = new PoolGate(metadataStore, options.readOnly);
@@ -80,39 +90,114 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
   const kept = new KeptBlobs({ ...common, backedUpBelow: options.backedUpBelow ?? 0 });
   const meter = new Meter({ ...common, stopped, previousEpoch: options.previousEpoch });
-  const rewriting = { ...common, activeInodes, pins, kept, meter, windows, newWriteBackId: () => writeBack.newWriteBackId() };
+  const rewriting = {
+    ...common,
+    activeInodes,
+    pins,
+    kept,
+    meter,
+    windows,
+    newWriteBackId: () => writeBack.newWriteBackId(),
+  };
   const { packer, repacker } = packersOf({ ...rewriting, stopped });
   const committer = committerOf({ ...common, memory, writeBack }, { space, packer, activeInodes });
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
   const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
   const linkedLocks = new LinkedLocks(index, clock, metadataStore.clockWatch);
   metadataStore.hooks.guardLocks = lockGuard(metadataStore, linkedLocks);
-  const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
-  const files = new Files({ index, clock, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
+  const lockedFiles = new LockedFiles({
+    metadataStore,
+    activeInodes,
+    writeBack,
+    committer,
+    reader,
+    clock,
+    onInvalidate,
+  });
+  const files = new Files({
+    index,
+    clock,
+    activeInodes,
+    writeBack,
+    committer,
+    reader,
+    lockedFiles,
+    now: () => fileClock.now(),
+    settings,
+  });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
   const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
-const activity = new Activity(clock);
+  const activity = new Activity(clock);
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
-  const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs, uploadMemoryBytes: budget.bytesMax };
-  const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, nodesKnow: options.nodesKnow, objects: () => objects });
-  const objects = new PoolObjects({ ...common, ...parts, outbox, random, secrets, lockedFiles, stopped, checkWritable, beforeFeature });
+  const parts = {
+    activeInodes,
+    activity,
+    writeBack,
+    packer,
+    fetcher,
+    pins,
+    directories,
+    xattrs,
+    uploadMemoryBytes: budget.bytesMax,
+  };
+  const outbox: PoolOutbox = new PoolOutbox({
+    ...common,
+    activeInodes,
+    stopped,
+    nodesKnow: options.nodesKnow,
+    objects: () => objects,
+  });
+  const objects = new PoolObjects({
+    ...common,
+    ...parts,
+    outbox,
+    random,
+    secrets,
+    lockedFiles,
+    stopped,
+    checkWritable,
+    beforeFeature,
+  });
   const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
   writeBack.commitOverwrites = () => scheduler.commitOverwrites(activeInodes.all());
   const { changes, buckets, keyTree } = objects;
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });
-  const quotas = new QuotaKeeper({ metadataStore, clock, tasks, stopped, assignParts: () => objects.uploads.assignQuotas() });
+  const quotas = new QuotaKeeper({
+    metadataStore,
+    clock,
+    tasks,
+    stopped,
+    assignParts: () => objects.uploads.assignQuotas(),
+  });
   const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
   const restoring = { ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped };
   const snapshots = new PoolSnapshots({ ...restoring, nodesKnow: options.nodesKnow });
   const classes = new PoolClasses({ ...rewriting, changes: objects.changes, stopped });
-  const loans = new PoolLoans({ ...rewriting, changes, classes, log, stopped, checkWritable, readOnly: options.readOnly });
+  const loans = new PoolLoans({
+    ...rewriting,
+    changes,
+    classes,
+    log,
+    stopped,
+    checkWritable,
+    readOnly: options.readOnly,
+  });
   const renames = new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock);
   return {
     objects,
     outbox,
     snapshots,
     mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, windows, checkWritable }),
-    paths: new PoolPaths({ ...objects.contentOptions, changes, directories, renames, files, lockedFiles, snapshots, checkWritable }),
+    paths: new PoolPaths({
+      ...objects.contentOptions,
+      changes,
+      directories,
+      renames,
+      files,
+      lockedFiles,
+      snapshots,
+      checkWritable,
+    }),
     classes,
     dedup: new PoolDedup(rewriting),
     loans,
@@ -143,7 +228,13 @@ const activity = new Activity(clock);
     quotas,
     ownerQuotas: new OwnerQuotaKeeper({ ...common, stopped, transact: (body) => changes.first('owner-quotas', body) }),
     scheduler,
-    ranges: new Ranges({ ...common, writeBack, committer, lockedFiles, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
+    ranges: new Ranges({
+      ...common,
+      writeBack,
+      committer,
+      lockedFiles,
+      onPackable: (ino, bytes) => packer.noteCopied(ino, bytes),
+    }),
     renames,
     attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
     xattrs,

@@ -19,9 +19,15 @@ export interface NamespaceOptions {
   readonly settings: NamespaceSettings;
   /** The epoch of this leadership. Write-backs and orphans of earlier epochs belong to dead daemons. */
   readonly epoch: number;
-  /** The epoch in which the log ended before this one began. It tells whether another program has changed the index since ours did. */
+  /**
+   * The epoch in which the log ended before this one began. It tells whether another program has changed the index
+   * since ours did.
+   */
   readonly previousEpoch?: number;
-  /** An existing copy of the index may refer to the blobs below this id, so a rewrite keeps them (I14). The default is none. */
+  /**
+   * An existing copy of the index may refer to the blobs below this id, so a rewrite keeps them (I14). The default is
+   * none.
+   */
   readonly backedUpBelow?: BlobId;
   /** If true, every change fails with EROFS and nothing is cleaned up. */
   readonly readOnly: boolean;

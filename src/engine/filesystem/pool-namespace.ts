@@ -1,6 +1,6 @@
 /**
- * The namespace of one pool. It passes each operation of the `Namespace` interface to the component that implements it. The daemon creates
- * it after the index and the storage layer are open, and closes it before them.
+ * The namespace of one pool. It passes each operation of the `Namespace` interface to the component that implements it.
+ * The daemon creates it after the index and the storage layer are open, and closes it before them.
  */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { DecodeError } from '../../base/data/bytes.js';
@@ -57,7 +57,10 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   #closing = false;
 
   constructor(options: NamespaceOptions) {
-    const components = createComponents(options, { stopped: () => this.#closing, checkWritable: () => this.#checkWritable() });
+    const components = createComponents(options, {
+      stopped: () => this.#closing,
+      checkWritable: () => this.#checkWritable(),
+    });
     super(components);
     this.#options = options;
     this.#components = components;
@@ -84,7 +87,9 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     if (readOnly && isNew) this.#components.activeInodes.emptyRoot = newRoot(clock.now());
     await this.meter.survey.load();
     // A read-only session begins an epoch too, and the next one would take that for the work of an earlier release.
-    if (readOnly && this.#options.index.writable && this.meter.survey.isComplete && !isNew) await this.meter.survey.begin();
+    if (readOnly && this.#options.index.writable && this.meter.survey.isComplete && !isNew) {
+      await this.meter.survey.begin();
+    }
     if (readOnly) return;
     this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.metadataStore, blob, clock));
     await initialiseNamespace(this.metadataStore, clock);
@@ -95,11 +100,19 @@ export class PoolNamespace extends PublicComponents implements Namespace {
       this.tasks.add({ name, what, effect: 'writes', step }).run();
     once('crash-cleanup', 'cleanup after the previous daemon', async () => {
       const stopped = (): boolean => this.#closing;
-      const { writeBacks, orphans } = await clearDeadSessions(this.metadataStore, activeInodes, { epoch, clock, log, stopped });
-      if (cuts + writeBacks + orphans > 0)
+      const { writeBacks, orphans } = await clearDeadSessions(this.metadataStore, activeInodes, {
+        epoch,
+        clock,
+        log,
+        stopped,
+      });
+      if (cuts + writeBacks + orphans > 0) {
         log('info', 'cleaned up the unfinished work of the previous daemon', { cuts, uploads: writeBacks, orphans });
+      }
     });
-    if (this.metadataStore.countsChanges) once('upload-cleanup', 'removal of ended uploads', () => this.objects.uploads.resume());
+    if (this.metadataStore.countsChanges) {
+      once('upload-cleanup', 'removal of ended uploads', () => this.objects.uploads.resume());
+    }
     this.#components.snapshots.resume();
     this.mirrors.resume();
     once('lock-survey', 'survey of locks', () => linkedLocks.start());
@@ -187,10 +200,15 @@ export class PoolNamespace extends PublicComponents implements Namespace {
    */
   async quotasAround(ino: Ino): Promise<[number, Quota][]> {
     const { quotas } = this.metadataStore;
-    return quotas.chain((await this.#components.activeInodes.row(ino)).quota).filter(([, { state }]) => state !== 'clearing');
+    return quotas
+      .chain((await this.#components.activeInodes.row(ino)).quota)
+      .filter(([, { state }]) => state !== 'clearing');
   }
 
-  /** Records rebuilt shards of a blob. Returns false if nothing refers to the blob, or if its shards have moved since `old`. */
+  /**
+   * Records rebuilt shards of a blob. Returns false if nothing refers to the blob, or if its shards have moved since
+   * `old`.
+   */
   moved(old: Location, now: StoredBlob): Promise<boolean> {
     return this.metadataStore.locations.move(old, now.location);
   }
@@ -215,11 +233,12 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     this.#checkWritable();
     const { attributes, lockedFiles } = this.#components;
     const { chattr } = change;
-    if (chattr !== undefined)
+    if (chattr !== undefined) {
       return when(
         this.#settled(() => this.locker.setForKernel(ino, chattr, caller.flushKernel)),
         () => this.getattr(ino),
       );
+    }
     const admits = lockedFiles.admits(ino, change, handle);
     if (admits === true) return attributes.set(ino, change, caller, handle);
     return when(admits, (admitted) => (admitted ? attributes.set(ino, change, caller, handle) : this.getattr(ino)));
@@ -244,11 +263,15 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes> {
     const type = fileType(mode) === 0 ? S_IFREG : fileType(mode);
     if (isDirectory(type)) refuse('EPERM', 'mknod cannot create a directory');
-    return this.#made(() => this.#components.directories.make(parent, name, type | (mode & PERMISSION_BITS), caller, { rdev }));
+    return this.#made(() =>
+      this.#components.directories.make(parent, name, type | (mode & PERMISSION_BITS), caller, { rdev }),
+    );
   }
 
   mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes> {
-    return this.#made(() => this.#components.directories.make(parent, name, S_IFDIR | (mode & PERMISSION_BITS), caller));
+    return this.#made(() =>
+      this.#components.directories.make(parent, name, S_IFDIR | (mode & PERMISSION_BITS), caller),
+    );
   }
 
   unlink(parent: Ino, name: string): Awaitable<void> {
@@ -264,16 +287,22 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     // A reader of the new name must find everything that was written before the rename.
     const committed = when(
       this.metadataStore.dirent(parent, name),
-      (source) => source && when(this.#components.lockedFiles.checkMove(source.ino), () => this.#components.files.commitInode(source.ino)),
+      (source) =>
+        source &&
+        when(this.#components.lockedFiles.checkMove(source.ino), () => this.#components.files.commitInode(source.ino)),
     );
     return when(committed, () =>
-      this.#settled(() => this.#components.renames.rename({ parent, name }, { parent: newParent, name: newName }, flags)),
+      this.#settled(() =>
+        this.#components.renames.rename({ parent, name }, { parent: newParent, name: newName }, flags),
+      ),
     );
   }
 
   link(ino: Ino, newParent: Ino, newName: string): Awaitable<Attributes> {
     this.#checkWritable();
-    return this.#components.files.named(ino, () => this.#made(() => this.#components.directories.link(ino, newParent, newName)));
+    return this.#components.files.named(ino, () =>
+      this.#made(() => this.#components.directories.link(ino, newParent, newName)),
+    );
   }
 
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
@@ -281,14 +310,22 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return this.#components.files.open(ino, flags, caller);
   }
 
-  create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }> {
+  create(
+    parent: Ino,
+    name: string,
+    mode: number,
+    flags: number,
+    caller: Caller,
+  ): Awaitable<{ attributes: Attributes; handle: Handle }> {
     this.#checkWritable();
     this.#components.files.checkCount();
     let handle = 0;
     const made = (row: InodeRow): void => {
       handle = this.#components.files.created(row, flags);
     };
-    const created = this.#made(() => this.#components.directories.make(parent, name, S_IFREG | (mode & PERMISSION_BITS), caller, { made }));
+    const created = this.#made(() =>
+      this.#components.directories.make(parent, name, S_IFREG | (mode & PERMISSION_BITS), caller, { made }),
+    );
     if (!(created instanceof Promise)) return { attributes: created, handle };
     return created.then(
       (attributes) => ({ attributes, handle }),
@@ -300,7 +337,12 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     );
   }
 
-  async createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Promise<{ attributes: Attributes; handle: Handle }> {
+  async createUnnamed(
+    parent: Ino,
+    mode: number,
+    flags: number,
+    caller: Caller,
+  ): Promise<{ attributes: Attributes; handle: Handle }> {
     this.#checkWritable();
     this.#components.files.checkCount();
     await this.#components.writeBack.room();
@@ -347,11 +389,16 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   release(ino: Ino, handle: Handle): Awaitable<void> {
     const staleTimes = this.#components.activeInodes.get(ino)?.staleTimes === true;
     return when(this.#components.files.release(ino, handle), () => {
-      if (staleTimes || this.#components.writeBack.staleSizes.has(ino)) void this.tasks.finish(() => this.#haveForgotten(ino, staleTimes));
+      if (staleTimes || this.#components.writeBack.staleSizes.has(ino)) {
+        void this.tasks.finish(() => this.#haveForgotten(ino, staleTimes));
+      }
     });
   }
 
-  /** Asks the kernel to forget the wrong size or times of a closed file. The kernel still holds the file for a moment after a RELEASE. */
+  /**
+   * Asks the kernel to forget the wrong size or times of a closed file. The kernel still holds the file for a moment
+   * after a RELEASE.
+   */
   async #haveForgotten(ino: Ino, staleTimes: boolean): Promise<void> {
     for (const afterMs of FORGET_AFTER_MS) {
       await this.#options.clock.sleep(afterMs);
@@ -386,9 +433,22 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return this.#components.ranges.seek(this.#components.files.active(ino, handle), offset, whence);
   }
 
-  async allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
+  async allocate(
+    ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+    mode: AllocateMode,
+    caller: Caller,
+  ): Promise<void> {
     this.#checkWritable();
-    return await this.#components.ranges.allocate(this.#components.files.active(ino, handle), offset, bytes, mode, caller);
+    return await this.#components.ranges.allocate(
+      this.#components.files.active(ino, handle),
+      offset,
+      bytes,
+      mode,
+      caller,
+    );
   }
 
   async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
@@ -431,7 +491,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
     const { quotas, classes, counters } = this.metadataStore;
     const row = quotas.size > 0 || classes.areUsed ? await this.#components.activeInodes.row(ino) : undefined;
-    const pool = statusOf(await this.space.capacity(row && classOf(row)), this.#components.budget.usedBytes, counters.inodes);
+    const pool = statusOf(
+      await this.space.capacity(row && classOf(row)),
+      this.#components.budget.usedBytes,
+      counters.inodes,
+    );
     return row === undefined || quotas.size === 0 ? pool : quotas.statusBelow(row.quota, pool);
   }
 

@@ -1,6 +1,7 @@
 /**
- * The namespace as front ends see it. It differs from the live rows only in a pool with mirrors: it shows a changing mirror in its old
- * state, and refuses changes in a mirror before they reach a write buffer. `transactions/mirror-guard.ts` refuses all others.
+ * The namespace as front ends see it. It differs from the live rows only in a pool with mirrors: it shows a changing
+ * mirror in its old state, and refuses changes in a mirror before they reach a write buffer.
+ * `transactions/mirror-guard.ts` refuses all others.
  */
 import type { Buffer } from 'node:buffer';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
@@ -56,13 +57,17 @@ class ServedNamespace extends PoolNamespace {
   override lookup(parent: Ino, name: string): Awaitable<Attributes | undefined> {
     if (!this.showsOldState) return super.lookup(parent, name);
     return when(this.oldState.treeOf(parent), (tree) =>
-      tree === undefined || (parent === tree.top && name === '..') ? this.#lookupOutside(parent, name) : tree.lookup(parent, name),
+      tree === undefined || (parent === tree.top && name === '..')
+        ? this.#lookupOutside(parent, name)
+        : tree.lookup(parent, name),
     );
   }
 
   #lookupOutside(parent: Ino, name: string): Awaitable<Attributes | undefined> {
     const { tree } = this.oldState;
-    return when(super.lookup(parent, name), (found) => (found !== undefined && found.ino === tree?.top ? tree.getattr(tree.top) : found));
+    return when(super.lookup(parent, name), (found) =>
+      found !== undefined && found.ino === tree?.top ? tree.getattr(tree.top) : found,
+    );
   }
 
   override getattr(ino: Ino, handle?: Handle): Awaitable<Attributes> {
@@ -70,13 +75,19 @@ class ServedNamespace extends PoolNamespace {
     if (!this.showsOldState && saved === undefined) return super.getattr(ino, handle);
     return when(
       this.oldState.treeOf(ino),
-      (tree) => tree?.getattr(ino) ?? saved?.getattr(ino).then((attributes) => ({ ...attributes, links: 0 })) ?? super.getattr(ino, handle),
+      (tree) =>
+        tree?.getattr(ino) ??
+        saved?.getattr(ino).then((attributes) => ({ ...attributes, links: 0 })) ??
+        super.getattr(ino, handle),
     );
   }
 
   override readdir(ino: Ino, offset: number, plus: boolean, room: Room): Awaitable<void> {
     if (!this.showsOldState) return super.readdir(ino, offset, plus, room);
-    return when(this.oldState.treeOf(ino), (tree) => tree?.readdir(ino, offset, plus, room) ?? this.#listOutside(ino, offset, plus, room));
+    return when(
+      this.oldState.treeOf(ino),
+      (tree) => tree?.readdir(ino, offset, plus, room) ?? this.#listOutside(ino, offset, plus, room),
+    );
   }
 
   async #listOutside(ino: Ino, offset: number, plus: boolean, room: Room): Promise<void> {
@@ -95,11 +106,17 @@ class ServedNamespace extends PoolNamespace {
   override getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined> {
     const saved = this.oldState.filesOf(ino);
     if (!this.showsOldState && saved === undefined) return super.getxattr(ino, name);
-    return when(this.oldState.treeOf(ino), (tree) => (tree?.files ?? saved)?.getxattr(ino, name) ?? super.getxattr(ino, name));
+    return when(
+      this.oldState.treeOf(ino),
+      (tree) => (tree?.files ?? saved)?.getxattr(ino, name) ?? super.getxattr(ino, name),
+    );
   }
 
   override listxattr(ino: Ino): Awaitable<string[]> {
-    return when(this.oldState.treeOf(ino), (tree) => (tree?.files ?? this.oldState.filesOf(ino))?.listxattr(ino) ?? super.listxattr(ino));
+    return when(
+      this.oldState.treeOf(ino),
+      (tree) => (tree?.files ?? this.oldState.filesOf(ino))?.listxattr(ino) ?? super.listxattr(ino),
+    );
   }
 
   override async statfs(ino?: Ino): Promise<FileSystemStatus> {
@@ -112,13 +129,19 @@ class ServedNamespace extends PoolNamespace {
 
   /** An old state keeps its files by itself. */
   override async hold(ino: Ino): Promise<() => Promise<void>> {
-    return this.showsOldState && (await this.oldState.treeOf(ino)) !== undefined ? async () => undefined : super.hold(ino);
+    return this.showsOldState && (await this.oldState.treeOf(ino)) !== undefined
+      ? async () => undefined
+      : super.hold(ino);
   }
 
   override open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
     if (!this.#isGuarded) return super.open(ino, flags, caller);
-    if (opensForWrite(flags) || truncatesOnOpen(flags)) return when(this.#checkOutside(ino), () => super.open(ino, flags, caller));
-    return when(this.oldState.treeOf(ino), (tree) => (tree ? this.#openOld(tree, ino, flags, caller) : super.open(ino, flags, caller)));
+    if (opensForWrite(flags) || truncatesOnOpen(flags)) {
+      return when(this.#checkOutside(ino), () => super.open(ino, flags, caller));
+    }
+    return when(this.oldState.treeOf(ino), (tree) =>
+      tree ? this.#openOld(tree, ino, flags, caller) : super.open(ino, flags, caller),
+    );
   }
 
   async #openOld(tree: OldTree, ino: Ino, flags: number, caller: Caller): Promise<Handle> {
@@ -162,23 +185,35 @@ class ServedNamespace extends PoolNamespace {
 
   override setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
     if (!this.#isGuarded) return super.setattr(ino, change, caller, handle);
-    // The kernel repeats the times of a file that has lost a name outside the mirror. The guard refuses them if they differ.
+    // The kernel repeats the times of a file that has lost a name outside the mirror. The guard refuses them if they
+    // differ.
     const repeatsTimes =
-      change.ctime !== undefined && [change.size, change.mode, change.uid, change.gid, change.atime].every((field) => field === undefined);
+      change.ctime !== undefined &&
+      [change.size, change.mode, change.uid, change.gid, change.atime].every((field) => field === undefined);
     return when(repeatsTimes ? undefined : this.#checkOutside(ino), () => super.setattr(ino, change, caller, handle));
   }
 
   override unlink(parent: Ino, name: string): Awaitable<void> {
-    return this.showsOldState ? this.#inDirectory(parent, () => super.unlink(parent, name)) : super.unlink(parent, name);
+    return this.showsOldState
+      ? this.#inDirectory(parent, () => super.unlink(parent, name))
+      : super.unlink(parent, name);
   }
 
   override rmdir(parent: Ino, name: string): Awaitable<void> {
     return this.#isGuarded ? this.#inDirectory(parent, () => super.rmdir(parent, name)) : super.rmdir(parent, name);
   }
 
-  override rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags): Awaitable<readonly Ino[]> {
+  override rename(
+    parent: Ino,
+    name: string,
+    newParent: Ino,
+    newName: string,
+    flags: RenameFlags,
+  ): Awaitable<readonly Ino[]> {
     if (!this.#isGuarded) return super.rename(parent, name, newParent, newName, flags);
-    return this.#inDirectory(parent, () => this.#inDirectory(newParent, () => super.rename(parent, name, newParent, newName, flags)));
+    return this.#inDirectory(parent, () =>
+      this.#inDirectory(newParent, () => super.rename(parent, name, newParent, newName, flags)),
+    );
   }
 
   override mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes> {

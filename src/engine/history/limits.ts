@@ -1,21 +1,35 @@
 /** The bounds of snapshots, rollback and mirrors, each with the reason for its size. */
 import { MiB } from '../../base/limits.js';
 
-/** The inode rows and extents that one reader of a snapshot's tree keeps: those of INODE_CACHE_MAX files, or a file of 80 GiB. */
+/**
+ * The inode rows and extents that one reader of a snapshot's tree keeps: those of INODE_CACHE_MAX files, or a file of
+ * 80 GiB.
+ */
 export const SNAPSHOT_CACHE_BYTES_MAX = 4 * MiB;
 /** If the data of a deleted snapshot cannot be released, that is tried again after this time. */
 export const SNAPSHOT_RETRY_MS = 60_000;
-/** The blobs that are counted at one time for the space that a snapshot holds. The files of one pack are close together. */
+/**
+ * The blobs that are counted at one time for the space that a snapshot holds. The files of one pack are close together.
+ */
 export const FREED_BLOBS_MAX = 65_536;
 /** The directories whose names a diff remembers. */
 export const PATH_DIRECTORIES_MAX = 16_384;
-/** The renames that a diff keeps in memory to order them, at about 500 bytes each. Further ones are listed as removed and added. */
+/**
+ * The renames that a diff keeps in memory to order them, at about 500 bytes each. Further ones are listed as removed
+ * and added.
+ */
 export const DIFF_MOVES_MAX = 262_144;
 /** The changed files whose names one search of all entries finds, at about 40 bytes each. */
 export const DIFF_SEARCHED_FILES_MAX = 262_144;
-/** The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies that share blobs. */
+/**
+ * The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies
+ * that share blobs.
+ */
 export const RESTORED_LINKS_MAX = 1_048_576;
-/** The changed names that a rollback holds in memory, at about 100 bytes each. Beyond this, it compares entire directories. */
+/**
+ * The changed names that a rollback holds in memory, at about 100 bytes each. Beyond this, it compares entire
+ * directories.
+ */
 export const ROLLBACK_NAMES_MAX = 262_144;
 /** The mirrors of a pool. All rows stay in memory. */
 export const MIRRORS_MAX = 1000;
@@ -28,16 +42,25 @@ export const APPLY_RETRY_MS = 5000;
 /** A sender reads ahead until it holds this much data, or this many batches. */
 export const SEND_AHEAD_BYTES_MAX = 4 * MiB;
 export const SEND_AHEAD_BATCHES_MAX = 8;
-/** The stored ranges that a sender remembers, at about 50 bytes each. They describe 2 TiB of large files, or half a million small ones. */
+/**
+ * The stored ranges that a sender remembers, at about 50 bytes each. They describe 2 TiB of large files, or half a
+ * million small ones.
+ */
 export const SENT_RANGES_MAX = 2 ** 20;
-/** The chunks that a receiver remembers, at 16 bytes each. They describe 4 TiB of large files, or two million small ones. */
+/**
+ * The chunks that a receiver remembers, at 16 bytes each. They describe 4 TiB of large files, or two million small
+ * ones.
+ */
 export const SPOOLED_CHUNKS_MAX = 2 ** 22;
 /** The least size of a range that those tables take while they are half empty, and when they are nearly full. */
 export const SHARED_BYTES_MIN = 512;
 export const SHARED_BYTES_MAX = 1 * MiB;
 /** The blobs that an incremental sender looks for in its base, at about 100 bytes each. */
 export const BASE_SEARCH_BLOBS_MAX = 2 ** 18;
-/** Scanning an extent takes about as long as sending this many bytes. A search may always cost as much as sending the second amount. */
+/**
+ * Scanning an extent takes about as long as sending this many bytes. A search may always cost as much as sending the
+ * second amount.
+ */
 export const BASE_SEARCH_ROW_BYTES = 128;
 export const BASE_SEARCH_BYTES_MIN = 2 * MiB;
 /** The concurrent reads of all senders. */

@@ -3,15 +3,21 @@ import { KiB, MiB } from '../../base/limits.js';
 
 /** A write of at most this size does not wait for memory behind larger writes. */
 export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
-/** Such small writes may exceed the budget by this much, or by a quarter if that is less, not counting the data of waiting writers. */
+/**
+ * Such small writes may exceed the budget by this much, or by a quarter if that is less, not counting the data of
+ * waiting writers.
+ */
 export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
 /** Large writes wait while this much is being stored, however large the budget is. A `close` queues behind it. */
 export const BUDGET_LEAVING_BYTES_MAX = 96 * MiB;
-/** While several files are written, each is stored in runs of this many windows. One commit interval seldom collects more. */
+/**
+ * While several files are written, each is stored in runs of this many windows. One commit interval seldom collects
+ * more.
+ */
 export const WRITE_RUN_WINDOWS = 6;
 /**
- * A single writer's data past this offset bypasses the disks' page cache. The writer then waits for the disks, also at close, so with smaller
- * files the disks would be idle between one file and the next.
+ * A single writer's data past this offset bypasses the disks' page cache. The writer then waits for the disks, also at
+ * close, so with smaller files the disks would be idle between one file and the next.
  */
 export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
 /** The inode rows, and separately the name rows, that are cached in decoded form. */
@@ -24,13 +30,22 @@ export const KNOWN_DIRECTORIES_MAX = 8_192;
 export const LINKS_MAX = 65_000;
 /** The total size of the names of one inode's extended attributes (XATTR_LIST_MAX). */
 export const XATTR_LIST_BYTES_MAX = 64 * KiB;
-/** The total size of one inode's extended attributes, with XATTR_ROW_BYTES added for each. It bounds listing and removing them. */
+/**
+ * The total size of one inode's extended attributes, with XATTR_ROW_BYTES added for each. It bounds listing and
+ * removing them.
+ */
 export const XATTRS_BYTES_MAX = 2 * MiB;
 export const XATTR_ROW_BYTES = 1 * KiB;
 
-/** The directory quotas of a pool, and likewise its owner quotas. All rows stay in memory, at about 200 bytes each, and are scanned when a quota is set or cleared. */
+/**
+ * The directory quotas of a pool, and likewise its owner quotas. All rows stay in memory, at about 200 bytes each, and
+ * are scanned when a quota is set or cleared.
+ */
 export const QUOTAS_MAX = 10_000;
-/** With less room in a quota, new files bypass the kernel's cache. A larger file nearly always gets its error from a later `write`. */
+/**
+ * With less room in a quota, new files bypass the kernel's cache. A larger file nearly always gets its error from a
+ * later `write`.
+ */
 export const QUOTA_NEAR_BYTES = 256 * MiB;
 /** The inodes that one rename may move between quotas. This keeps its transaction about as large as others. */
 export const QUOTA_MOVE_INODES_MAX = 256;
@@ -40,7 +55,9 @@ export const YIELD_EXTENTS = 64;
 export const SEEK_ROWS = 4;
 /** A write buffer with more separate ranges is committed early. This bounds its map and the rows of one commit. */
 export const WRITE_BUFFER_RANGES_MAX = 4096;
-/** A window keeps up to this many dirty bytes as separate pieces. Beyond that it gets one buffer for the whole window. */
+/**
+ * A window keeps up to this many dirty bytes as separate pieces. Beyond that it gets one buffer for the whole window.
+ */
 export const WINDOW_PIECES_BYTES_MAX = 1 * MiB;
 /** The same limit, as a number of pieces. */
 export const WINDOW_PIECES_MAX = 64;
@@ -52,20 +69,34 @@ export const FILE_BYTES_MAX = 2 ** 52;
 export const FILE_CLOCK_AHEAD_SECONDS = 1;
 /** The files for which the last ctime from the kernel is remembered. An overtaken ctime is only milliseconds late. */
 export const KERNEL_CTIMES_MAX = 1024;
-/** The extents that are read ahead for a new sequential reader, and how many more each full extent that it reads allows. */
+/**
+ * The extents that are read ahead for a new sequential reader, and how many more each full extent that it reads allows.
+ */
 export const READ_AHEAD_FIRST_EXTENTS = 2;
 export const READ_AHEAD_GROWTH = 3;
-/** The reads ahead that the disks of a class have at a time. With a 4+2 code, six consecutive blobs load six disks evenly. */
+/**
+ * The reads ahead that the disks of a class have at a time. With a 4+2 code, six consecutive blobs load six disks
+ * evenly.
+ */
 export const READ_AHEAD_IN_FLIGHT_MAX = 6;
-/** The most extents that are read ahead in one run. A rotating disk then spends a tenth of its time on the seek before the run. */
+/**
+ * The most extents that are read ahead in one run. A rotating disk then spends a tenth of its time on the seek before
+ * the run.
+ */
 export const READ_RUN_EXTENTS_MAX = 8;
 /** A run takes at most this share of the cache's remaining room, so that runs get shorter as readers are added. */
 export const READ_AHEAD_ROOM_SHARE = 1 / 8;
-/** The units that stay cached after their readers have finished them. The kernel may ask for a skipped page megabytes later. */
+/**
+ * The units that stay cached after their readers have finished them. The kernel may ask for a skipped page megabytes
+ * later.
+ */
 export const READ_FINISHED_UNITS_MAX = 4;
 /** When several files of a pack are read, the pack is fetched in granules of this size, which is one disk's share. */
 export const READ_GRANULE_BYTES = 256 * KiB;
-/** A read this far from the end of the previous one still counts as sequential, because the kernel's read-ahead arrives out of order. */
+/**
+ * A read this far from the end of the previous one still counts as sequential, because the kernel's read-ahead arrives
+ * out of order.
+ */
 export const READ_SEQUENTIAL_SLACK_BYTES = 2 * MiB;
 /** The size of the cache of extent lists. Inline data counts in full. */
 export const EXTENT_CACHE_BYTES_MAX = 4 * MiB;
@@ -83,24 +114,34 @@ export const PACK_EXTENTS_MAX = 2048;
 export const PACKS_AT_A_TIME_MAX = 256;
 /** The extents of one file that are packed at a time. */
 export const PACK_FILE_EXTENTS_MAX = 256;
-/** The small extents of large files whose offsets are remembered, at about 50 bytes each: in total, and for one file. */
+/**
+ * The small extents of large files whose offsets are remembered, at about 50 bytes each: in total, and for one file.
+ */
 export const SMALL_EXTENTS_MAX = 65_536;
 export const SMALL_EXTENTS_PER_FILE_MAX = 16_384;
 /** The packer starts when this much data waits, or when nothing was written for PACK_IDLE_MS. */
 export const PACK_WAITING_BYTES_MIN = 2 * MiB;
 export const PACK_IDLE_MS = 2000;
 /**
- * While disks are offline, a new blob has too few shards. Small data then stays in the index, of which every voter has a copy, until the
- * disks return or this much has accumulated.
+ * While disks are offline, a new blob has too few shards. Small data then stays in the index, of which every voter has
+ * a copy, until the disks return or this much has accumulated.
  */
 export const PACK_LACKING_BYTES_MIN = 256 * MiB;
-/** The content of small files that stays in memory between commit and packing, so that the packer need not read it from the index. */
+/**
+ * The content of small files that stays in memory between commit and packing, so that the packer need not read it from
+ * the index.
+ */
 export const FRESH_BYTES_MAX = 4 * MiB;
-/** Sparse blobs are ordered in this many ranks. A blob is not repacked to gain less than one rank's share of its space. */
+/**
+ * Sparse blobs are ordered in this many ranks. A blob is not repacked to gain less than one rank's share of its space.
+ */
 export const REPACK_RANKS = 32;
 /** Little used data is collected until each shard has this size. Its header and padding then take at most 1.6 %. */
 export const REPACKED_SHARD_BYTES_MIN = 512 * KiB;
-/** The sparse blobs that are examined for one new blob, and the unreadable ones that are remembered. Only damage exhausts it. */
+/**
+ * The sparse blobs that are examined for one new blob, and the unreadable ones that are remembered. Only damage
+ * exhausts it.
+ */
 export const REPACK_EXAMINED_MAX = 65_536;
 /** How often the repacker looks for the extents of a blob that keep changing while it moves them. */
 export const REPACK_PASSES_MAX = 8;
@@ -109,29 +150,47 @@ export const REPACK_RETRY_MS = 60_000;
 /** The repacker keeps this share of a pool free, or this share of its free and reclaimable space if that is less. */
 export const FREE_SHARE_OF_POOL = 0.1;
 export const FREE_SHARE_OF_UNUSED = 0.25;
-/** It compares the free space with that target this soon after a change, and at this interval, because other programs use space too. */
+/**
+ * It compares the free space with that target this soon after a change, and at this interval, because other programs
+ * use space too.
+ */
 export const RECLAIM_DELAY_MS = 200;
 export const RECLAIM_POLL_MS = 60_000;
 /** After it has examined the sparse blobs in vain, it does not do so again for this long. */
 export const RECLAIM_REST_MS = 5000;
-/** A batch of rewrites takes this many times as long as the index backup that frees its old blobs, if there is room for that. */
+/**
+ * A batch of rewrites takes this many times as long as the index backup that frees its old blobs, if there is room for
+ * that.
+ */
 export const RELEASE_TIME_FACTOR = 2;
-/** The meter starts this long after a change, so that a blob that changes often is measured once. It takes this share of the time. */
+/**
+ * The meter starts this long after a change, so that a blob that changes often is measured once. It takes this share of
+ * the time.
+ */
 export const MEASURE_DELAY_MS = 1000;
 export const MEASURE_SHARE = 0.2;
 /** The blobs that it measures between two pauses. Each takes up to a few milliseconds. */
 export const MEASURE_STEP_BLOBS = 8;
-/** Blobs that several partitions use are measured again at this interval, and at the shorter one while writes find no room. */
+/**
+ * Blobs that several partitions use are measured again at this interval, and at the shorter one while writes find no
+ * room.
+ */
 export const SHARED_MEASURE_INTERVAL_MS = 24 * 3_600_000;
 export const SHARED_MEASURE_URGENT_MS = 60_000;
 /** The time between two passes that defragment files and repack the blobs that are at most half in use. */
 export const REPACK_INTERVAL_MS = 300_000;
 /** The same interval while small writes never pause, as with a database. */
 export const REPACK_BUSY_INTERVAL_MS = 1_800_000;
-/** A window is defragmented if it has this many extents, small ones on average, and the result has FRAGMENTS_PER_RUN_MIN times fewer. */
+/**
+ * A window is defragmented if it has this many extents, small ones on average, and the result has FRAGMENTS_PER_RUN_MIN
+ * times fewer.
+ */
 export const FRAGMENTS_MIN = 16;
 export const FRAGMENTS_PER_RUN_MIN = 4;
-/** The most that one pass defragments, in bytes and as a share of the free and reclaimable space. The old blobs are freed only later. */
+/**
+ * The most that one pass defragments, in bytes and as a share of the free and reclaimable space. The old blobs are
+ * freed only later.
+ */
 export const DEFRAGMENTED_BYTES_MAX = 1024 * MiB;
 export const DEFRAGMENTED_FREE_SHARE = 0.25;
 /** Data that shares more than this fraction with copies of the file is not defragmented. */
@@ -142,7 +201,10 @@ export const REPACK_READS_MAX = 16;
 export const REPACK_PAUSE_MS = 5;
 /** The inodes for which the total size of the extended attributes is cached. */
 export const XATTR_TOTALS_MAX = 1024;
-/** Unused cache entries are evicted after this time. With the read-ahead of the kernel, a reader of 1 MiB/s asks every four seconds. */
+/**
+ * Unused cache entries are evicted after this time. With the read-ahead of the kernel, a reader of 1 MiB/s asks every
+ * four seconds.
+ */
 export const READ_CACHE_REST_MS = 10_000;
 /** No path can create directories this deep (PATH_MAX). The limit bounds a walk to the root. */
 export const DIRECTORY_DEPTH_MAX = 65_536;
@@ -185,19 +247,31 @@ export const DIRECT_READS_MAX = 8;
 /** Another node reads an extent of at least this size by itself. Smaller ones would each cost it two round trips. */
 export const LOCATED_BYTES_MIN = 128 * KiB;
 
-/** The snapshots of a pool. All rows stay in memory, and a read of the oldest may have to look at the saved ranges of each. */
+/**
+ * The snapshots of a pool. All rows stay in memory, and a read of the oldest may have to look at the saved ranges of
+ * each.
+ */
 export const SNAPSHOTS_MAX = 4096;
 /** The contents for which it is remembered which snapshots show them. */
 export const VIEWED_CONTENTS_MAX = 4096;
-/** The directories that are remembered to hold no locked file with several names, between the search for one and their renames. */
+/**
+ * The directories that are remembered to hold no locked file with several names, between the search for one and their
+ * renames.
+ */
 export const SEARCHED_DIRECTORIES_MAX = 1024;
 
 /** The longest default retention, as in Amazon S3. */
 export const DEFAULT_RETENTION_MAX = { days: 36_500, years: 100 } as const;
 
-/** The inodes of which it is remembered whether they lie in a mirror. Any other costs a read for each directory above it. */
+/**
+ * The inodes of which it is remembered whether they lie in a mirror. Any other costs a read for each directory above
+ * it.
+ */
 export const MIRROR_MEMBERS_MAX = 16_384;
-/** An S3 request waits this long for a changing mirror, which is enough for most changes and below the timeouts of clients. */
+/**
+ * An S3 request waits this long for a changing mirror, which is enough for most changes and below the timeouts of
+ * clients.
+ */
 export const MIRROR_WAIT_MS = 5000;
 export const MIRROR_POLL_MS = 50;
 
@@ -209,9 +283,14 @@ export const CONVERT_EXTENTS_MAX = 32_768;
 /** The extents that a conversion reads at a time. Inline ones have up to 128 KiB each. */
 export const CONVERT_SCAN_ROWS = 128;
 
-/** Deduplication divides a full blob into this many chunks, of 1 MiB each. Smaller ones would fragment files and enlarge the table. */
+/**
+ * Deduplication divides a full blob into this many chunks, of 1 MiB each. Smaller ones would fragment files and enlarge
+ * the table.
+ */
 export const DEDUP_CHUNKS_PER_BLOB = 8;
-/** A blob with this many references gains no more, so that a repack or a conversion can hold all its extents in memory. */
+/**
+ * A blob with this many references gains no more, so that a repack or a conversion can hold all its extents in memory.
+ */
 export const DEDUP_REFERENCES_MAX = CONVERT_EXTENTS_MAX - 2 * PACK_EXTENTS_MAX;
 
 /** The lost loans that are handled at a time, in one transaction. More appear when these are repaired or given up. */

@@ -1,6 +1,7 @@
 /**
- * Start-up work of the namespace. A new pool gets its root directory. In an existing pool, interrupted truncations are finished before any
- * file can grow. The write-backs and orphans of dead daemons are removed in the background, in bounded steps (I10).
+ * Start-up work of the namespace. A new pool gets its root directory. In an existing pool, interrupted truncations are
+ * finished before any file can grow. The write-backs and orphans of dead daemons are removed in the background, in
+ * bounded steps (I10).
  */
 import { attempt } from '../../base/data/bytes.js';
 import type { Clock, Time } from '../../base/async/clock.js';
@@ -10,7 +11,14 @@ import type { Log } from '../../base/log.js';
 import type { Row } from '../../metadata/index/api/index-store.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import { type InodeRow, ROOT_INO, changedInode } from '../../metadata/index/schema/inode-row.js';
-import { inodeKey, orphanKey, parseGarbageKey, parseNumberKey, tableRange, TABLES } from '../../metadata/index/schema/tables.js';
+import {
+  inodeKey,
+  orphanKey,
+  parseGarbageKey,
+  parseNumberKey,
+  tableRange,
+  TABLES,
+} from '../../metadata/index/schema/tables.js';
 import { decodeNumber, decodeWriteBack } from '../../metadata/index/schema/work-rows.js';
 import { emptyInode } from './inodes/inode-writer.js';
 import type { MetadataTransaction } from './transactions/metadata-transaction.js';
@@ -47,7 +55,10 @@ async function* rowsOf(
   for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), clock)) yield* rows;
 }
 
-/** Finishes interrupted truncations, and returns their number. No extent may lie past the end of a file once it is served. */
+/**
+ * Finishes interrupted truncations, and returns their number. No extent may lie past the end of a file once it is
+ * served.
+ */
 export async function finishCuts(metadataStore: MetadataStore, clock: Pick<Clock, 'yield'>): Promise<number> {
   let count = 0;
   for await (const { key, value } of rowsOf(metadataStore, TABLES.garbage, clock)) {
@@ -80,7 +91,12 @@ async function removeOrphan(metadataStore: MetadataStore, activeInodes: ActiveIn
 export async function clearDeadSessions(
   metadataStore: MetadataStore,
   activeInodes: ActiveInodes,
-  { epoch, clock, log, stopped }: { readonly epoch: number; readonly clock: Clock; readonly log: Log; readonly stopped: () => boolean },
+  {
+    epoch,
+    clock,
+    log,
+    stopped,
+  }: { readonly epoch: number; readonly clock: Clock; readonly log: Log; readonly stopped: () => boolean },
 ): Promise<{ writeBacks: number; orphans: number }> {
   /** Returns false for a damaged row, which is left for `check`. */
   const isDead = (session: () => number): boolean =>
@@ -88,7 +104,10 @@ export async function clearDeadSessions(
       () => session() !== epoch,
       ({ message }) => log('warn', `a row left by the previous daemon cannot be read: ${message}`),
     ) ?? false;
-  /** Returns false if a damaged row prevents the removal. That is left for `check`, and must not keep other space from being freed. */
+  /**
+   * Returns false if a damaged row prevents the removal. That is left for `check`, and must not keep other space from
+   * being freed.
+   */
   const end = async (what: string, ending: Promise<unknown>): Promise<boolean> => {
     try {
       await ending;

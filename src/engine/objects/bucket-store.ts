@@ -15,7 +15,13 @@ import { bucketVersionRange } from '../../metadata/index/schema/version-rows.js'
 import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
-import { ObjectError, type Bucket, type Buckets, type NewBucket, type VersioningChange } from '../namespace/api/object-store.js';
+import {
+  ObjectError,
+  type Bucket,
+  type Buckets,
+  type NewBucket,
+  type VersioningChange,
+} from '../namespace/api/object-store.js';
 import { REPLICATION_SETTING } from '../namespace/api/outbox.js';
 import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../namespace/limits.js';
 import { BUCKET_SETTINGS_CHARS, EMPTY_DIRECTORIES_MAX, SMALL_SETTING_CHARS } from './limits.js';
@@ -63,18 +69,23 @@ export interface BucketSharing {
 /** Applies the naming rules of Amazon S3. @throws ObjectError InvalidBucketName */
 export function checkBucketName(name: string): void {
   if (/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name) && !/\.\.|\.-|-\.|^\d+(\.\d+){3}$/.test(name)) return;
-  const hint = 'Use 3 to 63 lower-case letters, digits, hyphens and dots. Begin and end each part between dots with a letter or a digit.';
+  const hint =
+    'Use 3 to 63 lower-case letters, digits, hyphens and dots. Begin and end each part between dots with a letter or a digit.';
   throw new ObjectError('InvalidBucketName', `"${name}" is not a valid bucket name`, hint);
 }
 
 /** The user may have been deleted since the caller found it. */
 async function checkNotDeleted(change: MetadataTransaction, owner: string): Promise<void> {
-  if ((await change.get(deletedUserKey(owner))) !== undefined) throw new OperatingError('EACCES', `the user "${owner}" was deleted`);
+  if ((await change.get(deletedUserKey(owner))) !== undefined) {
+    throw new OperatingError('EACCES', `the user "${owner}" was deleted`);
+  }
 }
 
 function settingsChars({ settings }: Bucket): number {
   let chars = 0;
-  for (const text of settings.values()) if (text.length > SMALL_SETTING_CHARS) chars += text.length;
+  for (const text of settings.values()) {
+    if (text.length > SMALL_SETTING_CHARS) chars += text.length;
+  }
   return chars;
 }
 
@@ -83,7 +94,10 @@ interface Named {
   readonly ino: Ino;
 }
 
-/** Returns the directories of a tree, parents first. It returns none unless the tree has nothing else, and one transaction may remove it. */
+/**
+ * Returns the directories of a tree, parents first. It returns none unless the tree has nothing else, and one
+ * transaction may remove it.
+ */
 async function emptyTree(change: MetadataTransaction, top: Named): Promise<Named[]> {
   const found = [top];
   for (const { ino } of found) {
@@ -141,8 +155,12 @@ export class BucketStore implements Buckets {
     const commit = (): Promise<Bucket> =>
       this.#options.changes.first('s3', async (change, now) => {
         // The row is read too, because a damaged one is not in memory.
-        if ((await change.get(bucketKey(name))) !== undefined) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
-        if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
+        if ((await change.get(bucketKey(name))) !== undefined) {
+          throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
+        }
+        if (this.#byName.size >= BUCKETS_MAX) {
+          throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
+        }
         await checkNotDeleted(change, owner);
         const ino = await this.#directoryFor(change, wanted, now);
         const isEmpty = (await directory(change, ino)).size === 0;
@@ -159,8 +177,11 @@ export class BucketStore implements Buckets {
 
   async gainFeatures({ versioning, objectLock }: Bucket): Promise<void> {
     const { changes, metadataStore } = this.#options;
-    for (const feature of [versioning && ('versions' as const), objectLock && ('locks' as const)])
-      if (feature !== undefined && !metadataStore.features.has(feature)) await changes.first(feature, async () => undefined);
+    for (const feature of [versioning && ('versions' as const), objectLock && ('locks' as const)]) {
+      if (feature !== undefined && !metadataStore.features.has(feature)) {
+        await changes.first(feature, async () => undefined);
+      }
+    }
   }
 
   async #directoryFor(change: MetadataTransaction, wanted: NewBucket, now: Time): Promise<Ino> {
@@ -169,18 +190,29 @@ export class BucketStore implements Buckets {
     const other =
       (await bucketAround(change, buckets, existing ?? ROOT_INO)) ??
       (existing === undefined ? undefined : await bucketWithin(change, buckets, existing));
-    if (other !== undefined) throw new OperatingError('EINVAL', `buckets cannot be nested, and the directory overlaps "${other.name}"`);
+    if (other !== undefined) {
+      throw new OperatingError('EINVAL', `buckets cannot be nested, and the directory overlaps "${other.name}"`);
+    }
     if (existing !== undefined) return (await directory(change, existing)).ino;
-    if ((await change.dirent(ROOT_INO, name)) !== undefined)
-      throw new ObjectError('BucketExists', `/${name} exists in the pool`, 'To publish an existing directory, name it with --path.');
+    if ((await change.dirent(ROOT_INO, name)) !== undefined) {
+      throw new ObjectError(
+        'BucketExists',
+        `/${name} exists in the pool`,
+        'To publish an existing directory, name it with --path.',
+      );
+    }
     return (await makeDirectory(change, { parent: ROOT_INO, name }, wanted.files ?? wanted.creator, now)).ino;
   }
 
   /** Writes a bucket's row in the caller's transaction. The caller has checked its name and its directory. */
   putIn(change: MetadataTransaction, bucket: Bucket): Bucket {
     const row = encodeBucket(bucket);
-    if (row.length > BUCKET_SETTINGS_BYTES_MAX)
-      throw new ObjectError('MetadataTooLarge', `the settings of a bucket have at most ${BUCKET_SETTINGS_BYTES_MAX} bytes`);
+    if (row.length > BUCKET_SETTINGS_BYTES_MAX) {
+      throw new ObjectError(
+        'MetadataTooLarge',
+        `the settings of a bucket have at most ${BUCKET_SETTINGS_BYTES_MAX} bytes`,
+      );
+    }
     this.#checkTotals(bucket);
     change.put(bucketKey(bucket.name), row);
     change.onCommit(() => {
@@ -203,19 +235,24 @@ export class BucketStore implements Buckets {
     for (const [kind, holder] of [
       ['ofOwner', 'one owner'],
       ['ofPool', 'a pool'],
-    ] as const)
-      if (totals[kind] > BUCKET_SETTINGS_CHARS[kind])
+    ] as const) {
+      if (totals[kind] > BUCKET_SETTINGS_CHARS[kind]) {
         throw new ObjectError(
           'MetadataTooLarge',
           `the settings of all buckets of ${holder} have at most ${BUCKET_SETTINGS_CHARS[kind]} characters`,
         );
+      }
+    }
   }
 
   #shared<T>(bucket: Bucket, commit: () => Promise<T>, startsVersioning = false): Promise<T> {
     return this.sharing?.change(bucket, commit, startsVersioning) ?? commit();
   }
 
-  /** Runs `commit` once the bucket's files are ready for the versioning of `wanted`. @throws ObjectError InvalidBucketState */
+  /**
+   * Runs `commit` once the bucket's files are ready for the versioning of `wanted`.
+   * @throws ObjectError InvalidBucketState
+   */
   async prepared<T>(bucket: Bucket, wanted: Bucket, commit: () => Promise<T>): Promise<T> {
     const current = (): Bucket => this.#options.changes.checkBucket(bucket);
     await this.gainFeatures(wanted);
@@ -226,8 +263,12 @@ export class BucketStore implements Buckets {
     const { changes } = this.#options;
     const current = (): Bucket => changes.checkBucket(bucket);
     const changed = (): Bucket => {
-      if (wanted.state === 'suspended' && current().settings.has(REPLICATION_SETTING))
-        throw new ObjectError('InvalidBucketState', 'the versioning of a bucket with replication rules must stay enabled');
+      if (wanted.state === 'suspended' && current().settings.has(REPLICATION_SETTING)) {
+        throw new ObjectError(
+          'InvalidBucketState',
+          'the versioning of a bucket with replication rules must stay enabled',
+        );
+      }
       return withVersioning(current(), wanted);
     };
     const commit = (): Promise<Bucket> => changes.run(async (change) => this.putIn(change, changed()));
@@ -265,15 +306,19 @@ export class BucketStore implements Buckets {
     const { changes, uploads, metadataStore } = this.#options;
     await this.sharing?.gather(bucket);
     const attempt = async (change: MetadataTransaction, now: Time): Promise<boolean> => {
-      if (metadataStore.splitBuckets.get(bucket.directory) !== undefined)
+      if (metadataStore.splitBuckets.get(bucket.directory) !== undefined) {
         throw new OperatingError('EBUSY', `the bucket "${bucket.name}" is moving`);
-      // The retention of files that the mount has written ends with the bucket, so a bucket with Object Lock must be empty.
+      }
+      // The retention of files that the mount has written ends with the bucket, so a bucket with Object Lock must be
+      // empty.
       if (changes.checkBucket(bucket).objectLock === true || !keepFiles) await this.#checkEmpty(bucket);
-      if ((await change.scan(bucketVersionRange(bucket.directory, 1))).length > 0)
+      if ((await change.scan(bucketVersionRange(bucket.directory, 1))).length > 0) {
         throw new ObjectError('BucketNotEmpty', `the bucket "${bucket.name}" has older versions or delete markers`);
+      }
       if ((await change.scan(uploadRange(bucket.directory, 1))).length > 0) return false;
       // The directory may become a bucket again, whose null versions must not count as copied.
-      const copied = change.reports === undefined ? [] : await change.scan(replicationRange(bucket.directory, CHANGE_STEP_ROWS));
+      const copied =
+        change.reports === undefined ? [] : await change.scan(replicationRange(bucket.directory, CHANGE_STEP_ROWS));
       for (const { key } of copied) change.reports?.removed.push({ bucket, ...parseReplicationKey(key) });
       if (copied.length === CHANGE_STEP_ROWS) return false;
       const origins = await change.scan(bucketOriginRange(bucket.directory, CHANGE_STEP_ROWS));
@@ -303,14 +348,20 @@ export class BucketStore implements Buckets {
   /** The caller holds the lock and has written nothing, so the committed state is the transaction's. */
   async #checkEmpty({ name, directory: ino }: Bucket): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    const { objects } = await listObjects(new KeyWalker(metadataStore, clock, ino), { prefix: '', delimiter: '', after: '', limit: 1 });
+    const { objects } = await listObjects(new KeyWalker(metadataStore, clock, ino), {
+      prefix: '',
+      delimiter: '',
+      after: '',
+      limit: 1,
+    });
     if (objects.length > 0) throw new ObjectError('BucketNotEmpty', `the bucket "${name}" is not empty`);
   }
 
   /** The directory stays if the mount has renamed or locked it, or has left more than empty directories in it. */
   async #removeDirectory(change: MetadataTransaction, { name, directory: ino }: Bucket, now: Time): Promise<void> {
     if ((await change.dirent(ROOT_INO, name))?.ino !== ino) return;
-    for (const each of (await emptyTree(change, { name, ino })).reverse())
+    for (const each of (await emptyTree(change, { name, ino })).reverse()) {
       await this.#options.tree.removeDirectory(change, await directory(change, each.ino), each.name, now);
+    }
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Collects the content of a new object or part. Each blob becomes an extent of an inode without a name. That inode is an orphan, so the
- * next daemon frees it after a crash (I10). It counts in no quota until it is published. A small object needs no such inode: its bytes stay
- * in memory, and the transaction that publishes it writes them inline.
+ * Collects the content of a new object or part. Each blob becomes an extent of an inode without a name. That inode is
+ * an orphan, so the next daemon frees it after a crash (I10). It counts in no quota until it is published. A small
+ * object needs no such inode: its bytes stay in memory, and the transaction that publishes it writes them inline.
  *
  *   write, append, share ──▶ seal ──▶ take (in the publishing transaction) ──▶ close
  */
@@ -41,7 +41,10 @@ import type { DraftBuffers } from './draft-buffers.js';
 import { summaryOf } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
 
-export interface DraftOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes' | 'writer' | 'packer' | 'epoch'> {
+export interface DraftOptions extends Pick<
+  NamespaceDependencies,
+  'metadataStore' | 'activeInodes' | 'writer' | 'packer' | 'epoch'
+> {
   readonly activity: Pick<Activity, 'during'>;
   readonly storage: Pick<Storage, 'smallBytesMax'>;
   readonly writeBack: Pick<WriteBack, 'room'>;
@@ -86,7 +89,7 @@ export class ContentDraft implements OwnDraft {
     assert(this.size + data.length <= this.#expectedBytes, 'a draft gets no more bytes than were announced');
     for (let at = 0; at < data.length;) {
       this.#buffer ??= this.#newBuffer();
-const buffer = this.#buffer;
+      const buffer = this.#buffer;
       const bytes = Math.min(data.length - at, buffer.length - this.#filled);
       buffer.set(data.subarray(at, at + bytes), this.#filled);
       at += bytes;
@@ -97,21 +100,28 @@ const buffer = this.#buffer;
   }
 
   async append(data: Uint8Array, isLast: boolean): Promise<void> {
-    assert(this.size + data.length <= this.#expectedBytes && this.#buffer === undefined, 'a draft gets the announced bytes in one way');
+    assert(
+      this.size + data.length <= this.#expectedBytes && this.#buffer === undefined,
+      'a draft gets the announced bytes in one way',
+    );
     await this.#stored();
     const offset = this.size;
     this.size += data.length;
     if (isLast && data.length < this.#options.storage.smallBytesMax) {
-this.#buffer = Buffer.from(data);
-this.#filled = data.length;
-}
-    else this.#storing = this.#store(data, offset);
+      this.#buffer = Buffer.from(data);
+      this.#filled = data.length;
+    } else {
+      this.#storing = this.#store(data, offset);
+    }
     await this.#stored();
   }
 
   async appendFrom(content: RemoteContent): Promise<boolean> {
     const { writer, writeBack } = this.#options;
-    assert(this.size + content.length <= this.#expectedBytes && this.#buffer === undefined, 'a draft gets the announced bytes in order');
+    assert(
+      this.size + content.length <= this.#expectedBytes && this.#buffer === undefined,
+      'a draft gets the announced bytes in order',
+    );
     await this.#stored();
     const offset = this.size;
     this.#storing = this.#attempt(async () => {
@@ -184,8 +194,9 @@ this.#filled = data.length;
   }
 
   async share(source: ObjectReader, start: number, end: number): Promise<void> {
-    if (source instanceof OpenObject)
+    if (source instanceof OpenObject) {
       return this.shareInode(async (change) => source.unchanged(await change.inode(source.row.ino)), start, end);
+    }
     // The source is in another partition's range of a split bucket.
     for await (const piece of source.read(start, end)) await this.write(piece);
   }
@@ -193,8 +204,13 @@ this.#filled = data.length;
   /** Fills an empty draft with extents whose blobs the caller holds. */
   async fillWith(extents: readonly Extent[], size: number): Promise<void> {
     for (const left = [...extents]; left.length > 0;) {
-      const step = left.splice(0, Math.min(CHANGE_STEP_ROWS, left.findIndex(({ kind }) => kind === 'inline') + 1 || Infinity));
-      await this.#options.metadataStore.change(async (change) => this.#append(change, await this.#inode(change), step, size));
+      const step = left.splice(
+        0,
+        Math.min(CHANGE_STEP_ROWS, left.findIndex(({ kind }) => kind === 'inline') + 1 || Infinity),
+      );
+      await this.#options.metadataStore.change(async (change) =>
+        this.#append(change, await this.#inode(change), step, size),
+      );
     }
     this.size = size;
   }
@@ -212,7 +228,11 @@ this.#filled = data.length;
    * Appends a range of another inode, in bounded steps.
    * @param source returns that inode's row in each step, and throws if its content has changed
    */
-  async shareInode(source: (change: MetadataTransaction) => Promise<InodeRow>, start: number, end: number): Promise<void> {
+  async shareInode(
+    source: (change: MetadataTransaction) => Promise<InodeRow>,
+    start: number,
+    end: number,
+  ): Promise<void> {
     const { metadataStore, writeBack, clock } = this.#options;
     assert(this.#filled === 0, 'written bytes do not precede shared ones');
     await writeBack.room();
@@ -222,7 +242,11 @@ this.#filled = data.length;
       ({ value: at } = await metadataStore.change(async (change) => {
         const run = await extentsToCopy(change, await source(change), from, end);
         const extents = run.extents.map((extent) => {
-          const part = sliceExtent(extent, Math.max(extent.offset, from), Math.min(extent.offset + extent.bytes, run.end));
+          const part = sliceExtent(
+            extent,
+            Math.max(extent.offset, from),
+            Math.min(extent.offset + extent.bytes, run.end),
+          );
           return { ...part, offset: part.offset + shift };
         });
         this.#append(change, await this.#inode(change), extents, run.end + shift);
@@ -240,7 +264,7 @@ this.#filled = data.length;
     const { metadataStore, clock } = this.#options;
     this.storageClass = classOf(file);
     await this.shareInode(source, 0, file.size);
-    if (file.etag !== '')
+    if (file.etag !== '') {
       await metadataStore.change(async (change) => {
         await source(change);
         const row = changedInode(await this.#inode(change), { etag: file.etag });
@@ -250,6 +274,7 @@ this.#filled = data.length;
           if (value !== undefined) change.put(keyOf(row.ino), value);
         }
       });
+    }
     const range = xattrRange(file.ino);
     const step = async (change: MetadataTransaction, start: Uint8Array): Promise<Uint8Array | undefined> => {
       await source(change);
@@ -263,16 +288,24 @@ this.#filled = data.length;
       }
       return undefined;
     };
-    for (let next = (file.flags & INODE_HAS_XATTRS) === 0 ? undefined : range.start; next !== undefined; await clock.yield()) {
+    for (
+      let next = (file.flags & INODE_HAS_XATTRS) === 0 ? undefined : range.start;
+      next !== undefined;
+      await clock.yield()
+    ) {
       const start: Uint8Array = next;
       next = (await metadataStore.change((change) => step(change, start))).value;
     }
   }
 
-  /** Works like `take` after `copyFile`. The copy has the attributes, version, S3 lock and ETag of `file`, but no flag of chattr(1). */
+  /**
+   * Works like `take` after `copyFile`. The copy has the attributes, version, S3 lock and ETag of `file`, but no flag
+   * of chattr(1).
+   */
   async takeCopy(change: MetadataTransaction, file: InodeRow): Promise<InodeRow> {
     const { ino, allocatedBytes, generation, flags: copied } = await this.take(change);
-    const flags = (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | (copied & ~INODE_CLASS_MASK);
+    const flags =
+      (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | (copied & ~INODE_CLASS_MASK);
     const etag = file.etag || summaryOf('', file).etag;
     return changedInode(
       { ...file, ino },
@@ -282,7 +315,9 @@ this.#filled = data.length;
 
   /** Stores all that does not fit in the publishing transaction. */
   async seal(): Promise<void> {
-    if (this.#buffer !== undefined && this.#filled >= this.#options.storage.smallBytesMax) await this.#storeBuffer(this.#buffer);
+    if (this.#buffer !== undefined && this.#filled >= this.#options.storage.smallBytesMax) {
+      await this.#storeBuffer(this.#buffer);
+    }
     await this.#stored();
     await this.#options.writeBack.room();
   }
@@ -296,7 +331,9 @@ this.#filled = data.length;
 
   async #inode(change: MetadataTransaction): Promise<InodeRow> {
     const { activeInodes, epoch } = this.#options;
-    if (this.#active !== undefined) return (await change.inode(this.#active.ino)) ?? refuse('EIO', 'the inode of an upload is missing');
+    if (this.#active !== undefined) {
+      return (await change.inode(this.#active.ino)) ?? refuse('EIO', 'the inode of an upload is missing');
+    }
     const row = this.#newInode(change);
     change.put(orphanKey(row.ino), encodeNumber(epoch));
     change.onCommit(() => {
@@ -330,11 +367,11 @@ this.#filled = data.length;
     this.onClose = undefined;
     await this.#storing;
     const active = this.#active;
-const buffer = this.#buffer;
-const pooled = this.#pooled;
+    const buffer = this.#buffer;
+    const pooled = this.#pooled;
     this.#active = undefined;
-this.#buffer = undefined;
-this.#pooled = false;
+    this.#buffer = undefined;
+    this.#pooled = false;
     if (pooled && buffer !== undefined) buffers.give(buffer);
     if (pooled) buffers.leave();
     if (active === undefined) return;

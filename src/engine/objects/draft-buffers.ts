@@ -1,6 +1,6 @@
 /**
- * The buffers in which uploads collect their next blob. With many uploads at once the buffers get smaller, so the memory stays bounded and
- * no upload has to wait for a slow client of another.
+ * The buffers in which uploads collect their next blob. With many uploads at once the buffers get smaller, so the
+ * memory stays bounded and no upload has to wait for a slow client of another.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { BufferPool, type BufferMemory } from '../../base/data/buffers.js';
@@ -62,7 +62,10 @@ export class DraftBuffers {
   take(wanted: number): Buffer {
     const allowed = Math.min(this.#bytesMax / this.users.get(''), this.#bytesMax - this.taken.get(''));
     const possible = this.#pools.filter(({ bytes }, at) => at === 0 || bytes <= allowed);
-    const pool = must(possible.find(({ bytes }) => bytes >= wanted) ?? possible.at(-1), 'the smallest is always possible');
+    const pool = must(
+      possible.find(({ bytes }) => bytes >= wanted) ?? possible.at(-1),
+      'the smallest is always possible',
+    );
     this.taken.add('', pool.bytes);
     return pool.take();
   }

@@ -1,16 +1,22 @@
 /**
- * The older versions and delete markers of keys, inside a transaction. The current version of a key is its ordinary file. An older one is a
- * hidden inode whose only link is a version row, and a delete marker is such a row without an inode.
+ * The older versions and delete markers of keys, inside a transaction. The current version of a key is its ordinary
+ * file. An older one is a hidden inode whose only link is a version row, and a delete marker is such a row without an
+ * inode.
  *
- * Ids come from the counter of inode numbers, so a version must be kept before the id of the next one is taken. A key has at most one null
- * version. If a key has version rows but no file, its newest row is a delete marker.
+ * Ids come from the counter of inode numbers, so a version must be kept before the id of the next one is taken. A key
+ * has at most one null version. If a key has version rows but no file, its newest row is a delete marker.
  */
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { pages } from '../../metadata/index/kv/pages.js';
-import { changedInode, INODE_HIDDEN, INODE_ORDINARY_PATH, type InodeRow } from '../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HIDDEN,
+  INODE_ORDINARY_PATH,
+  type InodeRow,
+} from '../../metadata/index/schema/inode-row.js';
 import { objectKey } from '../../metadata/index/schema/object-rows.js';
 import {
   decodeVersion,
@@ -45,10 +51,19 @@ export interface KeyChange {
   readonly isImported?: boolean;
 }
 
-/** Returns the time of a delete marker that is made in this pool. A whole millisecond would mark it as one that a migration has copied. */
-export const markerTime = (now: Time): Time => (now.nanoseconds % 1e6 === 0 ? { ...now, nanoseconds: now.nanoseconds + 1 } : now);
+/**
+ * Returns the time of a delete marker that is made in this pool. A whole millisecond would mark it as one that a
+ * migration has copied.
+ */
+export const markerTime = (now: Time): Time =>
+  now.nanoseconds % 1e6 === 0 ? { ...now, nanoseconds: now.nanoseconds + 1 } : now;
 
-export async function olderVersion(from: RowReader, bucket: Ino, key: string, version: VersionId): Promise<VersionRow | undefined> {
+export async function olderVersion(
+  from: RowReader,
+  bucket: Ino,
+  key: string,
+  version: VersionId,
+): Promise<VersionRow | undefined> {
   if (!Number.isSafeInteger(version) || version < 0 || version === Number.MAX_SAFE_INTEGER) return undefined;
   const at = versionKey(bucket, key, version);
   const value = await from.get(at);
@@ -62,28 +77,41 @@ export async function newestOlder(from: RowReader, bucket: Ino, key: string): Pr
 }
 
 /** Returns the inode of a key's newest older version that is no delete marker. */
-export async function newestContent(change: MetadataTransaction, bucket: Ino, key: string): Promise<InodeRow | undefined> {
+export async function newestContent(
+  change: MetadataTransaction,
+  bucket: Ino,
+  key: string,
+): Promise<InodeRow | undefined> {
   // The newest content of a deleted file follows the null version and a delete marker for each deletion.
-  const rows = (await change.scan(versionRange(bucket, key, CHANGE_STEP_ROWS))).map(decodeVersion).sort((a, b) => b.order - a.order);
+  const rows = (await change.scan(versionRange(bucket, key, CHANGE_STEP_ROWS)))
+    .map(decodeVersion)
+    .sort((a, b) => b.order - a.order);
   return change.inode(rows.find(({ ino }) => ino !== 0)?.ino ?? 0);
 }
 
-/** Returns false if the version, or the newest older one of its key, was in directories that may have kept users out. */
+/**
+ * Returns false if the version, or the newest older one of its key, was in directories that may have kept users out.
+ */
 export async function hadOrdinaryPath({ change, bucket, key }: KeyChange, row: InodeRow): Promise<boolean> {
   const newest = await newestContent(change, bucket.directory, key);
   return (row.flags & (newest ?? row).flags & INODE_ORDINARY_PATH) !== 0;
 }
 
 /** Returns true if at least `count` older versions of the key are newer than this one. Delete markers do not count. */
-export async function hasNewerVersions({ change, bucket, key }: KeyChange, version: VersionId, count: number): Promise<boolean> {
+export async function hasNewerVersions(
+  { change, bucket, key }: KeyChange,
+  version: VersionId,
+  count: number,
+): Promise<boolean> {
   const { order = Infinity } = (await olderVersion(change, bucket.directory, key, version)) ?? {};
   let newer = 0;
   // The rows are sorted from the newest to the oldest, except for the null version, which is first.
-  for await (const rows of pages(change, versionRange(bucket.directory, key, Math.min(count + 1, CHANGE_STEP_ROWS))))
+  for await (const rows of pages(change, versionRange(bucket.directory, key, Math.min(count + 1, CHANGE_STEP_ROWS)))) {
     for (const row of rows.map(decodeVersion)) {
       if (row.order > order && row.ino !== 0) newer++;
       if (newer >= count || (row.order <= order && row.version !== 0)) return newer >= count;
     }
+  }
   return false;
 }
 
@@ -127,13 +155,21 @@ export class History {
     private readonly activeInodes: ActiveInodes,
   ) {}
 
-  /** Makes a file without a name the newest older version of the key. Lifecycle rules count its age from the new time of change. */
+  /**
+   * Makes a file without a name the newest older version of the key. Lifecycle rules count its age from the new time of
+   * change.
+   */
   async keep({ change, now, bucket, key }: KeyChange, row: InodeRow): Promise<void> {
     const { ino, version } = row;
     const path = (await isOrdinaryPath(change, row.parent, bucket.directory)) ? INODE_ORDINARY_PATH : 0;
     // The inode keeps its `parent`, from which a quota that is set later learns whether it must count the version.
     change.putInode(
-      changedInode(row, { links: 1, cookie: 0, flags: (row.flags & ~INODE_ORDINARY_PATH) | path | INODE_HIDDEN, ctime: now }),
+      changedInode(row, {
+        links: 1,
+        cookie: 0,
+        flags: (row.flags & ~INODE_ORDINARY_PATH) | path | INODE_HIDDEN,
+        ctime: now,
+      }),
     );
     putVersion(change, {
       bucket: bucket.directory,
@@ -148,14 +184,20 @@ export class History {
     });
   }
 
-  /** Keeps or removes a file whose name S3 has taken away, as the bucket's versioning demands. A lock prevents only the removal. */
+  /**
+   * Keeps or removes a file whose name S3 has taken away, as the bucket's versioning demands. A lock prevents only the
+   * removal.
+   */
   async retire(at: KeyChange, row: InodeRow): Promise<void> {
     if (!isKept(at.bucket, row)) return this.directories.dropLink(at.change, row, at.now);
     allowDespiteLock(at.change, row.ino, 'versioning');
     await this.keep(at, row);
   }
 
-  /** Returns the id for a new current version or delete marker. If versioning is suspended, it removes the older null version. */
+  /**
+   * Returns the id for a new current version or delete marker. If versioning is suspended, it removes the older null
+   * version.
+   */
   async nextId(at: KeyChange): Promise<VersionId> {
     const { change, bucket, key } = at;
     if (bucket.versioning === 'enabled') return change.newPublicId();
@@ -169,7 +211,14 @@ export class History {
     const { change, bucket, key, now } = at;
     const version = await this.nextId(at);
     const deleted = at.isImported === true ? now : markerTime(now);
-    putVersion(change, { bucket: bucket.directory, key, version, order: version === 0 ? change.newIno() : version, ino: 0, deleted });
+    putVersion(change, {
+      bucket: bucket.directory,
+      key,
+      version,
+      order: version === 0 ? change.newIno() : version,
+      ino: 0,
+      deleted,
+    });
     return version;
   }
 

@@ -1,4 +1,7 @@
-/** Finds the file of a key, and describes it. It never follows a symbolic link. The caller holds the lock of the `MetadataStore`. */
+/**
+ * Finds the file of a key, and describes it. It never follows a symbolic link. The caller holds the lock of the
+ * `MetadataStore`.
+ */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { refuse } from '../../base/errors.js';
 import { classOf } from '../../metadata/index/schema/class-rows.js';
@@ -56,7 +59,8 @@ export function takes({ names, parents, entry }: Walk, type: number): boolean {
 async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<Found | undefined> {
   const { names, parents, entry } = path;
   if (entry === undefined || !takes(path, type)) return undefined;
-  const row = (await tree.inode(entry.ino)) ?? refuse('EIO', `an entry points to inode ${entry.ino}, which does not exist`);
+  const row =
+    (await tree.inode(entry.ino)) ?? refuse('EIO', `an entry points to inode ${entry.ino}, which does not exist`);
   // A directory is a key only if it was put as one.
   return type === S_IFDIR && row.etag === '' ? undefined : { names, parents, entry, row };
 }
@@ -82,10 +86,13 @@ function ageOf(row: InodeRow): ObjectAge {
   const { flags, etag, btime, ctime, mtime } = row;
   const isCurrent = (flags & INODE_HIDDEN) === 0;
   const hasOpenLock = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0;
-  // S3 and a restore create a new inode for each content. Otherwise only the time of change bounds the age of the content.
-  // The copy of a file that a mount has written stores the ETag that `summaryOf` has derived.
+  // S3 and a restore create a new inode for each content. Otherwise only the time of change bounds the age of the
+  // content. The copy of a file that a mount has written stores the ETag that `summaryOf` has derived.
   const isNewInode =
-    isCurrent && etag !== '' && btime !== undefined && !(etag.endsWith('-1') && etag.startsWith(hex(btime.nanoseconds, 8)));
+    isCurrent &&
+    etag !== '' &&
+    btime !== undefined &&
+    !(etag.endsWith('-1') && etag.startsWith(hex(btime.nanoseconds, 8)));
   const sinceMs = !isNewInode
     ? toMs(ctime)
     : isDirectory(row.mode)
@@ -97,10 +104,19 @@ function ageOf(row: InodeRow): ObjectAge {
 export function summaryOf(key: string, row: InodeRow): ObjectSummary {
   const { etag: given, encryption } = parseEtag(row.etag);
   // A directory's modification time changes with its entries, which are other objects.
-  if (isDirectory(row.mode))
-    return { key: toText(key), size: 0, etag: given, modified: row.btime ?? row.mtime, version: row.version, age: ageOf(row) };
+  if (isDirectory(row.mode)) {
+    return {
+      key: toText(key),
+      size: 0,
+      etag: given,
+      modified: row.btime ?? row.mtime,
+      version: row.version,
+      age: ageOf(row),
+    };
+  }
   // The suffix keeps clients from taking this for an MD5. The creation time distinguishes the files of different pools.
-  const etag = given === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : given;
+  const etag =
+    given === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : given;
   const summary = {
     key: toText(key),
     size: encryption?.size ?? row.size,
@@ -136,14 +152,20 @@ export function ownerIn({ files }: Bucket, sender: Owner): Owner {
 /** Returns the owner that a new file with this key would get. */
 export async function ownerOfKey(tree: TreeReader, bucket: Bucket, key: string, sender: Owner): Promise<Owner> {
   const owner = ownerIn(bucket, sender);
-const above = await nearestDirectory(tree, bucket.directory, key);
+  const above = await nearestDirectory(tree, bucket.directory, key);
   return above !== undefined && (above.mode & S_ISGID) !== 0 ? { ...owner, gid: above.gid } : owner;
 }
 
 /** Returns true if the mode of a version, or of a directory between it and the bucket, keeps other users out. */
-export async function isPrivate(tree: TreeReader, bucket: Ino, key: string, { mode, flags }: InodeRow): Promise<boolean> {
+export async function isPrivate(
+  tree: TreeReader,
+  bucket: Ino,
+  key: string,
+  { mode, flags }: InodeRow,
+): Promise<boolean> {
   if ((mode & 0o004) === 0 || (flags & (INODE_HIDDEN | INODE_ORDINARY_PATH)) === INODE_HIDDEN) return true;
-  for (const ino of (await findAtPath(tree, bucket, key))?.parents.slice(1) ?? [])
+  for (const ino of (await findAtPath(tree, bucket, key))?.parents.slice(1) ?? []) {
     if ((((await tree.inode(ino))?.mode ?? 0) & 0o001) === 0) return true;
+  }
   return false;
 }

@@ -1,7 +1,8 @@
 /**
- * Moves a key from `.s3-keys` to its path once the entry that was in its way is gone. Only the removal of that entry starts a move, so a
- * program that copies a bucket through the mount may create the entries in any order. Each move is one transaction, and a key works in
- * either place. The removals are noted only in memory, so all escaped keys are tried after a start.
+ * Moves a key from `.s3-keys` to its path once the entry that was in its way is gone. Only the removal of that entry
+ * starts a move, so a program that copies a bucket through the mount may create the entries in any order. Each move is
+ * one transaction, and a key works in either place. The removals are noted only in memory, so all escaped keys are
+ * tried after a start.
  */
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { within } from '../../base/async/waiting.js';
@@ -38,7 +39,10 @@ export class KeyMover {
     this.#task = options.tasks.add({ name: 'escaped-keys', what, effect: 'writes', step: () => this.#step() });
   }
 
-  /** @param isTakeover the kernel may have cached names, and cannot be notified yet, so the first round waits for a removal */
+  /**
+   * @param isTakeover the kernel may have cached names, and cannot be notified yet, so the first round waits for a
+   * removal
+   */
   start(isTakeover: boolean): void {
     const { metadataStore } = this.#options;
     metadataStore.onNameRemoved = (parent, name) => {
@@ -81,7 +85,7 @@ export class KeyMover {
   async #runRound(): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
     const freed = [...this.#freed.values()];
-const triesAll = this.#triesAll;
+    const triesAll = this.#triesAll;
     this.#freed.clear();
     this.#triesAll = false;
     const buckets = new Map<Ino, Bucket>();
@@ -89,10 +93,14 @@ const triesAll = this.#triesAll;
       if (await this.#hasEscapedKeys(bucket)) buckets.set(bucket.directory, bucket);
       if ((at + 1) % CHANGE_STEP_ROWS === 0) await clock.yield();
     }
-    if (triesAll) for (const bucket of buckets.values()) await this.#moveRange(bucket, '', pastPrefix(''));
+    if (triesAll) {
+      for (const bucket of buckets.values()) await this.#moveRange(bucket, '', pastPrefix(''));
+    }
     for (const { parent, name } of triesAll || buckets.size === 0 ? [] : freed) {
       if (stopped()) return;
-      const { value: place } = await metadataStore.change((change) => placeOf(change, (ino) => buckets.get(ino), parent, name));
+      const { value: place } = await metadataStore.change((change) =>
+        placeOf(change, (ino) => buckets.get(ino), parent, name),
+      );
       if (place !== undefined) {
         const path = place.names.join('/');
         await this.#moveRange(place.bucket, path, `${path}\0`);
@@ -114,7 +122,7 @@ const triesAll = this.#triesAll;
           if (!REFUSALS.has(asOperatingError(thrown).code)) throw thrown;
         });
       tried++;
-if (tried % CHANGE_STEP_ROWS === 0) await changes.settled();
+      if (tried % CHANGE_STEP_ROWS === 0) await changes.settled();
     }
     if (tried > 0) await changes.settled();
   }

@@ -1,6 +1,6 @@
 /**
- * Finds the bucket and the key of a name, which is the reverse of `key-lookup.ts`. It follows the hints in the inode rows, so those of a
- * bucket's files must be made valid before its versioning begins.
+ * Finds the bucket and the key of a name, which is the reverse of `key-lookup.ts`. It follows the hints in the inode
+ * rows, so those of a bucket's files must be made valid before its versioning begins.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
@@ -38,15 +38,22 @@ export function keyAt({ bucket, names }: Place, isDir = false): string | undefin
   const steps = names.slice(1).map((name, at) => (at < names.length - 2 ? name.slice(0, -CONTINUED.length) : name));
   const key = escaped ? unescapeKey(steps.join('')) : names.join('/') + (isDir ? '/' : '');
   if (key === '' || key.length > KEY_BYTES_MAX || !isText(key) || (escaped && isDir)) return undefined;
-  return (escaped ? escapedPathOf(key) : pathOf(bucket.directory, key))?.join('/') === names.join('/') ? key : undefined;
+  return (escaped ? escapedPathOf(key) : pathOf(bucket.directory, key))?.join('/') === names.join('/')
+    ? key
+    : undefined;
 }
 
 /** Returns true if the key has a file both at its path and below `.s3-keys`. */
 export async function hasTwoFiles(change: MetadataTransaction, { directory }: Bucket, key: string): Promise<boolean> {
-  return (await findEscaped(change, directory, key)) !== undefined && (await findAtPath(change, directory, key)) !== undefined;
+  return (
+    (await findEscaped(change, directory, key)) !== undefined &&
+    (await findAtPath(change, directory, key)) !== undefined
+  );
 }
 
-/** Returns the bucket above a directory, and the directories between the two from the top down, with the given one last. */
+/**
+ * Returns the bucket above a directory, and the directories between the two from the top down, with the given one last.
+ */
 async function ancestry(change: PlaceReader, bucketAt: BucketAt, ino: Ino): Promise<[Bucket, InodeRow[]] | undefined> {
   const rows: InodeRow[] = [];
   for (let at = ino; rows.length < DIRECTORY_DEPTH_MAX;) {
@@ -65,12 +72,20 @@ export async function nameIn(change: PlaceReader, row: InodeRow): Promise<string
   const name = await nameOf(change, row);
   // The hint of such a file may lead to a name that it lost before versioning began.
   if (name !== undefined || (row.version === 0 && (row.flags & INODE_HAD_NAMES) !== 0)) return name;
-  for await (const rows of pages(change, orderRange(row.parent, 0, CHANGE_STEP_ROWS)))
-    for (const order of rows.map(({ value }) => decodeOrder(value))) if (order.ino === row.ino) return order.name;
+  for await (const rows of pages(change, orderRange(row.parent, 0, CHANGE_STEP_ROWS))) {
+    for (const order of rows.map(({ value }) => decodeOrder(value))) {
+      if (order.ino === row.ino) return order.name;
+    }
+  }
   return undefined;
 }
 
-export async function placeOf(change: PlaceReader, bucketAt: BucketAt, parent: Ino, name: string): Promise<Place | undefined> {
+export async function placeOf(
+  change: PlaceReader,
+  bucketAt: BucketAt,
+  parent: Ino,
+  name: string,
+): Promise<Place | undefined> {
   const [bucket, rows = []] = (await ancestry(change, bucketAt, parent)) ?? [];
   if (bucket === undefined) return undefined;
   const names: string[] = [];
@@ -91,8 +106,8 @@ interface Unvisited {
 }
 
 /**
- * Gives every file of a bucket without versioning a valid hint and the null version, in bounded steps. The caller must meanwhile keep the
- * mount from making hard links and moving directories there.
+ * Gives every file of a bucket without versioning a valid hint and the null version, in bounded steps. The caller must
+ * meanwhile keep the mount from making hard links and moving directories there.
  * @param current returns the bucket, or undefined to end the work
  * @throws ObjectError InvalidBucketState if a file cannot have versions
  */
@@ -114,7 +129,11 @@ export async function prepareFiles(
   }
 }
 
-async function prepareEntries(change: MetadataTransaction, bucket: Bucket, { ino, names, after }: Unvisited): Promise<Unvisited[]> {
+async function prepareEntries(
+  change: MetadataTransaction,
+  bucket: Bucket,
+  { ino, names, after }: Unvisited,
+): Promise<Unvisited[]> {
   const rows = await change.scan(orderRange(ino, after, CHANGE_STEP_ROWS));
   const last = rows.length < CHANGE_STEP_ROWS ? undefined : rows.at(-1);
   const left: Unvisited[] = last === undefined ? [] : [{ ino, names, after: parseOrderKey(last.key).cookie }];
@@ -126,8 +145,9 @@ async function prepareEntries(change: MetadataTransaction, bucket: Bucket, { ino
     if (!isDirectory(row.mode)) await checkVersionable(change, place, row);
     else if (row.size > 0) left.push({ ino: row.ino, names: place.names, after: 0 });
     const { cookie } = parseOrderKey(key);
-    if (row.parent !== ino || row.cookie !== cookie || row.version !== 0)
+    if (row.parent !== ino || row.cookie !== cookie || row.version !== 0) {
       change.putInode(changedInode(row, { parent: ino, cookie, version: 0 }));
+    }
   }
   return left;
 }
@@ -141,6 +161,7 @@ async function checkVersionable(change: MetadataTransaction, place: Place, row: 
     );
   if (row.links > 1) throw refusal('has several hard links', 'Replace each hard link in the bucket by a copy.');
   const key = place.names[0] === ESCAPED_KEYS_DIRECTORY ? keyAt(place) : undefined;
-  if (key !== undefined && (await hasTwoFiles(change, place.bucket, key)))
+  if (key !== undefined && (await hasTwoFiles(change, place.bucket, key))) {
     throw refusal('has the same key as another file', 'Remove or rename one of the two.');
+  }
 }

@@ -1,6 +1,6 @@
 /**
- * Gives a file its key, and removes keys, inside a transaction. It makes the directories that a key needs, and removes those that it made
- * when they become empty. A directory made through the mount always stays.
+ * Gives a file its key, and removes keys, inside a transaction. It makes the directories that a key needs, and removes
+ * those that it made when they become empty. A directory made through the mount always stays.
  */
 import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
@@ -69,20 +69,30 @@ import { replaceMetadata, writeMetadata, readMetadata } from './metadata.js';
 import { lockOfPut, withSoftRetention } from './versioning-rules.js';
 
 /** Makes the missing directories for the first `count` names of a path, and returns the last directory. */
-export async function makeDirectories({ change, now }: KeyChange, { names, parents }: Walk, count: number, owner: Owner): Promise<Ino> {
+export async function makeDirectories(
+  { change, now }: KeyChange,
+  { names, parents }: Walk,
+  count: number,
+  owner: Owner,
+): Promise<Ino> {
   let parent = must(parents.at(-1), 'a walk begins at the bucket');
-  for (const name of names.slice(parents.length - 1, count))
+  for (const name of names.slice(parents.length - 1, count)) {
     parent = (await makeDirectory(change, { parent, name }, owner, now, INODE_IMPLICIT)).ino;
+  }
   return parent;
 }
 
 /** Closes the directories that this transaction has added to a path, of which `last` is the deepest. */
 async function makeNewPrivate(change: MetadataTransaction, { parents, entry }: Walk, last: Ino): Promise<void> {
-  const made = entry === undefined ? await directoriesUpTo(change, last, must(parents.at(-1), 'a walk begins at the bucket')) : [];
+  const made =
+    entry === undefined ? await directoriesUpTo(change, last, must(parents.at(-1), 'a walk begins at the bucket')) : [];
   for (const row of made ?? []) change.putInode(await madePrivate(change, row));
 }
 
-/** Keeps other users from a version whose directories are gone. New directories do that if they can, and otherwise the file's mode. */
+/**
+ * Keeps other users from a version whose directories are gone. New directories do that if they can, and otherwise the
+ * file's mode.
+ */
 async function keptPrivate({ change, bucket }: KeyChange, path: Walk, parent: Ino, row: InodeRow): Promise<InodeRow> {
   // All escaped keys share their directories.
   if (path.names[0] !== ESCAPED_KEYS_DIRECTORY) await makeNewPrivate(change, path, parent);
@@ -97,17 +107,24 @@ interface VersionPlace {
 }
 
 /** Returns the place at its path to which the file of an escaped key can move now. */
-export async function freePathOf(tree: TreeReader, bucket: Ino, key: string, row: InodeRow): Promise<VersionPlace | undefined> {
+export async function freePathOf(
+  tree: TreeReader,
+  bucket: Ino,
+  key: string,
+  row: InodeRow,
+): Promise<VersionPlace | undefined> {
   const isDir = key.endsWith('/');
   const names = isDir && (!canBeDirectory(row) || row.links > 1) ? undefined : pathOf(bucket, key);
   if (names === undefined || (await findAtPath(tree, bucket, key)) !== undefined) return undefined;
   const path = await walk(tree, bucket, names);
-  return takes(path, isDir ? S_IFDIR : S_IFREG) && (await admitsWriters(tree, bucket, path)) ? { path, isDir } : undefined;
+  return takes(path, isDir ? S_IFDIR : S_IFREG) && (await admitsWriters(tree, bucket, path))
+    ? { path, isDir }
+    : undefined;
 }
 
 /**
- * Returns true if every user who can put a file into `.s3-keys` through the mount could also create this path. Otherwise a move would carry
- * that user's file into another's directory.
+ * Returns true if every user who can put a file into `.s3-keys` through the mount could also create this path.
+ * Otherwise a move would carry that user's file into another's directory.
  */
 async function admitsWriters(tree: TreeReader, bucket: Ino, { parents }: Walk): Promise<boolean> {
   const escaped = await tree.inode((await tree.dirent(bucket, ESCAPED_KEYS_DIRECTORY))?.ino ?? 0);
@@ -126,7 +143,10 @@ async function admitsWriters(tree: TreeReader, bucket: Ino, { parents }: Walk): 
   return true;
 }
 
-/** These methods maintain the versions of their key themselves, so each begins with `skipVersioning`. They also report their events. */
+/**
+ * These methods maintain the versions of their key themselves, so each begins with `skipVersioning`. They also report
+ * their events.
+ */
 export class KeyTree {
   constructor(
     private readonly directories: Directories,
@@ -137,17 +157,29 @@ export class KeyTree {
 
   /**
    * Publishes content under a key, replacing what the key had. Returns the row of the object.
-   * @param content returns the inode with the content, which has no name and no orphan row; it is not called for a directory
+   * @param content returns the inode with the content, which has no name and no orphan row; it is not called for a
+   * directory
    * @param isEmpty true if the object has no content, so that a key with a final slash can be a directory
    */
-  async put(at: KeyChange, content: () => Promise<InodeRow>, isEmpty: boolean, options: PutOptions, upload = 0): Promise<InodeRow> {
+  async put(
+    at: KeyChange,
+    content: () => Promise<InodeRow>,
+    isEmpty: boolean,
+    options: PutOptions,
+    upload = 0,
+  ): Promise<InodeRow> {
     const { change, bucket, now } = at;
     change.skipVersioning();
-    if (bucket.defaultRetention?.mode === 'compliance' && options.lock?.retention === undefined) change.clockWatch.checkForNewLock();
+    if (bucket.defaultRetention?.mode === 'compliance' && options.lock?.retention === undefined) {
+      change.clockWatch.checkForNewLock();
+    }
     const lock = lockOfPut(bucket, options.lock, change.clockWatch.retentionStartMs(now));
     const owner = ownerIn(bucket, options.owner);
     // A copy onto itself, with which clients change a header, must not publish a private file of a website.
-    const old = bucket.settings.get(PRIVATE_FILES_SETTING) === 'refuse' ? await findObject(change, bucket.directory, at.key) : undefined;
+    const old =
+      bucket.settings.get(PRIVATE_FILES_SETTING) === 'refuse'
+        ? await findObject(change, bucket.directory, at.key)
+        : undefined;
     const mode = S_IFREG | (old !== undefined && (old.row.mode & 0o004) === 0 ? 0o600 : 0o666);
     // A lock on a directory would also affect the other objects in it.
     const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, options.precondition);
@@ -165,10 +197,15 @@ export class KeyTree {
           const { ino, size, allocatedBytes, generation } = await content();
           const inherited = await newRow(change, parent, mode, owner, now, ino);
           const made = withClass(inherited, change.classes.get(options.storageClass ?? classOf(inherited)).number);
-          return writeMetadata(change, changedInode(made, { size, allocatedBytes, generation, etag, version }), options.metadata);
+          return writeMetadata(
+            change,
+            changedInode(made, { size, allocatedBytes, generation, etag, version }),
+            options.metadata,
+          );
         });
-    if (options.checksum !== undefined || upload !== 0)
+    if (options.checksum !== undefined || upload !== 0) {
       change.put(objectKey(row.ino), encodeObject({ checksum: options.checksum, upload }));
+    }
     const way = upload === 0 ? options.cause?.way : 'CompleteMultipartUpload';
     const name = `ObjectCreated:${way === undefined || way === 'lifecycle' ? 'Put' : way}` as const;
     change.reports?.only({ ...at, name, version, row, cause: options.cause });
@@ -185,7 +222,12 @@ export class KeyTree {
     const row = withSoftRetention(unlocked, at.bucket, at.change.clockWatch.retentionStartMs(at.now));
     const isOrdinary = await hadOrdinaryPath(at, copy);
     const target = await this.#vacate(at, canBeDirectory(row));
-    const restored = await this.#publish(at, target, changedInode(row, { version: await this.history.nextId(at) }), isOrdinary);
+    const restored = await this.#publish(
+      at,
+      target,
+      changedInode(row, { version: await this.history.nextId(at) }),
+      isOrdinary,
+    );
     at.change.reports?.only({ ...at, name: 'ObjectCreated:Copy', version: restored.version, row: restored });
     return restored;
   }
@@ -195,7 +237,12 @@ export class KeyTree {
     const mayUncover = change.reports !== undefined && options.version !== undefined;
     const old = mayUncover ? await findObject(change, bucket.directory, key) : undefined;
     const deleted = await this.#delete(at, options);
-    change.reports?.deleted(at, options, deleted, mayUncover ? [old?.row, (await findObject(change, bucket.directory, key))?.row] : []);
+    change.reports?.deleted(
+      at,
+      options,
+      deleted,
+      mayUncover ? [old?.row, (await findObject(change, bucket.directory, key))?.row] : [],
+    );
     return deleted;
   }
 
@@ -203,15 +250,25 @@ export class KeyTree {
     const { versioning } = at.bucket;
     const { version } = options;
     at.change.skipVersioning();
-    // A deletion must succeed in a full quota, although it may keep a directory's object as a file, or make directories for a version.
+    // A deletion must succeed in a full quota, although it may keep a directory's object as a file, or make directories
+    // for a version.
     at.change.quotas.enforced = false;
-    if (options.newerVersionsMin !== undefined && !(await hasNewerVersions(at, version ?? 0, options.newerVersionsMin)))
+    if (
+      options.newerVersionsMin !== undefined &&
+      !(await hasNewerVersions(at, version ?? 0, options.newerVersionsMin))
+    ) {
       return { existed: false, marker: undefined };
-    if (options.onlyIdleMarker === true && !(await this.#isIdleMarker(at, version))) return { existed: false, marker: undefined };
-    if (version !== undefined && (versioning !== undefined || version !== 0)) return this.#deleteVersion(at, version, options);
+    }
+    if (options.onlyIdleMarker === true && !(await this.#isIdleMarker(at, version))) {
+      return { existed: false, marker: undefined };
+    }
+    if (version !== undefined && (versioning !== undefined || version !== 0)) {
+      return this.#deleteVersion(at, version, options);
+    }
     const found = (await this.#find(at, options.precondition)).filter((each) => each !== undefined);
-    if (options.sparesWriters === true && found.some(({ row }) => this.activeInodes.mayBeDirty(row.ino)))
+    if (options.sparesWriters === true && found.some(({ row }) => this.activeInodes.mayBeDirty(row.ino))) {
       return { existed: false, marker: undefined };
+    }
     for (const each of found) {
       if (options.bypassGovernance === true) allowDespiteLock(at.change, each.row.ino, 'governance');
       await this.#remove(at, each);
@@ -221,11 +278,20 @@ export class KeyTree {
 
   async #isIdleMarker({ change, bucket: { directory: bucket }, key }: KeyChange, version = NaN): Promise<boolean> {
     if ((await olderVersion(change, bucket, key, version))?.ino !== 0) return false;
-    if ((await findObject(change, bucket, key)) !== undefined || (await newestOlder(change, bucket, key))?.version !== version) return true;
+    if (
+      (await findObject(change, bucket, key)) !== undefined ||
+      (await newestOlder(change, bucket, key))?.version !== version
+    ) {
+      return true;
+    }
     return (await change.scan(versionRange(bucket, key, 2))).length === 1;
   }
 
-  async #deleteVersion(at: KeyChange, version: VersionId, { precondition, bypassGovernance = false }: DeleteOptions): Promise<Deleted> {
+  async #deleteVersion(
+    at: KeyChange,
+    version: VersionId,
+    { precondition, bypassGovernance = false }: DeleteOptions,
+  ): Promise<Deleted> {
     const { change, bucket, key } = at;
     const current = bucket.versioning && (await findObject(change, bucket.directory, key));
     if (current?.row.version === version) {
@@ -238,7 +304,9 @@ export class KeyTree {
       return { existed: true, marker: undefined };
     }
     const older = await olderVersion(change, bucket.directory, key, version);
-    precondition?.(older === undefined || older.ino === 0 ? undefined : summaryOf(key, await inodeOfVersion(change, older)));
+    precondition?.(
+      older === undefined || older.ino === 0 ? undefined : summaryOf(key, await inodeOfVersion(change, older)),
+    );
     if (older === undefined) return { existed: false, marker: undefined };
     if (current === undefined) await this.#limitNext(at, older);
     await this.history.remove(at, older, bypassGovernance);
@@ -259,7 +327,12 @@ export class KeyTree {
     allowDespiteLock(change, row.ino, 'versioning');
     const limited = await this.#limited(at, row, replaced);
     const current = changedInode(limited, { flags: limited.flags & ~(INODE_HIDDEN | INODE_ORDINARY_PATH) });
-    await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), current, (row.flags & INODE_ORDINARY_PATH) !== 0);
+    await this.#publish(
+      at,
+      await this.#vacate(at, canBeDirectory(row)),
+      current,
+      (row.flags & INODE_ORDINARY_PATH) !== 0,
+    );
   }
 
   /** If the newest version behind a delete marker is removed, the next one loses the permissions that it lacked. */
@@ -274,12 +347,17 @@ export class KeyTree {
   }
 
   /**
-   * Returns `row` itself if the version has no permission that `limit` lacks, or if it is locked. A stolen key could otherwise change a
-   * locked file by storing a newer version and deleting it again (I12).
+   * Returns `row` itself if the version has no permission that `limit` lacks, or if it is locked. A stolen key could
+   * otherwise change a locked file by storing a newer version and deleting it again (I12).
    */
   async #limited({ change }: KeyChange, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
     if (limit === undefined || protectionOf(row, change.clockWatch.trustedMs) !== undefined) return row;
-    const made = await restoreAccess(change, change, { source: row, row }, { present: [limit], isExposed: false, keepsS3Acl: true });
+    const made = await restoreAccess(
+      change,
+      change,
+      { source: row, row },
+      { present: [limit], isExposed: false, keepsS3Acl: true },
+    );
     this.xattrs.changedBy(change, row.ino);
     return made.reductions.length === 0 ? row : made.row;
   }
@@ -289,8 +367,9 @@ export class KeyTree {
     const { change, bucket, key, now } = at;
     change.skipVersioning();
     change.reports?.only({ ...at, name: 'ObjectRetention:Put', version: row.version, row, cause });
-    if (!isDirectory(row.mode)) changeLock(change, row, lock, now);
-    else if (withLock(row, lock, change.clockWatch.trustedMs) !== row) {
+    if (!isDirectory(row.mode)) {
+      changeLock(change, row, lock, now);
+    } else if (withLock(row, lock, change.clockWatch.trustedMs) !== row) {
       // The object moves to a file; see `put`.
       const found = must(await findAtPath(change, bucket.directory, key), 'only a current version is a directory');
       const file = await fileOfDirectory(change, change, row);
@@ -300,7 +379,10 @@ export class KeyTree {
     }
   }
 
-  /** Moves a key from `.s3-keys` to its path, if that is free. The object stays the same, with its version and its times. */
+  /**
+   * Moves a key from `.s3-keys` to its path, if that is free. The object stays the same, with its version and its
+   * times.
+   */
   async moveToPath(at: KeyChange): Promise<void> {
     const { change, bucket, key } = at;
     change.skipVersioning();
@@ -309,10 +391,16 @@ export class KeyTree {
     const target = found && (await freePathOf(change, bucket.directory, key, found.row));
     if (found === undefined || target === undefined) return;
     const { row } = found;
-    const isOrdinary = await isOrdinaryPath(change, must(found.parents.at(-1), 'a walk begins at the bucket'), bucket.directory);
+    const isOrdinary = await isOrdinaryPath(
+      change,
+      must(found.parents.at(-1), 'a walk begins at the bucket'),
+      bucket.directory,
+    );
     await this.#unname(at, found);
     const moved = await this.#publish(at, target, row, isOrdinary);
-    if (moved.quota !== row.quota && row.links > 1) refuse('EDQUOT', 'a file with several names cannot change its quota');
+    if (moved.quota !== row.quota && row.links > 1) {
+      refuse('EDQUOT', 'a file with several names cannot change its quota');
+    }
     change.putInode(target.isDir ? { ...moved, btime: row.mtime } : changedInode(moved, { links: row.links }));
     await this.#prune(at, found);
   }
@@ -321,11 +409,15 @@ export class KeyTree {
   async moveFromPath(at: KeyChange, ino: Ino): Promise<boolean> {
     const { change, bucket, key } = at;
     const found = await findAtPath(change, bucket.directory, key);
-const path = await walk(change, bucket.directory, escapedPathOf(key));
+    const path = await walk(change, bucket.directory, escapedPathOf(key));
     if (found?.row.ino !== ino || found.row.links > 1 || path.entry !== undefined) return false;
     change.skipVersioning();
     change.reports?.only();
-    const isOrdinary = await isOrdinaryPath(change, must(found.parents.at(-1), 'a walk begins at the bucket'), bucket.directory);
+    const isOrdinary = await isOrdinaryPath(
+      change,
+      must(found.parents.at(-1), 'a walk begins at the bucket'),
+      bucket.directory,
+    );
     await this.#unname(at, found);
     await this.#publish(at, { path, isDir: false }, found.row, isOrdinary);
     return true;
@@ -333,19 +425,29 @@ const path = await walk(change, bucket.directory, escapedPathOf(key));
 
   /** Removes an empty directory. */
   async removeDirectory(change: MetadataTransaction, row: InodeRow, name: string, now: Time): Promise<void> {
-    change.deleteDirent(row.parent, name, must(await change.dirent(row.parent, name), 'the caller has found the entry'));
+    change.deleteDirent(
+      row.parent,
+      name,
+      must(await change.dirent(row.parent, name), 'the caller has found the entry'),
+    );
     change.putInode(grown(await directory(change, row.parent), -1, -1, now));
     await this.activeInodes.remove(change, changedInode(row, { ctime: now }));
   }
 
-  async #find({ change, bucket, key }: KeyChange, precondition: Precondition | undefined): Promise<(Found | undefined)[]> {
+  async #find(
+    { change, bucket, key }: KeyChange,
+    precondition: Precondition | undefined,
+  ): Promise<(Found | undefined)[]> {
     const found = [await findAtPath(change, bucket.directory, key), await findEscaped(change, bucket.directory, key)];
     const current = found[0] ?? found[1];
     precondition?.(current && summaryOf(key, current.row));
     return found;
   }
 
-  /** Retires the key's current version, and returns the place for the next one. An entry that is there stays for the caller to replace. */
+  /**
+   * Retires the key's current version, and returns the place for the next one. An entry that is there stays for the
+   * caller to replace.
+   */
   async #vacate(at: KeyChange, mayBeDirectory: boolean, precondition?: Precondition): Promise<VersionPlace> {
     const { change, bucket, key } = at;
     const [atPath, escaped] = await this.#find(at, precondition);
@@ -356,8 +458,12 @@ const path = await walk(change, bucket.directory, escapedPathOf(key));
     const [replaced, other] = fits ? [atPath, escaped] : [escaped, atPath];
     if (other !== undefined) await this.#remove(at, other);
     const path = await walk(change, bucket.directory, fits ? names : escapedPathOf(key));
-    if (!fits && !takes(path, S_IFREG))
-      throw new ObjectError('KeyConflict', `the key cannot be a path, and a file in ${ESCAPED_KEYS_DIRECTORY} is in its way`);
+    if (!fits && !takes(path, S_IFREG)) {
+      throw new ObjectError(
+        'KeyConflict',
+        `the key cannot be a path, and a file in ${ESCAPED_KEYS_DIRECTORY} is in its way`,
+      );
+    }
     if (replaced !== undefined) await this.#retire(at, replaced.row);
     return { path, isDir: fits && type === S_IFDIR };
   }
@@ -374,11 +480,15 @@ const path = await walk(change, bucket.directory, escapedPathOf(key));
   async #publish(at: KeyChange, { path, isDir }: VersionPlace, row: InodeRow, isOrdinary: boolean): Promise<InodeRow> {
     const { change, bucket, now } = at;
     const owner = bucket.files ?? row;
-    if (!isDir)
+    if (!isDir) {
       return this.#putFile(at, path, owner, async (parent) => {
         const file = isOrdinary || parent === row.parent ? row : await keptPrivate(at, path, parent, row);
-        return changedInode(file, { links: 1, quota: change.quotas.effective((await directory(change, parent)).quota) });
+        return changedInode(file, {
+          links: 1,
+          quota: change.quotas.effective((await directory(change, parent)).quota),
+        });
       });
+    }
     const checksum = await change.get(objectKey(row.ino));
     const object = {
       etag: row.etag,
@@ -397,11 +507,26 @@ const path = await walk(change, bucket.directory, escapedPathOf(key));
   async #putFile(at: KeyChange, path: Walk, owner: Owner, file: (parent: Ino) => Promise<InodeRow>): Promise<InodeRow> {
     const { names, entry } = path;
     const parent = await makeDirectories(at, path, names.length - 1, owner);
-    return addEntry(at.change, parent, must(names.at(-1), 'a path has a name'), await file(parent), at.now, entry?.cookie);
+    return addEntry(
+      at.change,
+      parent,
+      must(names.at(-1), 'a path has a name'),
+      await file(parent),
+      at.now,
+      entry?.cookie,
+    );
   }
 
-  async #putDirectory(at: KeyChange, path: Walk, owner: Owner, object: DirectoryObject & { readonly modified: Time }): Promise<InodeRow> {
-    const row = await directory(at.change, path.entry?.ino ?? (await makeDirectories(at, path, path.names.length, owner)));
+  async #putDirectory(
+    at: KeyChange,
+    path: Walk,
+    owner: Owner,
+    object: DirectoryObject & { readonly modified: Time },
+  ): Promise<InodeRow> {
+    const row = await directory(
+      at.change,
+      path.entry?.ino ?? (await makeDirectories(at, path, path.names.length, owner)),
+    );
     // The creation time serves as the object's time, which differs from version to version.
     return this.#mark(at, at.bucket.versioning === undefined ? row : { ...row, btime: object.modified }, object);
   }
@@ -428,8 +553,9 @@ const path = await walk(change, bucket.directory, escapedPathOf(key));
   /** Removes the entry of a file, or the object of a directory. */
   async #unname(at: KeyChange, { names, parents, entry, row }: Found): Promise<void> {
     const { change, now } = at;
-    if (isDirectory(row.mode)) await this.#mark(at, row, { etag: '', metadata: new Map(), version: 0 });
-    else {
+    if (isDirectory(row.mode)) {
+      await this.#mark(at, row, { etag: '', metadata: new Map(), version: 0 });
+    } else {
       const parent = must(parents.at(-1), 'a walk begins at the bucket');
       change.deleteDirent(parent, must(names.at(-1), 'a path has a name'), entry);
       change.putInode(grown(await directory(change, parent), -1, 0, now));
@@ -449,9 +575,15 @@ const path = await walk(change, bucket.directory, escapedPathOf(key));
   }
 }
 
-type DirectoryObject = Pick<PutOptions, 'etag' | 'metadata'> & { readonly version: VersionId; readonly writer?: string };
+type DirectoryObject = Pick<PutOptions, 'etag' | 'metadata'> & {
+  readonly version: VersionId;
+  readonly writer?: string;
+};
 
-/** Returns true if a directory could stand for this file. The ETag of an upload in parts, or of the mount, needs the file. */
+/**
+ * Returns true if a directory could stand for this file. The ETag of an upload in parts, or of the mount, needs the
+ * file.
+ */
 function canBeDirectory(row: InodeRow): boolean {
   return row.size === 0 && row.lockedUntilMs === 0 && !hasLock(row) && row.etag !== '' && !row.etag.includes('-');
 }

@@ -1,6 +1,6 @@
 /**
- * Yields the keys of a bucket in order, from any starting point, at a cost that does not depend on the keys before it. It takes no lock. A
- * key that exists during the whole walk is always found.
+ * Yields the keys of a bucket in order, from any starting point, at a cost that does not depend on the keys before it.
+ * It takes no lock. A key that exists during the whole walk is always found.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS, KEY_BYTES_MAX } from '../../base/limits.js';
@@ -58,7 +58,9 @@ export class KeyWalker {
   /** The keys that are paths. */
   readonly paths: Keys = (from, end) => this.#paths(this.bucket, '', from, end);
 
-  /** Works like `paths`, and also yields the entries that are no keys. Each directory on the way to `from` comes first. */
+  /**
+   * Works like `paths`, and also yields the entries that are no keys. Each directory on the way to `from` comes first.
+   */
   readonly entries: Keys = (from, end) => {
     const walker = new KeyWalker(this.metadataStore, this.clock, this.bucket);
     walker.#yieldsAll = true;
@@ -70,9 +72,10 @@ export class KeyWalker {
 
   /** @param from the least key, without `base` */
   async *#paths(directory: Ino, base: string, from: string, end: string): AsyncGenerator<WalkedKey, void, undefined> {
-    // A directory sorts as its name with a slash, so it waits here while names such as "a.txt" pass it. The last one is the least.
+    // A directory sorts as its name with a slash, so it waits here while names such as "a.txt" pass it. The last one is
+    // the least.
     const waiting = await this.#directoriesBefore(directory, from);
-    for await (const entries of this.#scan(directory, from))
+    for await (const entries of this.#scan(directory, from)) {
       for (const entry of entries) {
         const { name, type } = entry;
         for (let next = waiting.at(-1); next !== undefined && `${next.name}/` < name; next = waiting.at(-1)) {
@@ -85,6 +88,7 @@ export class KeyWalker {
         const row = await this.#file(directory, entry);
         if (row !== undefined) yield { key: base + name, row };
       }
+    }
     yield* this.#rest(waiting, base, from, end);
   }
 
@@ -108,10 +112,17 @@ export class KeyWalker {
     return found;
   }
 
-  async *#subdirectory({ name, ino }: Entry, base: string, from: string, end: string): AsyncGenerator<WalkedKey, void, undefined> {
+  async *#subdirectory(
+    { name, ino }: Entry,
+    base: string,
+    from: string,
+    end: string,
+  ): AsyncGenerator<WalkedKey, void, undefined> {
     const step = `${name}/`;
     const key = base + step;
-    const isWanted = this.#yieldsAll ? base + name !== ESCAPED_KEYS_DIRECTORY : this.#isListed(base, name) && key.length <= KEY_BYTES_MAX;
+    const isWanted = this.#yieldsAll
+      ? base + name !== ESCAPED_KEYS_DIRECTORY
+      : this.#isListed(base, name) && key.length <= KEY_BYTES_MAX;
     if (key >= end || !isWanted) return;
     const rest = from.startsWith(step) ? from.slice(step.length) : '';
     let row: InodeRow | undefined;
@@ -125,7 +136,11 @@ export class KeyWalker {
   }
 
   #isListed(base: string, name: string): boolean {
-    return base.length + name.length <= KEY_BYTES_MAX && isText(name) && !(base === '' && this.isBucket && isReserved(this.bucket, name));
+    return (
+      base.length + name.length <= KEY_BYTES_MAX &&
+      isText(name) &&
+      !(base === '' && this.isBucket && isReserved(this.bucket, name))
+    );
   }
 
   async *#escapedTop(from: string, end: string): AsyncGenerator<WalkedKey, void, undefined> {
@@ -134,9 +149,14 @@ export class KeyWalker {
   }
 
   /** @param from the least escaped key, without the part that `above` stands for */
-  async *#escaped(directory: Ino, above: readonly string[], from: string, end: string): AsyncGenerator<WalkedKey, void, undefined> {
+  async *#escaped(
+    directory: Ino,
+    above: readonly string[],
+    from: string,
+    end: string,
+  ): AsyncGenerator<WalkedKey, void, undefined> {
     const base = above.map((name) => name.slice(0, -CONTINUED.length)).join('');
-    for await (const entries of this.#scan(directory, from.slice(0, ESCAPED_NAME_BYTES)))
+    for await (const entries of this.#scan(directory, from.slice(0, ESCAPED_NAME_BYTES))) {
       for (const entry of entries) {
         const { name, type } = entry;
         if (type === S_IFDIR) {
@@ -154,12 +174,13 @@ export class KeyWalker {
         const row = await this.#file(directory, entry);
         if (row !== undefined) yield { key, row };
       }
+    }
   }
 
   /** Returns the file that has this name now. It may have been replaced since the scan. */
   async #file(directory: Ino, { name, ino }: Entry): Promise<InodeRow | undefined> {
     const { metadataStore } = this;
-    for (let at = ino; ;)
+    for (let at = ino; ;) {
       try {
         const row = await metadataStore.inode(at);
         if (row !== undefined && hasName(row)) return row;
@@ -169,6 +190,7 @@ export class KeyWalker {
       } catch (error) {
         return this.onUnreadable(error);
       }
+    }
   }
 
   /** Yields a directory's entries from the name `from` on, in growing batches. */
@@ -182,7 +204,7 @@ export class KeyWalker {
       const rows = await this.metadataStore.index.scan({ ...direntRange(directory, limit), start });
       this.#rowsSinceYield += Math.max(rows.length, SCAN_ROWS_MIN);
       const entries: Entry[] = [];
-      for (const { key, value } of rows)
+      for (const { key, value } of rows) {
         try {
           const reader = new KeyReader(key);
           reader.number();
@@ -191,6 +213,7 @@ export class KeyWalker {
         } catch (error) {
           this.onUnreadable(error);
         }
+      }
       yield entries;
       const last = rows.at(-1);
       if (last === undefined || rows.length < limit) return;

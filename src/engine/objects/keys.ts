@@ -1,6 +1,7 @@
 /**
- * Maps S3 keys to names in a bucket's directory. A key is normally a path. A key that cannot be one is escaped, and names a file below
- * `.s3-keys`. The escaping keeps the order of keys, so that directory needs no index of its own, and a copy of it is complete.
+ * Maps S3 keys to names in a bucket's directory. A key is normally a path. A key that cannot be one is escaped, and
+ * names a file below `.s3-keys`. The escaping keeps the order of keys, so that directory needs no index of its own, and
+ * a copy of it is complete.
  *
  * Inside this folder a key is a string with one character for each byte, so that strings compare as UTF-8 does.
  */
@@ -11,7 +12,10 @@ import { CONTROL_NAME, type Ino } from '../namespace/api/namespace.js';
 import { ObjectError } from '../namespace/api/object-store.js';
 
 export const ESCAPED_KEYS_DIRECTORY = '.s3-keys';
-/** A longer escaped key continues in a sub-directory. The rest of NAME_BYTES_MAX is for the end of a character and the mark. */
+/**
+ * A longer escaped key continues in a sub-directory. The rest of NAME_BYTES_MAX is for the end of a character and the
+ * mark.
+ */
 export const ESCAPED_NAME_BYTES = 240;
 /** Ends the name of such a sub-directory. */
 export const CONTINUED = '+';
@@ -33,11 +37,16 @@ export function isText(bytes: string): boolean {
 /** @throws ObjectError KeyTooLong */
 export function keyBytes(key: string): string {
   const bytes = toBytes(key);
-  if (bytes.length > KEY_BYTES_MAX) throw new ObjectError('KeyTooLong', `the key has ${bytes.length} bytes; the limit is ${KEY_BYTES_MAX}`);
+  if (bytes.length > KEY_BYTES_MAX) {
+    throw new ObjectError('KeyTooLong', `the key has ${bytes.length} bytes; the limit is ${KEY_BYTES_MAX}`);
+  }
   return bytes;
 }
 
-/** Returns a string that is greater than all keys that begin with `prefix`, and less than all later keys. UTF-8 has no byte 0xff. */
+/**
+ * Returns a string that is greater than all keys that begin with `prefix`, and less than all later keys. UTF-8 has no
+ * byte 0xff.
+ */
 export function pastPrefix(prefix: string): string {
   return `${prefix}\xff`;
 }
@@ -50,7 +59,8 @@ export function isReserved(bucket: Ino, name: string): boolean {
 /** Returns the names on the key's path, without a final slash, or undefined if the key cannot be a path. */
 export function pathOf(bucket: Ino, key: string): string[] | undefined {
   const names = (key.endsWith('/') ? key.slice(0, -1) : key).split('/');
-  const isName = (name: string): boolean => name !== '' && name !== '.' && name !== '..' && name.length <= NAME_BYTES_MAX;
+  const isName = (name: string): boolean =>
+    name !== '' && name !== '.' && name !== '..' && name.length <= NAME_BYTES_MAX;
   return names.every(isName) && !key.includes('\0') && !isReserved(bucket, names[0] ?? '') ? names : undefined;
 }
 

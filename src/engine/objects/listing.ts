@@ -14,20 +14,27 @@ export interface Listed<Row> {
   readonly row: Row | undefined;
 }
 
-/** Converts the options to byte strings. Text beyond the longest key cannot change the result, and would not fit in an index key. */
+/**
+ * Converts the options to byte strings. Text beyond the longest key cannot change the result, and would not fit in an
+ * index key.
+ */
 export function inBytes({ prefix, delimiter, after, limit }: ListOptions): ListOptions {
   const bounded = (text: string): string => toBytes(text).slice(0, KEY_BYTES_MAX + 1);
   return { prefix: bounded(prefix), delimiter: toBytes(delimiter), after: bounded(after), limit };
 }
 
-type Rows<Row> = (from: string, end: string) => AsyncGenerator<{ readonly key: string; readonly row: Row }, void, undefined>;
+type Rows<Row> = (
+  from: string,
+  end: string,
+) => AsyncGenerator<{ readonly key: string; readonly row: Row }, void, undefined>;
 
 /** Leaves out the keys that are in none of the spans. */
 export function within<Row>(spans: readonly KeySpan[], keys: Rows<Row>): Rows<Row> {
   if (spans[0] === ALL_KEYS) return keys;
   return async function* (from, to) {
-    for (const { start, end } of spans.map((span) => intersection(span, { start: from, end: to })))
+    for (const { start, end } of spans.map((span) => intersection(span, { start: from, end: to }))) {
       if (start < end) yield* keys(start, end);
+    }
   };
 }
 
@@ -59,7 +66,11 @@ export async function collect<Row>(
   return items;
 }
 
-export async function listObjects(walker: KeyWalker, given: ListOptions, spans: readonly KeySpan[] = [ALL_KEYS]): Promise<Listing> {
+export async function listObjects(
+  walker: KeyWalker,
+  given: ListOptions,
+  spans: readonly KeySpan[] = [ALL_KEYS],
+): Promise<Listing> {
   const options = inBytes(given);
   // A PUT can move a key from `.s3-keys` to its path. In this order, one of the two walks finds it.
   const escaped = await collect(within(spans, walker.escaped), options);
@@ -76,7 +87,9 @@ export async function listObjects(walker: KeyWalker, given: ListOptions, spans: 
 /** If a key is in both lists, the first counts. */
 function merged(paths: Listed<InodeRow>[], escaped: Listed<InodeRow>[]): Listed<InodeRow>[] {
   if (escaped.length === 0) return paths;
-  return [...new Map([...escaped, ...paths].map((item) => [item.key, item])).values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+  return [...new Map([...escaped, ...paths].map((item) => [item.key, item])).values()].sort((a, b) =>
+    a.key < b.key ? -1 : 1,
+  );
 }
 
 export const keyRange = ({ directory }: Bucket, key: string): KeyRange => ({ bucket: directory, key: toBytes(key) });

@@ -24,26 +24,39 @@ export type MetadataChanges = ReadonlyMap<string, string | undefined>;
 export function checkMetadata(metadata: MetadataChanges): void {
   let bytes = 0;
   for (const [name, value = ''] of metadata) {
-    if (PREFIX.length + name.length > NAME_BYTES_MAX)
-      throw new ObjectError('MetadataTooLarge', `a metadata name of ${name.length} bytes does not fit in an extended attribute`);
+    if (PREFIX.length + name.length > NAME_BYTES_MAX) {
+      throw new ObjectError(
+        'MetadataTooLarge',
+        `a metadata name of ${name.length} bytes does not fit in an extended attribute`,
+      );
+    }
     bytes += PREFIX.length + name.length + value.length;
   }
-  if (bytes > METADATA_BYTES_MAX)
+  if (bytes > METADATA_BYTES_MAX) {
     throw new ObjectError('MetadataTooLarge', `the metadata has ${bytes} bytes; the limit is ${METADATA_BYTES_MAX}`);
+  }
 }
 
-export async function readMetadata(index: Pick<IndexStore, 'get' | 'scan'>, { ino, flags }: InodeRow): Promise<Metadata> {
+export async function readMetadata(
+  index: Pick<IndexStore, 'get' | 'scan'>,
+  { ino, flags }: InodeRow,
+): Promise<Metadata> {
   const metadata = new Map<string, string>();
   if ((flags & INODE_HAS_XATTRS) === 0) return metadata;
   const start = xattrKey(ino, PREFIX);
-  for await (const rows of pages(index, { ...xattrRange(ino), start, end: prefixEnd(start) }))
+  for await (const rows of pages(index, { ...xattrRange(ino), start, end: prefixEnd(start) })) {
     for (const { key, value } of rows) metadata.set(parseXattrKey(key).name.slice(PREFIX.length), textOf(value));
+  }
   const acl = await index.get(xattrKey(ino, S3_ACL_XATTR));
   return acl === undefined ? metadata : metadata.set(ACL_ENTRY, textOf(acl));
 }
 
 /** Sets or removes entries, and returns the inode's new row, which the caller must write. */
-export async function writeMetadata(change: MetadataTransaction, row: InodeRow, changes: MetadataChanges): Promise<InodeRow> {
+export async function writeMetadata(
+  change: MetadataTransaction,
+  row: InodeRow,
+  changes: MetadataChanges,
+): Promise<InodeRow> {
   if (changes.size === 0) return row;
   let added = false;
   for (const [name, value] of changes) {
@@ -57,7 +70,11 @@ export async function writeMetadata(change: MetadataTransaction, row: InodeRow, 
 }
 
 /** Works like `writeMetadata`, and removes all other entries. */
-export async function replaceMetadata(change: MetadataTransaction, row: InodeRow, metadata: Metadata): Promise<InodeRow> {
+export async function replaceMetadata(
+  change: MetadataTransaction,
+  row: InodeRow,
+  metadata: Metadata,
+): Promise<InodeRow> {
   const removed = [...(await readMetadata(change, row)).keys()].map((name) => [name, undefined] as const);
   return writeMetadata(change, row, new Map([...removed, ...metadata]));
 }

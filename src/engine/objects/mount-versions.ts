@@ -1,17 +1,23 @@
 /**
- * Keeps versions for the changes that do not name a key, which are those of the mount. It runs at the end of each transaction, and compares
- * the changed names and inodes with the committed ones, so no operation can bypass it (I12).
+ * Keeps versions for the changes that do not name a key, which are those of the mount. It runs at the end of each
+ * transaction, and compares the changed names and inodes with the committed ones, so no operation can bypass it (I12).
  *
- * A file that loses its name becomes the older version itself. If the inode lives on, as after a write or a rename, a copy that shares its
- * blobs is kept instead. A copy takes several transactions, so the transaction that needs one is abandoned, and repeated once the copy is
- * there. Until then the copy is an orphan, which a crash frees.
+ * A file that loses its name becomes the older version itself. If the inode lives on, as after a write or a rename, a
+ * copy that shares its blobs is kept instead. A copy takes several transactions, so the transaction that needs one is
+ * abandoned, and repeated once the copy is there. Until then the copy is an orphan, which a crash frees.
  */
 import { LRUCache } from 'lru-cache';
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Time } from '../../base/async/clock.js';
 import { ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import type { DirentRow } from '../../metadata/index/schema/dirent-row.js';
-import { changedInode, INODE_COMPLIANCE, INODE_HIDDEN, INODE_SOFT_RETENTION, type InodeRow } from '../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_COMPLIANCE,
+  INODE_HIDDEN,
+  INODE_SOFT_RETENTION,
+  type InodeRow,
+} from '../../metadata/index/schema/inode-row.js';
 import { xattrKey } from '../../metadata/index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../metadata/index/schema/version-rows.js';
 import { ACCESS_ACL } from '../namespace/api/acl.js';
@@ -75,7 +81,8 @@ export class MountVersions {
   /** Must be called before a bucket with versioning is committed or loaded. */
   start(): void {
     const { metadataStore } = this.#options;
-    metadataStore.hooks.keepVersions = (change, unlinked) => (change.inodes.size === 0 ? undefined : this.finish(change, unlinked));
+    metadataStore.hooks.keepVersions = (change, unlinked) =>
+      change.inodes.size === 0 ? undefined : this.finish(change, unlinked);
     metadataStore.withVersionCopies = (transact) => this.#attempt(transact);
   }
 
@@ -89,20 +96,27 @@ export class MountVersions {
     this.start();
     this.#preparing.push(directory);
     try {
-      await prepareFiles(metadataStore, clock, directory, () => (current().versioning === undefined ? current() : undefined));
+      await prepareFiles(metadataStore, clock, directory, () =>
+        current().versioning === undefined ? current() : undefined,
+      );
       return await begin();
     } finally {
       this.#preparing.splice(this.#preparing.indexOf(directory), 1);
     }
   }
 
-  /** Records that a client learns the id of this file's version, which must therefore stay. The caller holds the lock. */
+  /**
+   * Records that a client learns the id of this file's version, which must therefore stay. The caller holds the lock.
+   */
   shown({ ino }: Pick<InodeRow, 'ino'>): void {
     this.#newFiles.delete(ino);
     this.#options.activeInodes.get(ino)?.endVersion();
   }
 
-  /** Waits until a crash can no longer give this id to another content. Reads still succeed if nothing can become durable. */
+  /**
+   * Waits until a crash can no longer give this id to another content. Reads still succeed if nothing can become
+   * durable.
+   */
   async settled(version: number): Promise<void> {
     const { index, counters } = this.#options.metadataStore;
     if (version === 0 || version < this.#durableBelow || !index.writable) return;
@@ -172,7 +186,8 @@ export class MountVersions {
     const { metadataStore, activeInodes, clock } = this.#options;
     const now = clock.now();
     for (const [ino, row] of [...change.inodes]) {
-      const before = row && isRegular(row.mode) && ino < metadataStore.counters.nextIno ? await metadataStore.inode(ino) : undefined;
+      const before =
+        row && isRegular(row.mode) && ino < metadataStore.counters.nextIno ? await metadataStore.inode(ino) : undefined;
       if (row === undefined || before === undefined || before.links === 0 || row.links === 0) continue;
       if ((before.flags & INODE_HIDDEN) !== 0) await this.#detach(change, before, row);
       else if (row.changes !== before.changes) await this.#overwritten(change, before, row, now);
@@ -184,7 +199,10 @@ export class MountVersions {
     }
   }
 
-  /** A program changes an older version through a descriptor. A copy takes the version's place, and the inode becomes an unlinked file. */
+  /**
+   * A program changes an older version through a descriptor. A copy takes the version's place, and the inode becomes an
+   * unlinked file.
+   */
   async #detach(change: MetadataTransaction, before: InodeRow, row: InodeRow): Promise<void> {
     const key = versionLinkKey(row.ino);
     const value = row.quota === before.quota ? await change.get(key) : undefined;
@@ -204,8 +222,12 @@ export class MountVersions {
     const at = { change, now, bucket: place.bucket, key };
     const active = this.#options.activeInodes.get(row.ino);
     const keeps = active?.writesVersion !== true && !this.#isBlank(before);
-    if (keeps && isKept(at.bucket, before))
-      await this.#history.keep(at, await withAttributesOf(change, await this.#copyOf(change, before), active?.endedVersion));
+    if (keeps && isKept(at.bucket, before)) {
+      await this.#history.keep(
+        at,
+        await withAttributesOf(change, await this.#copyOf(change, before), active?.endedVersion),
+      );
+    }
     await this.#becomesCurrent(at, keeps ? withoutSoftRetention(row) : row);
     change.onCommit(() => {
       if (keeps) this.#newFiles.delete(row.ino);
@@ -231,19 +253,29 @@ export class MountVersions {
     const names: Renamed[] = [];
     for (const { parent, name, row: after } of change.names.values()) {
       const before = await this.#options.metadataStore.dirent(parent, name);
-      if (before?.ino !== after?.ino) names.push({ place: await placeOf(change, this.#bucketAt, parent, name), before, after });
+      if (before?.ino !== after?.ino) {
+        names.push({ place: await placeOf(change, this.#bucketAt, parent, name), before, after });
+      }
     }
     const existing = new Set<Ino>();
-    for (const name of names)
-      if (name.after && (await this.#checkArrival(change, name.after.ino, name.place, names))) existing.add(name.after.ino);
-    for (const name of names) if (name.place?.bucket.versioning) await this.#left(change, name, name.place, names, now);
+    for (const name of names) {
+      if (name.after && (await this.#checkArrival(change, name.after.ino, name.place, names))) {
+        existing.add(name.after.ino);
+      }
+    }
+    for (const name of names) {
+      if (name.place?.bucket.versioning) await this.#left(change, name, name.place, names, now);
+    }
     for (const { place, after } of names) {
       const row = place && after && (await change.inode(after.ino));
       if (place === undefined || row === undefined) continue;
       // A directory that is restored from a snapshot can be an object.
       const key = isDirectory(row.mode) && row.etag !== '' ? keyAt(place, true) : undefined;
-      if (key !== undefined)
-        change.putInode(changedInode(row, { version: await this.#history.nextId({ change, now, bucket: place.bucket, key }) }));
+      if (key !== undefined) {
+        change.putInode(
+          changedInode(row, { version: await this.#history.nextId({ change, now, bucket: place.bucket, key }) }),
+        );
+      }
       if (!isRegular(row.mode)) continue;
       await this.#becomesCurrent({ change, now, bucket: place.bucket, key: await keyOfNewName(change, place) }, row);
       change.onCommit(() => {
@@ -254,28 +286,47 @@ export class MountVersions {
   }
 
   /**
-   * Refuses a new name that would give an inode two keys, or change keys without leaving versions. Returns true if the inode had a name.
+   * Refuses a new name that would give an inode two keys, or change keys without leaving versions. Returns true if the
+   * inode had a name.
    * @throws OperatingError EPERM, EXDEV
    */
-  async #checkArrival(change: MetadataTransaction, ino: Ino, to: Place | undefined, names: readonly Renamed[]): Promise<boolean> {
+  async #checkArrival(
+    change: MetadataTransaction,
+    ino: Ino,
+    to: Place | undefined,
+    names: readonly Renamed[],
+  ): Promise<boolean> {
     const { metadataStore } = this.#options;
     const row = ino < metadataStore.counters.nextIno ? await metadataStore.inode(ino) : undefined;
     if (row === undefined || row.links === 0) return false;
     const origin = names.find(({ before }) => before?.ino === ino);
     const from = origin?.place;
     if (isDirectory(row.mode)) {
-      if ((from ?? to) && (row.size > 0 || row.etag !== ''))
+      if ((from ?? to) && (row.size > 0 || row.etag !== '')) {
         refuse('EXDEV', 'a directory cannot be moved in, into or out of a versioned bucket');
-    } else if (!isRegular(row.mode)) return true;
-    else if (origin === undefined) {
-      if (to ?? (await placeOfFile(change, this.#bucketAt, row))) refuse('EPERM', 'a file in a versioned bucket cannot have hard links');
-    } else if (from !== undefined && from.bucket !== to?.bucket) refuse('EXDEV', 'a file cannot be moved out of a versioned bucket');
-    else if (to !== undefined && row.links > 1) refuse('EXDEV', 'a file with hard links cannot be moved into a versioned bucket');
+      }
+    } else if (!isRegular(row.mode)) {
+      return true;
+    } else if (origin === undefined) {
+      if (to ?? (await placeOfFile(change, this.#bucketAt, row))) {
+        refuse('EPERM', 'a file in a versioned bucket cannot have hard links');
+      }
+    } else if (from !== undefined && from.bucket !== to?.bucket) {
+      refuse('EXDEV', 'a file cannot be moved out of a versioned bucket');
+    } else if (to !== undefined && row.links > 1) {
+      refuse('EXDEV', 'a file with hard links cannot be moved into a versioned bucket');
+    }
     return true;
   }
 
   /** Keeps the object that a name led to, and marks its key as deleted unless another file has taken the name. */
-  async #left(change: MetadataTransaction, { before, after }: Renamed, place: Place, names: readonly Renamed[], now: Time): Promise<void> {
+  async #left(
+    change: MetadataTransaction,
+    { before, after }: Renamed,
+    place: Place,
+    names: readonly Renamed[],
+    now: Time,
+  ): Promise<void> {
     const { metadataStore } = this.#options;
     const row = before && (await metadataStore.inode(before.ino));
     const key = row && (isRegular(row.mode) || row.etag !== '') ? keyAt(place, isDirectory(row.mode)) : undefined;
@@ -288,24 +339,38 @@ export class MountVersions {
       else await this.#history.keep(at, target === undefined ? row : await this.#copyOf(change, row));
     }
     if (after?.type === S_IFREG && isRegular(row.mode)) return;
-    if (!isTraceless || ((await newestOlder(change, at.bucket.directory, key))?.ino ?? 0) !== 0) await this.#history.addMarker(at);
+    if (!isTraceless || ((await newestOlder(change, at.bucket.directory, key))?.ino ?? 0) !== 0) {
+      await this.#history.addMarker(at);
+    }
   }
 
   /**
-   * Returns true if a renamed file need not leave a version under its old name. That is so for a version that is still being written, and
-   * for a new file, such as rsync's temporary one. A name that only gains a suffix is that of a backup, as editors make them.
+   * Returns true if a renamed file need not leave a version under its old name. That is so for a version that is still
+   * being written, and for a new file, such as rsync's temporary one. A name that only gains a suffix is that of a
+   * backup, as editors make them.
    */
   #isTemporary(row: InodeRow, from: Place, to: Place, now: Time): boolean {
     // The new name gets today's default retention, which must not replace a stricter one.
-    if (isWeaker(withSoftRetention(row, to.bucket, this.#options.metadataStore.clockWatch.retentionStartMs(now)), row)) return false;
+    if (
+      isWeaker(withSoftRetention(row, to.bucket, this.#options.metadataStore.clockWatch.retentionStartMs(now)), row)
+    ) {
+      return false;
+    }
     const active = this.#options.activeInodes.get(row.ino);
     if (active?.writesVersion === true && active.openForWriting) return true;
     return this.#newFiles.has(row.ino) && !to.names.join('/').startsWith(from.names.join('/'));
   }
 }
 
-/** A writer's new times, owner and mode can be committed before its data, as with `cp -p`. They do not belong to the kept version. */
-async function withAttributesOf(change: MetadataTransaction, copy: InodeRow, opened: InodeRow | undefined): Promise<InodeRow> {
+/**
+ * A writer's new times, owner and mode can be committed before its data, as with `cp -p`. They do not belong to the
+ * kept version.
+ */
+async function withAttributesOf(
+  change: MetadataTransaction,
+  copy: InodeRow,
+  opened: InodeRow | undefined,
+): Promise<InodeRow> {
   if (opened?.changes !== copy.changes) return copy;
   const { uid, gid, atime, mtime } = opened;
   // The mode must agree with the copied ACL.

@@ -1,7 +1,8 @@
 /**
- * Multipart uploads. An upload is a durable row, and each part is an inode whose only link is a row of the upload. Completion shares the
- * parts' extents with a new inode, and publishes that with one transaction (I3). The same transaction, or an abort, replaces the upload's
- * row by a marker. The parts are then removed in steps, which continue after a crash (I10).
+ * Multipart uploads. An upload is a durable row, and each part is an inode whose only link is a row of the upload.
+ * Completion shares the parts' extents with a new inode, and publishes that with one transaction (I3). The same
+ * transaction, or an abort, replaces the upload's row by a marker. The parts are then removed in steps, which continue
+ * after a crash (I10).
  */
 import type { Clock, Time } from '../../base/async/clock.js';
 import { UseCounts } from '../../base/data/use-counts.js';
@@ -88,7 +89,11 @@ export class Multipart implements api.MultipartUploads {
   }
 
   /** Returns undefined if there is no such part. */
-  async inodeOfPart({ directory }: api.Bucket, objectKey: string, { upload, number }: api.PartName): Promise<InodeRow | undefined> {
+  async inodeOfPart(
+    { directory }: api.Bucket,
+    objectKey: string,
+    { upload, number }: api.PartName,
+  ): Promise<InodeRow | undefined> {
     const { metadataStore } = this.#options;
     const rowKey = uploadKey(directory, objectKey, upload);
     const row = await metadataStore.index.get(rowKey);
@@ -98,7 +103,10 @@ export class Multipart implements api.MultipartUploads {
     return value && metadataStore.inode(decodePart({ key, value }).ino);
   }
 
-  /** Assigns all parts to the quotas of their keys. Parts are in no directory, so the counting of a new quota does not find them. */
+  /**
+   * Assigns all parts to the quotas of their keys. Parts are in no directory, so the counting of a new quota does not
+   * find them.
+   */
   async assignQuotas(): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
     const { index } = metadataStore;
@@ -112,8 +120,8 @@ export class Multipart implements api.MultipartUploads {
         if (row?.links === 1 && row.quota !== quota) change.putInode(changedInode(row, { quota }));
       }
     };
-    for await (const uploads of pages(index, tableRange(TABLES.upload, UPLOAD_ROWS), clock))
-      for (const row of uploads)
+    for await (const uploads of pages(index, tableRange(TABLES.upload, UPLOAD_ROWS), clock)) {
+      for (const row of uploads) {
         try {
           const upload = decodeUpload(row);
           for await (const parts of pages(index, partRange(partsIdOf(upload), CHANGE_STEP_ROWS), clock)) {
@@ -123,6 +131,8 @@ export class Multipart implements api.MultipartUploads {
         } catch (error) {
           metadataStore.skipDamaged('an upload', error);
         }
+      }
+    }
   }
 
   /** Works like `ObjectChanges.run`, for a transaction that changes the totals. */
@@ -136,8 +146,9 @@ export class Multipart implements api.MultipartUploads {
   /** Removes the parts of uploads that an earlier daemon or a move has ended. */
   async resume(): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endedUpload, CHANGE_STEP_ROWS), clock))
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endedUpload, CHANGE_STEP_ROWS), clock)) {
       for (const { key } of rows) await this.#removeParts(parseNumberKey(key));
+    }
   }
 
   async create(bucket: api.Bucket, upload: Omit<api.Upload, 'id' | 'created'>): Promise<api.Upload> {
@@ -162,34 +173,53 @@ export class Multipart implements api.MultipartUploads {
   async #reported(row: UploadRow): Promise<api.Upload> {
     const { metadataStore } = this.#options;
     if (!metadataStore.classes.areUsed) return uploadOf(row);
-    return uploadOf({ ...row, storageClass: row.storageClass ?? (await classOfKey(metadataStore, row.bucket, row.key)) });
+    return uploadOf({
+      ...row,
+      storageClass: row.storageClass ?? (await classOfKey(metadataStore, row.bucket, row.key)),
+    });
   }
 
   /** @param change it is undefined for a read */
   async #row(change: MetadataTransaction | undefined, bucket: api.Bucket, name: api.UploadName): Promise<UploadRow> {
     const { changes, metadataStore } = this.#options;
-    const key = Number.isSafeInteger(name.id) && name.id > 0 ? uploadKey(bucket.directory, keyBytes(name.key), name.id) : undefined;
+    const key =
+      Number.isSafeInteger(name.id) && name.id > 0
+        ? uploadKey(bucket.directory, keyBytes(name.key), name.id)
+        : undefined;
     const value = key && (await (change ?? metadataStore.index).get(key));
     changes.checkKey(bucket, keyBytes(name.key), change);
-    if (key === undefined || value === undefined) throw new ObjectError('NoSuchUpload', 'the upload does not exist, or has ended');
+    if (key === undefined || value === undefined) {
+      throw new ObjectError('NoSuchUpload', 'the upload does not exist, or has ended');
+    }
     return decodeUpload({ key, value });
   }
 
-  async list(bucket: api.Bucket, given: api.ListOptions & { readonly afterId?: number | undefined }): Promise<api.UploadListing> {
+  async list(
+    bucket: api.Bucket,
+    given: api.ListOptions & { readonly afterId?: number | undefined },
+  ): Promise<api.UploadListing> {
     const { metadataStore, clock } = this.#options;
     const options = inBytes(given);
     const { afterId } = given;
-    async function* uploads(from: string, end: string): AsyncGenerator<{ key: string; row: UploadRow }, void, undefined> {
+    async function* uploads(
+      from: string,
+      end: string,
+    ): AsyncGenerator<{ key: string; row: UploadRow }, void, undefined> {
       const start = uploadKey(
         bucket.directory,
         from,
         from === options.after && afterId !== undefined ? Math.min(afterId + 1, Number.MAX_SAFE_INTEGER) : 0,
       );
-      for await (const rows of pages(metadataStore.index, { ...uploadRange(bucket.directory, UPLOAD_ROWS), start }, clock))
+      for await (const rows of pages(
+        metadataStore.index,
+        { ...uploadRange(bucket.directory, UPLOAD_ROWS), start },
+        clock,
+      )) {
         for (const row of rows.map(decodeUpload)) {
           if (row.key >= end) return;
           yield { key: row.key, row };
         }
+      }
     }
     const items = await this.#options.changes.listing(bucket, given.span, (spans) =>
       collect(within(spans, uploads), options, afterId === undefined ? undefined : options.after),
@@ -197,7 +227,9 @@ export class Multipart implements api.MultipartUploads {
     const page = items.slice(0, options.limit);
     const last = page.at(-1);
     const reported: api.Upload[] = [];
-    for (const { row } of page) if (row !== undefined) reported.push(await this.#reported(row));
+    for (const { row } of page) {
+      if (row !== undefined) reported.push(await this.#reported(row));
+    }
     return {
       uploads: reported,
       prefixes: page.flatMap(({ key, row }) => (row === undefined ? toText(key) : [])),
@@ -218,7 +250,11 @@ export class Multipart implements api.MultipartUploads {
       const value = await change.get(key);
       if (value !== undefined) await this.#dropPart(change, decodePart({ key, value }).ino, modified);
       const quota = change.quotas.effective(await quotaOfKey(change, bucket.directory, upload.key));
-      const { uid, gid, name: user } = await ownerOfKey(change, bucket, upload.key, content.owner ?? { uid: 0, gid: 0 });
+      const {
+        uid,
+        gid,
+        name: user,
+      } = await ownerOfKey(change, bucket, upload.key, content.owner ?? { uid: 0, gid: 0 });
       const linked = { links: 1, quota, flags: INODE_HIDDEN, uid, gid, writer: change.ownerQuotas.writerOf(user) };
       const row = withClass(changedInode(await content.take(change), linked), content.storageClass);
       const part = { upload: partsIdOf(upload), number, ino: row.ino, size: row.size, etag, checksum, modified };
@@ -232,7 +268,11 @@ export class Multipart implements api.MultipartUploads {
     const { metadataStore, clock } = this.#options;
     const id = partsIdOf(await this.#row(undefined, bucket, name));
     const parts: api.Part[] = [];
-    for await (const rows of pages(metadataStore.index, { ...partRange(id, CHANGE_STEP_ROWS), start: partKey(id, after + 1) }, clock)) {
+    for await (const rows of pages(
+      metadataStore.index,
+      { ...partRange(id, CHANGE_STEP_ROWS), start: partKey(id, after + 1) },
+      clock,
+    )) {
       parts.push(...rows.map(decodePart));
       if (parts.length >= limit) break;
     }
@@ -252,8 +292,10 @@ export class Multipart implements api.MultipartUploads {
     const draft = new ContentDraft(this.#options, undefined);
     draft.onClose = this.use(name.id);
     try {
-      if (this.#options.metadataStore.classes.areUsed) draft.storageClass = (await this.get(bucket, name)).storageClass ?? 0;
-      for (const { ino, number, size } of parts)
+      if (this.#options.metadataStore.classes.areUsed) {
+        draft.storageClass = (await this.get(bucket, name)).storageClass ?? 0;
+      }
+      for (const { ino, number, size } of parts) {
         await draft.shareInode(
           async (change) => {
             const row = await change.inode(ino);
@@ -264,6 +306,7 @@ export class Multipart implements api.MultipartUploads {
           0,
           size,
         );
+      }
       if (trailer !== undefined) await draft.write(trailer);
       await draft.seal();
       const [summary, ended] = await this.#run(async (change, now) => {
@@ -271,7 +314,13 @@ export class Multipart implements api.MultipartUploads {
         const { key, metadata, lock, id, storageClass } = upload;
         if (change.quotas.any || change.ownerQuotas.any) await this.#exemptParts(change, partsIdOf(upload));
         const at = { change, now, bucket: changes.checkBucket(bucket), key };
-        const row = await tree.put(at, () => draft.take(change), false, { ...options, metadata, lock, storageClass }, id);
+        const row = await tree.put(
+          at,
+          () => draft.take(change),
+          false,
+          { ...options, metadata, lock, storageClass },
+          id,
+        );
         change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
         return [summaryOf(key, row), endUpload(change, upload)] as const;
       });
@@ -285,7 +334,7 @@ export class Multipart implements api.MultipartUploads {
   /** The object takes the place of the parts in the quota, although they are removed only after this transaction. */
   async #exemptParts(change: MetadataTransaction, id: number): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    for await (const rows of pages(change, partRange(id, CHANGE_STEP_ROWS), clock))
+    for await (const rows of pages(change, partRange(id, CHANGE_STEP_ROWS), clock)) {
       for (const { ino } of rows.map(decodePart)) {
         const row = await change.inode(ino);
         if (row === undefined) continue;
@@ -296,6 +345,7 @@ export class Multipart implements api.MultipartUploads {
           metadataStore.ownerQuotas.joinPart(row);
         });
       }
+    }
   }
 
   async abort(bucket: api.Bucket, name: api.UploadName, check?: (usage: api.UploadUsage) => void): Promise<void> {
@@ -317,7 +367,10 @@ export class Multipart implements api.MultipartUploads {
     return ids.length > 0;
   }
 
-  /** Waits until the parts are removed, so that their quota is free again. It does not fail, because the upload has ended. */
+  /**
+   * Waits until the parts are removed, so that their quota is free again. It does not fail, because the upload has
+   * ended.
+   */
   async #ended(id: number): Promise<void> {
     await this.#options.tasks.finish(() => this.#removeParts(id));
   }

@@ -1,6 +1,7 @@
 /**
- * Runs the transactions that do not come from the mount. Each is durable, and known to the mount (I11), before the caller gets its result.
- * A change that the kernel could not be told about is refused here, so no caller needs a guard of its own.
+ * Runs the transactions that do not come from the mount. Each is durable, and known to the mount (I11), before the
+ * caller gets its result. A change that the kernel could not be told about is refused here, so no caller needs a guard
+ * of its own.
  */
 import { allEnded } from '../../base/async/in-parallel.js';
 import type { Time } from '../../base/async/clock.js';
@@ -42,7 +43,10 @@ export class ObjectChanges implements ObjectChangeFeed {
   flushKernel: ObjectChangeFeed['flushKernel'];
   isMountedExclusively: ObjectChangeFeed['isMountedExclusively'];
   usesPaths = false;
-  /** Returns true while the pool has a mount that cannot notify the kernel: before it is connected, and while it is handed over. */
+  /**
+   * Returns true while the pool has a mount that cannot notify the kernel: before it is connected, and while it is
+   * handed over.
+   */
   isMountAway: () => boolean = () => false;
   readonly #options: ObjectChangesOptions;
   /** The calls of `onOutdated` in progress. The requests in progress bound them. */
@@ -63,17 +67,20 @@ export class ObjectChanges implements ObjectChangeFeed {
   /** @throws ObjectError NoSuchBucket if the bucket was deleted after the caller found it */
   checkBucket({ name, directory, owner }: Bucket): Bucket {
     const now = this.#options.metadataStore.buckets.get(directory);
-    if (now?.name !== name || now.owner !== owner) throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
+    if (now?.name !== name || now.owner !== owner) {
+      throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
+    }
     return now;
   }
 
   /**
-   * Works like `checkBucket`, for the use of one key. In a split bucket, a transaction can change nothing without this call.
+   * Works like `checkBucket`, for the use of one key. In a split bucket, a transaction can change nothing without this
+   * call.
    * @throws ObjectError KeyMoved, KeyMoving
    */
   checkKey(given: Bucket, key: string, change?: MetadataTransaction): Bucket {
     const bucket = this.checkBucket(given);
-const { splitBuckets } = this.#options.metadataStore;
+    const { splitBuckets } = this.#options.metadataStore;
     if (splitBuckets.layoutOf(bucket.directory) === undefined) return bucket;
     splitBuckets.check(bucket.directory, spanOfKey(key), change === undefined ? 'read' : 'change');
     if (change !== undefined) exemptFromLocks(change, 'own-key');
@@ -81,7 +88,11 @@ const { splitBuckets } = this.#options.metadataStore;
   }
 
   /** Runs a listing of a span, or of all keys that this partition owns. @throws ObjectError KeyMoved, KeyMoving */
-  async listing<T>(bucket: Bucket, span: KeySpan | undefined, list: (spans: readonly KeySpan[]) => Promise<T>): Promise<T> {
+  async listing<T>(
+    bucket: Bucket,
+    span: KeySpan | undefined,
+    list: (spans: readonly KeySpan[]) => Promise<T>,
+  ): Promise<T> {
     const { splitBuckets } = this.#options.metadataStore;
     if (span === undefined) return list(splitBuckets.ownSpans(this.checkBucket(bucket).directory));
     splitBuckets.check(this.checkBucket(bucket).directory, span, 'read');
@@ -123,7 +134,10 @@ const { splitBuckets } = this.#options.metadataStore;
     });
   }
 
-  /** Works like `run`, without the wait. A caller with many transactions must call `settled` now and then, and at its end. */
+  /**
+   * Works like `run`, without the wait. A caller with many transactions must call `settled` now and then, and at its
+   * end.
+   */
   async commit<T>(body: Body<T>): Promise<T> {
     const { metadataStore, checkWritable, now } = this.#options;
     checkWritable();
@@ -133,7 +147,9 @@ const { splitBuckets } = this.#options.metadataStore;
       });
       const result = await body(change, now());
       // The mount also lists the snapshots.
-      if (this.isMountAway() && (change.names.size + change.inodes.size > 0 || change.changesSnapshots)) throw mountAway();
+      if (this.isMountAway() && (change.names.size + change.inodes.size > 0 || change.changesSnapshots)) {
+        throw mountAway();
+      }
       this.beforeCommit?.(outdatedBy(change, () => true));
       return result;
     });
@@ -175,7 +191,11 @@ const { splitBuckets } = this.#options.metadataStore;
 function outdatedBy(change: MetadataTransaction, isCached: (ino: Ino) => boolean): Outdated {
   const names = [...change.names.values()]
     .filter(({ parent }) => isCached(parent))
-    .map(({ parent, name, row }) => ({ parent, name, ...(row?.type === S_IFDIR && { isNewDirectory: true as const }) }));
+    .map(({ parent, name, row }) => ({
+      parent,
+      name,
+      ...(row?.type === S_IFDIR && { isNewDirectory: true as const }),
+    }));
   const inodes = [...change.inodes]
     .filter(([ino]) => isCached(ino))
     .map(([ino, row]) => ({ ino, isDirectory: row !== undefined && isDirectory(row.mode) }));

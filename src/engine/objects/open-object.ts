@@ -1,6 +1,7 @@
 /**
- * Reads one version of an object. It holds the inode, which keeps the content if the key is replaced or deleted. It also pins the blobs of
- * the range before the first byte, which keeps the content if the mount overwrites the file in place (I5). It never sees uncommitted writes.
+ * Reads one version of an object. It holds the inode, which keeps the content if the key is replaced or deleted. It
+ * also pins the blobs of the range before the first byte, which keeps the content if the mount overwrites the file in
+ * place (I5). It never sees uncommitted writes.
  */
 import { Buffer } from 'node:buffer';
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
@@ -17,10 +18,21 @@ import type { BlobSource, PinnedRange } from '../../data/storage/api/direct.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import { decodeLocation } from '../../data/storage/format/location-codec.js';
 import type { Activity } from '../namespace/api/activity.js';
-import { ObjectError, type ObjectInfo, type ObjectPart, type ObjectRange, type ObjectReader } from '../namespace/api/object-store.js';
+import {
+  ObjectError,
+  type ObjectInfo,
+  type ObjectPart,
+  type ObjectRange,
+  type ObjectReader,
+} from '../namespace/api/object-store.js';
 import { extentOfRow } from '../namespace/content/content.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
-import { OBJECT_EXTENTS_MAX, OBJECT_INLINE_BYTES_MAX, OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from './limits.js';
+import {
+  OBJECT_EXTENTS_MAX,
+  OBJECT_INLINE_BYTES_MAX,
+  OBJECT_FULL_PIECES_MAX,
+  OBJECT_SMALL_PIECE_BYTES,
+} from './limits.js';
 import { DirectRange, type RangeSource } from '../namespace/read/direct-range.js';
 import { BlobGone, type Fetched } from '../namespace/read/fetcher.js';
 import { LocatedRange } from '../namespace/read/located-range.js';
@@ -30,7 +42,10 @@ const ZEROS = Buffer.alloc(PIECE_BYTES);
 /** The extents that are read under the lock at a time. Inline ones may take 128 KiB each. */
 const SCAN_ROWS = 32;
 
-export interface OpenObjectOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes' | 'fetcher' | 'pins'> {
+export interface OpenObjectOptions extends Pick<
+  NamespaceDependencies,
+  'metadataStore' | 'activeInodes' | 'fetcher' | 'pins'
+> {
   readonly activity: Pick<Activity, 'during'>;
   readonly storage: Pick<Storage, 'read' | 'sourceOf'>;
   /** Counts the full pieces that all readers hold. */
@@ -63,7 +78,9 @@ export class OpenObject implements ObjectReader {
 
   /** @throws ObjectError ObjectChanged unless `now` has the content that was opened */
   unchanged(now: InodeRow | undefined): InodeRow {
-    if (now?.changes !== this.row.changes) throw new ObjectError('ObjectChanged', 'the file was written to while it was being read');
+    if (now?.changes !== this.row.changes) {
+      throw new ObjectError('ObjectChanged', 'the file was written to while it was being read');
+    }
     return now;
   }
 
@@ -89,7 +106,9 @@ export class OpenObject implements ObjectReader {
         yield* zeros(reached - at);
         at = reached;
       } finally {
-        for (const extent of extents) if (extent.kind === 'blob') this.#options.pins.unpin(extent.blob);
+        for (const extent of extents) {
+          if (extent.kind === 'blob') this.#options.pins.unpin(extent.blob);
+        }
       }
     }
   }
@@ -125,7 +144,10 @@ export class OpenObject implements ObjectReader {
     return { pins, pin, load: async (extent, into) => activity.during(() => load(extent, into)) };
   }
 
-  /** Adds the extents from `start` on to `extents`, and pins their blobs. Returns the offset up to which the list is complete. */
+  /**
+   * Adds the extents from `start` on to `extents`, and pins their blobs. Returns the offset up to which the list is
+   * complete.
+   */
   async #pin(extents: Extent[], start: number, end: number): Promise<number> {
     const { metadataStore, pins, clock } = this.#options;
     let at = start;
@@ -152,7 +174,10 @@ export class OpenObject implements ObjectReader {
     }
   }
 
-  /** @param rangeBytes the length of the range. The client has asked for all of it, so the read-ahead needs no further evidence. */
+  /**
+   * @param rangeBytes the length of the range. The client has asked for all of it, so the read-ahead needs no further
+   * evidence.
+   */
   async *#blobPieces(
     extent: Extent & { kind: 'blob' },
     all: readonly Extent[],
@@ -160,7 +185,10 @@ export class OpenObject implements ObjectReader {
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const { activity, fetcher, fullPieces } = this.#options;
     for (let done = 0; done < extent.bytes;) {
-      const bytes = Math.min(fullPieces.count < OBJECT_FULL_PIECES_MAX ? PIECE_BYTES : OBJECT_SMALL_PIECE_BYTES, extent.bytes - done);
+      const bytes = Math.min(
+        fullPieces.count < OBJECT_FULL_PIECES_MAX ? PIECE_BYTES : OBJECT_SMALL_PIECE_BYTES,
+        extent.bytes - done,
+      );
       const full = Number(bytes > OBJECT_SMALL_PIECE_BYTES);
       let fetched: Fetched | undefined;
       fullPieces.count += full;
@@ -177,7 +205,11 @@ export class OpenObject implements ObjectReader {
     }
   }
 
-  async #fetch({ blob, blobOffset, bytes: extentBytes }: Extent & { kind: 'blob' }, skip: number, bytes: number): Promise<Fetched> {
+  async #fetch(
+    { blob, blobOffset, bytes: extentBytes }: Extent & { kind: 'blob' },
+    skip: number,
+    bytes: number,
+  ): Promise<Fetched> {
     try {
       return await this.#options.fetcher.fetch(blob, blobOffset + skip, bytes, {
         extent: { offset: blobOffset, bytes: extentBytes },
@@ -190,11 +222,15 @@ export class OpenObject implements ObjectReader {
     }
   }
 
-  /** Reads a blob that has lost its last reference, and that the pin keeps in the collector's queue. @throws any other `failure` */
+  /**
+   * Reads a blob that has lost its last reference, and that the pin keeps in the collector's queue.
+   * @throws any other `failure`
+   */
   async #loadQueued(failure: unknown, blob: BlobId, offset: number, into: Uint8Array): Promise<void> {
     const { metadataStore, storage } = this.#options;
     if (!(failure instanceof BlobGone)) throw failure;
-    const queued = (await metadataStore.index.get(freeKey(blob, 0))) ?? refuse('EIO', `the index has no location of blob ${blob}`);
+    const queued =
+      (await metadataStore.index.get(freeKey(blob, 0))) ?? refuse('EIO', `the index has no location of blob ${blob}`);
     await storage.read(decodeLocation(decodeLocationRow(queued)), offset, into);
   }
 

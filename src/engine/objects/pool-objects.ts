@@ -1,4 +1,7 @@
-/** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
+/**
+ * The object store of one pool. It implements the operations on single keys, and connects the other parts of this
+ * folder.
+ */
 import type { StoreSpace } from '../../base/data/store-space.js';
 import type { Cancel, Clock, Random } from '../../base/async/clock.js';
 import { UseCounts } from '../../base/data/use-counts.js';
@@ -96,8 +99,14 @@ export class PoolObjects implements api.ObjectStore {
     this.keyMover = new KeyMover(parts);
     this.uploads = new Multipart(parts);
     this.buckets = new BucketStore({ ...parts, uploads: this.uploads });
-    for (const settings of [this.accounts, this.buckets, options.metadataStore.classes, options.metadataStore.mirrors])
+    for (const settings of [
+      this.accounts,
+      this.buckets,
+      options.metadataStore.classes,
+      options.metadataStore.mirrors,
+    ]) {
       settings.onChange = () => this.#watchers.settings.forEach((changed) => changed());
+    }
     options.metadataStore.onCommit = () => this.#watchers.commits.forEach((changed) => changed());
   }
 
@@ -135,10 +144,15 @@ export class PoolObjects implements api.ObjectStore {
   async load(): Promise<void> {
     const { metadataStore, clock } = this.#options;
     await metadataStore.eachRow('bucket', 'a bucket', clock, (row) => this.buckets.remember(row));
-    await metadataStore.eachRow('layout', 'the layout of a bucket', clock, ({ directory, layout, partition, arrivedAt }) => {
-      metadataStore.splitBuckets.arrivals.set(directory, arrivedAt);
-      if (metadataStore.buckets.has(directory)) metadataStore.splitBuckets.setLayout(directory, layout, partition);
-    });
+    await metadataStore.eachRow(
+      'layout',
+      'the layout of a bucket',
+      clock,
+      ({ directory, layout, partition, arrivedAt }) => {
+        metadataStore.splitBuckets.arrivals.set(directory, arrivedAt);
+        if (metadataStore.buckets.has(directory)) metadataStore.splitBuckets.setLayout(directory, layout, partition);
+      },
+    );
     await this.accounts.load();
     await metadataStore.loadParts(clock);
     if (metadataStore.buckets.size > 0) metadataStore.features.add('s3');
@@ -158,11 +172,17 @@ export class PoolObjects implements api.ObjectStore {
 
   isInMirror({ directory }: api.Bucket, key: string): Promise<boolean> {
     const { metadataStore } = this.#options;
-    return leadsIntoMirror(metadataStore, directory, metadataStore.mirrors.size === 0 ? [] : toBytes(key).split('/').slice(0, -1));
+    return leadsIntoMirror(
+      metadataStore,
+      directory,
+      metadataStore.mirrors.size === 0 ? [] : toBytes(key).split('/').slice(0, -1),
+    );
   }
 
   head(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectInfo | undefined> {
-    return readSteadily(this.#options, keyRange(bucket, key), () => this.#find(bucket, key, version, (_row, info) => info));
+    return readSteadily(this.#options, keyRange(bucket, key), () =>
+      this.#find(bucket, key, version, (_row, info) => info),
+    );
   }
 
   open(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectReader | undefined> {
@@ -199,7 +219,10 @@ export class PoolObjects implements api.ObjectStore {
       const details = { version: shown, checksum, upload, metadata, lock: { retention, legalHold }, customerKey };
       const info = Object.assign(summaryOf(key, row), details);
       const isSite = bucket.settings.has(WEBSITE_SETTING) || bucket.settings.has(PRIVATE_FILES_SETTING);
-      return use(row, isSite ? { ...info, isPrivate: await isPrivate(metadataStore, bucket.directory, key, row) } : info);
+      return use(
+        row,
+        isSite ? { ...info, isPrivate: await isPrivate(metadataStore, bucket.directory, key, row) } : info,
+      );
     });
     if (shown !== 0) await this.#mountVersions.settled(shown);
     return found;
@@ -225,31 +248,45 @@ export class PoolObjects implements api.ObjectStore {
     const { metadataStore, writeBack, checkWritable } = this.#options;
     const key = keyBytes(text);
     checkWritable();
-    const storageClass = chosenClass ?? (metadataStore.classes.areUsed ? await classOfKey(metadataStore, bucket.directory, key) : 0);
+    const storageClass =
+      chosenClass ?? (metadataStore.classes.areUsed ? await classOfKey(metadataStore, bucket.directory, key) : 0);
     await writeBack.room(bytes, bytes ? storageClass : undefined);
-    if (bytes !== undefined && metadataStore.quotas.size + metadataStore.ownerQuotas.rows.size > 0)
+    if (bytes !== undefined && metadataStore.quotas.size + metadataStore.ownerQuotas.rows.size > 0) {
       await metadataStore.exclusively(() => this.#checkQuotas(bucket, key, bytes, part, owner));
+    }
     const uses = [this.drafts.use(bucket.name), part && this.uploads.use(part.upload)];
     const onClose = (): void => uses.forEach((end) => end?.());
     return Object.assign(new ContentDraft(this.#options, bytes), { storageClass, chosenClass, onClose, owner });
   }
 
   /** Refuses an object or a part that certainly does not fit, before its data is sent. @throws QuotaError */
-  async #checkQuotas(bucket: api.Bucket, key: string, bytes: number, part?: api.PartName, sender?: api.Owner): Promise<void> {
+  async #checkQuotas(
+    bucket: api.Bucket,
+    key: string,
+    bytes: number,
+    part?: api.PartName,
+    sender?: api.Owner,
+  ): Promise<void> {
     const { metadataStore } = this.#options;
-    const replaced = await (part === undefined ? this.#replaced(bucket, key) : this.uploads.inodeOfPart(bucket, key, part));
+    const replaced = await (part === undefined
+      ? this.#replaced(bucket, key)
+      : this.uploads.inodeOfPart(bucket, key, part));
     // A key with a final slash may get a directory that exists.
     const inodes = part === undefined && !key.endsWith('/') ? 1 : 0;
     const added = (freed: InodeRow | undefined): [number, number] =>
       freed === undefined ? [bytes, inodes] : [bytes - freed.allocatedBytes, 0];
-    let refusal = metadataStore.quotas.refusal(await quotaOfKey(metadataStore, bucket.directory, key), ...added(replaced));
+    let refusal = metadataStore.quotas.refusal(
+      await quotaOfKey(metadataStore, bucket.directory, key),
+      ...added(replaced),
+    );
     if (sender !== undefined) {
       const { uid, gid, name: writer = '' } = await ownerOfKey(metadataStore, bucket, key, sender);
-      for (const owner of metadataStore.ownerQuotas.limiting({ uid, gid, writer, links: 1 }))
+      for (const owner of metadataStore.ownerQuotas.limiting({ uid, gid, writer, links: 1 })) {
         refusal ??= metadataStore.ownerQuotas.refusal(
           [owner],
           ...added(replaced && ownersOf(replaced).includes(owner) ? replaced : undefined),
         );
+      }
     }
     if (refusal !== undefined) throw refusal;
   }
@@ -257,7 +294,9 @@ export class PoolObjects implements api.ObjectStore {
   /** Returns the file that a new version of the key frees. Unless versioning is enabled, that is the null version. */
   async #replaced(bucket: api.Bucket, key: string): Promise<InodeRow | undefined> {
     const { metadataStore } = this.#options;
-    return bucket.versioning === 'enabled' ? undefined : findVersion(metadataStore, metadataStore.index, bucket, key, 0);
+    return bucket.versioning === 'enabled'
+      ? undefined
+      : findVersion(metadataStore, metadataStore.index, bucket, key, 0);
   }
 
   async put(bucket: api.Bucket, text: string, draft: api.Draft, options: api.PutOptions): Promise<api.ObjectSummary> {
@@ -268,7 +307,10 @@ export class PoolObjects implements api.ObjectStore {
       const at = { change, now, bucket: this.changes.checkKey(bucket, key, change), key };
       return summaryOf(
         key,
-        await this.keyTree.put(at, () => content.take(change), content.isEmpty, { storageClass: content.chosenClass, ...options }),
+        await this.keyTree.put(at, () => content.take(change), content.isEmpty, {
+          storageClass: content.chosenClass,
+          ...options,
+        }),
       );
     });
   }
@@ -308,14 +350,22 @@ export class PoolObjects implements api.ObjectStore {
     await this.#options.writeBack.room();
     return this.changes.run(async (change) => {
       change.skipVersioning();
-      if (this.classes.numberOf(this.classes.nameOf(storageClass)) !== storageClass) refuse('EINVAL', 'the storage class is not defined');
+      if (this.classes.numberOf(this.classes.nameOf(storageClass)) !== storageClass) {
+        refuse('EINVAL', 'the storage class is not defined');
+      }
       const at = { bucket: this.changes.checkKey(bucket, key, change), key };
       const row = await findVersion(change, change, at.bucket, key, version);
       precondition?.(row && summaryOf(key, row));
       if (row === undefined || isDirectory(row.mode)) return false;
       if (classOf(row) === storageClass) return true;
       change.putInode(withClass(row, storageClass));
-      change.reports?.only({ ...at, name: 'LifecycleTransition', version: row.version, row, cause: { way: 'lifecycle' } });
+      change.reports?.only({
+        ...at,
+        name: 'LifecycleTransition',
+        version: row.version,
+        row,
+        cause: { way: 'lifecycle' },
+      });
       return true;
     });
   }

@@ -20,31 +20,51 @@ interface Dependencies {
 }
 
 /** A restored version repeats the mark of its original, so the oldest one counts. */
-async function findByMark({ metadataStore, clock }: Dependencies, bucket: Ino, key: string, id: string): Promise<VersionId | undefined> {
+async function findByMark(
+  { metadataStore, clock }: Dependencies,
+  bucket: Ino,
+  key: string,
+  id: string,
+): Promise<VersionId | undefined> {
   const { index } = metadataStore;
   const hasId = async (ino: Ino): Promise<boolean> => {
     const value = await index.get(xattrKey(ino, `user.s3.${MARK_ENTRY}`));
     const text = value && Buffer.from(decodeBytes(value, 'xattr')).toString('latin1');
     if (text === undefined || sourceIdOf(text) !== id) return false;
     const row = await metadataStore.exclusively(() => metadataStore.inode(ino));
-    return row !== undefined && markOf({ ...summaryOf(key, row), metadata: new Map([[MARK_ENTRY, text]]) }) !== undefined;
+    return (
+      row !== undefined && markOf({ ...summaryOf(key, row), metadata: new Map([[MARK_ENTRY, text]]) }) !== undefined
+    );
   };
   const current = async (): Promise<VersionId | undefined> => {
     const row = (await metadataStore.exclusively(() => findObject(metadataStore, bucket, key)))?.row;
     return row !== undefined && (await hasId(row.ino)) ? row.version : undefined;
   };
   let found = await current();
-  for await (const rows of pages(index, versionRange(bucket, key, CHANGE_STEP_ROWS), clock))
-    for (const { ino, version } of rows.map(decodeVersion)) if (ino !== 0 && (await hasId(ino))) found = version;
+  for await (const rows of pages(index, versionRange(bucket, key, CHANGE_STEP_ROWS), clock)) {
+    for (const { ino, version } of rows.map(decodeVersion)) {
+      if (ino !== 0 && (await hasId(ino))) found = version;
+    }
+  }
   // The version may have become the current one meanwhile.
   return found ?? current();
 }
 
-/** The origin rows stay behind when a bucket is restored or moved, and older releases wrote none. The marks are then searched. */
-export async function findBySourceId(dependencies: Dependencies, bucket: Ino, text: string, id: string): Promise<VersionId | undefined> {
+/**
+ * The origin rows stay behind when a bucket is restored or moved, and older releases wrote none. The marks are then
+ * searched.
+ */
+export async function findBySourceId(
+  dependencies: Dependencies,
+  bucket: Ino,
+  text: string,
+  id: string,
+): Promise<VersionId | undefined> {
   const { index } = dependencies.metadataStore;
   const key = originKey(bucket, text, originDigest(id));
   const value = await index.get(key);
   if (value !== undefined) return decodeOrigin({ key, value }).version;
-  return (await index.get(recordedKey(bucket))) === undefined ? findByMark(dependencies, bucket, keyBytes(text), id) : undefined;
+  return (await index.get(recordedKey(bucket))) === undefined
+    ? findByMark(dependencies, bucket, keyBytes(text), id)
+    : undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * Sums up the unfinished multipart uploads. No row holds these totals, so they are counted by a scan. Its result serves until an upload
- * changes, and for longer if the scan was large, so that frequent status reports cost little.
+ * Sums up the unfinished multipart uploads. No row holds these totals, so they are counted by a scan. Its result serves
+ * until an upload changes, and for longer if the scan was large, so that frequent status reports cost little.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -32,8 +32,8 @@ export async function partsOf(
   upload: number,
 ): Promise<{ parts: number; bytes: number; newestMs: number }> {
   const sum = { parts: 0, bytes: 0, newestMs: 0 };
-  for await (const rows of pages(metadataStore.index, partRange(upload, CHANGE_STEP_ROWS), clock))
-    for (const row of rows)
+  for await (const rows of pages(metadataStore.index, partRange(upload, CHANGE_STEP_ROWS), clock)) {
+    for (const row of rows) {
       try {
         const { size, modified } = decodePart(row);
         sum.parts++;
@@ -42,6 +42,8 @@ export async function partsOf(
       } catch (error) {
         metadataStore.skipDamaged('a part of an upload', error);
       }
+    }
+  }
   return sum;
 }
 
@@ -58,9 +60,11 @@ export class UploadCensus {
   }
 
   totals(): Promise<Totals> {
-    if (this.#totals !== undefined && (!this.#isOutdated || this.options.clock.monotonicMs() < this.#reusedUntilMs)) return this.#totals;
+    if (this.#totals !== undefined && (!this.#isOutdated || this.options.clock.monotonicMs() < this.#reusedUntilMs)) {
+      return this.#totals;
+    }
     this.#isOutdated = false;
-this.#reusedUntilMs = Infinity;
+    this.#reusedUntilMs = Infinity;
     this.#totals = this.#count().catch((error: unknown) => {
       this.#totals = undefined;
       throw error;
@@ -72,17 +76,23 @@ this.#reusedUntilMs = Infinity;
     const { metadataStore, clock } = this.options;
     const totals = new Map<Ino, UploadTotals>();
     let scanned = 0;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.upload, UPLOAD_ROWS), clock))
-      for (const row of rows)
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.upload, UPLOAD_ROWS), clock)) {
+      for (const row of rows) {
         try {
           const { bucket, id, partsId = id, created } = decodeUpload(row);
           const own = await partsOf(this.options, partsId);
           const { count = 0, bytes = 0, oldestMs = Infinity } = totals.get(bucket) ?? {};
-          totals.set(bucket, { count: count + 1, bytes: bytes + own.bytes, oldestMs: Math.min(oldestMs, toMs(created)) });
+          totals.set(bucket, {
+            count: count + 1,
+            bytes: bytes + own.bytes,
+            oldestMs: Math.min(oldestMs, toMs(created)),
+          });
           scanned += 1 + own.parts;
         } catch (error) {
           metadataStore.skipDamaged('an upload', error);
         }
+      }
+    }
     this.#reusedUntilMs = scanned > EXACT_ROWS_MAX ? clock.monotonicMs() + scanned * REUSE_MS_PER_ROW : 0;
     return totals;
   }

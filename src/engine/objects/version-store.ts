@@ -1,10 +1,19 @@
-/** Finds, lists, restores and locks the versions of keys. Every id that a caller learns here stays valid until it is deleted by id (I12). */
+/**
+ * Finds, lists, restores and locks the versions of keys. Every id that a caller learns here stays valid until it is
+ * deleted by id (I12).
+ */
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import { spanOfKey, type KeySpan } from '../../base/data/bucket-layout.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import { type InodeRow, hasName } from '../../metadata/index/schema/inode-row.js';
-import { bucketVersionRange, decodeVersion, versionKey, versionRange, type VersionRow } from '../../metadata/index/schema/version-rows.js';
+import {
+  bucketVersionRange,
+  decodeVersion,
+  versionKey,
+  versionRange,
+  type VersionRow,
+} from '../../metadata/index/schema/version-rows.js';
 import { type LockChange, addsLock, withLock } from '../namespace/api/locks.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
@@ -85,7 +94,12 @@ export class VersionStore implements api.Versions {
     // A key that was found may have no versions left to list, so a page can take several rounds.
     for (let after: string | undefined = options.after; after !== undefined && items.length <= limit;) {
       const continues = after === options.after && given.afterVersion !== undefined;
-      const keys = await this.#keys(bucket, spans, { ...options, after, limit: limit + 1 - items.length }, continues ? after : undefined);
+      const keys = await this.#keys(
+        bucket,
+        spans,
+        { ...options, after, limit: limit + 1 - items.length },
+        continues ? after : undefined,
+      );
       for (const [at, { key, row }] of keys.found.entries()) {
         if (items.length > limit) break;
         const afterVersion = key === options.after ? given.afterVersion : undefined;
@@ -118,13 +132,18 @@ export class VersionStore implements api.Versions {
       this.#olderKeys(directory, from, end);
     const byKey = new Map<string, Listed<unknown>>();
     // A key can move between the table and the tree in both directions. In this order, one of the walks finds it.
-    for (const keys of [older, walker.escaped, walker.paths, older])
+    for (const keys of [older, walker.escaped, walker.paths, older]) {
       for (const item of await collect(within<unknown>(spans, keys), options, first)) byKey.set(item.key, item);
+    }
     const found = [...byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
     return { found: found.slice(0, options.limit), hasMore: found.length > options.limit };
   }
 
-  async *#olderKeys(bucket: Ino, from: string, end: string): AsyncGenerator<{ key: string; row: unknown }, void, undefined> {
+  async *#olderKeys(
+    bucket: Ino,
+    from: string,
+    end: string,
+  ): AsyncGenerator<{ key: string; row: unknown }, void, undefined> {
     const { metadataStore, clock } = this.#options;
     for (let start: Uint8Array = versionKey(bucket, from, 0), scans = 1; ; scans++) {
       const rows = await metadataStore.index.scan({ ...bucketVersionRange(bucket, KEY_SCAN_ROWS), start });
@@ -141,7 +160,9 @@ export class VersionStore implements api.Versions {
 
   async of(bucket: api.Bucket, key: string, limit: number, after?: api.VersionId): Promise<api.ListedVersion[]> {
     const read = (): Promise<api.ListedVersion[]> =>
-      this.#options.changes.listing(bucket, spanOfKey(keyBytes(key)), () => this.#of(bucket, keyBytes(key), limit, after));
+      this.#options.changes.listing(bucket, spanOfKey(keyBytes(key)), () =>
+        this.#of(bucket, keyBytes(key), limit, after),
+      );
     return this.#settled(await readSteadily(this.#options, keyRange(bucket, key), read));
   }
 
@@ -151,7 +172,12 @@ export class VersionStore implements api.Versions {
   }
 
   /** If the version `after` is gone and its place is unknown, this repeats versions rather than omit any. */
-  async #of(given: api.Bucket, key: string, limit: number, after: api.VersionId | undefined): Promise<api.ListedVersion[]> {
+  async #of(
+    given: api.Bucket,
+    key: string,
+    limit: number,
+    after: api.VersionId | undefined,
+  ): Promise<api.ListedVersion[]> {
     const { metadataStore, changes, mountVersions } = this.#options;
     const { index } = metadataStore;
     return metadataStore.exclusively(async () => {
@@ -169,7 +195,10 @@ export class VersionStore implements api.Versions {
       for (const row of versioning === undefined ? [] : await this.#olderRows(directory, key, below, limit)) {
         // An older version can become the current one again.
         mountVersions.shown(row);
-        const shown = markerOf(row) ?? { ...summaryOf(key, await inodeOfVersion(metadataStore, row)), isMarker: false as const };
+        const shown = markerOf(row) ?? {
+          ...summaryOf(key, await inodeOfVersion(metadataStore, row)),
+          isMarker: false as const,
+        };
         found.push({ ...shown, isLatest: row.version === latest?.version });
       }
       return found.slice(0, limit);
@@ -181,11 +210,12 @@ export class VersionStore implements api.Versions {
     const { index } = this.#options.metadataStore;
     const rows: VersionRow[] = [];
     const range = versionRange(bucket, key, Math.max(1, Math.min(limit, VERSION_SCAN_ROWS)));
-    if (below > 1)
+    if (below > 1) {
       for await (const page of pages(index, { ...range, start: versionKey(bucket, key, below - 1) })) {
         rows.push(...page.map(decodeVersion));
         if (rows.length >= limit) break;
       }
+    }
     const nullVersion = await olderVersion(index, bucket, key, 0);
     if (nullVersion !== undefined && nullVersion.order < below) rows.push(nullVersion);
     return rows.sort((a, b) => b.order - a.order).slice(0, limit);
@@ -202,7 +232,9 @@ export class VersionStore implements api.Versions {
       const { directory, versioning } = changes.checkKey(bucket, key);
       if (versioning === undefined) return undefined;
       if (version !== undefined) return olderVersion(metadataStore.index, directory, key, version);
-      return (await findObject(metadataStore, directory, key)) ? undefined : newestOlder(metadataStore.index, directory, key);
+      return (await findObject(metadataStore, directory, key))
+        ? undefined
+        : newestOlder(metadataStore.index, directory, key);
     });
     await mountVersions.settled(row?.version ?? 0);
     return row && markerOf(row);
@@ -210,7 +242,9 @@ export class VersionStore implements api.Versions {
 
   async bySourceId(bucket: api.Bucket, key: string, id: string): Promise<api.VersionId | undefined> {
     const find = (): Promise<api.VersionId | undefined> => findBySourceId(this.#options, bucket.directory, key, id);
-    return readSteadily(this.#options, keyRange(bucket, key), () => this.#options.changes.listing(bucket, spanOfKey(keyBytes(key)), find));
+    return readSteadily(this.#options, keyRange(bucket, key), () =>
+      this.#options.changes.listing(bucket, spanOfKey(keyBytes(key)), find),
+    );
   }
 
   async restore(bucket: api.Bucket, text: string, version: api.VersionId): Promise<api.ObjectSummary | undefined> {
@@ -230,11 +264,14 @@ export class VersionStore implements api.Versions {
       if (!isDirectory(source.mode)) await draft.copyFile(source, unchanged);
       return await changes.run(async (change, now) => {
         const row = await unchanged(change);
-        const copy = isDirectory(row.mode) ? await fileOfDirectory(change, metadataStore.index, row) : await draft.takeCopy(change, row);
+        const copy = isDirectory(row.mode)
+          ? await fileOfDirectory(change, metadataStore.index, row)
+          : await draft.takeCopy(change, row);
         const at = { change, now, bucket: changes.checkBucket(bucket), key };
         const { directory } = at.bucket;
         const latest = (await findObject(change, directory, key))?.row ?? (await newestContent(change, directory, key));
-        const limits = latest === undefined || isDirectory(latest.mode) ? undefined : { present: [latest], isExposed: false };
+        const limits =
+          latest === undefined || isDirectory(latest.mode) ? undefined : { present: [latest], isExposed: false };
         const limited = await restoreAccess(change, change, { source: copy, row: copy }, limits);
         return summaryOf(key, await tree.restore(at, limited.row));
       });
@@ -253,7 +290,10 @@ export class VersionStore implements api.Versions {
   ): Promise<boolean> {
     const { changes, tree, mountVersions, lockedFiles } = this.#options;
     const key = keyBytes(text);
-    /** Returns the row with its future lock if the mount is writing the file, whose changes must then be committed first. */
+    /**
+     * Returns the row with its future lock if the mount is writing the file, whose changes must then be committed
+     * first.
+     */
     const attempt = (flushed: Ino | undefined): Promise<boolean | InodeRow> =>
       changes.run(async (change, now) => {
         const bucket = changes.checkKey(given, key, change);
@@ -262,8 +302,9 @@ export class VersionStore implements api.Versions {
         if (row === undefined) return false;
         check?.(await readMetadata(change, row));
         mountVersions.shown(row);
-        if (row.ino !== flushed && hasName(row) && addsLock(lock) && lockedFiles.needsFlush(row.ino))
+        if (row.ino !== flushed && hasName(row) && addsLock(lock) && lockedFiles.needsFlush(row.ino)) {
           return withLock(row, lock, change.clockWatch.trustedMs);
+        }
         await tree.lock({ change, now, bucket, key }, row, lock, cause);
         return true;
       });

@@ -1,7 +1,12 @@
 /** The rules for a bucket's versioning state, and for the locks that its new versions get. */
 import { DAY_MS } from '../../base/limits.js';
 import { refuse } from '../../base/errors.js';
-import { changedInode, INODE_COMPLIANCE, INODE_SOFT_RETENTION, type InodeRow } from '../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_COMPLIANCE,
+  INODE_SOFT_RETENTION,
+  type InodeRow,
+} from '../../metadata/index/schema/inode-row.js';
 import type { Retention } from '../namespace/api/locks.js';
 import { ObjectError, type Bucket, type ObjectLock, type VersioningChange } from '../namespace/api/object-store.js';
 import { DEFAULT_RETENTION_MAX } from '../namespace/limits.js';
@@ -12,15 +17,22 @@ export function withVersioning(bucket: Bucket, change: VersioningChange): Bucket
   const versioning = change.state ?? bucket.versioning;
   const objectLock = change.objectLock ?? bucket.objectLock;
   const defaultRetention = change.defaultRetention === undefined ? before : change.defaultRetention;
-  if (objectLock && versioning !== 'enabled')
+  if (objectLock && versioning !== 'enabled') {
     throw new ObjectError('InvalidBucketState', 'the versioning of a bucket with Object Lock must be enabled');
+  }
   if (defaultRetention) {
     const { count, unit } = defaultRetention;
     if (!objectLock) throw new ObjectError('InvalidBucketState', 'a default retention needs Object Lock');
-    if (!Number.isInteger(count) || count < 1 || count > DEFAULT_RETENTION_MAX[unit])
+    if (!Number.isInteger(count) || count < 1 || count > DEFAULT_RETENTION_MAX[unit]) {
       refuse('EINVAL', `a default retention lasts 1 to ${DEFAULT_RETENTION_MAX[unit]} ${unit}`);
+    }
   }
-  return { ...rest, ...(versioning && { versioning }), ...(objectLock && { objectLock }), ...(defaultRetention && { defaultRetention }) };
+  return {
+    ...rest,
+    ...(versioning && { versioning }),
+    ...(objectLock && { objectLock }),
+    ...(defaultRetention && { defaultRetention }),
+  };
 }
 
 /** @throws ObjectError NoObjectLock */
@@ -39,7 +51,10 @@ function defaultRetentionFrom({ defaultRetention }: Bucket, startMs: number): Re
   if (defaultRetention === undefined) return undefined;
   const { mode, count, unit } = defaultRetention;
   const start = new Date(startMs);
-  return { mode, untilMs: unit === 'days' ? start.getTime() + count * DAY_MS : start.setUTCFullYear(start.getUTCFullYear() + count) };
+  return {
+    mode,
+    untilMs: unit === 'days' ? start.getTime() + count * DAY_MS : start.setUTCFullYear(start.getUTCFullYear() + count),
+  };
 }
 
 /** Returns the lock of a version that is put with `given`, if it has any. @throws ObjectError NoObjectLock */
@@ -54,7 +69,8 @@ export function lockOfPut(bucket: Bucket, given: ObjectLock | undefined, startMs
 export function withSoftRetention(row: InodeRow, bucket: Bucket, startMs: number): InodeRow {
   const retention = defaultRetentionFrom(bucket, startMs);
   if (retention === undefined) return row;
-  const flags = (row.flags & ~INODE_COMPLIANCE) | INODE_SOFT_RETENTION | (retention.mode === 'compliance' ? INODE_COMPLIANCE : 0);
+  const flags =
+    (row.flags & ~INODE_COMPLIANCE) | INODE_SOFT_RETENTION | (retention.mode === 'compliance' ? INODE_COMPLIANCE : 0);
   return changedInode(row, { flags, lockedUntilMs: retention.untilMs });
 }
 

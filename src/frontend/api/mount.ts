@@ -6,7 +6,10 @@ import type { Log } from '../../base/log.js';
 import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { ObjectChangeFeed } from '../../engine/namespace/api/object-change-feed.js';
 
-/** The ways to exchange requests with the kernel: our own channel to /dev/fuse (`fuse/`), or the fuse-native package (`fuse-native/`). */
+/**
+ * The ways to exchange requests with the kernel: our own channel to /dev/fuse (`fuse/`), or the fuse-native package
+ * (`fuse-native/`).
+ */
 export const BINDINGS = ['channel', 'fuse-native'] as const;
 export type Binding = (typeof BINDINGS)[number];
 
@@ -43,7 +46,10 @@ export interface MountRequest {
 
 /** The protocol version and options of a connection to the kernel. */
 export interface Connection {
-  /** The FUSE version in use, and the newest that the kernel supports. Both are undefined if the binding does not report them. */
+  /**
+   * The FUSE version in use, and the newest that the kernel supports. Both are undefined if the binding does not report
+   * them.
+   */
   readonly protocol: string | undefined;
   readonly kernelProtocol: string | undefined;
   /** The flags that were negotiated or, with fuse-native, the options that were requested. */
@@ -67,7 +73,9 @@ export interface MountStats {
   readonly underWay: number;
   readonly interrupts: number;
   readonly openFiles: number;
-  /** Replies and notifications that the kernel rejected, not counting notifications about things that it had not cached. */
+  /**
+   * Replies and notifications that the kernel rejected, not counting notifications about things that it had not cached.
+   */
   readonly replyErrors: number;
   readonly notifyErrors: number;
 }
@@ -77,30 +85,44 @@ export interface Mount {
   readonly binding: Binding;
   /** The path at which it was mounted: absolute, with symbolic links resolved. */
   readonly mountpoint: string;
-  /** Resolves when the connection has ended (by unmount or abort), all requests have finished and all handles are released. */
+  /**
+   * Resolves when the connection has ended (by unmount or abort), all requests have finished and all handles are
+   * released.
+   */
   readonly closed: Promise<void>;
   /**
-   * Unmounts, and waits until the kernel has written back its dirty pages and closed the connection. A `lazy` unmount detaches the mount at
-   * once and keeps serving it until its last user has left. Unmounting a mount that is already gone is not an error.
-   * @throws OperatingError EPERM; EBUSY if files are open, or if the pool is mounted elsewhere too (a bind mount, a container)
+   * Unmounts, and waits until the kernel has written back its dirty pages and closed the connection. A `lazy` unmount
+   * detaches the mount at once and keeps serving it until its last user has left. Unmounting a mount that is already
+   * gone is not an error.
+   * @throws OperatingError EPERM; EBUSY if files are open, or if the pool is mounted elsewhere too (a bind mount, a
+   * container)
    */
   unmount(options?: { readonly lazy?: boolean }): Promise<void>;
-  /** Returns the mount's current path, which changes if a parent directory is renamed, or undefined if it is no longer visible. */
+  /**
+   * Returns the mount's current path, which changes if a parent directory is renamed, or undefined if it is no longer
+   * visible.
+   */
   place(): Promise<string | undefined>;
-  /** Stops serving at once. Programs get errors, and the kernel's dirty pages are lost. The dead mount remains until it is unmounted. */
+  /**
+   * Stops serving at once. Programs get errors, and the kernel's dirty pages are lost. The dead mount remains until it
+   * is unmounted.
+   */
   abort(): void;
   /** Asks the kernel to write back and drop its cache of an inode soon, if the binding supports that. */
   forget(ino: Ino): void;
   /** Resolves when the kernel has processed all earlier calls of `forget`. */
   forgotten(): Promise<void>;
   /**
-   * Stops reading requests, so that another process can take over the mount. When it resolves, no request is in flight. Open files stay
-   * open.
+   * Stops reading requests, so that another process can take over the mount. When it resolves, no request is in flight.
+   * Open files stay open.
    * @returns the descriptor of the connection to the kernel
    * @throws OperatingError EBUSY or EOPNOTSUPP if a takeover is not possible; the mount is then served as before
    */
   suspend(): Promise<number>;
-  /** Returns the descriptor of the connection if another process could take over the mount after a crash of this one, else undefined. */
+  /**
+   * Returns the descriptor of the connection if another process could take over the mount after a crash of this one,
+   * else undefined.
+   */
   connectionToKeep(): number | undefined;
   connection(): Connection;
   /** Statistics for each operation, the most frequent first. */

@@ -1,4 +1,7 @@
-/** Holds the bundled browser application in memory, so that an upgrade cannot mix the files of two versions, and writes its two pages. */
+/**
+ * Holds the bundled browser application in memory, so that an upgrade cannot mix the files of two versions, and writes
+ * its two pages.
+ */
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
@@ -10,7 +13,10 @@ import { packageRoot } from '../../base/package-root.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import { bytesResponse } from './responses.js';
 
-const TYPES: Readonly<Record<string, string>> = { '.js': 'text/javascript; charset=utf-8', '.css': 'text/css; charset=utf-8' };
+const TYPES: Readonly<Record<string, string>> = {
+  '.js': 'text/javascript; charset=utf-8',
+  '.css': 'text/css; charset=utf-8',
+};
 const HTML = 'text/html; charset=utf-8';
 const POLICY = "default-src 'none'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 const ICON =
@@ -34,7 +40,10 @@ function page(head: string, sources: string): Promise<Asset> {
     '<!doctype html><html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">' +
     `<meta name="color-scheme" content="light dark"><title>Ostraka</title><link rel="icon" href="${ICON}">${head}</head>` +
     '<body><div id="app"></div><noscript>The console needs JavaScript.</noscript></body></html>';
-  return asset(HTML, html, { 'content-security-policy': `${POLICY}; ${sources}`, 'cross-origin-opener-policy': 'same-origin' });
+  return asset(HTML, html, {
+    'content-security-policy': `${POLICY}; ${sources}`,
+    'cross-origin-opener-policy': 'same-origin',
+  });
 }
 
 const hashSource = (text: string): string => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;
@@ -45,7 +54,10 @@ async function readBundle(): Promise<Map<string, string>> {
   try {
     for (const name of await readdir(folder)) files.set(name, await readFile(join(folder, name), 'utf8'));
   } catch (error) {
-    throw asOperatingError(error, { path: folder, hint: "The console's files are missing. Install or build Ostraka again." });
+    throw asOperatingError(error, {
+      path: folder,
+      hint: "The console's files are missing. Install or build Ostraka again.",
+    });
   }
   return files;
 }
@@ -60,14 +72,19 @@ export class Assets {
   static async load(): Promise<Assets> {
     const files = await readBundle();
     const byPath = new Map<string, Asset>();
-    for (const [name, text] of files) byPath.set(`/assets/${name}`, await asset(TYPES[extname(name)] ?? 'text/plain', text));
+    for (const [name, text] of files) {
+      byPath.set(`/assets/${name}`, await asset(TYPES[extname(name)] ?? 'text/plain', text));
+    }
     const linked = '<link rel="stylesheet" href="/assets/app.css"><script type="module" src="/assets/app.js"></script>';
     byPath.set('/', await page(linked, "script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self'"));
     // esbuild escapes the closing tags in both.
     const script = files.get('sign-in.js') ?? '';
-const style = files.get('sign-in.css') ?? '';
+    const style = files.get('sign-in.css') ?? '';
     const inlined = `<style>${style}</style><script type="module">${script}</script>`;
-    return new Assets(byPath, await page(inlined, `script-src ${hashSource(script)}; style-src ${hashSource(style)}; img-src data:`));
+    return new Assets(
+      byPath,
+      await page(inlined, `script-src ${hashSource(script)}; style-src ${hashSource(style)}; img-src data:`),
+    );
   }
 
   /** Returns a file of the application, or undefined. */
@@ -81,7 +98,14 @@ const style = files.get('sign-in.css') ?? '';
   }
 }
 
-function responseOf(status: number, { type, plain, compressed, headers }: Asset, request: ReadonlyMap<string, string>): S3Response {
+function responseOf(
+  status: number,
+  { type, plain, compressed, headers }: Asset,
+  request: ReadonlyMap<string, string>,
+): S3Response {
   const compresses = /\bgzip\b(?!;\s*q=0(\.0*)?(,|$))/.test(request.get('accept-encoding') ?? '');
-  return bytesResponse(status, type, compresses ? compressed : plain, { ...headers, 'content-encoding': compresses ? 'gzip' : undefined });
+  return bytesResponse(status, type, compresses ? compressed : plain, {
+    ...headers,
+    'content-encoding': compresses ? 'gzip' : undefined,
+  });
 }

@@ -4,7 +4,9 @@ import * as v from 'valibot';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import type { SiteRequest } from '../s3/api/site.js';
 
-/** No request nests as deeply. JSON.parse with a reviver would overflow the stack, which counts as a programmer error. */
+/**
+ * No request nests as deeply. JSON.parse with a reviver would overflow the stack, which counts as a programmer error.
+ */
 const DEPTH_MAX = 16;
 
 export async function* bodyOf(request: SiteRequest): AsyncGenerator<Uint8Array, void, undefined> {
@@ -24,9 +26,12 @@ export async function readJson<Schema extends v.GenericSchema>(
   schema: Schema,
   bytesMax: number,
 ): Promise<v.InferOutput<Schema>> {
-  if (request.headers.get('content-type')?.split(';')[0]?.trim() !== 'application/json')
+  if (request.headers.get('content-type')?.split(';')[0]?.trim() !== 'application/json') {
     throw new OperatingError('EINVAL', 'the body must have the type application/json');
-  if (request.bodyBytes > bytesMax) throw new OperatingError('E2BIG', `the body needs a Content-Length of at most ${bytesMax} bytes`);
+  }
+  if (request.bodyBytes > bytesMax) {
+    throw new OperatingError('E2BIG', `the body needs a Content-Length of at most ${bytesMax} bytes`);
+  }
   const data = Buffer.alloc(request.bodyBytes);
   let filled = 0;
   for await (const piece of bodyOf(request)) {
@@ -40,7 +45,9 @@ export async function readJson<Schema extends v.GenericSchema>(
     crashOnBug(error);
     throw new OperatingError('EINVAL', 'the body is not valid JSON');
   }
-  if (!isPlain(value)) throw new OperatingError('EINVAL', 'the request contains a NUL or invalid Unicode, or is nested too deeply');
+  if (!isPlain(value)) {
+    throw new OperatingError('EINVAL', 'the request contains a NUL or invalid Unicode, or is nested too deeply');
+  }
   const parsed = v.safeParse(schema, value);
   if (parsed.success) return parsed.output;
   throw new OperatingError('EINVAL', `the request is not valid at "${v.getDotPath(parsed.issues[0]) ?? 'its top'}"`);

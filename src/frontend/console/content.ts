@@ -6,7 +6,10 @@ import { percentEncode } from '../s3/protocol/request-uri.js';
 import type { Content } from './api/route.js';
 import { INERT_HEADERS } from './responses.js';
 
-/** The types that are shown in the browser, by extension. An image element runs no script of an SVG, and the sandbox covers a tab. */
+/**
+ * The types that are shown in the browser, by extension. An image element runs no script of an SVG, and the sandbox
+ * covers a tab.
+ */
 const INLINE_TYPES: ReadonlyMap<string, string> = new Map([
   ...['avif', 'bmp', 'gif', 'jpeg', 'png', 'webp'].map((name) => [name, `image/${name}`] as const),
   ...['flac', 'ogg', 'wav'].map((name) => [name, `audio/${name}`] as const),
@@ -34,7 +37,11 @@ function contentHeaders(name: string, inline: boolean): Record<string, string> {
 }
 
 /** @param range the Range header @throws S3Error InvalidRange */
-export async function contentResponse(content: Content, range: string | undefined, inline: boolean): Promise<S3Response> {
+export async function contentResponse(
+  content: Content,
+  range: string | undefined,
+  inline: boolean,
+): Promise<S3Response> {
   const { name, size, isSequential = false } = content;
   try {
     const part = range === undefined || isSequential ? undefined : parseRange(range, size);
@@ -45,7 +52,12 @@ export async function contentResponse(content: Content, range: string | undefine
       'content-range': part && `bytes ${start}-${end - 1}/${size}`,
       'content-length': end - start,
     };
-    return { status: part === undefined ? 200 : 206, headers, content: content.read(start, end), close: () => content.close() };
+    return {
+      status: part === undefined ? 200 : 206,
+      headers,
+      content: content.read(start, end),
+      close: () => content.close(),
+    };
   } catch (error) {
     await content.close().catch(ignoreFailure);
     throw error;
@@ -54,6 +66,7 @@ export async function contentResponse(content: Content, range: string | undefine
 
 export function harmlessS3Response(response: S3Response, key: string, inline: boolean): S3Response {
   const passed = Object.fromEntries(Object.entries(response.headers ?? {}).filter(([name]) => PASSED_ON.test(name)));
-  const own = response.content === undefined ? INERT_HEADERS : contentHeaders(key.slice(key.lastIndexOf('/') + 1), inline);
+  const own =
+    response.content === undefined ? INERT_HEADERS : contentHeaders(key.slice(key.lastIndexOf('/') + 1), inline);
   return { ...response, headers: { ...passed, ...own } };
 }

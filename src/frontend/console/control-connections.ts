@@ -1,4 +1,7 @@
-/** Gives the operator's control requests what a connection to the control socket would: an order, and a signal that ends a paged task. */
+/**
+ * Gives the operator's control requests what a connection to the control socket would: an order, and a signal that ends
+ * a paged task.
+ */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { CONTROL_CONNECTIONS_MAX, CONTROL_IDLE_MS } from './api/limits.js';
@@ -58,8 +61,12 @@ export class ControlConnections {
   #create(key: string | symbol): Connection {
     if (this.#closed) throw new OperatingError('ECONNRESET', 'the console is shutting down');
     // The limit on requests bounds those without a name.
-    if (typeof key === 'string' && [...this.#open.keys()].filter((each) => typeof each === 'string').length >= CONTROL_CONNECTIONS_MAX)
+    if (
+      typeof key === 'string' &&
+      [...this.#open.keys()].filter((each) => typeof each === 'string').length >= CONTROL_CONNECTIONS_MAX
+    ) {
       throw new OperatingError('EAGAIN', 'too many tasks are in progress', { hint: 'Try again in two minutes.' });
+    }
     const connection = { aborter: new AbortController(), busy: false };
     this.#open.set(key, connection);
     return connection;

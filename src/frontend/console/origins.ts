@@ -4,11 +4,15 @@ import type { ScreenedRequest } from '../s3/api/site.js';
 
 /** Splits the Host header. Both parts are empty if it is malformed. */
 export function hostOf({ headers }: ScreenedRequest): { name: string; port: string } {
-  const [, bracketed, plain, port = ''] = /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::(\d{1,5}))?$/i.exec(headers.get('host') ?? '') ?? [];
+  const [, bracketed, plain, port = ''] =
+    /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::(\d{1,5}))?$/i.exec(headers.get('host') ?? '') ?? [];
   return { name: (bracketed ?? plain ?? '').toLowerCase(), port };
 }
 
-/** Another site can point a name of its own at this machine (DNS rebinding), so only known names and plain addresses are accepted. */
+/**
+ * Another site can point a name of its own at this machine (DNS rebinding), so only known names and plain addresses are
+ * accepted.
+ */
 export function hasKnownHost(request: ScreenedRequest, names: readonly string[]): boolean {
   const { name } = hostOf(request);
   return isIP(name) !== 0 || name === 'localhost' || names.includes(name);
@@ -23,6 +27,8 @@ export function isFromOtherSite({ headers }: ScreenedRequest): boolean {
 
 /** A request that a local proxy has forwarded may come from anywhere. */
 export function isFromThisMachine({ client, headers }: ScreenedRequest): boolean {
-  const forwarded = ['forwarded', 'x-forwarded-for', 'x-forwarded-host', 'x-real-ip', 'via'].some((name) => headers.has(name));
+  const forwarded = ['forwarded', 'x-forwarded-for', 'x-forwarded-host', 'x-real-ip', 'via'].some((name) =>
+    headers.has(name),
+  );
   return !forwarded && /^(127\.|::1$)/.test(client.address);
 }

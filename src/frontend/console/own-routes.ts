@@ -19,7 +19,9 @@ export function ownRoutes(backend: ConsoleBackend, connections: ControlConnectio
   const control = async (call: Call): ReturnType<Route['run']> => {
     const message = await call.json(v.unknown());
     return {
-      json: await connections.run(connectionName(call), (connection) => backend.control(message, connection, call.actor, call.partition)),
+      json: await connections.run(connectionName(call), (connection) =>
+        backend.control(message, connection, call.actor, call.partition),
+      ),
     };
   };
   const endConnection = async (call: Call): ReturnType<Route['run']> => {
@@ -28,8 +30,11 @@ export function ownRoutes(backend: ConsoleBackend, connections: ControlConnectio
   };
   const share = async (call: Call): ReturnType<Route['run']> => {
     const wanted = await call.json(shareSchema);
-    // A user's request gets no line among the administrative actions, which it could displace. The use of the link is recorded.
-    return { json: await backend.share({ keyId: must(call.session.keyId, 'a user has a key'), web: call.session.web }, wanted) };
+    // A user's request gets no line among the administrative actions, which it could displace. The use of the link is
+    // recorded.
+    return {
+      json: await backend.share({ keyId: must(call.session.keyId, 'a user has a key'), web: call.session.web }, wanted),
+    };
   };
   return [
     { method: 'POST', path: '/api/control', access: 'operator', run: control },

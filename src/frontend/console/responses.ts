@@ -42,7 +42,11 @@ export function bytesResponse(status: number, type: string, data: Uint8Array, he
   const content = (async function* () {
     yield data;
   })();
-  return { status, headers: { ...INERT_HEADERS, ...headers, 'content-type': type, 'content-length': data.length }, content };
+  return {
+    status,
+    headers: { ...INERT_HEADERS, ...headers, 'content-type': type, 'content-length': data.length },
+    content,
+  };
 }
 
 export function textResponse(status: number, text: string, type = 'text/plain; charset=utf-8'): S3Response {
@@ -59,7 +63,9 @@ export function errorResponse(status: number, error: ErrorAnswer['error'], heade
 
 /** @throws `thrown` itself if it is a programmer error */
 export function failureResponse(thrown: unknown): S3Response {
-  if (thrown instanceof S3Error) return errorResponse(thrown.status, { code: thrown.s3Code, message: thrown.message }, thrown.headers);
+  if (thrown instanceof S3Error) {
+    return errorResponse(thrown.status, { code: thrown.s3Code, message: thrown.message }, thrown.headers);
+  }
   const { code, message, hint, path } = asOperatingError(thrown);
   const named = path === undefined || message.includes(path) ? message : `${message}: ${path}`;
   return errorResponse(thrown instanceof MirrorError ? 403 : (STATUS_OF[code] ?? 400), { code, message: named, hint });

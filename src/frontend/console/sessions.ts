@@ -40,7 +40,7 @@ export class Sessions {
 
   createLink(user: LocalUser): { secret: string; expiresSeconds: number } {
     const secret = newSecret(this.random);
-const expiresSeconds = this.#now + LINK_SECONDS;
+    const expiresSeconds = this.#now + LINK_SECONDS;
     const [oldest = ''] = this.#links.keys();
     if (this.#links.size >= LINKS_MAX) this.#links.delete(oldest);
     this.#links.set(digestOf(secret), { user, expiresSeconds });
@@ -56,7 +56,9 @@ const expiresSeconds = this.#now + LINK_SECONDS;
     }
     const key = this.accounts.accessKey(request.access_key.trim());
     const matches = digestOf(request.secret_key.trim()) === digestOf(key?.secret ?? '');
-    return key !== undefined && matches && activeUser(this.accounts, key, this.#now) ? this.#start(undefined, key.id) : undefined;
+    return key !== undefined && matches && activeUser(this.accounts, key, this.#now)
+      ? this.#start(undefined, key.id)
+      : undefined;
   }
 
   /** Returns undefined unless these are the operator's name and password. @throws OperatingError EAGAIN */
@@ -69,15 +71,25 @@ const expiresSeconds = this.#now + LINK_SECONDS;
   /** Starts the session of a person whom a provider has identified. @throws OperatingError EACCES, E2BIG, EAGAIN */
   signInPerson(provider: Provider, claims: Claims): OpenSession {
     const user = userOf(this.accounts, provider, claims);
-const { shownName } = personOf(provider, claims);
+    const { shownName } = personOf(provider, claims);
     const isOperator = isAdministrator(provider, claims);
-    if (!isOperator && !hasRights(this.accounts, user))
-      refuse('EACCES', `the provider gives ${shownName} no group and no policy of this pool`, 'Ask the operator for access.');
+    if (!isOperator && !hasRights(this.accounts, user)) {
+      refuse(
+        'EACCES',
+        `the provider gives ${shownName} no group and no policy of this pool`,
+        'Ask the operator for access.',
+      );
+    }
     const times = { issuedSeconds: this.#now, expiresSeconds: this.#now + SESSION_SECONDS };
     const rights = { claims: [...claims], groups: user.groups, policies: user.policies, policyNames: [] };
     const web = issueWebToken(provider, { keyId: newTemporaryKeyId(this.random), ...times, ...rights }, this.random);
-    if (web.text.length > WEB_TOKEN_CHARS_MAX)
-      refuse('E2BIG', `the provider sends too many claims for ${shownName}`, 'The operator can make it send fewer groups.');
+    if (web.text.length > WEB_TOKEN_CHARS_MAX) {
+      refuse(
+        'E2BIG',
+        `the provider sends too many claims for ${shownName}`,
+        'The operator can make it send fewer groups.',
+      );
+    }
     return this.#start(isOperator ? { user: shownName } : undefined, user.name, web);
   }
 
@@ -121,15 +133,19 @@ const { shownName } = personOf(provider, claims);
   }
 
   #start(operator: OpenSession['operator'], keyId: string | undefined, web?: WebToken, revision?: number): OpenSession {
-    for (const each of this.#sessions.values()) if (this.#now >= each.expiresSeconds) this.end(each);
+    for (const each of this.#sessions.values()) {
+      if (this.#now >= each.expiresSeconds) this.end(each);
+    }
     const own = [...this.#sessions.values()].filter((each) => each.keyId === keyId);
-    if (own[0] !== undefined && own.length >= OWNER_SESSIONS_MAX) this.end(own[0]);
-    else if (operator === undefined && this.#sessions.size >= SESSIONS_MAX)
+    if (own[0] !== undefined && own.length >= OWNER_SESSIONS_MAX) {
+      this.end(own[0]);
+    } else if (operator === undefined && this.#sessions.size >= SESSIONS_MAX) {
       throw new OperatingError('EAGAIN', 'too many users are signed in', { hint: 'Try again later.' });
+    }
     const secrets = { cookie: newSecret(this.random), token: newSecret(this.random), ticket: newSecret(this.random) };
     const role = operator === undefined ? 'user' : 'operator';
     this.#lastId++;
-const session: OpenSession = {
+    const session: OpenSession = {
       id: this.#lastId,
       role,
       keyId,

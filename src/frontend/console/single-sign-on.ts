@@ -14,9 +14,13 @@ import { isRead } from './screen.js';
 
 const beginSchema = v.strictObject({ provider: v.string(), again: v.boolean() });
 
-/** The site has checked that the origin is its own. Unlike the connection, it has the browser's scheme behind any proxy. */
+/**
+ * The site has checked that the origin is its own. Unlike the connection, it has the browser's scheme behind any proxy.
+ */
 function redirectUriOf({ headers, client }: SiteRequest): string {
-  return (headers.get('origin') ?? `${client.secure ? 'https' : 'http'}://${headers.get('host') ?? ''}`) + SSO_CALLBACK_PATH;
+  return (
+    (headers.get('origin') ?? `${client.secure ? 'https' : 'http'}://${headers.get('host') ?? ''}`) + SSO_CALLBACK_PATH
+  );
 }
 
 export class SingleSignOn {
@@ -32,23 +36,39 @@ export class SingleSignOn {
     if (wanted === undefined) return jsonResponse(this.#choices());
     const provider = this.#provider(wanted.provider);
     const { beginSignIn } = await import('../s3/sso/code-flow.js');
-    return jsonResponse(await beginSignIn(provider, this.environment, { redirectUri: redirectUriOf(request), again: wanted.again }));
+    return jsonResponse(
+      await beginSignIn(provider, this.environment, { redirectUri: redirectUriOf(request), again: wanted.again }),
+    );
   }
 
   /** @throws OperatingError */
-  async finish(request: SiteRequest, { provider: name, flow, query }: SsoReturn): Promise<{ provider: Provider; claims: Claims }> {
+  async finish(
+    request: SiteRequest,
+    { provider: name, flow, query }: SsoReturn,
+  ): Promise<{ provider: Provider; claims: Claims }> {
     const provider = this.#provider(name);
     const { finishSignIn } = await import('../s3/sso/code-flow.js');
-    return { provider, claims: await finishSignIn(provider, this.environment.clock, { redirectUri: redirectUriOf(request), flow, query }) };
+    return {
+      provider,
+      claims: await finishSignIn(provider, this.environment.clock, {
+        redirectUri: redirectUriOf(request),
+        flow,
+        query,
+      }),
+    };
   }
 
   #choices(): ProviderChoice[] {
     const offered = this.accounts.providers().filter(({ settings }) => settings.console);
-    return offered.map(({ name, settings }) => ({ name, label: settings.label })).sort((a, b) => (a.name < b.name ? -1 : 1));
+    return offered
+      .map(({ name, settings }) => ({ name, label: settings.label }))
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   #provider(name: string): Provider {
     const provider = this.accounts.provider(name);
-    return provider?.settings.console === true ? provider : refuse('ENOENT', 'the console has no such provider', 'Load this page again.');
+    return provider?.settings.console === true
+      ? provider
+      : refuse('ENOENT', 'the console has no such provider', 'Load this page again.');
   }
 }

@@ -7,7 +7,14 @@ import { S3Error } from '../s3/protocol/errors.js';
 import { parseQuery, parseRequestUri } from '../s3/protocol/request-uri.js';
 import { personOf } from '../s3/sso/persons.js';
 import { JSON_BYTES_MAX, SESSION_SECONDS, SIGN_IN_BYTES_MAX } from './api/limits.js';
-import { INLINE_PARAMETER, S3_TARGET_PARAMETER, TICKET_PARAMETER, TOKEN_HEADER, type SessionReport, API_PATH } from './api/messages.js';
+import {
+  INLINE_PARAMETER,
+  S3_TARGET_PARAMETER,
+  TICKET_PARAMETER,
+  TOKEN_HEADER,
+  type SessionReport,
+  API_PATH,
+} from './api/messages.js';
 import { PARTITION_PARAMETER, SSO_CALLBACK_PATH, SSO_PATH, type SsoReturn } from './api/messages.js';
 import type { Actor, Answer, Call, Route, Session } from './api/route.js';
 import { digestOf } from './api/secrets.js';
@@ -34,8 +41,12 @@ const signInSchema = v.union([
   v.strictObject({ provider: v.string(), flow: v.string(), query: v.string() }),
 ]);
 
-const matches = (given: string | undefined, secret: string): boolean => given !== undefined && digestOf(given) === digestOf(secret);
-const actorOf = ({ operator }: OpenSession, { client }: SiteRequest): Actor => ({ ...operator, address: client.address });
+const matches = (given: string | undefined, secret: string): boolean =>
+  given !== undefined && digestOf(given) === digestOf(secret);
+const actorOf = ({ operator }: OpenSession, { client }: SiteRequest): Actor => ({
+  ...operator,
+  address: client.address,
+});
 /** Cookies ignore the port, so the name keeps the consoles of several pools apart. */
 const cookieName = (request: SiteRequest): string => `ostraka-${hostOf(request).port}`;
 
@@ -47,7 +58,9 @@ function partitionOf(query: Query): number {
 
 function setCookie(request: SiteRequest, value: string, seconds: number): Record<string, string> {
   const secure = request.client.secure ? '; Secure' : '';
-  return { 'set-cookie': `${cookieName(request)}=${value}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${secure}` };
+  return {
+    'set-cookie': `${cookieName(request)}=${value}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${secure}`,
+  };
 }
 
 export class ConsoleSite implements Site {
@@ -80,13 +93,20 @@ export class ConsoleSite implements Site {
   async #answer(request: SiteRequest): Promise<S3Response> {
     const { url, headers } = request;
     const [path = ''] = url.split('?', 1);
-    if (this.options.isDelegate === true) return this.#answerDelegated(request, path, parseQuery(url.slice(path.length + 1)));
+    if (this.options.isDelegate === true) {
+      return this.#answerDelegated(request, path, parseQuery(url.slice(path.length + 1)));
+    }
     // In a cluster, the node that has accepted the request has screened it.
-    const screened = this.options.partition === undefined ? await screenRequest(request, this.#names, this.options.backend) : undefined;
+    const screened =
+      this.options.partition === undefined
+        ? await screenRequest(request, this.#names, this.options.backend)
+        : undefined;
     if (screened !== undefined) return screened;
     if (path.startsWith(API_PATH)) return this.options.backend.api.answer(request);
     // The page only passes the provider's answer on, with a request of its own.
-    if (path === SSO_CALLBACK_PATH && isRead(request)) return request.admit(undefined).then(() => this.assets.signInPage(headers));
+    if (path === SSO_CALLBACK_PATH && isRead(request)) {
+      return request.admit(undefined).then(() => this.assets.signInPage(headers));
+    }
     const isPage = path === '/' && isRead(request);
     if (!isPage && isFromOtherSite(request)) return refuse(request, 403, 'the request comes from another site');
     if (path === SESSION_PATH && request.method === 'POST') return this.#signIn(request);
@@ -106,27 +126,36 @@ export class ConsoleSite implements Site {
     const route = this.#routeOf(request, path);
     const readsContent = method === 'GET' && (path === S3_PATH || route?.content === true);
     const hasToken = matches(request.headers.get(TOKEN_HEADER), session.token);
-    if (!hasToken && !(readsContent && matches(query.get(TICKET_PARAMETER), session.ticket)))
+    if (!hasToken && !(readsContent && matches(query.get(TICKET_PARAMETER), session.ticket))) {
       return refuse(request, 401, "the request lacks the session's token");
+    }
     if (path === S3_PATH) return this.#runS3(request, session, query, hasToken);
     await request.admit(this.#sender(session));
     if (path === SESSION_PATH && method === 'GET') return jsonResponse(this.#report(session));
     if (route === undefined) return errorResponse(404, { code: 'ENOENT', message: 'the console has no such route' });
-    if (route.access !== session.role)
+    if (route.access !== session.role) {
       return refuse(request, 403, `only ${route.access === 'user' ? 'an S3 user' : 'the operator'} may do this`);
+    }
     const actor = actorOf(session, request);
-const partition = partitionOf(query);
+    const partition = partitionOf(query);
     const { delegate } = this.options.backend;
-    if (route.ofPartition !== true || partition === 0 || delegate === undefined)
+    if (route.ofPartition !== true || partition === 0 || delegate === undefined) {
       return this.#respond(route, request, { session, actor, query });
+    }
     const headers = new Map([...request.headers].filter(([name]) => name === 'range'));
-    return delegate(partition, request, headers.set(DELEGATED_HEADER, encodeURIComponent(JSON.stringify({ id: session.id, actor }))));
+    return delegate(
+      partition,
+      request,
+      headers.set(DELEGATED_HEADER, encodeURIComponent(JSON.stringify({ id: session.id, actor }))),
+    );
   }
 
   async #answerDelegated(request: SiteRequest, path: string, query: Query): Promise<S3Response> {
     const route = this.#routeOf(request, path);
-const sender = request.headers.get(DELEGATED_HEADER);
-    if (route?.ofPartition !== true || sender === undefined) return refuse(request, 403, 'only partition 0 serves the console');
+    const sender = request.headers.get(DELEGATED_HEADER);
+    if (route?.ofPartition !== true || sender === undefined) {
+      return refuse(request, 403, 'only partition 0 serves the console');
+    }
     const { id, actor } = JSON.parse(decodeURIComponent(sender)) as { id: number; actor: Actor };
     const session: Session = { id, role: 'operator', keyId: undefined };
     await request.admit(this.#sender(session));
@@ -174,9 +203,14 @@ const sender = request.headers.get(DELEGATED_HEADER);
     if (!/^\/[!-~]*$/.test(target)) throw new S3Error('InvalidURI');
     const parsed = parseRequestUri(target, '', undefined);
     const { key, query: parameters } = parsed;
-    if (!hasToken && (key === '' || [...parameters.keys()].some((name) => name !== 'versionId')))
+    if (!hasToken && (key === '' || [...parameters.keys()].some((name) => name !== 'versionId'))) {
       return refuse(request, 403, 'a ticket allows only downloads');
-    const forwarded = await this.options.backend.forward?.(request, { keyId: identity.keyId, web: session.web }, parsed);
+    }
+    const forwarded = await this.options.backend.forward?.(
+      request,
+      { keyId: identity.keyId, web: session.web },
+      parsed,
+    );
     return harmlessS3Response(forwarded ?? (await request.runS3(identity, target)), key, query.has(INLINE_PARAMETER));
   }
 
@@ -186,15 +220,28 @@ const sender = request.headers.get(DELEGATED_HEADER);
     await request.admit(undefined);
     if ('flow' in credentials) return this.#welcome(request, await this.#signInPerson(request, credentials));
     const isLink = 'link' in credentials;
-    const operator = isLink ? undefined : await this.sessions.signInOperator(credentials.access_key, credentials.secret_key);
+    const operator = isLink
+      ? undefined
+      : await this.sessions.signInOperator(credentials.access_key, credentials.secret_key);
     const session = operator ?? this.sessions.signIn(credentials);
     // The operator's sign-in is an administrative action, and is recorded below.
-    if (session?.role !== 'operator')
-      request.record({ operation: 'ConsoleSignIn', identity: session && this.sessions.identityOf(session), failed: session === undefined });
-    if (session === undefined)
+    if (session?.role !== 'operator') {
+      request.record({
+        operation: 'ConsoleSignIn',
+        identity: session && this.sessions.identityOf(session),
+        failed: session === undefined,
+      });
+    }
+    if (session === undefined) {
       return isLink
-        ? refuse(request, 401, 'this link was used before, or has expired', 'Get a new one with "ostraka console login".')
+        ? refuse(
+            request,
+            401,
+            'this link was used before, or has expired',
+            'Get a new one with "ostraka console login".',
+          )
         : refuse(request, 401, 'the name or its secret is wrong, or the key is disabled or has expired');
+    }
     return this.#welcome(request, session);
   }
 
@@ -205,10 +252,17 @@ const sender = request.headers.get(DELEGATED_HEADER);
       const { provider, claims } = await this.#sso.finish(request, returned);
       user = personOf(provider, claims).shownName;
       const session = this.sessions.signInPerson(provider, claims);
-      if (session.role === 'user') request.record({ operation, identity: this.sessions.identityOf(session), failed: false });
+      if (session.role === 'user') {
+        request.record({ operation, identity: this.sessions.identityOf(session), failed: false });
+      }
       return session;
     } catch (thrown) {
-      request.record({ operation, identity: undefined, failed: true, denied: { user, reason: asOperatingError(thrown).message } });
+      request.record({
+        operation,
+        identity: undefined,
+        failed: true,
+        denied: { user, reason: asOperatingError(thrown).message },
+      });
       throw thrown;
     }
   }
@@ -218,9 +272,17 @@ const sender = request.headers.get(DELEGATED_HEADER);
     if (earlier !== undefined) this.sessions.end(earlier);
     // A person's shown name need not be unique, so the line also has the user's name.
     const details = session.web === undefined ? {} : { user: session.keyId };
-    if (session.role === 'operator')
-      await this.options.backend.record(actorOf(session, request), { operation: 'console-sign-in', details, failure: undefined });
-    return jsonResponse({ ...this.#report(session), token: session.token }, setCookie(request, session.cookie, SESSION_SECONDS));
+    if (session.role === 'operator') {
+      await this.options.backend.record(actorOf(session, request), {
+        operation: 'console-sign-in',
+        details,
+        failure: undefined,
+      });
+    }
+    return jsonResponse(
+      { ...this.#report(session), token: session.token },
+      setCookie(request, session.cookie, SESSION_SECONDS),
+    );
   }
 
   async #signOut(request: SiteRequest, session: OpenSession): Promise<S3Response> {
@@ -245,6 +307,12 @@ const sender = request.headers.get(DELEGATED_HEADER);
     const user = web
       ? personOf(web.provider, new Map(web.claims.claims)).shownName
       : (this.sessions.identityOf(session)?.user.name ?? null);
-    return { pool: this.options.pool, role: session.role, user, ticket: session.ticket, ...(this.options.partition && { cluster: true }) };
+    return {
+      pool: this.options.pool,
+      role: session.role,
+      user,
+      ticket: session.ticket,
+      ...(this.options.partition && { cluster: true }),
+    };
   }
 }

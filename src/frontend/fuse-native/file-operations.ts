@@ -17,11 +17,20 @@ export class FileOperations {
     return files.add({ ino, handle: await namespace.open(ino, flags, caller) });
   }
 
-  /** The package does not pass the open flags. The kernel sends CREATE only for a missing name, and enforces the access mode itself. */
+  /**
+   * The package does not pass the open flags. The kernel sends CREATE only for a missing name, and enforces the access
+   * mode itself.
+   */
   async create(path: string, mode: number): Promise<number> {
     const { namespace, paths, files, caller } = this.context;
     const place = await paths.newPlace(path);
-    const { attributes, handle } = await namespace.create(place.parent, place.name, madeMode(this.context, mode), O_RDWR | O_CREAT, caller);
+    const { attributes, handle } = await namespace.create(
+      place.parent,
+      place.name,
+      madeMode(this.context, mode),
+      O_RDWR | O_CREAT,
+      caller,
+    );
     paths.made(place, attributes.ino);
     return files.add({ ino: attributes.ino, handle });
   }
@@ -85,10 +94,14 @@ function isAcl(name: string): boolean {
   return name.startsWith('system.posix_acl_');
 }
 
-/** Copies a value and returns its length. `room` is empty if the caller asks only for the length. @throws OperatingError ERANGE */
+/**
+ * Copies a value and returns its length. `room` is empty if the caller asks only for the length.
+ * @throws OperatingError ERANGE
+ */
 function fill(room: Buffer, value: Buffer): number {
-  if (room.length > 0 && value.copy(room) < value.length)
+  if (room.length > 0 && value.copy(room) < value.length) {
     throw new OperatingError('ERANGE', `the value has ${value.length} bytes, but the buffer holds ${room.length}`);
+  }
   return value.length;
 }
 
@@ -123,7 +136,8 @@ export class XattrOperations {
     const names = await namespace.listxattr(await paths.ino(path));
     // Only root may see trusted.*, and the caller is unknown.
     const trustedHidden = allowOther || caller.uid !== 0;
-    const hidden = (name: string): boolean => isVirtual(name) || isAcl(name) || (trustedHidden && name.startsWith('trusted.'));
+    const hidden = (name: string): boolean =>
+      isVirtual(name) || isAcl(name) || (trustedHidden && name.startsWith('trusted.'));
     const shown = names.filter((name) => !hidden(name)).map((name) => `${name}\0`);
     return fill(room, Buffer.from(shown.join(''), 'latin1'));
   }

@@ -1,10 +1,12 @@
 /**
- * Loads and declares the native module of the optional package fuse-native, version 2.2.6. We bypass the package's JavaScript for three
- * reasons. It does not pass the length of extended attributes, so libfuse replies with unrelated memory. It gives `fgetattr` no handle. And
- * it times every call out after 15 seconds, so a late read writes to freed memory.
+ * Loads and declares the native module of the optional package fuse-native, version 2.2.6. We bypass the package's
+ * JavaScript for three reasons. It does not pass the length of extended attributes, so libfuse replies with unrelated
+ * memory. It gives `fgetattr` no handle. And it times every call out after 15 seconds, so a late read writes to freed
+ * memory.
  *
- * libfuse's threads hand each call to the event loop and wait. A call arrives as (record, operation number, arguments…). It must be
- * answered exactly once, by calling the operation's signal function with the same record. Its buffers then belong to libfuse again.
+ * libfuse's threads hand each call to the event loop and wait. A call arrives as (record, operation number,
+ * arguments…). It must be answered exactly once, by calling the operation's signal function with the same record. Its
+ * buffers then belong to libfuse again.
  */
 import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
@@ -53,8 +55,8 @@ export type Library = {
   /** The size of the module's state for one mount. */
   readonly sizeof_fuse_thread_t: number;
   /**
-   * Mounts, starts libfuse's threads and returns. `handlers` is indexed by operation number, and `implemented` has a 1 for each handler.
-   * `context` becomes the handlers' `this`. The module calls `allocate` to get memory for records.
+   * Mounts, starts libfuse's threads and returns. `handlers` is indexed by operation number, and `implemented` has a 1
+   * for each handler. `context` becomes the handlers' `this`. The module calls `allocate` to get memory for records.
    */
   fuse_native_mount(
     mountpoint: string,
@@ -86,6 +88,9 @@ export function loadLibrary(): Library {
     // eslint-disable-next-line local/keep-bugs -- Any error from loading an optional package means that it is not installed properly.
   } catch (thrown) {
     const reason = thrown instanceof Error ? (thrown.message.split('\n')[0] ?? '') : String(thrown);
-    throw new OperatingError('ENOSYS', `the fuse-native binding cannot be loaded: ${reason}`, { hint: HINT, cause: thrown });
+    throw new OperatingError('ENOSYS', `the fuse-native binding cannot be loaded: ${reason}`, {
+      hint: HINT,
+      cause: thrown,
+    });
   }
 }

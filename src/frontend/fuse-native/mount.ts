@@ -1,6 +1,6 @@
 /**
- * Mounts a namespace with the fuse-native package; README.md lists its limits. As with our own channel, the calling process serves the
- * mount on its event loop and must never do blocking I/O below the mount point.
+ * Mounts a namespace with the fuse-native package; README.md lists its limits. As with our own channel, the calling
+ * process serves the mount on its event loop and must never do blocking I/O below the mount point.
  */
 import { Buffer } from 'node:buffer';
 import { readdir, readlink } from 'node:fs/promises';
@@ -25,8 +25,8 @@ const DEVICE = '/dev/fuse';
 const DESCRIPTORS = '/proc/self/fd';
 
 /**
- * Returns libfuse's options. The package's own list lacks many, above all `big_writes`, without which every write is split into 4 KiB
- * pieces.
+ * Returns libfuse's options. The package's own list lacks many, above all `big_writes`, without which every write is
+ * split into 4 KiB pieces.
  */
 function optionsOf(request: MountRequest, source: string): string[] {
   return [
@@ -35,7 +35,8 @@ function optionsOf(request: MountRequest, source: string): string[] {
     // Inode numbers of the namespace, so that hard links are seen as such.
     'use_ino',
     'nonempty',
-    // libfuse treats hard links as separate files, so attributes cached for one name would miss changes made through another.
+    // libfuse treats hard links as separate files, so attributes cached for one name would miss changes made through
+    // another.
     'attr_timeout=0',
     `fsname=${source}`,
     `subtype=${MOUNT_SUBTYPE}`,
@@ -51,7 +52,9 @@ function optionsOf(request: MountRequest, source: string): string[] {
 /** Our descriptors of /dev/fuse. */
 async function connections(): Promise<string[]> {
   const found: string[] = [];
-  for (const fd of await readdir(DESCRIPTORS)) if (await isConnection(fd)) found.push(fd);
+  for (const fd of await readdir(DESCRIPTORS)) {
+    if (await isConnection(fd)) found.push(fd);
+  }
   return found;
 }
 
@@ -59,14 +62,18 @@ async function isConnection(fd: string): Promise<boolean> {
   return (await readlink(`${DESCRIPTORS}/${fd}`).catch(orElse(''))) === DEVICE;
 }
 
-/** libfuse 2 identifies a file by its path and cannot notify the kernel, which would mix the pages of a replaced file with the new ones. */
+/**
+ * libfuse 2 identifies a file by its path and cannot notify the kernel, which would mix the pages of a replaced file
+ * with the new ones.
+ */
 function refuseOtherChanges({ names }: Outdated): void {
-  if (names.length > 0)
+  if (names.length > 0) {
     throw new ObjectError(
       'MountedExclusively',
       'buckets and objects cannot be changed while the pool is mounted with the fuse-native binding',
       'Mount the pool with the default binding, or unmount it and run "ostraka serve".',
     );
+  }
 }
 
 /** The parts of a mount that libfuse has made. */
@@ -148,7 +155,10 @@ class NativeMount implements Mount {
     this.#aborted.resolve();
   }
 
-  /** Does nothing, because the package cannot invalidate. Writes and attributes are not cached, and pages are dropped at each open. */
+  /**
+   * Does nothing, because the package cannot invalidate. Writes and attributes are not cached, and pages are dropped at
+   * each open.
+   */
   forget(): void {
     return;
   }
@@ -158,10 +168,14 @@ class NativeMount implements Mount {
   }
 
   async suspend(): Promise<number> {
-    throw new OperatingError('EOPNOTSUPP', 'another daemon cannot take over a mount that uses the fuse-native binding', {
-      path: this.mountpoint,
-      hint: 'Unmount the pool and mount it again.',
-    });
+    throw new OperatingError(
+      'EOPNOTSUPP',
+      'another daemon cannot take over a mount that uses the fuse-native binding',
+      {
+        path: this.mountpoint,
+        hint: 'Unmount the pool and mount it again.',
+      },
+    );
   }
 
   connectionToKeep(): undefined {
@@ -188,10 +202,10 @@ class NativeMount implements Mount {
 }
 
 /**
- * Mounts `request.namespace` and resolves when the mount is usable. Other users have access only with `allowOther`, and every new file
- * belongs to this process's user.
- * @throws OperatingError ENOSYS if the package is not installed; ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; EIO if libfuse
- * fails, in which case it prints the reason on standard error
+ * Mounts `request.namespace` and resolves when the mount is usable. Other users have access only with `allowOther`, and
+ * every new file belongs to this process's user.
+ * @throws OperatingError ENOSYS if the package is not installed; ENOENT, ENOTDIR or EBUSY for a bad mount point;
+ * EINVAL; EIO if libfuse fails, in which case it prints the reason on standard error
  */
 export async function mountFuseNative(request: MountRequest): Promise<Mount> {
   const library = loadLibrary();
@@ -199,8 +213,11 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
   const mountpoint = await usableMountpoint(request.mountpoint);
   const options = optionsOf(request, source);
   const text = `-o${options.join(',')}`;
-  if (Buffer.byteLength(text) > NATIVE_OPTION_BYTES_MAX)
-    throw new OperatingError('EINVAL', `the mount's source has ${source.length} characters, which is too long`, { path: mountpoint });
+  if (Buffer.byteLength(text) > NATIVE_OPTION_BYTES_MAX) {
+    throw new OperatingError('EINVAL', `the mount's source has ${source.length} characters, which is too long`, {
+      path: mountpoint,
+    });
+  }
   const caller = { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid };
   const files = new OpenFiles();
   const paths = new Paths(request.namespace, caller);

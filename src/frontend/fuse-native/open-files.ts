@@ -1,4 +1,7 @@
-/** The table of open files. The package stores a 31-bit number for each, which this table maps to an inode and a namespace handle. */
+/**
+ * The table of open files. The package stores a 31-bit number for each, which this table maps to an inode and a
+ * namespace handle.
+ */
 import { must } from '../../base/assert.js';
 import type { Handle, Ino } from '../../engine/namespace/api/namespace.js';
 

@@ -1,4 +1,7 @@
-/** Implements libfuse's operations on names, attributes and listings. file-operations.ts has open files and extended attributes. */
+/**
+ * Implements libfuse's operations on names, attributes and listings. file-operations.ts has open files and extended
+ * attributes.
+ */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
 import { SYMLINK_BYTES_MAX } from '../../base/limits.js';
@@ -26,7 +29,10 @@ const SET_ID = 0o6000;
 /** The id that tells chown(2) to leave the user or group unchanged. */
 const UNCHANGED = 2 ** 32 - 1;
 
-/** Returns the mode for a new file. The file belongs to this process's user, so it must not be set-id if another user may have made it. */
+/**
+ * Returns the mode for a new file. The file belongs to this process's user, so it must not be set-id if another user
+ * may have made it.
+ */
 export function madeMode({ allowOther }: Context, mode: number): number {
   return allowOther ? mode & ~SET_ID : mode;
 }
@@ -81,7 +87,10 @@ export class NameOperations {
   async mknod(path: string, mode: number, rdev: number): Promise<void> {
     const { namespace, paths, caller } = this.context;
     const place = await paths.newPlace(path);
-    paths.made(place, (await namespace.mknod(place.parent, place.name, madeMode(this.context, mode), rdev, caller)).ino);
+    paths.made(
+      place,
+      (await namespace.mknod(place.parent, place.name, madeMode(this.context, mode), rdev, caller)).ino,
+    );
   }
 
   async mkdir(path: string, mode: number): Promise<void> {
@@ -93,7 +102,9 @@ export class NameOperations {
   async symlink(target: string, path: string): Promise<void> {
     const { namespace, paths, caller } = this.context;
     const bytes = Buffer.from(checkedUtf8(target), 'utf8');
-    if (bytes.length > SYMLINK_BYTES_MAX) throw new OperatingError('ENAMETOOLONG', `link target of ${bytes.length} bytes`);
+    if (bytes.length > SYMLINK_BYTES_MAX) {
+      throw new OperatingError('ENAMETOOLONG', `link target of ${bytes.length} bytes`);
+    }
     const place = await paths.newPlace(path);
     paths.made(place, (await namespace.symlink(place.parent, place.name, bytes, caller)).ino);
   }
@@ -121,7 +132,7 @@ export class NameOperations {
   async rename(from: string, to: string): Promise<void> {
     const { namespace, paths, files, caller } = this.context;
     const source = await paths.place(from);
-const target = await paths.newPlace(to);
+    const target = await paths.newPlace(to);
     if (paths.hides(source, target) && files.isOpen(await paths.ino(from))) {
       await paths.hide(source, target);
       return;

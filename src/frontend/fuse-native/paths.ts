@@ -1,10 +1,11 @@
 /**
- * Resolves paths to inodes, because the package passes only paths. libfuse ensures that no component of a path is renamed or removed while
- * an operation uses it. Names are cached by (directory, name), so the cache survives the renaming of a directory. Every operation that
- * changes a name must report that here.
+ * Resolves paths to inodes, because the package passes only paths. libfuse ensures that no component of a path is
+ * renamed or removed while an operation uses it. Names are cached by (directory, name), so the cache survives the
+ * renaming of a directory. Every operation that changes a name must report that here.
  *
- * If an open file is unlinked or replaced, libfuse renames it to `.fuse_hidden…` and unlinks that name at the last close. We unlink the
- * file at once instead, and resolve the hidden name in memory while the file is open. No listing shows it, and no crash leaves it behind.
+ * If an open file is unlinked or replaced, libfuse renames it to `.fuse_hidden…` and unlinks that name at the last
+ * close. We unlink the file at once instead, and resolve the hidden name in memory while the file is open. No listing
+ * shows it, and no crash leaves it behind.
  */
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../base/errors.js';
@@ -45,7 +46,9 @@ export class Paths {
   /** The inode at this path. @throws OperatingError ENOENT, ENOTDIR, ENAMETOOLONG */
   async ino(path: string): Promise<Ino> {
     let at = ROOT;
-    for (const part of path.split('/')) if (part !== '') at = await this.#child({ parent: at, name: nameOf(part) });
+    for (const part of path.split('/')) {
+      if (part !== '') at = await this.#child({ parent: at, name: nameOf(part) });
+    }
     return at;
   }
 
@@ -99,8 +102,13 @@ export class Paths {
     this.#hidden.set(keyOf(to), ino);
   }
 
-  /** Call this at a file's last close. libfuse then unlinks the hidden name, and ignores the error that it does not exist. */
+  /**
+   * Call this at a file's last close. libfuse then unlinks the hidden name, and ignores the error that it does not
+   * exist.
+   */
   closed(ino: Ino): void {
-    for (const [key, hidden] of this.#hidden) if (hidden === ino) this.#hidden.delete(key);
+    for (const [key, hidden] of this.#hidden) {
+      if (hidden === ino) this.#hidden.delete(key);
+    }
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Answers each of libfuse's calls exactly once, whatever its operation does. An unexpected exception is answered with EIO and logged. The
- * kernel bounds the calls in flight: one per waiting thread, plus a dozen in the background. libfuse has a thread for each.
+ * Answers each of libfuse's calls exactly once, whatever its operation does. An unexpected exception is answered with
+ * EIO and logged. The kernel bounds the calls in flight: one per waiting thread, plus a dozen in the background.
+ * libfuse has a thread for each.
  *
  *   serving --stop()--> refusing --nothing in flight, handles released--> drained
  */
@@ -129,17 +130,32 @@ export class Server {
         this.#signal('init', record, [0]);
       },
       fgetattr: (record, _, _path: string, file: number) =>
-        this.#serve('fgetattr', record, { work: () => files.fgetattr(file), answer: (stat) => [0, stat], failure: [statNumbers()] }),
+        this.#serve('fgetattr', record, {
+          work: () => files.fgetattr(file),
+          answer: (stat) => [0, stat],
+          failure: [statNumbers()],
+        }),
       ftruncate: (record, _, _path: string, file: number, low: number, high: number) =>
-        this.#serve('ftruncate', record, { work: async () => files.ftruncate(file, lengthOf(low, high)), answer: done }),
+        this.#serve('ftruncate', record, {
+          work: async () => files.ftruncate(file, lengthOf(low, high)),
+          answer: done,
+        }),
       open: (record, _, path: string, flags: number) =>
         this.#serve('open', record, { work: () => files.open(path, flags), answer: (file) => [0, file], failure: [0] }),
       create: (record, _, path: string, mode: number) =>
-        this.#serve('create', record, { work: () => files.create(path, mode), answer: (file) => [0, file], failure: [0] }),
+        this.#serve('create', record, {
+          work: () => files.create(path, mode),
+          answer: (file) => [0, file],
+          failure: [0],
+        }),
       read: (record, _, _path: string, file: number, room: Buffer, _bytes: number, low: number, high: number) => {
         const { buffer } = room;
         const work = (): Promise<number> => files.read(file, room, wide(low, high));
-        this.#serve('read', record, { work, answer: (bytes) => [this.#count('readBytes', bytes), bytes, buffer], failure: [0, buffer] });
+        this.#serve('read', record, {
+          work,
+          answer: (bytes) => [this.#count('readBytes', bytes), bytes, buffer],
+          failure: [0, buffer],
+        });
       },
       write: (record, _, _path: string, file: number, data: Buffer, _bytes: number, low: number, high: number) => {
         const { buffer } = data;
@@ -150,7 +166,8 @@ export class Server {
           failure: [0, buffer],
         });
       },
-      flush: (record, _, _path: string, file: number) => this.#serve('flush', record, { work: () => files.flush(file), answer: done }),
+      flush: (record, _, _path: string, file: number) =>
+        this.#serve('flush', record, { work: () => files.flush(file), answer: done }),
       fsync: (record, _, _path: string, dataOnly: number, file: number) =>
         this.#serve('fsync', record, { work: () => files.fsync(file, dataOnly !== 0), answer: done }),
       release: (record, _, _path: string, file: number) =>
@@ -178,7 +195,10 @@ export class Server {
     };
   }
 
-  #attributeTable(): Pick<Record<Operation, Handler>, 'statfs' | 'getattr' | 'truncate' | 'utimens' | 'readlink' | 'chown' | 'chmod'> {
+  #attributeTable(): Pick<
+    Record<Operation, Handler>,
+    'statfs' | 'getattr' | 'truncate' | 'utimens' | 'readlink' | 'chown' | 'chmod'
+  > {
     const attributes = new AttributeOperations(this.#context);
     return {
       statfs: (record, _, path: string) =>
@@ -188,16 +208,27 @@ export class Server {
           failure: [statfsNumbers()],
         }),
       getattr: (record, _, path: string) =>
-        this.#serve('getattr', record, { work: () => attributes.getattr(path), answer: (stat) => [0, stat], failure: [statNumbers()] }),
+        this.#serve('getattr', record, {
+          work: () => attributes.getattr(path),
+          answer: (stat) => [0, stat],
+          failure: [statNumbers()],
+        }),
       truncate: (record, _, path: string, low: number, high: number) =>
-        this.#serve('truncate', record, { work: async () => attributes.truncate(path, lengthOf(low, high)), answer: done }),
+        this.#serve('truncate', record, {
+          work: async () => attributes.truncate(path, lengthOf(low, high)),
+          answer: done,
+        }),
       utimens: (record, _, path: string, low: number, high: number) => {
         const atimeMs = BigInt.asIntN(64, (BigInt(high) << 32n) | BigInt(low));
         const work = async (): Promise<void> => attributes.utimens(path, atimeMs, modifiedMs(record, atimeMs));
         this.#serve('utimens', record, { work, answer: done });
       },
       readlink: (record, _, path: string) =>
-        this.#serve('readlink', record, { work: () => attributes.readlink(path), answer: (target) => [0, target], failure: [''] }),
+        this.#serve('readlink', record, {
+          work: () => attributes.readlink(path),
+          answer: (target) => [0, target],
+          failure: [''],
+        }),
       chown: (record, _, path: string, uid: number, gid: number) =>
         this.#serve('chown', record, { work: () => attributes.chown(path, uid, gid), answer: done }),
       chmod: (record, _, path: string, mode: number) =>
@@ -221,7 +252,8 @@ export class Server {
           failure: [[], []],
         }),
       fsyncdir: (record, _, path: string) => serve('fsyncdir', record, () => names.fsyncdir(path)),
-      mknod: (record, _, path: string, mode: number, rdev: number) => serve('mknod', record, () => names.mknod(path, mode, rdev)),
+      mknod: (record, _, path: string, mode: number, rdev: number) =>
+        serve('mknod', record, () => names.mknod(path, mode, rdev)),
       unlink: (record, _, path: string) => serve('unlink', record, () => names.unlink(path)),
       rename: (record, _, from: string, to: string) => serve('rename', record, () => names.rename(from, to)),
       link: (record, _, from: string, to: string) => serve('link', record, () => names.link(from, to)),
@@ -260,10 +292,11 @@ export class Server {
       this.#signal(operation, record, [-failure.errno, ...rest]);
       if (failed) this.#report(operation, thrown, { errno: failure.errno });
       // A bug ends the process, but the caller gets its answer first.
-      if (failure.fatal)
+      if (failure.fatal) {
         process.nextTick(() => {
           throw thrown;
         });
+      }
     } finally {
       if (failed) this.#failures++;
       this.#meters.done(OPCODES[operation], this.#clock.monotonicMs() - startMs, failed);
@@ -283,19 +316,20 @@ export class Server {
   }
 
   /**
-   * Call this when the connection has ended. It waits for the calls in flight and releases the handles that the kernel left open.
-   * Afterwards the server makes no more calls to the namespace.
+   * Call this when the connection has ended. It waits for the calls in flight and releases the handles that the kernel
+   * left open. Afterwards the server makes no more calls to the namespace.
    */
   async drain(): Promise<void> {
     this.stop();
     if (this.#underWay > 0) await this.#drained.wait();
     const { namespace, files } = this.#context;
-    for (const { ino, handle } of files.takeAll())
+    for (const { ino, handle } of files.takeAll()) {
       try {
         await namespace.release(ino, handle);
       } catch (thrown) {
         crashOnBug(thrown);
         this.#log('warn', 'could not release an open file after the mount ended', { reason: String(thrown) });
       }
+    }
   }
 }

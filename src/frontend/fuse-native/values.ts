@@ -18,7 +18,10 @@ export function wide(low: number, high: number): number {
   return low + high * HALF;
 }
 
-/** Joins the halves of a file size. @throws OperatingError EFBIG if it is not a safe integer, and so exceeds the largest file */
+/**
+ * Joins the halves of a file size.
+ * @throws OperatingError EFBIG if it is not a safe integer, and so exceeds the largest file
+ */
 export function lengthOf(low: number, high: number): number {
   const length = wide(low, high);
   if (length > Number.MAX_SAFE_INTEGER) throw new OperatingError('EFBIG', `a file of ${length} bytes`);
@@ -40,11 +43,14 @@ export function textOf(bytes: Buffer | string): string {
 }
 
 /**
- * Checks text that will be stored. The package replaces invalid UTF-8 with U+FFFD, so such text may not be what the caller passed.
+ * Checks text that will be stored. The package replaces invalid UTF-8 with U+FFFD, so such text may not be what the
+ * caller passed.
  * @throws OperatingError EILSEQ
  */
 export function checkedUtf8(text: string): string {
-  if (text.includes(REPLACEMENT)) throw new OperatingError('EILSEQ', 'the fuse-native binding supports only UTF-8 names');
+  if (text.includes(REPLACEMENT)) {
+    throw new OperatingError('EILSEQ', 'the fuse-native binding supports only UTF-8 names');
+  }
   return text;
 }
 
@@ -98,8 +104,8 @@ export function statfsNumbers(status?: FileSystemStatus): Uint32Array {
   const files = Math.min(status.files, HALF - 1);
   const filesFree = Math.min(status.filesFree, HALF - 1);
   const blocks = inBlocks(status.blocks);
-const free = inBlocks(status.blocksFree);
-const available = inBlocks(status.blocksAvailable);
+  const free = inBlocks(status.blocksFree);
+  const available = inBlocks(status.blocksAvailable);
   numbers.set([bytes, bytes, blocks, free, available, files, filesFree, filesFree, 0, 0, NAME_BYTES_MAX]);
   return numbers;
 }

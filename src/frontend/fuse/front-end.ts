@@ -1,10 +1,10 @@
 /**
- * Takes batches of requests from a channel, passes each request to the namespace and answers it exactly once. It never touches the kernel
- * itself: mount.ts gives it a real channel, and tests give it a fake one.
+ * Takes batches of requests from a channel, passes each request to the namespace and answers it exactly once. It never
+ * touches the kernel itself: mount.ts gives it a real channel, and tests give it a fake one.
  *
  * Invariants:
- * - Every request is answered, whatever its handler does. A failure is answered with its errno (I8), and an unexpected exception with EIO
- *   and a log line.
+ * - Every request is answered, whatever its handler does. A failure is answered with its errno (I8), and an unexpected
+ *   exception with EIO and a log line.
  * - A batch's memory is not used after `deliver` returns.
  * - The requests and write bytes in flight are bounded. At the limit the channel is paused.
  *
@@ -48,7 +48,8 @@ import { refusals, resentOperations, type LoseWrite } from './operations/resent.
 import { Retries } from './session/retries.js';
 
 /** The part of a channel that the front end uses. */
-export type RequestChannel = ReplyChannel & Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume' | 'awaitsBrief'>;
+export type RequestChannel = ReplyChannel &
+  Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume' | 'awaitsBrief'>;
 
 export interface FrontEndOptions extends FlagOptions {
   readonly namespace: Namespace;
@@ -62,7 +63,10 @@ export interface FrontEndOptions extends FlagOptions {
   readonly awaitsInvalidation?: (ino: Ino) => boolean;
   /** Tests whether a thread is about to die. The default asks the kernel. */
   readonly isDying?: (thread: number) => Promise<boolean>;
-  /** Makes the kernel write back and drop this inode's cached content or listing. Never rejects. The default does nothing. */
+  /**
+   * Makes the kernel write back and drop this inode's cached content or listing. Never rejects. The default does
+   * nothing.
+   */
   readonly dropPages?: (ino: Ino) => Promise<void>;
   /** Makes the kernel drop this inode's cached attributes. Never rejects. The default does nothing. */
   readonly dropAttributes?: (ino: Ino) => Promise<void>;
@@ -76,16 +80,22 @@ export interface FrontEndOptions extends FlagOptions {
   readonly protocolMinorMax?: number | undefined;
   /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */
   readonly describe?: Describe | undefined;
-  /** The mount's state. After a takeover it already holds the negotiated protocol. The default is an empty state for a new connection. */
+  /**
+   * The mount's state. After a takeover it already holds the negotiated protocol. The default is an empty state for a
+   * new connection.
+   */
   readonly state?: MountState;
   /**
-   * If set, requests that an earlier process left unanswered are refused, because one of them may have crashed it. This function reports
-   * the refused writes to the namespace.
+   * If set, requests that an earlier process left unanswered are refused, because one of them may have crashed it. This
+   * function reports the refused writes to the namespace.
    */
   readonly loseWrite?: LoseWrite | undefined;
 }
 
-/** Requests that change nothing, and so may be answered with EINTR when their caller dies. A change must not be reported as not done. */
+/**
+ * Requests that change nothing, and so may be answered with EINTR when their caller dies. A change must not be reported
+ * as not done.
+ */
 const ABANDONABLE: ReadonlySet<number> = new Set([
   Opcode.LOOKUP,
   Opcode.GETATTR,
@@ -100,7 +110,10 @@ const ENOSYS = errnoNumber('ENOSYS');
 const EINTR = errnoNumber('EINTR');
 const ESTALE = errnoNumber('ESTALE');
 const EPROTO = errnoNumber('EPROTO');
-/** The most brief requests for which the event loop stays awake. With more, it has enough work and the callers need the CPUs. */
+/**
+ * The most brief requests for which the event loop stays awake. With more, it has enough work and the callers need the
+ * CPUs.
+ */
 export const BRIEF_REQUESTS_MAX = 4;
 
 export class FuseFrontEnd {
@@ -186,10 +199,14 @@ export class FuseFrontEnd {
       directoryOperations,
       ioctlOperations,
       ...(options.uncached === true ? [uncachedDirectories] : []),
-    ])
+    ]) {
       for (const [opcode, operation] of group(context)) this.#operations[opcode] = operation;
+    }
     const { loseWrite } = options;
-    this.#resent = loseWrite === undefined ? resentOperations(context, this.#operations) : refusals(context, this.#operations, loseWrite);
+    this.#resent =
+      loseWrite === undefined
+        ? resentOperations(context, this.#operations)
+        : refusals(context, this.#operations, loseWrite);
     const { negotiated } = this.#state;
     if (negotiated !== undefined) this.#agreed(negotiated);
   }
@@ -369,7 +386,7 @@ export class FuseFrontEnd {
 
   #count({ brief }: Request, change: 1 | -1): void {
     this.#underWay += change;
-const underWay = this.#underWay;
+    const underWay = this.#underWay;
     if (brief) this.#brief += change;
     this.#channel.awaitsBrief = underWay > 0 && underWay <= BRIEF_REQUESTS_MAX && this.#brief === underWay;
   }
@@ -393,7 +410,10 @@ const underWay = this.#underWay;
     return !failure.expected;
   }
 
-  /** Requests keep being served meanwhile, because this notification, or one queued before it, may wait for a write-back. */
+  /**
+   * Requests keep being served meanwhile, because this notification, or one queued before it, may wait for a
+   * write-back.
+   */
   async #waitForKernel(notify: FrontEndOptions['dropPages'], ino: Ino): Promise<void> {
     this.#forKernel++;
     if (this.#paused) this.#balance();
@@ -416,7 +436,10 @@ const underWay = this.#underWay;
     await this.#retries.end();
   }
 
-  /** Stops reading requests and resolves when those in flight are answered. Open files stay open for the process that takes over. */
+  /**
+   * Stops reading requests and resolves when those in flight are answered. Open files stay open for the process that
+   * takes over.
+   */
   async suspend(): Promise<void> {
     this.#suspended = true;
     this.#channel.pause();
@@ -432,8 +455,8 @@ const underWay = this.#underWay;
   }
 
   /**
-   * Call this when the connection has ended. It waits for the requests in flight, whose replies are discarded, and releases the handles
-   * that the kernel left open. Afterwards the front end makes no more calls to the namespace.
+   * Call this when the connection has ended. It waits for the requests in flight, whose replies are discarded, and
+   * releases the handles that the kernel left open. Afterwards the front end makes no more calls to the namespace.
    */
   async drain(): Promise<void> {
     this.#ready.reject(new Error('the connection to the kernel ended'));

@@ -1,4 +1,7 @@
-/** Reads the kernel's mount table, /proc/self/mountinfo. This touches no mounted file system, so a dead mount cannot block it. */
+/**
+ * Reads the kernel's mount table, /proc/self/mountinfo. This touches no mounted file system, so a dead mount cannot
+ * block it.
+ */
 import { Buffer } from 'node:buffer';
 import { readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
@@ -30,7 +33,9 @@ function unescaped(text: string): string {
   return text.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(parseInt(digits, 8)));
 }
 
-/** Parses the table, decoded as latin1. Mounts are in order of creation, so the last one at a path is the visible one. */
+/**
+ * Parses the table, decoded as latin1. Mounts are in order of creation, so the last one at a path is the visible one.
+ */
 export function parseMountTable(table: string): MountEntry[] {
   const entries: MountEntry[] = [];
   for (const line of table.split('\n')) {
@@ -49,8 +54,8 @@ export function parseMountTable(table: string): MountEntry[] {
 }
 
 /**
- * Returns the path in the form that the mount table uses. Symbolic links are resolved only in the parent directory, because the last
- * component may be a dead mount.
+ * Returns the path in the form that the mount table uses. Symbolic links are resolved only in the parent directory,
+ * because the last component may be a dead mount.
  * @throws OperatingError ENOENT if the parent directory cannot be resolved
  */
 export async function tablePath(path: string): Promise<string> {
@@ -67,7 +72,10 @@ export async function mountTable(): Promise<MountEntry[]> {
   return parseMountTable(await readFile('/proc/self/mountinfo', 'latin1'));
 }
 
-/** Returns a mount's current path, which changes if a parent directory is renamed, or undefined if it is unmounted or covered. */
+/**
+ * Returns a mount's current path, which changes if a parent directory is renamed, or undefined if it is unmounted or
+ * covered.
+ */
 export async function placeOf(mount: MountEntry | undefined): Promise<string | undefined> {
   const table = await mountTable();
   const place = table.find(({ id, device }) => id === mount?.id && device === mount.device)?.mountpoint;

@@ -1,12 +1,12 @@
 /**
- * Mounts a namespace through our own channel. `mountFuse` makes a new mount and waits until the protocol is negotiated; `takeOverFuse`
- * continues an existing one. The calling process serves the mount on its event loop, so it must never do blocking I/O below the mount
- * point.
+ * Mounts a namespace through our own channel. `mountFuse` makes a new mount and waits until the protocol is negotiated;
+ * `takeOverFuse` continues an existing one. The calling process serves the mount on its event loop, so it must never do
+ * blocking I/O below the mount point.
  *
- * Root's mounts change two settings in /sys/class/bdi. Read-ahead is raised to 4 MiB, which keeps the disks busy during sequential reads.
- * Dirty data is limited to 16 MiB (Linux 6.2 and later), because the kernel has one first-come queue for write-back and uncached reads.
- * With this limit the queue forms in the daemon, where small requests can overtake large writes. That cuts their 99th-percentile latency
- * about fivefold, and can slow a large write by 5 to 20%.
+ * Root's mounts change two settings in /sys/class/bdi. Read-ahead is raised to 4 MiB, which keeps the disks busy during
+ * sequential reads. Dirty data is limited to 16 MiB (Linux 6.2 and later), because the kernel has one first-come queue
+ * for write-back and uncached reads. With this limit the queue forms in the daemon, where small requests can overtake
+ * large writes. That cuts their 99th-percentile latency about fivefold, and can slow a large write by 5 to 20%.
  */
 import { writeFile } from 'node:fs/promises';
 import { Deferred } from '../../base/async/waiting.js';
@@ -43,7 +43,13 @@ import { Notifications } from './cache/notifications.js';
 import { OutdatedCaches } from './cache/outdated-caches.js';
 import { Retrieval } from './cache/retrieval.js';
 import { OutdatedRecords } from './session/outdated-records.js';
-import { CONTROL_INO, entryName, SnapshotDirectory, SNAPSHOTS_INO, SNAPSHOTS_NAME } from './session/snapshot-directory.js';
+import {
+  CONTROL_INO,
+  entryName,
+  SnapshotDirectory,
+  SNAPSHOTS_INO,
+  SNAPSHOTS_NAME,
+} from './session/snapshot-directory.js';
 import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
 import { MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
 
@@ -59,8 +65,8 @@ export interface MountOptions extends MountRequest {
   /** The contents of `/.ostraka`. Without this option the directory does not exist. */
   readonly control?: Control;
   /**
-   * The namespace changes without notice, as on a node of a cluster. The kernel then asks for names, attributes and listings at each use,
-   * sends each write at once, and drops a file's pages when its size or mtime has changed.
+   * The namespace changes without notice, as on a node of a cluster. The kernel then asks for names, attributes and
+   * listings at each use, sends each write at once, and drops a file's pages when its size or mtime has changed.
    */
   readonly uncached?: boolean;
   /** How long to poll for the next request before sleeping. Used for measurements. */
@@ -88,14 +94,20 @@ const WITHOUT_ROOT_HINT = 'Mounting without root needs the package fuse3 and acc
 const AS_ROOT_HINT = 'Is the fuse module loaded (modprobe fuse), and is this container allowed to mount?';
 
 /**
- * How long the event loop stays awake for a brief request: enough for an SSD's read or sync. In a longer wait, a wake-up hardly matters.
+ * How long the event loop stays awake for a brief request: enough for an SSD's read or sync. In a longer wait, a
+ * wake-up hardly matters.
  */
 const LINGER_MICROSECONDS = 1000;
-/** How long to wait for the connection to end after umount(2). It stays open if the file system is also mounted elsewhere. */
+/**
+ * How long to wait for the connection to end after umount(2). It stays open if the file system is also mounted
+ * elsewhere.
+ */
 const END_LIMIT_MS = 5000;
 /** This can be short, because the kernel refuses to mount a connection that has ended. */
 const RESTORE_AFTER_MS = 500;
-/** Bounds the wait for requests in flight before a takeover, because programs on the mount are blocked during that time. */
+/**
+ * Bounds the wait for requests in flight before a takeover, because programs on the mount are blocked during that time.
+ */
 const SUSPEND_LIMIT_MS = 30_000;
 /** The retry interval if the process that sends notifications cannot be started, for example for lack of memory. */
 const RESEND_RETRY_MS = 100;
@@ -134,15 +146,20 @@ export class FuseMount implements Mount {
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.
     await this.invalidateInode(ino, true).catch(ignoreFailure);
-    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
-    else if (this.#namespace.staleFile?.(ino) !== undefined) this.#evictions.add(ino);
+    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) {
+      await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
+    } else if (this.#namespace.staleFile?.(ino) !== undefined) {
+      this.#evictions.add(ino);
+    }
   });
   /** They have their own queue, because the search for a file's hard links may take long. */
   readonly #evictions = new Invalidations((ino) => this.#evictByName(ino).catch(ignoreFailure));
   readonly #namespace: MountOptions['namespace'];
   readonly #outdated: OutdatedCaches | undefined;
   #isClosed = false;
-  /** Another process is about to take over. A notification could wait for a request that only that process will answer. */
+  /**
+   * Another process is about to take over. A notification could wait for a request that only that process will answer.
+   */
   #handedOver = false;
   #counters: FuseChannelCounters | undefined;
   readonly #notifications = new Notifications((message) => this.#channel.notify(message));
@@ -167,13 +184,16 @@ export class FuseMount implements Mount {
       busyWord: options.busyWord,
       mount: entry && mountNumber(entry),
       onBatch: (count) => {
-        if (this.#retrieval === undefined) this.#frontEnd.deliver(count);
-        else for (let i = 0; i < count; i++) this.#hold(this.#retrieval, i);
+        if (this.#retrieval === undefined) {
+          this.#frontEnd.deliver(count);
+        } else {
+          for (let i = 0; i < count; i++) this.#hold(this.#retrieval, i);
+        }
       },
       onGone: () => this.#ended.resolve(),
     });
     const clock = options.clock ?? systemClock;
-this.#clock = clock;
+    this.#clock = clock;
     const { control, objectChanges, log = () => undefined } = options;
     this.#outdated =
       objectChanges &&
@@ -186,8 +206,12 @@ this.#clock = clock;
         clock,
         log,
       });
-    if (control !== undefined) control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
-    if (objectChanges !== undefined) objectChanges.flushKernel = (ino) => this.invalidateInode(ino, true).catch(ignoreFailure);
+    if (control !== undefined) {
+      control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
+    }
+    if (objectChanges !== undefined) {
+      objectChanges.flushKernel = (ino) => this.invalidateInode(ino, true).catch(ignoreFailure);
+    }
     const seconds = options.uncached === true ? 0 : FUSE_VALIDITY_SECONDS;
     this.#frontEnd = new FuseFrontEnd({
       namespace: withControl(options, clock),
@@ -240,8 +264,10 @@ this.#clock = clock;
     const before = (await mountTable()).findLast(({ mountpoint }) => mountpoint === place);
     if (!this.#isClosed) await removeMount(this.#entry, lazy, this.#byHelper);
     if (lazy || (await this.#endsWithin(RESTORE_AFTER_MS))) return this.closed;
-    // A mount that no table shows keeps the pool in use, and programs must not write into the bare mount point meanwhile.
-    const restored = before === undefined || this.#byHelper ? undefined : await restoreMount(before, this.#fd).catch(ignoreFailure);
+    // A mount that no table shows keeps the pool in use, and programs must not write into the bare mount point
+    // meanwhile.
+    const restored =
+      before === undefined || this.#byHelper ? undefined : await restoreMount(before, this.#fd).catch(ignoreFailure);
     this.#entry = restored ?? this.#entry;
     if (restored === undefined && (await this.#endsWithin(END_LIMIT_MS))) return this.closed;
     const state = restored === undefined ? `; it is no longer at ${this.mountpoint}` : '';
@@ -257,8 +283,8 @@ this.#clock = clock;
   }
 
   /**
-   * Ends the connection at once. Programs get ENOTCONN, and dirty pages are lost. The dead mount remains until it is unmounted. `closed`
-   * resolves when the requests in flight have finished.
+   * Ends the connection at once. Programs get ENOTCONN, and dirty pages are lost. The dead mount remains until it is
+   * unmounted. `closed` resolves when the requests in flight have finished.
    */
   abort(): void {
     this.#counters ??= this.#channel.counters;
@@ -279,8 +305,9 @@ this.#clock = clock;
   /** Makes the kernel drop its list of snapshots, and a name with all that it has cached below it. Never rejects. */
   async dropSnapshots(name?: readonly [parent: Ino, name: string]): Promise<void> {
     const messages = [SNAPSHOTS_INO, CONTROL_INO].map((ino) => encodeInvalidateInode(ino, 0, 0));
-    for (const message of name === undefined ? messages : [encodeInvalidateEntry(...name, false), ...messages])
+    for (const message of name === undefined ? messages : [encodeInvalidateEntry(...name, false), ...messages]) {
       if (!this.#handedOver && !this.#isClosed) await this.#notifications.send(message).catch(ignoreFailure);
+    }
   }
 
   #hold(retrieval: Retrieval, i: number): void {
@@ -289,17 +316,18 @@ this.#clock = clock;
   }
 
   /**
-   * Makes the kernel resend the requests that an earlier process read and did not answer, before any others are read. Must be called in the
-   * event-loop tick in which this mount was constructed.
+   * Makes the kernel resend the requests that an earlier process read and did not answer, before any others are read.
+   * Must be called in the event-loop tick in which this mount was constructed.
    * @param restore runs before any request is served
    */
   async requestResend(restore: MountOptions['restore']): Promise<void> {
     const retrieval = new Retrieval((message) => this.#channel.notify(message), this.#clock);
-this.#retrieval = retrieval;
+    this.#retrieval = retrieval;
     this.#channel.pause();
     // Without the resend, some programs would wait forever.
-    for (let left = RESENDS_MAX; left > 0 && (await this.#notifications.send(encodeResend())) === EAGAIN; left--)
+    for (let left = RESENDS_MAX; left > 0 && (await this.#notifications.send(encodeResend())) === EAGAIN; left--) {
       await this.#clock.sleep(RESEND_RETRY_MS);
+    }
     this.#channel.resume();
     try {
       await restore?.((ino, start, end) => retrieval.content(ino, start, end));
@@ -315,16 +343,22 @@ this.#retrieval = retrieval;
   }
 
   async suspend(): Promise<number> {
-    if (this.#state === undefined)
-      throw new OperatingError('EBUSY', 'another daemon cannot take over this mount, because /dev/shm had no room for its state', {
-        path: this.mountpoint,
-        hint: 'Free some space in /dev/shm, then unmount the pool and mount it again.',
-      });
-    if (this.#isClosed || !this.#state.complete)
+    if (this.#state === undefined) {
+      throw new OperatingError(
+        'EBUSY',
+        'another daemon cannot take over this mount, because /dev/shm had no room for its state',
+        {
+          path: this.mountpoint,
+          hint: 'Free some space in /dev/shm, then unmount the pool and mount it again.',
+        },
+      );
+    }
+    if (this.#isClosed || !this.#state.complete) {
       throw new OperatingError('EBUSY', 'too many files are open for another daemon to take over this mount', {
         path: this.mountpoint,
         hint: 'Try again when fewer files are open, or unmount the pool and mount it again.',
       });
+    }
     const late = this.#clock.sleep(SUSPEND_LIMIT_MS).then(() => 'late' as const);
     for (;;) {
       // The kernel may have to write back before it accepts a notification, and it cannot while the mount is suspended.
@@ -335,19 +369,29 @@ this.#retrieval = retrieval;
       if (this.#handedOver) return this.#fd;
       this.#frontEnd.resume();
     }
-    throw new OperatingError('EBUSY', `requests on the mount did not finish within ${SUSPEND_LIMIT_MS / 1000} seconds`, {
-      path: this.mountpoint,
-      hint: 'A disk may not be responding. Check "ostraka status".',
-    });
+    throw new OperatingError(
+      'EBUSY',
+      `requests on the mount did not finish within ${SUSPEND_LIMIT_MS / 1000} seconds`,
+      {
+        path: this.mountpoint,
+        hint: 'A disk may not be responding. Check "ostraka status".',
+      },
+    );
   }
 
-  /** Asks the kernel to write back and drop an inode's cached pages and attributes soon, and the inode itself if it is unused. */
+  /**
+   * Asks the kernel to write back and drop an inode's cached pages and attributes soon, and the inode itself if it is
+   * unused.
+   */
   forget(ino: Ino): void {
     this.#frontEnd.staleFiles.raiseSize(ino);
     this.#invalidations.add(ino);
   }
 
-  /** Before Linux 6.18, the kernel drops an inode only with its last cached name. That is worth its cost only for a wrong size. */
+  /**
+   * Before Linux 6.18, the kernel drops an inode only with its last cached name. That is worth its cost only for a
+   * wrong size.
+   */
   async #evictByName(ino: Ino): Promise<void> {
     const names = (await this.#namespace.staleFile?.(ino)?.namesIfClosed()) ?? [];
     for (const { parent, name } of names) {
@@ -361,18 +405,26 @@ this.#retrieval = retrieval;
   }
 
   /**
-   * Raises the kernel's read-ahead and lowers its limit on dirty data. Does nothing without root. Kernels before 6.2 lack `max_bytes` and
-   * keep their own limit.
+   * Raises the kernel's read-ahead and lowers its limit on dirty data. Does nothing without root. Kernels before 6.2
+   * lack `max_bytes` and keep their own limit.
    */
   async tune(readAheadBytes: number, dirtyBytesMax: number): Promise<void> {
     if (this.#entry === undefined || !mayMount()) return;
     const folder = `/sys/class/bdi/${this.#entry.device}`;
-    if (readAheadBytes > 0) await writeFile(`${folder}/read_ahead_kb`, String(readAheadBytes / KiB)).catch(ignoreFailure);
+    if (readAheadBytes > 0) {
+      await writeFile(`${folder}/read_ahead_kb`, String(readAheadBytes / KiB)).catch(ignoreFailure);
+    }
     if (dirtyBytesMax > 0) await writeFile(`${folder}/max_bytes`, String(dirtyBytesMax)).catch(ignoreFailure);
   }
 
   connection(): Connection {
-    const { major, minor, kernelMinor, names, left } = this.negotiated ?? { major: 7, minor: 0, kernelMinor: 0, names: [], left: [] };
+    const { major, minor, kernelMinor, names, left } = this.negotiated ?? {
+      major: 7,
+      minor: 0,
+      kernelMinor: 0,
+      names: [],
+      left: [],
+    };
     return { protocol: `${major}.${minor}`, kernelProtocol: `${major}.${kernelMinor}`, flags: names, flagsLeft: left };
   }
 
@@ -386,7 +438,14 @@ this.#retrieval = retrieval;
 
   stats(): ChannelMountStats {
     const { replies, batches, interrupted, replyErrors } = this.#counters ?? this.#channel.counters;
-    return { ...this.#frontEnd.stats, replies, batches, interrupted, replyErrors, notifyErrors: this.#notifications.errors };
+    return {
+      ...this.#frontEnd.stats,
+      replies,
+      batches,
+      interrupted,
+      replyErrors,
+      notifyErrors: this.#notifications.errors,
+    };
   }
 }
 
@@ -395,25 +454,38 @@ this.#retrieval = retrieval;
  * @param fd the mount's connection to the kernel, which no other process may be reading
  * @param options `state` must be complete, and `mountpoint` must be in the form that the mount table uses
  */
-export async function takeOverFuse(fd: number, options: MountOptions & { readonly state: MountState }): Promise<FuseMount> {
+export async function takeOverFuse(
+  fd: number,
+  options: MountOptions & { readonly state: MountState },
+): Promise<FuseMount> {
   const { mountpoint, state } = options;
   // The mount is not being served yet, so nothing may touch the mount point. A parent directory may have been renamed.
-  const own = (await mountTable()).filter(({ type, source }) => type === MOUNT_TYPE && source === (options.source ?? MOUNT_SUBTYPE));
+  const own = (await mountTable()).filter(
+    ({ type, source }) => type === MOUNT_TYPE && source === (options.source ?? MOUNT_SUBTYPE),
+  );
   // Another user's pool may have the same name, and a bind mount of one directory may be all that is left.
   const renamed = own.length === 1 && own[0]?.root === '/' ? own[0] : undefined;
-  const mount = new FuseMount(mountpoint, own.findLast((entry) => entry.mountpoint === mountpoint) ?? renamed, fd, options);
+  const mount = new FuseMount(
+    mountpoint,
+    own.findLast((entry) => entry.mountpoint === mountpoint) ?? renamed,
+    fd,
+    options,
+  );
   // A kernel without RESEND keeps a mount only across a planned restart, which leaves no request unanswered.
   if (state.negotiated?.left.includes('HAS_RESEND') === true) await mount.requestResend(options.restore);
-  // The last process may have died before a notification. If it was of a release without snapshots, their directory may be cached as missing.
+  // The last process may have died before a notification. If it was of a release without snapshots, their directory may
+  // be cached as missing.
   const snapshots = options.control?.snapshots.all();
-  if (snapshots !== undefined) void mount.dropSnapshots(snapshots.length === 0 ? [CONTROL_INO, SNAPSHOTS_NAME] : undefined);
+  if (snapshots !== undefined) {
+    void mount.dropSnapshots(snapshots.length === 0 ? [CONTROL_INO, SNAPSHOTS_NAME] : undefined);
+  }
   return mount;
 }
 
 /**
  * Mounts `options.namespace` and resolves when the mount is usable.
- * @throws OperatingError ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; ENODEV, EPERM or EACCES if mounting itself fails; EPROTO
- * if the protocol cannot be negotiated
+ * @throws OperatingError ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; ENODEV, EPERM or EACCES if mounting
+ * itself fails; EPROTO if the protocol cannot be negotiated
  */
 export async function mountFuse(options: MountOptions): Promise<FuseMount> {
   const source = usableSource(options.source, options.mountpoint);

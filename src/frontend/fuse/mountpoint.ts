@@ -15,27 +15,35 @@ const NAMESPACE_POLL_MS = 250;
 /** Returns the resolved path of the directory to mount on. @throws OperatingError ENOENT, ENOTDIR, EBUSY */
 export async function usableMountpoint(path: string): Promise<string> {
   const there = (await mountsAt(path)).at(-1);
-  if (there !== undefined)
+  if (there !== undefined) {
     throw new OperatingError('EBUSY', `${path}: a file system is already mounted here (${there.type})`, {
       path,
       hint: 'Choose another mount point, or unmount that first.',
     });
+  }
   try {
     const resolved = await realpath(path);
     if ((await stat(resolved)).isDirectory()) return resolved;
   } catch (thrown) {
     throw asOperatingError(thrown, { path, hint: `Create the mount point first: mkdir -p ${shellWord(path)}` });
   }
-  throw new OperatingError('ENOTDIR', `${path} is not a directory`, { path, hint: 'The mount point must be a directory.' });
+  throw new OperatingError('ENOTDIR', `${path} is not a directory`, {
+    path,
+    hint: 'The mount point must be a directory.',
+  });
 }
 
 /** Returns the source that mount(8) will show. @throws OperatingError EINVAL */
 export function usableSource(source: string | undefined, mountpoint: string): string {
   if (source === undefined) return MOUNT_SUBTYPE;
   if (/^[^,\\\0]+$/.test(source)) return source;
-  throw new OperatingError('EINVAL', `"${source}" cannot be a mount's source: it must be non-empty and have no comma or backslash`, {
-    path: mountpoint,
-  });
+  throw new OperatingError(
+    'EINVAL',
+    `"${source}" cannot be a mount's source: it must be non-empty and have no comma or backslash`,
+    {
+      path: mountpoint,
+    },
+  );
 }
 
 /** Unmounts a mount at its current path. Also succeeds if it is already gone. @throws OperatingError EBUSY, EPERM */
@@ -56,7 +64,8 @@ export async function removeMount(mount: MountEntry | undefined, lazy: boolean, 
 
 /** Returns the error for a pool that has other mounts. */
 export function mountedElsewhere(path: string, places: readonly string[]): OperatingError {
-  const hint = 'Unmount it there first, or stop the container. "ostraka unmount --lazy" disconnects all of its mounts after ten seconds.';
+  const hint =
+    'Unmount it there first, or stop the container. "ostraka unmount --lazy" disconnects all of its mounts after ten seconds.';
   return new OperatingError('EBUSY', `the pool is mounted elsewhere, too: ${places.join(', ')}`, { path, hint });
 }
 
@@ -72,9 +81,18 @@ async function refuseOtherMounts(mount: MountEntry): Promise<void> {
 }
 
 /** Mounts a connection that is still in use again, as it was before its unmount. It needs root and Linux 5.15. */
-export async function restoreMount({ mountpoint, source, flags }: MountEntry, connection: number): Promise<MountEntry | undefined> {
+export async function restoreMount(
+  { mountpoint, source, flags }: MountEntry,
+  connection: number,
+): Promise<MountEntry | undefined> {
   const has = (flag: string): boolean => flags.split(',').includes(flag);
-  const same = { readOnly: has('ro'), noExec: has('noexec'), noAtime: has('noatime'), setId: !has('nosuid'), devices: !has('nodev') };
+  const same = {
+    readOnly: has('ro'),
+    noExec: has('noexec'),
+    noAtime: has('noatime'),
+    setId: !has('nosuid'),
+    devices: !has('nodev'),
+  };
   // The connection keeps its own values of these.
   const unused = { maxReadBytes: 0, allowOther: false };
   await fuseMount({ mountpoint, source, subtype: MOUNT_SUBTYPE, ...same, ...unused, byHelper: false, connection });

@@ -1,6 +1,6 @@
 /**
- * Finds the mounts that would keep a file system in use after one of its mounts is removed: bind mounts, and the copies in other mount
- * namespaces. The kernel does not refuse such an unmount, so the caller has to look first.
+ * Finds the mounts that would keep a file system in use after one of its mounts is removed: bind mounts, and the copies
+ * in other mount namespaces. The kernel does not refuse such an unmount, so the caller has to look first.
  */
 import { readdir, readFile, readlink } from 'node:fs/promises';
 import { join, relative } from 'node:path';
@@ -13,15 +13,17 @@ const NAMED_MAX = 5;
 
 type Table = readonly MountEntry[];
 
-const parentOf = (table: Table, { parentId }: MountEntry): MountEntry | undefined => table.find(({ id }) => id === parentId);
+const parentOf = (table: Table, { parentId }: MountEntry): MountEntry | undefined =>
+  table.find(({ id }) => id === parentId);
 
 /** Identifies the directory that a mount covers, in the same way for all namespaces. */
 const coveredBy = (mount: MountEntry, parent: MountEntry): string =>
   parent.device + join(parent.root, relative(parent.mountpoint, mount.mountpoint));
 
 /**
- * Returns the entries of `table` that certainly outlast the unmount of `mount`, which is listed in `own`. An unmount propagates to the same
- * directory in the peers and slaves of its parent (mount_namespaces(7)), which covers the namespaces of systemd's services.
+ * Returns the entries of `table` that certainly outlast the unmount of `mount`, which is listed in `own`. An unmount
+ * propagates to the same directory in the peers and slaves of its parent (mount_namespaces(7)), which covers the
+ * namespaces of systemd's services.
  */
 export function outlasting(mount: MountEntry, own: Table, table: Table): MountEntry[] {
   const source = parentOf(own, mount);
@@ -54,7 +56,11 @@ export async function containerMountsOf(mount: MountEntry): Promise<string[]> {
     const namespace = await namespaceOf(pid);
     if (seen.has(namespace)) continue;
     seen.add(namespace);
-    const [other] = outlasting(mount, own, parseMountTable(await readFile(`/proc/${pid}/mountinfo`, 'latin1').catch(orElse(''))));
+    const [other] = outlasting(
+      mount,
+      own,
+      parseMountTable(await readFile(`/proc/${pid}/mountinfo`, 'latin1').catch(orElse(''))),
+    );
     if (other === undefined || found.has(other.id)) continue;
     found.set(other.id, `at ${other.mountpoint} in the mount namespace of ${await describeProcess(Number(pid))}`);
     if (found.size === NAMED_MAX) break;

@@ -1,6 +1,6 @@
 /**
- * Resolves the symbolic links in a path as realpath(3) does, but never fails or hangs. The path may lead to a dead or hung mount, or to a
- * disk that is not there. The part that cannot be examined is kept as it is.
+ * Resolves the symbolic links in a path as realpath(3) does, but never fails or hangs. The path may lead to a dead or
+ * hung mount, or to a disk that is not there. The part that cannot be examined is kept as it is.
  */
 import { readlink } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
@@ -50,8 +50,9 @@ export async function pathResolver(): Promise<(path: string) => Promise<Physical
       if (name === '' || name === '.' || name === '..') continue;
       const next = join(path, name);
       const target = links.length < LINKS_MAX ? await targetOf(next) : undefined;
-      if (target === undefined) path = next;
-      else {
+      if (target === undefined) {
+        path = next;
+      } else {
         links.push(next);
         names.unshift(...target.split('/'));
         if (isAbsolute(target)) path = '/';

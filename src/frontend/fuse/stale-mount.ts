@@ -1,9 +1,11 @@
 /**
- * Detects and removes mounts whose server has died, without blocking the main thread. The kernel keeps such a mount and fails every access
- * with ENOTCONN ("Transport endpoint is not connected"). Mounts of other file systems are never removed.
+ * Detects and removes mounts whose server has died, without blocking the main thread. The kernel keeps such a mount and
+ * fails every access with ENOTCONN ("Transport endpoint is not connected"). Mounts of other file systems are never
+ * removed.
  *
- * A mount hangs instead if the daemon, the keeper and `ostraka-waiter` were all killed during write-back. A waiter thread then waits for
- * the write-back and cannot exit, which keeps the connection open, so the write-back never fails. This module aborts such a connection.
+ * A mount hangs instead if the daemon, the keeper and `ostraka-waiter` were all killed during write-back. A waiter
+ * thread then waits for the write-back and cannot exit, which keeps the connection open, so the write-back never fails.
+ * This module aborts such a connection.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { systemClock } from '../../base/async/clock.js';
@@ -32,7 +34,9 @@ function probe({ mountpoint }: MountEntry, clock: Clock): Promise<number | undef
   return Promise.race([probePath(mountpoint), slow]);
 }
 
-/** `dead`: a mount of ours on which every access fails. `waits`: one on which programs block until a daemon serves it. */
+/**
+ * `dead`: a mount of ours on which every access fails. `waits`: one on which programs block until a daemon serves it.
+ */
 async function stateOf(mount: MountEntry | undefined, clock: Clock): Promise<'dead' | 'waits' | 'other'> {
   if (mount?.type !== MOUNT_TYPE) return 'other';
   const errno = await probe(mount, clock);
@@ -40,18 +44,27 @@ async function stateOf(mount: MountEntry | undefined, clock: Clock): Promise<'de
   return (await cutAbandoned(mount.mountpoint)) ? 'dead' : 'waits';
 }
 
-/** True if the visible mount at `path` is ours and its server is gone. Aborts the connection if it would otherwise hang forever. */
+/**
+ * True if the visible mount at `path` is ours and its server is gone. Aborts the connection if it would otherwise hang
+ * forever.
+ */
 export async function isStaleMount(path: string, clock: Clock = systemClock): Promise<boolean> {
   return (await stateOf((await mountsAt(path)).at(-1), clock)) === 'dead';
 }
 
-/** True if the visible mount at `path` is this pool's and does not answer, because its daemon is being replaced or hangs. */
+/**
+ * True if the visible mount at `path` is this pool's and does not answer, because its daemon is being replaced or
+ * hangs.
+ */
 export async function isWaitingMount(path: string, source: string, clock: Clock = systemClock): Promise<boolean> {
   const mount = (await mountsAt(path)).at(-1);
   return mount?.source === source && (await stateOf(mount, clock)) === 'waits';
 }
 
-/** Lazily unmounts this pool's mount at `path`, which no daemon will serve again. Its open files fail once the connection is closed. */
+/**
+ * Lazily unmounts this pool's mount at `path`, which no daemon will serve again. Its open files fail once the
+ * connection is closed.
+ */
 export async function removeWaitingMount(path: string, source: string): Promise<void> {
   const mount = (await mountsAt(path)).at(-1);
   if (mount?.type === MOUNT_TYPE && mount.source === source) await fuseUnmount(mount.mountpoint, true, !mayMount());

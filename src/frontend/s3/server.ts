@@ -16,9 +16,27 @@ function tellsOfState({ status, s3Code }: S3Error): boolean {
 
 export function s3Handler(options: S3ServerOptions, hashing: Hasher): Handler {
   const { store, region, clock, random, encrypted = false, others } = options;
-  const context = { store, region, hashing, clock, random, encrypted, others, authoriser: new Authoriser(store.accounts, options) };
-  const sts = { accounts: store.accounts, authoriser: context.authoriser, clock, random, providerKeys: options.shared?.providerKeys };
-  /** A read may see a commit that a power cut would undo. A client acts on the refusal of a write, so that waits for the disks. */
+  const context = {
+    store,
+    region,
+    hashing,
+    clock,
+    random,
+    encrypted,
+    others,
+    authoriser: new Authoriser(store.accounts, options),
+  };
+  const sts = {
+    accounts: store.accounts,
+    authoriser: context.authoriser,
+    clock,
+    random,
+    providerKeys: options.shared?.providerKeys,
+  };
+  /**
+   * A read may see a commit that a power cut would undo. A client acts on the refusal of a write, so that waits for the
+   * disks.
+   */
   const refuseWrite = async (thrown: unknown): Promise<never> => {
     if (tellsOfState(asS3Error(thrown))) await store.settled();
     throw thrown;

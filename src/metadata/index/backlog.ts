@@ -29,7 +29,8 @@ export class Backlog {
 
   get appliedBytes(): number {
     const positions = this.#log.voters().map(({ replicaPosition }) => replicaPosition);
-    const applied = positions.length === 0 ? Infinity : (positions.sort((a, b) => b - a)[majorityOf(positions.length) - 1] ?? 0);
+    const applied =
+      positions.length === 0 ? Infinity : (positions.sort((a, b) => b - a)[majorityOf(positions.length) - 1] ?? 0);
     const first = this.#marks.findIndex(({ position }) => position > applied);
     this.#marks.splice(0, first < 0 ? this.#marks.length : first);
     return this.#marks[0]?.startBytes ?? this.#appendedBytes;

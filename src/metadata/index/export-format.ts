@@ -1,7 +1,8 @@
 /**
- * Encodes and decodes the parts of an index export: the header, chunks of rows in key order, and the trailer. Every part has a checksum,
- * and the trailer's covers the order and number of the chunks, so a truncated, damaged or spliced stream is always detected. In the export of
- * an encrypted pool every part is also sealed (I13). README.md has the layout.
+ * Encodes and decodes the parts of an index export: the header, chunks of rows in key order, and the trailer. Every
+ * part has a checksum, and the trailer's covers the order and number of the chunks, so a truncated, damaged or spliced
+ * stream is always detected. In the export of an encrypted pool every part is also sealed (I13). README.md has the
+ * layout.
  */
 import { Buffer } from 'node:buffer';
 import { deflateSync, inflateSync } from 'node:zlib';
@@ -42,7 +43,10 @@ export interface ExportAbout {
   readonly created: string;
 }
 
-/** Seals the chunks and the trailer of one export, or unseals them, in their order. Each is bound to the header and to its place. */
+/**
+ * Seals the chunks and the trailer of one export, or unseals them, in their order. Each is bound to the header and to
+ * its place.
+ */
 export class PartCipher {
   readonly #cipher: MessageCipher;
   readonly #headerSeal: Buffer;
@@ -55,7 +59,11 @@ export class PartCipher {
   }
 
   #nextContext(preamble: Uint8Array): Uint8Array {
-    return new ByteWriter().bytes(this.#headerSeal).u64(this.#parts++).bytes(preamble).view();
+    return new ByteWriter()
+      .bytes(this.#headerSeal)
+      .u64(this.#parts++)
+      .bytes(preamble)
+      .view();
   }
 
   seal(preamble: Uint8Array, content: Uint8Array): Buffer {
@@ -65,7 +73,9 @@ export class PartCipher {
   /** @throws DecodeError */
   unseal(preamble: Uint8Array, sealed: Buffer): Buffer {
     const content = this.#cipher.unseal(sealed, this.#nextContext(preamble));
-    if (content === undefined) throw new DecodeError('a part of it fails authentication: it was altered, moved or replaced');
+    if (content === undefined) {
+      throw new DecodeError('a part of it fails authentication: it was altered, moved or replaced');
+    }
     return content;
   }
 }
@@ -74,8 +84,9 @@ export function encodeHeader(about: ExportAbout, cipher?: MessageCipher): Buffer
   const { poolId, poolName, code, position, epoch, created } = about;
   const body = Buffer.from(JSON.stringify({ poolId, poolName, code, position, epoch, created }));
   const writer = new ByteWriter().bytes(MAGIC);
-  if (cipher === undefined) writer.u32(PLAIN_VERSION).u32(body.length).bytes(body);
-  else {
+  if (cipher === undefined) {
+    writer.u32(PLAIN_VERSION).u32(body.length).bytes(body);
+  } else {
     writer
       .u32(SEALED_VERSION)
       .u32(body.length + MESSAGE_OVERHEAD_BYTES)
@@ -93,8 +104,11 @@ export function headerRestBytes(preamble: Buffer): number {
   const reader = new ByteReader(preamble);
   if (!sameBytes(reader.bytes(8), MAGIC)) throw new DecodeError('it is not an index export');
   const version = reader.u32();
-  if (version !== PLAIN_VERSION && version !== SEALED_VERSION)
-    throw new DecodeError(`the export has version ${version}, but this program supports versions ${PLAIN_VERSION} and ${SEALED_VERSION}`);
+  if (version !== PLAIN_VERSION && version !== SEALED_VERSION) {
+    throw new DecodeError(
+      `the export has version ${version}, but this program supports versions ${PLAIN_VERSION} and ${SEALED_VERSION}`,
+    );
+  }
   const bytes = reader.u32();
   if (bytes > HEADER_BODY_BYTES_MAX) throw new DecodeError(`the header is too long (${bytes} bytes)`);
   return bytes + CHECKSUM_BYTES;
@@ -106,20 +120,33 @@ export function headerRestBytes(preamble: Buffer): number {
  */
 export function decodeHeader(preamble: Buffer, rest: Buffer, cipher: MessageCipher | undefined): ExportAbout {
   const body = rest.subarray(0, rest.length - CHECKSUM_BYTES);
-  if (!sameBytes(checksum(preamble, body), rest.subarray(body.length))) throw new DecodeError('the header does not match its checksum');
+  if (!sameBytes(checksum(preamble, body), rest.subarray(body.length))) {
+    throw new DecodeError('the header does not match its checksum');
+  }
   const sealed = preamble.readUInt32LE(MAGIC.length) === SEALED_VERSION;
   const text = sealed ? body.subarray(0, -MESSAGE_OVERHEAD_BYTES) : body;
   const about = JSON.parse(text.toString()) as ExportAbout | null;
   if (about === null) throw new DecodeError('the header is empty');
   const { poolId, poolName, code, position, epoch, created } = about;
-  for (const field of [poolId, poolName, code, created])
+  for (const field of [poolId, poolName, code, created]) {
     if (typeof field !== 'string') throw new DecodeError('a header field is missing or invalid');
-  for (const number of [position, epoch]) if (!Number.isSafeInteger(number)) throw new DecodeError('a header field is missing or invalid');
+  }
+  for (const number of [position, epoch]) {
+    if (!Number.isSafeInteger(number)) throw new DecodeError('a header field is missing or invalid');
+  }
   const owner = `the pool "${poolName}" (${poolId})`;
-  if (sealed && cipher === undefined) throw new DecodeError(`it is the encrypted index of ${owner}, and this pool is not encrypted`);
-  if (!sealed && cipher !== undefined) throw new DecodeError(`it is an unencrypted index of ${owner}, and this pool is encrypted`);
-  if (cipher !== undefined && cipher.unseal(body.subarray(text.length), Buffer.concat([preamble, text])) === undefined)
+  if (sealed && cipher === undefined) {
+    throw new DecodeError(`it is the encrypted index of ${owner}, and this pool is not encrypted`);
+  }
+  if (!sealed && cipher !== undefined) {
+    throw new DecodeError(`it is an unencrypted index of ${owner}, and this pool is encrypted`);
+  }
+  if (
+    cipher !== undefined &&
+    cipher.unseal(body.subarray(text.length), Buffer.concat([preamble, text])) === undefined
+  ) {
     throw new DecodeError(`it is the index of ${owner}, and was encrypted with another key or altered`);
+  }
   return about;
 }
 
@@ -157,22 +184,34 @@ export function encodeChunk(rows: readonly Row[], compressed = true, cipher?: Pa
 
 export function encodeTrailer(chunks: number, rows: number, chained: Uint8Array, cipher?: PartCipher): Buffer {
   const preamble = new ByteWriter(PREAMBLE_BYTES).u8(TRAILER).u8(0).u16(0).u32(chunks).u64(rows);
-  return Buffer.concat([preamble.view(), checksum(preamble.view(), chained), cipher?.seal(preamble.view(), NOTHING) ?? NOTHING]);
+  return Buffer.concat([
+    preamble.view(),
+    checksum(preamble.view(), chained),
+    cipher?.seal(preamble.view(), NOTHING) ?? NOTHING,
+  ]);
 }
 
 export type Preamble =
-  | { readonly kind: 'chunk'; readonly compressed: boolean; readonly rows: number; readonly rawBytes: number; readonly storedBytes: number }
+  | {
+      readonly kind: 'chunk';
+      readonly compressed: boolean;
+      readonly rows: number;
+      readonly rawBytes: number;
+      readonly storedBytes: number;
+    }
   | { readonly kind: 'trailer'; readonly chunks: number; readonly rows: number };
 
 /** @throws DecodeError */
 export function decodePreamble(bytes: Buffer): Preamble {
   const reader = new ByteReader(bytes);
   const kind = reader.u8();
-const compression = reader.u8();
-const reserved = reader.u16();
+  const compression = reader.u8();
+  const reserved = reader.u16();
   if (reserved !== 0) throw new DecodeError('reserved bytes are not zero');
   if (kind === TRAILER) return { kind: 'trailer', chunks: reader.u32(), rows: reader.u64() };
-  if (kind !== CHUNK || compression > ZLIB) throw new DecodeError(`a chunk has the unknown kind ${kind}/${compression}`);
+  if (kind !== CHUNK || compression > ZLIB) {
+    throw new DecodeError(`a chunk has the unknown kind ${kind}/${compression}`);
+  }
   const chunk = {
     kind: 'chunk' as const,
     compressed: compression === ZLIB,
@@ -180,8 +219,9 @@ const reserved = reader.u16();
     rawBytes: reader.u32(),
     storedBytes: reader.u32(),
   };
-  if (chunk.rawBytes > EXPORT_CHUNK_BYTES_MAX || chunk.storedBytes > chunk.rawBytes)
+  if (chunk.rawBytes > EXPORT_CHUNK_BYTES_MAX || chunk.storedBytes > chunk.rawBytes) {
     throw new DecodeError(`a chunk has an invalid size (${chunk.rawBytes} bytes)`);
+  }
   return chunk;
 }
 
@@ -190,17 +230,27 @@ const reserved = reader.u16();
  * @param last the last key of the previous chunk
  * @throws DecodeError
  */
-export function decodeChunk(chunk: Extract<Preamble, { kind: 'chunk' }>, stored: Buffer, last: Buffer | undefined): Row[] {
+export function decodeChunk(
+  chunk: Extract<Preamble, { kind: 'chunk' }>,
+  stored: Buffer,
+  last: Buffer | undefined,
+): Row[] {
   const raw = chunk.compressed ? unpack(stored, chunk.rawBytes) : stored;
-  if (raw.length !== chunk.rawBytes) throw new DecodeError(`a chunk has ${raw.length} bytes instead of ${chunk.rawBytes}`);
+  if (raw.length !== chunk.rawBytes) {
+    throw new DecodeError(`a chunk has ${raw.length} bytes instead of ${chunk.rawBytes}`);
+  }
   const reader = new ByteReader(raw);
   const rows: Row[] = [];
   let before = last;
   for (let i = 0; i < chunk.rows; i++) {
     const key = reader.sized();
-const value = reader.sized();
-    if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) throw new DecodeError(`a key has an invalid length (${key.length} bytes)`);
-    if (before !== undefined && compareKeys(before, key) >= 0) throw new DecodeError('the keys are not in ascending order');
+    const value = reader.sized();
+    if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) {
+      throw new DecodeError(`a key has an invalid length (${key.length} bytes)`);
+    }
+    if (before !== undefined && compareKeys(before, key) >= 0) {
+      throw new DecodeError('the keys are not in ascending order');
+    }
     before = key;
     rows.push({ key, value });
   }

@@ -1,6 +1,6 @@
 /**
- * Writes a view of the index as a stream, and reads such a stream back. Both directions hold about one chunk in memory. The `ostraka index
- * export` and `import` commands, index backups and recovery use this.
+ * Writes a view of the index as a stream, and reads such a stream back. Both directions hold about one chunk in memory.
+ * The `ostraka index export` and `import` commands, index backups and recovery use this.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
@@ -60,7 +60,7 @@ export async function* exportPages(
   yield header;
   let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
   let chunks = 0;
-let count = 0;
+  let count = 0;
   for await (const rows of chunksOf(source)) {
     const chunk = encodeChunk(rows, true, parts);
     chained = chain(chained, chunk.checksum);
@@ -76,7 +76,7 @@ let count = 0;
 async function* chunksOf(source: AsyncIterable<readonly Row[]>): AsyncGenerator<Row[], void, undefined> {
   let rows: Row[] = [];
   let bytes = 0;
-  for await (const some of source)
+  for await (const some of source) {
     for (const row of some) {
       rows.push(row);
       bytes += row.key.length + row.value.length;
@@ -85,6 +85,7 @@ async function* chunksOf(source: AsyncIterable<readonly Row[]>): AsyncGenerator<
       rows = [];
       bytes = 0;
     }
+  }
   if (rows.length > 0) yield rows;
 }
 
@@ -122,7 +123,10 @@ class Pieces {
   }
 }
 
-/** Reads an export. The caller may trust the rows only after `rows` has finished, because only the trailer proves them complete. */
+/**
+ * Reads an export. The caller may trust the rows only after `rows` has finished, because only the trailer proves them
+ * complete.
+ */
 export class ExportReader {
   private constructor(
     readonly about: ExportAbout,
@@ -135,7 +139,8 @@ export class ExportReader {
    * Reads the header.
    * @param what the name of the stream in error messages
    * @param cipher that of an encrypted pool, which accepts only exports that were sealed with its key
-   * @throws OperatingError EBADMSG if the stream is damaged, truncated, not an export, or does not fit the key; any error of the source
+   * @throws OperatingError EBADMSG if the stream is damaged, truncated, not an export, or does not fit the key; any
+   * error of the source
    */
   static async open(source: AsyncIterable<Uint8Array>, what: string, cipher?: MessageCipher): Promise<ExportReader> {
     const pieces = new Pieces(source);
@@ -159,7 +164,7 @@ export class ExportReader {
     const sealBytes = parts === undefined ? 0 : MESSAGE_OVERHEAD_BYTES;
     let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
     let chunks = 0;
-let count = 0;
+    let count = 0;
     let last: Buffer | undefined;
     try {
       for (;;) {
@@ -167,9 +172,12 @@ let count = 0;
         const sum = Buffer.from(await pieces.take(CHECKSUM_BYTES));
         const preamble = decodePreamble(bytes);
         if (preamble.kind === 'trailer') {
-          if (!sameBytes(checksum(bytes, chained), sum)) throw new DecodeError('the trailer does not match the preceding chunks');
-          if (preamble.chunks !== chunks || preamble.rows !== count)
+          if (!sameBytes(checksum(bytes, chained), sum)) {
+            throw new DecodeError('the trailer does not match the preceding chunks');
+          }
+          if (preamble.chunks !== chunks || preamble.rows !== count) {
             throw new DecodeError(`it has ${count} rows instead of ${preamble.rows}`);
+          }
           parts?.unseal(bytes, await pieces.take(sealBytes));
           await pieces.end();
           return;

@@ -1,11 +1,13 @@
 /**
- * The index store: transactions that read the working replica and commit through the quorum log. The daemon creates one over an open log.
+ * The index store: transactions that read the working replica and commit through the quorum log. The daemon creates one
+ * over an open log.
  *
- * A transaction takes the lock and runs its body, whose reads see the working replica and its own writes. It then waits for room in the
- * journal if necessary, and is encoded and appended. The log applies the entry to the working replica in the same call. So a commit is one
- * log entry (I3), and a transaction reads only committed rows and its own writes.
+ * A transaction takes the lock and runs its body, whose reads see the working replica and its own writes. It then waits
+ * for room in the journal if necessary, and is encoded and appended. The log applies the entry to the working replica
+ * in the same call. So a commit is one log entry (I3), and a transaction reads only committed rows and its own writes.
  *
- * The lock is released while waiting for room, because the flush that makes room may itself have to commit moved shards.
+ * The lock is released while waiting for room, because the flush that makes room may itself have to commit moved
+ * shards.
  *
  *   waiting ──lock──▶ running ──body ends──▶ committing ──append──▶ done
  *                        ▲                        │ no room in the journal
@@ -130,7 +132,10 @@ class LogIndex implements IndexStore {
     return this.#mutex.run(() => this.#run(body, onCommit));
   }
 
-  /** Runs the body and commits. A body that does not wait needs no closure here, because every file operation comes this way. */
+  /**
+   * Runs the body and commits. A body that does not wait needs no closure here, because every file operation comes this
+   * way.
+   */
   #run<T>(body: Body<T>, onCommit: (() => void) | undefined): Awaitable<Committed<T>> {
     const tx = new LogTransaction(this.#working);
     let ran: Awaitable<T>;
@@ -145,7 +150,12 @@ class LogIndex implements IndexStore {
     return this.#commit(tx.writes, ran, body, onCommit);
   }
 
-  async #runLater<T>(tx: LogTransaction, ran: Promise<T>, body: Body<T>, onCommit: (() => void) | undefined): Promise<Committed<T>> {
+  async #runLater<T>(
+    tx: LogTransaction,
+    ran: Promise<T>,
+    body: Body<T>,
+    onCommit: (() => void) | undefined,
+  ): Promise<Committed<T>> {
     let value: T;
     try {
       value = await ran;
@@ -162,8 +172,12 @@ class LogIndex implements IndexStore {
       return { value, position: 0 };
     }
     this.#checkWritable();
-    if (writes.payloadBytes > WRITES_BYTES_MAX)
-      throw new OperatingError('EFBIG', `a transaction of ${writes.payloadBytes} bytes exceeds the limit of ${WRITES_BYTES_MAX} bytes`);
+    if (writes.payloadBytes > WRITES_BYTES_MAX) {
+      throw new OperatingError(
+        'EFBIG',
+        `a transaction of ${writes.payloadBytes} bytes exceeds the limit of ${WRITES_BYTES_MAX} bytes`,
+      );
+    }
     const room = this.#room(writes.payloadBytes);
     if (room === undefined) return { value, position: this.#append(writes, onCommit) };
     return this.#commitLater(writes, value, body, onCommit, room);
@@ -208,10 +222,11 @@ class LogIndex implements IndexStore {
   }
 
   #checkWritable(): void {
-    if (!this.#log.writable)
+    if (!this.#log.writable) {
       throw new OperatingError(this.#log.refusalCode, 'the pool is read-only', {
         hint: this.#log.readOnlyReason ?? 'Bring a majority of the voters back online.',
       });
+    }
   }
 }
 

@@ -1,7 +1,9 @@
 /**
- * Orders the steps of a membership change, so that a start after a crash at any step still finds every acknowledged entry (I4, I7).
+ * Orders the steps of a membership change, so that a start after a crash at any step still finds every acknowledged
+ * entry (I4, I7).
  *
- *   an entry is durable under the voters in force ─▶ a new voter follows as a learner ─▶ superblocks: a majority of the old and of the new voters
+ *   an entry is durable under the voters in force ─▶ a new voter follows as a learner ─▶ superblocks: a majority of the
+ *   old and of the new voters
  *     ─▶ the log counts the new voters ─▶ an entry is durable under them ─▶ the next change
  *
  * Only the leader calls it, for one change at a time. README.md ("Members") explains why the order is safe.
@@ -34,22 +36,30 @@ export function votersNeeded(membership: Membership): number {
 }
 
 /**
- * Replaces the pool's members. The new voters may differ from the current ones by at most one. A failed change may be retried, also after a
- * restart.
+ * Replaces the pool's members. The new voters may differ from the current ones by at most one. A failed change may be
+ * retried, also after a restart.
  * @param code a stronger code, under which more voters may have to sync each entry
- * @throws OperatingError EROFS without a majority; EIO if the new voter could not be brought up to date; or the error from a new member's
- *   directory.
+ * @throws OperatingError EROFS without a majority; EIO if the new voter could not be brought up to date; or the error
+ *   from a new member's directory.
  */
-export async function changeMembers({ log, disks }: ChangingPool, members: readonly Member[], code?: Code): Promise<void> {
-  if (!log.writable)
-    throw new OperatingError('EROFS', "the pool's members cannot be changed while it is read-only", { hint: log.readOnlyReason });
+export async function changeMembers(
+  { log, disks }: ChangingPool,
+  members: readonly Member[],
+  code?: Code,
+): Promise<void> {
+  if (!log.writable) {
+    throw new OperatingError('EROFS', "the pool's members cannot be changed while it is read-only", {
+      hint: log.readOnlyReason,
+    });
+  }
   if (log.external !== undefined) await log.external.prepareMembers(members);
   const before = disks.membership;
   const next: Membership = { ...before, ...code, epoch: log.epoch, members };
   const joining = votersOf(next).voters.filter((number) => !votersOf(before).voters.includes(number));
   const sameCount = votersOf(next).acknowledgements === votersOf(before).acknowledgements;
   const same = sameCount && joining.length === 0 && votersOf(next).voters.length === votersOf(before).voters.length;
-  // An earlier change may have failed halfway, so first make sure that a majority of the current voters has every entry.
+  // An earlier change may have failed halfway, so first make sure that a majority of the current voters has every
+  // entry.
   if (!same) await log.changeVoters(votersOf(before));
   for (const number of joining) await log.addLearner(number, diskOf(disks, number));
   await disks.changeMembership(next, (disk) => log.external?.confirm() ?? checkLeads(disk, log.epoch));
@@ -63,10 +73,15 @@ function diskOf(disks: Pick<DiskSet, 'disk'>, number: DiskNumber): Disk {
   return disk;
 }
 
-/** Checks for a newer leader after a superblock was written. A new leader writes its promises before it reads superblocks. */
+/**
+ * Checks for a newer leader after a superblock was written. A new leader writes its promises before it reads
+ * superblocks.
+ */
 async function checkLeads(disk: Disk, epoch: number): Promise<void> {
   const names = await surveyVoter(disk);
   if (names === undefined) throw new OperatingError('EIO', 'its quorum files are gone', { disk: disk.directory });
   const promised = highestEpoch({ ...names, marks: [], logs: [] });
-  if (promised > epoch) throw new OperatingError('EROFS', `another process has opened this pool for writing (epoch ${promised})`);
+  if (promised > epoch) {
+    throw new OperatingError('EROFS', `another process has opened this pool for writing (epoch ${promised})`);
+  }
 }

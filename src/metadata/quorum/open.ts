@@ -6,14 +6,21 @@ import { originPoint } from './api/point.js';
 import type { OpenQuorumLog } from './api/quorum-log.js';
 import { recoverLog } from './recovery.js';
 import type { ReplicaStore } from './api/state-machine.js';
-import { encodeMark, encodePromise, highestEpoch, markName, promiseName, QUORUM_DIRECTORY } from './format/voter-format.js';
+import {
+  encodeMark,
+  encodePromise,
+  highestEpoch,
+  markName,
+  promiseName,
+  QUORUM_DIRECTORY,
+} from './format/voter-format.js';
 import { surveyVoter } from './files/voter-reader.js';
 import { createSynced } from './files/voter-writer.js';
 import { REPLICA_DIRECTORY } from '../../data/disk/identity/voters.js';
 
 /**
- * Opens the log of a pool. The caller must first lock all disks and sync them with `syncAll`. It keeps ownership of the disks, the journal
- * and the working replica, and closes them after the log.
+ * Opens the log of a pool. The caller must first lock all disks and sync them with `syncAll`. It keeps ownership of the
+ * disks, the journal and the working replica, and closes them after the log.
  * @throws OperatingError EIO if nothing is left to recover from.
  */
 export const openQuorumLog: OpenQuorumLog = recoverLog;
@@ -27,15 +34,19 @@ export interface FreshVoters {
 }
 
 /**
- * Creates the voters of a new pool, or of a pool that lost its voters. Each gets a promise of `epoch`, a mark at position 0 and an empty
- * replica. From then on, a voter without these files counts as broken and never as new.
+ * Creates the voters of a new pool, or of a pool that lost its voters. Each gets a promise of `epoch`, a mark at
+ * position 0 and an empty replica. From then on, a voter without these files counts as broken and never as new.
  * @throws OperatingError EEXIST if a disk already has a voter's directory.
  */
 export async function initialiseVoters({ poolId, voters, replicas, epoch = 0 }: FreshVoters): Promise<void> {
   await Promise.all(
     voters.map(async ({ number, disk }) => {
-      if (await exists(disk))
-        throw new OperatingError('EEXIST', 'the disk already holds the log of a pool', { disk: disk.directory, path: QUORUM_DIRECTORY });
+      if (await exists(disk)) {
+        throw new OperatingError('EEXIST', 'the disk already holds the log of a pool', {
+          disk: disk.directory,
+          path: QUORUM_DIRECTORY,
+        });
+      }
       const identity = { poolId, voter: number };
       const id = { epoch: 0, sequence: 1 };
       await disk.makeDirectory(QUORUM_DIRECTORY);
@@ -51,7 +62,10 @@ export async function initialiseVoters({ poolId, voters, replicas, epoch = 0 }: 
   );
 }
 
-/** Renames a disk's voter directory, which is kept for inspection. Resolves with the new name, or undefined if there was none. */
+/**
+ * Renames a disk's voter directory, which is kept for inspection. Resolves with the new name, or undefined if there was
+ * none.
+ */
 export async function setVoterAside(disk: Disk, epoch: number): Promise<string | undefined> {
   if (!(await exists(disk))) return undefined;
   const names = await disk.list('');

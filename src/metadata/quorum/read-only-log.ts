@@ -1,7 +1,7 @@
 /**
- * The log of a pool that was opened without a majority. The working replica shows the most advanced surviving state, and appends are
- * refused. This log never becomes writable, because every layer above it would need a new epoch. Instead, `worthReopening` tells the daemon
- * when to reopen the pool.
+ * The log of a pool that was opened without a majority. The working replica shows the most advanced surviving state,
+ * and appends are refused. This log never becomes writable, because every layer above it would need a new epoch.
+ * Instead, `worthReopening` tells the daemon when to reopen the pool.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -13,7 +13,9 @@ import type { QuorumLog, QuorumOptions, VoterStatus } from './api/quorum-log.js'
 import { acceptsWrites } from './files/write-trial.js';
 import type { LogPoint } from './api/state-machine.js';
 
-/** The retry interval for failures that a trial write cannot detect. Each attempt uses up epochs, so attempts are rare. */
+/**
+ * The retry interval for failures that a trial write cannot detect. Each attempt uses up epochs, so attempts are rare.
+ */
 const BLIND_RETRY_MS = 10 * 60_000;
 
 export interface ReadOnlyState {
@@ -83,11 +85,16 @@ export class ReadOnlyLog implements QuorumLog {
 
   async worthReopening(): Promise<boolean> {
     const majority = majorityOf(this.#voters.length);
-    const disks = this.#voters.flatMap(({ number, state }) => (state === 'broken' ? [] : (this.#disks.get(number) ?? [])));
+    const disks = this.#voters.flatMap(({ number, state }) =>
+      state === 'broken' ? [] : (this.#disks.get(number) ?? []),
+    );
     if (disks.length < majority || (this.#waitsForDisks && !this.#diskReturned)) return false;
     const writable = (await Promise.all(disks.map(acceptsWrites))).filter(Boolean).length >= majority;
     this.#trialFailed ||= !writable;
-    return writable && (this.#diskReturned || this.#trialFailed || this.#clock.monotonicMs() - this.#openedMs > BLIND_RETRY_MS);
+    return (
+      writable &&
+      (this.#diskReturned || this.#trialFailed || this.#clock.monotonicMs() - this.#openedMs > BLIND_RETRY_MS)
+    );
   }
 
   /** Verifies only the working replica. The durable replicas are closed, and could not be repaired anyway. */

@@ -1,13 +1,14 @@
 /**
- * Opens the log: as its leader if a majority of the voters can be read, and read-only otherwise. The caller has locked and synced all disks
- * (`syncAll`), so everything that remains of a crashed process's writes is durable.
+ * Opens the log: as its leader if a majority of the voters can be read, and read-only otherwise. The caller has locked
+ * and synced all disks (`syncAll`), so everything that remains of a crashed process's writes is durable.
  *
  *   survey ─▶ promise a higher epoch (synced, on a majority) ─▶ read ─▶ choose the history ─▶ record the leadership
  *          ─▶ bring voters to it ─▶ working replica ─▶ first entry of the own epoch, synced on a majority ─▶ serve
  *
- * The order makes it safe (I4, I9). Logs are read after the promise, so an earlier leader's write is either seen or never acknowledged.
- * Nothing is served until an entry of the new epoch is on a majority, so the recovered history is final. A voter that is damaged below its
- * mark does not count toward the majority. If voters fail during recovery, it starts again.
+ * The order makes it safe (I4, I9). Logs are read after the promise, so an earlier leader's write is either seen or
+ * never acknowledged. Nothing is served until an entry of the new epoch is on a majority, so the recovered history is
+ * final. A voter that is damaged below its mark does not count toward the majority. If voters fail during recovery, it
+ * starts again.
  */
 import { AssertionError, must } from '../../base/assert.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -78,7 +79,10 @@ class Attempt {
     return results.flat();
   }
 
-  /** Resolves with the writable log, with undefined if it must be read-only, or with 'again' if a voter failed during the attempt. */
+  /**
+   * Resolves with the writable log, with undefined if it must be read-only, or with 'again' if a voter failed during
+   * the attempt.
+   */
   async lead(): Promise<OpenedLog | undefined | 'again'> {
     const surveyed = await this.each(this.present, async (voter) => {
       const names = await surveyVoter(voter.disk);
@@ -101,8 +105,11 @@ class Attempt {
       return true;
     });
     // This follows the promise, so either we see an earlier leader's membership change or that leader sees our promise.
-    if ((await this.options.membershipStands?.()) === false)
-      throw new OperatingError('ESTALE', "the pool's members changed while it was being opened", { hint: 'Mount it again.' });
+    if ((await this.options.membershipStands?.()) === false) {
+      throw new OperatingError('ESTALE', "the pool's members changed while it was being opened", {
+        hint: 'Mount it again.',
+      });
+    }
     const read = await this.readAll(promised);
     const good = read.filter((voter) => voter.image.broken === undefined);
     // A call that failed may succeed the next time; damage stays.
@@ -122,28 +129,36 @@ class Attempt {
       await this.recordLeadership(epoch, good);
       const { head } = recovered.history;
       log = new LeadingLog(this.options, epoch, recovered.history, this.reasons);
-      if (await this.take(log, recovered.history, read, holders)) return { log, recovered: head, cutEntries, journalEntries };
+      if (await this.take(log, recovered.history, read, holders)) {
+        return { log, recovered: head, cutEntries, journalEntries };
+      }
     } catch (thrown) {
       crashOnBug(thrown);
       this.options.log('warn', `an attempt to recover the log failed: ${asOperatingError(thrown).message}`);
     }
-    for (const { number, reason } of log?.voters() ?? []) if (reason !== undefined) this.reasons.set(number, reason);
+    for (const { number, reason } of log?.voters() ?? []) {
+      if (reason !== undefined) this.reasons.set(number, reason);
+    }
     await log?.abandon();
     await Promise.all([...holders.values()].map((holder) => holder.close()));
     return 'again';
   }
 
-  /** A majority must know of the leadership before any disk follows it: a later start would otherwise take that disk for a foreign one. */
+  /**
+   * A majority must know of the leadership before any disk follows it: a later start would otherwise take that disk for
+   * a foreign one.
+   */
   async recordLeadership(epoch: number, voters: readonly Present[]): Promise<void> {
     const { lineage } = this.options;
     if (lineage === undefined) return;
     lineage.begin(epoch);
     const promised = await this.each(voters, ({ disk }) => lineage.promise(disk).then(() => true));
-    if (promised.length < this.majority)
+    if (promised.length < this.majority) {
       throw new OperatingError(
         'EIO',
         `only ${plural(promised.length, 'voter')} recorded the leadership, and ${plural(this.majority, 'is', 'are')} needed`,
       );
+    }
     await lineage.establish();
   }
 
@@ -171,7 +186,9 @@ class Attempt {
 
   async readAll(voters: readonly Present[]): Promise<(ReadVoter & Present)[]> {
     const read = await this.each(voters, (voter) => readVoter(voter.disk, this.identity(voter.number)));
-    for (const { number, value } of read) if (value.broken !== undefined) this.reasons.set(number, value.broken);
+    for (const { number, value } of read) {
+      if (value.broken !== undefined) this.reasons.set(number, value.broken);
+    }
     return read.map(({ number, disk, value }) => ({ number, disk, image: value }));
   }
 
@@ -180,7 +197,9 @@ class Attempt {
     return new Map(opened.map((voter) => [voter.number, voter.value]));
   }
 
-  /** Opens the log read-only from whatever can be read, including broken voters. It writes only to the working replica. */
+  /**
+   * Opens the log read-only from whatever can be read, including broken voters. It writes only to the working replica.
+   */
   async readOnly(): Promise<OpenedLog> {
     const surveyed = await this.each(this.present, (voter) => surveyVoter(voter.disk));
     const read = await this.readAll(surveyed);
@@ -188,15 +207,24 @@ class Attempt {
     try {
       await dropDamaged(holders);
       const points = pointsOf(holders);
-      const furthest = [...holders.values()].sort((a, b) => compareAdvance(b.point ?? originPoint, a.point ?? originPoint))[0];
-      if (read.length === 0) throw new OperatingError('EIO', 'no voter of the pool can be read', { hint: this.reason([]) });
+      const furthest = [...holders.values()].sort((a, b) =>
+        compareAdvance(b.point ?? originPoint, a.point ?? originPoint),
+      )[0];
+      if (read.length === 0) {
+        throw new OperatingError('EIO', 'no voter of the pool can be read', { hint: this.reason([]) });
+      }
       let recovered = await recoverHistory(this.options, read, points);
       let sources = replicasOn(recovered.history, [...holders.values()]);
       // A replica may be the only survivor, or be ahead of the surviving logs.
       const alone = furthest?.point !== undefined && compareAdvance(furthest.point, recovered.history.head) > 0;
       if (furthest?.point !== undefined && (alone || (sources.length === 0 && !recovered.history.reaches(0)))) {
         sources = [furthest];
-        recovered = { history: new History(furthest.point), covered: furthest.point.position, cutEntries: 0, journalEntries: 0 };
+        recovered = {
+          history: new History(furthest.point),
+          covered: furthest.point.position,
+          cutEntries: 0,
+          journalEntries: 0,
+        };
       }
       await bringUpWorking(this.options, recovered.history, sources);
       const voters = this.statuses(read, holders);
@@ -216,7 +244,8 @@ class Attempt {
       const image = read.find((voter) => voter.number === number)?.image;
       const broken = image?.broken !== undefined || (disk !== undefined && image === undefined);
       const state: VoterState = disk === undefined ? 'absent' : broken ? 'broken' : 'behind';
-      const reason = this.reasons.get(number) ?? (disk === undefined ? 'its disk is offline' : 'the pool has no majority');
+      const reason =
+        this.reasons.get(number) ?? (disk === undefined ? 'its disk is offline' : 'the pool has no majority');
       const replicaPosition = holders.get(number)?.point?.position ?? 0;
       return { number, state, syncedPosition: image?.mark?.point.position ?? 0, replicaPosition, reason };
     });
@@ -237,10 +266,18 @@ class Attempt {
   }
 }
 
-/** Without a majority one replica alone may decide what is served, and nothing verifies it later. So all are verified first, whatever their size. */
+/**
+ * Without a majority one replica alone may decide what is served, and nothing verifies it later. So all are verified
+ * first, whatever their size.
+ */
 async function dropDamaged(holders: Map<number, ReplicaHolder>): Promise<void> {
   for (const [number, holder] of holders) {
-    if (holder.point === undefined || (await outcomeOf(() => holder.replica.verify(() => Promise.resolve()))).state !== 'damaged') continue;
+    if (
+      holder.point === undefined ||
+      (await outcomeOf(() => holder.replica.verify(() => Promise.resolve()))).state !== 'damaged'
+    ) {
+      continue;
+    }
     holders.delete(number);
     await holder.close();
   }
@@ -262,15 +299,24 @@ function isQuick(image: VoterImage, holder: ReplicaHolder, history: History): bo
   return history.holds(point) && history.reaches(point.position) && point.position >= image.table.base.position;
 }
 
-/** Replays the history into the working replica. If that is not on the history, it is first rebuilt from one of `sources`. */
-async function bringUpWorking(options: QuorumOptions, history: History, sources: readonly ReplicaHolder[]): Promise<void> {
+/**
+ * Replays the history into the working replica. If that is not on the history, it is first rebuilt from one of
+ * `sources`.
+ */
+async function bringUpWorking(
+  options: QuorumOptions,
+  history: History,
+  sources: readonly ReplicaHolder[],
+): Promise<void> {
   const { working } = options;
-  const usable = (point: LogPoint | undefined): boolean => point !== undefined && history.holds(point) && history.reaches(point.position);
+  const usable = (point: LogPoint | undefined): boolean =>
+    point !== undefined && history.holds(point) && history.reaches(point.position);
   if (!usable(working.point)) {
-    if (sources.length === 0 && !history.reaches(0))
+    if (sources.length === 0 && !history.reaches(0)) {
       throw new OperatingError('EIO', 'no replica of the index is left, and the logs are too short to rebuild it', {
         hint: 'Bring back more disks of the pool.',
       });
+    }
     options.log('info', 'rebuilding the working replica');
     if (sources.length === 0) await working.rebuildFrom(undefined);
     else await rebuildFromOne(options, sources);
@@ -286,16 +332,23 @@ async function bringUpWorking(options: QuorumOptions, history: History, sources:
   }
 }
 
-/** Tries each source in order, because damage in a large replica shows only when it is copied. @throws the last source's error */
+/**
+ * Tries each source in order, because damage in a large replica shows only when it is copied.
+ * @throws the last source's error
+ */
 async function rebuildFromOne({ working, log }: QuorumOptions, sources: readonly ReplicaHolder[]): Promise<void> {
-  for (const [at, source] of sources.entries())
+  for (const [at, source] of sources.entries()) {
     try {
       await source.run(() => working.rebuildFrom(source.replica));
       return;
     } catch (error) {
       if (error instanceof AssertionError || at === sources.length - 1) throw error;
-      log('warn', `rebuilding the working replica from the next voter, because the copy failed: ${asOperatingError(error).message}`);
+      log(
+        'warn',
+        `rebuilding the working replica from the next voter, because the copy failed: ${asOperatingError(error).message}`,
+      );
     }
+  }
 }
 
 /** Implements `openQuorumLog`. If voters fail during every attempt, the log opens read-only. */

@@ -12,7 +12,8 @@ activate() {
   mv -T "$root/current.new" "$root/current"
 }
 
-# Restarts the daemon at /proc/PID with the installed version, if that is safe. The PATH may lead to another installation.
+# Restarts the daemon at /proc/PID with the installed version, if that is safe. The PATH may lead to another
+# installation.
 restart_daemon() ( # PROCESS POOL
   cd / || exit
   for name in OSTRAKA_CONFIG_DIR OSTRAKA_STATE_DIR OSTRAKA_RUN_DIR; do

@@ -1,4 +1,5 @@
-# Pools, their definitions in /etc/ostraka and their state in /var/lib/ostraka are not the package's files, and stay even after a purge.
+# Pools, their definitions in /etc/ostraka and their state in /var/lib/ostraka are not the package's files, and stay
+# even after a purge.
 case $1 in
   remove)
     reload_systemd

@@ -1,4 +1,7 @@
-/** The part of a pool's definition that makes the pool a partition of a cluster, and the paths that belong to it on a node. */
+/**
+ * The part of a pool's definition that makes the pool a partition of a cluster, and the paths that belong to it on a
+ * node.
+ */
 import { join } from 'node:path';
 import * as v from 'valibot';
 import { integer, uuid } from '../../base/data/schemas.js';
@@ -23,12 +26,18 @@ export const clusterSettingsSchema = v.strictObject({
 
 export type ClusterSettings = v.InferOutput<typeof clusterSettingsSchema>;
 
-/** Returns the directories of a partition's daemon. Only its sockets are elsewhere, because the node answers on the pool's usual one. */
+/**
+ * Returns the directories of a partition's daemon. Only its sockets are elsewhere, because the node answers on the
+ * pool's usual one.
+ */
 export function partitionFolders(folders: Folders): Folders {
   return { ...folders, run: join(folders.run, 'led') };
 }
 
-/** Returns the socket on which a partition's daemon offers a service to the node. @param folders from `partitionFolders` */
+/**
+ * Returns the socket on which a partition's daemon offers a service to the node.
+ * @param folders from `partitionFolders`
+ */
 export function serviceSocket({ run }: Folders, pool: string, service: string): string {
   return join(run, service === 'control' ? `${pool}.sock` : `${pool}.${service}`);
 }

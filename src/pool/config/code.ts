@@ -22,7 +22,7 @@ export function defaultCode(disks: number): Code {
  */
 export function checkCode(code: Code, zones: readonly (string | undefined)[]): void {
   const needed = code.k + code.m;
-  if (zones.length < needed)
+  if (zones.length < needed) {
     throw new OperatingError(
       'EINVAL',
       `code ${formatCode(code)} needs ${plural(needed, 'disk')}, and ${plural(zones.length, 'is', 'are')} given`,
@@ -30,6 +30,7 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
         hint: `Give more disks, or choose a smaller code such as ${formatCode(defaultCode(zones.length))}.`,
       },
     );
+  }
   if (code.m === 0) return;
   const sizes = new Map<string, number>();
   let places = 0;
@@ -38,7 +39,7 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
     else sizes.set(zone, (sizes.get(zone) ?? 0) + 1);
   }
   for (const size of sizes.values()) places += Math.min(size, code.m);
-  if (places < needed)
+  if (places < needed) {
     throw new OperatingError(
       'EINVAL',
       `the zones leave room for ${places} of the ${needed} shards of code ${formatCode(code)}, because a zone may hold at most ${code.m}`,
@@ -46,17 +47,19 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
         hint: 'Spread the disks over more zones, or choose a code with more parity.',
       },
     );
+  }
 }
 
 /**
- * Says in a sentence how many zones the data can lose. It assumes the worst placement, in which a zone holds as many shards as it may.
+ * Says in a sentence how many zones the data can lose. It assumes the worst placement, in which a zone holds as many
+ * shards as it may.
  * @param zones the zone of each disk; undefined means a zone of its own
  */
 export function describeZoneLoss({ m }: Code, zones: readonly (string | undefined)[]): string {
   const sizes = new Map<string | number, number>();
   for (const [index, zone = index] of zones.entries()) sizes.set(zone, (sizes.get(zone) ?? 0) + 1);
   let lost = 0;
-let shards = 0;
+  let shards = 0;
   for (const size of [...sizes.values()].sort((a, b) => b - a)) {
     shards += Math.min(size, Math.max(m, 1));
     if (shards <= m) lost++;
@@ -77,8 +80,8 @@ export interface VoterPlan {
 }
 
 /**
- * Chooses 2m+1 voters, so that a majority survives the loss of any m: the given witnesses first, then data disks. If there are too few and
- * their number is even, a witness in the state directory makes it odd.
+ * Chooses 2m+1 voters, so that a majority survives the loss of any m: the given witnesses first, then data disks. If
+ * there are too few and their number is even, a witness in the state directory makes it odd.
  * @param zones the zone of each data disk; the voters are spread evenly over the zones
  * @param stores the indexes of the disks that are stores, which cannot vote; witnesses may take their places
  * @throws OperatingError EINVAL if there are too many witnesses
@@ -93,13 +96,18 @@ export function planVoters(
   const wanted = 2 * code.m + 1;
   const local = [...zones.keys()].filter((index) => !stores.includes(index));
   const allowed = stores.length === 0 ? code.m : Math.max(code.m, wanted - local.length);
-  if (witnesses > allowed)
-    throw new OperatingError('EINVAL', `${plural(witnesses, 'witness is', 'witnesses are')} too many for code ${formatCode(code)}`, {
-      hint:
-        allowed > code.m
-          ? `It has ${plural(wanted, 'voter')}, so give at most ${allowed}.`
-          : `Of its ${wanted} voters at most ${code.m} may be witnesses, so that the disks alone are a majority.`,
-    });
+  if (witnesses > allowed) {
+    throw new OperatingError(
+      'EINVAL',
+      `${plural(witnesses, 'witness is', 'witnesses are')} too many for code ${formatCode(code)}`,
+      {
+        hint:
+          allowed > code.m
+            ? `It has ${plural(wanted, 'voter')}, so give at most ${allowed}.`
+            : `Of its ${wanted} voters at most ${code.m} may be witnesses, so that the disks alone are a majority.`,
+      },
+    );
+  }
   const data = spread(local.map((index) => zones[index]))
     .flatMap((rank) => local[rank] ?? [])
     .slice(0, wanted - witnesses);

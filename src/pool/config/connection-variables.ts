@@ -1,7 +1,16 @@
-/** The environment variables with which outgoing connections find their credentials, certificate authorities and proxies. */
+/**
+ * The environment variables with which outgoing connections find their credentials, certificate authorities and
+ * proxies.
+ */
 import { resolve } from 'node:path';
 
-const FILES = ['AWS_SHARED_CREDENTIALS_FILE', 'AWS_CONFIG_FILE', 'NODE_EXTRA_CA_CERTS', 'SSL_CERT_FILE', 'SSL_CERT_DIR'];
+const FILES = [
+  'AWS_SHARED_CREDENTIALS_FILE',
+  'AWS_CONFIG_FILE',
+  'NODE_EXTRA_CA_CERTS',
+  'SSL_CERT_FILE',
+  'SSL_CERT_DIR',
+];
 const OTHERS = ['AWS_PROFILE', 'AWS_EC2_METADATA_DISABLED'];
 export const PROXY_VARIABLES = ['HTTPS_PROXY', 'HTTP_PROXY', 'NO_PROXY', 'https_proxy', 'http_proxy', 'no_proxy'];
 

@@ -1,4 +1,7 @@
-/** How a pool's daemon serves the console. Like the S3 settings, these belong to one machine and are in the pool's definition. */
+/**
+ * How a pool's daemon serves the console. Like the S3 settings, these belong to one machine and are in the pool's
+ * definition.
+ */
 import * as v from 'valibot';
 import { s3SettingsSchema } from './s3-settings.js';
 

@@ -1,6 +1,6 @@
 /**
- * The record of a `destroy` that has begun: NAME.destroying, next to the pool's definition. It is durable before any disk is changed, and
- * is removed last. While it exists the pool does not open, and `destroy` can resume from it.
+ * The record of a `destroy` that has begun: NAME.destroying, next to the pool's definition. It is durable before any
+ * disk is changed, and is removed last. While it exists the pool does not open, and `destroy` can resume from it.
  */
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,8 +14,13 @@ const recordSchema = v.object({
   poolId: uuid,
   /** The name in the superblocks, which differs from this machine's after `import --name`. */
   nameOnDisks: v.string(),
-  members: v.array(v.object({ number: integer(1, 65_535), id: uuid, role: v.picklist(['data', 'witness']), directory: v.string() })),
-  /** The directories that hold a disk of a copy of the pool. Only the pool's own disks can prove that, and they are about to go. */
+  members: v.array(
+    v.object({ number: integer(1, 65_535), id: uuid, role: v.picklist(['data', 'witness']), directory: v.string() }),
+  ),
+  /**
+   * The directories that hold a disk of a copy of the pool. Only the pool's own disks can prove that, and they are
+   * about to go.
+   */
   foreign: v.array(v.string()),
 });
 
@@ -57,7 +62,10 @@ export async function writeDestroyRecord(folders: Folders, name: string, record:
     }
     await renameDurably(`${path}.new`, path);
   } catch (error) {
-    throw asOperatingError(error, { path, hint: 'Make sure that its directory is writable and has free space. No disk was changed.' });
+    throw asOperatingError(error, {
+      path,
+      hint: 'Make sure that its directory is writable and has free space. No disk was changed.',
+    });
   }
 }
 

@@ -1,9 +1,10 @@
 /**
- * The directories for everything that is not on a pool's disks: pool definitions, state (working replicas, witnesses, daemon logs), sockets
- * and pid files, and journals. The daemon and the command both use this file, and no pool has to be open.
+ * The directories for everything that is not on a pool's disks: pool definitions, state (working replicas, witnesses,
+ * daemon logs), sockets and pid files, and journals. The daemon and the command both use this file, and no pool has to
+ * be open.
  *
- * The directories for sockets and journals are checked to be private to the user (mode 0700), because any user can write to `/tmp` and
- * `/dev/shm`.
+ * The directories for sockets and journals are checked to be private to the user (mode 0700), because any user can
+ * write to `/tmp` and `/dev/shm`.
  */
 import { chmod, lstat, mkdir, open, readlink, rename, rm, statfs, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -32,7 +33,8 @@ export function ownUid(): number {
  * Creates a directory and its parents, unless it exists.
  * @param secret the directory must belong to this user and must not be a symbolic link; its mode is set to 0700
  * @param hint the remedy to show if it cannot be created
- * @throws OperatingError EACCES if it belongs to another user; ENOTDIR if it is not a directory; and the errors of mkdir
+ * @throws OperatingError EACCES if it belongs to another user; ENOTDIR if it is not a directory; and the errors of
+ * mkdir
  */
 export async function ensureFolder(
   path: string,
@@ -43,12 +45,15 @@ export async function ensureFolder(
     await mkdir(path, { recursive: true, mode: secret ? 0o700 : 0o755 });
     if (!secret) return;
     const found = await lstat(path);
-    if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'this path is not a directory', { path, hint: 'Remove it.' });
-    if (found.uid !== ownUid())
+    if (!found.isDirectory()) {
+      throw new OperatingError('ENOTDIR', 'this path is not a directory', { path, hint: 'Remove it.' });
+    }
+    if (found.uid !== ownUid()) {
       throw new OperatingError('EACCES', `this directory belongs to user ${found.uid}`, {
         path,
         hint: 'Remove it, or set OSTRAKA_RUN_DIR to a directory of your own.',
       });
+    }
     if ((found.mode & 0o077) !== 0) await chmod(path, 0o700);
   } catch (error) {
     throw asOperatingError(error, { path, hint });
@@ -85,7 +90,9 @@ export async function renameDurably(from: string, to: string): Promise<void> {
   await syncFolder(dirname(to));
 }
 
-/** Replaces a file atomically and durably with one that only its owner can read. The caller keeps other writers away. */
+/**
+ * Replaces a file atomically and durably with one that only its owner can read. The caller keeps other writers away.
+ */
 export async function replacePrivateFile(path: string, text: string): Promise<void> {
   const temporary = `${path}.new`;
   const file = await createTemporary(temporary, 0o600);
@@ -98,7 +105,10 @@ export async function replacePrivateFile(path: string, text: string): Promise<vo
   await renameDurably(temporary, path);
 }
 
-/** Any user could create root's directory in /dev/shm first, which would block root's pools until a reboot. Root renames it. */
+/**
+ * Any user could create root's directory in /dev/shm first, which would block root's pools until a reboot. Root renames
+ * it.
+ */
 async function moveForeignAside(path: string): Promise<void> {
   const ownerOf = async (name: string): Promise<number | undefined> => (await lstat(name).catch(ignoreFailure))?.uid;
   if (ownUid() !== 0 || ((await ownerOf(path)) ?? 0) === 0) return;
@@ -109,7 +119,9 @@ async function moveForeignAside(path: string): Promise<void> {
   if ((await ownerOf(aside)) === 0) await rename(aside, path);
 }
 
-/** Creates and returns the directory for journals: in shared memory if the machine has it, otherwise the run directory. */
+/**
+ * Creates and returns the directory for journals: in shared memory if the machine has it, otherwise the run directory.
+ */
 export async function journalFolder(folders: Folders): Promise<string> {
   const inMemory = await statfs('/dev/shm').then((found) => found.type === TMPFS_MAGIC, orElse(false));
   const path = inMemory ? `/dev/shm/ostraka-${ownUid()}` : folders.run;
@@ -174,12 +186,17 @@ export async function linkSocket(folders: Folders, pool: PoolIdentity): Promise<
   await symlink(poolPaths(folders, pool.name).socket, socketLink(folders, pool));
 }
 
-/** The daemon calls this when it stops. A link that cannot be removed is harmless, because a dangling link is ignored. */
+/**
+ * The daemon calls this when it stops. A link that cannot be removed is harmless, because a dangling link is ignored.
+ */
 export async function unlinkSocket(folders: Folders, pool: PoolIdentity): Promise<void> {
   await rm(socketLink(folders, pool), { force: true }).catch(ignoreFailure);
 }
 
-/** Returns the paths that the running daemon uses. Under cron(8) or su(1), $XDG_RUNTIME_DIR is unset and the run directory differs. */
+/**
+ * Returns the paths that the running daemon uses. Under cron(8) or su(1), $XDG_RUNTIME_DIR is unset and the run
+ * directory differs.
+ */
 export async function daemonPaths(folders: Folders, pool: PoolIdentity): Promise<PoolPaths> {
   const own = poolPaths(folders, pool.name);
   const socket = await readlink(socketLink(folders, pool)).catch(orElse(own.socket));

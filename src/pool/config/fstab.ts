@@ -28,8 +28,12 @@ export function fstabLines(text: string): FstabLine[] {
 export async function configuredMountpoints(fstab = '/etc/fstab', unitFolders = UNIT_FOLDERS): Promise<string[]> {
   const read = (path: string): Promise<string> => readFile(path, 'utf8').catch(orElse(''));
   const found = fstabLines(await read(fstab)).map(({ mountpoint }) => mountpoint);
-  for (const folder of unitFolders)
-    for (const name of await readdir(folder).catch(orElse([])))
-      if (name.endsWith('.mount')) found.push(/^\s*Where\s*=(.*)$/m.exec(await read(join(folder, name)))?.[1]?.trim() ?? '');
+  for (const folder of unitFolders) {
+    for (const name of await readdir(folder).catch(orElse([]))) {
+      if (name.endsWith('.mount')) {
+        found.push(/^\s*Where\s*=(.*)$/m.exec(await read(join(folder, name)))?.[1]?.trim() ?? '');
+      }
+    }
+  }
   return found.filter((path) => isAbsolute(path));
 }

@@ -1,6 +1,7 @@
 /**
- * Reads a small JSON file that a person may have edited, in the encodings that editors use. Errors name their line and column. This file
- * finds the position itself, because the messages of `JSON.parse` differ between Node versions and often have none.
+ * Reads a small JSON file that a person may have edited, in the encodings that editors use. Errors name their line and
+ * column. This file finds the position itself, because the messages of `JSON.parse` differ between Node versions and
+ * often have none.
  */
 import { isUtf8, type Buffer } from 'node:buffer';
 import { constants, open } from 'node:fs/promises';
@@ -32,7 +33,9 @@ export async function readJsonFile(path: string): Promise<JsonFile> {
   try {
     const found = await handle.stat();
     if (!found.isFile()) throw new OperatingError('EINVAL', 'it is not a regular file');
-    if (found.size > FILE_BYTES_MAX) throw new OperatingError('EINVAL', `it is larger than ${FILE_BYTES_MAX / MiB} MiB`);
+    if (found.size > FILE_BYTES_MAX) {
+      throw new OperatingError('EINVAL', `it is larger than ${FILE_BYTES_MAX / MiB} MiB`);
+    }
     return parseJsonFile(await handle.readFile());
   } finally {
     await handle.close();
@@ -61,7 +64,9 @@ function decode(bytes: Buffer): string {
   if (/^(feff|00(?!00)..)$/.test(start)) return withoutByteOrderMark(even.swap16().toString('utf16le'));
   const text = withoutByteOrderMark(bytes.toString('utf8'));
   // A path in another encoding would name a directory that does not exist.
-  if (!isUtf8(bytes)) throw new OperatingError('EINVAL', `${placeAt(text, text.indexOf('\uFFFD'))}: the text is not UTF-8`);
+  if (!isUtf8(bytes)) {
+    throw new OperatingError('EINVAL', `${placeAt(text, text.indexOf('\uFFFD'))}: the text is not UTF-8`);
+  }
   return text;
 }
 
@@ -144,7 +149,11 @@ class Scanner {
     const rest = this.#text.slice(this.#at, this.#at + 2);
     if (/^(#|\/[/*])/.test(rest)) this.#fail('JSON allows no comments');
     const point = `U+${(rest.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0')}`;
-    const character = rest.startsWith('"') ? 'a double quote' : /^[!-~]/.test(rest) ? `"${rest.slice(0, 1)}"` : `the character ${point}`;
+    const character = rest.startsWith('"')
+      ? 'a double quote'
+      : /^[!-~]/.test(rest)
+        ? `"${rest.slice(0, 1)}"`
+        : `the character ${point}`;
     this.#fail(
       `expected ${what}, but found ${rest === '' ? 'the end of the file' : /^[\r\n]/.test(rest) ? 'the end of the line' : character}`,
     );

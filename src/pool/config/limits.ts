@@ -2,8 +2,8 @@
 import { GiB, MiB } from '../../base/limits.js';
 
 /**
- * The least default for dirty data that is not yet in a blob or a row. It allows three windows: the kernel writes back out of order, so a
- * file can briefly have two partly filled windows while a third is being stored.
+ * The least default for dirty data that is not yet in a blob or a row. It allows three windows: the kernel writes back
+ * out of order, so a file can briefly have two partly filled windows while a third is being stored.
  */
 export const WRITE_BACK_BYTES_MAX = 24 * MiB;
 
@@ -17,9 +17,15 @@ export const AUDIT_BYTES_DEFAULT = 256 * MiB;
 export const AUDIT_BYTES_MIN = 8 * MiB;
 export const AUDIT_BYTES_MAX = 1024 * GiB;
 
-/** A disk with less free space does not get the state directory of a server, because the working replica must be able to grow. */
+/**
+ * A disk with less free space does not get the state directory of a server, because the working replica must be able to
+ * grow.
+ */
 export const STATE_FREE_BYTES_MIN = 4 * MiB;
-/** A disk that takes longer to write a small file does not get it either. One that has spun down needs about ten seconds. */
+/**
+ * A disk that takes longer to write a small file does not get it either. One that has spun down needs about ten
+ * seconds.
+ */
 export const STATE_PROBE_MS = 20_000;
 
 /** The time limit of a write to etcd, which equals etcd's own at its default settings. */

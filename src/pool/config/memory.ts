@@ -15,7 +15,10 @@ const HEAP_BYTES_MIN = 176 * MiB;
 const HEAP_BYTES_MAX = 32 * GiB;
 /** What a busy daemon and the kernel need besides the two caches. */
 const OTHER_BYTES = 384 * MiB;
-/** Each cache may take this share of the memory by default. It takes only what the streams of the moment need, and returns that when idle. */
+/**
+ * Each cache may take this share of the memory by default. It takes only what the streams of the moment need, and
+ * returns that when idle.
+ */
 const DEFAULT_SHARE = 1 / 32;
 /** The defaults stop at 32 streams with runs of four blobs. */
 const DEFAULT_BYTES_MAX = 1 * GiB;
@@ -26,7 +29,11 @@ const STEP_BYTES = 8 * MiB;
 
 const HIERARCHIES = [
   { member: /^0::(.*)$/m, mount: /^cgroup2 /, files: ['memory.max', 'memory.high'] },
-  { member: /^\d+:[^:\n]*\bmemory\b[^:\n]*:(.*)$/m, mount: /^cgroup \S*\bmemory\b/, files: ['memory.limit_in_bytes', 'memory.stat'] },
+  {
+    member: /^\d+:[^:\n]*\bmemory\b[^:\n]*:(.*)$/m,
+    mount: /^cgroup \S*\bmemory\b/,
+    files: ['memory.limit_in_bytes', 'memory.stat'],
+  },
 ];
 
 /** Returns the least of the machine's memory and the limits of this process's cgroup and its parents. */
@@ -35,16 +42,21 @@ export async function systemMemoryBytes(root = '/', machineBytes = totalmem()): 
   const groups = await read('proc/self/cgroup');
   const mounts = parseMountTable(await readFile(join(root, 'proc/self/mountinfo'), 'latin1').catch(orElse('')));
   let bytes = machineBytes;
-  for (const { member, mount, files } of HIERARCHIES)
+  for (const { member, mount, files } of HIERARCHIES) {
     for (const { root: top, mountpoint } of mounts.filter(({ type, options }) => mount.test(`${type} ${options}`))) {
-      // A container may see only a part of the hierarchy. In version 1, memory.stat includes the limits of hidden parents.
+      // A container may see only a part of the hierarchy. In version 1, memory.stat includes the limits of hidden
+      // parents.
       const names = relative(top, member.exec(groups)?.[1] ?? '/').split('/');
-      for (let depth = 0; depth <= names.length && names[0] !== '..'; depth++)
+      for (let depth = 0; depth <= names.length && names[0] !== '..'; depth++) {
         for (const file of files) {
-          const limit = /^(?:hierarchical_memory_limit )?(\d+)$/m.exec(await read(mountpoint, ...names.slice(0, depth), file))?.[1];
+          const limit = /^(?:hierarchical_memory_limit )?(\d+)$/m.exec(
+            await read(mountpoint, ...names.slice(0, depth), file),
+          )?.[1];
           bytes = Math.min(bytes, Number(limit ?? Infinity));
         }
+      }
     }
+  }
   return bytes;
 }
 
@@ -62,18 +74,22 @@ function within(bytes: number, least: number, most = Infinity): number {
 }
 
 /** Returns the number of S3 workers for which there is room beside the daemon. */
-export const workersWithin = (memoryBytes: number): number => Math.max(1, Math.floor((memoryBytes - OTHER_BYTES) / WORKER_BYTES));
+export const workersWithin = (memoryBytes: number): number =>
+  Math.max(1, Math.floor((memoryBytes - OTHER_BYTES) / WORKER_BYTES));
 
 export const HEAP_OPTION = '--max-old-space-size=';
 
-/** Returns V8's option for the limit of the heap. The heap takes only what it needs, so several processes may have the same limit. */
+/**
+ * Returns V8's option for the limit of the heap. The heap takes only what it needs, so several processes may have the
+ * same limit.
+ */
 export function heapOption(memoryBytes: number): string {
   return `${HEAP_OPTION}${within(memoryBytes / 4, HEAP_BYTES_MIN, HEAP_BYTES_MAX) / MiB}`;
 }
 
 /**
- * The caches' data lies outside the heap, but their bookkeeping is in it: under 1 KiB for each 256 KiB that is read, and for each 4 KiB of
- * scattered writes. At their largest they therefore take a quarter of the heap together.
+ * The caches' data lies outside the heap, but their bookkeeping is in it: under 1 KiB for each 256 KiB that is read,
+ * and for each 4 KiB of scattered writes. At their largest they therefore take a quarter of the heap together.
  * @param heapBytes the limit that this process really has, which an earlier release may have chosen
  */
 export function planCaches(memoryBytes: number, heapBytes: number): CachePlan {
@@ -84,8 +100,16 @@ export function planCaches(memoryBytes: number, heapBytes: number): CachePlan {
   };
   return {
     defaults: {
-      readCacheBytes: within(memoryBytes * DEFAULT_SHARE, READ_CACHE_BYTES_MAX, Math.min(DEFAULT_BYTES_MAX, most.readCacheBytes)),
-      uploadMemoryBytes: within(memoryBytes * DEFAULT_SHARE, WRITE_BACK_BYTES_MAX, Math.min(DEFAULT_BYTES_MAX, most.uploadMemoryBytes)),
+      readCacheBytes: within(
+        memoryBytes * DEFAULT_SHARE,
+        READ_CACHE_BYTES_MAX,
+        Math.min(DEFAULT_BYTES_MAX, most.readCacheBytes),
+      ),
+      uploadMemoryBytes: within(
+        memoryBytes * DEFAULT_SHARE,
+        WRITE_BACK_BYTES_MAX,
+        Math.min(DEFAULT_BYTES_MAX, most.uploadMemoryBytes),
+      ),
     },
     most,
   };

@@ -7,7 +7,9 @@ export interface MountOptions {
   readonly readOnly: boolean;
   /** Files that may have wrong content can be read. The mount is read-only then. */
   readonly salvage: boolean;
-  /** Other users may use the mount, subject to the kernel's permission checks. If undefined, they may when root mounts. */
+  /**
+   * Other users may use the mount, subject to the kernel's permission checks. If undefined, they may when root mounts.
+   */
   readonly allowOther: boolean | undefined;
   /** The mount point may have content, which the mount hides. */
   readonly nonEmpty: boolean;
@@ -30,12 +32,14 @@ export interface MountOptions {
 const BINDING = 'binding=';
 const KEY_FILE = /^key[-_]?file=(?:"(.+)"|(.+))$/s;
 
-const EFFECTIVE = /^(ro|rw|nonempty|salvage|idmap|writethrough|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
+const EFFECTIVE =
+  /^(ro|rw|nonempty|salvage|idmap|writethrough|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
 /** Options that ask for what is always so. */
 const ALWAYS_SO =
   /^(defaults|default_permissions|async|acl|user_xattr|barrier(=1)?|no(relatime|strictatime|diratime|lazytime|iversion|mand|discard))$/;
 /** Options for mount(8), systemd and other programs that read fstab(5). */
-const FOR_OTHERS = /^((no)?auto|nofail|_netdev|no(users?|owner|group)|silent|loud|(user|u?helper|comment)=.*|[xX]-[\w.-]+(=.*)?)$/;
+const FOR_OTHERS =
+  /^((no)?auto|nofail|_netdev|no(users?|owner|group)|silent|loud|(user|u?helper|comment)=.*|[xX]-[\w.-]+(=.*)?)$/;
 
 /** Options that are accepted, but do not do what they ask for. Each group has its reason. */
 const WITHOUT_EFFECT: readonly (readonly [RegExp, string])[] = [
@@ -43,7 +47,10 @@ const WITHOUT_EFFECT: readonly (readonly [RegExp, string])[] = [
   [/^errors=(continue|remount-ro|panic)$/, 'a pool repairs what it can, and reports other errors to the program'],
   [/^(noacl|nouser_xattr)$/, 'ACLs and extended attributes cannot be turned off'],
   [/^commit=\d+$/, 'use the setting commit-interval instead'],
-  [/^(discard|nobarrier|barrier=0|data=(ordered|writeback|journal))$/, "it belongs in the options of the disks' own file systems"],
+  [
+    /^(discard|nobarrier|barrier=0|data=(ordered|writeback|journal))$/,
+    "it belongs in the options of the disks' own file systems",
+  ],
   [/^(lazytime|iversion|mand)$/, 'Ostraka does not implement it'],
 ];
 
@@ -58,20 +65,25 @@ export const mountOptionNames =
 
 /** Splits lists into single options. As in fstab(5), a comma between double quotes belongs to the value. */
 export function splitMountOptions(lists: readonly string[]): string[] {
-  return lists.flatMap((list) => list.match(/(?:"[^"]*"|[^,])+/g) ?? []).flatMap((name) => (name.trim() === '' ? [] : [name.trim()]));
+  return lists
+    .flatMap((list) => list.match(/(?:"[^"]*"|[^,])+/g) ?? [])
+    .flatMap((name) => (name.trim() === '' ? [] : [name.trim()]));
 }
 
 /** Returns whether an option is supported, or accepted and ignored. */
 export function isKnownMountOption(name: string): boolean {
   if (BINDINGS.some((binding) => name === `${BINDING}${binding}`)) return true;
-  return [EFFECTIVE, KEY_FILE, ALWAYS_SO, FOR_OTHERS, ...WITHOUT_EFFECT.map(([pattern]) => pattern)].some((pattern) => pattern.test(name));
+  return [EFFECTIVE, KEY_FILE, ALWAYS_SO, FOR_OTHERS, ...WITHOUT_EFFECT.map(([pattern]) => pattern)].some((pattern) =>
+    pattern.test(name),
+  );
 }
 
 function refuseUnknown(name: string): never {
-  if (name.startsWith(BINDING))
+  if (name.startsWith(BINDING)) {
     throw new OperatingError('EINVAL', `"${name.slice(BINDING.length)}" is not a binding`, {
       hint: `Bindings are ${BINDINGS.join(', ')}.`,
     });
+  }
   throw new OperatingError('EINVAL', `"${name}" is not a supported mount option`, {
     hint: REFUSED.find(([pattern]) => pattern.test(name))?.[1] ?? `Options are ${mountOptionNames}.`,
   });
@@ -86,7 +98,9 @@ function implied(name: string): string[] {
 /** @throws OperatingError EINVAL on an option that is not known. */
 export function parseMountOptions(lists: readonly string[]): MountOptions {
   const names = splitMountOptions(lists).flatMap(implied);
-  for (const name of names) if (!isKnownMountOption(name)) refuseUnknown(name);
+  for (const name of names) {
+    if (!isKnownMountOption(name)) refuseUnknown(name);
+  }
   /** Of two opposite options, the later one wins. */
   const either = (yes: string, no: string): boolean | undefined =>
     names.includes(yes) || names.includes(no) ? names.lastIndexOf(yes) > names.lastIndexOf(no) : undefined;
@@ -104,7 +118,9 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
     devices: either('dev', 'nodev') ?? false,
     idMap: names.includes('idmap'),
     writeThrough: names.includes('writethrough'),
-    binding: BINDINGS.find((binding) => `${BINDING}${binding}` === names.findLast((name) => name.startsWith(BINDING))) ?? 'channel',
+    binding:
+      BINDINGS.find((binding) => `${BINDING}${binding}` === names.findLast((name) => name.startsWith(BINDING))) ??
+      'channel',
   };
 }
 
@@ -113,12 +129,17 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
  * @param byMount8 mount(8) will read the options
  * @throws OperatingError as `parseMountOptions` does
  */
-export function mountOptionWarnings(lists: readonly string[], { root, byMount8 }: { root: boolean; byMount8: boolean }): string[] {
+export function mountOptionWarnings(
+  lists: readonly string[],
+  { root, byMount8 }: { root: boolean; byMount8: boolean },
+): string[] {
   const { setId, devices, binding } = parseMountOptions(lists);
   const reasonFor = (name: string): string | undefined => {
     if (!root && ((name === 'suid' && setId) || (name === 'dev' && devices))) return 'only root can turn it on';
     if (name === 'acl' && binding === 'fuse-native') return 'the binding fuse-native has no ACLs';
-    if (['idmap', 'writethrough'].includes(name) && binding === 'fuse-native') return 'the binding fuse-native does not support it';
+    if (['idmap', 'writethrough'].includes(name) && binding === 'fuse-native') {
+      return 'the binding fuse-native does not support it';
+    }
     if (name === 'idmap' && release().localeCompare('6.12', 'en', { numeric: true }) < 0) return 'it needs Linux 6.12';
     if (!byMount8 && /^[xX]-mount\./.test(name)) return 'only mount(8) acts on it';
     return WITHOUT_EFFECT.find(([pattern]) => pattern.test(name))?.[1];

@@ -1,7 +1,7 @@
 /**
- * Reads and writes pool definitions. NAME.json in the configuration directory lists the directories of a pool on this machine, a copy of
- * its settings, its last mount point, and how it serves S3. The directories only help to find the disks: their superblocks decide which
- * disks belong to the pool.
+ * Reads and writes pool definitions. NAME.json in the configuration directory lists the directories of a pool on this
+ * machine, a copy of its settings, its last mount point, and how it serves S3. The directories only help to find the
+ * disks: their superblocks decide which disks belong to the pool.
  */
 import { link, lstat, readdir, rename, rm } from 'node:fs/promises';
 import { basename, isAbsolute, join } from 'node:path';
@@ -27,7 +27,8 @@ import { settingsSchema } from './settings.js';
 
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
 
-const isPlace = (text: string): boolean => (text.startsWith('s3:') ? isValidStoreAddress(text) : isAbsolute(text) || isStoreAddress(text));
+const isPlace = (text: string): boolean =>
+  text.startsWith('s3:') ? isValidStoreAddress(text) : isAbsolute(text) || isStoreAddress(text);
 
 const memberSchema = v.strictObject({
   number: integer(1, 65_535),
@@ -71,10 +72,11 @@ export function isPoolName(text: string): boolean {
 
 /** @throws OperatingError EINVAL unless `name` is a valid pool name */
 export function checkPoolName(name: string): void {
-  if (!NAME.test(name))
+  if (!NAME.test(name)) {
     throw new OperatingError('EINVAL', `"${name}" is not a valid pool name`, {
       hint: 'Use 1 to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit.',
     });
+  }
 }
 
 /** Returns the path of a pool's definition, whether or not it exists. */
@@ -104,11 +106,12 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
   }
   const parsed = v.safeParse(definitionSchema, json.value);
   if (!parsed.success) throw damaged(describeIssue(json, parsed.issues[0]));
-  if (parsed.output.name !== name)
+  if (parsed.output.name !== name) {
     throw new OperatingError('EINVAL', `this file defines a pool with another name, "${parsed.output.name}"`, {
       path: file,
       hint: 'Name the file after its pool.',
     });
+  }
   return parsed.output;
 }
 
@@ -137,8 +140,15 @@ export function nameTaken(name: string): OperatingError {
   });
 }
 
-/** Creates or replaces a definition atomically. It takes no lock: `addDefinition` and `changeDefinition` guard against other writers. */
-export async function writeDefinition(folders: Folders, definition: PoolDefinition, put = renameDurably): Promise<void> {
+/**
+ * Creates or replaces a definition atomically. It takes no lock: `addDefinition` and `changeDefinition` guard against
+ * other writers.
+ */
+export async function writeDefinition(
+  folders: Folders,
+  definition: PoolDefinition,
+  put = renameDurably,
+): Promise<void> {
   checkPoolName(definition.name);
   await ensureFolder(folders.config, false);
   const file = definitionPath(folders, definition.name);
@@ -186,7 +196,8 @@ async function claim(folders: Folders, temporary: string, file: string): Promise
     await link(temporary, file);
   } catch (error) {
     if (asOperatingError(error).code === 'EEXIST') throw error;
-    // FAT and some network file systems have no hard links, so the lock protects the name there. Any other error recurs in the rename.
+    // FAT and some network file systems have no hard links, so the lock protects the name there. Any other error recurs
+    // in the rename.
     await withConfigLock(folders, async () => {
       const there = await lstat(file).catch((missing: unknown) => {
         if (asOperatingError(missing).code !== 'ENOENT') throw missing;
@@ -213,7 +224,10 @@ export async function definedPools(folders: Folders): Promise<string[]> {
     .sort();
 }
 
-/** Returns the definition with its members updated to `membership`. Members that it already lists keep their directories. */
+/**
+ * Returns the definition with its members updated to `membership`. Members that it already lists keep their
+ * directories.
+ */
 export function following(definition: PoolDefinition, membership: Membership): PoolDefinition {
   const members = membership.members.map(({ number, id, role, directory }) => {
     const known = definition.members.find((member) => member.id === id);
@@ -224,11 +238,19 @@ export function following(definition: PoolDefinition, membership: Membership): P
 
 /** Returns the definition with another directory for one member. */
 export function withDirectoryOf(definition: PoolDefinition, id: string, directory: string): PoolDefinition {
-  return { ...definition, members: definition.members.map((member) => (member.id === id ? { ...member, directory } : member)) };
+  return {
+    ...definition,
+    members: definition.members.map((member) => (member.id === id ? { ...member, directory } : member)),
+  };
 }
 
 /** Updates the members in a pool's definition file, and the code that the status of the closed pool shows. */
-export async function followMembership(folders: Folders, name: string, membership: Membership, standard?: Code): Promise<void> {
+export async function followMembership(
+  folders: Folders,
+  name: string,
+  membership: Membership,
+  standard?: Code,
+): Promise<void> {
   const code = standard && { code: formatCode(standard) };
   await changeDefinition(folders, name, (definition) => ({ ...following(definition, membership), ...code }));
 }
@@ -239,12 +261,20 @@ export async function storeS3Settings(folders: Folders, name: string, s3: S3Sett
 }
 
 /** Stores where the pool serves websites. Undefined disables them. */
-export async function storeWebsiteSettings(folders: Folders, name: string, website: WebsiteSettings | undefined): Promise<void> {
+export async function storeWebsiteSettings(
+  folders: Folders,
+  name: string,
+  website: WebsiteSettings | undefined,
+): Promise<void> {
   await changeDefinition(folders, name, (definition) => ({ ...definition, website }));
 }
 
 /** Stores how the pool serves its console. Undefined disables it. */
-export async function storeConsoleSettings(folders: Folders, name: string, settings: ConsoleSettings | undefined): Promise<void> {
+export async function storeConsoleSettings(
+  folders: Folders,
+  name: string,
+  settings: ConsoleSettings | undefined,
+): Promise<void> {
   await changeDefinition(folders, name, (definition) => ({ ...definition, console: settings }));
 }
 
@@ -253,7 +283,8 @@ const DEFINITION_LOCK_MS = 10_000;
 const LOCK_POLL_MS = 10;
 
 /**
- * Replaces a definition with the result of `change`, and resolves with it. Changes are serialised across all processes, so none is lost.
+ * Replaces a definition with the result of `change`, and resolves with it. Changes are serialised across all processes,
+ * so none is lost.
  * @throws whatever `change` throws, in which case the file is unchanged
  */
 export function changeDefinition(
@@ -288,7 +319,7 @@ export async function withConfigLock<T>(folders: Folders, action: () => Promise<
 
 async function takeLock(folder: NativeDirectory): Promise<void> {
   await prepareFile(join(folder.directory, LOCK_FILE));
-  for (const endMs = systemClock.monotonicMs() + DEFINITION_LOCK_MS; ; await systemClock.sleep(LOCK_POLL_MS))
+  for (const endMs = systemClock.monotonicMs() + DEFINITION_LOCK_MS; ; await systemClock.sleep(LOCK_POLL_MS)) {
     try {
       await folder.lock();
       return;
@@ -297,12 +328,14 @@ async function takeLock(folder: NativeDirectory): Promise<void> {
       // Some network file systems have no locks.
       if (code === 'EROFS' || code === 'EACCES' || code === 'ENOLCK' || code === 'ENOSYS') return;
       if (code !== 'EBUSY') throw error;
-      if (systemClock.monotonicMs() > endMs)
+      if (systemClock.monotonicMs() > endMs) {
         throw new OperatingError('EBUSY', 'timed out waiting for another process that is changing a pool definition', {
           path: folder.directory,
           hint: 'Try again in a moment.',
         });
+      }
     }
+  }
 }
 
 /** Returns the directories or addresses of the members that hold data. */

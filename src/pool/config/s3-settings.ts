@@ -1,6 +1,6 @@
 /**
- * How a pool's daemon serves S3. The settings name an address and files of one machine, so they are in the pool's definition and do not
- * travel with the disks.
+ * How a pool's daemon serves S3. The settings name an address and files of one machine, so they are in the pool's
+ * definition and do not travel with the disks.
  */
 import { readFile, stat } from 'node:fs/promises';
 import { isIP } from 'node:net';
@@ -66,7 +66,10 @@ export type WebsiteSettings = v.InferOutput<typeof websiteSettingsSchema>;
 /** The settings that the console shares. */
 export type Listening = Pick<S3Settings, 'host' | 'port' | 'tls'>;
 
-/** Parses HOST:PORT, [IPV6]:PORT, :PORT for all IPv4 addresses, or PORT for the loopback address. @throws OperatingError EINVAL */
+/**
+ * Parses HOST:PORT, [IPV6]:PORT, :PORT for all IPv4 addresses, or PORT for the loopback address.
+ * @throws OperatingError EINVAL
+ */
 export function parseListen(text: string): Pick<S3Settings, 'host' | 'port'> {
   const [, bracketed, plain, port] = /^(?:(?:\[(.+)\]|([^:]*)):)?(\d{1,5})$/.exec(text.trim()) ?? [];
   const host = (bracketed ?? (plain === '' ? '0.0.0.0' : plain) ?? '127.0.0.1').toLowerCase();
@@ -107,7 +110,10 @@ async function readPem(file: string): Promise<Buffer> {
     const found = await stat(file);
     if (found.isFile() && found.size > 0 && found.size <= PEM_BYTES_MAX) return await readFile(file);
   } catch (error) {
-    throw asOperatingError(error, { path: file, hint: "The pool's daemon must be able to read the certificate and its key." });
+    throw asOperatingError(error, {
+      path: file,
+      hint: "The pool's daemon must be able to read the certificate and its key.",
+    });
   }
   throw new OperatingError('EINVAL', 'this is not a PEM file', { path: file });
 }
@@ -116,14 +122,18 @@ async function readPem(file: string): Promise<Buffer> {
 export async function checkCertificate({ tls }: Listening): Promise<void> {
   if (tls === undefined) return;
   const cert = await readPem(tls.cert);
-const key = await readPem(tls.key);
+  const key = await readPem(tls.key);
   const { createSecureContext } = await import('node:tls');
   try {
     createSecureContext({ cert, key });
   } catch (error) {
-    throw new OperatingError('EINVAL', `the certificate and its key cannot be used: ${asOperatingError(error).message}`, {
-      path: tls.cert,
-      hint: 'Give the certificate chain with --cert and its unencrypted private key with --key, both in PEM.',
-    });
+    throw new OperatingError(
+      'EINVAL',
+      `the certificate and its key cannot be used: ${asOperatingError(error).message}`,
+      {
+        path: tls.cert,
+        hint: 'Give the certificate chain with --cert and its unencrypted private key with --key, both in PEM.',
+      },
+    );
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What sets a pool of `ostraka server` apart: its machine may be replaced at any time, so its state directory is on one of its disks, and
- * the index has a copy of the settings that other pools keep only on the machine.
+ * What sets a pool of `ostraka server` apart: its machine may be replaced at any time, so its state directory is on one
+ * of its disks, and the index has a copy of the settings that other pools keep only on the machine.
  */
 import * as v from 'valibot';
 import { about, text, type Infer } from '../../base/data/schemas.js';
@@ -19,7 +19,10 @@ const address = v.pick(s3SettingsSchema, ['host', 'port']);
 export const serverOptionsSchema = v.strictObject({
   listen: address,
   console: address,
-  tls: about('Null turns HTTPS off. Without it, both servers keep what they had.', v.nullish(s3SettingsSchema.entries.tls.wrapped)),
+  tls: about(
+    'Null turns HTTPS off. Without it, both servers keep what they had.',
+    v.nullish(s3SettingsSchema.entries.tls.wrapped),
+  ),
 });
 export type ServerOptions = Infer<typeof serverOptionsSchema>;
 
@@ -29,7 +32,10 @@ interface Servers {
 }
 
 /** Applies the command line to the settings of both servers, and keeps the rest of them. */
-export function withServerOptions(before: Servers, { listen, console, tls }: ServerOptions): { s3: S3Settings; console: ConsoleSettings } {
+export function withServerOptions(
+  before: Servers,
+  { listen, console, tls }: ServerOptions,
+): { s3: S3Settings; console: ConsoleSettings } {
   const apply = <T extends Pick<S3Settings, 'tls'>>({ tls: old, ...rest }: T) => {
     const chosen = tls === undefined ? old : tls;
     return { ...rest, ...(chosen && { tls: chosen }) };

@@ -8,7 +8,13 @@ import { formatExactDuration, parseDuration } from '../../base/values/duration.j
 import { parseCount, plainText } from '../../base/values/number.js';
 import { formatExactBytes, parseSize } from '../../base/values/size.js';
 import * as storeLimits from '../../data/disk/s3/limits.js';
-import { AUDIT_BYTES_DEFAULT, AUDIT_BYTES_MAX, AUDIT_BYTES_MIN, READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from './limits.js';
+import {
+  AUDIT_BYTES_DEFAULT,
+  AUDIT_BYTES_MAX,
+  AUDIT_BYTES_MIN,
+  READ_CACHE_BYTES_MAX,
+  WRITE_BACK_BYTES_MAX,
+} from './limits.js';
 import type { NamespaceSettings } from '../../engine/namespace/api/namespace.js';
 
 const COMMIT_INTERVAL_MS_MIN = 50;
@@ -25,9 +31,14 @@ const REBUILD_AFTER_MS_MAX = 365 * DAY_MS;
 const UPLOAD_EXPIRY_DAYS_MAX = 3650;
 /** A longer interval would raise the alert `scrub-overdue`. */
 export const SCRUB_DAYS_MAX = 35;
-const SWITCH = new Map(Object.entries({ on: true, yes: true, true: true, 1: true, off: false, no: false, false: false, 0: false }));
+const SWITCH = new Map(
+  Object.entries({ on: true, yes: true, true: true, 1: true, off: false, no: false, false: false, 0: false }),
+);
 
-/** The settings as stored, where a missing one has its default. Unknown keys from a newer version are refused, not dropped. */
+/**
+ * The settings as stored, where a missing one has its default. Unknown keys from a newer version are refused, not
+ * dropped.
+ */
 export const settingsSchema = v.strictObject({
   durability: v.optional(v.picklist(['interval', 'close'])),
   commitIntervalMs: v.optional(integer(COMMIT_INTERVAL_MS_MIN, COMMIT_INTERVAL_MS_MAX)),
@@ -42,7 +53,9 @@ export const settingsSchema = v.strictObject({
   compressionLevel: v.optional(integer(0, COMPRESSION_LEVEL_MAX)),
   dedup: v.optional(v.boolean()),
   /** 0 means that the daemon starts no scrubs. */
-  scrubIntervalMs: v.optional(v.union([v.literal(0), v.pipe(integer(DAY_MS, SCRUB_DAYS_MAX * DAY_MS), v.multipleOf(DAY_MS))])),
+  scrubIntervalMs: v.optional(
+    v.union([v.literal(0), v.pipe(integer(DAY_MS, SCRUB_DAYS_MAX * DAY_MS), v.multipleOf(DAY_MS))]),
+  ),
   /** 0 means that multipart uploads expire only by lifecycle rules. */
   uploadExpiryDays: v.optional(integer(0, UPLOAD_EXPIRY_DAYS_MAX)),
   /** 0 means that only a command starts the rebuild of a dead disk. */
@@ -70,7 +83,10 @@ export const defaultSettings: Settings = {
   rebuildAfterMs: HOUR_MS,
 };
 
-/** What a new pool starts with. These are no defaults, because an upgrade must not begin to delete anything in an existing pool. */
+/**
+ * What a new pool starts with. These are no defaults, because an upgrade must not begin to delete anything in an
+ * existing pool.
+ */
 export const newPoolSettings: StoredSettings = { uploadExpiryDays: 7 };
 
 export function effectiveSettings(stored: StoredSettings): Settings {
@@ -90,8 +106,8 @@ export function settingsInForce(stored: StoredSettings, caches: CachePlan | unde
 }
 
 /**
- * The settings in force, as the namespace reads them. This is a class because V8 stores an object literal with getters as a dictionary,
- * which makes every access a hash lookup.
+ * The settings in force, as the namespace reads them. This is a class because V8 stores an object literal with getters
+ * as a dictionary, which makes every access a hash lookup.
  */
 export class LiveSettings implements NamespaceSettings {
   readonly writeBackBytesMax: number;
@@ -147,7 +163,8 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'durability',
     field: 'durability',
-    summary: 'whether close and rename wait for the disks (close), or only until a daemon crash loses nothing (interval)',
+    summary:
+      'whether close and rename wait for the disks (close), or only until a daemon crash loses nothing (interval)',
     values: 'interval or close',
     live: true,
     parse(text) {
@@ -164,7 +181,8 @@ export const settingKeys: readonly SettingKey[] = [
     parse(text) {
       return checked(this, text, durationMs(text));
     },
-    format: ({ commitIntervalMs }) => (commitIntervalMs % 1000 === 0 ? `${commitIntervalMs / 1000}s` : `${commitIntervalMs}ms`),
+    format: ({ commitIntervalMs }) =>
+      commitIntervalMs % 1000 === 0 ? `${commitIntervalMs / 1000}s` : `${commitIntervalMs}ms`,
   },
   {
     key: 'read-cache',
@@ -252,7 +270,8 @@ export const settingKeys: readonly SettingKey[] = [
     live: true,
     parse(text) {
       const word = plainText(text).toLowerCase();
-      const ms = durationMs(new Map(Object.entries({ daily: '1d', weekly: '7d', monthly: '30d' })).get(word) ?? text) ?? 0;
+      const ms =
+        durationMs(new Map(Object.entries({ daily: '1d', weekly: '7d', monthly: '30d' })).get(word) ?? text) ?? 0;
       return checked(this, text, word === 'off' ? 0 : ms > 0 ? ms : undefined);
     },
     format: ({ scrubIntervalMs }) => (scrubIntervalMs === 0 ? 'off' : `${scrubIntervalMs / DAY_MS}d`),
@@ -298,7 +317,9 @@ export const settingKeys: readonly SettingKey[] = [
 
 /** Returns the settings as text, under each name that can be typed. */
 export function settingsByName(keys: readonly SettingKey[], settings: Settings): Record<string, string> {
-  return Object.fromEntries(keys.flatMap((key) => [key.key, key.alias ?? key.key].map((name) => [name, key.format(settings)])));
+  return Object.fromEntries(
+    keys.flatMap((key) => [key.key, key.alias ?? key.key].map((name) => [name, key.format(settings)])),
+  );
 }
 
 /**
@@ -307,9 +328,10 @@ export function settingsByName(keys: readonly SettingKey[], settings: Settings):
  */
 export function settingKey(name: string): SettingKey {
   const found = settingKeys.find((key) => key.key === name || key.alias === name);
-  if (found === undefined)
+  if (found === undefined) {
     throw new OperatingError('EINVAL', `there is no setting "${name}"`, {
       hint: `Settings are ${settingKeys.map((key) => key.key).join(', ')}.`,
     });
+  }
   return found;
 }

@@ -1,6 +1,6 @@
 /**
- * Names the files that a pool keeps in shared memory, where they survive a daemon crash but not a reboot. A pool and a copy of it have the
- * same id, so each name also holds a key of the pool's definition: KIND-KEY-POOL.
+ * Names the files that a pool keeps in shared memory, where they survive a daemon crash but not a reboot. A pool and a
+ * copy of it have the same id, so each name also holds a key of the pool's definition: KIND-KEY-POOL.
  */
 import { Buffer } from 'node:buffer';
 import { readdir, readFile, realpath, rename } from 'node:fs/promises';
@@ -22,16 +22,17 @@ export async function sharedPath(folders: Folders, { name, poolId }: PoolIdentit
 }
 
 /**
- * Like `sharedPath`, and first adopts the file that a daemon of format version 1 left as KIND-POOL. A file that is still mapped belongs to
- * the running daemon of a copy, and stays. The caller holds the locks of the pool's disks.
+ * Like `sharedPath`, and first adopts the file that a daemon of format version 1 left as KIND-POOL. A file that is
+ * still mapped belongs to the running daemon of a copy, and stays. The caller holds the locks of the pool's disks.
  */
 export async function adoptSharedPath(folders: Folders, pool: PoolIdentity, kind: SharedKind): Promise<string> {
   const path = await sharedPath(folders, pool, kind);
   const oldPath = join(await journalFolder(folders), `${kind}-${pool.poolId}`);
-  if ((await exists(oldPath)) && !(await exists(path)) && !(await isMappedByOther(oldPath)))
+  if ((await exists(oldPath)) && !(await exists(path)) && !(await isMappedByOther(oldPath))) {
     await rename(oldPath, path).catch((error: unknown) => {
       throw asOperatingError(error, { path: oldPath });
     });
+  }
   return path;
 }
 

@@ -1,4 +1,7 @@
-/** Chooses the disk that holds the state directory of a pool of `ostraka server`, and another one when that disk has failed or left. */
+/**
+ * Chooses the disk that holds the state directory of a pool of `ostraka server`, and another one when that disk has
+ * failed or left.
+ */
 import { mkdir, stat, statfs } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { systemClock } from '../../base/async/clock.js';
@@ -16,7 +19,9 @@ const MARK = 'in-use';
 
 export const isOnDisk = (stateFolder: string): boolean => basename(stateFolder) === STATE_DIRECTORY;
 
-/** Returns the directories for one pool. It touches no disk, and leaves a damaged definition for its caller to report. */
+/**
+ * Returns the directories for one pool. It touches no disk, and leaves a damaged definition for its caller to report.
+ */
 export async function foldersOfPool(folders: Folders, name: string): Promise<Folders> {
   const server = (await findDefinition(folders, name).catch(ignoreFailure))?.server;
   return server === undefined ? folders : { ...folders, state: server.stateFolder };
@@ -42,17 +47,25 @@ async function claim(disk: string, poolId: string): Promise<boolean> {
   return true;
 }
 
-/** Works like `foldersOfPool`, before a daemon starts. If no disk will do, the directory stays, and opening the pool reports the cause. */
+/**
+ * Works like `foldersOfPool`, before a daemon starts. If no disk will do, the directory stays, and opening the pool
+ * reports the cause.
+ */
 export async function settleState(folders: Folders, name: string): Promise<Folders> {
   const definition = await findDefinition(folders, name).catch(ignoreFailure);
   const present = definition?.server?.stateFolder;
   if (definition === undefined || present === undefined) return folders;
   const disks = isOnDisk(present) ? dataPlaces(definition.members).filter((disk) => !isStoreAddress(disk)) : [];
   for (const disk of disks.toSorted((a, b) => Number(b === dirname(present)) - Number(a === dirname(present)))) {
-    if ((await within(systemClock, STATE_PROBE_MS, claim(disk, definition.poolId).catch(orElse(false)))) !== true) continue;
+    if ((await within(systemClock, STATE_PROBE_MS, claim(disk, definition.poolId).catch(orElse(false)))) !== true) {
+      continue;
+    }
     const stateFolder = join(disk, STATE_DIRECTORY);
-    if (stateFolder !== present)
-      await changeDefinition(folders, name, (now) => ({ ...now, server: { ...now.server, stateFolder } })).catch(ignoreFailure);
+    if (stateFolder !== present) {
+      await changeDefinition(folders, name, (now) => ({ ...now, server: { ...now.server, stateFolder } })).catch(
+        ignoreFailure,
+      );
+    }
     return { ...folders, state: stateFolder };
   }
   return { ...folders, state: present };

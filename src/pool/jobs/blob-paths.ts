@@ -26,20 +26,30 @@ export async function namedFilesOfBlobs(
   most: number,
 ): Promise<Map<BlobId, NamedFile[]>> {
   const users = await filesOfBlobs({ view: index, pause: () => clock.yield() }, blobs);
-  const inos = [...users.values()].flatMap((all) => all.slice(0, most).flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : [])));
+  const inos = [...users.values()].flatMap((all) =>
+    all.slice(0, most).flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : [])),
+  );
   const paths = await pathsByInode(index, clock, [...new Set(inos)]);
   const named = new Map<BlobId, NamedFile[]>();
   for (const [blob, all] of users) {
     const files: NamedFile[] = [];
-    for (const user of all.slice(0, most))
-      files.push({ ino: user.ino, path: user.snapshot === undefined ? paths.get(user.ino) : await pathInSnapshot(index, clock, user) });
+    for (const user of all.slice(0, most)) {
+      files.push({
+        ino: user.ino,
+        path: user.snapshot === undefined ? paths.get(user.ino) : await pathInSnapshot(index, clock, user),
+      });
+    }
     named.set(blob, files);
     if (files.some((_, at) => all[at]?.snapshot !== undefined)) await clock.yield();
   }
   return named;
 }
 
-export async function pathInSnapshot(index: IndexStore, clock: Clock, { ino, snapshot: id = 0 }: BlobUser): Promise<string | undefined> {
+export async function pathInSnapshot(
+  index: IndexStore,
+  clock: Clock,
+  { ino, snapshot: id = 0 }: BlobUser,
+): Promise<string | undefined> {
   const key = snapshotKey(id);
   const value = await index.get(key);
   const snapshot = value && attempt(() => decodeSnapshot({ key, value }));
@@ -49,7 +59,8 @@ export async function pathInSnapshot(index: IndexStore, clock: Clock, { ino, sna
   try {
     const row = await state.inode(ino);
     const name = row && (await nameOf(state, row));
-    const path = row && name !== undefined ? await new StatePaths(state, clock).pathOf({ parent: row.parent, name }) : undefined;
+    const path =
+      row && name !== undefined ? await new StatePaths(state, clock).pathOf({ parent: row.parent, name }) : undefined;
     if (path !== undefined) return [top, ...path].join('/');
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
@@ -58,7 +69,12 @@ export async function pathInSnapshot(index: IndexStore, clock: Clock, { ino, sna
 }
 
 /** Returns the sorted paths of at most `most` such files. A file without a name is left out. */
-export async function pathsOfBlobs(index: IndexStore, clock: Clock, blobs: ReadonlySet<BlobId>, most: number): Promise<string[]> {
+export async function pathsOfBlobs(
+  index: IndexStore,
+  clock: Clock,
+  blobs: ReadonlySet<BlobId>,
+  most: number,
+): Promise<string[]> {
   const files = [...(await namedFilesOfBlobs(index, clock, blobs, most)).values()].flat();
   return [...new Set(files.flatMap(({ path }) => path ?? []))].slice(0, most).sort();
 }

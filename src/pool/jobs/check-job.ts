@@ -1,10 +1,17 @@
 /**
- * Runs the check of an open pool as a job. The findings stay in memory until the next check, with the paths of the affected files, and the
- * command fetches them a page at a time. Repairs are allowed only while the pool is open without a mount and without services.
+ * Runs the check of an open pool as a job. The findings stay in memory until the next check, with the paths of the
+ * affected files, and the command fetches them a page at a time. Repairs are allowed only while the pool is open
+ * without a mount and without services.
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { OperatingError } from '../../base/errors.js';
-import { check, repair, type CheckOptions, type CheckPhase, type CheckReport } from '../../engine/durability/check/check.js';
+import {
+  check,
+  repair,
+  type CheckOptions,
+  type CheckPhase,
+  type CheckReport,
+} from '../../engine/durability/check/check.js';
 import type { Finding, FindingCode } from '../../engine/durability/check/finding.js';
 import type { JobContext, JobKind, JobOptions } from '../../engine/durability/jobs/job.js';
 import type { MetadataAudit } from '../../engine/durability/metadata/metadata-audit.js';
@@ -20,7 +27,10 @@ export type CheckDepth = 'none' | 'headers' | 'frames';
 /** A finding as the command shows it. */
 export interface FindingReport extends Omit<Finding, 'code'> {
   readonly code: FindingCode | 'metadata';
-  /** The affected files, relative to the mount point, with one character for each byte. A blob can belong to several files. */
+  /**
+   * The affected files, relative to the mount point, with one character for each byte. A blob can belong to several
+   * files.
+   */
   readonly paths: readonly string[];
 }
 
@@ -39,14 +49,20 @@ export interface CheckResult {
   readonly metadata?: MetadataReport;
 }
 
-/** found: all findings; steps: the announced repairs; repaired: the completed repairs, in order; left: the findings that remain. */
+/**
+ * found: all findings; steps: the announced repairs; repaired: the completed repairs, in order; left: the findings that
+ * remain.
+ */
 export type FindingList = 'found' | 'steps' | 'repaired' | 'left';
 
 /** The findings in one answer. Each takes a few hundred bytes, and an answer is limited to 1 MiB. */
 const PAGE_FINDINGS = 100;
 /** The most paths that one finding lists. */
 const PATHS_MAX = 8;
-/** How long a repair waits for the command to fetch its steps. The limit keeps a command that has exited from blocking it. */
+/**
+ * How long a repair waits for the command to fetch its steps. The limit keeps a command that has exited from blocking
+ * it.
+ */
 const FETCH_LIMIT_MS = 10_000;
 const FETCH_POLL_MS = 20;
 
@@ -89,10 +105,11 @@ export class CheckJob {
         const { depth, repair: wantsRepair } = this.#checkOptions(options);
         if (running === undefined) return;
         const other = this.#checkOptions(running);
-        if (depth !== other.depth || wantsRepair !== other.repair)
+        if (depth !== other.depth || wantsRepair !== other.repair) {
           throw new OperatingError('EBUSY', 'a check with different options is already running', {
             hint: 'Wait until it ends. "ostraka status" shows its progress.',
           });
+        }
       },
       run: (context) => this.#run(context),
     };
@@ -108,17 +125,27 @@ export class CheckJob {
 
   #checkOptions(options: JobOptions): { depth: CheckDepth; repair: boolean; says: boolean } {
     const { depth = 'headers', repair: wantsRepair = false, says = false } = options;
-    if ((depth !== 'none' && depth !== 'headers' && depth !== 'frames') || typeof wantsRepair !== 'boolean')
-      throw new OperatingError('EINVAL', 'invalid check options: depth must be none, headers or frames, and repair must be a boolean');
+    if ((depth !== 'none' && depth !== 'headers' && depth !== 'frames') || typeof wantsRepair !== 'boolean') {
+      throw new OperatingError(
+        'EINVAL',
+        'invalid check options: depth must be none, headers or frames, and repair must be a boolean',
+      );
+    }
     const { quiet, index } = this.#options;
-    if (wantsRepair && !quiet)
+    if (wantsRepair && !quiet) {
       throw new OperatingError('EBUSY', 'a pool cannot be repaired while it is in use', {
         hint: 'Unmount it first. A check without --repair works at any time.',
       });
-    if (wantsRepair && !index.writable)
-      throw new OperatingError('EROFS', 'the pool cannot be repaired, because it is read-only without a majority of its voters', {
-        hint: 'Bring back its disks, or see "ostraka recover --help".',
-      });
+    }
+    if (wantsRepair && !index.writable) {
+      throw new OperatingError(
+        'EROFS',
+        'the pool cannot be repaired, because it is read-only without a majority of its voters',
+        {
+          hint: 'Bring back its disks, or see "ostraka recover --help".',
+        },
+      );
+    }
     return { depth, repair: wantsRepair, says: says === true };
   }
 
@@ -147,7 +174,9 @@ export class CheckJob {
     this.#lists.found = this.#lists.steps = this.#lists.repaired = this.#lists.left = [];
     this.#fetchedSteps = 0;
     const announce = async (steps: readonly FindingReport[]): Promise<void> => {
-      for (const { code, message, repair: what } of steps) this.#options.log('warn', `repair: ${message}: ${what ?? ''}`, { code });
+      for (const { code, message, repair: what } of steps) {
+        this.#options.log('warn', `repair: ${message}: ${what ?? ''}`, { code });
+      }
       this.#lists.steps = [...this.#lists.steps, ...steps];
       if (says) await this.#untilStepsFetched();
     };
@@ -181,12 +210,18 @@ export class CheckJob {
     const blobs = new Set(findings.flatMap(({ blob, ino }) => (blob !== undefined && ino === undefined ? [blob] : [])));
     const files = await namedFilesOfBlobs(index, clock, blobs, PATHS_MAX);
     const inos = new Set<number>();
-    for (const { ino, parent } of findings) for (const each of [ino, parent]) if (each !== undefined) inos.add(each);
+    for (const { ino, parent } of findings) {
+      for (const each of [ino, parent]) {
+        if (each !== undefined) inos.add(each);
+      }
+    }
     const paths = await pathsByInode(index, clock, [...inos]);
     return findings.map((finding) => {
       const { ino, parent, name, blob } = finding;
       const folder = parent === undefined ? undefined : paths.get(parent);
-      if (folder !== undefined && name !== undefined) return { ...finding, paths: [folder === '' ? name : `${folder}/${name}`] };
+      if (folder !== undefined && name !== undefined) {
+        return { ...finding, paths: [folder === '' ? name : `${folder}/${name}`] };
+      }
       const of = ino !== undefined ? [{ path: paths.get(ino) }] : blob !== undefined ? (files.get(blob) ?? []) : [];
       return { ...finding, paths: of.flatMap(({ path }) => path ?? []) };
     });

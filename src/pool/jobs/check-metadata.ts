@@ -1,8 +1,15 @@
-/** The part of a check that concerns the pool's metadata files: runs the audit, and turns what it reports into findings. */
+/**
+ * The part of a check that concerns the pool's metadata files: runs the audit, and turns what it reports into findings.
+ */
 import type { Finding } from '../../engine/durability/check/finding.js';
 import type { JobContext } from '../../engine/durability/jobs/job.js';
 import type { MetadataAudit } from '../../engine/durability/metadata/metadata-audit.js';
-import { describeItem, reportOf, type MetadataItem, type MetadataReport } from '../../engine/durability/metadata/report.js';
+import {
+  describeItem,
+  reportOf,
+  type MetadataItem,
+  type MetadataReport,
+} from '../../engine/durability/metadata/report.js';
 
 export interface MetadataFinding extends Omit<Finding, 'code'> {
   readonly code: 'metadata';
@@ -26,15 +33,28 @@ export async function checkMetadata(
   context.progress.message = 'replicas, logs, superblocks and backups of the index';
   const before = await audit.run({ repair: false, pause });
   const found = findingsOf(before, 'damaged');
-  if (announce === undefined || found.length === 0) return { report: reportOf(before), found, repaired: [], left: found };
+  if (announce === undefined || found.length === 0) {
+    return { report: reportOf(before), found, repaired: [], left: found };
+  }
   await announce(found);
   const after = await audit.run({ repair: true, pause });
-  return { report: reportOf(after), found, repaired: findingsOf(after, 'repaired'), left: findingsOf(after, 'damaged') };
+  return {
+    report: reportOf(after),
+    found,
+    repaired: findingsOf(after, 'repaired'),
+    left: findingsOf(after, 'damaged'),
+  };
 }
 
 function findingsOf(items: readonly MetadataItem[], state: MetadataItem['state']): MetadataFinding[] {
   const repair = 'write it again from an intact copy (scrub does that too, also while the pool is mounted)';
   return items
     .filter((item) => item.state === state)
-    .map((item) => ({ code: 'metadata', severity: 'error', message: describeItem({ ...item, state: 'damaged' }), repair, paths: [] }));
+    .map((item) => ({
+      code: 'metadata',
+      severity: 'error',
+      message: describeItem({ ...item, state: 'damaged' }),
+      repair,
+      paths: [],
+    }));
 }

@@ -1,4 +1,6 @@
-/** Decides when the convert job starts by itself. The background services (services.ts) ask it in each of their rounds. */
+/**
+ * Decides when the convert job starts by itself. The background services (services.ts) ask it in each of their rounds.
+ */
 import type { Clock } from '../../base/async/clock.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
 import type { PoolClasses } from '../../engine/rewriting/classes/pool-classes.js';

@@ -1,13 +1,14 @@
 /**
- * Has the shards and the vote of a dead disk rebuilt on the others, without a command (I19). A disk is dead once it has taken no writes for
- * `rebuild-after`, unless the operator has taken it offline.
+ * Has the shards and the vote of a dead disk rebuilt on the others, without a command (I19). A disk is dead once it has
+ * taken no writes for `rebuild-after`, unless the operator has taken it offline.
  *
  *   in use ──goes away──▶ waiting ──rebuild-after──▶ rebuilding ──no shard is left on it──▶ rebuilt
  *                                        └──▶ blocked ◀──┘ too few disks, or too little room
  *   any state ──the disk returns──▶ in use
  *
- * The disk stays an active member, and no shard on it is recorded as bad. Heal moves the shards that `shardsOf` names, and the membership
- * changer moves the vote. So a crash leaves nothing to undo, and a disk that returns is used at once with the shards that it still has.
+ * The disk stays an active member, and no shard on it is recorded as bad. Heal moves the shards that `shardsOf` names,
+ * and the membership changer moves the vote. So a crash leaves nothing to undo, and a disk that returns is used at once
+ * with the shards that it still has.
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
@@ -92,7 +93,13 @@ export class DeadDisks implements DeadShards {
   /** Only a writable pool calls it. */
   start(tasks: Supervisor, duties: DeathDuties): void {
     const step = (): Promise<void> => this.#round(duties);
-    this.#task = tasks.add({ name: 'dead-disks', what: 'the rebuild of dead disks', effect: 'writes', everyMs: OUTAGE_POLL_MS, step });
+    this.#task = tasks.add({
+      name: 'dead-disks',
+      what: 'the rebuild of dead disks',
+      effect: 'writes',
+      everyMs: OUTAGE_POLL_MS,
+      step,
+    });
     this.#task.start(0);
   }
 
@@ -127,7 +134,9 @@ export class DeadDisks implements DeadShards {
     return shards.flatMap(({ disk }, shard) => (mayRebuild(disk) ? [shard] : []));
   }
 
-  /** Users may fill the disks during a rebuild. It then leaves the reserve alone, which deletions and compaction need. */
+  /**
+   * Users may fill the disks during a rebuild. It then leaves the reserve alone, which deletions and compaction need.
+   */
   async makeRoom(location: Location): Promise<boolean> {
     const { namespace, clock } = this.#options;
     const { number: storageClass } = namespace.classes.defined.get(location.storageClass);
@@ -146,22 +155,31 @@ export class DeadDisks implements DeadShards {
     const roomBytes = storage.roomBytes();
     const scene = this.#scene;
     // The disks that have the blob's other shards need no room.
-    const hasShard = (disk: DiskNumber): boolean => scene.isWritable(disk) && location.shards.some((place) => place.disk === disk);
+    const hasShard = (disk: DiskNumber): boolean =>
+      scene.isWritable(disk) && location.shards.some((place) => place.disk === disk);
     const withRoom = { ...scene, isWritable: (disk: DiskNumber) => hasShard(disk) || (roomBytes.get(disk) ?? 0) > 0 };
     const dead = this.shardsOf(location).flatMap((shard) => location.shards[shard]?.disk ?? []);
     return dead.every((disk) => rebuildObstacles(withRoom, disk).every((each) => each.name !== name));
   }
 
-  /** Returns what would keep each active data disk from being rebuilt if it died now, or undefined if the shards are not counted yet. */
+  /**
+   * Returns what would keep each active data disk from being rebuilt if it died now, or undefined if the shards are not
+   * counted yet.
+   */
   async outlook(): Promise<Map<DiskNumber, Obstacle[]> | undefined> {
     const counted = await this.#options.contents.current();
     if (counted === undefined) return undefined;
     const use = await this.#measure(counted);
-    const disks = this.#options.diskSet.membership.members.filter(({ role, state }) => role === 'data' && state === 'active');
+    const disks = this.#options.diskSet.membership.members.filter(
+      ({ role, state }) => role === 'data' && state === 'active',
+    );
     return new Map(disks.map(({ number }) => [number, rebuildObstacles(this.#scene, number, use)]));
   }
 
-  /** Describes the rebuild of a data disk. Returns undefined if the disk is in use, or if the operator has taken charge of it. */
+  /**
+   * Describes the rebuild of a data disk. Returns undefined if the disk is in use, or if the operator has taken charge
+   * of it.
+   */
   rebuildOf(disk: DiskNumber, counted: CountedContents | undefined): Rebuild | undefined {
     const { away } = this.#update();
     if (!away.has(disk)) return undefined;
@@ -206,9 +224,14 @@ export class DeadDisks implements DeadShards {
 
   /** The drain empties a draining disk, and heal a failed one. */
   #look(): Record<'watched' | 'away', Set<DiskNumber>> {
-    const watched = this.#options.diskSet.members().filter(({ member }) => member.state === 'active' && !this.#isPlanned(member.number));
+    const watched = this.#options.diskSet
+      .members()
+      .filter(({ member }) => member.state === 'active' && !this.#isPlanned(member.number));
     const away = watched.filter((each) => !takesWrites(each));
-    return { watched: new Set(watched.map(({ member }) => member.number)), away: new Set(away.map(({ member }) => member.number)) };
+    return {
+      watched: new Set(watched.map(({ member }) => member.number)),
+      away: new Set(away.map(({ member }) => member.number)),
+    };
   }
 
   #update(): Record<'watched' | 'away', Set<DiskNumber>> {
@@ -235,7 +258,9 @@ export class DeadDisks implements DeadShards {
     await this.#times.save();
   }
 
-  /** A disk that returns after its rebuild is empty. Without a rebalance, the others would fill up while it has room. */
+  /**
+   * A disk that returns after its rebuild is empty. Without a rebalance, the others would fill up while it has room.
+   */
   async #refill({ hasStaleShards }: DeathDuties): Promise<void> {
     const { jobs, log } = this.#options;
     const disks = this.#times.recovered;
@@ -253,7 +278,9 @@ export class DeadDisks implements DeadShards {
   async #plan(dead: readonly DiskNumber[]): Promise<void> {
     const { diskSet, jobs, contents, clock } = this.#options;
     const planned = { membership: diskSet.membership, lastHeal: jobs.history('heal')[0] };
-    const disks = dead.filter((disk) => planned.membership.members.some(({ number, role }) => number === disk && role === 'data'));
+    const disks = dead.filter((disk) =>
+      planned.membership.members.some(({ number, role }) => number === disk && role === 'data'),
+    );
     // During a heal, the count lags behind the free space, and the moved shards would take room twice.
     if (jobs.isActive('heal') && disks.length > 0 && disks.every((disk) => this.#plans.get(disk)?.hasWork)) return;
     const plans = new Map<DiskNumber, Plan>();
@@ -275,7 +302,9 @@ export class DeadDisks implements DeadShards {
     const { defined } = this.#options.namespace.classes;
     const holdsShards = counted.codes.filter(({ disks, isBorrowed }) => disks.has(disk) && !isBorrowed);
     const obstacles = rebuildObstacles(this.#scene, disk, holdsShards.length > 0 ? use : undefined);
-    const hasWork = holdsShards.some(({ storageClass }) => obstacles.every(({ name }) => name !== defined.get(storageClass).name));
+    const hasWork = holdsShards.some(({ storageClass }) =>
+      obstacles.every(({ name }) => name !== defined.get(storageClass).name),
+    );
     return { obstacles, hasWork };
   }
 
@@ -313,7 +342,9 @@ export class DeadDisks implements DeadShards {
   get #work(): string {
     const plans = [...this.#plans].filter(([, { hasWork }]) => hasWork);
     if (plans.length === 0) return '';
-    const useful = this.#options.jobs.history('heal').find(({ result }) => ((result as HealResult | null)?.healedBlobs ?? 0) > 0);
+    const useful = this.#options.jobs
+      .history('heal')
+      .find(({ result }) => ((result as HealResult | null)?.healedBlobs ?? 0) > 0);
     return JSON.stringify([plans.map(([disk, { obstacles }]) => [disk, obstacles.length]), useful?.finishedAt]);
   }
 
@@ -330,7 +361,9 @@ export class DeadDisks implements DeadShards {
   }
 }
 
-/** The codes include the blobs that were placed after the count. Another partition rebuilds the blobs that it has lent. */
+/**
+ * The codes include the blobs that were placed after the count. Another partition rebuilds the blobs that it has lent.
+ */
 function mayHoldShards({ disks, codes, damagedRows }: CountedContents, disk: DiskNumber): boolean {
   return damagedRows > 0 || disks.has(disk) || codes.some((code) => !code.isBorrowed && code.disks.has(disk));
 }

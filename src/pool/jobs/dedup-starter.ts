@@ -1,6 +1,6 @@
 /**
- * Starts the dedup job in idle time, if the setting asks for that and the pool has new data. In a pool that was ever deduplicated, it also
- * counts the saving again when the amount of data has changed.
+ * Starts the dedup job in idle time, if the setting asks for that and the pool has new data. In a pool that was ever
+ * deduplicated, it also counts the saving again when the amount of data has changed.
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
@@ -47,7 +47,7 @@ export class DedupStarter {
     const { index, namespace, storage, jobs, settings, clock } = this.options;
     const { activity, dedup } = namespace;
     const nowMs = clock.monotonicMs();
-const events = activity.requests + index.headPosition;
+    const events = activity.requests + index.headPosition;
     const isIdle = events === this.#events && activity.inFlight === 0;
     this.#events = events;
     if (jobs.isActive('dedup')) {
@@ -60,15 +60,26 @@ const events = activity.requests + index.headPosition;
     this.#idleMs = nowMs;
     const saving = await dedup.saving();
     const hasChanged = saving !== undefined && saving.contentBytes !== dedup.contentBytes;
-    if (settings().dedup && storage.storesInFull && namespace.gate.refusal('deletes') === undefined && this.#hasWork(hasChanged)) {
+    if (
+      settings().dedup &&
+      storage.storesInFull &&
+      namespace.gate.refusal('deletes') === undefined &&
+      this.#hasWork(hasChanged)
+    ) {
       this.#nextBlob = storage.nextBlob;
       if (!jobs.isActive('dedup')) await jobs.start('dedup', { automatic: true });
-    } else if (hasChanged) await this.#count();
-    else return;
+    } else if (hasChanged) {
+      await this.#count();
+    } else {
+      return;
+    }
     this.#workedMs = clock.monotonicMs();
   }
 
-  /** A run that failed or was cancelled is repeated only after a long time, and so is one that left data if nothing is new. */
+  /**
+   * A run that failed or was cancelled is repeated only after a long time, and so is one that left data if nothing is
+   * new.
+   */
   #hasWork(hasChanged: boolean): boolean {
     const { storage, jobs, clock } = this.options;
     const [last] = jobs.history('dedup');

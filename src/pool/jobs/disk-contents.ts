@@ -1,7 +1,8 @@
 /**
- * Counts the shards on each disk, for `status` and `disk list`. That takes a pass over all blob rows of the index, so it runs in the
- * background, and only when a caller finds the last count too old. The caller waits a limited time for it. Nothing is written.
- * The codes and disks of the blobs that were placed since are added to each answer, so an old count never promises too much (I15).
+ * Counts the shards on each disk, for `status` and `disk list`. That takes a pass over all blob rows of the index, so
+ * it runs in the background, and only when a caller finds the last count too old. The caller waits a limited time for
+ * it. Nothing is written. The codes and disks of the blobs that were placed since are added to each answer, so an old
+ * count never promises too much (I15).
  */
 import { within } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -9,7 +10,13 @@ import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { type CodeContent, CodeTally } from '../../engine/durability/survey/code-tally.js';
-import { measureDisks, tallyBorrowed, type BlobTotals, type DiskContent, type Disks } from '../../engine/durability/survey/survey.js';
+import {
+  measureDisks,
+  tallyBorrowed,
+  type BlobTotals,
+  type DiskContent,
+  type Disks,
+} from '../../engine/durability/survey/survey.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import type { Locations } from '../../engine/namespace/transactions/locations.js';
 import { DISK_CONTENTS_AGE_MS, DISK_CONTENTS_SHARE, DISK_CONTENTS_WAIT_MS } from '../limits.js';
@@ -59,7 +66,9 @@ export class DiskContents {
 
   #newTally(): CodeTally {
     return new CodeTally((disk) => {
-      if (!this.#zones.has(disk)) this.#zones.set(disk, this.#disks.members().find(({ member }) => member.number === disk)?.member.zone);
+      if (!this.#zones.has(disk)) {
+        this.#zones.set(disk, this.#disks.members().find(({ member }) => member.number === disk)?.member.zone);
+      }
       return this.#zones.get(disk);
     });
   }
@@ -74,8 +83,11 @@ export class DiskContents {
 
   get isOutdated(): boolean {
     this.#countedMoves ??= this.#lastMoves();
-const counted = this.#countedMoves;
-    return (this.#known === undefined && this.#counting !== undefined) || this.#lastMoves().some((run, at) => run !== counted[at]);
+    const counted = this.#countedMoves;
+    return (
+      (this.#known === undefined && this.#counting !== undefined) ||
+      this.#lastMoves().some((run, at) => run !== counted[at])
+    );
   }
 
   get #withPlaced(): CountedContents | undefined {
@@ -84,11 +96,14 @@ const counted = this.#countedMoves;
 
   /** Returns the latest complete count, or undefined if there is none yet. Starts a new count if that one is old. */
   async current({ waits = false } = {}): Promise<CountedContents | undefined> {
-    if (!this.#stopped && this.#clock.monotonicMs() >= (this.isOutdated ? this.#restsUntilMs : this.#freshUntilMs))
+    if (!this.#stopped && this.#clock.monotonicMs() >= (this.isOutdated ? this.#restsUntilMs : this.#freshUntilMs)) {
       this.#counting ??= this.#count().finally(() => {
         this.#counting = undefined;
       });
-    if (this.#counting !== undefined) await (waits ? this.#counting : within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#counting));
+    }
+    if (this.#counting !== undefined) {
+      await (waits ? this.#counting : within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#counting));
+    }
     return this.#withPlaced;
   }
 
@@ -100,18 +115,21 @@ const counted = this.#countedMoves;
 
   /** Continues with the count of an earlier leader. */
   resume(known: CountedContents): void {
-    const freshSeconds = (known.countedAt - known.beganAt) / DISK_CONTENTS_SHARE - Math.abs(this.#clock.now().seconds - known.countedAt);
+    const freshSeconds =
+      (known.countedAt - known.beganAt) / DISK_CONTENTS_SHARE - Math.abs(this.#clock.now().seconds - known.countedAt);
     this.#known = known;
-this.#freshUntilMs = this.#clock.monotonicMs() + 1000 * freshSeconds;
+    this.#freshUntilMs = this.#clock.monotonicMs() + 1000 * freshSeconds;
   }
 
   /** Never rejects. */
   async #count(): Promise<void> {
     const startMs = this.#clock.monotonicMs();
     const beganAt = this.#clock.now().seconds;
-    const offlineDisks = new Set(this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])));
+    const offlineDisks = new Set(
+      this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])),
+    );
     const moves = this.#lastMoves();
-const tally = this.#newTally();
+    const tally = this.#newTally();
     const step = (): void => {
       if (this.#stopped) throw new Stopped();
     };
@@ -121,7 +139,15 @@ const tally = this.#newTally();
       await tallyBorrowed(this.#index, this.#clock, step, tally);
       const { codes } = tally;
       this.#placed.shift();
-      this.#known = { disks: contents, codes, totals, damagedRows, offlineDisks, beganAt, countedAt: this.#clock.now().seconds };
+      this.#known = {
+        disks: contents,
+        codes,
+        totals,
+        damagedRows,
+        offlineDisks,
+        beganAt,
+        countedAt: this.#clock.now().seconds,
+      };
     } catch (thrown) {
       if (thrown instanceof Stopped) return;
       const { code, message } = asOperatingError(thrown);
@@ -130,7 +156,7 @@ const tally = this.#newTally();
     const nowMs = this.#clock.monotonicMs();
     this.#placed.length = 1;
     this.#countedMoves = moves;
-this.#restsUntilMs = 2 * nowMs - startMs;
+    this.#restsUntilMs = 2 * nowMs - startMs;
     this.#freshUntilMs = nowMs + Math.max(DISK_CONTENTS_AGE_MS, (nowMs - startMs) / DISK_CONTENTS_SHARE);
   }
 

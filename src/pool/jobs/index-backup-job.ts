@@ -1,7 +1,8 @@
 /**
- * The jobs that back up and export the index of an open pool. A backup is written when one is due (index-backup-schedule.ts), on request, before a
- * repair or an import, and after data has moved (index-backup-renewal.ts). Both jobs read a view of the index at one log position, so commits
- * continue while they run. The backup job's kind is `snapshot`.
+ * The jobs that back up and export the index of an open pool. A backup is written when one is due
+ * (index-backup-schedule.ts), on request, before a repair or an import, and after data has moved
+ * (index-backup-renewal.ts). Both jobs read a view of the index at one log position, so commits continue while they
+ * run. The backup job's kind is `snapshot`.
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
@@ -88,7 +89,10 @@ export class BackupJobs {
   #renewed: { readonly name: string; readonly sinceMs: number } | undefined;
   /** Why the last backup failed, or lacks a copy. */
   #refusal: OperatingError | undefined;
-  /** The newest backup at the last listing. While it is recent and its disk is there, no idle disk is woken for another listing. */
+  /**
+   * The newest backup at the last listing. While it is recent and its disk is there, no idle disk is woken for another
+   * listing.
+   */
   #listed: Listed = { seconds: -Infinity };
 
   constructor(options: BackupJobsOptions) {
@@ -108,8 +112,11 @@ export class BackupJobs {
         readsOnly: true,
         check: (options, running) => {
           const path = exportPath(options);
-          if (running !== undefined && exportPath(running) !== path)
-            throw new OperatingError('EBUSY', 'an export to another file is already running', { hint: 'Try again when it has ended.' });
+          if (running !== undefined && exportPath(running) !== path) {
+            throw new OperatingError('EBUSY', 'an export to another file is already running', {
+              hint: 'Try again when it has ended.',
+            });
+          }
         },
         run: (context) => this.#export(context),
       },
@@ -122,9 +129,11 @@ export class BackupJobs {
     const disks = this.#candidates();
     if (this.isRecent && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return false;
     let newest: Listed = { seconds: -Infinity };
-    for (const disk of disks)
-      for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now)))
+    for (const disk of disks) {
+      for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now))) {
         if (seconds > newest.seconds) newest = { disk, seconds };
+      }
+    }
     this.#listed = newest;
     return !this.isRecent;
   }
@@ -135,7 +144,9 @@ export class BackupJobs {
     return (clock.now().seconds - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
   }
 
-  /** Returns the active, writable data disks. Non-voters come first, so that a backup survives the loss of all voters. */
+  /**
+   * Returns the active, writable data disks. Non-voters come first, so that a backup survives the loss of all voters.
+   */
   #candidates(): Disk[] {
     const there = this.#options.diskSet
       .members()
@@ -148,7 +159,10 @@ export class BackupJobs {
     return Math.min(this.#options.diskSet.membership.m + 1, this.#candidates().length);
   }
 
-  /** Whether the newest backup has fewer copies on the active disks, or on those without a vote, than a new one would get. */
+  /**
+   * Whether the newest backup has fewer copies on the active disks, or on those without a vote, than a new one would
+   * get.
+   */
   async lacksCopies(): Promise<boolean> {
     const { diskSet, clock } = this.#options;
     const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
@@ -157,7 +171,8 @@ export class BackupJobs {
     const active = this.#candidates();
     const others = active.filter((disk) => diskSet.members().some((each) => each.disk === disk && !each.member.voter));
     const lacks = (some: readonly Disk[]): boolean =>
-      copies.filter(({ name, disk }) => name === newest?.name && some.includes(disk)).length < Math.min(some.length, this.#copiesWanted());
+      copies.filter(({ name, disk }) => name === newest?.name && some.includes(disk)).length <
+      Math.min(some.length, this.#copiesWanted());
     return newest !== undefined && (lacks(active) || lacks(others));
   }
 
@@ -172,22 +187,24 @@ export class BackupJobs {
       if (this.#refusal?.code !== 'ENOSPC') throw thrown;
     });
     // A full pool keeps room for one more backup (index-backup-room.ts).
-    if (result === undefined || (this.#refusal?.code === 'ENOSPC' && result.disks.length < this.#copiesWanted()))
+    if (result === undefined || (this.#refusal?.code === 'ENOSPC' && result.disks.length < this.#copiesWanted())) {
       result = await write(true);
+    }
     await this.#expire(this.#options.settings().snapshotKeep, result.name);
     return result;
   }
 
   /**
-   * Writes a complete backup outside the schedule. It replaces the previous one of its kind until the schedule's interval has passed, so that
-   * these backups do not push out the daily ones.
+   * Writes a complete backup outside the schedule. It replaces the previous one of its kind until the schedule's
+   * interval has passed, so that these backups do not push out the daily ones.
    * @param checkRunning throws to end the work
    * @throws OperatingError
    */
   async renew(checkRunning: () => void): Promise<void> {
     const { clock, settings } = this.#options;
     const before = this.completeStamp;
-    const write = (): Promise<BackupResult> => withSecondView(() => this.#write(new Counted(undefined, clock, checkRunning), true));
+    const write = (): Promise<BackupResult> =>
+      withSecondView(() => this.#write(new Counted(undefined, clock, checkRunning), true));
     let result = await write().catch(ignoreFailure);
     checkRunning();
     if (result === undefined || this.completeStamp === before) {
@@ -229,13 +246,20 @@ export class BackupJobs {
           log('warn', `the index backup could not be written to a disk: ${error.message}`, { disk: disk.directory });
         },
       });
-      if (disks.length <= diskSet.membership.m)
+      if (disks.length <= diskSet.membership.m) {
         log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
+      }
       if (disks.length >= this.#copiesWanted()) this.completeStamp = Math.max(this.completeStamp, stamp);
       this.unpackedBytes = unpackedBytes;
       if (disks[0] !== undefined) this.#listed = { disk: disks[0], seconds };
       log('info', 'wrote an index backup', { name, rows: counted.rows, bytes: counted.bytes });
-      return { name, position: view.position, rows: counted.rows, bytes: counted.bytes, disks: disks.map(({ directory }) => directory) };
+      return {
+        name,
+        position: view.position,
+        rows: counted.rows,
+        bytes: counted.bytes,
+        disks: disks.map(({ directory }) => directory),
+      };
     } catch (error) {
       if (error instanceof OperatingError) this.#refusal ??= error;
       throw error;
@@ -259,17 +283,23 @@ export class BackupJobs {
   async #expire(keep: number, written: string | undefined, replaced?: string): Promise<void> {
     const { index, clock } = this.#options;
     const undecided = await undecidedEpoch(index);
-    for (const disk of this.#candidates())
+    for (const disk of this.#candidates()) {
       try {
         const now = clock.now().seconds;
-        if ((await listBackups(disk, now)).some(({ name }) => name === replaced)) await removeBackups(disk, [replaced ?? '']);
+        if ((await listBackups(disk, now)).some(({ name }) => name === replaced)) {
+          await removeBackups(disk, [replaced ?? '']);
+        }
         // A backup from before a recovery may be newer than the restored index (I14).
         const isSpared = async (name: string): Promise<boolean> =>
-          name === written || (undecided > 0 && ((await aboutBackup(disk, name, this.cipher))?.epoch ?? 0) <= undecided);
+          name === written ||
+          (undecided > 0 && ((await aboutBackup(disk, name, this.cipher))?.epoch ?? 0) <= undecided);
         await expireBackups(disk, keep, now, isSpared);
       } catch (error) {
-        this.#options.log('warn', `old index backups could not be deleted: ${asOperatingError(error).message}`, { disk: disk.directory });
+        this.#options.log('warn', `old index backups could not be deleted: ${asOperatingError(error).message}`, {
+          disk: disk.directory,
+        });
       }
+    }
   }
 
   async #export(context: JobContext): Promise<ExportResult> {
@@ -300,8 +330,11 @@ function exportPath({ path }: JobOptions): string {
  */
 async function checkReplaceable(path: string): Promise<void> {
   const found = await stat(path).catch(ignoreFailure);
-  if (found !== undefined && !found.isFile())
-    throw new OperatingError('EINVAL', `${path} is not a regular file: give a file name, or "-" for standard output`, { path });
+  if (found !== undefined && !found.isFile()) {
+    throw new OperatingError('EINVAL', `${path} is not a regular file: give a file name, or "-" for standard output`, {
+      path,
+    });
+  }
 }
 
 /** Counts the rows and bytes of an export, and yields to the event loop between pages. */
@@ -364,7 +397,8 @@ export async function writeFileDurably(path: string, pieces: AsyncIterable<Uint8
   await removeLeftovers(path);
   const temporary = `${path}.${process.pid}.new`;
   try {
-    // The name is predictable. In a shared directory, another user may have put a symbolic link or a readable file there.
+    // The name is predictable. In a shared directory, another user may have put a symbolic link or a readable file
+    // there.
     await rm(temporary, { force: true });
     const file = await open(temporary, 'wx', 0o600);
     try {

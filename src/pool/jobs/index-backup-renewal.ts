@@ -1,9 +1,10 @@
 /**
- * Writes the index backups that moves of data call for, and then releases the blobs that were kept for the previous one (I14, kept-blobs.ts).
- * In a cluster the log's checkpoint must be renewed too, because a recovery may start from either.
+ * Writes the index backups that moves of data call for, and then releases the blobs that were kept for the previous one
+ * (I14, kept-blobs.ts). In a cluster the log's checkpoint must be renewed too, because a recovery may start from
+ * either.
  *
- * Kept blobs wait for up to KEPT_BLOBS_MS, so that a busy repacker causes few backups. They are released sooner after a conversion, while a
- * disk is missing or leaving, and when their space is needed.
+ * Kept blobs wait for up to KEPT_BLOBS_MS, so that a busy repacker causes few backups. They are released sooner after a
+ * conversion, while a disk is missing or leaving, and when their space is needed.
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
@@ -76,7 +77,10 @@ export class IndexBackupRenewal {
     this.#dueMs = -Infinity;
   }
 
-  /** Releases all kept blobs at once, unless that has just failed. Resolves with true if there were any, and they are released. */
+  /**
+   * Releases all kept blobs at once, unless that has just failed. Resolves with true if there were any, and they are
+   * released.
+   */
   releaseNow(): Promise<boolean> {
     const { namespace, clock } = this.#options;
     return this.#lock.enqueue(async () => {
@@ -85,7 +89,10 @@ export class IndexBackupRenewal {
     });
   }
 
-  /** Gives the newest backup the copies that the present voters call for. Resolves with the error if that fails; it is then tried again. */
+  /**
+   * Gives the newest backup the copies that the present voters call for. Resolves with the error if that fails; it is
+   * then tried again.
+   */
   coverNow(): Promise<OperatingError | undefined> {
     return this.#lock.enqueue(async () => ((await this.#cover()) ? undefined : this.failure));
   }
@@ -148,13 +155,16 @@ export class IndexBackupRenewal {
       onReleased();
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (this.failure === undefined && !this.#task.stopped) log('warn', `the index backup could not be renewed: ${error.message}`);
+      if (this.failure === undefined && !this.#task.stopped) {
+        log('warn', `the index backup could not be renewed: ${error.message}`);
+      }
       this.failure = error;
       this.#dueMs ??= dueMs;
     }
     const endMs = clock.monotonicMs();
-    if (renews || this.failure !== undefined)
+    if (renews || this.failure !== undefined) {
       this.#notBeforeMs = endMs + Math.max(RENEWAL_PAUSE_MS, RENEWAL_PAUSE_FACTOR * (endMs - startMs));
+    }
     return this.failure === undefined;
   }
 

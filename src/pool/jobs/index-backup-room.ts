@@ -1,6 +1,6 @@
 /**
- * Tells the storage layer how much room the next index backup needs. A full pool frees the space of repacked blobs only after a backup
- * (I14), so users must not be able to take that room (I18).
+ * Tells the storage layer how much room the next index backup needs. A full pool frees the space of repacked blobs only
+ * after a backup (I14), so users must not be able to take that room (I18).
  */
 import { ignoreFailure } from '../../base/errors.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
@@ -15,7 +15,10 @@ export interface IndexBackupRoomOptions extends Pick<ServiceDependencies, 'diskS
 }
 
 export class IndexBackupRoom {
-  /** The size of the newest backup without unpacked data, and the stamp at which it was looked up. Another listing would wake idle disks. */
+  /**
+   * The size of the newest backup without unpacked data, and the stamp at which it was looked up. Another listing would
+   * wake idle disks.
+   */
   #newest: { readonly bytes: number; readonly stamp: number } | undefined;
 
   constructor(private readonly options: IndexBackupRoomOptions) {

@@ -1,6 +1,7 @@
 /**
- * Starts an index backup when the newest one is older than `index-backup-interval`. It looks soon after the start, at intervals, and before
- * the daemon stops, so that a pool that is mounted only briefly gets its backups too. A backup that is due and missing affects the health.
+ * Starts an index backup when the newest one is older than `index-backup-interval`. It looks soon after the start, at
+ * intervals, and before the daemon stops, so that a pool that is mounted only briefly gets its backups too. A backup
+ * that is due and missing affects the health.
  */
 import { within } from '../../base/async/waiting.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -33,11 +34,20 @@ export class IndexBackupSchedule {
   start(tasks: Supervisor): void {
     const work = { step: () => this.#startIfDue(!this.#hasLooked), undone: () => this.#missing() };
     tasks
-      .add({ name: 'index-backup', what: 'the periodic index backup', effect: 'reads', everyMs: BACKUP_POLL_MS, ...work })
+      .add({
+        name: 'index-backup',
+        what: 'the periodic index backup',
+        effect: 'reads',
+        everyMs: BACKUP_POLL_MS,
+        ...work,
+      })
       .start(BACKUP_FIRST_MS);
   }
 
-  /** Writes a backup that is due, unless that takes too long. It only logs a failure, which must not keep the pool from closing. */
+  /**
+   * Writes a backup that is due, unless that takes too long. It only logs a failure, which must not keep the pool from
+   * closing.
+   */
   async finish(): Promise<void> {
     const { index, clock, log } = this.#options;
     if (!index.writable) return;
@@ -51,7 +61,9 @@ export class IndexBackupSchedule {
   async #writeIfDue(): Promise<void> {
     const { jobs, clock } = this.#options;
     await this.#startIfDue(true);
-    while (!this.#hasEnded && ['waiting', 'running'].includes(jobs.status('snapshot').state)) await clock.sleep(POLL_MS);
+    while (!this.#hasEnded && ['waiting', 'running'].includes(jobs.status('snapshot').state)) {
+      await clock.sleep(POLL_MS);
+    }
   }
 
   /** @param sparesEmpty the backup of an empty pool would put off that of its first files for a whole interval */
@@ -69,8 +81,12 @@ export class IndexBackupSchedule {
     if (backups.isRecent) return undefined;
     if (state === 'failed') return new OperatingError('EIO', message ?? '');
     if (!this.#hasLooked) return undefined;
-    if (state === 'paused' || state === 'cancelled') return new OperatingError('ECANCELED', `one is due, but the job was ${state}`);
+    if (state === 'paused' || state === 'cancelled') {
+      return new OperatingError('ECANCELED', `one is due, but the job was ${state}`);
+    }
     const isResumed = jobs.isActive('snapshot') && (startedAt ?? Infinity) < this.#openedAt;
-    return isResumed ? new OperatingError('EAGAIN', 'one is due, but the pool was closed before it was complete') : undefined;
+    return isResumed
+      ? new OperatingError('EAGAIN', 'one is due, but the pool was closed before it was complete')
+      : undefined;
   }
 }

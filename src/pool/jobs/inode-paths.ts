@@ -1,6 +1,7 @@
 /**
- * Finds the paths of inodes in the index, for `ostraka sync` and for reports. A directory's row names its parent. A file's row does not, so
- * its name is found by a scan of all directory entries, which yields to the event loop after each page.
+ * Finds the paths of inodes in the index, for `ostraka sync` and for reports. A directory's row names its parent. A
+ * file's row does not, so its name is found by a scan of all directory entries, which yields to the event loop after
+ * each page.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { attempt } from '../../base/data/bytes.js';
@@ -50,7 +51,10 @@ async function parentOf(index: Readable, directory: number): Promise<number | un
   return row === undefined ? undefined : decodeInode(directory, row).parent;
 }
 
-/** Returns a directory's path relative to the mount point: '' for the root, and undefined if the directory no longer exists. */
+/**
+ * Returns a directory's path relative to the mount point: '' for the root, and undefined if the directory no longer
+ * exists.
+ */
 async function directoryPath(index: Readable, clock: Pick<Clock, 'yield'>, ino: number): Promise<string | undefined> {
   const names: string[] = [];
   for (let at = ino; at !== ROOT_INO;) {
@@ -80,7 +84,9 @@ export async function directoryPaths(
     }
     unknown = new Set();
     for (const [parent, wanted] of parents) {
-      for (const [ino, name] of await findNames(index, clock, direntRange(parent, PAGE_ROWS), wanted)) names.set(ino, name);
+      for (const [ino, name] of await findNames(index, clock, direntRange(parent, PAGE_ROWS), wanted)) {
+        names.set(ino, name);
+      }
       if (!names.has(parent)) unknown.add(parent);
     }
   }
@@ -98,16 +104,29 @@ export async function directoryPaths(
  * Returns one path for each file that has a name, relative to the mount point, with one character for each byte.
  * @param inos at most a few thousand
  */
-export async function pathsOf(index: Readable, clock: Pick<Clock, 'yield'>, inos: readonly number[]): Promise<string[]> {
+export async function pathsOf(
+  index: Readable,
+  clock: Pick<Clock, 'yield'>,
+  inos: readonly number[],
+): Promise<string[]> {
   return [...(await pathsByInode(index, clock, inos)).values()];
 }
 
 /** Like `pathsOf`, but keyed by inode. The root's path is '', and that of an older version ends with its id. */
-export async function pathsByInode(index: Readable, clock: Pick<Clock, 'yield'>, inos: readonly number[]): Promise<Map<number, string>> {
+export async function pathsByInode(
+  index: Readable,
+  clock: Pick<Clock, 'yield'>,
+  inos: readonly number[],
+): Promise<Map<number, string>> {
   const paths = new Map<number, string>();
   if (inos.length === 0) return paths;
   const folders = new Map<number, string | undefined>();
-  for (const [ino, { parent, name }] of await findNames(index, clock, tableRange(TABLES.dirent, PAGE_ROWS), new Set(inos))) {
+  for (const [ino, { parent, name }] of await findNames(
+    index,
+    clock,
+    tableRange(TABLES.dirent, PAGE_ROWS),
+    new Set(inos),
+  )) {
     if (!folders.has(parent)) folders.set(parent, await directoryPath(index, clock, parent));
     const folder = folders.get(parent);
     if (folder !== undefined) paths.set(ino, folder === '' ? name : `${folder}/${name}`);

@@ -1,6 +1,7 @@
 /**
- * The lock that lets only one job move data at a time. The waiter with the highest priority gets it first, and equal priorities go in order
- * of arrival. A job releases it at a checkpoint if a job of higher priority waits. Only jobs.ts uses it.
+ * The lock that lets only one job move data at a time. The waiter with the highest priority gets it first, and equal
+ * priorities go in order of arrival. A job releases it at a checkpoint if a job of higher priority waits. Only jobs.ts
+ * uses it.
  */
 interface Waiter {
   readonly priority: number;
@@ -40,7 +41,9 @@ export class JobQueue {
 
   release(): void {
     let best: Waiter | undefined;
-    for (const waiter of this.#waiting) if (best === undefined || waiter.priority > best.priority) best = waiter;
+    for (const waiter of this.#waiting) {
+      if (best === undefined || waiter.priority > best.priority) best = waiter;
+    }
     if (best === undefined) {
       this.#taken = false;
       return;

@@ -1,6 +1,6 @@
 /**
- * Stores jobs in the index: for each kind, the run in progress and the last finished runs. Its transactions touch only the job table, so
- * they need no namespace lock. On a read-only pool, runs are kept only in memory.
+ * Stores jobs in the index: for each kind, the run in progress and the last finished runs. Its transactions touch only
+ * the job table, so they need no namespace lock. On a read-only pool, runs are kept only in memory.
  */
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -50,7 +50,9 @@ export class JobStore {
         if (run === 0) {
           const row = decodeJob(value);
           this.#saved.set(kind, { ...row, options: objectOf(parse(row.options)), cursor: parse(row.cursor) });
-        } else this.#keep(kind, { number: run, run: fromRow(decodeJobRun(value)) });
+        } else {
+          this.#keep(kind, { number: run, run: fromRow(decodeJobRun(value)) });
+        }
       } catch (error) {
         this.#log('warn', `a job's row in the index cannot be read: ${asOperatingError(error).message}`);
       }
@@ -119,5 +121,9 @@ function fromRow(row: JobRunRow): JobRun {
 }
 
 function toRow(run: JobRun): JobRunRow {
-  return { ...run, message: run.message ?? '', result: run.result === null || run.result === undefined ? '' : JSON.stringify(run.result) };
+  return {
+    ...run,
+    message: run.message ?? '',
+    result: run.result === null || run.result === undefined ? '' : JSON.stringify(run.result),
+  };
 }

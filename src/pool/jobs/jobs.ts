@@ -1,6 +1,7 @@
 /**
- * Runs long jobs such as scrub, heal and drain. Each kind has at most one run. Only one job moves data at a time, and the others wait at
- * their checkpoints. A run survives the process: its row holds its options and position, and `begin` resumes it.
+ * Runs long jobs such as scrub, heal and drain. Each kind has at most one run. Only one job moves data at a time, and
+ * the others wait at their checkpoints. A run survives the process: its row holds its options and position, and `begin`
+ * resumes it.
  *
  *            start                    checkpoint: a job of higher priority waits
  *   idle ───────────▶ waiting ─lock─▶ running ────────────────────────────────▶ waiting
@@ -15,7 +16,13 @@
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { TaskStatus } from '../../base/tasks/task.js';
-import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../engine/durability/jobs/job.js';
+import {
+  JobEnded,
+  JobUnfinished,
+  type JobContext,
+  type JobKind,
+  type JobOptions,
+} from '../../engine/durability/jobs/job.js';
 import { PRIORITIES } from '../../engine/durability/jobs/priority.js';
 import { Progress, type Job, type JobRun } from '../../engine/durability/jobs/progress.js';
 import { readOnlyError } from '../../metadata/index/api/index-store.js';
@@ -96,7 +103,8 @@ export class JobRunner {
 
   /**
    * Carries out a `job` request.
-   * @throws OperatingError EINVAL for an unknown kind or invalid options; EROFS; EALREADY; ENOENT if there is no run to pause or resume
+   * @throws OperatingError EINVAL for an unknown kind or invalid options; EROFS; EALREADY; ENOENT if there is no run to
+   * pause or resume
    */
   async request(kind: string, action: JobAction, options: JobOptions = {}): Promise<JobAnswer> {
     if (action === 'start') await this.start(kind, options);
@@ -106,7 +114,10 @@ export class JobRunner {
     return { job: this.status(kind), history: this.#store.runs(kind) };
   }
 
-  /** Starts a run. If one is in progress, it takes the new options and resumes if paused. Resolves when the run is saved. */
+  /**
+   * Starts a run. If one is in progress, it takes the new options and resumes if paused. Resolves when the run is
+   * saved.
+   */
   async start(name: string, options: JobOptions = {}): Promise<void> {
     const kind = this.#kind(name);
     kind.check?.(options);
@@ -119,8 +130,9 @@ export class JobRunner {
       run = this.#runs.get(name);
     }
     if (this.#stopping) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
-    if (JSON.stringify({ ...run?.options, ...options }).length > JOB_OPTIONS_LENGTH_MAX)
+    if (JSON.stringify({ ...run?.options, ...options }).length > JOB_OPTIONS_LENGTH_MAX) {
       throw new OperatingError('E2BIG', 'the options of the job are too long');
+    }
     if (run === undefined) {
       run = this.#newRun(kind, options, this.#options.clock.now().seconds);
       this.#go(run);
@@ -177,7 +189,14 @@ export class JobRunner {
       const { doneBytes, totalBytes, doneItems, totalItems, message } = progress;
       const idle = state !== 'running';
       const rate = idle ? nothing : { ratePerSecond: progress.ratePerSecond, secondsLeft: progress.secondsLeft };
-      const counts = { doneBytes, totalBytes, doneItems, totalItems, ratePerSecond: rate.ratePerSecond, secondsLeft: rate.secondsLeft };
+      const counts = {
+        doneBytes,
+        totalBytes,
+        doneItems,
+        totalItems,
+        ratePerSecond: rate.ratePerSecond,
+        secondsLeft: rate.secondsLeft,
+      };
       const priority = PRIORITIES.find((known) => known === run.options.priority);
       return {
         kind: name,
@@ -190,8 +209,9 @@ export class JobRunner {
         result: last?.result ?? null,
       };
     }
-    if (last === undefined)
+    if (last === undefined) {
       return { kind: name, state: 'idle', ...nothing, startedAt: null, finishedAt: null, message: null, result: null };
+    }
     const { outcome, startedAt, finishedAt, doneBytes, doneItems, message, result } = last;
     return { kind: name, state: outcome, ...nothing, doneBytes, doneItems, startedAt, finishedAt, message, result };
   }
@@ -246,7 +266,9 @@ export class JobRunner {
   #activeRun(name: string): Run {
     this.#kind(name);
     const run = this.#runs.get(name);
-    if (run === undefined) throw new OperatingError('ENOENT', `no ${name} is running`, { hint: `Start one first: ostraka ${name} NAME` });
+    if (run === undefined) {
+      throw new OperatingError('ENOENT', `no ${name} is running`, { hint: `Start one first: ostraka ${name} NAME` });
+    }
     return run;
   }
 
@@ -293,7 +315,11 @@ export class JobRunner {
     try {
       // Let the request that started the job be answered first.
       await clock.yield();
-      ended = { outcome: 'done', message: null, result: (await this.#withQueueLock(run, () => run.kind.run(context))) ?? null };
+      ended = {
+        outcome: 'done',
+        message: null,
+        result: (await this.#withQueueLock(run, () => run.kind.run(context))) ?? null,
+      };
     } catch (thrown) {
       crashOnBug(thrown);
       const { code, message } = asOperatingError(thrown);
@@ -310,8 +336,9 @@ export class JobRunner {
     const { doneBytes, doneItems } = run.progress;
     try {
       // The next daemon resumes the run from this position.
-      if (ended.outcome === 'cancelled' && run.ending === 'stop') await this.#save(run);
-      else {
+      if (ended.outcome === 'cancelled' && run.ending === 'stop') {
+        await this.#save(run);
+      } else {
         run.finished = true;
         const times = { startedAt: run.startedAt, finishedAt: clock.now().seconds };
         const recorded = this.#mayWrite || (run.kind.alwaysRecorded === true && this.#options.index.writable);

@@ -1,8 +1,8 @@
 /**
- * Carries the results of the passes over a whole partition from one leader to the next, so that a failover repeats none of them: the count
- * of all blobs, the shards on each store, and the space that each store uses. Each result keeps its time, and expires as it would have
- * under the old leader (I8). A change of the members voids them all, and a time without a leader voids the count, because a store
- * may have been repaired or restored unobserved.
+ * Carries the results of the passes over a whole partition from one leader to the next, so that a failover repeats none
+ * of them: the count of all blobs, the shards on each store, and the space that each store uses. Each result keeps its
+ * time, and expires as it would have under the old leader (I8). A change of the members voids them all, and a time
+ * without a leader voids the count, because a store may have been repaired or restored unobserved.
  */
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
@@ -29,7 +29,9 @@ const byDisk = <Value>(value: v.GenericSchema<Value>) =>
 const passesSchema = v.object({
   /** The version of the membership. */
   members: count,
-  /** When all blobs were found intact, in seconds since 1970. It is absent if anything has called that into doubt since. */
+  /**
+   * When all blobs were found intact, in seconds since 1970. It is absent if anything has called that into doubt since.
+   */
   intactAt: v.optional(count),
   watchedAt: count,
   usage: byDisk(v.object({ bytes: count, listedAt: count })),
@@ -37,10 +39,21 @@ const passesSchema = v.object({
   contents: v.fallback(
     v.optional(
       v.object({
-        damagedRows: count, beganAt: count, countedAt: count, offlineDisks: diskSet,
+        damagedRows: count,
+        beganAt: count,
+        countedAt: count,
+        offlineDisks: diskSet,
         disks: byDisk(v.object({ shards: count, bytes: count, classBytes: v.optional(v.record(v.string(), count)) })),
         codes: v.array(
-          v.object({ storageClass: count, m: count, lacking: count, isBorrowed: flag, bytes: count, disks: diskSet, zoneShards: count }),
+          v.object({
+            storageClass: count,
+            m: count,
+            lacking: count,
+            isBorrowed: flag,
+            bytes: count,
+            disks: diskSet,
+            zoneShards: count,
+          }),
         ),
         totals: v.object({ contentBytes: count, storedBytes: count, compressedBlobs: count }),
       }),
@@ -90,8 +103,12 @@ export class LastPasses {
       contents: contents.lasting,
     };
     const value = encodeSetting(
-      JSON.stringify(passes, (_, each: unknown) => (each instanceof Map || each instanceof Set ? Array.from<unknown>(each) : each)),
+      JSON.stringify(passes, (_, each: unknown) =>
+        each instanceof Map || each instanceof Set ? Array.from<unknown>(each) : each,
+      ),
     );
-    if ((await index.get(lastPassesKey()))?.equals(value) !== true) await index.transact((tx) => tx.put(lastPassesKey(), value));
+    if ((await index.get(lastPassesKey()))?.equals(value) !== true) {
+      await index.transact((tx) => tx.put(lastPassesKey(), value));
+    }
   }
 }

@@ -1,7 +1,8 @@
 /**
- * The background services of a writable pool. They search for stranded records after an unclean stop (I10), record the damage that readers
- * find, start heal, drain and conversions as jobs (jobs.ts) when needed, and run the collector and the compactor. They wake when a disk returns or
- * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
+ * The background services of a writable pool. They search for stranded records after an unclean stop (I10), record the
+ * damage that readers find, start heal, drain and conversions as jobs (jobs.ts) when needed, and run the collector and
+ * the compactor. They wake when a disk returns or damage is found, and poll for membership changes. They start when the
+ * pool is open, and stop before it closes.
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -50,22 +51,35 @@ const SLOW_POLL_MS = 60_000;
 const HEAL_RETRY_MS = 600_000;
 /** The shortest interval between heal runs during a scrub. Each run ends with a count of all blobs. */
 const HEAL_IN_SCRUB_MS = 60_000;
-/** All blobs are counted this often, because segment files can vanish unnoticed. A pool on one machine also counts after each start. */
+/**
+ * All blobs are counted this often, because segment files can vanish unnoticed. A pool on one machine also counts after
+ * each start.
+ */
 const COUNT_INTERVAL_MS = 24 * 3_600_000;
 /** The delay before a failed search for stranded records is retried. The search reads all segments. */
 const SWEEP_RETRY_MS = 600_000;
-/** How long that search delays the start of a heal or a drain. It needs a seek for each record, which takes days on full rotating disks. */
+/**
+ * How long that search delays the start of a heal or a drain. It needs a seek for each record, which takes days on full
+ * rotating disks.
+ */
 const SWEEP_FIRST_MS = 5000;
-/** How long a write that needs space waits for the release of a deleted snapshot, before it looks at the free space again. */
+/**
+ * How long a write that needs space waits for the release of a deleted snapshot, before it looks at the free space
+ * again.
+ */
 const RELEASE_WAIT_MS = 1000;
 /** The most damaged blobs that wait to be recorded. Further damage is dropped, and the next read finds it again. */
 const DAMAGED_BLOBS_MAX = 4096;
 
-/** The errors that concern one record, such as a bad sector. Other errors concern the whole disk, and take it offline. */
+/**
+ * The errors that concern one record, such as a bad sector. Other errors concern the whole disk, and take it offline.
+ */
 const BAD_RECORD: ReadonlySet<string> = new Set(['EBADMSG', 'ENODATA', 'EIO']);
 
 export interface ServicesOptions
-  extends Pick<RenewalOptions, 'backups'>, Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
+  extends
+    Pick<RenewalOptions, 'backups'>,
+    Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly external: Pick<ExternalLog, 'renewCheckpoint' | 'trouble'> | undefined;
   readonly working: Pick<ReadableReplica, 'trouble'>;
   readonly namespace: PoolNamespace;
@@ -97,7 +111,8 @@ export class Services {
   #membership: Membership;
   #strandedPossible: boolean;
   /**
-   * A disk went offline in this session. Records freed in the meantime are in segments of this epoch, which only the next epoch searches.
+   * A disk went offline in this session. Records freed in the meantime are in segments of this epoch, which only the
+   * next epoch searches.
    */
   #diskLeft = false;
   /** The search for stranded records must run again. */
@@ -108,7 +123,10 @@ export class Services {
   #healRequests = 0;
   /** Heal should also retry blobs with so many bad shards that a rebuild is unlikely to succeed. */
   #doubtsWanted = true;
-  /** Count all blobs even if none is endangered: a member has left, or a disk has returned and its file system may have been repaired. */
+  /**
+   * Count all blobs even if none is endangered: a member has left, or a disk has returned and its file system may have
+   * been repaired.
+   */
   #countWanted = false;
   /** When all blobs are to be counted in any case. */
   #countAtMs = -Infinity;
@@ -128,7 +146,7 @@ export class Services {
     const { diskSet, namespace, jobs } = options;
     this.#options = options;
     const tasks = namespace.tasks.group(options);
-this.#tasks = tasks;
+    this.#tasks = tasks;
     this.#strandedPossible = options.strandedPossible;
     this.#sweepWanted = options.strandedPossible;
     this.#membership = diskSet.membership;
@@ -152,7 +170,14 @@ this.#tasks = tasks;
     const hurry = (): void => this.renewal.hurry();
     this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata, options.clock));
-    jobs.register(new Dedup({ ...movers, renewal: this.renewal, collector: this.#collector, onDamage: (damage) => this.damaged(damage) }));
+    jobs.register(
+      new Dedup({
+        ...movers,
+        renewal: this.renewal,
+        collector: this.#collector,
+        onDamage: (damage) => this.damaged(damage),
+      }),
+    );
     jobs.register(new Compact({ ...options, compactor: this.#compactor, renewal: this.renewal }));
     this.#dedup = new DedupStarter({ ...options, tasks });
     diskSet.onChange((_, disk) => {
@@ -202,7 +227,8 @@ this.#tasks = tasks;
     this.#collector.start();
     this.#options.namespace.space.reclaimer = () => this.#freeDeleted();
     this.#options.namespace.space.segmentReclaimer = () => this.#freeSegment();
-    this.#options.namespace.space.keptReclaimer = async () => (await this.renewal.releaseNow()) && this.#collector.reclaim();
+    this.#options.namespace.space.keptReclaimer = async () =>
+      (await this.renewal.releaseNow()) && this.#collector.reclaim();
     this.#options.namespace.loans.onRecordsChanged(() => this.#searchAgain());
     this.renewal.start();
     this.#dedup.task.start();
@@ -211,7 +237,9 @@ this.#tasks = tasks;
     const { working, external, namespace } = this.#options;
     const { clockWatch } = namespace.metadataStore;
     const work = { step: () => clockWatch.save(), undone: () => clockWatch.doubt(true) };
-    this.#tasks.add({ name: 'clock', what: 'recording the date', effect: 'writes', everyMs: SLOW_POLL_MS, ...work }).start(0);
+    this.#tasks
+      .add({ name: 'clock', what: 'recording the date', effect: 'writes', everyMs: SLOW_POLL_MS, ...work })
+      .start(0);
     this.#observe('working-replica', 'writing the working replica', working);
     if (external !== undefined) this.#observe('checkpoint', 'the checkpoint of the index', external);
     if (this.#scope !== undefined) this.#poll('unfreed-records', 'recording unfreed records', () => this.#pollScope());
@@ -227,7 +255,10 @@ this.#tasks = tasks;
     return this.#sweepWanted || this.#sweeping !== undefined;
   }
 
-  /** A deleted snapshot gives its data to the collector in the background, and a waiting write must not fail before that (I18). */
+  /**
+   * A deleted snapshot gives its data to the collector in the background, and a waiting write must not fail before that
+   * (I18).
+   */
   async #freeDeleted(): Promise<boolean> {
     const { namespace, clock } = this.#options;
     if (await this.#collector.reclaim()) return true;
@@ -240,7 +271,14 @@ this.#tasks = tasks;
   /** Reports work that the log drives, because it must go on while the pool opens and closes. */
   #observe(name: string, what: string, part: ServicesOptions['working']): void {
     this.#tasks
-      .add({ name, what, effect: 'reads', everyMs: SLOW_POLL_MS, step: async () => undefined, undone: () => part.trouble })
+      .add({
+        name,
+        what,
+        effect: 'reads',
+        everyMs: SLOW_POLL_MS,
+        step: async () => undefined,
+        undone: () => part.trouble,
+      })
       .start(0);
   }
 
@@ -249,7 +287,14 @@ this.#tasks = tasks;
   }
 
   #addSerial(name: string, what: string, step: (isRetry: boolean) => Promise<unknown>, retryMs: number): void {
-    const task = this.#tasks.add({ name, what, effect: 'writes', everyMs: POLL_MS, retry: { firstMs: retryMs, maxMs: retryMs }, step });
+    const task = this.#tasks.add({
+      name,
+      what,
+      effect: 'writes',
+      everyMs: POLL_MS,
+      retry: { firstMs: retryMs, maxMs: retryMs },
+      step,
+    });
     this.#serial.push(task);
     task.start(FIRST_PAUSE_MS);
   }
@@ -302,7 +347,8 @@ this.#tasks = tasks;
   /** Stops after the steps in progress. The next daemon resumes the jobs. */
   async stop(): Promise<void> {
     const { namespace, index } = this.#options;
-    // In a full pool, the last commits may need the collector and an index backup. Closing the namespace reports their failure.
+    // In a full pool, the last commits may need the collector and an index backup. Closing the namespace reports their
+    // failure.
     if (namespace.status().dirtyBytes > 0 && index.writable) await namespace.syncAll().catch(ignoreFailure);
     this.#stopped = true;
     await Promise.all([this.#options.jobs.stop(), this.#tasks.stop(), this.renewal.stop()]);
@@ -315,14 +361,17 @@ this.#tasks = tasks;
   }
 
   #offline(): number {
-    return this.#options.diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk === undefined).length;
+    return this.#options.diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk === undefined)
+      .length;
   }
 
   #resumePasses(): void {
     const { passes, clock } = this.#options;
     if (passes === undefined) return;
     const step = (): Promise<void> => passes.save(this.#intactAt);
-    this.#tasks.add({ name: 'last-passes', what: 'recording the last count', effect: 'writes', everyMs: POLL_MS, step }).start();
+    this.#tasks
+      .add({ name: 'last-passes', what: 'recording the last count', effect: 'writes', everyMs: POLL_MS, step })
+      .start();
     if (passes.intactAt === undefined) return;
     this.#countAtMs = clock.monotonicMs() + COUNT_INTERVAL_MS - 1000 * Math.abs(clock.now().seconds - passes.intactAt);
   }
@@ -336,7 +385,9 @@ this.#tasks = tasks;
   }
 
   async #pollScope(): Promise<void> {
-    if (this.#sweeping === undefined && (await this.#scope?.poll(this.#storesOnline)) === true) this.#sweepWanted = true;
+    if (this.#sweeping === undefined && (await this.#scope?.poll(this.#storesOnline)) === true) {
+      this.#sweepWanted = true;
+    }
   }
 
   /** A member that was declared failed never returns. */
@@ -363,7 +414,9 @@ this.#tasks = tasks;
       const { freedBytes } = await freeStranded({ ...this.#options, filter, stopped: () => this.#stopped, givesWay });
       // A job may have lacked this space.
       if (freedBytes > 0) this.roomMayExist();
-      return !this.#stopped && this.#storesOnline && diskSet.members().every(({ disk }, index) => disk === before[index]);
+      return (
+        !this.#stopped && this.#storesOnline && diskSet.members().every(({ disk }, index) => disk === before[index])
+      );
     };
     try {
       await (this.#scope?.run(search) ?? search());
@@ -381,7 +434,9 @@ this.#tasks = tasks;
     if (this.#damaged.size === 0) return;
     const found = new Map([...this.#damaged].map(([blob, shards]) => [blob, [...shards]]));
     await recordEndangered(this.#options.index, found);
-    for (const [blob, shards] of found) if (this.#damaged.get(blob)?.size === shards.length) this.#damaged.delete(blob);
+    for (const [blob, shards] of found) {
+      if (this.#damaged.get(blob)?.size === shards.length) this.#damaged.delete(blob);
+    }
     this.#wantHeal();
   }
 
@@ -389,7 +444,8 @@ this.#tasks = tasks;
   #checkMembership(): void {
     const { membership } = this.#options.diskSet;
     if (membership === this.#membership) return;
-    const staying = (number: number): boolean => membership.members.some((now) => now.number === number && now.state !== 'failed');
+    const staying = (number: number): boolean =>
+      membership.members.some((now) => now.number === number && now.state !== 'failed');
     this.#countWanted ||= this.#membership.members.some(
       ({ number, role, state }) => role === 'data' && state !== 'failed' && !staying(number),
     );
@@ -400,8 +456,8 @@ this.#tasks = tasks;
   }
 
   /**
-   * Endangered blobs may need shards on read-only disks, so those disks are brought online. They stay online for a while, because each
-   * change of state causes a search and a count.
+   * Endangered blobs may need shards on read-only disks, so those disks are brought online. They stay online for a
+   * while, because each change of state causes a search and a count.
    */
   async #checkEndangered(): Promise<void> {
     const { diskSet, index, clock, namespace } = this.#options;

@@ -1,10 +1,10 @@
 /**
- * The rules of a snapshot schedule: when a snapshot is due, and which ones it keeps. Periods are those of the calendar in UTC, and a week
- * starts on Monday.
+ * The rules of a snapshot schedule: when a snapshot is due, and which ones it keeps. Periods are those of the calendar
+ * in UTC, and a week starts on Monday.
  *
- * The schedule keeps the first snapshot of each of the last N periods that have one. "Last" refers to the order of creation, and the
- * present time plays no part. Neither downtime nor a wrong clock can therefore expire the history: each new snapshot displaces at most one
- * for each kind of period.
+ * The schedule keeps the first snapshot of each of the last N periods that have one. "Last" refers to the order of
+ * creation, and the present time plays no part. Neither downtime nor a wrong clock can therefore expire the history:
+ * each new snapshot displaces at most one for each kind of period.
  */
 import { refuse } from '../../base/errors.js';
 import { DAY_SECONDS } from '../../base/limits.js';
@@ -45,8 +45,9 @@ export function activePeriods(schedule: Schedule): Period[] {
 export function changedSchedule(present: Schedule, counts: ScheduleChange): Schedule {
   const next = { ...present };
   for (const period of PERIODS) next[period] = counts[period] ?? next[period];
-  if (PERIODS.reduce((sum, period) => sum + next[period], 0) > SCHEDULE_COUNT_MAX)
+  if (PERIODS.reduce((sum, period) => sum + next[period], 0) > SCHEDULE_COUNT_MAX) {
     refuse('EINVAL', `the counts of a schedule may add up to at most ${SCHEDULE_COUNT_MAX}`);
+  }
   return next;
 }
 
@@ -70,7 +71,8 @@ export function parseSchedule(text: string): Schedule {
 }
 
 /**
- * Returns the time as a name that sorts well and that Samba's `shadow:format = %Y-%m-%dT%H-%M-%SZ` parses. Windows forbids colons.
+ * Returns the time as a name that sorts well and that Samba's `shadow:format = %Y-%m-%dT%H-%M-%SZ` parses. Windows
+ * forbids colons.
  * @param isTaken a taken name gets a number
  */
 export function timeName(seconds: number, isTaken: (name: string) => boolean): string {
@@ -87,10 +89,15 @@ export function isDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSe
   const last = snapshots.findLast(({ scheduled }) => scheduled)?.created.seconds;
   // After a small step back, the clock soon returns to the period that has its snapshot.
   if (last !== undefined && nowSeconds < last && nowSeconds > last - HOUR_SECONDS) return false;
-  return activePeriods(schedule).some((period) => last === undefined || periodNumbers[period](last) !== periodNumbers[period](nowSeconds));
+  return activePeriods(schedule).some(
+    (period) => last === undefined || periodNumbers[period](last) !== periodNumbers[period](nowSeconds),
+  );
 }
 
-/** Returns the scheduled snapshot of that hour. Every period begins with an hour, so the schedules of all partitions agree on it. */
+/**
+ * Returns the scheduled snapshot of that hour. Every period begins with an hour, so the schedules of all partitions
+ * agree on it.
+ */
 export function scheduledAt<T extends Scheduled>(snapshots: readonly T[], seconds: number): T | undefined {
   const distance = ({ created }: T): number => Math.abs(created.seconds - seconds);
   const isNear = (each: T): boolean => periodNumbers.hourly(each.created.seconds) === periodNumbers.hourly(seconds);

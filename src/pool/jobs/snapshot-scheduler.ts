@@ -8,10 +8,22 @@ import type { Task, Gate } from '../../base/tasks/task.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, settingKey } from '../../metadata/index/schema/pool-rows.js';
 import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
-import { changedSchedule, expired, formatSchedule, isDue, NO_SCHEDULE, parseSchedule, PERIODS, timeName } from './snapshot-schedule.js';
+import {
+  changedSchedule,
+  expired,
+  formatSchedule,
+  isDue,
+  NO_SCHEDULE,
+  parseSchedule,
+  PERIODS,
+  timeName,
+} from './snapshot-schedule.js';
 import type { Schedule, ScheduleChange } from './snapshot-schedule.js';
 
-/** The clock is polled, because a timer would miss its jumps and a suspended machine. A failed round is repeated at this interval too. */
+/**
+ * The clock is polled, because a timer would miss its jumps and a suspended machine. A failed round is repeated at this
+ * interval too.
+ */
 const POLL_MS = 15_000;
 
 /** The row is among the operator's settings, so a recovery of the index keeps the present schedule. */
@@ -53,7 +65,10 @@ export class SnapshotScheduler {
     return value === undefined ? (this.#options.inherited?.() ?? NO_SCHEDULE) : parseSchedule(decodeSetting(value));
   }
 
-  /** Stores the given counts durably, and applies the schedule at once; see `task`. All five counts replace even a damaged schedule. */
+  /**
+   * Stores the given counts durably, and applies the schedule at once; see `task`. All five counts replace even a
+   * damaged schedule.
+   */
   async change(counts: ScheduleChange): Promise<void> {
     await this.#rounds.enqueue(async () => {
       const present = PERIODS.every((period) => counts[period] !== undefined) ? NO_SCHEDULE : await this.schedule();

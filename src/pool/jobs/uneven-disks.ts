@@ -1,6 +1,7 @@
 /**
- * Makes the room usable that only a few disks of a nearly full pool have (I18). That happens after a disk was added, or was away while data
- * was overwritten. A task starts a rebalance, and a write that cannot wait for that has just enough shards moved.
+ * Makes the room usable that only a few disks of a nearly full pool have (I18). That happens after a disk was added, or
+ * was away while data was overwritten. A task starts a rebalance, and a write that cannot wait for that has just enough
+ * shards moved.
  */
 import { Mutex } from '../../base/async/mutex.js';
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -23,7 +24,10 @@ export interface UnevenDisksOptions extends Pick<ServiceDependencies, 'storage' 
 }
 
 export class UnevenDisks {
-  /** By class, the least unusable room since the last start. That much is due to the sizes of the disks, or the operator has cancelled. */
+  /**
+   * By class, the least unusable room since the last start. That much is due to the sizes of the disks, or the operator
+   * has cancelled.
+   */
   readonly #leftBytes = new Map<number, number>();
   readonly #spreader: RoomSpreader;
   /** Waiting writes take turns. */
@@ -38,7 +42,13 @@ export class UnevenDisks {
   start(tasks: Supervisor): void {
     const { namespace, diskSet } = this.options;
     const what = 'rebalancing a nearly full pool';
-    const task = tasks.add({ name: 'uneven-disks', what, effect: 'writes', everyMs: UNEVEN_POLL_MS, step: () => this.#round() });
+    const task = tasks.add({
+      name: 'uneven-disks',
+      what,
+      effect: 'writes',
+      everyMs: UNEVEN_POLL_MS,
+      step: () => this.#round(),
+    });
     task.start();
     diskSet.onChange(() => this.#restUntilMs.clear());
     namespace.space.spreader = (need) => {
@@ -79,7 +89,11 @@ export class UnevenDisks {
       if (task.stopped || startMs < (this.#restUntilMs.get(row.number) ?? -Infinity)) continue;
       const { sparseBytes } = await space.reclaimableOf(row.number);
       if (this.#evenRoomOf(row) + sparseBytes < need.bytes) continue;
-      const movedBytes = await this.#spreader.spread(this.#writableDisksOf(row), storage.blobBytesMax, () => task.stopped);
+      const movedBytes = await this.#spreader.spread(
+        this.#writableDisksOf(row),
+        storage.blobBytesMax,
+        () => task.stopped,
+      );
       if (movedBytes > 0) {
         await space.freeDeleted();
         return true;

@@ -1,4 +1,7 @@
-/** Lifecycle rules and what their passes do, as `--json` prints them. The field names are stable. Rules have the AWS CLI's JSON. */
+/**
+ * Lifecycle rules and what their passes do, as `--json` prints them. The field names are stable. Rules have the AWS
+ * CLI's JSON.
+ */
 import * as v from 'valibot';
 import { integer, text, count, about, type Infer, flag } from '../../base/data/schemas.js';
 import { ruleSchema } from '../../frontend/s3/lifecycle/configuration.js';

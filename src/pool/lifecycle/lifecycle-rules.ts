@@ -1,6 +1,14 @@
-/** Changes and applies the lifecycle rules of a bucket for the operator and the scheduler. It is loaded only when a pass needs it. */
+/**
+ * Changes and applies the lifecycle rules of a bucket for the operator and the scheduler. It is loaded only when a pass
+ * needs it.
+ */
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { configurationOf, parseConfiguration, validConfiguration, type Configuration } from '../../frontend/s3/lifecycle/configuration.js';
+import {
+  configurationOf,
+  parseConfiguration,
+  validConfiguration,
+  type Configuration,
+} from '../../frontend/s3/lifecycle/configuration.js';
 import { passStep, START, type Action, type Cursor, type Pass } from '../../frontend/s3/lifecycle/pass.js';
 import { uploadIdText } from '../../frontend/s3/operations/uploads.js';
 import { shownVersion } from '../../frontend/s3/versions/naming.js';
@@ -35,8 +43,11 @@ export function changedConfiguration(
   if (merge !== true && remove === undefined) return given;
   const old = storedConfiguration(bucket);
   const rules = new Map([...(old?.Rules ?? []), ...(given?.Rules ?? [])].map((rule) => [rule.ID, rule]));
-  if (remove !== undefined && !rules.delete(remove))
-    throw new OperatingError('ENOENT', `the bucket has no rule "${remove}"`, { hint: '"ostraka lifecycle show" lists the rules.' });
+  if (remove !== undefined && !rules.delete(remove)) {
+    throw new OperatingError('ENOENT', `the bucket has no rule "${remove}"`, {
+      hint: '"ostraka lifecycle show" lists the rules.',
+    });
+  }
   return rules.size === 0 ? undefined : validConfiguration({ ...old, Rules: [...rules.values()] });
 }
 
@@ -58,11 +69,20 @@ export async function applyRules(
   }: Pick<Pass, 'nowMs' | 'startMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
   cursor: Cursor = START,
 ): Promise<LifecycleStep> {
-  const given = dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
+  const given =
+    dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
   // A dry run shows the operator what a confirmation would do.
   const rules = dryRun === undefined && isLifecycleHeld(bucket.settings) ? undefined : given;
   if (rules === undefined && uploadExpiryDays === 0) return { actions: [], examined: 0, done: true };
-  const pass = { store, bucket, configuration: rules ?? { Rules: [] }, uploadExpiryDays, nowMs, startMs, dryRun: dryRun !== undefined };
+  const pass = {
+    store,
+    bucket,
+    configuration: rules ?? { Rules: [] },
+    uploadExpiryDays,
+    nowMs,
+    startMs,
+    dryRun: dryRun !== undefined,
+  };
   const { actions, examined, next } = await passStep(pass, cursor);
   return { actions: actions.map((action) => reportOf(bucket, action)), examined, next, done: next === undefined };
 }

@@ -1,7 +1,7 @@
 /**
- * Applies each bucket's lifecycle rules once for each day in UTC, and again when they change. The same pass expires idle uploads. The
- * service also answers `ostraka lifecycle`. The buckets take their steps in rotation, so that a large one delays no other.
- * Progress is kept only in memory: a new daemon starts again.
+ * Applies each bucket's lifecycle rules once for each day in UTC, and again when they change. The same pass expires
+ * idle uploads. The service also answers `ostraka lifecycle`. The buckets take their steps in rotation, so that a large
+ * one delays no other. Progress is kept only in memory: a new daemon starts again.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -10,7 +10,12 @@ import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
-import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld, lifecycleOf } from '../../engine/namespace/api/lifecycle.js';
+import {
+  LIFECYCLE_SETTING,
+  changedLifecycle,
+  isLifecycleHeld,
+  lifecycleOf,
+} from '../../engine/namespace/api/lifecycle.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from './bucket-names.js';
@@ -25,7 +30,10 @@ import {
 } from './lifecycle-report.js';
 import type * as rules from './lifecycle-rules.js';
 
-/** The clock is polled, because a timer would miss its jumps and a suspended machine. This is also the time to take back a wrong rule. */
+/**
+ * The clock is polled, because a timer would miss its jumps and a suspended machine. This is also the time to take back
+ * a wrong rule.
+ */
 const POLL_MS = 60_000;
 /** A pass in which something failed is repeated after this time. */
 export const RETRY_MS = 3_600_000;
@@ -80,9 +88,13 @@ export class LifecycleService {
     return this.#options.namespace.metadataStore.clockWatch;
   }
 
-  /** Returns the first error in the last pass over any bucket. A passing doubt of the clock counts if it holds up a rule. */
+  /**
+   * Returns the first error in the last pass over any bucket. A passing doubt of the clock counts if it holds up a
+   * rule.
+   */
   #undone(): OperatingError | undefined {
-    const doubt = this.#withRules().length > 0 && this.#clockWatch.doubt(true) === undefined ? this.#clockWatch.doubt() : undefined;
+    const doubt =
+      this.#withRules().length > 0 && this.#clockWatch.doubt(true) === undefined ? this.#clockWatch.doubt() : undefined;
     return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? doubt;
   }
 
@@ -92,7 +104,9 @@ export class LifecycleService {
   }
 
   #withRules(): string[] {
-    return this.#options.store.buckets.all().flatMap(({ name, settings }) => (settings.has(LIFECYCLE_SETTING) ? name : []));
+    return this.#options.store.buckets
+      .all()
+      .flatMap(({ name, settings }) => (settings.has(LIFECYCLE_SETTING) ? name : []));
   }
 
   /** Returns the buckets that have rules, or an upload that was started before `cutoffMs` and can expire. */
@@ -107,12 +121,16 @@ export class LifecycleService {
   /** Completes the passes that are due. */
   async round(): Promise<void> {
     const { clock, uploadExpiryDays } = this.#options;
-const { activity } = this.#options.namespace;
+    const { activity } = this.#options.namespace;
     let names = await this.#withWork(toMs(clock.now()) - uploadExpiryDays() * DAY_MS).catch((thrown: unknown) => {
       this.task.fail(thrown);
       return this.#withRules();
     });
-    for (const passes of [this.#passes, this.#lastPasses]) for (const name of passes.keys()) if (!names.includes(name)) passes.delete(name);
+    for (const passes of [this.#passes, this.#lastPasses]) {
+      for (const name of passes.keys()) {
+        if (!names.includes(name)) passes.delete(name);
+      }
+    }
     while (names.length > 0) {
       const unfinished: string[] = [];
       for (const name of names) {
@@ -123,8 +141,9 @@ const { activity } = this.#options.namespace;
         // The step's own transactions have ended, so activity from here on is that of clients.
         const endMs = clock.monotonicMs();
         await clock.yield();
-        if (activity.inFlight > 0 || activity.lastMs > endMs)
+        if (activity.inFlight > 0 || activity.lastMs > endMs) {
           await clock.sleep(Math.min(PAUSE_MS_MAX, BUSY_PAUSE_FACTOR * (endMs - startMs)));
+        }
       }
       names = unfinished;
     }
@@ -156,19 +175,25 @@ const { activity } = this.#options.namespace;
     pass.endedMs = toMs(clock.now());
     this.#lastPasses.set(name, pass);
     const fields = { directory: bucket.directory, ...pass.totals, code: pass.failure?.code };
-    log(pass.failure === undefined ? 'info' : 'error', `a lifecycle pass has ${pass.failure === undefined ? 'ended' : 'failed'}`, fields);
+    log(
+      pass.failure === undefined ? 'info' : 'error',
+      `a lifecycle pass has ${pass.failure === undefined ? 'ended' : 'failed'}`,
+      fields,
+    );
     return false;
   }
 
   async #step(bucket: Bucket, dryRun: DryRun, cursor: LifecycleStep['next']): Promise<LifecycleStep> {
     const { store, clock, record } = this.#options;
     const nowMs = dryRun?.atMs ?? toMs(clock.now());
-const doubt = this.#clockWatch.doubt();
-const { startMs } = this.#clockWatch;
+    const doubt = this.#clockWatch.doubt();
+    const { startMs } = this.#clockWatch;
     if (doubt !== undefined && dryRun === undefined) throw doubt;
     const pass = { nowMs, startMs, uploadExpiryDays: this.#options.uploadExpiryDays(), dryRun };
     const step = await (await loadRules()).applyRules(store, bucket, pass, cursor);
-    if (dryRun === undefined) for (const action of step.actions) record(action);
+    if (dryRun === undefined) {
+      for (const action of step.actions) record(action);
+    }
     return step;
   }
 
@@ -189,8 +214,13 @@ const { startMs } = this.#clockWatch;
     return this.#lock.enqueue(async () => {
       const bucket = bucketNamed(store, name);
       const configuration = change ? changedConfiguration(store, bucket, change) : storedConfiguration(bucket);
-      if (change)
-        await store.buckets.configure(bucket, LIFECYCLE_SETTING, configuration && changedLifecycle(bucket.settings, configuration));
+      if (change) {
+        await store.buckets.configure(
+          bucket,
+          LIFECYCLE_SETTING,
+          configuration && changedLifecycle(bucket.settings, configuration),
+        );
+      }
       const { totals, endedMs } = this.#lastPasses.get(bucket.name) ?? {};
       const last = totals && endedMs !== undefined ? { ...totals, ended_at: Math.floor(endedMs / 1000) } : null;
       const held = configuration !== undefined && isLifecycleHeld(bucket.settings);
@@ -203,7 +233,9 @@ const { startMs } = this.#clockWatch;
     const { store } = this.#options;
     await this.#lock.enqueue(async () => {
       const bucket = bucketNamed(store, name);
-      if (isLifecycleHeld(bucket.settings)) await store.buckets.configure(bucket, LIFECYCLE_SETTING, lifecycleOf(bucket.settings));
+      if (isLifecycleHeld(bucket.settings)) {
+        await store.buckets.configure(bucket, LIFECYCLE_SETTING, lifecycleOf(bucket.settings));
+      }
     });
     return this.rules(name);
   }
@@ -215,5 +247,8 @@ export type DryRun = (Omit<rules.RuleChange, 'remove'> & { readonly atMs?: numbe
 /** A pass that takes longer than a day is completed first, or it would never reach the last keys. */
 function isOutdated({ startedMs, endedMs, failure }: Progress, nowMs: number): boolean {
   if (endedMs === undefined) return false;
-  return Math.floor(nowMs / DAY_MS) !== Math.floor(startedMs / DAY_MS) || (failure !== undefined && nowMs - endedMs >= RETRY_MS);
+  return (
+    Math.floor(nowMs / DAY_MS) !== Math.floor(startedMs / DAY_MS) ||
+    (failure !== undefined && nowMs - endedMs >= RETRY_MS)
+  );
 }

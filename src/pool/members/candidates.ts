@@ -1,4 +1,7 @@
-/** Checks the directories and stores that are to become disks or witnesses, before they are initialised. `init` and `disk add` use it. */
+/**
+ * Checks the directories and stores that are to become disks or witnesses, before they are initialised. `init` and
+ * `disk add` use it.
+ */
 import { constants } from 'node:fs';
 import { access, stat, statfs } from 'node:fs/promises';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
@@ -36,15 +39,27 @@ export { checkZone } from './store-disks.js';
 
 /** Whether the store can be reached and is empty shows when it is initialised. */
 function storeCandidate(address: string, role: 'data' | 'witness'): Candidate {
-  if (role === 'witness')
+  if (role === 'witness') {
     throw new OperatingError('EINVAL', 'a store cannot be a witness, because it holds no vote', {
       disk: address,
       hint: 'Give a small directory on a local device.',
     });
-  return { directory: address, role, device: undefined, inode: undefined, fileSystem: undefined, freesParts: true, inMemory: false };
+  }
+  return {
+    directory: address,
+    role,
+    device: undefined,
+    inode: undefined,
+    fileSystem: undefined,
+    freesParts: true,
+    inMemory: false,
+  };
 }
 
-/** Checks that the path is a writable directory with enough free space, and is not inside a pool. A dry run makes no trial write. */
+/**
+ * Checks that the path is a writable directory with enough free space, and is not inside a pool. A dry run makes no
+ * trial write.
+ */
 export async function checkCandidate(path: string, role: 'data' | 'witness', dryRun = false): Promise<Candidate> {
   const directory = resolvePlace(path);
   if (isStoreAddress(directory)) return storeCandidate(directory, role);
@@ -52,26 +67,29 @@ export async function checkCandidate(path: string, role: 'data' | 'witness', dry
   const where = { disk: directory };
   try {
     const found = await stat(directory);
-    if (!found.isDirectory())
+    if (!found.isDirectory()) {
       throw new OperatingError('ENOTDIR', `${word} ${directory} is not a directory`, {
         ...where,
         hint: 'Give the directory on which the disk is mounted.',
       });
+    }
     // A daemon that wrote through its own mount, even by way of another pool, would deadlock.
     const pool = await sourceOfDevice(MOUNT_TYPE, found.dev);
-    if (pool !== undefined)
+    if (pool !== undefined) {
       throw new OperatingError('EINVAL', `${word} ${directory} is in the mounted pool "${pool}", not on a disk`, {
         ...where,
         hint: 'Give a directory that is not inside a pool.',
       });
+    }
     await access(directory, constants.R_OK | constants.W_OK | constants.X_OK);
     const space = await statfs(directory);
     const needed = role === 'data' ? DISK_FREE_BYTES_MIN : WITNESS_FREE_BYTES_MIN;
-    if (space.bavail * space.bsize < needed)
+    if (space.bavail * space.bsize < needed) {
       throw new OperatingError('ENOSPC', `${word} ${directory} is full: it has less than ${needed / MiB} MiB free`, {
         ...where,
         hint: 'Free some space on it, or give another disk.',
       });
+    }
     return {
       directory,
       role,
@@ -83,16 +101,18 @@ export async function checkCandidate(path: string, role: 'data' | 'witness', dry
     };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    if (code === 'ENOENT' && !(error instanceof OperatingError))
+    if (code === 'ENOENT' && !(error instanceof OperatingError)) {
       throw new OperatingError('ENOENT', `${word} ${directory} does not exist`, {
         ...where,
         hint: 'Mount the disk, or create the directory first.',
       });
-    if (code === 'EACCES' && !(error instanceof OperatingError))
+    }
+    if (code === 'EACCES' && !(error instanceof OperatingError)) {
       throw new OperatingError('EACCES', `${word} ${directory} cannot be read and written by this user`, {
         ...where,
         hint: "Change the directory's owner with chown, or run the command as root.",
       });
+    }
     throw asOperatingError(error, where);
   }
 }
@@ -122,7 +142,9 @@ async function tryParts(path: string): Promise<boolean> {
 }
 
 /** Returns warnings about the candidates' file systems. */
-export function fileSystemWarnings(candidates: readonly Pick<Candidate, 'directory' | 'freesParts' | 'inMemory'>[]): string[] {
+export function fileSystemWarnings(
+  candidates: readonly Pick<Candidate, 'directory' | 'freesParts' | 'inMemory'>[],
+): string[] {
   const named = (chosen: (candidate: (typeof candidates)[number]) => boolean): string =>
     candidates
       .filter(chosen)
@@ -130,12 +152,15 @@ export function fileSystemWarnings(candidates: readonly Pick<Candidate, 'directo
       .join(', ');
   const warnings: string[] = [];
   const inMemory = named((candidate) => candidate.inMemory);
-  if (inMemory !== '') warnings.push(`these disks are in memory (tmpfs), and lose all their data at a reboot: ${inMemory}.`);
+  if (inMemory !== '') {
+    warnings.push(`these disks are in memory (tmpfs), and lose all their data at a reboot: ${inMemory}.`);
+  }
   const keeping = named(({ freesParts }) => !freesParts);
-  if (keeping !== '')
+  if (keeping !== '') {
     warnings.push(
       `the file system of ${keeping} cannot free part of a file, so deleting a file frees its space only when most data written at the same time is deleted too. Use ext4, xfs or btrfs.`,
     );
+  }
   return warnings;
 }
 
@@ -143,11 +168,12 @@ export function fileSystemWarnings(candidates: readonly Pick<Candidate, 'directo
 export function refuseTwice(candidates: readonly Candidate[]): void {
   const seen = new Map<string, Candidate>();
   for (const each of candidates) {
-    if (isStoreAddress(each.directory))
+    if (isStoreAddress(each.directory)) {
       refuseOverlap(
         each.directory,
         [...seen.values()].map(({ directory }) => directory),
       );
+    }
     const key = each.device === undefined ? each.directory : `${each.device}:${each.inode ?? 0}`;
     const before = seen.get(key);
     if (before !== undefined) {

@@ -32,8 +32,14 @@ export function usesDisk(grouping: Pick<Grouping, 'groupOf'>, { group }: ClassNe
 }
 
 /** Returns the disks that take the new blobs of a class, online or not. */
-export function disksOfClass(grouping: Pick<Grouping, 'groupOf'>, need: ClassNeed, members: readonly Member[]): Member[] {
-  return members.filter(({ role, state, number }) => role === 'data' && state === 'active' && usesDisk(grouping, need, number));
+export function disksOfClass(
+  grouping: Pick<Grouping, 'groupOf'>,
+  need: ClassNeed,
+  members: readonly Member[],
+): Member[] {
+  return members.filter(
+    ({ role, state, number }) => role === 'data' && state === 'active' && usesDisk(grouping, need, number),
+  );
 }
 
 /** What remains of a class without some of its disks. */
@@ -55,7 +61,9 @@ export function remaindersWithout(
   const using = grouping.all().filter((need) => usesDisk(grouping, need, disk));
   return using.map((need) => {
     const targets = disksOfClass(grouping, need, members);
-    const others = members.filter(({ role, number }) => role === 'data' && number !== disk && usesDisk(grouping, need, number));
+    const others = members.filter(
+      ({ role, number }) => role === 'data' && number !== disk && usesDisk(grouping, need, number),
+    );
     const left = others.filter(isLeft);
     return { need, left, spare: spareOfNewBlobs(targets, need, left) };
   });
@@ -69,7 +77,9 @@ export function shortageText(grouping: Grouping, remainder: ClassRemainder): str
 
 /** Says how many disks of a class are left, or that their zones cannot take a shard on each. */
 export function leftText({ need, left, spare }: ClassRemainder): string {
-  return left.length > need.k + spare ? 'those that would be left are in too few zones' : `${left.length} would be left`;
+  return left.length > need.k + spare
+    ? 'those that would be left are in too few zones'
+    : `${left.length} would be left`;
 }
 
 /** Names a class in a message. A pool that has no others does not have to know the name STANDARD. */
@@ -82,12 +92,15 @@ export function describeNeed(grouping: Grouping, need: ClassNeed): string {
 export function checkDefinition(grouping: Grouping, need: ClassNeed, members: readonly Member[]): void {
   const disks = disksOfClass(grouping, need, members);
   const { k, m, group } = need;
-  if (disks.length < k + m)
+  if (disks.length < k + m) {
     throw new OperatingError(
       'EINVAL',
       `code ${formatCode(need)} needs ${plural(k + m, 'disk')}, and ${group === '' ? 'the pool' : `the group "${group}"`} has ${disks.length}`,
-      { hint: `Choose a smaller code, or ${group === '' ? 'add disks' : 'put disks into the group with "ostraka disk group"'}.` },
+      {
+        hint: `Choose a smaller code, or ${group === '' ? 'add disks' : 'put disks into the group with "ostraka disk group"'}.`,
+      },
     );
+  }
   checkCode(
     need,
     disks.map(({ zone }) => zone),
@@ -109,7 +122,10 @@ export function refuseShortage(
   for (const need of grouping.all()) {
     const left = disksOfClass({ groupOf }, need, after.members ?? members);
     const spare = spareOfNewBlobs(left, need, left);
-    const loses = leaving === undefined ? left.length < disksOfClass(grouping, need, members).length : usesDisk(grouping, need, leaving);
+    const loses =
+      leaving === undefined
+        ? left.length < disksOfClass(grouping, need, members).length
+        : usesDisk(grouping, need, leaving);
     if (!loses || spare >= need.m) continue;
     throw new OperatingError('EINVAL', shortageText(grouping, { need, left, spare }), {
       hint:

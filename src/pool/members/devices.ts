@@ -32,19 +32,24 @@ async function disksByDevice<T extends PlacedDisk>(disks: readonly T[], sysfs: s
   for (const fileSystem of new Set(disks.flatMap((disk) => (isStore(disk) ? [] : (disk.fileSystem ?? []))))) {
     const sharers = disks.filter((disk) => disk.fileSystem === fileSystem);
     const devices = await physicalDevices(fileSystem, sysfs);
-    for (const device of devices.length > 0 ? devices : [fileSystem]) groups.set(device, [...(groups.get(device) ?? []), ...sharers]);
+    for (const device of devices.length > 0 ? devices : [fileSystem]) {
+      groups.set(device, [...(groups.get(device) ?? []), ...sharers]);
+    }
   }
   return groups;
 }
 
 /** Returns the numbers of the disks that fail together, in groups that may overlap. */
-export async function sharingDevices(disks: readonly (PlacedDisk & { readonly number: number })[], sysfs = '/sys'): Promise<number[][]> {
+export async function sharingDevices(
+  disks: readonly (PlacedDisk & { readonly number: number })[],
+  sysfs = '/sys',
+): Promise<number[][]> {
   return [...(await disksByDevice(disks, sysfs)).values()].map((group) => group.map(({ number }) => number));
 }
 
 /**
- * Returns one warning for each group of disks that share a file system, a physical device or a server. Disks that the operator put
- * into one zone are known to fail together, and need no warning.
+ * Returns one warning for each group of disks that share a file system, a physical device or a server. Disks that the
+ * operator put into one zone are known to fail together, and need no warning.
  * @param involving limits the warnings to groups that contain this directory
  */
 export async function sharedDeviceWarnings(
@@ -59,25 +64,32 @@ export async function sharedDeviceWarnings(
     if (first.zone !== undefined && others.every(({ zone }) => zone === first.zone)) continue;
     const directories = group.map(({ directory }) => directory);
     if (involving !== undefined && !directories.includes(involving)) continue;
-    const place = others.every(({ fileSystem }) => fileSystem === first.fileSystem) ? 'one file system' : `one device (${device})`;
+    const place = others.every(({ fileSystem }) => fileSystem === first.fileSystem)
+      ? 'one file system'
+      : `one device (${device})`;
     const named = directories.join(', ');
-    if (isStore(first))
-      warnings.set(named, `these stores are on one server and fail together: ${named}. Use separate servers, or give them one zone.`);
-    else if (!warnings.has(named))
+    if (isStore(first)) {
+      warnings.set(
+        named,
+        `these stores are on one server and fail together: ${named}. Use separate servers, or give them one zone.`,
+      );
+    } else if (!warnings.has(named)) {
       warnings.set(named, `these disks are on ${place} and fail together: ${named}. Put each on a device of its own.`);
+    }
   }
   return [...warnings.values()];
 }
 
 /** Returns the names of the whole devices that hold a file system, or nothing if the kernel does not report them. */
 export async function physicalDevices(fileSystem: string, sysfs: string): Promise<string[]> {
-  if (fileSystem.startsWith(BTRFS_PREFIX))
+  if (fileSystem.startsWith(BTRFS_PREFIX)) {
     return devicesBelow(await entries(join(sysfs, 'fs/btrfs', fileSystem.slice(BTRFS_PREFIX.length), 'devices')), 0);
+  }
   if (!/^\d+$/.test(fileSystem)) return [];
   const device = Number(fileSystem);
   // This is the encoding of dev_t in makedev(3). Linux uses its low 32 bits.
   const major = (device >>> 8) & 0xfff;
-const minor = (device & 0xff) | ((device >>> 12) & 0xfff00);
+  const minor = (device & 0xff) | ((device >>> 12) & 0xfff00);
   if (major !== 0) return devicesBelow([join(sysfs, 'dev/block', `${major}:${minor}`)], 0);
   const dataset = await sourceOfDevice('zfs', device).catch(ignoreFailure);
   return dataset === undefined ? [] : [`ZFS pool ${dataset.split('/', 1).join('')}`];

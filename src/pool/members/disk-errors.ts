@@ -36,7 +36,15 @@ export class DiskErrors {
   /** Only a writable pool calls this and `close`. */
   start(tasks: Supervisor): void {
     const step = (): Promise<void> => this.#saving.enqueue(() => this.#save(this.#offsets));
-    tasks.add({ name: 'disk-errors', what: 'recording the errors of disks', effect: 'writes', everyMs: DISK_ERRORS_SAVE_MS, step }).start();
+    tasks
+      .add({
+        name: 'disk-errors',
+        what: 'recording the errors of disks',
+        effect: 'writes',
+        everyMs: DISK_ERRORS_SAVE_MS,
+        step,
+      })
+      .start();
   }
 
   /** Records the last errors. A failure is only logged. */
@@ -45,7 +53,9 @@ export class DiskErrors {
     if (!index.writable) return;
     await this.#saving
       .enqueue(() => this.#save(this.#offsets))
-      .catch((thrown: unknown) => log('warn', `the errors of the disks could not be recorded: ${asOperatingError(thrown).message}`));
+      .catch((thrown: unknown) =>
+        log('warn', `the errors of the disks could not be recorded: ${asOperatingError(thrown).message}`),
+      );
   }
 
   countOf(disk: Pick<SetMember, 'member' | 'errors'>): number {
@@ -68,11 +78,16 @@ export class DiskErrors {
     const counts = diskSet.members().map((each) => [each.member.number, countWith(offsets, each)] as const);
     const text = JSON.stringify(counts.filter(([, count]) => count > 0));
     if (text === this.#saved) return;
-    await index.transact((tx) => (text === '[]' ? tx.delete(diskErrorsKey()) : tx.put(diskErrorsKey(), encodeSetting(text))));
+    await index.transact((tx) =>
+      text === '[]' ? tx.delete(diskErrorsKey()) : tx.put(diskErrorsKey(), encodeSetting(text)),
+    );
     this.#saved = text;
   }
 }
 
-function countWith(offsets: ReadonlyMap<DiskNumber, number>, { member, errors }: Pick<SetMember, 'member' | 'errors'>): number {
+function countWith(
+  offsets: ReadonlyMap<DiskNumber, number>,
+  { member, errors }: Pick<SetMember, 'member' | 'errors'>,
+): number {
   return Math.max(0, errors + (offsets.get(member.number) ?? 0));
 }

@@ -1,6 +1,6 @@
 /**
- * Finds out whether blobs still depend on a disk. The daemon asks before it removes a disk or marks it as failed. Each function reads all
- * locations, a page at a time, while the pool stays in use.
+ * Finds out whether blobs still depend on a disk. The daemon asks before it removes a disk or marks it as failed. Each
+ * function reads all locations, a page at a time, while the pool stays in use.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { attempt } from '../../base/data/bytes.js';
@@ -17,22 +17,32 @@ import { spareOfBlob } from './survival.js';
 
 /** Yields undefined for a damaged row. */
 async function* locations(index: IndexStore, clock: Clock): AsyncGenerator<Location | undefined> {
-  for await (const rows of pages(index, tableRange(TABLES.blob, COLLECT_BLOBS_MAX), clock))
+  for await (const rows of pages(index, tableRange(TABLES.blob, COLLECT_BLOBS_MAX), clock)) {
     for (const { value } of rows) yield locationIn(value);
+  }
 }
 
-/** Whether any blob may have a shard on this disk. A blob with a damaged row may. Places that wait for the collector do not count. */
+/**
+ * Whether any blob may have a shard on this disk. A blob with a damaged row may. Places that wait for the collector do
+ * not count.
+ */
 export async function namesDisk(index: IndexStore, clock: Clock, disk: DiskNumber): Promise<boolean> {
-  for await (const location of locations(index, clock))
+  for await (const location of locations(index, clock)) {
     if (location === undefined || location.shards.some((place) => place.disk === disk)) return true;
+  }
   return false;
 }
 
 /**
- * Counts the blobs that would be unreadable without this disk, and without those that are offline or failed. Blobs with a damaged row do
- * not count, because they are unreadable anyway.
+ * Counts the blobs that would be unreadable without this disk, and without those that are offline or failed. Blobs with
+ * a damaged row do not count, because they are unreadable anyway.
  */
-export async function blobsThatNeed(index: IndexStore, clock: Clock, disks: Pick<DiskSet, 'members'>, disk: DiskNumber): Promise<number> {
+export async function blobsThatNeed(
+  index: IndexStore,
+  clock: Clock,
+  disks: Pick<DiskSet, 'members'>,
+  disk: DiskNumber,
+): Promise<number> {
   let count = 0;
   for await (const location of locations(index, clock)) {
     if (location?.shards.some((place) => place.disk === disk) !== true) continue;

@@ -1,6 +1,6 @@
 /**
- * Makes the index follow the pool. The code in the membership decides how many voters, index backups, copies of a checkpoint and shares of
- * a key the pool keeps. It rises to that of the strongest class, and never falls.
+ * Makes the index follow the pool. The code in the membership decides how many voters, index backups, copies of a
+ * checkpoint and shares of a key the pool keeps. It rises to that of the strongest class, and never falls.
  */
 import { text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
@@ -24,7 +24,9 @@ export async function indexGroup(index: Pick<IndexStore, 'get'>): Promise<string
 }
 
 export async function storeIndexGroup(index: Pick<IndexStore, 'transact' | 'durable'>, group: string): Promise<void> {
-  await index.transact((tx) => (group === '' ? tx.delete(indexGroupKey()) : tx.put(indexGroupKey(), encodeSetting(JSON.stringify(group)))));
+  await index.transact((tx) =>
+    group === '' ? tx.delete(indexGroupKey()) : tx.put(indexGroupKey(), encodeSetting(JSON.stringify(group))),
+  );
   await index.durable();
 }
 
@@ -36,29 +38,43 @@ interface Placement {
   readonly shared: readonly (readonly number[])[];
 }
 
-/** @throws OperatingError EINVAL unless the group can take all votes and protect the index as well; EBUSY if a disk for that is offline */
+/**
+ * @throws OperatingError EINVAL unless the group can take all votes and protect the index as well; EBUSY if a disk for
+ * that is offline
+ */
 export function checkPlacement(before: Membership, { group, chooses, isIn, shared }: Placement): void {
-  const chosen = before.members.filter((member) => member.state === 'active' && mayVote(member) && chooses(member.number));
+  const chosen = before.members.filter(
+    (member) => member.state === 'active' && mayVote(member) && chooses(member.number),
+  );
   const absent = [...chosen, ...before.members.filter(({ voter }) => voter)].find(({ number }) => !isIn(number));
-  if (absent !== undefined) refuse('EBUSY', `the index cannot move while disk ${absent.number} is offline`, 'Bring it back or replace it.');
+  if (absent !== undefined) {
+    refuse('EBUSY', `the index cannot move while disk ${absent.number} is offline`, 'Bring it back or replace it.');
+  }
   const after = settledVoters(before, isIn, chooses);
   const isOutside = ({ voter, role, number }: Member): boolean => voter && role === 'data' && !chooses(number);
   const needed = Math.max(1, 2 * before.m);
-  if (chosen.length === 0 || (after.members.some(isOutside) && chosen.length < needed))
+  if (chosen.length === 0 || (after.members.some(isOutside) && chosen.length < needed)) {
     refuse(
       'EINVAL',
       `the index has ${before.m} as its parity and needs ${plural(needed, 'local disk')}, and the group "${group}" has ${chosen.length}`,
       'Put more disks into the group with "ostraka disk group".',
     );
+  }
   const disks = new FailureDomains(after.members, shared);
-  const isWeaker = (domains: FailureDomains): boolean => domains.survived([indexSpread(after)]) < domains.survived([indexSpread(before)]);
-  const cause = isWeaker(disks) ? 'device' : isWeaker(disks.withZones()) || after.members.some(isOutside) ? 'zone' : undefined;
-  if (cause !== undefined)
+  const isWeaker = (domains: FailureDomains): boolean =>
+    domains.survived([indexSpread(after)]) < domains.survived([indexSpread(before)]);
+  const cause = isWeaker(disks)
+    ? 'device'
+    : isWeaker(disks.withZones()) || after.members.some(isOutside)
+      ? 'zone'
+      : undefined;
+  if (cause !== undefined) {
     refuse(
       'EINVAL',
       `the index would survive fewer losses on the group "${group}", because too many voters would share a ${cause}`,
       `Add a disk of another ${cause} to the group.`,
     );
+  }
 }
 
 /** A disk may fail while the votes move (I15). @throws OperatingError EBUSY if a disk outside the group still votes */

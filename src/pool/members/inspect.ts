@@ -17,7 +17,9 @@ export interface Inspected {
   readonly capacity: Capacity;
 }
 
-/** @throws OperatingError ENOENT if the directory holds no disk; EBADMSG if its superblock is damaged; and any I/O error */
+/**
+ * @throws OperatingError ENOENT if the directory holds no disk; EBADMSG if its superblock is damaged; and any I/O error
+ */
 export async function inspectDisk(directory: string): Promise<Inspected> {
   const opened = await openPlace(directory);
   try {
@@ -30,18 +32,25 @@ export async function inspectDisk(directory: string): Promise<Inspected> {
 /** Inspects several directories concurrently. The result has an error in place of each one that could not be read. */
 export async function inspectDisks(directories: readonly string[]): Promise<(Inspected | OperatingError)[]> {
   return Promise.all(
-    directories.map((directory) => inspectDisk(directory).catch((error: unknown) => asOperatingError(error, { disk: directory }))),
+    directories.map((directory) =>
+      inspectDisk(directory).catch((error: unknown) => asOperatingError(error, { disk: directory })),
+    ),
   );
 }
 
 /** Returns the newest membership in the superblocks, or undefined if there are none. */
 export function newestMembership(found: readonly Inspected[]): Membership | undefined {
   let newest: Membership | undefined;
-  for (const { superblock } of found) if (isNewer(superblock.membership, newest)) newest = superblock.membership;
+  for (const { superblock } of found) {
+    if (isNewer(superblock.membership, newest)) newest = superblock.membership;
+  }
   return newest;
 }
 
-/** Returns the pid that holds the lock of a pool's disk, without trying to lock it. Undefined if the disk is unlocked or absent. */
+/**
+ * Returns the pid that holds the lock of a pool's disk, without trying to lock it. Undefined if the disk is unlocked or
+ * absent.
+ */
 export async function lockOwner(directory: string, poolId: string): Promise<number | undefined> {
   if (isStoreAddress(directory)) return undefined;
   const opened = await openNativeDirectory(directory).catch(ignoreFailure);
@@ -50,7 +59,9 @@ export async function lockOwner(directory: string, poolId: string): Promise<numb
     const file = await opened.open(LOCK_FILE);
     const pid = Number((await file.read(0, 32).finally(() => file.close())).toString('latin1'));
     // The file names the last holder, and /proc/locks shows whether that process still holds a lock.
-    return new RegExp(`FLOCK +ADVISORY +WRITE +${pid} `).test(await readFile('/proc/locks', 'latin1')) ? pid : undefined;
+    return new RegExp(`FLOCK +ADVISORY +WRITE +${pid} `).test(await readFile('/proc/locks', 'latin1'))
+      ? pid
+      : undefined;
   } catch (thrown) {
     asOperatingError(thrown);
     return undefined;
@@ -59,10 +70,18 @@ export async function lockOwner(directory: string, poolId: string): Promise<numb
   }
 }
 
-/** Returns the groups of members that share a device. The number after the last stands for a witness that would be made in `state`. */
+/**
+ * Returns the groups of members that share a device. The number after the last stands for a witness that would be made
+ * in `state`.
+ */
 export async function membersSharingDevices(diskSet: DiskSet, state: string): Promise<number[][]> {
-  const members = diskSet.members().map(async ({ member, disk }) => ({ ...member, fileSystem: (await disk?.capacity())?.fileSystem }));
+  const members = diskSet
+    .members()
+    .map(async ({ member, disk }) => ({ ...member, fileSystem: (await disk?.capacity())?.fileSystem }));
   const disks = await Promise.all(members);
   const { fileSystem } = await capacityAt(state);
-  return sharingDevices([...disks, { number: diskSet.membership.lastNumber + 1, directory: state, zone: undefined, fileSystem }]);
+  return sharingDevices([
+    ...disks,
+    { number: diskSet.membership.lastNumber + 1, directory: state, zone: undefined, fileSystem },
+  ]);
 }

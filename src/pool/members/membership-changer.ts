@@ -1,15 +1,16 @@
 /**
- * Changes the membership of an open pool, on request and automatically. It adds, drains, replaces and removes disks, and moves votes to
- * suitable disks. Changes run one at a time, in the order that the quorum's `changeMembers` prescribes, so the daemon may die between any
- * two steps. The next start finishes what is left, such as moving the vote of a failed disk or removing an empty one.
+ * Changes the membership of an open pool, on request and automatically. It adds, drains, replaces and removes disks,
+ * and moves votes to suitable disks. Changes run one at a time, in the order that the quorum's `changeMembers`
+ * prescribes, so the daemon may die between any two steps. The next start finishes what is left, such as moving the
+ * vote of a failed disk or removing an empty one.
  *
  *   active ──drain──▶ draining ──remove (it has no shards)──▶ gone
  *     │  ▲────cancel────┘
  *     └──replace, remove --force (if it is offline)──▶ failed ──automatically, once it has no shards──▶ gone
  *                                                        └──drain (if it is back)──▶ draining
  *
- * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is created with the pool, and
- * stopped before the log closes.
+ * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is
+ * created with the pool, and stopped before the log closes.
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { must } from '../../base/assert.js';
@@ -32,7 +33,10 @@ import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextStepAround, type Chooses, type DeadMembers } from './voter-placement.js';
 
-export interface MembershipChangerOptions extends Pick<ServiceDependencies, 'diskSet' | 'tasks' | 'clock' | 'log' | 'index'> {
+export interface MembershipChangerOptions extends Pick<
+  ServiceDependencies,
+  'diskSet' | 'tasks' | 'clock' | 'log' | 'index'
+> {
   readonly quorum: QuorumLog;
   readonly random: Random;
   readonly deadDisks: DeadMembers;
@@ -126,8 +130,11 @@ export class MembershipChanger {
   setDraining(number: DiskNumber, on: boolean): Promise<Member> {
     return this.exclusively(async () => {
       const { state, role } = this.member(number);
-      if (state === 'failed' && !on)
-        throw new OperatingError('EINVAL', `disk ${number} was declared failed`, { hint: 'If it works again, drain it first.' });
+      if (state === 'failed' && !on) {
+        throw new OperatingError('EINVAL', `disk ${number} was declared failed`, {
+          hint: 'If it works again, drain it first.',
+        });
+      }
       if (state !== 'failed' && on && role === 'data') this.#refuseTooFew(number);
       await this.#setState(number, on ? 'draining' : 'active');
       if (state === 'failed') await this.#reopen(number);
@@ -136,14 +143,20 @@ export class MembershipChanger {
     });
   }
 
-  /** Returns the offline member whose disk is in this directory, and uses it there from now on. Its old place may hold its successor. */
+  /**
+   * Returns the offline member whose disk is in this directory, and uses it there from now on. Its old place may hold
+   * its successor.
+   */
   async findAt(directory: string): Promise<Member | undefined> {
     const member = await this.#options.diskSet.findAt(directory);
     if (member !== undefined) await this.#options.moved(member, directory);
     return member;
   }
 
-  /** A disk that was declared failed may turn out to have the only good copy of a shard. @throws OperatingError ENODEV */
+  /**
+   * A disk that was declared failed may turn out to have the only good copy of a shard.
+   * @throws OperatingError ENODEV
+   */
   async #reopen(number: DiskNumber): Promise<void> {
     await this.#options.diskSet.probeNow();
     if (this.#canBeRead(number)) return;
@@ -157,13 +170,16 @@ export class MembershipChanger {
   /**
    * Adds `disk` in place of `old`. The old disk is drained if it can be read, and is otherwise declared failed.
    * @param force proceed even if blobs become unreadable
-   * @throws OperatingError EEXIST if `disk` is already a member, possibly from a call that a crash interrupted; and as `add` does
+   * @throws OperatingError EEXIST if `disk` is already a member, possibly from a call that a crash interrupted; and as
+   * `add` does
    */
   replace(old: DiskNumber, disk: NewDisk, force: boolean): Promise<Member> {
     return this.exclusively(async () => {
       const { members } = this.membership;
       const { role, state, zone } = this.member(old);
-      if (role === 'witness') throw new OperatingError('EINVAL', `disk ${old} is a witness, and only data disks can be replaced`);
+      if (role === 'witness') {
+        throw new OperatingError('EINVAL', `disk ${old} is a witness, and only data disks can be replaced`);
+      }
       const next: MemberState = state === 'active' ? (this.#canBeRead(old) ? 'draining' : 'failed') : state;
       if (next === 'failed' && !force) await this.#refuseLoss(old);
       const member = this.#newMember({ ...disk, zone: disk.zone ?? zone });
@@ -186,14 +202,18 @@ export class MembershipChanger {
     return this.exclusively(async () => {
       const { classes } = this.#options;
       const witness = disks.find((number) => this.member(number).role === 'witness');
-      if (witness !== undefined) throw new OperatingError('EINVAL', `disk ${witness} is a witness, and only data disks can be in a group`);
+      if (witness !== undefined) {
+        throw new OperatingError('EINVAL', `disk ${witness} is a witness, and only data disks can be in a group`);
+      }
       refuseShortage(classes.defined, this.membership.members, { groupOf: this.#groupsWith(disks, group) });
       await classes.setGroup(disks, group);
       await this.#settleOrRetry();
     });
   }
 
-  /** Defines a class, and gives the index as much parity. The caller runs `exclusively`, and has checked the definition. */
+  /**
+   * Defines a class, and gives the index as much parity. The caller runs `exclusively`, and has checked the definition.
+   */
   async defineClass(...definition: Parameters<PoolClasses['define']>): Promise<ClassRow> {
     const row = await this.#options.classes.define(...definition);
     await this.#options.changed(this.membership);
@@ -209,8 +229,10 @@ export class MembershipChanger {
     return this.exclusively(async () => {
       await this.#settle();
       const chooses = this.#chooser(group);
-const shared = await this.#options.sharedDevices();
-      if (chooses !== undefined) checkPlacement(this.membership, { group, chooses, shared, isIn: (number) => this.#canVote(number) });
+      const shared = await this.#options.sharedDevices();
+      if (chooses !== undefined) {
+        checkPlacement(this.membership, { group, chooses, shared, isIn: (number) => this.#canVote(number) });
+      }
       await storeIndexGroup(this.#options.index, group);
       await this.#settle().finally(() => this.#task.wake(0));
       if (chooses !== undefined) checkPlaced(this.membership, group, chooses);
@@ -226,7 +248,8 @@ const shared = await this.#options.sharedDevices();
   }
 
   /**
-   * Removes a drained disk or, with `force`, an offline one. An offline disk leaves only after its shards are rebuilt elsewhere.
+   * Removes a drained disk or, with `force`, an offline one. An offline disk leaves only after its shards are rebuilt
+   * elsewhere.
    * @returns whether the disk has already left
    */
   remove(number: DiskNumber, force: boolean): Promise<boolean> {
@@ -235,22 +258,33 @@ const shared = await this.#options.sharedDevices();
       if (role === 'data' && state === 'draining') this.#refuseNeeded(number);
       if (role === 'data' && state === 'active') {
         const mayGo = force || (this.#options.deadDisks.has(number) && !(await this.#options.namesDisk(number)));
-        if (!mayGo)
-          throw new OperatingError('EBUSY', `disk ${number} is in use: its data must be moved to the other disks first`, {
-            hint: 'Drain it with "ostraka disk drain"; if it is dead, replace it with "ostraka disk replace", or use --force.',
-          });
-        if (this.#canBeRead(number))
-          throw new OperatingError('EBUSY', `disk ${number} can still be read: drain it instead, so that redundancy is not reduced`, {
-            hint: 'Run "ostraka disk drain NAME DISK", then remove the disk.',
-          });
+        if (!mayGo) {
+          throw new OperatingError(
+            'EBUSY',
+            `disk ${number} is in use: its data must be moved to the other disks first`,
+            {
+              hint: 'Drain it with "ostraka disk drain"; if it is dead, replace it with "ostraka disk replace", or use --force.',
+            },
+          );
+        }
+        if (this.#canBeRead(number)) {
+          throw new OperatingError(
+            'EBUSY',
+            `disk ${number} can still be read: drain it instead, so that redundancy is not reduced`,
+            {
+              hint: 'Run "ostraka disk drain NAME DISK", then remove the disk.',
+            },
+          );
+        }
         this.#refuseTooFew(number);
         await this.#refuseLoss(number);
         await this.#setState(number, 'failed');
       } else if (role === 'data' && state === 'draining' && (await this.#options.namesDisk(number))) {
-        if (!force || this.#canBeRead(number))
+        if (!force || this.#canBeRead(number)) {
           throw new OperatingError('EBUSY', `disk ${number} is not empty yet`, {
             hint: 'Wait until "ostraka disk drain --watch" is done.',
           });
+        }
         await this.#refuseLoss(number);
         await this.#setState(number, 'failed');
       }
@@ -279,7 +313,10 @@ const shared = await this.#options.sharedDevices();
     return this.#options.diskSet.members().find(({ member }) => member.number === number);
   }
 
-  /** A disk that is offline only because it is read-only is brought online for a drain: it may hold the only good copy of a shard. */
+  /**
+   * A disk that is offline only because it is read-only is brought online for a drain: it may hold the only good copy
+   * of a shard.
+   */
   #canBeRead(number: DiskNumber): boolean {
     const found = this.#setMember(number);
     return found?.disk !== undefined || found?.reason?.code === 'EROFS';
@@ -292,7 +329,9 @@ const shared = await this.#options.sharedDevices();
 
   #newMember({ directory, zone }: NewDisk): Member {
     const { lastNumber, members } = this.membership;
-    if (members.length >= POOL_DISKS_MAX) throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`);
+    if (members.length >= POOL_DISKS_MAX) {
+      throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`);
+    }
     const id = newUuid(this.#options.random);
     return { number: lastNumber + 1, id, role: 'data', state: 'active', voter: false, zone, directory };
   }
@@ -300,7 +339,12 @@ const shared = await this.#options.sharedDevices();
   /** A blob must find a place for each of its shards without this disk. */
   #refuseTooFew(number: DiskNumber): void {
     const { members } = this.membership;
-    refuseShortage(this.#options.classes.defined, members, { members: members.filter((each) => each.number !== number) }, number);
+    refuseShortage(
+      this.#options.classes.defined,
+      members,
+      { members: members.filter((each) => each.number !== number) },
+      number,
+    );
   }
 
   /** A draining disk still receives new data if too few other disks are online, and cannot be removed then. */
@@ -335,7 +379,9 @@ const shared = await this.#options.sharedDevices();
 
   async #setState(number: DiskNumber, state: MemberState): Promise<void> {
     if (this.member(number).state === state) return;
-    await this.#change(this.membership.members.map((member) => (member.number === number ? { ...member, state } : member)));
+    await this.#change(
+      this.membership.members.map((member) => (member.number === number ? { ...member, state } : member)),
+    );
   }
 
   async #change(members: readonly Member[], code?: Code): Promise<void> {
@@ -359,7 +405,9 @@ const shared = await this.#options.sharedDevices();
     await this.#change(this.membership.members, code);
   }
 
-  /** Raises the index's parity, moves votes to where they belong, and removes the failed disks that have no shards left. */
+  /**
+   * Raises the index's parity, moves votes to where they belong, and removes the failed disks that have no shards left.
+   */
   async #settle(): Promise<void> {
     const { log } = this.#options;
     await this.#raiseParity().catch((thrown: unknown) => this.#task.fail(thrown));
@@ -378,12 +426,16 @@ const shared = await this.#options.sharedDevices();
         await this.#setVoter(next.remove, false);
       }
     }
-    for (const { number, state } of this.membership.members) if (state === 'failed') await this.#removeIfEmpty(number);
+    for (const { number, state } of this.membership.members) {
+      if (state === 'failed') await this.#removeIfEmpty(number);
+    }
     if (this.membership.members.some(({ state }) => state === 'failed')) this.#task.wake(MEMBERS_RETRY_MS);
   }
 
   async #setVoter(number: DiskNumber, voter: boolean): Promise<void> {
-    await this.#change(this.membership.members.map((member) => (member.number === number ? { ...member, voter } : member)));
+    await this.#change(
+      this.membership.members.map((member) => (member.number === number ? { ...member, voter } : member)),
+    );
   }
 
   async #addWitness(): Promise<boolean> {
@@ -391,8 +443,19 @@ const shared = await this.#options.sharedDevices();
     const directory = await this.#options.makeWitness?.(lastNumber + 1);
     if (directory === undefined) return false;
     const id = newUuid(this.#options.random);
-    const witness: Member = { number: lastNumber + 1, id, role: 'witness', state: 'active', voter: false, zone: undefined, directory };
-    this.#options.log('info', `creating a witness at ${directory}, because too few disks can vote, or an even number of them`);
+    const witness: Member = {
+      number: lastNumber + 1,
+      id,
+      role: 'witness',
+      state: 'active',
+      voter: false,
+      zone: undefined,
+      directory,
+    };
+    this.#options.log(
+      'info',
+      `creating a witness at ${directory}, because too few disks can vote, or an even number of them`,
+    );
     await this.#change([...members, witness]);
     return true;
   }
@@ -401,8 +464,12 @@ const shared = await this.#options.sharedDevices();
     const member = this.membership.members.find((each) => each.number === number);
     if (member === undefined || member.state === 'active') return;
     if (member.role === 'data' && (await this.#options.namesDisk(number))) return;
-    if (member.voter && !this.membership.members.some((other) => other.voter && other !== member))
-      throw new OperatingError('EBUSY', `disk ${number} holds the only copy of the index, and no other member can take it over`);
+    if (member.voter && !this.membership.members.some((other) => other.voter && other !== member)) {
+      throw new OperatingError(
+        'EBUSY',
+        `disk ${number} holds the only copy of the index, and no other member can take it over`,
+      );
+    }
     if (member.voter) await this.#setVoter(number, false);
     await this.#options.leaving?.(number);
     await this.#change(this.membership.members.filter((each) => each.number !== number));

@@ -1,8 +1,9 @@
 /**
- * Records offline disks in the index (I2). A write may omit a disk's shard only after a row records that the disk is offline. The row is
- * deleted when the disk returns, but the blobs that lack shards stay recorded as endangered.
+ * Records offline disks in the index (I2). A write may omit a disk's shard only after a row records that the disk is
+ * offline. The row is deleted when the disk returns, but the blobs that lack shards stay recorded as endangered.
  *
- * These transactions touch only their own rows, so they may commit during a flush, as they do when a sync of shards fails.
+ * These transactions touch only their own rows, so they may commit during a flush, as they do when a sync of shards
+ * fails.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
@@ -28,15 +29,18 @@ export class OfflineDisks {
    * @param isIn returns whether a disk is online now
    */
   async recover(isIn: (disk: DiskNumber) => boolean): Promise<void> {
-    for (const { key } of await this.index.scan(diskOutRange(POOL_DISKS_MAX)))
+    for (const { key } of await this.index.scan(diskOutRange(POOL_DISKS_MAX))) {
       try {
         this.#offline.add(parseDiskOutKey(key));
       } catch (error) {
         // The disk's state shows without the row, and a repair deletes the row.
         this.log('warn', `the row of an offline disk cannot be read: ${asOperatingError(error).message}`);
       }
+    }
     if (!this.index.writable) return;
-    for (const disk of [...this.#offline]) if (isIn(disk)) await this.returned(disk);
+    for (const disk of [...this.#offline]) {
+      if (isIn(disk)) await this.returned(disk);
+    }
   }
 
   /**
@@ -62,7 +66,9 @@ export class OfflineDisks {
       });
     } catch (error) {
       this.#offline.add(disk);
-      this.log('warn', `the return of disk ${disk} could not be recorded: ${asOperatingError(error).message}`, { disk });
+      this.log('warn', `the return of disk ${disk} could not be recorded: ${asOperatingError(error).message}`, {
+        disk,
+      });
     }
   }
 }

@@ -1,9 +1,10 @@
 /**
- * Measures how long each disk has been out of use, across restarts, and decides when that is long enough to call it dead.
+ * Measures how long each disk has been out of use, across restarts, and decides when that is long enough to call it
+ * dead.
  *
- * While the daemon runs, only the monotonic clock counts, so a change of the date has no effect. The time in which the pool was closed
- * counts if the disk was away both before and after it. It never makes a disk dead within OUTAGE_GRACE_MS of the start, because the operator
- * may have switched the machine off to repair that disk.
+ * While the daemon runs, only the monotonic clock counts, so a change of the date has no effect. The time in which the
+ * pool was closed counts if the disk was away both before and after it. It never makes a disk dead within
+ * OUTAGE_GRACE_MS of the start, because the operator may have switched the machine off to repair that disk.
  */
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
@@ -49,7 +50,10 @@ export class OutageTimes {
     this.#savedMs = options.clock.monotonicMs();
   }
 
-  /** Continues the recorded outages of the disks that are still away, or were dead. A damaged row only restarts their times. */
+  /**
+   * Continues the recorded outages of the disks that are still away, or were dead. A damaged row only restarts their
+   * times.
+   */
   async load(away: ReadonlySet<DiskNumber>): Promise<void> {
     const { index, clock, limitMs } = this.#options;
     const row = await jsonSetting(index, outageTimesKey(), rowSchema);
@@ -58,12 +62,20 @@ export class OutageTimes {
     const closedMs = 1000 * Math.max(0, clock.now().seconds - row.savedAt);
     for (const { disk, awayMs, isAway, wasDead } of row.disks) {
       if (!away.has(disk)) {
-        if (wasDead) this.#outages.set(disk, { awayMs: 0, isAway: false, changedMs: nowMs, graceUntilMs: nowMs, wasDead });
+        if (wasDead) {
+          this.#outages.set(disk, { awayMs: 0, isAway: false, changedMs: nowMs, graceUntilMs: nowMs, wasDead });
+        }
         continue;
       }
       const graceMs = isAway && awayMs >= limitMs() ? 0 : Math.min(OUTAGE_GRACE_MS, limitMs());
       const sumMs = isAway ? awayMs + closedMs : awayMs;
-      this.#outages.set(disk, { awayMs: sumMs, isAway: true, changedMs: nowMs, graceUntilMs: nowMs + graceMs, wasDead });
+      this.#outages.set(disk, {
+        awayMs: sumMs,
+        isAway: true,
+        changedMs: nowMs,
+        graceUntilMs: nowMs + graceMs,
+        wasDead,
+      });
     }
     this.#saved = 'of an earlier daemon';
   }
@@ -74,9 +86,11 @@ export class OutageTimes {
    */
   update(watched: ReadonlySet<DiskNumber>, away: ReadonlySet<DiskNumber>): void {
     const nowMs = this.#options.clock.monotonicMs();
-    for (const disk of away)
-      if (!this.#outages.has(disk))
+    for (const disk of away) {
+      if (!this.#outages.has(disk)) {
         this.#outages.set(disk, { awayMs: 0, isAway: true, changedMs: nowMs, graceUntilMs: nowMs, wasDead: false });
+      }
+    }
     for (const [disk, outage] of this.#outages) {
       if (outage.isAway !== away.has(disk)) {
         outage.awayMs = this.#awayMs(outage);
@@ -103,7 +117,10 @@ export class OutageTimes {
     this.#outages.delete(disk);
   }
 
-  /** Returns the time until a disk that is away counts as dead. It is infinite if the setting is off, or the disk is not away. */
+  /**
+   * Returns the time until a disk that is away counts as dead. It is infinite if the setting is off, or the disk is not
+   * away.
+   */
   leftMs(disk: DiskNumber): number {
     const { clock, limitMs } = this.#options;
     const outage = this.#outages.get(disk);
@@ -120,7 +137,10 @@ export class OutageTimes {
     return this.#outages.get(disk)?.wasDead === true;
   }
 
-  /** Writes the row if an outage has begun, ended or reached its limit. Otherwise it leaves an idle pool alone once nothing waits. */
+  /**
+   * Writes the row if an outage has begun, ended or reached its limit. Otherwise it leaves an idle pool alone once
+   * nothing waits.
+   */
   async save(): Promise<void> {
     const { index, clock } = this.#options;
     const nowMs = clock.monotonicMs();
@@ -128,7 +148,9 @@ export class OutageTimes {
       const { isAway, wasDead } = outage;
       return { disk, awayMs: Math.floor(this.#awayMs(outage)), isAway, wasDead };
     });
-    const summary = disks.map(({ disk, isAway, wasDead }) => `${disk} ${isAway} ${wasDead} ${this.isDead(disk)}`).join();
+    const summary = disks
+      .map(({ disk, isAway, wasDead }) => `${disk} ${isAway} ${wasDead} ${this.isDead(disk)}`)
+      .join();
     const isWaiting = disks.some(({ disk }) => !this.isDead(disk) && this.leftMs(disk) < Infinity);
     if (summary === this.#saved && !(isWaiting && nowMs - this.#savedMs >= OUTAGE_SAVE_MS)) return;
     const row = encodeSetting(JSON.stringify({ savedAt: clock.now().seconds, disks }));

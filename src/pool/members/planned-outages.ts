@@ -1,10 +1,10 @@
 /**
- * The disks that the operator took offline with `ostraka disk offline`. A file in the state directory lists their ids, and the pool opens
- * its disks through `guard`, which refuses them. To every layer above, such a disk is simply absent.
+ * The disks that the operator took offline with `ostraka disk offline`. A file in the state directory lists their ids,
+ * and the pool opens its disks through `guard`, which refuses them. To every layer above, such a disk is simply absent.
  *
- * The list is not in the superblocks or the index, for two reasons. It must be known before any disk is touched. And `disk online` must
- * work when the pool has lost its quorum in the meantime, and can store nothing. A release that does not know the file uses the disks,
- * which is as safe as the return of any absent disk.
+ * The list is not in the superblocks or the index, for two reasons. It must be known before any disk is touched. And
+ * `disk online` must work when the pool has lost its quorum in the meantime, and can store nothing. A release that does
+ * not know the file uses the disks, which is as safe as the return of any absent disk.
  */
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -54,7 +54,10 @@ export class PlannedOutages {
     // The replacement of an offline disk may be mounted in its place.
     const inUse = new Set(definition.members.filter(({ id }) => !ids.has(id)).map(({ directory }) => directory));
     const listed = definition.members.filter(({ id }) => ids.has(id));
-    return new PlannedOutages(path, new Map(listed.map(({ id, directory }) => [id, inUse.has(directory) ? [] : [directory]])));
+    return new PlannedOutages(
+      path,
+      new Map(listed.map(({ id, directory }) => [id, inUse.has(directory) ? [] : [directory]])),
+    );
   }
 
   has(id: string): boolean {
@@ -75,10 +78,15 @@ export class PlannedOutages {
     return this.#change((disks) => disks.delete(id));
   }
 
-  /** Runs `join`, which puts a new disk at `directory`. If it succeeds, the directory is no longer the place of an offline disk. */
+  /**
+   * Runs `join`, which puts a new disk at `directory`. If it succeeds, the directory is no longer the place of an
+   * offline disk.
+   */
   async reusing<T>(directory: string, join: () => Promise<T>): Promise<T> {
     const before = this.#disks;
-    const lifted = new Map([...before].map(([id, directories]) => [id, directories.filter((each) => each !== directory)]));
+    const lifted = new Map(
+      [...before].map(([id, directories]) => [id, directories.filter((each) => each !== directory)]),
+    );
     this.#disks = lifted;
     try {
       return await join();
@@ -88,7 +96,10 @@ export class PlannedOutages {
     }
   }
 
-  /** Returns an opener that leaves the directories of these disks alone, and refuses the disks before locking them if they are elsewhere. */
+  /**
+   * Returns an opener that leaves the directories of these disks alone, and refuses the disks before locking them if
+   * they are elsewhere.
+   */
   guard(opener: DiskOpener): DiskOpener {
     const checked = (identify: Identify): Identify => {
       return async (directory) => {
@@ -108,10 +119,14 @@ export class PlannedOutages {
     return this.#changing.enqueue(async () => {
       const disks = new Map(this.#disks);
       change(disks);
-      if (disks.size !== this.#disks.size)
+      if (disks.size !== this.#disks.size) {
         await this.#store([...disks.keys()]).catch((error: unknown) => {
-          throw asOperatingError(error, { path: this.#path, hint: 'Make sure that the state directory is writable and has free space.' });
+          throw asOperatingError(error, {
+            path: this.#path,
+            hint: 'Make sure that the state directory is writable and has free space.',
+          });
         });
+      }
       this.#disks = disks;
     });
   }

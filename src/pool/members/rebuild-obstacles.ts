@@ -1,4 +1,7 @@
-/** Decides whether the other disks could take the shards of a dead one. The rebuild and `ostraka doctor` ask it. These are pure functions. */
+/**
+ * Decides whether the other disks could take the shards of a dead one. The rebuild and `ostraka doctor` ask it. These
+ * are pure functions.
+ */
 import type { DiskNumber } from '../../base/data/ids.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { Member } from '../../data/disk/identity/membership.js';
@@ -36,7 +39,10 @@ export interface DiskUse {
   readonly shardBytes: ReadonlyMap<string, ReadonlyMap<DiskNumber, number>>;
   /** The free bytes of each online disk, without its reserve. */
   readonly roomBytes: ReadonlyMap<DiskNumber, number>;
-  /** The space on the disks that the repacker frees in each class as the rebuild uses up the room, by the name of the class. */
+  /**
+   * The space on the disks that the repacker frees in each class as the rebuild uses up the room, by the name of the
+   * class.
+   */
   readonly reclaimableBytes: ReadonlyMap<string, number>;
 }
 
@@ -69,7 +75,11 @@ function lackingBytes({ grouping, members }: RebuildScene, { need, left }: Class
 
   // The code and the zones may keep the class from using all of the room.
   const shards = need.k + need.m;
-  const sized = left.map((member) => ({ disk: member.number, zone: member.zone, bytes: bytesOn([member], need) + roomOn(member) }));
+  const sized = left.map((member) => ({
+    disk: member.number,
+    zone: member.zone,
+    bytes: bytesOn([member], need) + roomOn(member),
+  }));
   const capacityBytes = shards * shardBytesThatFit(sized, shards, newBlobsOn(targets, need).zoneShards);
   const lackAloneBytes = bytesOn(targets, need) - capacityBytes;
 

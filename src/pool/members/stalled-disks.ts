@@ -2,13 +2,17 @@
 import type { DiskSet } from '../../data/disk/disk-set.js';
 
 /**
- * Call this before the stop, and call its result afterwards. That returns the directories of the disks that hung during the stop, or were
- * already offline because they hung.
+ * Call this before the stop, and call its result afterwards. That returns the directories of the disks that hung during
+ * the stop, or were already offline because they hung.
  */
 export function watchStalls(diskSet: Pick<DiskSet, 'members'>): () => string[] {
-  const before = diskSet.members().map((watched) => ({ watched, disk: watched.disk, stalls: watched.disk?.health.stalls ?? 0 }));
+  const before = diskSet
+    .members()
+    .map((watched) => ({ watched, disk: watched.disk, stalls: watched.disk?.health.stalls ?? 0 }));
   return () =>
     before
-      .filter(({ watched, disk, stalls }) => watched.reason?.code === 'ETIMEDOUT' || (disk?.health.stalls ?? 0) > stalls)
+      .filter(
+        ({ watched, disk, stalls }) => watched.reason?.code === 'ETIMEDOUT' || (disk?.health.stalls ?? 0) > stalls,
+      )
       .map(({ watched, disk }) => disk?.directory ?? watched.member.directory);
 }

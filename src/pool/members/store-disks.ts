@@ -23,17 +23,25 @@ export function isSamePlace(a: string, b: string): boolean {
   return a === b || (a.startsWith('s3://') && b.startsWith('s3://') && isSameStore(a, b));
 }
 
-/** Refuses a store that is one of `others`, lies inside one or contains one. Each would take the other's objects for its own. */
+/**
+ * Refuses a store that is one of `others`, lies inside one or contains one. Each would take the other's objects for its
+ * own.
+ */
 export function refuseOverlap(address: string, others: readonly string[]): void {
   const other = others.find((each) => each.startsWith('s3://') && storesOverlap(address, each));
   if (other === undefined) return;
-  const message = isSameStore(address, other) ? 'the same store would be two disks' : `this store overlaps the disk ${other}`;
-  throw new OperatingError('EINVAL', message, { disk: address, hint: 'Give each disk a prefix of its own, outside those of the others.' });
+  const message = isSameStore(address, other)
+    ? 'the same store would be two disks'
+    : `this store overlaps the disk ${other}`;
+  throw new OperatingError('EINVAL', message, {
+    disk: address,
+    hint: 'Give each disk a prefix of its own, outside those of the others.',
+  });
 }
 
 /**
- * Splits the values of `--zone`. Each is DISK=LABEL. Addresses are long, so with stores there may instead be one bare LABEL for each disk,
- * in their order.
+ * Splits the values of `--zone`. Each is DISK=LABEL. Addresses are long, so with stores there may instead be one bare
+ * LABEL for each disk, in their order.
  * @param disks the resolved values of `--disk`
  * @throws OperatingError EINVAL
  */
@@ -41,15 +49,21 @@ export function splitZones(given: readonly string[], disks: readonly string[]): 
   if (given.length > 0 && disks.some(isStoreAddress) && given.every((text) => !text.includes('='))) {
     for (const label of given) checkZone(label);
     if (given.length === disks.length) return disks.map((place, index) => ({ place, label: given[index] ?? '' }));
-    throw new OperatingError('EINVAL', `${plural(given.length, 'zone is', 'zones are')} given for ${plural(disks.length, 'disk')}`, {
-      hint: 'Give one --zone LABEL for each --disk, in the same order, or write --zone DISK=LABEL.',
-    });
+    throw new OperatingError(
+      'EINVAL',
+      `${plural(given.length, 'zone is', 'zones are')} given for ${plural(disks.length, 'disk')}`,
+      {
+        hint: 'Give one --zone LABEL for each --disk, in the same order, or write --zone DISK=LABEL.',
+      },
+    );
   }
   return given.map((text) => {
     const at = text.lastIndexOf('=');
-    if (at < 0) throw new OperatingError('EINVAL', `"${text}" is not a valid zone assignment`, { hint: 'Give DIR=LABEL.' });
+    if (at < 0) {
+      throw new OperatingError('EINVAL', `"${text}" is not a valid zone assignment`, { hint: 'Give DIR=LABEL.' });
+    }
     const place = resolvePlace(text.slice(0, at));
-const label = text.slice(at + 1);
+    const label = text.slice(at + 1);
     checkZone(label);
     return { place, label };
   });
@@ -74,13 +88,18 @@ export function parseStoreDisks(disks: readonly string[], zones: readonly string
     addresses.push(address);
   }
   const assigned = splitZones(zones, addresses);
-  for (const { place, label } of assigned)
-    if (!addresses.some((address) => isSamePlace(address, place)))
+  for (const { place, label } of assigned) {
+    if (!addresses.some((address) => isSamePlace(address, place))) {
       throw new OperatingError('EINVAL', `zone "${label}" is given for a store that is not a disk`, {
         disk: place,
         hint: 'Give zones for stores that are given with --disk.',
       });
-  return addresses.map((address) => ({ address, zone: assigned.findLast(({ place }) => isSamePlace(address, place))?.label }));
+    }
+  }
+  return addresses.map((address) => ({
+    address,
+    zone: assigned.findLast(({ place }) => isSamePlace(address, place))?.label,
+  }));
 }
 
 /**

@@ -1,7 +1,8 @@
 /**
- * Computes how many losses a pool survives. Every such figure comes from `FailureDomains.survived` (I15). It assumes the worst case that
- * the evidence allows, so a pool may survive more than it says, and never less. Whatever asks whether the pool can do without a disk gets
- * its answer from this file too: `spareOfNewBlobs` for writes, and `spareOfBlob` for what is stored.
+ * Computes how many losses a pool survives. Every such figure comes from `FailureDomains.survived` (I15). It assumes
+ * the worst case that the evidence allows, so a pool may survive more than it says, and never less. Whatever asks
+ * whether the pool can do without a disk gets its answer from this file too: `spareOfNewBlobs` for writes, and
+ * `spareOfBlob` for what is stored.
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
@@ -63,10 +64,15 @@ export class FailureDomains {
   }
 }
 
-function shardsIn(members: readonly Zoned[], { disks, zoneShards }: Spread, counts: (disk: DiskNumber) => boolean): number {
+function shardsIn(
+  members: readonly Zoned[],
+  { disks, zoneShards }: Spread,
+  counts: (disk: DiskNumber) => boolean,
+): number {
   const inZones = new Map<string | number, number>();
-  for (const { number, zone = number } of members)
+  for (const { number, zone = number } of members) {
     if (disks.has(number) && counts(number)) inZones.set(zone, Math.min(zoneShards, (inZones.get(zone) ?? 0) + 1));
+  }
   return [...inZones.values()].reduce((sum, shards) => sum + shards, 0);
 }
 
@@ -77,7 +83,9 @@ export function copiesOn(members: readonly Pick<Member, 'number'>[], copies = me
 /** Returns where a durable change lies while all members are healthy. One copy is enough to read the pool. */
 export function indexSpread(membership: Membership): Spread {
   const voters = membership.members.filter(({ voter }) => voter);
-  if (!voters.some(({ directory }) => isStoreAddress(directory))) return copiesOn(voters, votersOf(membership).acknowledgements);
+  if (!voters.some(({ directory }) => isStoreAddress(directory))) {
+    return copiesOn(voters, votersOf(membership).acknowledgements);
+  }
   // The voter of a cluster's partition is etcd. Its log continues a checkpoint that is on m + 1 stores.
   const stores = membership.members.filter(({ role, state }) => role === 'data' && state === 'active');
   const copies = Math.min(stores.length, membership.m + 1);
@@ -90,15 +98,18 @@ export function newBlobsOn(targets: readonly Zoned[], { k, m }: Code): Spread {
 }
 
 /**
- * Returns how many losses a new blob survives if only the disks in `left` can take its shards. It is m if the code fits on them, and
- * negative if they cannot store a blob.
+ * Returns how many losses a new blob survives if only the disks in `left` can take its shards. It is m if the code fits
+ * on them, and negative if they cannot store a blob.
  */
 export function spareOfNewBlobs(targets: readonly Zoned[], code: Code, left: readonly Zoned[]): number {
   const places = shardsIn(left, { ...newBlobsOn(targets, code), disks: copiesOn(left).disks }, () => true);
   return Math.min(code.m, places - code.k);
 }
 
-/** Returns how many more losses a stored blob survives without its `bad` shards and those on other disks than `left`. It may be negative. */
+/**
+ * Returns how many more losses a stored blob survives without its `bad` shards and those on other disks than `left`. It
+ * may be negative.
+ */
 export function spareOfBlob({ k, shards }: Location, bad: readonly number[], left: ReadonlySet<DiskNumber>): number {
   return shards.filter(({ disk }, shard) => left.has(disk) && !bad.includes(shard)).length - k;
 }

@@ -1,6 +1,6 @@
 /**
- * Creates a pool, for `ostraka init`. All directories are checked before any is initialised. After a failure, it removes what it had
- * created and nothing else.
+ * Creates a pool, for `ostraka init`. All directories are checked before any is initialised. After a failure, it
+ * removes what it had created and nothing else.
  */
 import { lstat, mkdir, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -30,7 +30,13 @@ import { creationEnvironment, type CreationEnvironment } from '../environment.js
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../members/devices.js';
 import { initialisePool } from './initialise-pool.js';
-import { addDefinition, checkPoolName, findDefinition, nameTaken, type PoolDefinition } from '../config/pool-definition.js';
+import {
+  addDefinition,
+  checkPoolName,
+  findDefinition,
+  nameTaken,
+  type PoolDefinition,
+} from '../config/pool-definition.js';
 import { openPlace, placeOpener, capacityAt } from '../../data/disk/places.js';
 import { indexRisks } from '../members/index-risks.js';
 import { isSamePlace, splitZones, tryStores } from '../members/store-disks.js';
@@ -52,7 +58,10 @@ export interface CreateOptions {
 }
 
 export interface NewEncryption {
-  /** Returns the keys that are to unlock the pool. It is called once the directories have been checked, with all of them. */
+  /**
+   * Returns the keys that are to unlock the pool. It is called once the directories have been checked, with all of
+   * them.
+   */
   readonly secrets: (directories: readonly string[]) => Promise<readonly Omit<NewSlot, 'number'>[]>;
   /** The key file that the definition is to name. */
   readonly keyFile?: string | undefined;
@@ -83,8 +92,9 @@ async function examine(options: CreateOptions, dryRun: boolean): Promise<Examine
   const { folders, name } = options;
   checkPoolName(name);
   if ((await findDefinition(folders, name)) !== undefined) throw nameTaken(name);
-  if (options.disks.length + options.witnesses.length > POOL_DISKS_MAX)
+  if (options.disks.length + options.witnesses.length > POOL_DISKS_MAX) {
     throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`, { hint: 'Create two pools.' });
+  }
   const candidates: Candidate[] = [];
   for (const path of options.disks) candidates.push(await checkCandidate(path, 'data', dryRun));
   for (const path of options.witnesses) candidates.push(await checkCandidate(path, 'witness'));
@@ -97,10 +107,20 @@ async function examine(options: CreateOptions, dryRun: boolean): Promise<Examine
   return { candidates, disks, zones, zoneOf, code, stores };
 }
 
-async function measure({ disks, zoneOf }: Pick<Examined, 'disks' | 'zoneOf'>, groups: readonly string[] = []): Promise<ForecastDisk[]> {
+async function measure(
+  { disks, zoneOf }: Pick<Examined, 'disks' | 'zoneOf'>,
+  groups: readonly string[] = [],
+): Promise<ForecastDisk[]> {
   const measured: ForecastDisk[] = [];
-  for (const [index, { directory }] of disks.entries())
-    measured.push({ ...(await capacityAt(directory)), directory, zone: zoneOf[index], group: groups[index] ?? '', active: true });
+  for (const [index, { directory }] of disks.entries()) {
+    measured.push({
+      ...(await capacityAt(directory)),
+      directory,
+      zone: zoneOf[index],
+      group: groups[index] ?? '',
+      active: true,
+    });
+  }
   return measured;
 }
 
@@ -110,22 +130,28 @@ async function measure({ disks, zoneOf }: Pick<Examined, 'disks' | 'zoneOf'>, gr
  */
 export async function previewPool(options: CreateOptions, groups: readonly string[]): Promise<SpacePreview> {
   const { candidates, disks, zoneOf, code, stores } = await examine(options, true);
-  for (const { directory } of candidates)
-    await withDirectory(placeOpener(), directory, async (opened) => ((await isMarked(opened)) ? undefined : checkUnused(opened)));
+  for (const { directory } of candidates) {
+    await withDirectory(placeOpener(), directory, async (opened) =>
+      (await isMarked(opened)) ? undefined : checkUnused(opened),
+    );
+  }
   const measured = await measure({ disks, zoneOf }, groups);
   const warnings = [
     ...fileSystemWarnings(disks),
     ...(await sharedDeviceWarnings(disks.map((disk, index) => ({ ...disk, zone: zoneOf[index] })))),
   ];
   const forecast = new Forecast(measured);
-const chosen = [{ ...code, group: '' }];
+  const chosen = [{ ...code, group: '' }];
   try {
     checkCode(code, zoneOf);
     planVoters(code, zoneOf, options.witnesses.length, stores);
   } catch (thrown) {
     // If the default does not fit, the list shows what does.
     if (options.code !== undefined) throw thrown;
-    return { codes: previewCodes(forecast, [], groups), warnings: [...warnings, `${asOperatingError(thrown).message}. Give --code.`] };
+    return {
+      codes: previewCodes(forecast, [], groups),
+      warnings: [...warnings, `${asOperatingError(thrown).message}. Give --code.`],
+    };
   }
   return { codes: previewCodes(forecast, chosen, groups), warnings: [...warnings, ...forecast.warnings(chosen)] };
 }
@@ -144,7 +170,15 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   const unusable = new Forecast(await measure({ disks, zoneOf })).warnings([{ ...code, group: '' }]);
   const own = poolPaths(folders, name).witness;
   if (plan.ownWitness) await checkOwnWitness(own);
-  const membership = formMembership(environment, name, code, plan, candidates, zones, plan.ownWitness ? own : undefined);
+  const membership = formMembership(
+    environment,
+    name,
+    code,
+    plan,
+    candidates,
+    zones,
+    plan.ownWitness ? own : undefined,
+  );
   const definition: PoolDefinition = {
     version: 1,
     name,
@@ -158,14 +192,22 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   };
   const secrets = (await encryption?.secrets(membership.members.map(({ directory }) => directory))) ?? [];
   const slots: KeySlot[] = [];
-  for (const secret of secrets)
-    slots.push(await createSlot(environment, must(keys, 'it is encrypted'), membership.poolId, { ...secret, number: slots.length + 1 }));
+  for (const secret of secrets) {
+    slots.push(
+      await createSlot(environment, must(keys, 'it is encrypted'), membership.poolId, {
+        ...secret,
+        number: slots.length + 1,
+      }),
+    );
+  }
   await write(environment, membership, slots, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
   warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
   warnings.push(...indexRisks(membership), ...storeWarnings, ...unusable);
   if (stores.length > 0 || zones.size > 0) notes.push(describeZoneLoss(code, zoneOf));
-  if (removed.length > 0) notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
+  if (removed.length > 0) {
+    notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
+  }
   return { definition, membership, keys, warnings, notes };
 }
 
@@ -182,7 +224,9 @@ async function removeMade(directory: string): Promise<void> {
   try {
     await store.lock();
     const names = await store.list('');
-    for (const name of MADE_FILES) if (names.includes(name)) await store.unlink(name);
+    for (const name of MADE_FILES) {
+      if (names.includes(name)) await store.unlink(name);
+    }
     await store.syncDirectory('');
     if ('erase' in store) await store.erase();
   } finally {
@@ -190,16 +234,20 @@ async function removeMade(directory: string): Promise<void> {
   }
 }
 
-/** Removes the remains of an interrupted `init` from these directories and from the others that it was given. Returns all of them. */
+/**
+ * Removes the remains of an interrupted `init` from these directories and from the others that it was given. Returns
+ * all of them.
+ */
 async function removeUnfinished({ opener }: CreationEnvironment, candidates: readonly Candidate[]): Promise<string[]> {
   const removed = new Set<string>();
-  for (const { directory } of candidates)
+  for (const { directory } of candidates) {
     await withUnfinished(opener, directory, async (directories) => {
       for (const each of directories) {
         await removeMade(each);
         removed.add(each);
       }
     });
+  }
   return [...removed];
 }
 
@@ -209,27 +257,34 @@ async function parseZones(given: readonly string[], disks: readonly Candidate[])
   for (const { place: directory, label } of splitZones(given, places)) {
     const found = await stat(directory).catch(ignoreFailure);
     const disk = disks.find(
-      (each) => isSamePlace(each.directory, directory) || (found !== undefined && each.device === found.dev && each.inode === found.ino),
+      (each) =>
+        isSamePlace(each.directory, directory) ||
+        (found !== undefined && each.device === found.dev && each.inode === found.ino),
     );
-    if (disk === undefined)
+    if (disk === undefined) {
       throw new OperatingError('EINVAL', `zone "${label}" is given for a directory that is not a disk of this pool`, {
         path: directory,
         hint: 'Give zones for directories that are given with --disk.',
       });
+    }
     zones.set(disk.directory, label);
   }
   return zones;
 }
 
-/** A new pool must not reuse the witness of an earlier pool with the same name. An empty directory is not a witness, and is removed. */
+/**
+ * A new pool must not reuse the witness of an earlier pool with the same name. An empty directory is not a witness, and
+ * is removed.
+ */
 async function checkOwnWitness(path: string): Promise<void> {
   await rmdir(path).catch(ignoreFailure);
   const there = await lstat(path).then(() => true, orElse(false));
-  if (there)
+  if (there) {
     throw new OperatingError('ENOTEMPTY', 'a witness of another pool with this name already exists', {
       path,
       hint: 'Choose another name, import that pool, or remove this directory if that pool no longer exists.',
     });
+  }
 }
 
 function formMembership(
@@ -251,7 +306,7 @@ function formMembership(
     zone: zones.get(directory),
     directory,
   }));
-  if (ownWitness !== undefined)
+  if (ownWitness !== undefined) {
     members.push({
       number: members.length + 1,
       id: newUuid(random),
@@ -261,6 +316,7 @@ function formMembership(
       zone: undefined,
       directory: ownWitness,
     });
+  }
   return { epoch: 0, version: 1, poolId: newUuid(random), poolName: name, k, m, lastNumber: members.length, members };
 }
 
@@ -286,9 +342,15 @@ async function write(
       undo.push(() => rm(ownWitness, { recursive: true }));
     }
     const onOurs = (): void => {
-      for (const { directory } of membership.members)
-        if (isStoreAddress(directory)) undo.push(() => removeMade(directory));
-        else for (const name of [...MADE_FILES].reverse()) undo.push(() => rm(join(directory, name), { recursive: true, force: true }));
+      for (const { directory } of membership.members) {
+        if (isStoreAddress(directory)) {
+          undo.push(() => removeMade(directory));
+        } else {
+          for (const name of [...MADE_FILES].reverse()) {
+            undo.push(() => rm(join(directory, name), { recursive: true, force: true }));
+          }
+        }
+      }
     };
     await initialisePool(environment, membership, onOurs, slots);
     await addDefinition(folders, definition);
@@ -297,10 +359,14 @@ async function write(
     const known = await findDefinition(folders, definition.name).catch(ignoreFailure);
     if (known?.poolId === definition.poolId) {
       const { code, message } = asOperatingError(error);
-      throw new OperatingError(code, `the pool was created, but its definition may not survive a power cut: ${message}`, {
-        path: folders.config,
-        hint: 'Check the file system of that directory. "ostraka import --disk DIR…" restores a lost definition.',
-      });
+      throw new OperatingError(
+        code,
+        `the pool was created, but its definition may not survive a power cut: ${message}`,
+        {
+          path: folders.config,
+          hint: 'Check the file system of that directory. "ostraka import --disk DIR…" restores a lost definition.',
+        },
+      );
     }
     // Undo in reverse order. If that fails too, the first error is the one to report.
     for (const action of undo.reverse()) await action().catch(ignoreFailure);
@@ -317,15 +383,22 @@ function remarks(
 ): { warnings: string[]; notes: string[] } {
   const warnings: string[] = [];
   const notes: string[] = [];
-  if (code.m === 0)
-    warnings.push(`code ${formatCode(code)} has no redundancy: losing one disk loses data. Use at least two disks and one parity shard.`);
+  if (code.m === 0) {
+    warnings.push(
+      `code ${formatCode(code)} has no redundancy: losing one disk loses data. Use at least two disks and one parity shard.`,
+    );
+  }
   warnings.push(...fileSystemWarnings(disks));
-  if (plan.ownWitness)
-    notes.push(`Created a witness at ${own}. It stores a copy of the index, because the disks alone are too few voters.`);
+  if (plan.ownWitness) {
+    notes.push(
+      `Created a witness at ${own}. It stores a copy of the index, because the disks alone are too few voters.`,
+    );
+  }
   const voters = plan.data.length + witnesses + (plan.ownWitness ? 1 : 0);
-  if (plan.tolerated < code.m && !disks.some(({ directory }) => isStoreAddress(directory)))
+  if (plan.tolerated < code.m && !disks.some(({ directory }) => isStoreAddress(directory))) {
     warnings.push(
       `with ${plural(voters, 'voter')}, losing ${plan.tolerated + 1} of them makes the pool read-only; ${plural(2 * code.m + 1 - voters, 'more witness', 'more witnesses')} (--witness) would avoid that.`,
     );
+  }
   return { warnings, notes };
 }

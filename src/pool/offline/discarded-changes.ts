@@ -1,6 +1,7 @@
 /**
- * Collects the changes at the end of the log that a recovery discards, so that the operator sees the affected paths beforehand. The first
- * of them points to data that only the missing disks hold. All later ones are discarded too, so that the history stays a prefix (I4).
+ * Collects the changes at the end of the log that a recovery discards, so that the operator sees the affected paths
+ * beforehand. The first of them points to data that only the missing disks hold. All later ones are discarded too, so
+ * that the history stays a prefix (I4).
  */
 import type { Clock } from '../../base/async/clock.js';
 import { visitWrites } from '../../metadata/index/kv/entry.js';
@@ -52,7 +53,9 @@ export class DiscardedChanges {
    * @param index the index without these changes
    */
   async paths(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<Clock, 'yield'>): Promise<string[]> {
-    const known = await directoryPaths(index, clock, [...new Set([...this.#names.values()].map(({ parent }) => parent))]);
+    const known = await directoryPaths(index, clock, [
+      ...new Set([...this.#names.values()].map(({ parent }) => parent)),
+    ]);
     const folder = (ino: number, depth = 0): string => {
       const path = known.get(ino);
       const name = this.#named.get(ino);
@@ -60,7 +63,12 @@ export class DiscardedChanges {
       return join(folder(name.parent, depth + 1), name.name);
     };
     const changed = await pathsByInode(index, clock, [...this.#files]);
-    return [...new Set([...changed.values(), ...[...this.#names.values()].map(({ parent, name }) => join(folder(parent), name))])].sort();
+    return [
+      ...new Set([
+        ...changed.values(),
+        ...[...this.#names.values()].map(({ parent, name }) => join(folder(parent), name)),
+      ]),
+    ].sort();
   }
 }
 

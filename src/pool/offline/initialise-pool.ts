@@ -1,6 +1,6 @@
 /**
- * Initialises checked directories as a pool: it writes the superblocks, gives each voter an empty log and index, and then removes the marks
- * of an unfinished pool. `createPool` and the simulation use it.
+ * Initialises checked directories as a pool: it writes the superblocks, gives each voter an empty log and index, and
+ * then removes the marks of an unfinished pool. `createPool` and the simulation use it.
  */
 import { must } from '../../base/assert.js';
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
@@ -14,8 +14,8 @@ import { initialiseVoters } from '../../metadata/quorum/open.js';
 import type { CreationEnvironment } from '../environment.js';
 
 /**
- * @param onOurs is called once the superblocks are written. From then on the caller must clean up after a failure; before that,
- * `initialiseDisks` does.
+ * @param onOurs is called once the superblocks are written. From then on the caller must clean up after a failure;
+ * before that, `initialiseDisks` does.
  * @param slots the key slots, numbered from 1, if the environment has keys
  * @throws OperatingError as `initialiseDisks` and `initialiseVoters` do
  */
@@ -27,7 +27,8 @@ export async function initialisePool(
 ): Promise<void> {
   const { clock, opener, keys } = environment;
   const created = new Date(clock.now().seconds * 1000).toISOString();
-  const keySlots = keys && signSlots(keys, membership.poolId, { epoch: 0, version: 1, lastNumber: slots.length, slots });
+  const keySlots =
+    keys && signSlots(keys, membership.poolId, { epoch: 0, version: 1, lastNumber: slots.length, slots });
   await initialiseDisks({ opener, membership, settings: {}, created, keySlots });
   onOurs();
   await makeVoters(environment, membership);
@@ -39,8 +40,11 @@ async function makeVoters({ clock, opener, replicas }: CreationEnvironment, memb
   const diskSet = await openWatchedDiskSet({ opener, clock, membership, log: () => undefined });
   try {
     const voters = diskSet.members().filter(({ member }) => member.voter);
-    for (const { disk, reason } of voters)
-      if (disk === undefined) throw reason ?? new OperatingError('EIO', 'a disk went offline while the pool was being created');
+    for (const { disk, reason } of voters) {
+      if (disk === undefined) {
+        throw reason ?? new OperatingError('EIO', 'a disk went offline while the pool was being created');
+      }
+    }
     await initialiseVoters({
       poolId: membership.poolId,
       voters: voters.map(({ member, disk }) => ({ number: member.number, disk: must(disk, 'checked above') })),

@@ -1,6 +1,7 @@
 /**
- * Tells Ostraka's files from all others, and removes them, for `destroy`. A file is ours only if it is a regular file with one of our
- * names in one of our directories. Every path is resolved below an open directory, and no symbolic link is followed.
+ * Tells Ostraka's files from all others, and removes them, for `destroy`. A file is ours only if it is a regular file
+ * with one of our names in one of our directories. Every path is resolved below an open directory, and no symbolic link
+ * is followed.
  *
  * A new kind of file on a disk must be added to `DISK_LAYOUT`, or `destroy` leaves it behind.
  */
@@ -58,8 +59,9 @@ export async function listOwn(root: OpenPlace, layout: Layout): Promise<Listing>
     for (const name of (await root.list(folder)).sort()) {
       const path = posix.join(folder, name);
       const below = directories.find(([pattern]) => pattern.test(name))?.[1];
-      if (below === undefined) (files?.test(name) === true ? listing.files : listing.others).push(path);
-      else
+      if (below === undefined) {
+        (files?.test(name) === true ? listing.files : listing.others).push(path);
+      } else {
         try {
           await visit(path, below);
           listing.directories.push(path);
@@ -67,6 +69,7 @@ export async function listOwn(root: OpenPlace, layout: Layout): Promise<Listing>
           if (!OTHER_TYPE.has(asOperatingError(error).code)) throw error;
           listing.others.push(path);
         }
+      }
     }
   };
   await visit('', layout);
@@ -90,7 +93,11 @@ export async function removeRegular(root: OpenPlace, path: string): Promise<bool
  * Durably removes the listed files, and the listed directories that are then empty.
  * @param done is called for each file, with whether it was removed
  */
-export async function removeOwn(root: OpenPlace, listing: Listing, done?: (path: string, removed: boolean) => void): Promise<void> {
+export async function removeOwn(
+  root: OpenPlace,
+  listing: Listing,
+  done?: (path: string, removed: boolean) => void,
+): Promise<void> {
   for (const path of listing.files) {
     const removed = await removeRegular(root, path);
     done?.(path, removed);

@@ -1,6 +1,7 @@
 /**
- * Keeps a user's pool usable for that user. The owner of a disk is the owner of its lock file, and native/io creates everything else on the
- * disk as that user. This file extends that to new disks, and recognises a pool in which root has left files of its own.
+ * Keeps a user's pool usable for that user. The owner of a disk is the owner of its lock file, and native/io creates
+ * everything else on the disk as that user. This file extends that to new disks, and recognises a pool in which root
+ * has left files of its own.
  */
 import { access, constants, lstat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -15,7 +16,8 @@ import { workingFiles } from '../../metadata/index/sqlite/working-files.js';
 import { DISK_LAYOUT, listOwn } from './own-files.js';
 
 /**
- * If root adds a disk to a user's pool, this makes the user its owner. It never gives the directory away, because a request may name any.
+ * If root adds a disk to a user's pool, this makes the user its owner. It never gives the directory away, because a
+ * request may name any.
  * @param disks the directories of the pool's disks that answer
  * @throws OperatingError EACCES if the directory is not that user's
  */
@@ -23,21 +25,26 @@ export async function claimForOwner(directory: string, disks: readonly string[],
   const local = disks.filter((disk) => !isStoreAddress(disk));
   const [owner, ...others] = await Promise.all(local.map((disk) => otherOwner(join(disk, LOCK_FILE))));
   if (isStoreAddress(directory) || owner === undefined || others.some((other) => other?.uid !== owner.uid)) return;
-  if ((await otherOwner(directory))?.uid !== owner.uid)
+  if ((await otherOwner(directory))?.uid !== owner.uid) {
     throw new OperatingError('EACCES', `the pool belongs to user ${owner.uid}, but the new disk does not`, {
       path: directory,
       hint: `Give it to that user first: chown ${owner.uid} ${shellWord(directory)}`,
     });
+  }
   if (!dryRun) await prepareFile(join(directory, LOCK_FILE));
 }
 
-/** Returns the first path on a disk that this user may not open. Segments are too many to try, and every start writes other files too. */
+/**
+ * Returns the first path on a disk that this user may not open. Segments are too many to try, and every start writes
+ * other files too.
+ */
 async function deniedOn(directory: string): Promise<string | undefined> {
   const disk = await openNativeDirectory(directory);
   try {
     const { files, others } = await listOwn(disk, DISK_LAYOUT);
-    for (const path of [...others.filter((name) => name.startsWith('ostraka.')), ...files])
+    for (const path of [...others.filter((name) => name.startsWith('ostraka.')), ...files]) {
       if (!path.startsWith('segments/')) await (await disk.open(path)).close();
+    }
     return undefined;
   } catch (thrown) {
     const { code, path = '' } = asOperatingError(thrown);
@@ -47,7 +54,10 @@ async function deniedOn(directory: string): Promise<string | undefined> {
   }
 }
 
-/** The pool must be closed. @throws OperatingError EACCES, with the remedy, if this user may not open files that belong to root */
+/**
+ * The pool must be closed.
+ * @throws OperatingError EACCES, with the remedy, if this user may not open files that belong to root
+ */
 export async function refuseFilesOfRoot(folders: Folders, { name, poolId, members }: PoolDefinition): Promise<void> {
   if (ownUid() === 0) return;
   const disks = members.map(({ directory }) => directory).filter((directory) => !isStoreAddress(directory));

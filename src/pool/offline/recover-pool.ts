@@ -1,15 +1,17 @@
 /**
- * Recovers a pool whose index is not usable, for `ostraka recover` and `ostraka index import`. The source is the most up-to-date voter if
- * the majority is lost, and an index backup or export if all voters are lost. An import replaces a healthy index with an export. All follow
- * one procedure:
+ * Recovers a pool whose index is not usable, for `ostraka recover` and `ostraka index import`. The source is the most
+ * up-to-date voter if the majority is lost, and an index backup or export if all voters are lost. An import replaces a
+ * healthy index with an export. All follow one procedure:
  *
- *   copy and verify the source ─▶ show the plan ─▶ (create new voters, at a higher epoch than any seen) ─▶ replace the rows
+ *   copy and verify the source ─▶ show the plan ─▶ (create new voters, at a higher epoch than any seen) ─▶ replace the
+ *   rows
  *     ─▶ locate the blobs by their records ─▶ list the files that lost data
  *
- * The pool is not changed until the operator agrees. From then on, marks keep it from being served until the recovery is complete: one in
- * the index while rows are replaced, and one in the superblocks from before the first old log is moved aside. An interrupted recovery
- * starts again from the same source. Nothing is freed: old logs stay on their disks, and so do records that the index does not list. The
- * command runs this in its own process, which owns the disks during that time (I9).
+ * The pool is not changed until the operator agrees. From then on, marks keep it from being served until the recovery
+ * is complete: one in the index while rows are replaced, and one in the superblocks from before the first old log is
+ * moved aside. An interrupted recovery starts again from the same source. Nothing is freed: old logs stay on their
+ * disks, and so do records that the index does not list. The command runs this in its own process, which owns the disks
+ * during that time (I9).
  */
 import { createReadStream } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -25,8 +27,19 @@ import { exists } from '../../base/owned-files.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { isActive } from '../../engine/durability/jobs/progress.js';
 import { relocate, type RelocateReport } from '../../engine/durability/recover/relocate.js';
-import { discardUnknown, finishRestore, isRestoring, restoreRows, hasHadLoans } from '../../engine/durability/recover/restore.js';
-import { backupCopies, isLater, type BackupCopy, type IndexPoint } from '../../engine/durability/recover/index-backup-order.js';
+import {
+  discardUnknown,
+  finishRestore,
+  isRestoring,
+  restoreRows,
+  hasHadLoans,
+} from '../../engine/durability/recover/restore.js';
+import {
+  backupCopies,
+  isLater,
+  type BackupCopy,
+  type IndexPoint,
+} from '../../engine/durability/recover/index-backup-order.js';
 import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../engine/durability/recover/index-backups.js';
 import { ExportReader, exportRows } from '../../metadata/index/export.js';
 import type { ExportAbout } from '../../metadata/index/export-format.js';
@@ -45,10 +58,13 @@ import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 
 /**
- * survivor: the most up-to-date index on a remaining voter, or an index backup that is newer; latest: the newest intact index backup on the
- * disks; file: a backup or an export in a file; import: the same as file, but it may replace a healthy index.
+ * survivor: the most up-to-date index on a remaining voter, or an index backup that is newer; latest: the newest intact
+ * index backup on the disks; file: a backup or an export in a file; import: the same as file, but it may replace a
+ * healthy index.
  */
-export type RecoverySource = { readonly kind: 'survivor' | 'latest' } | { readonly kind: 'file' | 'import'; readonly path: string };
+export type RecoverySource =
+  | { readonly kind: 'survivor' | 'latest' }
+  | { readonly kind: 'file' | 'import'; readonly path: string };
 
 export interface RecoveryOptions {
   readonly folders: Folders;
@@ -59,7 +75,9 @@ export interface RecoveryOptions {
   /** Required for a partition of a cluster. The default is the native environment. */
   readonly environment?: PoolEnvironment | undefined;
   readonly log: Log;
-  /** Called before each slow step, and repeatedly during a step whose work can be counted. The total may be an estimate. */
+  /**
+   * Called before each slow step, and repeatedly during a step whose work can be counted. The total may be an estimate.
+   */
   readonly progress: (step: string, work?: { readonly done: number; readonly total: number }) => void;
 }
 
@@ -71,7 +89,9 @@ export interface RecoveryPlan {
   readonly rows: number;
   /** A description of each current voter: its directory, its state and the reason for that state. */
   readonly voters: readonly string[];
-  /** The number of known changes that are discarded, because they or an earlier change need data on the missing disks. */
+  /**
+   * The number of known changes that are discarded, because they or an earlier change need data on the missing disks.
+   */
   readonly givenUp: number;
   /** The paths that those changes affect, with one character for each byte. */
   readonly givenUpPaths: readonly string[];
@@ -82,7 +102,8 @@ export interface RecoveryPlan {
 }
 
 /** The part of the plan that comes from examining the voters. */
-interface Examined extends Pick<RecoveryPlan, 'voters' | 'newVoters'>, Partial<Pick<RecoveryPlan, 'from' | 'givenUp' | 'givenUpPaths'>> {
+interface Examined
+  extends Pick<RecoveryPlan, 'voters' | 'newVoters'>, Partial<Pick<RecoveryPlan, 'from' | 'givenUp' | 'givenUpPaths'>> {
   /** How far the index of the remaining voters is, unless it is partly restored. */
   readonly survivor?: IndexPoint | undefined;
 }
@@ -121,8 +142,8 @@ export class Recovery {
 
   /**
    * Finds the source and verifies all of it, without changing the pool.
-   * @throws OperatingError EALREADY if the pool needs no recovery; EBUSY if it is in use; EIO, ENOENT or EBADMSG if the source is missing
-   * or damaged
+   * @throws OperatingError EALREADY if the pool needs no recovery; EBUSY if it is in use; EIO, ENOENT or EBADMSG if the
+   * source is missing or damaged
    */
   async plan(): Promise<RecoveryPlan> {
     const { folders } = this.#options;
@@ -134,8 +155,11 @@ export class Recovery {
     const backup = await this.#chooseBackup(opened.survivor, warnings);
     const from = backup ?? opened.from ?? `the file ${this.#path}`;
     const { about, rows } = await this.#verify();
-    if (about.poolId !== this.#options.definition.poolId)
-      throw new OperatingError('EINVAL', `this is the index of another pool ("${about.poolName}", ${about.poolId})`, { path: this.#path });
+    if (about.poolId !== this.#options.definition.poolId) {
+      throw new OperatingError('EINVAL', `this is the index of another pool ("${about.poolName}", ${about.poolId})`, {
+        path: this.#path,
+      });
+    }
     warnings.push(...(await this.#newerStates(about, opened.survivor)));
     const { voters, newVoters } = opened;
     const { givenUp = 0, givenUpPaths = [] } = backup === undefined ? opened : {};
@@ -150,10 +174,11 @@ export class Recovery {
 
   /** Selects the source of an interrupted recovery, and returns its description. */
   async #resumeSource(): Promise<string> {
-    if (!(await exists(this.#activeCopy)))
+    if (!(await exists(this.#activeCopy))) {
       throw new OperatingError('EIO', 'a recovery or an import was interrupted, and no copy of its source exists', {
         hint: 'Give the same file again with --from-index-backup FILE, or restore the newest index backup with --from-index-backup latest.',
       });
+    }
     this.#path = this.#activeCopy;
     return 'the copy that the interrupted recovery made';
   }
@@ -164,20 +189,25 @@ export class Recovery {
     const outages = await this.#environment.loadOutages?.();
     const offline = members.find(({ id }) => outages?.has(id) === true);
     if (offline === undefined) return;
-    throw new OperatingError('EBUSY', `disk ${offline.number} was taken offline, and may hold the newest copy of the index`, {
-      hint: `Bring it back first: ostraka disk online ${name} ${offline.number}`,
-    });
+    throw new OperatingError(
+      'EBUSY',
+      `disk ${offline.number} was taken offline, and may hold the newest copy of the index`,
+      {
+        hint: `Bring it back first: ostraka disk online ${name} ${offline.number}`,
+      },
+    );
   }
 
   /** Examines the voters. If the source is the surviving index, it also exports that index to a file. */
   async #examineVoters(): Promise<Examined> {
     const { source, progress } = this.#options;
-    if ((await this.#disks.membership()).recovering === true)
+    if ((await this.#disks.membership()).recovering === true) {
       return {
         ...(source.kind === 'survivor' && { from: await this.#resumeSource() }),
         voters: ['an interrupted recovery was creating new voters'],
         newVoters: true,
       };
+    }
     const cut = new DiscardedChanges();
     let pool: Pool;
     try {
@@ -200,10 +230,11 @@ export class Recovery {
         return `${member?.member.directory ?? `disk ${number}`}: ${state}${reason === undefined ? '' : `, ${reason}`}`;
       });
       const interrupted = await isRestoring(pool.index);
-      if (pool.log.writable && !interrupted && source.kind !== 'import')
+      if (pool.log.writable && !interrupted && source.kind !== 'import') {
         throw new OperatingError('EALREADY', 'a majority of the voters is available, so the pool needs no recovery', {
           hint: 'Mount it. To replace its index with an export, use "ostraka index import".',
         });
+      }
       const newVoters = !pool.log.writable;
       const survivor = interrupted ? undefined : pool.log.head;
       if (source.kind !== 'survivor') return { voters, newVoters, survivor };
@@ -224,7 +255,14 @@ export class Recovery {
         view.close();
       }
       const givenUpPaths = await cut.paths(pool.index, this.#environment.clock);
-      return { from: 'the most up-to-date remaining voter', voters, newVoters, survivor, givenUp: cut.changes, givenUpPaths };
+      return {
+        from: 'the most up-to-date remaining voter',
+        voters,
+        newVoters,
+        survivor,
+        givenUp: cut.changes,
+        givenUpPaths,
+      };
     } finally {
       await pool.close();
     }
@@ -251,14 +289,17 @@ export class Recovery {
     const diskSet = await this.#disks.open(await this.#disks.membership());
     try {
       const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
-      return await use(await backupCopies(disks, this.#environment.clock.now().seconds, cipherFor('export', this.#environment)));
+      return await use(
+        await backupCopies(disks, this.#environment.clock.now().seconds, cipherFor('export', this.#environment)),
+      );
     } finally {
       await diskSet.close();
     }
   }
 
   /**
-   * Copies the first intact backup to the state directory, and describes it. An interrupted recovery starts again from that copy.
+   * Copies the first intact backup to the state directory, and describes it. An interrupted recovery starts again from
+   * that copy.
    * @param warnings receives the names of the newer backups that cannot be used
    */
   async #stageFirst(copies: readonly BackupCopy[], warnings: string[]): Promise<string | undefined> {
@@ -272,21 +313,26 @@ export class Recovery {
       from = `the index backup ${name} on ${disk.directory}`;
       break;
     }
-    for (const name of unusable)
+    for (const name of unusable) {
       warnings.push(`the newer index backup ${name} cannot be used; files whose data has moved since may be lost`);
+    }
     return from;
   }
 
-  /** Returns the description of the index backup that is the source, if one is. A remaining voter may be older than a backup. */
+  /**
+   * Returns the description of the index backup that is the source, if one is. A remaining voter may be older than a
+   * backup.
+   */
   async #chooseBackup(survivor: IndexPoint | undefined, warnings: string[]): Promise<string | undefined> {
     const { kind } = this.#options.source;
-    if (kind === 'survivor' && survivor !== undefined)
+    if (kind === 'survivor' && survivor !== undefined) {
       return this.#withBackups((copies) =>
         this.#stageFirst(
           copies.filter(({ about }) => about !== undefined && isLater(about, survivor)),
           warnings,
         ),
       );
+    }
     if (kind !== 'latest') return undefined;
     return this.#withBackups(async (copies) => {
       const from = await this.#stageFirst(copies, warnings);
@@ -302,12 +348,18 @@ export class Recovery {
     const { kind } = this.#options.source;
     if (kind !== 'latest' && kind !== 'file') return [];
     const found: string[] = [];
-    if (survivor !== undefined && isLater(survivor, about))
+    if (survivor !== undefined && isLater(survivor, about)) {
       found.push('a remaining voter has a newer index; to recover that, leave out --from-index-backup');
+    }
     if (kind === 'latest') return found;
-    const newer = await this.#withBackups(async (copies) => copies.find((copy) => copy.about !== undefined && isLater(copy.about, about)));
-    if (newer !== undefined)
-      found.push(`the disks hold the newer index backup ${newer.name}; to recover that, give --from-index-backup latest`);
+    const newer = await this.#withBackups(async (copies) =>
+      copies.find((copy) => copy.about !== undefined && isLater(copy.about, about)),
+    );
+    if (newer !== undefined) {
+      found.push(
+        `the disks hold the newer index backup ${newer.name}; to recover that, give --from-index-backup latest`,
+      );
+    }
     return found;
   }
 
@@ -317,8 +369,9 @@ export class Recovery {
     try {
       const reader = await ExportReader.open(readBackup(disk, name), name, cipherFor('export', this.#environment));
       await reader.verify(this.#environment.clock);
-      if (reader.about.poolId !== definition.poolId)
+      if (reader.about.poolId !== definition.poolId) {
         throw new OperatingError('EINVAL', `it belongs to another pool ("${reader.about.poolName}")`);
+      }
       return true;
     } catch (error) {
       log('warn', `an index backup cannot be used: ${asOperatingError(error).message}`, { name, disk: disk.directory });
@@ -333,12 +386,16 @@ export class Recovery {
       await writeFileDurably(this.#path, readBackup(disk, name));
     } catch (error) {
       if (!isErrno(error, 'ENOSPC')) throw error;
-      throw new OperatingError('ENOSPC', `there is no room for a copy of the newest index backup: ${asOperatingError(error).message}`, {
-        path: this.#path,
-        hint: isStoreAddress(disk.directory)
-          ? 'Free space there.'
-          : `Free space there, or use the index backup in place: --from-index-backup ${join(disk.directory, BACKUP_DIRECTORY, name)}`,
-      });
+      throw new OperatingError(
+        'ENOSPC',
+        `there is no room for a copy of the newest index backup: ${asOperatingError(error).message}`,
+        {
+          path: this.#path,
+          hint: isStoreAddress(disk.directory)
+            ? 'Free space there.'
+            : `Free space there, or use the index backup in place: --from-index-backup ${join(disk.directory, BACKUP_DIRECTORY, name)}`,
+        },
+      );
     }
   }
 
@@ -369,8 +426,12 @@ export class Recovery {
       // Delete the source of an earlier, abandoned recovery, so that resuming this one cannot use it by mistake.
       await rm(this.#activeCopy, { force: true });
     }
-    if (newVoters && this.#options.definition.cluster !== undefined)
-      throw new OperatingError('EROFS', 'the index of a partition can be replaced only while its log in etcd is writable');
+    if (newVoters && this.#options.definition.cluster !== undefined) {
+      throw new OperatingError(
+        'EROFS',
+        'the index of a partition can be replaced only while its log in etcd is writable',
+      );
+    }
     const setAside = newVoters ? await this.#disks.renewVoters(about.epoch, this.#epochSeen) : [];
     const report = await this.#replaceIndex(newVoters);
     if (newVoters) await this.#disks.endRenewal();
@@ -384,13 +445,18 @@ export class Recovery {
     const pool = await this.#open();
     try {
       const { index, storage, diskSet, log: quorum } = pool;
-      if (!quorum.writable) throw new OperatingError('EROFS', `the pool is still read-only: ${quorum.readOnlyReason ?? ''}`);
+      if (!quorum.writable) {
+        throw new OperatingError('EROFS', `the pool is still read-only: ${quorum.readOnlyReason ?? ''}`);
+      }
       // The source may be the oldest backup, which the next one replaces.
       const reader = await this.#reader();
       // This lets the operator undo the import.
       if (source.kind === 'import' && !newVoters && !(await isRestoring(index))) await backUp(pool, clock);
       const planned = must(this.#plan, 'it was planned').rows;
-      const rows = await restoreRows({ index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) }, reader);
+      const rows = await restoreRows(
+        { index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) },
+        reader,
+      );
       // No release serves the index before `finishRestore`.
       await new OptionalFeatures(diskSet, this.#options.log).require(await featuresOf(index));
       const found = await relocate({
@@ -413,7 +479,9 @@ async function backUp({ jobs }: Pool, clock: Clock): Promise<void> {
   await jobs.start('snapshot');
   while (isActive(jobs.status('snapshot'))) await clock.sleep(20);
   const { state, message } = jobs.status('snapshot');
-  if (state !== 'done') throw new OperatingError('EIO', `the current index could not be backed up: ${message ?? state}`);
+  if (state !== 'done') {
+    throw new OperatingError('EIO', `the current index could not be backed up: ${message ?? state}`);
+  }
 }
 
 /** Returns the paths of the files that use these blobs, sorted. */
@@ -427,12 +495,28 @@ export async function filesOfBlobs(index: Pool['index'], clock: Clock, blobs: re
  * @throws OperatingError EROFS without a majority of voters
  */
 export async function discardUnknownData(options: Omit<RecoveryOptions, 'source'>): Promise<boolean> {
-  const { folders, definition, keys, log, progress, environment = nativeEnvironment(folders, definition, log, { keys }) } = options;
-  const pool = await openPool({ environment, definition, readOnly: true, log, progress, onInvalidate: () => undefined });
+  const {
+    folders,
+    definition,
+    keys,
+    log,
+    progress,
+    environment = nativeEnvironment(folders, definition, log, { keys }),
+  } = options;
+  const pool = await openPool({
+    environment,
+    definition,
+    readOnly: true,
+    log,
+    progress,
+    onInvalidate: () => undefined,
+  });
   try {
-    // The newest backup may still be one from before the recovery, whose data is about to be freed. A full pool must get its space anyway.
-    if (pool.log.writable && pool.namespace.gate.undecided)
+    // The newest backup may still be one from before the recovery, whose data is about to be freed. A full pool must
+    // get its space anyway.
+    if (pool.log.writable && pool.namespace.gate.undecided) {
       await backUp(pool, environment.clock).catch((error: unknown) => log('warn', asOperatingError(error).message));
+    }
     return await discardUnknown(pool.index);
   } finally {
     await pool.close();

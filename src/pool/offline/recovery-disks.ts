@@ -1,6 +1,7 @@
 /**
- * The steps of a recovery that work on the disks without an open pool: reading the membership, and replacing the voters. While the voters
- * are being replaced, the `recovering` mark in the superblocks keeps the pool from being served. Only `recover-pool.ts` uses this.
+ * The steps of a recovery that work on the disks without an open pool: reading the membership, and replacing the
+ * voters. While the voters are being replaced, the `recovering` mark in the superblocks keeps the pool from being
+ * served. Only `recover-pool.ts` uses this.
  */
 import { join } from 'node:path';
 import { assert, must } from '../../base/assert.js';
@@ -20,7 +21,10 @@ import { findOwnPool, openPoolDisks } from '../pool-disks.js';
 import { mayVote, settledVoters } from '../members/voter-placement.js';
 import { makeDisk } from '../../data/disk/identity/initialise-disks.js';
 
-/** The number of epochs by which missing disks may be ahead of the available ones. A pool has 256 times as many epochs in all. */
+/**
+ * The number of epochs by which missing disks may be ahead of the available ones. A pool has 256 times as many epochs
+ * in all.
+ */
 export const EPOCHS_AWAY = 4096;
 
 interface RecoveryDisksOptions {
@@ -40,12 +44,15 @@ export class RecoveryDisks {
 
   /**
    * Reads the pool's membership from its disks.
-   * @throws OperatingError EINVAL if they hold conflicting histories; the operator must choose one, because a recovery discards the other
+   * @throws OperatingError EINVAL if they hold conflicting histories; the operator must choose one, because a recovery
+   * discards the other
    */
   async membership(): Promise<Membership> {
     const lineage = new Lineage();
     const { membership } = await findOwnPool(this.#environment.opener, this.#options.definition, lineage);
-    if (lineage.conflict !== undefined) throw new OperatingError('EINVAL', `the pool cannot be recovered yet: ${lineage.conflict}`);
+    if (lineage.conflict !== undefined) {
+      throw new OperatingError('EINVAL', `the pool cannot be recovered yet: ${lineage.conflict}`);
+    }
     return membership;
   }
 
@@ -57,16 +64,19 @@ export class RecoveryDisks {
 
   /**
    * Opens the disks with a new membership, which updates the superblocks of those that are available.
-   * @throws OperatingError EIO unless most voters stored it. A full or read-only disk opens without an error, and the next start would then
-   * use the old membership.
+   * @throws OperatingError EIO unless most voters stored it. A full or read-only disk opens without an error, and the
+   * next start would then use the old membership.
    */
   async #openWith(membership: Membership): Promise<DiskSet> {
     const diskSet = await this.open(membership);
     try {
       const voters = diskSet.members().filter(({ member }) => member.voter);
       let written = 0;
-      for (const { disk } of voters)
-        if (disk !== undefined && compareMemberships((await readSuperblock(disk)).membership, membership) === 0) written++;
+      for (const { disk } of voters) {
+        if (disk !== undefined && compareMemberships((await readSuperblock(disk)).membership, membership) === 0) {
+          written++;
+        }
+      }
       if (written * 2 > voters.length) return diskSet;
       throw new OperatingError(
         'EIO',
@@ -82,8 +92,8 @@ export class RecoveryDisks {
   }
 
   /**
-   * Creates new voters on the writable disks, at an epoch above any seen so far, and moves the old logs aside. Missing disks lose their
-   * votes, and follow the new history when they return.
+   * Creates new voters on the writable disks, at an epoch above any seen so far, and moves the old logs aside. Missing
+   * disks lose their votes, and follow the new history when they return.
    * @param epochSeen the highest epoch on the disks when the recovery was planned
    * @returns the directories of the old logs
    */
@@ -95,21 +105,24 @@ export class RecoveryDisks {
     try {
       const epochNow = await highestEpoch(diskSet);
       // Reading a large index takes minutes, and the source lacks anything written in the meantime.
-      if (epochNow > epochSeen)
+      if (epochNow > epochSeen) {
         throw new OperatingError('EBUSY', 'the pool was opened, or disks returned, after its index was read', {
           hint: 'Nothing was changed. Run the command again: the pool may no longer need a recovery.',
         });
+      }
       let epoch = Math.max(before.epoch, sourceEpoch, epochNow);
-      for (const { disk } of diskSet.members())
+      for (const { disk } of diskSet.members()) {
         if (disk !== undefined) epoch = Math.max(epoch, ...(await listSegments(disk)).map(segmentEpoch));
-      // Everything on the missing disks must be older than what is written from now on. Otherwise, when they return, it would be mistaken
-      // for the work of another process or for stranded records.
+      }
+      // Everything on the missing disks must be older than what is written from now on. Otherwise, when they return, it
+      // would be mistaken for the work of another process or for stranded records.
       epoch = Math.max(epoch, Math.min(epoch + EPOCHS_AWAY, EPOCH_MAX - EPOCHS_AWAY));
       const present = new Set(diskSet.members().flatMap((each) => (takesWrites(each) ? [each.member.number] : [])));
-      if (present.size === 0)
+      if (present.size === 0) {
         throw new OperatingError('EROFS', 'no disk of the pool is writable', {
           hint: 'See the kernel log (dmesg), then mount the disks again.',
         });
+      }
       const next: Membership = { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true };
       const needsWitness =
         !next.members.some((member) => present.has(member.number) && member.state === 'active' && mayVote(member)) &&
@@ -139,9 +152,23 @@ export class RecoveryDisks {
     const { opener, random, makeWitness } = this.#environment;
     const number = before.lastNumber + 1;
     const directory = await makeWitness?.(number);
-    if (directory === undefined) throw new OperatingError('EROFS', 'no local disk or witness is left to hold the index');
-    const witness: Member = { number, id: newUuid(random), role: 'witness', state: 'active', voter: true, zone: undefined, directory };
-    const membership = { ...before, lastNumber: number, members: [...before.members.map((each) => ({ ...each, voter: false })), witness] };
+    if (directory === undefined) {
+      throw new OperatingError('EROFS', 'no local disk or witness is left to hold the index');
+    }
+    const witness: Member = {
+      number,
+      id: newUuid(random),
+      role: 'witness',
+      state: 'active',
+      voter: true,
+      zone: undefined,
+      directory,
+    };
+    const membership = {
+      ...before,
+      lastNumber: number,
+      members: [...before.members.map((each) => ({ ...each, voter: false })), witness],
+    };
     const model = await readSuperblock(must(diskSet.members().find(takesWrites)?.disk, 'a disk is writable'));
     const made = await makeDisk(opener, directory, { ...model, diskId: witness.id, diskNumber: number, membership });
     await made.close();
@@ -165,6 +192,9 @@ export async function highestEpoch(diskSet: DiskSet): Promise<number> {
 
 /** Takes the votes from the missing members, and gives the available ones as many votes as the code calls for. */
 function withVoters(membership: Membership, present: ReadonlySet<number>): Membership {
-  const members = membership.members.map((member) => ({ ...member, voter: member.voter && present.has(member.number) }));
+  const members = membership.members.map((member) => ({
+    ...member,
+    voter: member.voter && present.has(member.number),
+  }));
   return settledVoters({ ...membership, members }, (number) => present.has(number));
 }

@@ -28,7 +28,9 @@ export function previewCodes(
   before?: Forecast,
 ): SpacePreview['codes'] {
   return [...new Set(['', ...groups, ...chosen.map(({ group }) => group)])].flatMap((group) => {
-    const layouts = [...after.sensible(group), ...chosen.filter((each) => each.group === group)].sort((a, b) => a.m - b.m || a.k - b.k);
+    const layouts = [...after.sensible(group), ...chosen.filter((each) => each.group === group)].sort(
+      (a, b) => a.m - b.m || a.k - b.k,
+    );
     return [...new Map(layouts.map((layout) => [formatCode(layout), layout]))].map(([code, layout]) => {
       const { usableBytes, freeBytes } = after.space(layout);
       return {

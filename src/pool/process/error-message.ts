@@ -14,7 +14,13 @@ export type ErrorMessage = v.InferOutput<typeof errorSchema>;
 
 export function errorMessage(error: OperatingError): ErrorMessage {
   const { code, message, disk, path, hint } = error;
-  return { code, message, ...(disk !== undefined && { disk }), ...(path !== undefined && { path }), ...(hint !== undefined && { hint }) };
+  return {
+    code,
+    message,
+    ...(disk !== undefined && { disk }),
+    ...(path !== undefined && { path }),
+    ...(hint !== undefined && { hint }),
+  };
 }
 
 export function errorFrom(message: ErrorMessage): OperatingError {

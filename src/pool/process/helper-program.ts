@@ -1,9 +1,10 @@
 /**
- * Runs another program for the daemon: sendmail, smartctl or an alert command. The program gets a small environment, and none of the daemon's
- * descriptors.
+ * Runs another program for the daemon: sendmail, smartctl or an alert command. The program gets a small environment,
+ * and none of the daemon's descriptors.
  *
- * The sandbox of the pool's service would break these programs, because it forbids setuid and setgid, netlink sockets and disk devices. There
- * they run as transient services, so that the daemon, which faces the network, keeps its restrictions.
+ * The sandbox of the pool's service would break these programs, because it forbids setuid and setgid, netlink sockets
+ * and disk devices. There they run as transient services, so that the daemon, which faces the network, keeps its
+ * restrictions.
  */
 import { Buffer } from 'node:buffer';
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -20,7 +21,9 @@ import { ownUid } from '../config/folders.js';
 const OUTPUT_CHARACTERS_MAX = 256 * 1024;
 /** How much of the error output a message shows. */
 const ERRORS_CHARACTERS_MAX = 300;
-/** How long output is awaited after the exit. A child that the program left in the background may keep the pipes open. */
+/**
+ * How long output is awaited after the exit. A child that the program left in the background may keep the pipes open.
+ */
 const DRAIN_MS = 500;
 
 const INHERITED = ['HOME', 'USER', 'LOGNAME', 'LANG', 'TZ', 'XDG_RUNTIME_DIR', 'XDG_CONFIG_HOME', 'XDG_STATE_HOME'];
@@ -50,16 +53,29 @@ async function canLeaveSandbox(): Promise<boolean> {
 }
 
 function environmentFor(more: HelperOptions['environment']): Record<string, string> {
-  const kept = Object.entries(process.env).filter((entry): entry is [string, string] => [...INHERITED, ...FOLDERS].includes(entry[0]));
+  const kept = Object.entries(process.env).filter((entry): entry is [string, string] =>
+    [...INHERITED, ...FOLDERS].includes(entry[0]),
+  );
   const own = (process.env.PATH ?? '').split(':').filter((folder) => folder.startsWith('/'));
   return { ...Object.fromEntries(kept), PATH: [...new Set([...own, ...SYSTEM_PATH])].join(':'), ...more };
 }
 
-function asTransientService(words: readonly string[], environment: Record<string, string>, timeoutMs: number): string[] {
+function asTransientService(
+  words: readonly string[],
+  environment: Record<string, string>,
+  timeoutMs: number,
+): string[] {
   return [
-    'systemd-run', '--quiet', '--pipe', '--wait', '--collect', '--description=Helper of an Ostraka pool',
+    'systemd-run',
+    '--quiet',
+    '--pipe',
+    '--wait',
+    '--collect',
+    '--description=Helper of an Ostraka pool',
     // A mail server may deliver in the background after sendmail has exited.
-    ...[`RuntimeMaxSec=${timeoutMs}ms`, 'KillSignal=SIGKILL', 'KillMode=process'].map((setting) => `--property=${setting}`),
+    ...[`RuntimeMaxSec=${timeoutMs}ms`, 'KillSignal=SIGKILL', 'KillMode=process'].map(
+      (setting) => `--property=${setting}`,
+    ),
     ...Object.entries(environment).map(([name, value]) => `--setenv=${name}=${value}`),
     '--',
     ...words.map((word) => word.replaceAll('$', '$$$$')),
@@ -98,25 +114,32 @@ export async function runHelper(
   { input = '', environment, timeoutMs, signal }: HelperOptions,
 ): Promise<HelperEnd> {
   const env = environmentFor(environment);
-  // `spawn` blocks the event loop until its program is loaded, which would be a deadlock if that program were on the pool. nice(1) loads it
-  // instead, and also undoes the daemon's raised priority.
+  // `spawn` blocks the event loop until its program is loaded, which would be a deadlock if that program were on the
+  // pool. nice(1) loads it instead, and also undoes the daemon's raised priority.
   const direct = ['nice', '-n', String(DAEMON_NICE_STEPS), '--', ...words];
   const args = (await canLeaveSandbox()) ? asTransientService(direct, env, timeoutMs) : direct;
   const stopping = new OperatingError('ECANCELED', 'the daemon is stopping');
   if (signal.aborted) throw stopping;
   const child = spawnWithInput(args, env, input);
   let output = '';
-let errors = '';
-  child.stdout?.setEncoding('utf8').on('data', (text: string) => (output = (output + text).slice(0, OUTPUT_CHARACTERS_MAX)));
-  child.stderr?.setEncoding('utf8').on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_CHARACTERS_MAX)));
+  let errors = '';
+  child.stdout
+    ?.setEncoding('utf8')
+    .on('data', (text: string) => (output = (output + text).slice(0, OUTPUT_CHARACTERS_MAX)));
+  child.stderr
+    ?.setEncoding('utf8')
+    .on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_CHARACTERS_MAX)));
   const cancels: Cancel[] = [];
   try {
     const status = await new Promise<number | string>((resolve, reject) => {
       const abort = (): void => reject(stopping);
       signal.addEventListener('abort', abort);
-      const late = (): void => reject(new OperatingError('ETIMEDOUT', `it did not finish within ${timeoutMs / 1000} seconds`));
+      const late = (): void =>
+        reject(new OperatingError('ETIMEDOUT', `it did not finish within ${timeoutMs / 1000} seconds`));
       cancels.push(() => signal.removeEventListener('abort', abort), limitWait(systemClock, timeoutMs, late));
-      for (const emitter of [child, child.stdout, child.stderr]) emitter?.on('error', (error: Error) => reject(asOperatingError(error)));
+      for (const emitter of [child, child.stdout, child.stderr]) {
+        emitter?.on('error', (error: Error) => reject(asOperatingError(error)));
+      }
       child.on('exit', (code, killer) => cancels.push(systemClock.after(DRAIN_MS, () => resolve(code ?? killer ?? 0))));
       child.on('close', (code, killer) => resolve(code ?? killer ?? 0));
     });

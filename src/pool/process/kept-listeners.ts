@@ -1,6 +1,7 @@
 /**
- * The listening sockets that pass from one daemon to the next at a restart. They stay open across execve(2), so the kernel queues new
- * connections meanwhile instead of refusing them. Each has a name that says which server had it, and at which address.
+ * The listening sockets that pass from one daemon to the next at a restart. They stay open across execve(2), so the
+ * kernel queues new connections meanwhile instead of refusing them. Each has a name that says which server had it, and
+ * at which address.
  */
 import { closeSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,8 +17,8 @@ const listSchema = v.pipe(
 );
 
 /**
- * Returns true if the daemon that a command starts has this module. One of release 0.2.0 does not, and would keep an inherited socket open
- * without ever accepting from it.
+ * Returns true if the daemon that a command starts has this module. One of release 0.2.0 does not, and would keep an
+ * inherited socket open without ever accepting from it.
  */
 export function takesListeners(command: readonly string[]): boolean {
   return existsSync(join(command.at(-1) ?? '', '../../process/kept-listeners.js'));
@@ -30,8 +31,9 @@ export class KeptListeners {
   constructor(env: NodeJS.ProcessEnv = {}) {
     const list = v.safeParse(listSchema, env[LISTENERS]);
     Reflect.deleteProperty(env, LISTENERS);
-    for (const [name, descriptor] of list.success ? list.output : [])
+    for (const [name, descriptor] of list.success ? list.output : []) {
       if (nativeIo().adoptListener(descriptor) >= 0) this.keep(name, descriptor);
+    }
   }
 
   get descriptors(): number[] {

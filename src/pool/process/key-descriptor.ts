@@ -1,9 +1,9 @@
 /**
- * Passes the master key of an encrypted pool to the next process in an anonymous file (memfd_create(2)), which has no name and ends with
- * its last descriptor. The environment holds only the descriptor's number.
+ * Passes the master key of an encrypted pool to the next process in an anonymous file (memfd_create(2)), which has no
+ * name and ends with its last descriptor. The environment holds only the descriptor's number.
  *
- * The keeper or systemd keeps one such file for the daemon that follows a crash. A daemon closes its own as soon as it has read it, so that
- * no child inherits it, and creates a new one for a restart.
+ * The keeper or systemd keeps one such file for the daemon that follows a crash. A daemon closes its own as soon as it
+ * has read it, so that no child inherits it, and creates a new one for a restart.
  */
 import { Buffer } from 'node:buffer';
 import { closeSync, readSync, writeSync } from 'node:fs';
@@ -19,7 +19,9 @@ export const KEY_NAME = 'ostraka-key';
 /** Returns the descriptor of a new anonymous file with the master key. It is closed on execve(2). */
 export function createKeyDescriptor(keys: PoolKeys): number {
   const descriptor = nativeIo().createMemoryFile(KEY_NAME);
-  if (descriptor < 0) throw new OperatingError(errnoName(-descriptor), 'the key cannot be passed to the daemon: memfd_create failed');
+  if (descriptor < 0) {
+    throw new OperatingError(errnoName(-descriptor), 'the key cannot be passed to the daemon: memfd_create failed');
+  }
   try {
     writeSync(descriptor, keys.exportMaster());
     return descriptor;
@@ -29,7 +31,9 @@ export function createKeyDescriptor(keys: PoolKeys): number {
   }
 }
 
-/** Reads the master key from an inherited descriptor, and closes that. The caller must verify the key against the disks. */
+/**
+ * Reads the master key from an inherited descriptor, and closes that. The caller must verify the key against the disks.
+ */
 export function takeKeyDescriptor(descriptor: number): PoolKeys {
   nativeIo().forbidCoreDumps();
   const bytes = Buffer.alloc(KEY_BYTES + 1);

@@ -13,7 +13,11 @@ const NORMAL_PRIORITY = getPriority();
  * @param descriptors they follow the socket to this process, which is the worker's descriptor 3
  * @throws what `spawn` reports
  */
-export async function launchWorker(kind: 's3' | 'transfer', pool: string, descriptors: readonly number[]): Promise<LaunchedWorker> {
+export async function launchWorker(
+  kind: 's3' | 'transfer',
+  pool: string,
+  descriptors: readonly number[],
+): Promise<LaunchedWorker> {
   const [file = '', ...args] = [...daemonCommand(`${kind}-worker-main.js`), pool];
   const child = spawn(file, args, {
     stdio: ['ignore', 'ignore', 'inherit', 'pipe', ...descriptors],
@@ -31,6 +35,8 @@ export async function launchWorker(kind: 's3' | 'transfer', pool: string, descri
   } catch (error) {
     crashOnBug(error);
   }
-  const exited = new Promise<string>((resolve) => child.once('exit', (code, signal) => resolve(signal ?? `exit code ${code}`)));
+  const exited = new Promise<string>((resolve) =>
+    child.once('exit', (code, signal) => resolve(signal ?? `exit code ${code}`)),
+  );
   return { pid, socket, exited, kill: () => void child.kill('SIGKILL') };
 }

@@ -1,7 +1,8 @@
 /**
- * Starts the daemon of a pool as a separate process, for the command. Until the mount is usable, the daemon reports progress, readiness or
- * an error over Node's IPC channel. If the pool is opened only for the command, the channel stays open, so that each side notices when the
- * other exits. For a mount or `ostraka serve` in the foreground, the keeper process provides that link.
+ * Starts the daemon of a pool as a separate process, for the command. Until the mount is usable, the daemon reports
+ * progress, readiness or an error over Node's IPC channel. If the pool is opened only for the command, the channel
+ * stays open, so that each side notices when the other exits. For a mount or `ostraka serve` in the foreground, the
+ * keeper process provides that link.
  */
 import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
 import { closeSync } from 'node:fs';
@@ -26,25 +27,38 @@ import { environmentWords, takeoverOf, storedDescriptor } from './takeover.js';
 
 /**
  * V8's heap settings:
- *  - config/memory.ts chooses the old-space limit. V8 runs a blocking collection when external memory grows by half of it.
- *  - The young generation holds the garbage of a few hundred requests, and its pages stay resident. With 1 MiB it was collected so often
- *    that many objects were promoted.
- *  - It is collected only when it is full, and on the main thread. Waking other threads for a millisecond of work costs as much as the work.
- *  - With the default growth, the whole heap is marked whenever it and the buffers grow by about 8 MiB, which is every 800 small files.
+ *  - config/memory.ts chooses the old-space limit. V8 runs a blocking collection when external memory grows by half of
+ *    it.
+ *  - The young generation holds the garbage of a few hundred requests, and its pages stay resident. With 1 MiB it was
+ *    collected so often that many objects were promoted.
+ *  - It is collected only when it is full, and on the main thread. Waking other threads for a millisecond of work costs
+ *    as much as the work.
+ *  - With the default growth, the whole heap is marked whenever it and the buffers grow by about 8 MiB, which is every
+ *    800 small files.
  */
-const HEAP_FLAGS = ['--max-semi-space-size=2', '--heap-growing-percent=60', '--no-minor-gc-task', '--no-parallel-scavenge'];
+const HEAP_FLAGS = [
+  '--max-semi-space-size=2',
+  '--heap-growing-percent=60',
+  '--no-minor-gc-task',
+  '--no-parallel-scavenge',
+];
 
 /**
- * These flags keep compiled code across idle periods, so that the first request after a pause does not wait for the compiler. By default V8
- * drops object shapes that were unused in two collections and functions that did not run during five. Eight seconds after the last work it
- * also shrinks the heap, which drops all of them at once. memory-keeper.ts returns idle memory instead.
+ * These flags keep compiled code across idle periods, so that the first request after a pause does not wait for the
+ * compiler. By default V8 drops object shapes that were unused in two collections and functions that did not run during
+ * five. Eight seconds after the last work it also shrinks the heap, which drops all of them at once. memory-keeper.ts
+ * returns idle memory instead.
  */
-export const KEEP_CODE_FLAGS: readonly string[] = ['--no-memory-reducer', '--retain-maps-for-n-gc=1000000', '--no-flush-bytecode'];
+export const KEEP_CODE_FLAGS: readonly string[] = [
+  '--no-memory-reducer',
+  '--retain-maps-for-n-gc=1000000',
+  '--no-flush-bytecode',
+];
 
 /**
- * By default glibc keeps an arena for each thread, and does not return the memory of large buffers. The buffers of small files (`Arena`)
- * are different: they are allocated and freed all the time, and a fresh page from the kernel costs as much as copying two such files. That
- * memory is therefore kept until the daemon is idle (memory-keeper.ts).
+ * By default glibc keeps an arena for each thread, and does not return the memory of large buffers. The buffers of
+ * small files (`Arena`) are different: they are allocated and freed all the time, and a fresh page from the kernel
+ * costs as much as copying two such files. That memory is therefore kept until the daemon is idle (memory-keeper.ts).
  */
 const DAEMON_ENVIRONMENT = {
   MALLOC_ARENA_MAX: '1',
@@ -56,14 +70,20 @@ const STANDARD_OUTPUT = 1;
 
 /** The verb whose daemon has no mount, but outlives the command as the daemon of a mount does. */
 export const SERVE = 'serve';
-/** The work of a daemon that has opened a closed pool for another machine's backup. It gives way to a mount or a server. */
+/**
+ * The work of a daemon that has opened a closed pool for another machine's backup. It gives way to a mount or a server.
+ */
 export const SERVED_BACKUP = 'backup serve';
 
 export const launchMessageSchema = v.union([
   /** Sent before each step that may be slow. */
   v.object({ progress: v.string() }),
   v.object({
-    ready: v.object({ readOnlyReason: v.nullable(v.string()), messages: v.array(v.string()), endpoint: v.optional(v.string()) }),
+    ready: v.object({
+      readOnlyReason: v.nullable(v.string()),
+      messages: v.array(v.string()),
+      endpoint: v.optional(v.string()),
+    }),
   }),
   v.object({ error: errorSchema }),
 ]);
@@ -75,14 +95,20 @@ export interface LaunchOptions {
   readonly pool: string;
   /** An absolute path, or undefined to open the pool without a mount. */
   readonly mountpoint: string | undefined;
-  /** Without a mount: the verb of this command. Unless it is `SERVE`, the pool stays open only while the command needs it. */
+  /**
+   * Without a mount: the verb of this command. Unless it is `SERVE`, the pool stays open only while the command needs
+   * it.
+   */
   readonly work?: string;
   /** As given by `-o`. */
   readonly mountOptions: string;
   /** The keys of an encrypted pool. */
   readonly keys?: PoolKeys | undefined;
   readonly foreground: boolean;
-  /** Whether the daemon logs to its file instead of this process's standard error. By default it does unless it is in the foreground. */
+  /**
+   * Whether the daemon logs to its file instead of this process's standard error. By default it does unless it is in
+   * the foreground.
+   */
   readonly logsToFile?: boolean;
   /** In the foreground, it logs to standard output instead. */
   readonly logsToOutput?: boolean;
@@ -118,7 +144,10 @@ async function openLog(path: string, tell: (text: string) => void): Promise<File
   try {
     return await openToAppend(path);
   } catch (thrown) {
-    const error = asOperatingError(thrown, { path, hint: 'The log must be a file that belongs to you. Remove it, or change its owner.' });
+    const error = asOperatingError(thrown, {
+      path,
+      hint: 'The log must be a file that belongs to you. Remove it, or change its owner.',
+    });
     unlessDiskRefuses(error);
     tell(`The daemon runs without a log: ${error.message}`);
     return undefined;
@@ -136,23 +165,35 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
 /** A service manager that started this command watches the command, so the daemon must not send it notifications. */
 export function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
-  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR]) Reflect.deleteProperty(env, name);
+  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR]) {
+    Reflect.deleteProperty(env, name);
+  }
   return env;
 }
 
 /** Returns the command that starts a daemon of this installation: program, V8 options and main module. */
 export function daemonCommand(main = 'main.js'): string[] {
   const preload = `--import=${new URL('../../base/async/limit-imports.js', import.meta.url).href}`;
-  return [process.execPath, ownHeapOption(), ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, preload, join(import.meta.dirname, '../../daemon', main)];
+  return [
+    process.execPath,
+    ownHeapOption(),
+    ...HEAP_FLAGS,
+    ...KEEP_CODE_FLAGS,
+    preload,
+    join(import.meta.dirname, '../../daemon', main),
+  ];
 }
 
 /**
- * Without a service manager, the keeper (native/fuse/keeper.cc) restarts a dead daemon and keeps its mount in the meantime. Its arguments
- * make it give up after more than 5 deaths in 600 seconds.
+ * Without a service manager, the keeper (native/fuse/keeper.cc) restarts a dead daemon and keeps its mount in the
+ * meantime. Its arguments make it give up after more than 5 deaths in 600 seconds.
  */
 export const KEEPER = [join(packageRoot, 'native/fuse/build/Release/ostraka-keeper'), '5', '600'];
 
-/** The keeper repeats its command after a crash. By then, an upgrade of the Debian package may have replaced this version. */
+/**
+ * The keeper repeats its command after a crash. By then, an upgrade of the Debian package may have replaced this
+ * version.
+ */
 function keeperCommand(): string[] {
   return [...KEEPER, ...(isDebianPackage ? [DEBIAN_DAEMON] : daemonCommand())];
 }
@@ -163,8 +204,8 @@ function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'm
 }
 
 /**
- * Replaces this process with the daemon, so that a service manager watches the daemon itself. The standard streams and the environment are
- * kept. Returns only on failure, with the error.
+ * Replaces this process with the daemon, so that a service manager watches the daemon itself. The standard streams and
+ * the environment are kept. Returns only on failure, with the error.
  */
 export async function becomeDaemon(
   options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'work' | 'keys'>,
@@ -175,15 +216,22 @@ export async function becomeDaemon(
   io.setIoFlusher();
   process.chdir('/');
   const key = options.keys && createKeyDescriptor(options.keys);
-  // The service manager keeps the key for the next start, because the key file may be gone by then. A second copy would take the
-  // connection's place in its store.
-  if (key !== undefined && storedDescriptor(process.env, process.pid, KEY_NAME) === undefined)
+  // The service manager keeps the key for the next start, because the key file may be gone by then. A second copy would
+  // take the connection's place in its store.
+  if (key !== undefined && storedDescriptor(process.env, process.pid, KEY_NAME) === undefined) {
     await serviceManagerOf(process.env, process.pid)?.keep(systemClock, KEY_NAME, key);
+  }
   const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(key) };
   const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT, ...passed });
   // Pass on the connection that the service manager kept from the last daemon.
   const kept = takeoverOf(process.env, process.pid)?.connection ?? -1;
-  const status = io.exec(process.execPath, [...daemonCommand(), ...daemonArguments(options)], environment, kept, key ?? -1);
+  const status = io.exec(
+    process.execPath,
+    [...daemonCommand(), ...daemonArguments(options)],
+    environment,
+    kept,
+    key ?? -1,
+  );
   return new OperatingError(errnoName(-status), 'the daemon could not be executed', { path: process.execPath });
 }
 
@@ -198,8 +246,8 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const logPath = logsToFile ? poolPaths(folders, pool).log : undefined;
   const log = logPath === undefined ? undefined : await openLog(logPath, options.progress);
   const output = log?.fd ?? (logsToFile ? 'ignore' : options.logsToOutput === true ? STANDARD_OUTPUT : 'inherit');
-  // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
-  // privilege, and is skipped without it.
+  // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its
+  // threads. It needs privilege, and is skipped without it.
   nativeIo().setIoFlusher();
   const lasting = mountpoint !== undefined || options.work === SERVE;
   const [program = '', ...words] = [...(lasting ? keeperCommand() : daemonCommand()), ...daemonArguments(options)];
@@ -220,7 +268,9 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   signal?.addEventListener('abort', stop);
   const ready = await new Promise<Extract<LaunchMessage, { ready: unknown }>['ready']>((resolve, reject) => {
     child.on('error', (error) => {
-      reject(asOperatingError(error, { path: program, hint: 'A part of Ostraka is missing: install or build it again.' }));
+      reject(
+        asOperatingError(error, { path: program, hint: 'A part of Ostraka is missing: install or build it again.' }),
+      );
     });
     child.on('message', (raw) => {
       const message = v.safeParse(launchMessageSchema, raw);

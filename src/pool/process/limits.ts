@@ -5,11 +5,14 @@ import { MiB } from '../../base/limits.js';
 export const MEMORY_CHECK_INTERVAL_MS = 250;
 
 /**
- * Buffer memory may grow by this much before a garbage collection starts. A collection takes about 20 ms and makes V8 recompile much of the
- * hot code. With 8 MiB, collections were a third of the cost of creating small files.
+ * Buffer memory may grow by this much before a garbage collection starts. A collection takes about 20 ms and makes V8
+ * recompile much of the hot code. With 8 MiB, collections were a third of the cost of creating small files.
  */
 export const MEMORY_GARBAGE_BYTES_MAX = 10 * MiB;
-/** Replaces that in the processes of a cluster. Their heaps hold the AWS SDK, so a collection takes several times as long. */
+/**
+ * Replaces that in the processes of a cluster. Their heaps hold the AWS SDK, so a collection takes several times as
+ * long.
+ */
 export const CLUSTER_GARBAGE_BYTES_MAX = 56 * MiB;
 
 /** The number of watchdog pings in each watchdog period. All but one of them may be late. */

@@ -1,7 +1,8 @@
 /**
- * Pings the service manager's watchdog while the pool is mounted. A plain timer would keep pinging while requests hang, so a ping is sent
- * only after a statfs(2) has passed through the kernel, the FUSE channel, the event loop and the namespace. If the pings stop, the service
- * manager kills and restarts the daemon, which is safe because the next one recovers the pool.
+ * Pings the service manager's watchdog while the pool is mounted. A plain timer would keep pinging while requests hang,
+ * so a ping is sent only after a statfs(2) has passed through the kernel, the FUSE channel, the event loop and the
+ * namespace. If the pings stop, the service manager kills and restarts the daemon, which is safe because the next one
+ * recovers the pool.
  *
  *   waiting ──interval──▶ probing ──answered──▶ ping sent ──▶ waiting
  *                            └──no answer: it stays here, no ping is sent, and no second probe is started
@@ -20,8 +21,15 @@ export interface Watched {
   summary(): Promise<string>;
 }
 
-/** Starts the status updates and, if the service manager wants them, the watchdog pings. Returns the function that stops both. */
-export function startWatchdog(watched: Watched, manager: Pick<ServiceManager, 'watchdogMs' | 'alive' | 'status'>, clock: Clock): Cancel {
+/**
+ * Starts the status updates and, if the service manager wants them, the watchdog pings. Returns the function that stops
+ * both.
+ */
+export function startWatchdog(
+  watched: Watched,
+  manager: Pick<ServiceManager, 'watchdogMs' | 'alive' | 'status'>,
+  clock: Clock,
+): Cancel {
   const { watchdogMs } = manager;
   const status = async (): Promise<void> => {
     // If the status cannot be read now, the next update tries again.

@@ -1,4 +1,7 @@
-/** Writes log lines to standard error: as JSON for a log file or a terminal, and as text with a priority for the systemd journal. */
+/**
+ * Writes log lines to standard error: as JSON for a log file or a terminal, and as text with a priority for the systemd
+ * journal.
+ */
 import { Buffer } from 'node:buffer';
 import { closeSync, fstatSync, ftruncateSync, openSync, readSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
@@ -37,7 +40,10 @@ export function withoutRepeats(log: Log, nowMs: () => number): Log {
   };
 }
 
-/** If the log's disk is full, this much output is kept for a later write and the rest is dropped. The daemon keeps working. */
+/**
+ * If the log's disk is full, this much output is kept for a later write and the rest is dropped. The daemon keeps
+ * working.
+ */
 const LATE_BYTES_MAX = 64 * KiB;
 
 function toStandardError(): pino.DestinationStream {
@@ -49,14 +55,23 @@ function toStandardError(): pino.DestinationStream {
 /** The priorities of syslog(3), as the line prefixes of sd-daemon(3). */
 const PRIORITIES = { error: '<3>', warn: '<4>', info: '<6>' } as const;
 
-/** Formats a line for the systemd journal, which adds the time and the process: the message, then its details as JSON. */
-export function journalLine(level: keyof typeof PRIORITIES, message: string, detail: Readonly<Record<string, unknown>> = {}): string {
+/**
+ * Formats a line for the systemd journal, which adds the time and the process: the message, then its details as JSON.
+ */
+export function journalLine(
+  level: keyof typeof PRIORITIES,
+  message: string,
+  detail: Readonly<Record<string, unknown>> = {},
+): string {
   const hasDetail = Object.values(detail).some((value) => value !== undefined);
   // A line feed would start a new entry without a priority. The JSON contains none.
   return `${PRIORITIES[level]}${printable(message.replaceAll('\n', ' '))}${hasDetail ? ` ${printableJson(JSON.stringify(detail))}` : ''}\n`;
 }
 
-/** Returns whether standard error goes to the systemd journal. $JOURNAL_STREAM is the device:inode of the journal's stream. */
+/**
+ * Returns whether standard error goes to the systemd journal. $JOURNAL_STREAM is the device:inode of the journal's
+ * stream.
+ */
 async function isJournal(env: NodeJS.ProcessEnv): Promise<boolean> {
   if (env.JOURNAL_STREAM === undefined) return false;
   const found = await stat('/proc/self/fd/2').catch(ignoreFailure);
@@ -68,7 +83,10 @@ const LOG_BYTES_MAX = 8 * MiB;
 /** The file's size is checked at the first line, and then after each run of this many lines. */
 const LINES_PER_SIZE_CHECK = 256;
 
-/** Reads a bounded tail of the log. An earlier version may have let it outgrow the free space, and the copy blocks the event loop. */
+/**
+ * Reads a bounded tail of the log. An earlier version may have let it outgrow the free space, and the copy blocks the
+ * event loop.
+ */
 function lastBytes(path: string, size: number): Buffer {
   const file = openSync(path, 'r');
   try {
@@ -79,11 +97,14 @@ function lastBytes(path: string, size: number): Buffer {
   }
 }
 
-/** Rotates the log file if standard error goes to it. It is copied and truncated, not renamed, because the keeper has it open too. */
+/**
+ * Rotates the log file if standard error goes to it. It is copied and truncated, not renamed, because the keeper has it
+ * open too.
+ */
 function rotateIfLarge(path: string): void {
   try {
     const written = fstatSync(2);
-const found = statSync(path);
+    const found = statSync(path);
     if (written.dev !== found.dev || written.ino !== found.ino || found.size <= LOG_BYTES_MAX) return;
     rmSync(`${path}.1`, { force: true });
     writeFileSync(`${path}.1`, lastBytes(path, found.size), { mode: 0o600, flag: 'wx' });

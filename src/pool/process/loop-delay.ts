@@ -1,4 +1,7 @@
-/** Measures every tick of the event loop (native/io/loop-meter.h). All requests are served on that loop, so a long tick delays them. */
+/**
+ * Measures every tick of the event loop (native/io/loop-meter.h). All requests are served on that loop, so a long tick
+ * delays them.
+ */
 import { BUCKETS, durationsOf, type Durations } from '../../base/async/histogram.js';
 import { nativeIo } from '../../base/native/native-io.js';
 

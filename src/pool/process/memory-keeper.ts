@@ -1,7 +1,8 @@
 /**
- * Keeps the daemon's memory use low. Buffers of the log and of packed files live just long enough to leave V8's young generation. V8 gives
- * little weight to memory outside its heap, and lets 64 MiB or more of them pile up. This file starts an incremental collection earlier; a
- * blocking one took 20 to 100 ms. Once the daemon is idle, it also returns the free memory of the V8 and C heaps to the system.
+ * Keeps the daemon's memory use low. Buffers of the log and of packed files live just long enough to leave V8's young
+ * generation. V8 gives little weight to memory outside its heap, and lets 64 MiB or more of them pile up. This file
+ * starts an incremental collection earlier; a blocking one took 20 to 100 ms. Once the daemon is idle, it also returns
+ * the free memory of the V8 and C heaps to the system.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { isDescriptorShortage } from '../../base/async/descriptors.js';
@@ -12,12 +13,15 @@ import { MEMORY_CHECK_INTERVAL_MS, MEMORY_GARBAGE_BYTES_MAX } from './limits.js'
 
 /** V8's soft limit for external memory, at which it starts a collection. */
 const EXTERNAL_BYTES_LIMIT = 64 * MiB;
-/** The daemon is idle if it used little processor time in the last second. A collection alone stays below that threshold. */
+/**
+ * The daemon is idle if it used little processor time in the last second. A collection alone stays below that
+ * threshold.
+ */
 const QUIET_POLL_MS = 1000;
 const QUIET_CPU_MS = 200;
 /**
- * The steps that shrink an idle daemon, each with its delay after the previous one. A collection ends within two seconds. The second
- * collection and trim release the C memory and the V8 pages that the first one freed.
+ * The steps that shrink an idle daemon, each with its delay after the previous one. A collection ends within two
+ * seconds. The second collection and trim release the C memory and the V8 pages that the first one freed.
  */
 const REST: readonly { readonly afterMs: number; readonly what: 'beginCollection' | 'trim' }[] = [
   { afterMs: 5000, what: 'beginCollection' },
@@ -63,7 +67,11 @@ const ownMemory: ProcessMemory = {
 };
 
 /** Starts watching the memory. Returns the function that stops it. */
-export function keepMemory(clock: Clock, garbageBytes = MEMORY_GARBAGE_BYTES_MAX, memory: ProcessMemory = ownMemory): Cancel {
+export function keepMemory(
+  clock: Clock,
+  garbageBytes = MEMORY_GARBAGE_BYTES_MAX,
+  memory: ProcessMemory = ownMemory,
+): Cancel {
   const cancels = [watchBuffers(clock, garbageBytes, memory), restWhenQuiet(clock, memory)];
   return () => {
     for (const cancel of cancels) cancel();

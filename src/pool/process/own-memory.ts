@@ -11,7 +11,10 @@ export const ownHeapOption = (): string => heapOption(ownMemoryBytes());
 
 export const ownCaches = (): CachePlan => planCaches(ownMemoryBytes(), getHeapStatistics().heap_size_limit);
 
-/** The command for a restart comes from a process in another cgroup, and the limit of this one may have changed since its start. */
+/**
+ * The command for a restart comes from a process in another cgroup, and the limit of this one may have changed since
+ * its start.
+ */
 export async function withOwnHeap(command: readonly string[]): Promise<string[]> {
   const option = heapOption(allowedMemoryBytes(await systemMemoryBytes()));
   return command.map((word) => (word.startsWith(HEAP_OPTION) ? option : word));

@@ -1,4 +1,7 @@
-/** Prints V8's option for the daemon's heap. The script that starts the Debian package's daemon runs it on the user's machine. */
+/**
+ * Prints V8's option for the daemon's heap. The script that starts the Debian package's daemon runs it on the user's
+ * machine.
+ */
 import { writeSync } from 'node:fs';
 import { allowedMemoryBytes, heapOption, systemMemoryBytes } from '../config/memory.js';
 

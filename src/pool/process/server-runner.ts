@@ -1,6 +1,6 @@
 /**
- * Keeps one of the daemon's HTTP servers running with the settings in the pool's definition. A server that cannot start is reported and
- * tried again, and does not keep the pool from being used.
+ * Keeps one of the daemon's HTTP servers running with the settings in the pool's definition. A server that cannot start
+ * is reported and tried again, and does not keep the pool from being used.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock, type Cancel } from '../../base/async/clock.js';
@@ -116,18 +116,24 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
       }
       await this.#close();
       this.#settings = settings;
-this.#server = next;
+      this.#server = next;
       if (this.#started) log('info', next === undefined ? `${name} is disabled` : `${name} is served at ${next.url}`);
     });
   }
 
-  /** Applies settings that have changed elsewhere, if they differ. A failure is logged, and leaves the old settings in force. */
+  /**
+   * Applies settings that have changed elsewhere, if they differ. A failure is logged, and leaves the old settings in
+   * force.
+   */
   async follow(current: () => Settings): Promise<void> {
     try {
       const wanted = current();
       if (!isDeepStrictEqual(wanted, this.#settings)) await this.configure(wanted);
     } catch (error) {
-      this.#options.log('warn', `the new settings of ${this.#options.name} cannot be applied: ${asOperatingError(error).message}`);
+      this.#options.log(
+        'warn',
+        `the new settings of ${this.#options.name} cannot be applied: ${asOperatingError(error).message}`,
+      );
     }
   }
 
@@ -137,7 +143,7 @@ this.#server = next;
       return await this.#listen(settings);
     } catch (error) {
       const port = String(settings.port);
-const samePort = settings.port === this.#settings?.port;
+      const samePort = settings.port === this.#settings?.port;
       if (!isErrno(error, 'EADDRINUSE') || !(samePort || this.#server?.url.endsWith(`:${port}`) === true)) throw error;
     }
     await this.#close();
@@ -167,7 +173,9 @@ const samePort = settings.port === this.#settings?.port;
       log('info', `${name} is served at ${this.#server.url}`);
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (error.message !== this.#failure?.message) log('error', `${name} is not served: ${error.message}`, { hint: error.hint });
+      if (error.message !== this.#failure?.message) {
+        log('error', `${name} is not served: ${error.message}`, { hint: error.hint });
+      }
       this.#failure = error;
       this.#cancelRetry = systemClock.after(RETRY_MS, () => void this.#changing.enqueue(() => this.#ensureRunning()));
     }
@@ -178,6 +186,6 @@ const samePort = settings.port === this.#settings?.port;
     this.#cancelRetry?.();
     await this.#server?.close();
     this.#server = undefined;
-this.#failure = undefined;
+    this.#failure = undefined;
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Sends sd_notify(3) messages to the service manager that started the daemon. Each message is one datagram. Losing most of them only leaves
- * `systemctl status` out of date, but READY and FDSTORE are retried while the queue is full.
+ * Sends sd_notify(3) messages to the service manager that started the daemon. Each message is one datagram. Losing most
+ * of them only leaves `systemctl status` out of date, but READY and FDSTORE are retried while the queue is full.
  *
  * The daemon sends these messages:
- * - `STATUS=` for each step of the start, with `EXTEND_TIMEOUT_USEC=` for ten minutes. Later it carries the health, which is checked every
- *   10 seconds.
+ * - `STATUS=` for each step of the start, with `EXTEND_TIMEOUT_USEC=` for ten minutes. Later it carries the health,
+ *   which is checked every 10 seconds.
  * - `READY=1` when the mount is usable, then `FDSTORE=1` with the FUSE connection.
  * - `WATCHDOG=1` four times in each `WatchdogSec=` period, each after a statfs(2) through the mount.
  * - `RELOADING=1` for a restart. The next daemon sends `READY=1`.
@@ -80,7 +80,10 @@ export class ServiceManager {
     this.#send(this.#socket, 'RELOADING=1\nSTATUS=A new daemon is taking over');
   }
 
-  /** Puts a descriptor in the service's descriptor store, if it has one, for the next start. Resolves when the message is sent. */
+  /**
+   * Puts a descriptor in the service's descriptor store, if it has one, for the next start. Resolves when the message
+   * is sent.
+   */
   async keep(clock: Clock, name: string, descriptor: number): Promise<void> {
     await this.#sendWithRetry(clock, `FDSTORE=1\nFDNAME=${name}`, descriptor);
   }
@@ -96,8 +99,8 @@ export class ServiceManager {
 }
 
 /**
- * Matches an autobind address (unix(7)), as the keeper uses. If the keeper has died, any process could take its address and would receive
- * the FUSE connection.
+ * Matches an autobind address (unix(7)), as the keeper uses. If the keeper has died, any process could take its address
+ * and would receive the FUSE connection.
  */
 const KEEPER_SOCKET = /^@[0-9a-f]{5}$/;
 

@@ -1,10 +1,11 @@
 /**
- * Lets a mount outlive its daemon. The kernel keeps a mount while any process has its FUSE connection open, and programs that use the mount
- * wait in the meantime.
+ * Lets a mount outlive its daemon. The kernel keeps a mount while any process has its FUSE connection open, and
+ * programs that use the mount wait in the meantime.
  *
- * For `ostraka restart`, the daemon executes the next one with execve(2) and passes the connection along. For a crash, it has deposited the
- * connection with systemd or the keeper (native/fuse/keeper.cc), which passes it to the next daemon (the descriptor store of sd_notify(3)).
- * The state that the next daemon needs is in shared memory (frontend/fuse/session/mount-state.ts).
+ * For `ostraka restart`, the daemon executes the next one with execve(2) and passes the connection along. For a crash,
+ * it has deposited the connection with systemd or the keeper (native/fuse/keeper.cc), which passes it to the next
+ * daemon (the descriptor store of sd_notify(3)). The state that the next daemon needs is in shared memory
+ * (frontend/fuse/session/mount-state.ts).
  */
 import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
@@ -14,7 +15,12 @@ import { cipherFor, type MessageCipher } from '../../base/crypto/message-cipher.
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../frontend/fuse/session/mount-state.js';
+import {
+  MOUNT_STATE_BYTES,
+  MOUNT_STATE_BYTES_MIN,
+  MountState,
+  WRITTEN_BYTES,
+} from '../../frontend/fuse/session/mount-state.js';
 import { OUTDATED_BYTES, OutdatedRecords } from '../../frontend/fuse/session/outdated-records.js';
 import { decodeInode, encodeInode, type InodeRow } from '../../metadata/index/schema/inode-row.js';
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
@@ -57,7 +63,9 @@ export interface RecoveredState {
 
 /** Returns the mount that this process must take over, or undefined if there is none. */
 export function takeoverOf(env: NodeJS.ProcessEnv, pid: number): Takeover | undefined {
-  if (env[CONNECTION] !== undefined) return { connection: Number(env[CONNECTION]), planned: true, stop: (env[STOP] ?? '') !== '' };
+  if (env[CONNECTION] !== undefined) {
+    return { connection: Number(env[CONNECTION]), planned: true, stop: (env[STOP] ?? '') !== '' };
+  }
   const connection = storedDescriptor(env, pid, CONNECTION_NAME);
   return connection === undefined ? undefined : { connection, planned: false, stop: false };
 }
@@ -94,7 +102,8 @@ export function execNextDaemon(
   const [program = ''] = command;
   const words = [...command, ...process.argv.slice(2)];
   const passed = connection === undefined ? {} : { [CONNECTION]: String(connection), [STOP]: stop ? '1' : '' };
-  // The priority survives execve(2). Reset it, because the next daemon raises its main thread above its other threads again.
+  // The priority survives execve(2). Reset it, because the next daemon raises its main thread above its other threads
+  // again.
   nativeIo().restorePriority();
   const key = keys && createKeyDescriptor(keys);
   const environment = environmentWords({
@@ -103,16 +112,27 @@ export function execNextDaemon(
     ...listeners?.environment,
     ...(key !== undefined && { [KEY_DESCRIPTOR]: String(key) }),
   });
-  const status = nativeIo().exec(program, words, environment, connection ?? -1, key ?? -1, ...(listeners?.descriptors ?? []));
-  // Close the connection now. A hung thread may keep this process from exiting, and programs on the mount must not wait for it.
+  const status = nativeIo().exec(
+    program,
+    words,
+    environment,
+    connection ?? -1,
+    key ?? -1,
+    ...(listeners?.descriptors ?? []),
+  );
+  // Close the connection now. A hung thread may keep this process from exiting, and programs on the mount must not wait
+  // for it.
   if (connection !== undefined) closeSync(connection);
-  return new OperatingError(errnoName(-status), 'the next daemon could not be executed, so the mount ends', { path: program });
+  return new OperatingError(errnoName(-status), 'the next daemon could not be executed, so the mount ends', {
+    path: program,
+  });
 }
 
 /**
  * Maps the shared memory in which a mount keeps the state for its next daemon. The caller owns the pool.
  * @param inherited use the state that the last daemon left, instead of a new one
- * @param recovered a pool without a majority records the point that it shows, because returning voters may hold later changes
+ * @param recovered a pool without a majority records the point that it shows, because returning voters may hold later
+ * changes
  * @throws OperatingError ENOSPC, EPERM and others, if the memory cannot be mapped
  */
 export async function openMountState(
@@ -145,15 +165,18 @@ export async function openMountState(
   );
 }
 
-/** Shared memory can be swapped to a disk, and outlives the daemon, so the names and attributes in it are sealed (I13). */
+/**
+ * Shared memory can be swapped to a disk, and outlives the daemon, so the names and attributes in it are sealed (I13).
+ */
 function stateCipher(keys: PoolKeys | undefined): MessageCipher | undefined {
   return cipherFor('mount-state', { keys, random: systemRandom });
 }
 
 /** Deletes the shared state of a mount that has ended. */
 export async function removeMountState(folders: Folders, pool: PoolIdentity): Promise<void> {
-  for (const kind of ['mount', 'written', 'outdated', 'ghosts', 'view'] as const)
+  for (const kind of ['mount', 'written', 'outdated', 'ghosts', 'view'] as const) {
     await rm(await adoptSharedPath(folders, pool, kind), { force: true });
+  }
 }
 
 function viewText({ position, chain }: LogPoint): string {
@@ -167,12 +190,18 @@ export async function viewChanged(folders: Folders, pool: PoolIdentity, { point 
 }
 
 /**
- * Saves the deleted inodes that programs still refer to (`PoolNamespace.ghosts`). Each line has an inode number and its row in base64.
- * After a crash there is no such file, and those inodes fail with ESTALE.
+ * Saves the deleted inodes that programs still refer to (`PoolNamespace.ghosts`). Each line has an inode number and its
+ * row in base64. After a crash there is no such file, and those inodes fail with ESTALE.
  */
-export async function keepGhosts(folders: Folders, pool: PoolIdentity, ghosts: readonly InodeRow[], keys?: PoolKeys): Promise<void> {
+export async function keepGhosts(
+  folders: Folders,
+  pool: PoolIdentity,
+  ghosts: readonly InodeRow[],
+  keys?: PoolKeys,
+): Promise<void> {
   const cipher = stateCipher(keys);
-  const stored = (row: InodeRow): Buffer => cipher?.seal(encodeInode(row), Buffer.from(String(row.ino))) ?? encodeInode(row);
+  const stored = (row: InodeRow): Buffer =>
+    cipher?.seal(encodeInode(row), Buffer.from(String(row.ino))) ?? encodeInode(row);
   const lines = ghosts.slice(0, GHOSTS_MAX).map((row) => `${row.ino} ${stored(row).toString('base64')}\n`);
   await writeFile(await sharedPath(folders, pool, 'ghosts'), lines.join(''), { mode: 0o600 }).catch(ignoreFailure);
 }

@@ -1,4 +1,7 @@
-/** Seals the secrets that earlier releases stored in the clear. It changes only the rows: what the pool has in memory stays true. */
+/**
+ * Seals the secrets that earlier releases stored in the clear. It changes only the rows: what the pool has in memory
+ * stays true.
+ */
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
@@ -9,7 +12,13 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore, Row } from '../../metadata/index/api/index-store.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import { decodeAccessKey, encodeAccessKey } from '../../metadata/index/schema/account-rows.js';
-import { backupRange, decodeSetting, encodeSetting, importedAccountsKey, plainRemnantsKey } from '../../metadata/index/schema/pool-rows.js';
+import {
+  backupRange,
+  decodeSetting,
+  encodeSetting,
+  importedAccountsKey,
+  plainRemnantsKey,
+} from '../../metadata/index/schema/pool-rows.js';
 import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
 import { BACKUPS_MAX } from '../limits.js';
 
@@ -22,7 +31,10 @@ const destinationSchema = v.looseObject({
 });
 const backupSchema = v.pipe(text, v.parseJson(), v.looseObject({ target: destinationSchema }));
 
-/** Returns a backup's destination with its key and credentials in the field `sealed`, or undefined if it has none to seal. */
+/**
+ * Returns a backup's destination with its key and credentials in the field `sealed`, or undefined if it has none to
+ * seal.
+ */
 export function sealedDestination(target: v.InferOutput<typeof destinationSchema>, seal: Sealer): object | undefined {
   const { key, credentials, ...rest } = target;
   if (key?.master === undefined && credentials === undefined) return undefined;
@@ -40,10 +52,14 @@ function sealedValue(row: Row, seal: Sealer): Buffer | undefined {
         : encodeAccessKey({ ...key, secret: seal(key.secret), tokenSecret: seal(key.tokenSecret) });
     }
     const value = decodeSetting(row.value);
-    if (row.key.equals(importedAccountsKey())) return value.startsWith(SEALED_MARK) ? undefined : encodeSetting(seal(value));
+    if (row.key.equals(importedAccountsKey())) {
+      return value.startsWith(SEALED_MARK) ? undefined : encodeSetting(seal(value));
+    }
     const backup = v.safeParse(backupSchema, value);
     const target = backup.success ? sealedDestination(backup.output.target, seal) : undefined;
-    return backup.success && target !== undefined ? encodeSetting(JSON.stringify({ ...backup.output, target })) : undefined;
+    return backup.success && target !== undefined
+      ? encodeSetting(JSON.stringify({ ...backup.output, target }))
+      : undefined;
   } catch (error) {
     // The check reports a damaged row.
     if (error instanceof DecodeError) return undefined;

@@ -1,10 +1,11 @@
 /**
  * Seals the secrets in the index of a pool without encryption, under a key that no single disk reveals.
  *
- *   first secret ─▶ shares of a new key on the disks ─▶ the feature on the superblocks ─▶ the key's id in the index ─▶ sealed rows
+ *   first secret ─▶ shares of a new key on the disks ─▶ the feature on the superblocks ─▶ the key's id in the index ─▶
+ *   sealed rows
  *
- * A crash between these steps leaves only shares that nothing needs yet. A key is never replaced while it can be recovered, so every
- * index backup and export stays readable.
+ * A crash between these steps leaves only shares that nothing needs yet. A key is never replaced while it can be
+ * recovered, so every index backup and export stays readable.
  */
 import { Buffer } from 'node:buffer';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
@@ -37,7 +38,9 @@ export interface PoolSecretsOptions extends Pick<ServiceDependencies, 'index' | 
     readonly clock: Clock;
     readonly random: Random;
     readonly machineShare?: ShareFile | undefined;
-    readonly nodes?: { know(feature: OptionalFeature): Promise<boolean>; check(feature: OptionalFeature): Promise<void> } | undefined;
+    readonly nodes?:
+      | { know(feature: OptionalFeature): Promise<boolean>; check(feature: OptionalFeature): Promise<void> }
+      | undefined;
   };
 }
 
@@ -60,7 +63,8 @@ export class PoolSecrets implements StoredSecrets {
   /** It writes nothing, and succeeds even if the key is lost. */
   static async open(options: PoolSecretsOptions): Promise<PoolSecrets> {
     const secrets = new PoolSecrets(options);
-    // An index that was restored may not name the key. New disks still need their shares, for the backups and exports that use it.
+    // An index that was restored may not name the key. New disks still need their shares, for the backups and exports
+    // that use it.
     const [row] = await Promise.all([options.index.get(secretKeyKey()), secrets.shares.load()]);
     secrets.#current = [...secrets.shares.keys.values()].find(({ id }) => row?.equals(encodeSetting(id)));
     return secrets;
@@ -77,7 +81,7 @@ export class PoolSecrets implements StoredSecrets {
       step: () => this.#round(rounds++ === 0),
       undone: () => this.shares.failure,
     });
-this.#task = task;
+    this.#task = task;
     this.#options.diskSet.onChange((_number, disk) => {
       if (disk !== undefined && !task.stopped) void this.shares.spread();
     });
@@ -91,7 +95,9 @@ this.#task = task;
 
   /** Says why secrets of an earlier release are still in the clear. */
   get delay(): string | undefined {
-    return this.#waitsFor && `Some secret keys are still stored in the clear. The pool seals them once ${this.#waitsFor}.`;
+    return (
+      this.#waitsFor && `Some secret keys are still stored in the clear. The pool seals them once ${this.#waitsFor}.`
+    );
   }
 
   async seal(secret: string): Promise<string> {
@@ -125,8 +131,10 @@ this.#task = task;
 
   async #sealer(): Promise<Sealer> {
     const { random } = this.#options.environment;
-    const key = this.#current ?? (await this.#choosing.enqueue(async () => (this.#current ??= await this.#chooseKey())));
-    return (secret) => `${SEALED_MARK}${key.id}:${seal(key.reveal(), Buffer.from(secret), CONTEXT, random).toString('base64')}`;
+    const key =
+      this.#current ?? (await this.#choosing.enqueue(async () => (this.#current ??= await this.#chooseKey())));
+    return (secret) =>
+      `${SEALED_MARK}${key.id}:${seal(key.reveal(), Buffer.from(secret), CONTEXT, random).toString('base64')}`;
   }
 
   async #chooseKey(): Promise<SharedKey> {

@@ -1,4 +1,7 @@
-/** The places that hold the shares of a pool's key for secrets, and the format of their files. README.md in the parent folder has the design. */
+/**
+ * The places that hold the shares of a pool's key for secrets, and the format of their files. README.md in the parent
+ * folder has the design.
+ */
 import { Buffer } from 'node:buffer';
 import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -77,11 +80,18 @@ async function replaceFile(disk: Disk, name: string, text: string): Promise<void
 }
 
 function fileOn(disk: Disk, name: string): ShareFile {
-  return { name: disk.directory, read: () => readWhole(disk, name, SHARE_FILE_BYTES_MAX), write: (text) => replaceFile(disk, name, text) };
+  return {
+    name: disk.directory,
+    read: () => readWhole(disk, name, SHARE_FILE_BYTES_MAX),
+    write: (text) => replaceFile(disk, name, text),
+  };
 }
 
 export function diskPlace({ role, number }: Member, disk: Disk): SharePlace {
-  return { ...fileOn(disk, SHARE_FILE), position: role === 'witness' ? MACHINE_POSITION : 1 + ((number - 1) % (MACHINE_POSITION - 1)) };
+  return {
+    ...fileOn(disk, SHARE_FILE),
+    position: role === 'witness' ? MACHINE_POSITION : 1 + ((number - 1) % (MACHINE_POSITION - 1)),
+  };
 }
 
 export function secondPlace(disk: Disk): SharePlace {

@@ -1,6 +1,6 @@
 /**
- * Finds a pool's keys for secrets, and keeps a share of each on every member and on the machine. A share of a key that cannot be recovered
- * stays where it is, because the disk with a second share may return.
+ * Finds a pool's keys for secrets, and keeps a share of each on every member and on the machine. A share of a key that
+ * cannot be recovered stays where it is, because the disk with a second share may return.
  */
 import type { Buffer } from 'node:buffer';
 import { Mutex } from '../../base/async/mutex.js';
@@ -30,7 +30,10 @@ const secondPlacesOf = (members: readonly SetMember[]): SharePlace[] =>
   members.flatMap(({ member, disk }) => (disk === undefined || member.role !== 'data' ? [] : [secondPlace(disk)]));
 const distinct = (places: readonly SharePlace[]): number => new Set(places.map(({ position }) => position)).size;
 
-/** A file that the media cannot read has no shares left to keep. @throws OperatingError if the place cannot be reached */
+/**
+ * A file that the media cannot read has no shares left to keep.
+ * @throws OperatingError if the place cannot be reached
+ */
 function sharesLeftIn(place: SharePlace): Promise<Shares> {
   return readShares(place).catch((error: unknown): Shares => {
     damageOf(error);
@@ -42,7 +45,10 @@ export class ShareKeeper {
   readonly keys = new Map<string, SharedKey>();
   readonly #machine: readonly SharePlace[];
   readonly #writing = new Mutex();
-  /** Why the last write to each place failed, by its name. After a failed sync, the page cache may show a share that is not on the disk. */
+  /**
+   * Why the last write to each place failed, by its name. After a failed sync, the page cache may show a share that is
+   * not on the disk.
+   */
   readonly #failures = new Map<string, OperatingError>();
 
   constructor(
@@ -53,7 +59,10 @@ export class ShareKeeper {
     this.#machine = machine === undefined ? [] : [{ ...machine, position: MACHINE_POSITION }];
   }
 
-  /** Why a place that is available lacks its share. The machine's directory may be read-only if the members have enough shares. */
+  /**
+   * Why a place that is available lacks its share. The machine's directory may be read-only if the members have enough
+   * shares.
+   */
   get failure(): OperatingError | undefined {
     const members = this.#members();
     const places = distinct(members) >= this.#holdersWanted ? members : this.#writable();
@@ -65,7 +74,9 @@ export class ShareKeeper {
     return this.diskSet.members().every((each) => takesWrites(each) || each.member.state === 'failed');
   }
 
-  /** A code with one data shard keeps its data on a single disk, which must then open the secrets without the machine. */
+  /**
+   * A code with one data shard keeps its data on a single disk, which must then open the secrets without the machine.
+   */
   get isWholeOnEachDisk(): boolean {
     return this.machine?.isTemporary === true && this.diskSet.membership.k === 1;
   }
@@ -77,7 +88,11 @@ export class ShareKeeper {
 
   async load(): Promise<void> {
     const members = this.diskSet.members();
-    const places = [...this.#machine, ...placesOf(members), ...(this.diskSet.membership.k === 1 ? secondPlacesOf(members) : [])];
+    const places = [
+      ...this.#machine,
+      ...placesOf(members),
+      ...(this.diskSet.membership.k === 1 ? secondPlacesOf(members) : []),
+    ];
     const found = await Promise.all(places.map((place) => readShares(place).catch(ignoreFailure)));
     for (const id of new Set(found.flatMap((shares) => [...(shares?.keys() ?? [])]))) {
       const key = await SharedKey.recover(
@@ -93,8 +108,9 @@ export class ShareKeeper {
     await this.#spread(where === 'machine' ? this.#machine : this.#writable());
     if (where === 'machine' || this.machine?.isTemporary !== true || this.isWholeOnEachDisk) return;
     // The pool has outgrown a code with one data shard, so no disk may keep two shares.
-    for (const { disk } of this.diskSet.members().filter(takesWrites))
+    for (const { disk } of this.diskSet.members().filter(takesWrites)) {
       if (disk !== undefined) await this.#writing.enqueue(() => removeShares(disk, 'second')).catch(ignoreFailure);
+    }
   }
 
   /**
@@ -109,17 +125,23 @@ export class ShareKeeper {
   }
 
   /**
-   * Takes the shares off a member that is about to leave. They never change, so two disks that were thrown away would reveal the key.
+   * Takes the shares off a member that is about to leave. They never change, so two disks that were thrown away would
+   * reveal the key.
    * @throws OperatingError if the other places cannot keep the key
    */
   async release(number: DiskNumber): Promise<void> {
     const disk = this.diskSet.disk(number);
     if (disk === undefined || this.keys.size === 0) return;
-    await this.secure(this.#writable().filter(({ name }) => name !== disk.directory && name !== secondPlace(disk).name));
+    await this.secure(
+      this.#writable().filter(({ name }) => name !== disk.directory && name !== secondPlace(disk).name),
+    );
     await this.#writing
       .enqueue(() => removeShares(disk))
       .catch((thrown: unknown) =>
-        this.log('warn', `a share of the key for secrets remains on ${disk.directory}: ${asOperatingError(thrown).message}`),
+        this.log(
+          'warn',
+          `a share of the key for secrets remains on ${disk.directory}: ${asOperatingError(thrown).message}`,
+        ),
       );
   }
 
@@ -158,13 +180,18 @@ export class ShareKeeper {
         return [place];
       } catch (thrown) {
         const { code, message } = asOperatingError(thrown);
-        const error = new OperatingError(code, `a share of the key for secrets could not be written to ${place.name}: ${message}`);
+        const error = new OperatingError(
+          code,
+          `a share of the key for secrets could not be written to ${place.name}: ${message}`,
+        );
         if (!this.#failures.has(place.name)) this.log('warn', error.message);
         this.#failures.set(place.name, error);
         return [];
       }
     };
-    return this.#writing.enqueue(async () => (this.keys.size === 0 ? [] : (await Promise.all(places.map(update))).flat()));
+    return this.#writing.enqueue(async () =>
+      this.keys.size === 0 ? [] : (await Promise.all(places.map(update))).flat(),
+    );
   }
 
   /** Returns what the place should hold, or undefined if it does. */

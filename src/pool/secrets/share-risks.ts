@@ -18,17 +18,24 @@ export async function shareRisks(members: readonly ShareHolder[], machine: Share
   // A cluster has that share in etcd.
   if (machine === undefined) return [];
   const disks = members.filter(({ isWitness }) => !isWitness);
-  const others = [{ directory: machine.name, fileSystem: await machine.fileSystem?.() }, ...members.filter(({ isWitness }) => isWitness)];
+  const others = [
+    { directory: machine.name, fileSystem: await machine.fileSystem?.() },
+    ...members.filter(({ isWitness }) => isWitness),
+  ];
   for (const other of others) {
     const devices = await devicesOf(other.fileSystem);
-    for (const disk of disks)
-      if ((await devicesOf(disk.fileSystem)).some((device) => devices.includes(device)))
+    for (const disk of disks) {
+      if ((await devicesOf(disk.fileSystem)).some((device) => devices.includes(device))) {
         return [
           `${other.directory} and ${disk.directory} are on one device, which therefore holds the whole key for the pool's secrets. ` +
             'Whoever gets that device can read the secret keys of S3.',
         ];
+      }
+    }
   }
   return disks.length > 1
     ? []
-    : [`The pool has only one disk, so its secret keys for S3 also need the file ${machine.name}. Keep a copy of it, apart from the disk.`];
+    : [
+        `The pool has only one disk, so its secret keys for S3 also need the file ${machine.name}. Keep a copy of it, apart from the disk.`,
+      ];
 }

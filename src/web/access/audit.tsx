@@ -93,11 +93,13 @@ async function ofCluster(
 
 async function search(start: Cursor, signal: AbortSignal): Promise<Found> {
   let from = start;
-let hasGaps = false;
+  let hasGaps = false;
   for (let pages = 1; ; pages++) {
     const page = await from();
     hasGaps ||= page.has_gaps;
-    if (page.items.length > 0 || page.next === null || pages === EMPTY_PAGES_MAX || signal.aborted) return { ...page, has_gaps: hasGaps };
+    if (page.items.length > 0 || page.next === null || pages === EMPTY_PAGES_MAX || signal.aborted) {
+      return { ...page, has_gaps: hasGaps };
+    }
     from = page.next;
   }
 }
@@ -112,7 +114,11 @@ function Filters({ user, onSearch }: { readonly user: string | null; readonly on
     event.preventDefault();
     const { kind, hours, ...texts } = form;
     const given = Object.fromEntries(Object.entries(texts).filter(([, text]) => text !== ''));
-    onSearch({ ...given, ...(kind !== '' && { [kind]: true }), sinceMs: hours === '' ? undefined : nowMs() - Number(hours) * 3_600_000 });
+    onSearch({
+      ...given,
+      ...(kind !== '' && { [kind]: true }),
+      sinceMs: hours === '' ? undefined : nowMs() - Number(hours) * 3_600_000,
+    });
   };
   return (
     <form class="audit-filters" role="search" onSubmit={submit}>
@@ -131,15 +137,23 @@ function Filters({ user, onSearch }: { readonly user: string | null; readonly on
 
 export function Audit({ user }: { readonly user: string | null }) {
   // The last cursor is that of the page that is shown.
-  const [view, setView] = useState<{ filter: Filter; cursors: readonly Cursor[] }>({ filter: { user: user ?? undefined }, cursors: [] });
+  const [view, setView] = useState<{ filter: Filter; cursors: readonly Cursor[] }>({
+    filter: { user: user ?? undefined },
+    cursors: [],
+  });
   const [shown, setShown] = useState<Line | undefined>(undefined);
   const { filter, cursors } = view;
   const first = useIsCluster() ? ofCluster : ofPool;
   const page = useLoad((signal) => search(cursors.at(-1) ?? (() => first(filter)), signal), [view]);
-  const button = (line: Line) => <Button variant="ghost" small icon="eye" label="Show the entry" onClick={() => setShown(line)} />;
+  const button = (line: Line) => (
+    <Button variant="ghost" small icon="eye" label="Show the entry" onClick={() => setShown(line)} />
+  );
   const results = ({ items, next, has_gaps: hasGaps, missing }: Found) => {
     const empty = (
-      <Empty icon="search" title={next !== null ? 'No matches so far' : cursors.length > 0 ? 'No older entries' : 'No entries match'}>
+      <Empty
+        icon="search"
+        title={next !== null ? 'No matches so far' : cursors.length > 0 ? 'No older entries' : 'No entries match'}
+      >
         {next === null ? 'The search has reached the start of the audit log.' : 'Choose Older to search further back.'}
       </Empty>
     );
@@ -152,16 +166,33 @@ export function Audit({ user }: { readonly user: string | null }) {
         )}
         {hasGaps && (
           <div class="listing-bar">
-            <Notice tone="warning">Some lines in this part of the log are damaged or were dropped, so entries may be missing.</Notice>
+            <Notice tone="warning">
+              Some lines in this part of the log are damaged or were dropped, so entries may be missing.
+            </Notice>
           </div>
         )}
-        <Table label="Audit trail" columns={COLUMNS} rows={items} rowKey={(line) => items.indexOf(line)} actions={button} empty={empty} />
+        <Table
+          label="Audit trail"
+          columns={COLUMNS}
+          rows={items}
+          rowKey={(line) => items.indexOf(line)}
+          actions={button}
+          empty={empty}
+        />
         {(next !== null || cursors.length > 0) && (
           <div class="listing-bar row">
-            <Button icon="left" disabled={cursors.length === 0} onClick={() => setView({ filter, cursors: cursors.slice(0, -1) })}>
+            <Button
+              icon="left"
+              disabled={cursors.length === 0}
+              onClick={() => setView({ filter, cursors: cursors.slice(0, -1) })}
+            >
               Newer
             </Button>
-            <Button icon="right" disabled={next === null} onClick={() => next && setView({ filter, cursors: [...cursors, next] })}>
+            <Button
+              icon="right"
+              disabled={next === null}
+              onClick={() => next && setView({ filter, cursors: [...cursors, next] })}
+            >
               Older
             </Button>
           </div>

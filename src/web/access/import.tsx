@@ -1,4 +1,6 @@
-/** The dialog that imports the accounts of a MinIO server. It shows the report of a dry run before it changes anything. */
+/**
+ * The dialog that imports the accounts of a MinIO server. It shows the report of a dry run before it changes anything.
+ */
 import { useId, useState } from 'preact/hooks';
 import type { ImportReport } from '../../admin/accounts/reports.js';
 import { IAM_ARCHIVE_BYTES_MAX } from '../../admin/limits.js';
@@ -13,11 +15,21 @@ import { Facts } from '../ui/page.js';
 const KINDS = { policy: 'Policies', group: 'Groups', user: 'Users', key: 'Service accounts' };
 
 async function base64Of(file: File): Promise<string> {
-  if (file.size > IAM_ARCHIVE_BYTES_MAX) throw new ApiError('EFBIG', `an archive can have at most ${IAM_ARCHIVE_BYTES_MAX} bytes`, 413);
+  if (file.size > IAM_ARCHIVE_BYTES_MAX) {
+    throw new ApiError('EFBIG', `an archive can have at most ${IAM_ARCHIVE_BYTES_MAX} bytes`, 413);
+  }
   return btoa(Array.from(new Uint8Array(await file.arrayBuffer()), (byte) => String.fromCharCode(byte)).join(''));
 }
 
-function Notes({ title, notes, open }: { readonly title: string; readonly notes: readonly string[]; readonly open: boolean }) {
+function Notes({
+  title,
+  notes,
+  open,
+}: {
+  readonly title: string;
+  readonly notes: readonly string[];
+  readonly open: boolean;
+}) {
   if (notes.length === 0) return null;
   return (
     <details open={open}>
@@ -53,7 +65,10 @@ function Report({ report }: { readonly report: ImportReport }) {
 
 export function ImportDialog({ onClose }: { readonly onClose: () => void }) {
   const id = useId();
-  const [form, setForm] = useState<{ file?: File | undefined; rootUser: string; replace: boolean }>({ rootUser: '', replace: false });
+  const [form, setForm] = useState<{ file?: File | undefined; rootUser: string; replace: boolean }>({
+    rootUser: '',
+    replace: false,
+  });
   const [result, setResult] = useState<ImportReport | string | undefined>(undefined);
   const [busy, setBusy] = useState(false);
   const change = (fields: Partial<typeof form>) => {
@@ -62,7 +77,11 @@ export function ImportDialog({ onClose }: { readonly onClose: () => void }) {
   };
   const report = typeof result === 'object' ? result : undefined;
   const send = async (file: File) => {
-    const options = { rootUser: form.rootUser.trim() || undefined, replace: form.replace, dryRun: report === undefined };
+    const options = {
+      rootUser: form.rootUser.trim() || undefined,
+      replace: form.replace,
+      dryRun: report === undefined,
+    };
     setBusy(true);
     setResult(
       await base64Of(file)
@@ -75,7 +94,12 @@ export function ImportDialog({ onClose }: { readonly onClose: () => void }) {
     <>
       <Button onClick={onClose}>{report?.dry_run === false ? 'Done' : 'Cancel'}</Button>
       {report?.dry_run !== false && (
-        <Button variant="primary" busy={busy} disabled={form.file === undefined} onClick={() => void (form.file && send(form.file))}>
+        <Button
+          variant="primary"
+          busy={busy}
+          disabled={form.file === undefined}
+          onClick={() => void (form.file && send(form.file))}
+        >
           {report === undefined ? 'Preview' : 'Import'}
         </Button>
       )}
@@ -85,7 +109,13 @@ export function ImportDialog({ onClose }: { readonly onClose: () => void }) {
     <Dialog title="Import from MinIO" wide onClose={onClose} footer={footer}>
       <div class="field">
         <label for={id}>Archive</label>
-        <input id={id} type="file" accept=".zip" disabled={busy} onChange={(event) => change({ file: event.currentTarget.files?.[0] })} />
+        <input
+          id={id}
+          type="file"
+          accept=".zip"
+          disabled={busy}
+          onChange={(event) => change({ file: event.currentTarget.files?.[0] })}
+        />
         <p class="hint">
           The command <code>mc admin cluster iam export ALIAS</code> writes this file.
         </p>

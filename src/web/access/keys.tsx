@@ -1,4 +1,7 @@
-/** Access keys: their table, and the dialogs that create and rotate one. A secret stays only in the dialog that shows it. */
+/**
+ * Access keys: their table, and the dialogs that create and rotate one. A secret stays only in the dialog that shows
+ * it.
+ */
 import { useState } from 'preact/hooks';
 import { DAY_SECONDS } from '../../base/limits.js';
 import { control } from '../api/client.js';
@@ -27,7 +30,10 @@ const STATES = {
   'user-disabled': 'User disabled',
   'secret-lost': 'Secret lost',
 };
-const LIFETIMES = [{ value: '', label: 'Never' }, ...[7, 30, 90, 365].map((days) => ({ value: String(days), label: `In ${days} days` }))];
+const LIFETIMES = [
+  { value: '', label: 'Never' },
+  ...[7, 30, 90, 365].map((days) => ({ value: String(days), label: `In ${days} days` })),
+];
 const GRACE_PERIODS = [
   { value: '0', label: 'At once' },
   { value: '3600', label: 'In an hour' },
@@ -45,7 +51,10 @@ const COLUMNS: readonly Column<KeyReport>[] = [
     ),
   },
   { header: 'User', cell: ({ user }) => <Links kind="user" names={[user]} /> },
-  { header: 'State', cell: ({ state }) => <Badge tone={state === 'active' ? 'good' : 'neutral'}>{STATES[state]}</Badge> },
+  {
+    header: 'State',
+    cell: ({ state }) => <Badge tone={state === 'active' ? 'good' : 'neutral'}>{STATES[state]}</Badge>,
+  },
   { header: 'Created', wideOnly: true, cell: (key) => formatTime(key.created_at) },
   { header: 'Expires', cell: (key) => (key.expires_at === null ? 'Never' : formatTime(key.expires_at)) },
 ];
@@ -76,7 +85,12 @@ function KeyDialog({ old, user: given, onCreated, onClose }: KeyDialogProps) {
     return <Select label="User" required hint={hint} options={options} value={user} onChange={setUser} />;
   };
   return (
-    <FormDialog title={old ? 'Rotate the key' : 'Create a key'} submitLabel={old ? 'Rotate' : 'Create'} onSubmit={create} onClose={onClose}>
+    <FormDialog
+      title={old ? 'Rotate the key' : 'Create a key'}
+      submitLabel={old ? 'Rotate' : 'Create'}
+      onSubmit={create}
+      onClose={onClose}
+    >
       {asksForUser && <Loaded load={users}>{userField}</Loaded>}
       {old !== undefined && (
         <>
@@ -96,7 +110,12 @@ function KeyDialog({ old, user: given, onCreated, onClose }: KeyDialogProps) {
       )}
       {own !== undefined && (
         <>
-          <TextField label="Access key" required value={own.accessKey} onChange={(accessKey) => setOwn({ ...own, accessKey })} />
+          <TextField
+            label="Access key"
+            required
+            value={own.accessKey}
+            onChange={(accessKey) => setOwn({ ...own, accessKey })}
+          />
           <TextField
             label="Secret key"
             type="password"
@@ -142,7 +161,8 @@ export function Keys({ user, version }: { readonly user?: string; readonly versi
   const change = async ({ access_key: id }: KeyReport, verb: 'Enable' | 'Disable' | 'Delete') => {
     const message = `Programs and shared links that use it stop working${verb === 'Delete' ? '. This cannot be undone' : ' until it is enabled'}.`;
     if (verb !== 'Enable' && !(await confirm({ title: `${verb} the key ${id}?`, message, confirmLabel: verb }))) return;
-    const send = () => control(verb === 'Delete' ? { verb: 'key-delete', id } : { verb: 'key-set', id, disabled: verb === 'Disable' });
+    const send = () =>
+      control(verb === 'Delete' ? { verb: 'key-delete', id } : { verb: 'key-set', id, disabled: verb === 'Disable' });
     await attempt(send, `The key is ${verb.toLowerCase()}d.`);
     keys.reload();
   };
@@ -187,8 +207,12 @@ export function Keys({ user, version }: { readonly user?: string; readonly versi
           />
         )}
       </Loaded>
-      {dialog !== undefined && <KeyDialog old={dialog.old} user={user} onCreated={show} onClose={() => setDialog(undefined)} />}
-      {created !== undefined && dialog === undefined && <SecretDialog created={created} onClose={() => setCreated(undefined)} />}
+      {dialog !== undefined && (
+        <KeyDialog old={dialog.old} user={user} onCreated={show} onClose={() => setDialog(undefined)} />
+      )}
+      {created !== undefined && dialog === undefined && (
+        <SecretDialog created={created} onClose={() => setCreated(undefined)} />
+      )}
     </Card>
   );
 }

@@ -55,7 +55,11 @@ export function Links({ kind, names }: { readonly kind: Kind; readonly names: re
 export function Missing({ report }: { readonly report: MissingReport }) {
   const names = [...report.missing_groups, ...report.missing_policies];
   if (names.length === 0) return null;
-  return <Notice tone="danger">All requests are refused, because these groups or policies do not exist: {names.join(', ')}.</Notice>;
+  return (
+    <Notice tone="danger">
+      All requests are refused, because these groups or policies do not exist: {names.join(', ')}.
+    </Notice>
+  );
 }
 
 interface ChooserProps {
@@ -87,7 +91,9 @@ export function Chooser({ kind, label, except = [], value, onChange }: ChooserPr
   return (
     <fieldset class="chooser">
       <legend>{label}</legend>
-      {(names.data?.length ?? 0) > CHOICES_MAX && <TextField type="search" label="Filter by name" value={filter} onChange={setFilter} />}
+      {(names.data?.length ?? 0) > CHOICES_MAX && (
+        <TextField type="search" label="Filter by name" value={filter} onChange={setFilter} />
+      )}
       <Loaded load={names}>{choices}</Loaded>
     </fieldset>
   );
@@ -134,7 +140,13 @@ export function Relation({ title, kind, names, empty, add, remove, onChange }: R
               <a class="grow break" href={linkTo(kind, name)}>
                 {name}
               </a>
-              <Button variant="ghost" small icon="close" label={`${removeVerb} ${name}`} onClick={() => void removeOne(name)} />
+              <Button
+                variant="ghost"
+                small
+                icon="close"
+                label={`${removeVerb} ${name}`}
+                onClick={() => void removeOne(name)}
+              />
             </li>
           ))}
         </ul>
@@ -164,9 +176,14 @@ export function DeleteButton({
   readonly children: ComponentChildren;
 }) {
   const remove = async () => {
-    if (!(await confirm({ title: `Delete the ${kind} ${name}?`, message: children, confirmLabel: 'Delete', typed: name }))) return;
-    if (await attempt(() => control({ verb: `${kind}-delete`, name }), `The ${kind} ${name} is deleted.`))
+    if (
+      !(await confirm({ title: `Delete the ${kind} ${name}?`, message: children, confirmLabel: 'Delete', typed: name }))
+    ) {
+      return;
+    }
+    if (await attempt(() => control({ verb: `${kind}-delete`, name }), `The ${kind} ${name} is deleted.`)) {
       navigate(linkTo(kind), { replace: true });
+    }
   };
   return (
     <Button icon="trash" onClick={() => void remove()}>

@@ -37,15 +37,29 @@ function PolicyDialog({ edited, onClose }: { readonly edited?: PolicyDetails; re
   const [document, setDocument] = useState(indented(edited?.document ?? EXAMPLE));
   const [minio, setMinio] = useState(false);
   const save = async () => {
-    const { warnings = [] } = await control({ verb: 'policy-create', name, document, replace: edited !== undefined, minio });
+    const { warnings = [] } = await control({
+      verb: 'policy-create',
+      name,
+      document,
+      replace: edited !== undefined,
+      minio,
+    });
     toast(warnings.length === 0 ? 'The policy is saved.' : `The policy is saved, but ${warnings.join(', and ')}.`);
     navigate(linkTo('policy', name));
   };
   return (
-    <FormDialog title={edited ? `Edit ${name}` : 'Create a policy'} submitLabel="Save the policy" wide onSubmit={save} onClose={onClose}>
+    <FormDialog
+      title={edited ? `Edit ${name}` : 'Create a policy'}
+      submitLabel="Save the policy"
+      wide
+      onSubmit={save}
+      onClose={onClose}
+    >
       {edited === undefined && <TextField label="Name" required value={name} onChange={setName} />}
       <TextArea label="Policy document (JSON)" mono required rows={17} value={document} onChange={setDocument} />
-      {edited === undefined && <Checkbox label="Give it the meaning that it has in MinIO" value={minio} onChange={setMinio} />}
+      {edited === undefined && (
+        <Checkbox label="Give it the meaning that it has in MinIO" value={minio} onChange={setMinio} />
+      )}
       {(edited?.attachment_count ?? 0) > 0 && <Notice>The policy is in use, and a change applies at once.</Notice>}
     </FormDialog>
   );
@@ -62,7 +76,9 @@ export function Policies() {
   return (
     <Card title="Policies" flush actions={button}>
       <Loaded load={policies}>
-        {(rows) => <Listing label="Policies" columns={COLUMNS} rows={rows} rowKey={({ policy }) => policy} empty={null} />}
+        {(rows) => (
+          <Listing label="Policies" columns={COLUMNS} rows={rows} rowKey={({ policy }) => policy} empty={null} />
+        )}
       </Loaded>
       {creating && <PolicyDialog onClose={() => setCreating(false)} />}
     </Card>
@@ -107,7 +123,9 @@ export function PolicyPage({ name }: { readonly name: string }) {
               {holders(details, 'user')}
               {holders(details, 'group')}
             </div>
-            {details.roles.length > 0 && <Notice>The policy is also attached to these roles: {details.roles.join(', ')}.</Notice>}
+            {details.roles.length > 0 && (
+              <Notice>The policy is also attached to these roles: {details.roles.join(', ')}.</Notice>
+            )}
             <Card title="Document">
               <pre>{indented(details.document)}</pre>
             </Card>

@@ -25,8 +25,9 @@ const words = (text: string): string[] => text.split(/[\s,]+/).filter((word) => 
 
 function parseMapping(line: string): { value: string; group: string } {
   const [, value, group] = /^(.+)=([^=]+)$/.exec(line) ?? [];
-  if (value === undefined || group === undefined)
+  if (value === undefined || group === undefined) {
     throw new ApiError('EINVAL', `The mapping "${line}" does not have the form VALUE=GROUP.`, 400);
+  }
   return { value: value.trim(), group: group.trim() };
 }
 
@@ -47,7 +48,13 @@ function textsOf(before: ProviderReport | undefined) {
   };
 }
 
-function ProviderDialog({ before, onClose }: { readonly before: ProviderReport | undefined; readonly onClose: () => void }) {
+function ProviderDialog({
+  before,
+  onClose,
+}: {
+  readonly before: ProviderReport | undefined;
+  readonly onClose: () => void;
+}) {
   const [texts, setTexts] = useState(textsOf(before));
   const [isOffered, setOffered] = useState(before?.console ?? true);
   const [allowHttp, setAllowHttp] = useState(before?.allow_http ?? false);
@@ -70,7 +77,9 @@ function ProviderDialog({ before, onClose }: { readonly before: ProviderReport |
       console: isOffered,
       allowHttp,
     };
-    return before === undefined ? control({ verb: 'sso-add', issuer, ...settings }) : control({ verb: 'sso-edit', ...settings });
+    return before === undefined
+      ? control({ verb: 'sso-add', issuer, ...settings })
+      : control({ verb: 'sso-edit', ...settings });
   };
   const kept = 'Leave it empty to keep the present one.';
   const title = before === undefined ? 'Add a provider' : `Change the provider ${before.provider}`;
@@ -80,12 +89,25 @@ function ProviderDialog({ before, onClose }: { readonly before: ProviderReport |
         At the provider, register the redirect URI <code class="break">{location.origin + SSO_CALLBACK_PATH}</code>.
       </p>
       {before === undefined && <TextField label="Name" required {...field('name')} />}
-      {before === undefined && <TextField label="Issuer" required mono placeholder="https://login.example.com" {...field('issuer')} />}
+      {before === undefined && (
+        <TextField label="Issuer" required mono placeholder="https://login.example.com" {...field('issuer')} />
+      )}
       <TextField label="Client id" required mono {...field('clientId')} />
-      <TextField label="Client secret" type="password" autocomplete="new-password" hint={before && kept} {...field('clientSecret')} />
+      <TextField
+        label="Client secret"
+        type="password"
+        autocomplete="new-password"
+        hint={before && kept}
+        {...field('clientSecret')}
+      />
       <TextField label="Name on the sign-in button" {...field('label')} />
       <TextField label="Scopes" mono {...field('scopes')} />
-      <TextField label="Groups claim" mono hint="A person gets the groups that have these names." {...field('groupsClaim')} />
+      <TextField
+        label="Groups claim"
+        mono
+        hint="A person gets the groups that have these names."
+        {...field('groupsClaim')}
+      />
       <details>
         <summary>More settings</summary>
         <div class="stack">
@@ -96,10 +118,21 @@ function ProviderDialog({ before, onClose }: { readonly before: ProviderReport |
             hint="One VALUE=GROUP in each line. * stands for everyone."
             {...field('groupMap')}
           />
-          <TextField label="Policy claim" mono hint="A person gets the policies that have these names." {...field('policyClaim')} />
+          <TextField
+            label="Policy claim"
+            mono
+            hint="A person gets the policies that have these names."
+            {...field('policyClaim')}
+          />
           <TextField label="Name claim" mono hint="It names a person in the audit trail." {...field('nameClaim')} />
           <TextField label="Further audiences" mono hint="STS accepts tokens for these too." {...field('audiences')} />
-          <TextArea label="Private CA in PEM" mono rows={3} hint={before?.has_ca === true ? kept : undefined} {...field('ca')} />
+          <TextArea
+            label="Private CA in PEM"
+            mono
+            rows={3}
+            hint={before?.has_ca === true ? kept : undefined}
+            {...field('ca')}
+          />
           <Checkbox label="Offer it on the sign-in page" value={isOffered} onChange={setOffered} />
           <Checkbox
             label="Allow plain HTTP"
@@ -148,10 +181,21 @@ export function Providers() {
       <Button small label={`Test ${each.provider}`} onClick={() => setTested(each.provider)}>
         Test
       </Button>
-      <Button small label={`Change ${each.provider}`} disabled={each.admin_groups.length > 0} onClick={() => setEditing({ before: each })}>
+      <Button
+        small
+        label={`Change ${each.provider}`}
+        disabled={each.admin_groups.length > 0}
+        onClick={() => setEditing({ before: each })}
+      >
         Change
       </Button>
-      <Button variant="ghost" small icon="trash" label={`Remove ${each.provider}`} onClick={() => void remove(each.provider)} />
+      <Button
+        variant="ghost"
+        small
+        icon="trash"
+        label={`Remove ${each.provider}`}
+        onClick={() => void remove(each.provider)}
+      />
     </>
   );
   const button = (
@@ -172,7 +216,14 @@ export function Providers() {
     <Card title="Single sign-on" flush actions={button}>
       <Loaded load={providers}>
         {({ items }) => (
-          <Listing label="Providers" columns={COLUMNS} rows={items} rowKey={({ provider }) => provider} actions={actions} empty={empty} />
+          <Listing
+            label="Providers"
+            columns={COLUMNS}
+            rows={items}
+            rowKey={({ provider }) => provider}
+            actions={actions}
+            empty={empty}
+          />
         )}
       </Loaded>
       <p class="listing-bar muted small">

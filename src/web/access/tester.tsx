@@ -38,8 +38,17 @@ async function listCallers() {
   ];
 }
 
-/** `onChange` gets the request when the form is submitted, and undefined as soon as the form no longer shows that request. */
-function TestForm({ user, onChange }: { readonly user: string | null; readonly onChange: (request: TestRequest | undefined) => void }) {
+/**
+ * `onChange` gets the request when the form is submitted, and undefined as soon as the form no longer shows that
+ * request.
+ */
+function TestForm({
+  user,
+  onChange,
+}: {
+  readonly user: string | null;
+  readonly onChange: (request: TestRequest | undefined) => void;
+}) {
   const callers = useLoad(listCallers, []);
   const [caller, setCaller] = useState(user === null ? '' : `user/${user}`);
   const [action, setAction] = useState<Action>('s3:GetObject');
@@ -54,7 +63,12 @@ function TestForm({ user, onChange }: { readonly user: string | null; readonly o
     const [kind, name] = caller.split('/');
     const subject = { action, resource: target === 'service' ? undefined : resource };
     const conditions = { sourceIp: address || undefined, tls, context: contextOf(context) };
-    onChange({ verb: 'policy-test', ...(kind === 'role' ? { role: name } : { user: name }), ...subject, ...conditions });
+    onChange({
+      verb: 'policy-test',
+      ...(kind === 'role' ? { role: name } : { user: name }),
+      ...subject,
+      ...conditions,
+    });
   };
   const options = [{ value: '', label: 'Anonymous' }, ...(callers.data ?? [])];
   const error = callers.error === undefined ? undefined : errorText(callers.error);
@@ -62,12 +76,21 @@ function TestForm({ user, onChange }: { readonly user: string | null; readonly o
     <form class="stack" onSubmit={submit}>
       <Select label="Caller" options={options} error={error} value={caller} onChange={setCaller} />
       <Select label="Action" options={ACTION_OPTIONS} value={action} onChange={setAction} />
-      {target !== 'service' && <TextField {...RESOURCES[target]} mono required value={resource} onChange={setResource} />}
+      {target !== 'service' && (
+        <TextField {...RESOURCES[target]} mono required value={resource} onChange={setResource} />
+      )}
       <details class="conditions">
         <summary>Conditions</summary>
         <div class="stack">
           <TextField label="Source address" mono value={address} onChange={setAddress} />
-          <TextArea label="Condition keys" hint="Write one KEY=VALUE on each line." mono rows={3} value={context} onChange={setContext} />
+          <TextArea
+            label="Condition keys"
+            hint="Write one KEY=VALUE on each line."
+            mono
+            rows={3}
+            value={context}
+            onChange={setContext}
+          />
           <Checkbox label="The request uses HTTPS" value={tls} onChange={setTls} />
         </div>
       </details>

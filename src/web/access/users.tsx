@@ -33,7 +33,12 @@ function quotaColumn(quotas: ReadonlyMap<string, Quota>): Column<UserReport> {
   const cell = ({ user }: UserReport) => {
     const quota = quotas.get(user);
     if (quota === undefined) return <span class="muted">None</span>;
-    return <UsageBar quota={quota} of={usedShare({ ...quota, inodes_limit: null }) < usedShare(quota) ? 'inodes' : 'bytes'} />;
+    return (
+      <UsageBar
+        quota={quota}
+        of={usedShare({ ...quota, inodes_limit: null }) < usedShare(quota) ? 'inodes' : 'bytes'}
+      />
+    );
   };
   return { header: 'Quota', cell };
 }
@@ -72,7 +77,9 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
 export function Users() {
   const users = useLoad(() => allPages({ request: control }, 'user-list'), []);
   const quotas = useLoad(() => allPages({ request: control }, 'quota-usage'), []);
-  const ofUsers = new Map(quotas.data?.flatMap((quota) => (quota.kind === 'user' ? [[quota.name, quota] as const] : [])));
+  const ofUsers = new Map(
+    quotas.data?.flatMap((quota) => (quota.kind === 'user' ? [[quota.name, quota] as const] : [])),
+  );
   const columns = ofUsers.size === 0 ? COLUMNS : [...COLUMNS, quotaColumn(ofUsers)];
   const [creating, setCreating] = useState(false);
   const [importing, setImporting] = useState(false);
@@ -152,7 +159,10 @@ export function UserPage({ name }: { readonly name: string }) {
     const disabled = user.data?.disabled !== true;
     const message = 'None of the user’s keys works until the user is enabled again.';
     if (disabled && !(await confirm({ title: `Disable ${name}?`, message, confirmLabel: 'Disable' }))) return;
-    await attempt(() => control({ verb: 'user-set', name, disabled }), `The user is ${disabled ? 'disabled' : 'enabled'}.`);
+    await attempt(
+      () => control({ verb: 'user-set', name, disabled }),
+      `The user is ${disabled ? 'disabled' : 'enabled'}.`,
+    );
     user.reload();
   };
   const actions = user.data !== undefined && (
@@ -165,7 +175,8 @@ export function UserPage({ name }: { readonly name: string }) {
       </Button>
       <Button onClick={() => void toggle()}>{user.data.disabled ? 'Enable the user' : 'Disable the user'}</Button>
       <DeleteButton kind="user" name={name}>
-        The user and all of the user’s keys are deleted, which cannot be undone. The user must own no bucket. Files stay.
+        The user and all of the user’s keys are deleted, which cannot be undone. The user must own no bucket. Files
+        stay.
       </DeleteButton>
     </>
   );

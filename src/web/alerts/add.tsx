@@ -30,19 +30,42 @@ const PORTS = { starttls: 587, tls: 465, none: 25 };
 type Choice<Options extends readonly { readonly value: string }[]> = Options[number]['value'];
 
 const NEW_RECEIVER = {
-  kind: 'smtp' as Choice<typeof KINDS>, level: 'warning' as Choice<typeof LEVELS>, address: '',
-  url: '', format: '' as Choice<typeof FORMATS>,
-  host: '', port: '', security: 'starttls' as Choice<typeof SECURITIES>, user: '', password: '', from: '',
+  kind: 'smtp' as Choice<typeof KINDS>,
+  level: 'warning' as Choice<typeof LEVELS>,
+  address: '',
+  url: '',
+  format: '' as Choice<typeof FORMATS>,
+  host: '',
+  port: '',
+  security: 'starttls' as Choice<typeof SECURITIES>,
+  user: '',
+  password: '',
+  from: '',
 };
 
 function requestOf({ kind, level, security, ...form }: typeof NEW_RECEIVER): ControlRequest<'alert-add'> {
-  if (kind === 'webhook') return { verb: 'alert-add', type: kind, target: form.url.trim(), format: form.format || undefined, level };
-  const account = { user: form.user.trim() || undefined, password: form.password || undefined, from: form.from.trim() || undefined };
-  const smtp = kind === 'smtp' ? { host: form.host.trim(), port: Number(form.port || PORTS[security]), security, ...account } : undefined;
+  if (kind === 'webhook') {
+    return { verb: 'alert-add', type: kind, target: form.url.trim(), format: form.format || undefined, level };
+  }
+  const account = {
+    user: form.user.trim() || undefined,
+    password: form.password || undefined,
+    from: form.from.trim() || undefined,
+  };
+  const smtp =
+    kind === 'smtp'
+      ? { host: form.host.trim(), port: Number(form.port || PORTS[security]), security, ...account }
+      : undefined;
   return { verb: 'alert-add', type: 'mail', target: form.address.trim(), level, smtp };
 }
 
-export function AddDialog({ onAdded, onClose }: { readonly onAdded: (id: number) => void; readonly onClose: () => void }) {
+export function AddDialog({
+  onAdded,
+  onClose,
+}: {
+  readonly onAdded: (id: number) => void;
+  readonly onClose: () => void;
+}) {
   const { form, field } = useForm(NEW_RECEIVER);
   const add = async () => onAdded((await control(requestOf(form))).id);
   return (
@@ -63,7 +86,14 @@ export function AddDialog({ onAdded, onClose }: { readonly onAdded: (id: number)
         <div class="field-grid">
           <TextField label="Server" required mono placeholder="smtp.example.org" {...field('host')} />
           <Select label="Encryption" options={SECURITIES} {...field('security')} />
-          <TextField label="Port" type="number" min={1} max={65_535} placeholder={String(PORTS[form.security])} {...field('port')} />
+          <TextField
+            label="Port"
+            type="number"
+            min={1}
+            max={65_535}
+            placeholder={String(PORTS[form.security])}
+            {...field('port')}
+          />
           <TextField label="Sender, if it is not the user" {...field('from')} />
           <TextField label="User" {...field('user')} />
           <TextField label="Password" type="password" autocomplete="new-password" {...field('password')} />

@@ -1,4 +1,7 @@
-/** The Alerts page: who hears of faults, and whether the messages arrive. `#/alerts?add` opens the form of a new receiver. */
+/**
+ * The Alerts page: who hears of faults, and whether the messages arrive. `#/alerts?add` opens the form of a new
+ * receiver.
+ */
 import { useState } from 'preact/hooks';
 import type { DeliveryReport, ReceiverReport } from '../../admin/monitoring/api/event-report.js';
 import { control } from '../api/client.js';
@@ -22,7 +25,8 @@ const LIST_EVERY_MS = 5000;
 const TYPES: Readonly<Partial<Record<string, string>>> = { mail: 'Mail', webhook: 'Webhook', command: 'Command' };
 
 function Delivery({ receiver: { error, delivered_at: at, pending, dropped } }: { readonly receiver: Receiver }) {
-  const [tone, word]: Line = error !== null ? ['danger', 'Failing'] : at === null ? ['neutral', 'Nothing sent yet'] : ['good', 'Working'];
+  const [tone, word]: Line =
+    error !== null ? ['danger', 'Failing'] : at === null ? ['neutral', 'Nothing sent yet'] : ['good', 'Working'];
   const facts = [
     error !== null && sentence(error),
     at !== null && `It last accepted a message ${formatAgo(at)}.`,
@@ -57,7 +61,9 @@ async function sendTest(id: number, isCluster: boolean): Promise<Line[]> {
       ? ['good', `${test} was accepted for ${receiver}. See that it has arrived.`]
       : ['danger', sentence(`${test} did not reach ${receiver}: ${error}`)];
   });
-  return missing.length === 0 ? lines : [...lines, ['warning', `${plural(missing.length, 'node')} did not answer, and sent no test.`]];
+  return missing.length === 0
+    ? lines
+    : [...lines, ['warning', `${plural(missing.length, 'node')} did not answer, and sent no test.`]];
 }
 
 export function AlertsPage({ session }: PageProps) {
@@ -67,7 +73,9 @@ export function AlertsPage({ session }: PageProps) {
   const test = async (id: number) => {
     setLines([['info', 'The test is being sent…']]);
     load.reload();
-    setLines(await sendTest(id, session.cluster === true).catch((error: unknown): Line[] => [['danger', errorText(error)]]));
+    setLines(
+      await sendTest(id, session.cluster === true).catch((error: unknown): Line[] => [['danger', errorText(error)]]),
+    );
     load.reload();
   };
   const remove = async ({ id, receiver }: Receiver) => {
@@ -99,7 +107,11 @@ export function AlertsPage({ session }: PageProps) {
     </Button>
   );
   return (
-    <Page title="Alerts" description="The pool tells these receivers when a disk, a scrub or a backup fails." actions={addButton}>
+    <Page
+      title="Alerts"
+      description="The pool tells these receivers when a disk, a scrub or a backup fails."
+      actions={addButton}
+    >
       {lines.map(([tone, text]) => (
         <Notice key={text} tone={tone}>
           <span role="status">{text}</span>
@@ -107,7 +119,16 @@ export function AlertsPage({ session }: PageProps) {
       ))}
       <Card flush>
         <Loaded load={load}>
-          {({ items }) => <Table label="Receivers" columns={COLUMNS} rows={items} rowKey={({ id }) => id} actions={actions} empty={empty} />}
+          {({ items }) => (
+            <Table
+              label="Receivers"
+              columns={COLUMNS}
+              rows={items}
+              rowKey={({ id }) => id}
+              actions={actions}
+              empty={empty}
+            />
+          )}
         </Loaded>
       </Card>
       {isAdding && <AddDialog onAdded={(id) => void test(id)} onClose={closeForm} />}

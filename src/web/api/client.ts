@@ -1,4 +1,6 @@
-/** Sends the requests of the browser application, with the session's token, and turns every failure into an `ApiError`. */
+/**
+ * Sends the requests of the browser application, with the session's token, and turns every failure into an `ApiError`.
+ */
 import type { ShareReport } from '../../admin/access/reports.js';
 import {
   CONNECTION_HEADER,
@@ -33,13 +35,18 @@ const FLOW_ITEM = 'ostraka-flow';
 const LEFT_ITEM = 'ostraka-left';
 let ticket = '';
 
-/** The partition of a cluster that the operator has chosen. Another choice loads the page again, so no task can change its partition. */
+/**
+ * The partition of a cluster that the operator has chosen. Another choice loads the page again, so no task can change
+ * its partition.
+ */
 export const chosenPartition = Number(new URLSearchParams(location.search).get(PARTITION_PARAMETER));
 const IN_PARTITION = { [PARTITION_PARAMETER]: chosenPartition || undefined };
 
 /** Returns the address of a link from `href` in a partition. */
 export function inPartition(partition: number, link: string): string {
-  return partition === chosenPartition ? link : `/${queryText({ [PARTITION_PARAMETER]: partition || undefined })}${link}`;
+  return partition === chosenPartition
+    ? link
+    : `/${queryText({ [PARTITION_PARAMETER]: partition || undefined })}${link}`;
 }
 
 /** `code` is an errno name or the code of an S3 error. `status` is 0 if the daemon could not be reached. */
@@ -56,7 +63,9 @@ export class ApiError extends Error {
 
 function queryText(query: Query = {}): string {
   const given = Object.entries(query).filter(([, value]) => value !== undefined);
-  return given.length === 0 ? '' : `?${given.map(([name, value = '']) => `${name}=${encodeURIComponent(value)}`).join('&')}`;
+  return given.length === 0
+    ? ''
+    : `?${given.map(([name, value = '']) => `${name}=${encodeURIComponent(value)}`).join('&')}`;
 }
 
 async function errorOf(response: Response): Promise<ApiError> {
@@ -66,15 +75,24 @@ async function errorOf(response: Response): Promise<ApiError> {
     const { code, message, hint } = (JSON.parse(text) as ErrorAnswer).error;
     return new ApiError(code, message, status, hint);
   }
-  // The answer to a HEAD has no body. The parser's report of that has inline styles, which the content security policy refuses.
+  // The answer to a HEAD has no body. The parser's report of that has inline styles, which the content security policy
+  // refuses.
   const answer = text.startsWith('<') ? parseXml(text) : undefined;
   const field = (name: string): string | undefined => answer?.querySelector(name)?.textContent ?? undefined;
-  return new ApiError(field('Code') ?? 'EIO', field('Message') ?? `The request failed with the status ${status}.`, status);
+  return new ApiError(
+    field('Code') ?? 'EIO',
+    field('Message') ?? `The request failed with the status ${status}.`,
+    status,
+  );
 }
 
 const parseXml = (text: string): Document => new DOMParser().parseFromString(text, 'application/xml');
 
-async function send(method: string, path: string, { query, headers, json, body, signal }: RequestOptions = {}): Promise<Response> {
+async function send(
+  method: string,
+  path: string,
+  { query, headers, json, body, signal }: RequestOptions = {},
+): Promise<Response> {
   const type: Record<string, string> = json === undefined ? {} : { 'content-type': 'application/json' };
   const sent = { ...headers, ...type, [TOKEN_HEADER]: localStorage.getItem(TOKEN_ITEM) ?? '' };
   try {
@@ -86,7 +104,12 @@ async function send(method: string, path: string, { query, headers, json, body, 
     });
   } catch (error) {
     if (signal?.aborted === true) throw error;
-    throw new ApiError('ENOTCONN', 'The pool cannot be reached.', 0, 'Check the network, and that the pool is mounted or served.');
+    throw new ApiError(
+      'ENOTCONN',
+      'The pool cannot be reached.',
+      0,
+      'Check the network, and that the pool is mounted or served.',
+    );
   }
 }
 
@@ -115,7 +138,9 @@ export async function listProviders(): Promise<ProviderChoice[]> {
 
 /** Leaves for the provider's page. @throws ApiError */
 export async function visitProvider(provider: string): Promise<void> {
-  const response = await send('POST', SSO_PATH, { json: { provider, again: localStorage.getItem(LEFT_ITEM) !== null } });
+  const response = await send('POST', SSO_PATH, {
+    json: { provider, again: localStorage.getItem(LEFT_ITEM) !== null },
+  });
   if (!response.ok) throw await errorOf(response);
   const { url, flow } = (await response.json()) as { url: string; flow: string };
   localStorage.setItem(FLOW_ITEM, new URLSearchParams({ provider, flow, hash: location.hash }).toString());
@@ -125,17 +150,22 @@ export async function visitProvider(provider: string): Promise<void> {
 /** Signs in with the provider's answer, and removes that from the address bar and the history. @throws ApiError */
 export async function returnFromProvider(): Promise<void> {
   const query = location.search;
-const kept = new URLSearchParams(localStorage.getItem(FLOW_ITEM) ?? '');
+  const kept = new URLSearchParams(localStorage.getItem(FLOW_ITEM) ?? '');
   const provider = kept.get('provider');
-const flow = kept.get('flow');
+  const flow = kept.get('flow');
   localStorage.removeItem(FLOW_ITEM);
   history.replaceState(null, '', `/${kept.get('hash') ?? ''}`);
-  if (provider === null || flow === null) throw new ApiError('EACCES', 'This sign-in was not begun in this browser.', 403, 'Try again.');
+  if (provider === null || flow === null) {
+    throw new ApiError('EACCES', 'This sign-in was not begun in this browser.', 403, 'Try again.');
+  }
   await signIn({ provider, flow, query });
   localStorage.removeItem(LEFT_ITEM);
 }
 
-/** Works like `signOut`. A provider then asks for the password, so that the next person at this browser does not get its session. */
+/**
+ * Works like `signOut`. A provider then asks for the password, so that the next person at this browser does not get its
+ * session.
+ */
 export function leave(): Promise<void> {
   localStorage.setItem(LEFT_ITEM, '');
   return signOut();
@@ -165,7 +195,10 @@ export async function currentSession(): Promise<Session> {
   return session;
 }
 
-/** Returns true if the browser has a session although it got the sign-in page. It withholds the cookie after a link from another site. */
+/**
+ * Returns true if the browser has a session although it got the sign-in page. It withholds the cookie after a link from
+ * another site.
+ */
 export async function hasSession(): Promise<boolean> {
   return localStorage.getItem(TOKEN_ITEM) !== null && (await send('GET', '/api/session')).ok;
 }
@@ -189,16 +222,25 @@ export async function withConnection<T>(work: (control: Control) => Promise<T>):
   }
 }
 
-/** Returns a URL for a download or, with `inline`, for an image, audio or video element. It works only in this browser. */
+/**
+ * Returns a URL for a download or, with `inline`, for an image, audio or video element. It works only in this browser.
+ */
 export function contentUrl(path: string, query: Query, inline = false): string {
-  return path + queryText({ ...query, ...IN_PARTITION, [INLINE_PARAMETER]: inline ? '' : undefined, [TICKET_PARAMETER]: ticket });
+  return (
+    path +
+    queryText({ ...query, ...IN_PARTITION, [INLINE_PARAMETER]: inline ? '' : undefined, [TICKET_PARAMETER]: ticket })
+  );
 }
 
 function s3Target(bucket: string, key: string, query: Query | undefined): Query {
-  return { [S3_TARGET_PARAMETER]: `/${encodeURIComponent(bucket)}${key === '' ? '' : `/${encodeURIComponent(key)}`}${queryText(query)}` };
+  return {
+    [S3_TARGET_PARAMETER]: `/${encodeURIComponent(bucket)}${key === '' ? '' : `/${encodeURIComponent(key)}`}${queryText(query)}`,
+  };
 }
 
-/** Sends an S3 request as the user of the session. An empty key addresses the bucket, and an empty bucket the service. */
+/**
+ * Sends an S3 request as the user of the session. An empty key addresses the bucket, and an empty bucket the service.
+ */
 export function s3(method: string, bucket: string, key: string, options: RequestOptions = {}): Promise<Response> {
   return api(method, '/api/s3', { ...options, query: s3Target(bucket, key, options.query) });
 }

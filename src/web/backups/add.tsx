@@ -1,4 +1,7 @@
-/** Adds a backup in two steps: the destination, and then the key of a repository. A new key is saved before anything depends on it. */
+/**
+ * Adds a backup in two steps: the destination, and then the key of a repository. A new key is saved before anything
+ * depends on it.
+ */
 import { useRef, useState } from 'preact/hooks';
 import type { ControlRequest } from '../../admin/operations.js';
 import { control } from '../api/client.js';
@@ -35,9 +38,19 @@ const KEEP_OPTIONS = [
 ] as const;
 
 const NEW_BACKUP = {
-  name: '', kind: 'directory' as (typeof KINDS)[number]['value'], directory: '', ssh: '', path: '/', accounts: true,
-  endpoint: '', bucket: '', region: '', id: '', secret: '',
-  every: '86400' as (typeof INTERVALS)[number]['value'], keep: 'year' as keyof typeof KEEPS,
+  name: '',
+  kind: 'directory' as (typeof KINDS)[number]['value'],
+  directory: '',
+  ssh: '',
+  path: '/',
+  accounts: true,
+  endpoint: '',
+  bucket: '',
+  region: '',
+  id: '',
+  secret: '',
+  every: '86400' as (typeof INTERVALS)[number]['value'],
+  keep: 'year' as keyof typeof KEEPS,
 };
 type Form = ReturnType<typeof useForm<typeof NEW_BACKUP>>;
 
@@ -47,7 +60,9 @@ function addressOf({ kind, directory, ssh, bucket, endpoint, region }: Form['for
   if (kind === 'directory' && !directory.startsWith('/')) throw new Error('The directory must begin with a slash.');
   if (kind === 'directory') return directory;
   if (!/^(https?:\/\/|$)/i.test(endpoint.trim())) throw new Error('The endpoint must begin with https:// or http://.');
-  const query = Object.entries({ endpoint, region }).flatMap(([name, value]) => (value.trim() === '' ? [] : `${name}=${value.trim()}`));
+  const query = Object.entries({ endpoint, region }).flatMap(([name, value]) =>
+    value.trim() === '' ? [] : `${name}=${value.trim()}`,
+  );
   return `s3://${bucket.trim().replace(/^s3:\/\//i, '')}${query.length === 0 ? '' : `?${query.join('&')}`}`;
 }
 
@@ -55,8 +70,8 @@ function requestOf(form: Form['form']): Request {
   const { name, kind, path, id, secret } = form;
   const credentials = kind === 's3' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
   const every = Number(form.every) || undefined;
-const keep = KEEPS[form.keep];
-const accounts = form.accounts && kind !== 'ssh';
+  const keep = KEEPS[form.keep];
+  const accounts = form.accounts && kind !== 'ssh';
   return {
     verb: 'backup-add',
     name: name.trim(),
@@ -73,8 +88,11 @@ const accounts = form.accounts && kind !== 'ssh';
 
 function Destination({ form: { kind }, field }: Form) {
   if (kind === 'directory') {
-    const hint = "A new or empty directory on the pool's machine, or one that holds a backup. Its disk must be mounted.";
-    return <TextField label="Directory" required mono placeholder="/mnt/usb/backup" hint={hint} {...field('directory')} />;
+    const hint =
+      "A new or empty directory on the pool's machine, or one that holds a backup. Its disk must be mounted.";
+    return (
+      <TextField label="Directory" required mono placeholder="/mnt/usb/backup" hint={hint} {...field('directory')} />
+    );
   }
   if (kind === 'ssh') {
     const hint = 'The user who runs this pool must reach the host without a question or a password.';
@@ -82,7 +100,13 @@ function Destination({ form: { kind }, field }: Form) {
   }
   return (
     <>
-      <TextField label="Endpoint" mono placeholder="https://s3.example.com" hint="Leave it empty for AWS." {...field('endpoint')} />
+      <TextField
+        label="Endpoint"
+        mono
+        placeholder="https://s3.example.com"
+        hint="Leave it empty for AWS."
+        {...field('endpoint')}
+      />
       <div class="field-grid">
         <TextField label="Bucket and prefix" required mono placeholder="backups/nas" {...field('bucket')} />
         <TextField label="Region, if the store needs one" mono {...field('region')} />
@@ -94,7 +118,9 @@ function Destination({ form: { kind }, field }: Form) {
 }
 
 function newKey(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(KEY_BYTES)), (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return Array.from(crypto.getRandomValues(new Uint8Array(KEY_BYTES)), (byte) =>
+    byte.toString(16).padStart(2, '0'),
+  ).join('');
 }
 
 interface KeyProps {
@@ -120,8 +146,8 @@ function NewKeyDialog({ request, add, onClose, secret: key }: KeyProps & { reado
       {form.encrypts ? (
         <>
           <Notice tone="warning">
-            <strong>This key is shown only now.</strong> If this machine is lost, nothing can be restored without it. Keep it elsewhere,
-            such as in a password manager.
+            <strong>This key is shown only now.</strong> If this machine is lost, nothing can be restored without it.
+            Keep it elsewhere, such as in a password manager.
           </Notice>
           <Copyable text={key} label="Copy the key" />
           <div class="row">
@@ -132,7 +158,9 @@ function NewKeyDialog({ request, add, onClose, secret: key }: KeyProps & { reado
           <Checkbox label="I have saved the key" {...field('isSaved')} />
         </>
       ) : (
-        <Notice tone="warning">Anyone who gets the backup can read all its files. It will not hold the S3 users and keys.</Notice>
+        <Notice tone="warning">
+          Anyone who gets the backup can read all its files. It will not hold the S3 users and keys.
+        </Notice>
       )}
     </FormDialog>
   );
@@ -142,7 +170,13 @@ function AttachDialog({ request, add, onClose, isEncrypted }: KeyProps & { reado
   const [key, setKey] = useState('');
   const submit = () => add(isEncrypted ? { ...request, secret: key } : { ...request, secret: null, accounts: false });
   return (
-    <FormDialog wide title="This address holds a backup" submitLabel="Attach the backup" onSubmit={submit} onClose={onClose}>
+    <FormDialog
+      wide
+      title="This address holds a backup"
+      submitLabel="Attach the backup"
+      onSubmit={submit}
+      onClose={onClose}
+    >
       <p>Its points in time stay, and you can restore them. Later runs add this pool's files as new points.</p>
       {isEncrypted ? (
         <TextArea
@@ -180,7 +214,11 @@ export function AddDialog({ onAdded, onClose }: AddProps) {
   const submit = async () => {
     const request = requestOf(form);
     if (form.kind === 'ssh') return add(request);
-    const { header } = await control({ verb: 'backup-header', address: request.address, credentials: request.credentials });
+    const { header } = await control({
+      verb: 'backup-header',
+      address: request.address,
+      credentials: request.credentials,
+    });
     continues.current = true;
     setNext({ request, found: header === null ? 'nothing' : header.slots.length > 0 ? 'encrypted' : 'unencrypted' });
   };
@@ -189,7 +227,9 @@ export function AddDialog({ onAdded, onClose }: AddProps) {
     setNext(undefined);
   };
   if (next?.found === 'nothing') return <NewKeyDialog secret={key} request={next.request} add={add} onClose={back} />;
-  if (next !== undefined) return <AttachDialog request={next.request} isEncrypted={next.found === 'encrypted'} add={add} onClose={back} />;
+  if (next !== undefined) {
+    return <AttachDialog request={next.request} isEncrypted={next.found === 'encrypted'} add={add} onClose={back} />;
+  }
   return (
     <FormDialog
       wide

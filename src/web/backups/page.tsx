@@ -23,21 +23,25 @@ import { start, transfers } from './transfers.js';
 async function remove({ name, target }: BackupReport): Promise<void> {
   const message = (
     <span class="break">
-      The pool stops copying, and forgets the key and the credentials. What is at {target} stays, but an encrypted backup then opens only
-      with your copy of its key.
+      The pool stops copying, and forgets the key and the credentials. What is at {target} stays, but an encrypted
+      backup then opens only with your copy of its key.
     </span>
   );
   if (!(await confirm({ title: `Remove the backup "${name}"?`, message, confirmLabel: 'Remove', typed: name }))) return;
   await attempt(async () => {
     const { snapshots_left: left } = await control({ verb: 'backup-remove', name, keepSnapshots: false });
-    toast(`The backup "${name}" was removed.${left.length === 0 ? '' : ` These snapshots of it stay: ${left.join(', ')}.`}`);
+    toast(
+      `The backup "${name}" was removed.${left.length === 0 ? '' : ` These snapshots of it stay: ${left.join(', ')}.`}`,
+    );
   });
 }
 
 function BackupList() {
   const status = usePoolStatus();
   const [isAdding, closeForm] = useRouteFlag('add');
-  const [sheet, setSheet] = useState<{ readonly name: string; readonly warnings?: readonly string[] } | undefined>(undefined);
+  const [sheet, setSheet] = useState<{ readonly name: string; readonly warnings?: readonly string[] } | undefined>(
+    undefined,
+  );
   const running = useStore(transfers).filter(({ result }) => result === undefined).length;
   useEffect(status.reload, [running]);
   const added = (name: string, warnings?: readonly string[]) => {
@@ -55,11 +59,16 @@ function BackupList() {
         <Menu
           label={`Actions for ${name}`}
           items={[
-            { label: 'Run now', icon: 'play', onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name, force: false }) },
+            {
+              label: 'Run now',
+              icon: 'play',
+              onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name, force: false }),
+            },
             {
               label: 'Check',
               icon: 'shield',
-              onSelect: () => void start(`Check of "${name}"`, { verb: 'backup-check', name, latest: false, quick: false }),
+              onSelect: () =>
+                void start(`Check of "${name}"`, { verb: 'backup-check', name, latest: false, quick: false }),
             },
             { label: 'Recovery sheet', icon: 'text', onSelect: () => setSheet({ name }) },
             { label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove(backup).then(status.reload) },
@@ -70,7 +79,8 @@ function BackupList() {
   };
   const empty = (
     <Empty icon="archive" title="The pool has no backup">
-      A pool survives the loss of disks, but not a fire or a thief. You can also attach an existing backup, to restore from it.
+      A pool survives the loss of disks, but not a fire or a thief. You can also attach an existing backup, to restore
+      from it.
     </Empty>
   );
   const addButton = (
@@ -85,7 +95,14 @@ function BackupList() {
         <Loaded load={status}>
           {({ backups }) =>
             backups ? (
-              <Table label="Backups" columns={BACKUP_COLUMNS} rows={backups} rowKey={({ name }) => name} actions={actions} empty={empty} />
+              <Table
+                label="Backups"
+                columns={BACKUP_COLUMNS}
+                rows={backups}
+                rowKey={({ name }) => name}
+                actions={actions}
+                empty={empty}
+              />
             ) : (
               <Empty icon="danger" title="The definitions of the backups cannot be read" />
             )

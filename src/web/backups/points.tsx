@@ -38,16 +38,38 @@ function columnsFor(ownPool: string | undefined): Column<PointReport>[] {
   ];
 }
 
-function RestoreDialog({ name, point, onClose }: { readonly name: string; readonly point: PointReport; readonly onClose: () => void }) {
+function RestoreDialog({
+  name,
+  point,
+  onClose,
+}: {
+  readonly name: string;
+  readonly point: PointReport;
+  readonly onClose: () => void;
+}) {
   const [path, setPath] = useState('/');
   const [into, setInto] = useState(`/restored-${name}-${point.point}`);
   const restore = () => {
-    void start(`Restore from "${name}" into ${into}`, { verb: 'backup-restore', name, point: point.point, path, into, accounts: false });
+    void start(`Restore from "${name}" into ${into}`, {
+      verb: 'backup-restore',
+      name,
+      point: point.point,
+      path,
+      into,
+      accounts: false,
+    });
     window.scrollTo(0, 0);
   };
   return (
-    <FormDialog title={`Restore the state of ${formatTime(point.at)}`} submitLabel="Restore" onSubmit={restore} onClose={onClose}>
-      {point.damaged === true && <Notice tone="warning">This point is damaged, so some of its files may not come back.</Notice>}
+    <FormDialog
+      title={`Restore the state of ${formatTime(point.at)}`}
+      submitLabel="Restore"
+      onSubmit={restore}
+      onClose={onClose}
+    >
+      {point.damaged === true && (
+        <Notice tone="warning">This point is damaged, so some of its files may not come back.</Notice>
+      )}
       <TextField
         label="Folder or file to restore"
         hint="Begin at the top of what was copied, as in /photos/summer. A slash stands for everything."
@@ -98,12 +120,15 @@ export function PointsPage({ name }: { readonly name: string }) {
               columns={columnsFor(status?.pool_id)}
               rows={all.slice(0, shown)}
               rowKey={({ point }) => point}
-              actions={actions} empty={empty}
+              actions={actions}
+              empty={empty}
             />
           )}
         </Loaded>
       </Card>
-      {(load.data?.length ?? 0) > shown && <Button onClick={() => setShown(shown + SHOWN_STEP)}>Show older points</Button>}
+      {(load.data?.length ?? 0) > shown && (
+        <Button onClick={() => setShown(shown + SHOWN_STEP)}>Show older points</Button>
+      )}
       {chosen !== undefined && <RestoreDialog name={name} point={chosen} onClose={() => setChosen(undefined)} />}
     </Page>
   );

@@ -19,7 +19,11 @@ export function SheetDialog({ name, warnings = [], onClose }: SheetProps) {
   const load = useLoad(async () => (await control({ verb: 'backup-sheet', name })).sheet ?? '', [name]);
   const footer = (
     <>
-      <Button icon="download" disabled={load.data === undefined} onClick={() => saveText(`${name}-recovery.txt`, `${load.data}\n`)}>
+      <Button
+        icon="download"
+        disabled={load.data === undefined}
+        onClick={() => saveText(`${name}-recovery.txt`, `${load.data}\n`)}
+      >
         Download the sheet
       </Button>
       <Button variant="primary" onClick={onClose}>

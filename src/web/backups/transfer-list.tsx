@@ -12,7 +12,8 @@ function Running({ transfer: { title, progress, stopper } }: { readonly transfer
     <>
       <Progress label={title} value={progress?.fraction ?? null} />
       <p>
-        {progress === undefined ? 'It is starting.' : sentence(`it is ${progressText(progress)}`)} Closing or reloading this tab stops it.
+        {progress === undefined ? 'It is starting.' : sentence(`it is ${progressText(progress)}`)} Closing or reloading
+        this tab stops it.
       </p>
       <div class="row">
         <Button small onClick={() => stopper.abort()}>
@@ -23,7 +24,13 @@ function Running({ transfer: { title, progress, stopper } }: { readonly transfer
   );
 }
 
-function Ended({ result: { message, details, into }, onClose }: { readonly result: Result; readonly onClose: () => void }) {
+function Ended({
+  result: { message, details, into },
+  onClose,
+}: {
+  readonly result: Result;
+  readonly onClose: () => void;
+}) {
   return (
     <>
       <p role="status">{message}</p>

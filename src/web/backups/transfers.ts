@@ -1,6 +1,6 @@
 /**
- * Runs the backups, checks and restores that the operator starts, and words their outcomes. They continue on other pages of the console,
- * but the daemon ends one whose tab has closed.
+ * Runs the backups, checks and restores that the operator starts, and words their outcomes. They continue on other
+ * pages of the console, but the daemon ends one whose tab has closed.
  */
 import type { Outcome } from '../../admin/backups/transfer-task.js';
 import type { ControlRequest } from '../../admin/operations.js';
@@ -30,7 +30,10 @@ export interface Transfer {
 
 type Request = ControlRequest<'backup-run' | 'backup-check' | 'backup-restore'>;
 
-/** A new transfer displaces the successes, and the one with its title. Other outcomes stay until the operator closes them. */
+/**
+ * A new transfer displaces the successes, and the one with its title. Other outcomes stay until the operator closes
+ * them.
+ */
 export const transfers = new Store<readonly Transfer[]>([]);
 
 window.addEventListener('beforeunload', (event) => {
@@ -42,36 +45,49 @@ function missing({ count, paths }: Incomplete): string[] {
 }
 
 function runResult({ at, sent_bytes: sent, incomplete, notes }: RunResult): Result {
-  if (incomplete === undefined)
+  if (incomplete === undefined) {
     return {
       tone: notes.length > 0 ? 'warning' : 'good',
       message: `The backup has the state of ${formatTime(at)}. It sent ${formatBytes(sent)}.`,
       details: notes,
     };
+  }
   const message = `The copy is incomplete, because the pool could not read ${plural(incomplete.count, 'file')} whole. All others are copied.`;
   return { tone: 'danger', message, details: [...missing(incomplete), ...notes] };
 }
 
-function checkResult({ points, read_bytes: bytes, problems, damaged_points: damaged = [], notes = [], ...rest }: CheckResult): Result {
+function checkResult({
+  points,
+  read_bytes: bytes,
+  problems,
+  damaged_points: damaged = [],
+  notes = [],
+  ...rest
+}: CheckResult): Result {
   const repaired = rest.repaired_objects ? ` It repaired ${plural(rest.repaired_objects, 'object')}.` : '';
   const work = `The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.${repaired}`;
   const files = damaged.flatMap(({ point, incomplete }) =>
     incomplete ? missing(incomplete).map((path) => `Point ${point}: ${path}`) : [],
   );
   const details = [...problems, ...files, ...notes];
-  if (problems.length > 0) return { tone: 'danger', message: `The backup has ${plural(problems.length, 'problem')}. ${work}`, details };
-  if (points === 0) return { tone: 'warning', message: 'The backup has no point in time yet, so nothing was checked.', details };
+  if (problems.length > 0) {
+    return { tone: 'danger', message: `The backup has ${plural(problems.length, 'problem')}. ${work}`, details };
+  }
+  if (points === 0) {
+    return { tone: 'warning', message: 'The backup has no point in time yet, so nothing was checked.', details };
+  }
   return { tone: notes.length > 0 ? 'warning' : 'good', message: `The backup restores. ${work}`, details };
 }
 
 function restoreResult({ into, state_at: at, incomplete, notes }: ReceiveResult): Result {
-  if (incomplete === undefined)
+  if (incomplete === undefined) {
     return {
       tone: notes.length > 0 ? 'warning' : 'good',
       message: `The state of ${formatTime(at)} was restored into ${into}.`,
       details: notes,
       into,
     };
+  }
   const message = `The restore is incomplete, because the backup lacks data of ${plural(incomplete.count, 'file')}. All others are in ${into}.`;
   return { tone: 'danger', message, details: [...missing(incomplete), ...notes], into };
 }
@@ -99,13 +115,18 @@ export async function start(title: string, request: Request): Promise<void> {
   const result = await withConnection(async (control): Promise<Result> => {
     let page = await control(request);
     while (page.outcome === null) {
-      if (transfer.stopper.signal.aborted)
+      if (transfer.stopper.signal.aborted) {
         return { tone: 'warning', message: 'You have stopped it. Start it again to complete it.', details: [] };
+      }
       update(transfer, { progress: page.progress });
       page = await control({ verb: 'backup-more', incomplete: true });
     }
     return resultOf(page.outcome);
-  }).catch((error: unknown): Result => ({ tone: 'danger', message: `It has failed. ${errorText(error)}`, details: [] }));
+  }).catch((error: unknown): Result => ({
+    tone: 'danger',
+    message: `It has failed. ${errorText(error)}`,
+    details: [],
+  }));
   update(transfer, { result });
   if (!location.hash.startsWith('#/backups')) toast(`${title}: ${result.message}`, result.tone);
 }

@@ -19,7 +19,8 @@ export function CreateDialog({ source, onClose }: Closable & { readonly source: 
   const [directory, setDirectory] = useState('');
   const [versioning, setVersioning] = useState(false);
   const [objectLock, setObjectLock] = useState(false);
-  const users = useLoad(async () => (source.isOperator ? allPages({ request: control }, 'user-list') : []), []).data ?? [];
+  const users =
+    useLoad(async () => (source.isOperator ? allPages({ request: control }, 'user-list') : []), []).data ?? [];
   const owners = [{ value: '', label: 'No owner' }, ...users.map(({ user }) => ({ value: user, label: user }))];
   const create = async () => {
     await source.create({ name, versioning, objectLock, owner: owner || undefined, directory: directory || undefined });
@@ -28,10 +29,22 @@ export function CreateDialog({ source, onClose }: Closable & { readonly source: 
   };
   return (
     <FormDialog title="Create a bucket" submitLabel="Create" onSubmit={create} onClose={onClose}>
-      <TextField label="Name" required hint="Use 3 to 63 lower-case letters, digits, dots and hyphens." value={name} onChange={setName} />
+      <TextField
+        label="Name"
+        required
+        hint="Use 3 to 63 lower-case letters, digits, dots and hyphens."
+        value={name}
+        onChange={setName}
+      />
       {source.isOperator && (
         <>
-          <Select label="Owner" hint="The owner may do everything in the bucket." options={owners} value={owner} onChange={setOwner} />
+          <Select
+            label="Owner"
+            hint="The owner may do everything in the bucket."
+            options={owners}
+            value={owner}
+            onChange={setOwner}
+          />
           <TextField
             label="Existing directory (optional)"
             hint="Give a path from the root of the pool to publish its files as this bucket."
@@ -62,14 +75,30 @@ export function CreateDialog({ source, onClose }: Closable & { readonly source: 
 export function OpenDialog({ onClose }: Closable) {
   const [name, setName] = useState('');
   return (
-    <FormDialog title="Open a bucket" submitLabel="Open" onSubmit={() => navigate(href(['buckets', name.trim()]))} onClose={onClose}>
-      <TextField label="Name" required hint="A bucket that was shared with you may not be in your list." value={name} onChange={setName} />
+    <FormDialog
+      title="Open a bucket"
+      submitLabel="Open"
+      onSubmit={() => navigate(href(['buckets', name.trim()]))}
+      onClose={onClose}
+    >
+      <TextField
+        label="Name"
+        required
+        hint="A bucket that was shared with you may not be in your list."
+        value={name}
+        onChange={setName}
+      />
     </FormDialog>
   );
 }
 
 /** The files of a `published` directory always stay. */
-export function DeleteDialog({ source, name, published, onClose }: BucketProps & Closable & { readonly published: boolean }) {
+export function DeleteDialog({
+  source,
+  name,
+  published,
+  onClose,
+}: BucketProps & Closable & { readonly published: boolean }) {
   const [keepFiles, setKeepFiles] = useState(false);
   const [typed, setTyped] = useState('');
   const remove = async () => {
@@ -78,12 +107,21 @@ export function DeleteDialog({ source, name, published, onClose }: BucketProps &
     navigate(href(['buckets']), { replace: true });
   };
   return (
-    <FormDialog title={`Delete ${name}?`} submitLabel="Delete" danger disabled={typed !== name} onSubmit={remove} onClose={onClose}>
+    <FormDialog
+      title={`Delete ${name}?`}
+      submitLabel="Delete"
+      danger
+      disabled={typed !== name}
+      onSubmit={remove}
+      onClose={onClose}
+    >
       <p>
         The bucket and its settings are deleted, which cannot be undone.{' '}
         {published || keepFiles ? 'Its directory and files stay in the pool.' : 'It must be empty.'}
       </p>
-      {source.isOperator && !published && <Checkbox label="Keep the objects as files" value={keepFiles} onChange={setKeepFiles} />}
+      {source.isOperator && !published && (
+        <Checkbox label="Keep the objects as files" value={keepFiles} onChange={setKeepFiles} />
+      )}
       <TextField label={`Type ${name} to confirm`} value={typed} onChange={setTyped} />
     </FormDialog>
   );

@@ -57,7 +57,13 @@ function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
       onClose={onClose}
     >
       <div class="field-grid">
-        <TextField label="Name" required disabled={!isNew} error={taken ? 'Another rule has this name.' : undefined} {...field('id')} />
+        <TextField
+          label="Name"
+          required
+          disabled={!isNew}
+          error={taken ? 'Another rule has this name.' : undefined}
+          {...field('id')}
+        />
         <TextField label="Prefix" mono hint="An empty prefix selects all objects." {...field('prefix')} />
       </div>
       <p class="muted">Fill in at least one of these actions.</p>
@@ -66,11 +72,21 @@ function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
         <TextField label="Abort unfinished uploads after (days)" type="number" min={1} {...field('abortDays')} />
         <TextField label="Delete old versions after (days)" type="number" min={1} {...field('noncurrentDays')} />
         <TextField label="Number of old versions to keep" type="number" min={1} {...field('keptVersions')} />
-        <TextField label="Move objects after (days)" type="number" min={0} required={form.moveClass !== ''} {...field('moveDays')} />
+        <TextField
+          label="Move objects after (days)"
+          type="number"
+          min={0}
+          required={form.moveClass !== ''}
+          {...field('moveDays')}
+        />
         <TextField label="Storage class to move them to" required={form.moveDays !== ''} {...field('moveClass')} />
       </div>
-      {form.expireDays === '' && <Checkbox label="Remove delete markers without versions" {...field('removeMarkers')} />}
-      {deletes && <Notice tone="warning">{summaryOf(wanted)} This also applies to the objects that are in the bucket now.</Notice>}
+      {form.expireDays === '' && (
+        <Checkbox label="Remove delete markers without versions" {...field('removeMarkers')} />
+      )}
+      {deletes && (
+        <Notice tone="warning">{summaryOf(wanted)} This also applies to the objects that are in the bucket now.</Notice>
+      )}
     </FormDialog>
   );
 }
@@ -81,12 +97,25 @@ export function Lifecycle({ source, name }: BucketProps) {
   const [edited, setEdited] = useState<Rule | undefined>(undefined);
   const toggle = async (rule: Rule) => {
     const Status = rule.Status === 'Enabled' ? 'Disabled' : 'Enabled';
-    if (Status === 'Enabled' && !(await confirm({ title: `Enable ${rule.ID}?`, message: summaryOf(rule), confirmLabel: 'Enable' }))) return;
+    if (
+      Status === 'Enabled' &&
+      !(await confirm({ title: `Enable ${rule.ID}?`, message: summaryOf(rule), confirmLabel: 'Enable' }))
+    ) {
+      return;
+    }
     await attempt(() => source.saveRule(name, { ...rule, Status }), `The rule is ${Status.toLowerCase()}.`);
     rules.reload();
   };
   const remove = async ({ ID }: Rule) => {
-    if (!(await confirm({ title: `Delete the rule ${ID}?`, message: 'The objects stay as they are.', confirmLabel: 'Delete' }))) return;
+    if (
+      !(await confirm({
+        title: `Delete the rule ${ID}?`,
+        message: 'The objects stay as they are.',
+        confirmLabel: 'Delete',
+      }))
+    ) {
+      return;
+    }
     await attempt(() => source.removeRule(name, ID), 'The rule is deleted.');
     rules.reload();
   };
@@ -119,12 +148,25 @@ export function Lifecycle({ source, name }: BucketProps) {
   return (
     <Card title="Lifecycle rules" flush actions={rules.data !== undefined && add}>
       {held.data === true && (
-        <Notice tone="warning">These rules were restored, and do nothing until you run "ostraka lifecycle confirm".</Notice>
+        <Notice tone="warning">
+          These rules were restored, and do nothing until you run "ostraka lifecycle confirm".
+        </Notice>
       )}
       <Permitted load={rules} action="s3:GetLifecycleConfiguration">
-        {(all) => <Table label="Lifecycle rules" columns={COLUMNS} rows={all} rowKey={({ ID }) => ID} actions={menu} empty={empty} />}
+        {(all) => (
+          <Table
+            label="Lifecycle rules"
+            columns={COLUMNS}
+            rows={all}
+            rowKey={({ ID }) => ID}
+            actions={menu}
+            empty={empty}
+          />
+        )}
       </Permitted>
-      {edited !== undefined && <RuleDialog source={source} name={name} rule={edited} others={rules.data ?? []} onClose={closeDialog} />}
+      {edited !== undefined && (
+        <RuleDialog source={source} name={name} rule={edited} others={rules.data ?? []} onClose={closeDialog} />
+      )}
     </Card>
   );
 }

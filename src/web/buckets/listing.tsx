@@ -29,7 +29,14 @@ export function Listing<Row>({ rows, empty, ...table }: ListingProps<Row>) {
     <>
       {(rows.length >= FILTERED_ROWS_MIN || filter !== '') && (
         <div class="listing-bar">
-          <TextField type="search" label="Filter by name" placeholder="Filter by name" hideLabel value={filter} onChange={setFilter} />
+          <TextField
+            type="search"
+            label="Filter by name"
+            placeholder="Filter by name"
+            hideLabel
+            value={filter}
+            onChange={setFilter}
+          />
         </div>
       )}
       <Table {...table} rows={found.slice(0, SHOWN_ROWS_MAX)} empty={<Empty icon="search" title="No name matches" />} />

@@ -1,4 +1,7 @@
-/** The migrations of buckets from another S3 server, with their progress and what they have left out. Without any, it shows nothing. */
+/**
+ * The migrations of buckets from another S3 server, with their progress and what they have left out. Without any, it
+ * shows nothing.
+ */
 import { useState } from 'preact/hooks';
 import { fractionOf, isRunning } from '../../copies/migration/progress.js';
 import type { Migration, Problem } from '../../copies/migration/reports.js';
@@ -44,7 +47,9 @@ function State({ run }: { readonly run: Migration }) {
       <Badge tone={tone} dot>
         {word}
       </Badge>
-      {run.state === 'copying' && <Progress label={`Progress of the migration of ${run.bucket}`} value={fractionOf([run])} />}
+      {run.state === 'copying' && (
+        <Progress label={`Progress of the migration of ${run.bucket}`} value={fractionOf([run])} />
+      )}
       {needsRun && (
         <p class="muted small break">
           {run.error !== null && sentence(run.error)} Run <code>ostraka migrate</code> again to continue.
@@ -80,7 +85,10 @@ const PROBLEM_COLUMNS: readonly Column<Problem & { readonly number: number }>[] 
     ),
   },
   { header: 'Reason', cell: ({ reason }) => <span class="break">{sentence(reason)}</span> },
-  { header: 'State', cell: ({ failed }) => <Badge tone={failed ? 'danger' : 'warning'}>{failed ? 'Failed' : 'Left out'}</Badge> },
+  {
+    header: 'State',
+    cell: ({ failed }) => <Badge tone={failed ? 'danger' : 'warning'}>{failed ? 'Failed' : 'Left out'}</Badge>,
+  },
 ];
 
 function Problems({ run, onClose }: { readonly run: Migration; readonly onClose: () => void }) {
@@ -101,8 +109,8 @@ function Problems({ run, onClose }: { readonly run: Migration; readonly onClose:
             )}
             {items.length < total && (
               <p class="muted small">
-                This shows {formatCount(items.length)} of {plural(total, 'item')}. The command <code>ostraka migrate</code> lists all of
-                them.
+                This shows {formatCount(items.length)} of {plural(total, 'item')}. The command{' '}
+                <code>ostraka migrate</code> lists all of them.
               </p>
             )}
           </>
@@ -117,7 +125,9 @@ export function Migrations() {
   const [opened, setOpened] = useState<Migration | undefined>(undefined);
   if (runs.data === undefined || runs.data.length === 0) return null;
   const cancel = ({ bucket }: Migration) =>
-    control({ verb: 'migrate-cancel', buckets: [bucket] }).then(runs.reload, (error: unknown) => toast(errorText(error), 'danger'));
+    control({ verb: 'migrate-cancel', buckets: [bucket] }).then(runs.reload, (error: unknown) =>
+      toast(errorText(error), 'danger'),
+    );
   const actions = (run: Migration) => (
     <>
       {run.failures + run.left_out > 0 && (
@@ -134,7 +144,14 @@ export function Migrations() {
   );
   return (
     <Card title="Migrations" description="The last run of each bucket that was copied from another S3 server." flush>
-      <Listing label="Migrations" columns={COLUMNS} rows={runs.data} rowKey={({ bucket }) => bucket} actions={actions} empty={null} />
+      <Listing
+        label="Migrations"
+        columns={COLUMNS}
+        rows={runs.data}
+        rowKey={({ bucket }) => bucket}
+        actions={actions}
+        empty={null}
+      />
       {opened !== undefined && <Problems run={opened} onClose={() => setOpened(undefined)} />}
     </Card>
   );

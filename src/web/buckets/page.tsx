@@ -31,7 +31,10 @@ function Exposure({ bucket }: { readonly bucket: ListedBucket }) {
   return <Badge tone="warning">{bucket.public === 'yes' ? 'Public' : 'Objects may be public'}</Badge>;
 }
 
-const NAME: Column<ListedBucket> = { header: 'Bucket', cell: ({ bucket }) => <a href={href(['buckets', bucket])}>{bucket}</a> };
+const NAME: Column<ListedBucket> = {
+  header: 'Bucket',
+  cell: ({ bucket }) => <a href={href(['buckets', bucket])}>{bucket}</a>,
+};
 const CREATED: Column<ListedBucket> = { header: 'Created', cell: (bucket) => formatTime(bucket.created_at) };
 const OPERATOR_COLUMNS: readonly Column<ListedBucket>[] = [
   NAME,
@@ -75,7 +78,9 @@ function BucketList({ source }: { readonly source: BucketSource }) {
   );
   const empty = (
     <Empty icon="bucket" title="No buckets">
-      {source.isOperator ? 'Create one, or publish a directory of the pool as a bucket.' : 'You own no bucket, and may list no others.'}
+      {source.isOperator
+        ? 'Create one, or publish a directory of the pool as a bucket.'
+        : 'You own no bucket, and may list no others.'}
     </Empty>
   );
   const columns = source.isOperator ? OPERATOR_COLUMNS : [NAME, CREATED];
@@ -84,7 +89,9 @@ function BucketList({ source }: { readonly source: BucketSource }) {
       {source.isOperator && <S3Notice />}
       <Card flush>
         <Permitted load={buckets} action="s3:ListAllMyBuckets">
-          {(rows) => <Listing label="Buckets" columns={columns} rows={rows} rowKey={({ bucket }) => bucket} empty={empty} />}
+          {(rows) => (
+            <Listing label="Buckets" columns={columns} rows={rows} rowKey={({ bucket }) => bucket} empty={empty} />
+          )}
         </Permitted>
       </Card>
       {source.isOperator && <Migrations />}
@@ -141,7 +148,12 @@ function BucketDetails({ source, name }: BucketProps) {
         )}
       </Loaded>
       {deleting && (
-        <DeleteDialog source={source} name={name} published={bucket.data?.published === true} onClose={() => setDeleting(false)} />
+        <DeleteDialog
+          source={source}
+          name={name}
+          published={bucket.data?.published === true}
+          onClose={() => setDeleting(false)}
+        />
       )}
     </Page>
   );

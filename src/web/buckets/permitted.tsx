@@ -13,7 +13,9 @@ interface PermittedProps<Data> {
 
 export function Permitted<Data>({ load, action, children }: PermittedProps<Data>) {
   if (load.error === undefined) return <Loaded load={load}>{children}</Loaded>;
-  if (!(load.error instanceof ApiError) || load.error.code !== 'AccessDenied') return <ErrorState error={load.error} retry={load.reload} />;
+  if (!(load.error instanceof ApiError) || load.error.code !== 'AccessDenied') {
+    return <ErrorState error={load.error} retry={load.reload} />;
+  }
   return (
     <Empty icon="lock" title="You are not allowed to see this">
       Ask the pool’s operator for the permission <code>{action}</code>.

@@ -23,7 +23,12 @@ export function indented(document: string): string {
   }
 }
 
-function PolicyDialog({ source, name, stored, onClose }: BucketProps & { readonly stored: string | null; readonly onClose: () => void }) {
+function PolicyDialog({
+  source,
+  name,
+  stored,
+  onClose,
+}: BucketProps & { readonly stored: string | null; readonly onClose: () => void }) {
   const [text, setText] = useState(indented(stored ?? ''));
   const objects = `arn:aws:s3:::${name}/*`;
   const publicReading = policyText({ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: objects });
@@ -52,7 +57,9 @@ function PolicyDialog({ source, name, stored, onClose }: BucketProps & { readonl
         </div>
       )}
       {/"(Principal|AWS)"\s*:\s*(\[\s*)?"\*"/.test(text) && (
-        <Notice tone="warning">The principal * stands for everyone who can reach the S3 server, even without a key.</Notice>
+        <Notice tone="warning">
+          The principal * stands for everyone who can reach the S3 server, even without a key.
+        </Notice>
       )}
     </FormDialog>
   );
@@ -89,7 +96,9 @@ export function BucketPolicy({ source, name, onChange }: BucketProps & { readonl
       <Permitted load={policy} action="s3:GetBucketPolicy">
         {(text) =>
           text === null ? (
-            <p class="muted">The bucket has no policy. Its owner, its ACLs and the users’ own policies decide who has access.</p>
+            <p class="muted">
+              The bucket has no policy. Its owner, its ACLs and the users’ own policies decide who has access.
+            </p>
           ) : (
             <pre>{indented(text)}</pre>
           )

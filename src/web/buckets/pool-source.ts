@@ -9,14 +9,16 @@ export const poolSource: BucketSource = {
   isOperator: true,
   list: () => allPages({ request: control }, 'bucket-list'),
   create({ name, owner, directory, objectLock, versioning: enabled }) {
-    const versioning = objectLock || enabled ? { state: 'enabled' as const, objectLock: objectLock || undefined } : undefined;
+    const versioning =
+      objectLock || enabled ? { state: 'enabled' as const, objectLock: objectLock || undefined } : undefined;
     return control({ verb: 'bucket-create', name, owner, directory, versioning });
   },
   remove: (name, keepFiles) =>
     control({ verb: 'bucket-delete', name, keepFiles }).catch((error: unknown) => {
       // The hint names an option of the command, which is a checkbox here.
-      if (error instanceof ApiError)
+      if (error instanceof ApiError) {
         throw new ApiError(error.code, error.message, error.status, error.hint?.replace(' with --keep-files', ''));
+      }
       throw error;
     }),
   describe: show,
@@ -27,14 +29,19 @@ export const poolSource: BucketSource = {
     const rule = lock?.default_retention ?? null;
     return {
       enabled: lock !== null,
-      retention: rule && { mode: rule.mode, count: rule.days ?? rule.years ?? 0, unit: rule.days === null ? 'years' : 'days' },
+      retention: rule && {
+        mode: rule.mode,
+        count: rule.days ?? rule.years ?? 0,
+        unit: rule.days === null ? 'years' : 'days',
+      },
     };
   },
   setRetention: (name, defaultRetention) =>
     control({ verb: 'bucket-set', name, versioning: { state: 'enabled', objectLock: true, defaultRetention } }),
   rules: async (bucket) => (await control({ verb: 'lifecycle-show', bucket })).rules,
   areRulesHeld: async (bucket) => (await control({ verb: 'lifecycle-show', bucket })).held === true,
-  saveRule: (bucket, rule) => control({ verb: 'lifecycle-set', bucket, merge: true, document: JSON.stringify({ Rules: [rule] }) }),
+  saveRule: (bucket, rule) =>
+    control({ verb: 'lifecycle-set', bucket, merge: true, document: JSON.stringify({ Rules: [rule] }) }),
   removeRule: (bucket, remove) => control({ verb: 'lifecycle-set', bucket, remove }),
   website: async (bucket) => (await control({ verb: 'website-show', bucket })).website,
   setWebsite: (bucket, website) =>

@@ -38,7 +38,12 @@ export function VersioningBadge({ state }: { readonly state: Versioning }) {
   return state === 'suspended' ? <Badge tone="warning">Suspended</Badge> : <Badge>Off</Badge>;
 }
 
-function LockDialog({ source, name, lock, onClose }: BucketProps & { readonly lock: ObjectLock; readonly onClose: () => void }) {
+function LockDialog({
+  source,
+  name,
+  lock,
+  onClose,
+}: BucketProps & { readonly lock: ObjectLock; readonly onClose: () => void }) {
   const [mode, setMode] = useState<keyof typeof MODE_HINTS>(lock.retention?.mode ?? 'none');
   const [count, setCount] = useState(String(lock.retention?.count ?? 30));
   const [unit, setUnit] = useState(lock.retention?.unit ?? 'days');
@@ -57,10 +62,24 @@ function LockDialog({ source, name, lock, onClose }: BucketProps & { readonly lo
       onClose={onClose}
     >
       {!lock.enabled && <Notice tone="warning">This also enables versioning. Neither can be turned off again.</Notice>}
-      <Select label="Default retention of new versions" options={MODES} hint={MODE_HINTS[mode]} value={mode} onChange={setMode} />
+      <Select
+        label="Default retention of new versions"
+        options={MODES}
+        hint={MODE_HINTS[mode]}
+        value={mode}
+        onChange={setMode}
+      />
       {mode !== 'none' && (
         <div class="field-grid">
-          <TextField label="Period" type="number" min={1} max={unit === 'days' ? 36_500 : 100} required value={count} onChange={setCount} />
+          <TextField
+            label="Period"
+            type="number"
+            min={1}
+            max={unit === 'days' ? 36_500 : 100}
+            required
+            value={count}
+            onChange={setCount}
+          />
           <Select label="Unit" options={UNITS} value={unit} onChange={setUnit} />
         </div>
       )}
@@ -75,7 +94,9 @@ export function Protection({ source, name }: BucketProps) {
   const [editing, setEditing] = useState(false);
   const change = async (state: NonNullable<Versioning>) => {
     const message = `From now on, objects that are replaced or deleted in ${name} are not kept. The existing versions stay.`;
-    if (state === 'suspended' && !(await confirm({ title: 'Suspend versioning?', message, confirmLabel: 'Suspend' }))) return;
+    if (state === 'suspended' && !(await confirm({ title: 'Suspend versioning?', message, confirmLabel: 'Suspend' }))) {
+      return;
+    }
     await attempt(() => source.setVersioning(name, state), `Versioning is ${state}.`);
     versioning.reload();
   };
@@ -104,7 +125,10 @@ export function Protection({ source, name }: BucketProps) {
           )}
         </Permitted>
       </Card>
-      <Card title="Object Lock" actions={lock.data !== undefined && <VersioningBadge state={lock.data.enabled ? 'enabled' : null} />}>
+      <Card
+        title="Object Lock"
+        actions={lock.data !== undefined && <VersioningBadge state={lock.data.enabled ? 'enabled' : null} />}
+      >
         <Permitted load={lock} action="s3:GetBucketObjectLockConfiguration">
           {(data) => (
             <>
@@ -116,7 +140,9 @@ export function Protection({ source, name }: BucketProps) {
                     : 'Object Lock keeps versions from being deleted for a set time.'}
               </p>
               <div class="row">
-                <Button onClick={() => setEditing(true)}>{data.enabled ? 'Change the default retention' : 'Enable Object Lock'}</Button>
+                <Button onClick={() => setEditing(true)}>
+                  {data.enabled ? 'Change the default retention' : 'Enable Object Lock'}
+                </Button>
               </div>
               {editing && <LockDialog source={source} name={name} lock={data} onClose={closeDialog} />}
             </>

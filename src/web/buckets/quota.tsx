@@ -23,7 +23,13 @@ export interface Holder extends Pick<QuotaUsage, 'kind' | 'name'> {
   readonly ino?: number;
 }
 
-export const KIND_LABELS = { bucket: 'Bucket', user: 'S3 user', uid: 'uid', gid: 'gid', directory: 'Directory' } as const;
+export const KIND_LABELS = {
+  bucket: 'Bucket',
+  user: 'S3 user',
+  uid: 'uid',
+  gid: 'gid',
+  directory: 'Directory',
+} as const;
 
 function placeOf({ kind, name, ino }: Holder) {
   return kind === 'bucket' ? { bucket: name } : ino === undefined ? { path: name } : { ino };
@@ -42,14 +48,16 @@ export async function clearQuota(holder: Holder): Promise<void> {
   if (!(await confirm({ title: 'Remove the quota?', message, confirmLabel: 'Remove' }))) return;
   const owner = ownerOf(holder);
   await attempt(async () => {
-    await (owner === undefined ? control({ verb: 'quota-clear', ...placeOf(holder) }) : control({ verb: 'quota-owner-clear', ...owner }));
+    await (owner === undefined
+      ? control({ verb: 'quota-clear', ...placeOf(holder) })
+      : control({ verb: 'quota-owner-clear', ...owner }));
   }, 'The quota is removed.');
 }
 
 export function UsageBar({ quota, of }: { readonly quota: Quota; readonly of: 'bytes' | 'inodes' }) {
   const used = quota[`${of}_used`];
-const max = quota[`${of}_limit`];
-const format = of === 'bytes' ? formatBytes : formatCount;
+  const max = quota[`${of}_limit`];
+  const format = of === 'bytes' ? formatBytes : formatCount;
   if (max === null) return <span>{format(used)}</span>;
   const share = used >= max ? 1 : used / max;
   return (
@@ -58,7 +66,11 @@ const format = of === 'bytes' ? formatBytes : formatCount;
         {format(used)} of {format(max)}
         {of === 'inodes' && ' files'}
       </span>
-      <Progress value={share} label={`Used ${of}`} tone={share === 1 ? 'danger' : share >= NEARLY_FULL_SHARE ? 'warning' : 'info'} />
+      <Progress
+        value={share}
+        label={`Used ${of}`}
+        tone={share === 1 ? 'danger' : share >= NEARLY_FULL_SHARE ? 'warning' : 'info'}
+      />
     </div>
   );
 }
@@ -77,7 +89,9 @@ const UNITS = (['TiB', 'GiB', 'MiB', 'KiB', 'bytes'] as const).map((value) => ({
 /** An empty text means no limit. */
 function limitOf(text: string, unit: number): number | null {
   if (text.trim() === '') return null;
-  if (!/^\d*\.?\d+$/.test(text.trim())) throw new Error(`"${text}" is not a valid limit. Give a number such as 10 or 1.5.`);
+  if (!/^\d*\.?\d+$/.test(text.trim())) {
+    throw new Error(`"${text}" is not a valid limit. Give a number such as 10 or 1.5.`);
+  }
   return Math.round(Number(text) * unit);
 }
 
@@ -91,12 +105,14 @@ interface DialogProps {
 
 export function QuotaDialog({ holder, quota, children, onClose }: DialogProps) {
   const max = quota?.bytes_limit ?? null;
-  const [unit, setUnit] = useState(UNITS.find(({ value }) => max !== null && max > 0 && max % UNIT_BYTES[value] === 0)?.value ?? 'GiB');
+  const [unit, setUnit] = useState(
+    UNITS.find(({ value }) => max !== null && max > 0 && max % UNIT_BYTES[value] === 0)?.value ?? 'GiB',
+  );
   const [bytes, setBytes] = useState(max === null ? '' : String(max / UNIT_BYTES[unit]));
   const [inodes, setInodes] = useState(String(quota?.inodes_limit ?? ''));
   const save = async () => {
     const owner = ownerOf(holder);
-const limits = { bytes: limitOf(bytes, UNIT_BYTES[unit]), inodes: limitOf(inodes, 1) };
+    const limits = { bytes: limitOf(bytes, UNIT_BYTES[unit]), inodes: limitOf(inodes, 1) };
     if (owner === undefined) await control({ verb: 'quota-set', ...placeOf(holder), ...limits });
     else await control({ verb: 'quota-owner-set', ...owner, ...limits });
     toast('The quota is saved.');
@@ -150,8 +166,12 @@ export function QuotaCard({ kind, name }: { readonly kind: 'bucket' | 'user'; re
               />
             )}
             <div class="row">
-              <Button onClick={() => setEditing(true)}>{quota === undefined ? 'Set a quota' : 'Change the quota'}</Button>
-              {quota !== undefined && <Button onClick={() => void clearQuota({ kind, name }).then(usage.reload)}>Remove the quota</Button>}
+              <Button onClick={() => setEditing(true)}>
+                {quota === undefined ? 'Set a quota' : 'Change the quota'}
+              </Button>
+              {quota !== undefined && (
+                <Button onClick={() => void clearQuota({ kind, name }).then(usage.reload)}>Remove the quota</Button>
+              )}
             </div>
           </>
         )}

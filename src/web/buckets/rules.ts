@@ -16,7 +16,11 @@ export interface RuleForm {
 }
 
 export function scopeOf({ Prefix, Filter = {} }: Rule): string {
-  const { Prefix: prefix = Prefix ?? '', ObjectSizeGreaterThan: above, ObjectSizeLessThan: below } = Filter.And ?? Filter;
+  const {
+    Prefix: prefix = Prefix ?? '',
+    ObjectSizeGreaterThan: above,
+    ObjectSizeLessThan: below,
+  } = Filter.And ?? Filter;
   const tags = Filter.And?.Tags ?? (Filter.Tag === undefined ? [] : [Filter.Tag]);
   const conditions = [
     ...(prefix === '' ? [] : [`prefix ${prefix}`]),
@@ -31,7 +35,10 @@ const when = ({ Days = 0, Date: date }: Moment): string =>
   date === undefined ? `after ${plural(Days, 'day')}` : `from ${date.slice(0, 10)}`;
 
 function whenOld({ NoncurrentDays: days, NewerNoncurrentVersions: kept }: Noncurrent): string {
-  return (days === undefined ? '' : ` after ${plural(days, 'day')}`) + (kept === undefined ? '' : `, but keep the newest ${kept}`);
+  return (
+    (days === undefined ? '' : ` after ${plural(days, 'day')}`) +
+    (kept === undefined ? '' : `, but keep the newest ${kept}`)
+  );
 }
 
 export function actionsOf(rule: Rule): string[] {
@@ -39,7 +46,9 @@ export function actionsOf(rule: Rule): string[] {
   return [
     ...(rule.Transitions ?? []).map((move) => `Move to ${move.StorageClass} ${when(move)}`),
     (expiry.Days ?? expiry.Date) !== undefined && `Delete ${when(expiry)}`,
-    ...(rule.NoncurrentVersionTransitions ?? []).map((move) => `Move old versions to ${move.StorageClass}${whenOld(move)}`),
+    ...(rule.NoncurrentVersionTransitions ?? []).map(
+      (move) => `Move old versions to ${move.StorageClass}${whenOld(move)}`,
+    ),
     old !== undefined && `Delete old versions${whenOld(old)}`,
     expiry.ExpiredObjectDeleteMarker === true && 'Remove delete markers without versions',
     abort !== undefined && `Abort unfinished uploads ${when({ Days: abort.DaysAfterInitiation })}`,

@@ -7,7 +7,8 @@ import type { BucketSource, ListedBucket } from './source.js';
 const MINIMUM_SIZE = 'x-amz-transition-default-minimum-object-size';
 const NUMBERS = /Days|^NewerNoncurrentVersions$|^ObjectSize/;
 
-const textOf = (parent: ParentNode, name: string): string | undefined => parent.querySelector(name)?.textContent ?? undefined;
+const textOf = (parent: ParentNode, name: string): string | undefined =>
+  parent.querySelector(name)?.textContent ?? undefined;
 
 /** Converts the JSON of the AWS CLI, in which a list has the plural of its elements' name. */
 function xmlOf(name: string, value: unknown): string {
@@ -25,8 +26,9 @@ function xmlOf(name: string, value: unknown): string {
 /** The reverse of `xmlOf`, for a lifecycle rule or a website. */
 function jsonOf({ localName: name, children, textContent: text }: Element): unknown {
   if (name === 'RoutingRules') return [...children].map(jsonOf);
-  if (children.length === 0 && name !== 'Filter' && name !== 'And')
+  if (children.length === 0 && name !== 'Filter' && name !== 'And') {
     return NUMBERS.test(name) ? Number(text) : name === 'ExpiredObjectDeleteMarker' ? text === 'true' : text;
+  }
   const fields: Record<string, unknown> = {};
   for (const child of children) {
     const isListed = child.localName.endsWith('Transition') || (child.localName === 'Tag' && name === 'And');
@@ -51,11 +53,20 @@ async function lifecycle(name: string): Promise<{ rules: Rule[]; headers: Record
   if (response === undefined) return { rules: [], headers: {} };
   const answer = new DOMParser().parseFromString(await response.text(), 'application/xml');
   // The parser stops at a control character. Saving what it has read would drop rules, or the prefix of one.
-  if (answer.querySelector('parsererror') !== null)
-    throw new ApiError('EINVAL', 'A rule contains a character that the browser cannot read.', 400, 'Use an S3 client for these rules.');
+  if (answer.querySelector('parsererror') !== null) {
+    throw new ApiError(
+      'EINVAL',
+      'A rule contains a character that the browser cannot read.',
+      400,
+      'Use an S3 client for these rules.',
+    );
+  }
   const rules = answer.querySelectorAll('Rule');
   const minimumSize = response.headers.get(MINIMUM_SIZE);
-  return { rules: Array.from(rules, jsonOf) as Rule[], headers: minimumSize === null ? {} : { [MINIMUM_SIZE]: minimumSize } };
+  return {
+    rules: Array.from(rules, jsonOf) as Rule[],
+    headers: minimumSize === null ? {} : { [MINIMUM_SIZE]: minimumSize },
+  };
 }
 
 /** S3 replaces all rules at once, so this reads them again first. */
@@ -76,19 +87,29 @@ export const s3Source: BucketSource = {
     let token: string | undefined;
     do {
       const page = await s3Xml('GET', '', '', { query: { 'continuation-token': token } });
-      for (const each of page.querySelectorAll('Bucket'))
-        all.push({ bucket: textOf(each, 'Name') ?? '', created_at: Date.parse(textOf(each, 'CreationDate') ?? '') / 1000 });
+      for (const each of page.querySelectorAll('Bucket')) {
+        all.push({
+          bucket: textOf(each, 'Name') ?? '',
+          created_at: Date.parse(textOf(each, 'CreationDate') ?? '') / 1000,
+        });
+      }
       token = textOf(page, 'ContinuationToken');
     } while (token !== undefined);
     return all;
   },
   async create({ name, objectLock, versioning }) {
     await s3('PUT', name, '', { headers: objectLock ? { 'x-amz-bucket-object-lock-enabled': 'true' } : {} });
-    if (versioning && !objectLock)
+    if (versioning && !objectLock) {
       await this.setVersioning(name, 'enabled').catch((error: unknown) => {
         if (!(error instanceof ApiError)) throw error;
-        throw new ApiError(error.code, 'The bucket was created, but versioning could not be enabled.', error.status, error.message);
+        throw new ApiError(
+          error.code,
+          'The bucket was created, but versioning could not be enabled.',
+          error.status,
+          error.message,
+        );
       });
+    }
   },
   remove: (name) => s3('DELETE', name, ''),
   async describe(name) {
@@ -104,14 +125,20 @@ export const s3Source: BucketSource = {
     return s3('PUT', name, '', { query: { versioning: '' }, body });
   },
   async objectLock(name) {
-    const found = await unless('ObjectLockConfigurationNotFoundError', s3Xml('GET', name, '', { query: { 'object-lock': '' } }));
+    const found = await unless(
+      'ObjectLockConfigurationNotFoundError',
+      s3Xml('GET', name, '', { query: { 'object-lock': '' } }),
+    );
     const [mode, days, years] = ['Mode', 'Days', 'Years'].map((field) => found && textOf(found, field));
     if (mode === undefined) return { enabled: found !== undefined, retention: null };
     const period = { count: Number(days ?? years), unit: days === undefined ? 'years' : 'days' } as const;
     return { enabled: true, retention: { mode: mode === 'COMPLIANCE' ? 'compliance' : 'governance', ...period } };
   },
   async setRetention(name, retention) {
-    const period = retention && { Mode: retention.mode.toUpperCase(), [retention.unit === 'days' ? 'Days' : 'Years']: retention.count };
+    const period = retention && {
+      Mode: retention.mode.toUpperCase(),
+      [retention.unit === 'days' ? 'Days' : 'Years']: retention.count,
+    };
     const body = xmlOf('ObjectLockConfiguration', {
       ObjectLockEnabled: 'Enabled',
       Rule: period ? { DefaultRetention: period } : undefined,
@@ -134,6 +161,8 @@ export const s3Source: BucketSource = {
     const body = website === null ? undefined : xmlOf('WebsiteConfiguration', { ...website, RoutingRules: rules });
     return s3(website === null ? 'DELETE' : 'PUT', name, '', { query: { website: '' }, body });
   },
-  policy: async (name) => (await unless('NoSuchBucketPolicy', s3('GET', name, '', { query: { policy: '' } })))?.text() ?? null,
-  setPolicy: (name, body) => s3(body === null ? 'DELETE' : 'PUT', name, '', { query: { policy: '' }, body: body ?? undefined }),
+  policy: async (name) =>
+    (await unless('NoSuchBucketPolicy', s3('GET', name, '', { query: { policy: '' } })))?.text() ?? null,
+  setPolicy: (name, body) =>
+    s3(body === null ? 'DELETE' : 'PUT', name, '', { query: { policy: '' }, body: body ?? undefined }),
 };

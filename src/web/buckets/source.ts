@@ -1,4 +1,7 @@
-/** What the Buckets page needs from a pool. The operator gets it through the control protocol, and a user through the S3 API. */
+/**
+ * What the Buckets page needs from a pool. The operator gets it through the control protocol, and a user through the S3
+ * API.
+ */
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import type { Website } from '../../frontend/s3/website/configuration.js';
 import type { BucketReport } from '../../admin/buckets/reports.js';

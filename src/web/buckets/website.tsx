@@ -17,7 +17,8 @@ const KINDS = [
   { value: 'redirect', label: 'Redirect every request' },
 ] as const;
 
-const targetOf = (all: Website['RedirectAllRequestsTo']): string => (all?.Protocol ? `${all.Protocol}://` : '') + (all?.HostName ?? '');
+const targetOf = (all: Website['RedirectAllRequestsTo']): string =>
+  (all?.Protocol ? `${all.Protocol}://` : '') + (all?.HostName ?? '');
 
 function redirectTo(target: string): Website {
   const Protocol = (['http', 'https'] as const).find((each) => target.toLowerCase().startsWith(`${each}://`));
@@ -33,15 +34,25 @@ function parseRules(text: string): Website['RoutingRules'] {
   }
 }
 
-function WebsiteDialog({ source, name, stored, onClose }: BucketProps & { readonly stored: Website | null; readonly onClose: () => void }) {
-  const [kind, setKind] = useState<(typeof KINDS)[number]['value']>(stored?.RedirectAllRequestsTo ? 'redirect' : 'pages');
+function WebsiteDialog({
+  source,
+  name,
+  stored,
+  onClose,
+}: BucketProps & { readonly stored: Website | null; readonly onClose: () => void }) {
+  const [kind, setKind] = useState<(typeof KINDS)[number]['value']>(
+    stored?.RedirectAllRequestsTo ? 'redirect' : 'pages',
+  );
   const [target, setTarget] = useState(targetOf(stored?.RedirectAllRequestsTo));
   const [index, setIndex] = useState(stored?.IndexDocument?.Suffix ?? 'index.html');
   const [error, setError] = useState(stored?.ErrorDocument?.Key ?? '');
   const [rules, setRules] = useState(stored?.RoutingRules ? JSON.stringify(stored.RoutingRules, null, 2) : '');
   const save = async () => {
     const documents = { IndexDocument: { Suffix: index }, ErrorDocument: error === '' ? undefined : { Key: error } };
-    await source.setWebsite(name, kind === 'redirect' ? redirectTo(target.trim()) : { ...documents, RoutingRules: parseRules(rules) });
+    await source.setWebsite(
+      name,
+      kind === 'redirect' ? redirectTo(target.trim()) : { ...documents, RoutingRules: parseRules(rules) },
+    );
     toast('The website is saved.');
   };
   return (
@@ -51,8 +62,19 @@ function WebsiteDialog({ source, name, stored, onClose }: BucketProps & { readon
         <TextField label="Redirect to" required placeholder="https://example.org" value={target} onChange={setTarget} />
       ) : (
         <>
-          <TextField label="Index document" required hint="The page of each folder." value={index} onChange={setIndex} />
-          <TextField label="Error document" hint="The page for a key that is missing or private." value={error} onChange={setError} />
+          <TextField
+            label="Index document"
+            required
+            hint="The page of each folder."
+            value={index}
+            onChange={setIndex}
+          />
+          <TextField
+            label="Error document"
+            hint="The page for a key that is missing or private."
+            value={error}
+            onChange={setError}
+          />
           <TextArea label="Routing rules (JSON, as in the AWS CLI)" mono rows={5} value={rules} onChange={setRules} />
         </>
       )}
@@ -65,7 +87,7 @@ function Address({ name }: { readonly name: string }) {
   const status = usePoolStatus().data;
   if (status === undefined) return null;
   const url = status.s3?.website?.sites?.replace('BUCKET', name);
-  if (url === undefined)
+  if (url === undefined) {
     return (
       <Notice>
         Websites are not served.{' '}
@@ -76,6 +98,7 @@ function Address({ name }: { readonly name: string }) {
         )}
       </Notice>
     );
+  }
   return (
     <p>
       <a href={url} target="_blank" rel="noreferrer">

@@ -1,5 +1,11 @@
 /** The page of a cluster: its partitions and their leaders, the nodes, the stores and the members of etcd. */
-import type { ClusterReport, EtcdReport, HostReport, NodeReport, PartitionReport } from '../../admin/monitoring/api/cluster-report.js';
+import type {
+  ClusterReport,
+  EtcdReport,
+  HostReport,
+  NodeReport,
+  PartitionReport,
+} from '../../admin/monitoring/api/cluster-report.js';
 import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { control } from '../api/client.js';
 import { DiskState } from '../disks/details.js';
@@ -46,14 +52,17 @@ function PartitionState({ leader, ready }: PartitionReport) {
 
 function partitionColumns({ nodes }: ClusterReport): Column<PartitionReport>[] {
   const followers = ({ number, leader }: PartitionReport) =>
-    nodes.filter(({ name, up_to_date: upToDate }) => name !== leader && upToDate.includes(number)).map(({ name }) => name);
+    nodes
+      .filter(({ name, up_to_date: upToDate }) => name !== leader && upToDate.includes(number))
+      .map(({ name }) => name);
   return [
     { header: 'Partition', cell: ({ number, pool }) => <Named name={`Partition ${number}`} detail={pool} /> },
     { header: 'State', cell: PartitionState },
     { header: 'Leader', cell: ({ leader }) => leader ?? NONE },
     {
       header: 'Replicas',
-      cell: ({ holders }) => listOf(holders.map(({ node, state }) => (state === 'current' ? node : `${node} (${state})`))),
+      cell: ({ holders }) =>
+        listOf(holders.map(({ node, state }) => (state === 'current' ? node : `${node} (${state})`))),
     },
     { header: 'Ready to take over', cell: (partition) => listOf(followers(partition)) },
   ];
@@ -65,7 +74,9 @@ function HostDisks({ disks }: HostReport) {
       {disks.map(({ path, state, size_bytes: size, used_bytes: used }) => (
         <div key={path} class="break">
           {path}: {state}
-          {size !== null && used !== null && <span class="muted">{`, ${formatBytes(used)} of ${formatBytes(size)}`}</span>}
+          {size !== null && used !== null && (
+            <span class="muted">{`, ${formatBytes(used)} of ${formatBytes(size)}`}</span>
+          )}
         </div>
       ))}
     </>
@@ -73,7 +84,10 @@ function HostDisks({ disks }: HostReport) {
 }
 
 const HOST_COLUMNS: readonly Column<HostReport>[] = [
-  { header: 'Host', cell: ({ name, address, leaving }) => <Named name={name} detail={leaving ? `${address}, leaving` : address} /> },
+  {
+    header: 'Host',
+    cell: ({ name, address, leaving }) => <Named name={name} detail={leaving ? `${address}, leaving` : address} />,
+  },
   { header: 'State', cell: ({ online }) => <Online online={online} /> },
   { header: 'Code', cell: ({ code }) => code, wideOnly: true },
   { header: 'Disks', cell: HostDisks },
@@ -111,12 +125,16 @@ const ETCD_COLUMNS: readonly Column<EtcdReport>[] = [
   { header: 'State', cell: ({ online }) => <Online online={online} /> },
   { header: 'Role', cell: ({ leader }) => (leader === null ? UNKNOWN : leader ? 'Leader' : 'Follower') },
   { header: 'Version', cell: ({ version }) => version ?? UNKNOWN, wideOnly: true },
-  { header: 'Database', align: 'right', cell: ({ database_bytes: bytes }) => (bytes === null ? UNKNOWN : formatBytes(bytes)) },
+  {
+    header: 'Database',
+    align: 'right',
+    cell: ({ database_bytes: bytes }) => (bytes === null ? UNKNOWN : formatBytes(bytes)),
+  },
 ];
 
 function summaryOf({ nodes, partitions }: ClusterReport): string {
   const online = nodes.filter((node) => node.online).length;
-const served = partitions.filter(({ ready }) => ready).length;
+  const served = partitions.filter(({ ready }) => ready).length;
   const verb = (count: number) => (count === 1 ? 'is' : 'are');
   const ofNodes = `${online} of ${plural(nodes.length, 'node')} ${verb(online)} online`;
   return `${ofNodes}, and ${served} of ${plural(partitions.length, 'partition')} ${verb(served)} served.`;
@@ -130,13 +148,29 @@ export function ClusterPage() {
       <Loaded load={load}>
         {(report) => (
           <>
-            {load.error !== undefined && <Notice tone="danger">This page is out of date. {errorText(load.error)}</Notice>}
-            <Card title="Partitions" description="The other pages show the disks, files and snapshots of partition 0." flush>
-              <Table label="Partitions" columns={partitionColumns(report)} rows={report.partitions} rowKey={({ number }) => number} />
+            {load.error !== undefined && (
+              <Notice tone="danger">This page is out of date. {errorText(load.error)}</Notice>
+            )}
+            <Card
+              title="Partitions"
+              description="The other pages show the disks, files and snapshots of partition 0."
+              flush
+            >
+              <Table
+                label="Partitions"
+                columns={partitionColumns(report)}
+                rows={report.partitions}
+                rowKey={({ number }) => number}
+              />
             </Card>
             {report.hosts !== undefined && (
               <Card title="Hosts" flush>
-                <Table label="Hosts" columns={HOST_COLUMNS} rows={report.hosts} rowKey={({ name, leaving }) => `${name} ${leaving}`} />
+                <Table
+                  label="Hosts"
+                  columns={HOST_COLUMNS}
+                  rows={report.hosts}
+                  rowKey={({ name, leaving }) => `${name} ${leaving}`}
+                />
               </Card>
             )}
             <Card title="Nodes" flush>

@@ -47,7 +47,10 @@ export function DetailsDialog({
           ['Model', disk.hardware?.model],
           ['Serial number', disk.hardware?.serial],
           ['SMART', <Smart disk={disk} />],
-          ...SMART_MEASURES.map(({ label, field }): [string, string | undefined] => [label, disk.hardware?.readings?.[field]?.toString()]),
+          ...SMART_MEASURES.map(({ label, field }): [string, string | undefined] => [
+            label,
+            disk.hardware?.readings?.[field]?.toString(),
+          ]),
           ['Errors', formatCount(disk.errors)],
           ['Size', space(disk.size_bytes)],
           ['Free', space(disk.free_bytes)],

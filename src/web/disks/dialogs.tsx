@@ -16,7 +16,9 @@ interface Props {
   readonly onDone: () => void;
 }
 
-export type DiskRequest = ControlRequest<'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove' | 'offline' | 'online'>;
+export type DiskRequest = ControlRequest<
+  'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove' | 'offline' | 'online'
+>;
 
 export async function changeDisks<R extends DiskRequest>(request: R): Promise<AnswerOf<R['verb']>> {
   const answer = await control(request);
@@ -28,7 +30,9 @@ export async function changeDisks<R extends DiskRequest>(request: R): Promise<An
 function absolutePath(typed: string): string {
   // The daemon checks the address of a store.
   if (/^s3:\/\//i.test(typed.trim())) return typed.trim();
-  if (!typed.trim().startsWith('/')) throw new ApiError('EINVAL', 'The directory must be an absolute path, such as /srv/disk7.', 400);
+  if (!typed.trim().startsWith('/')) {
+    throw new ApiError('EINVAL', 'The directory must be an absolute path, such as /srv/disk7.', 400);
+  }
   const names: string[] = [];
   for (const name of typed.trim().split('/')) {
     if (name === '..') names.pop();
@@ -105,7 +109,12 @@ export function ReplaceDialog({ disk, onClose, onDone }: Props) {
   const [force, setForce] = useState(false);
   const replace = async () => {
     try {
-      const answer = await changeDisks({ verb: 'disk-replace', disk: disk.id, directory: absolutePath(directory), force });
+      const answer = await changeDisks({
+        verb: 'disk-replace',
+        disk: disk.id,
+        directory: absolutePath(directory),
+        force,
+      });
       toast(`Disk ${answer.disk.number} replaces disk ${disk.number}.`);
       onDone();
     } catch (error) {
@@ -145,8 +154,17 @@ export function RemoveDialog({ disk, onClose, onDone }: Props) {
     );
   };
   return (
-    <FormDialog title={`Remove disk ${disk.number}?`} submitLabel="Remove disk" danger onSubmit={remove} onClose={onClose}>
-      <p>The disk leaves the pool permanently. Nothing on it is deleted. A disk that still holds data must be drained first.</p>
+    <FormDialog
+      title={`Remove disk ${disk.number}?`}
+      submitLabel="Remove disk"
+      danger
+      onSubmit={remove}
+      onClose={onClose}
+    >
+      <p>
+        The disk leaves the pool permanently. Nothing on it is deleted. A disk that still holds data must be drained
+        first.
+      </p>
       <Identity disk={disk} />
       {disk.state === 'offline' && (
         <Checkbox

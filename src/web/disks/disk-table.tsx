@@ -17,7 +17,9 @@ import { changeDisks, type DiskRequest } from './dialogs.js';
 export type OpenDialog = (kind: 'replace' | 'remove', disk: DiskReport) => void;
 
 function Name(disk: DiskReport) {
-  const labels = [disk.zone === null ? '' : `zone ${disk.zone}`, disk.group ? `group ${disk.group}` : ''].filter((label) => label !== '');
+  const labels = [disk.zone === null ? '' : `zone ${disk.zone}`, disk.group ? `group ${disk.group}` : ''].filter(
+    (label) => label !== '',
+  );
   return (
     <>
       <a href={href(['disks', disk.id])}>
@@ -39,9 +41,10 @@ function State(disk: DiskReport) {
 
 function Device({ hardware }: DiskReport) {
   if (hardware === undefined || hardware === null) return <span class="muted">Unknown</span>;
-  const details = [hardware.model === null ? null : hardware.device, hardware.serial && `S/N ${hardware.serial}`].filter(
-    (text) => text !== null,
-  );
+  const details = [
+    hardware.model === null ? null : hardware.device,
+    hardware.serial && `S/N ${hardware.serial}`,
+  ].filter((text) => text !== null);
   return (
     <>
       {hardware.model ?? hardware.device}
@@ -82,14 +85,17 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
   const { id, number, state, role } = disk;
   const send = (request: DiskRequest, done: string) => attempt(() => changeDisks(request), done).then(reload);
   const drain = async () => {
-    const message = 'The disk receives no new data, and its data is moved to the other disks. You can cancel this at any time.';
-    if (await confirm({ title: `Drain disk ${number}?`, message, confirmLabel: 'Drain disk', danger: false }))
+    const message =
+      'The disk receives no new data, and its data is moved to the other disks. You can cancel this at any time.';
+    if (await confirm({ title: `Drain disk ${number}?`, message, confirmLabel: 'Drain disk', danger: false })) {
       await send({ verb: 'disk-drain', disk: id, on: true }, `Disk ${number} is being drained.`);
+    }
   };
   const takeOffline = async () => {
     const message = 'The pool stops using the disk, and is degraded until you bring the disk online again.';
-    if (await confirm({ title: `Take disk ${number} offline?`, message, confirmLabel: 'Take offline' }))
+    if (await confirm({ title: `Take disk ${number} offline?`, message, confirmLabel: 'Take offline' })) {
       await send({ verb: 'offline', disk: id }, `Disk ${number} is offline, and can be unmounted.`);
+    }
   };
   const bringOnline = async () => {
     const { present, reason } = (await control({ verb: 'online', disk: id })).disk;
@@ -100,7 +106,11 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
   const replace = () => {
     open('replace', disk);
   };
-  const urgent = state !== 'failed' && state !== 'draining' && !planned && (state === 'offline' || disk.hardware?.smart === 'failing');
+  const urgent =
+    state !== 'failed' &&
+    state !== 'draining' &&
+    !planned &&
+    (state === 'offline' || disk.hardware?.smart === 'failing');
   return (
     <>
       {urgent && (
@@ -138,10 +148,18 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
 }
 
 /** Without `open` the table has no actions. */
-export function DiskTable({ disks, open }: { readonly disks: readonly DiskReport[]; readonly open: OpenDialog | undefined }) {
+export function DiskTable({
+  disks,
+  open,
+}: {
+  readonly disks: readonly DiskReport[];
+  readonly open: OpenDialog | undefined;
+}) {
   const hasSmart = disks.some(({ hardware }) => smartState(hardware) !== null);
   const hasDevices = disks.some(({ hardware }) => typeof hardware?.device === 'string');
-  const columns = COLUMNS.filter(({ header }) => (header !== 'SMART' || hasSmart) && (header !== 'Device' || hasDevices));
+  const columns = COLUMNS.filter(
+    ({ header }) => (header !== 'SMART' || hasSmart) && (header !== 'Device' || hasDevices),
+  );
   return (
     <Table
       label="Disks"

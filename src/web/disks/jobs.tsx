@@ -67,13 +67,23 @@ const STATES: Readonly<Record<JobReport['state'], readonly [string, Tone]>> = {
 function scrubFindings({ bytes, badRecords, missingRecords, repairedRecords }: ScrubResult): string {
   const damaged = badRecords + missingRecords;
   const found =
-    damaged === 0 ? 'found no damaged record' : `repaired ${repairedRecords} of ${plural(damaged, 'damaged or missing record')}`;
+    damaged === 0
+      ? 'found no damaged record'
+      : `repaired ${repairedRecords} of ${plural(damaged, 'damaged or missing record')}`;
   return `It read ${formatBytes(bytes)} and ${found}.`;
 }
 
-function lastRun({ kind, state, started_at: startedAt, finished_at: finishedAt, message, result }: JobReport): string | undefined {
+function lastRun({
+  kind,
+  state,
+  started_at: startedAt,
+  finished_at: finishedAt,
+  message,
+  result,
+}: JobReport): string | undefined {
   if (startedAt === null || finishedAt === null) return undefined;
-  const findings = kind === 'scrub' && state === 'done' && result !== null ? [scrubFindings(result as ScrubResult)] : [];
+  const findings =
+    kind === 'scrub' && state === 'done' && result !== null ? [scrubFindings(result as ScrubResult)] : [];
   if (kind === 'dedup' && result !== null) findings.push(...dedupSentences(result as DedupResult));
   if (kind === 'compact' && result !== null) findings.push(...compactSentences(result as CompactResult));
   const ended = `The last run ended ${formatAgo(finishedAt)} and took ${formatDuration(Math.max(1, finishedAt - startedAt))}.`;
@@ -85,15 +95,28 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
   const [pending, setPending] = useState<JobAction | undefined>(undefined);
   const { kind } = job;
   const send = async (action: JobAction) => {
-    if (action === 'cancel' && !(await confirm({ title: `Cancel the ${kind}?`, message: afterCancel, confirmLabel: `Stop the ${kind}` })))
+    if (
+      action === 'cancel' &&
+      !(await confirm({ title: `Cancel the ${kind}?`, message: afterCancel, confirmLabel: `Stop the ${kind}` }))
+    ) {
       return;
+    }
     setPending(action);
-    await attempt(() => control({ verb: 'job', kind, action }), action === 'start' ? `The ${kind} has started.` : undefined);
+    await attempt(
+      () => control({ verb: 'job', kind, action }),
+      action === 'start' ? `The ${kind} has started.` : undefined,
+    );
     setPending(undefined);
     reload();
   };
   const button = (action: JobAction, icon: 'play' | 'pause' | 'close') => (
-    <Button small icon={icon} label={`${jobName(action)} ${kind}`} busy={pending === action} onClick={() => void send(action)}>
+    <Button
+      small
+      icon={icon}
+      label={`${jobName(action)} ${kind}`}
+      busy={pending === action}
+      onClick={() => void send(action)}
+    >
       {jobName(action)}
     </Button>
   );
@@ -128,7 +151,16 @@ function DedupSetting({ readOnly }: { readonly readOnly: boolean }) {
 
 function neverRun(kind: string): JobReport {
   const counts = { done_bytes: 0, total_bytes: 0, done_items: 0, total_items: 0, rate_per_second: 0 };
-  return { kind, state: 'idle', ...counts, seconds_left: null, started_at: null, finished_at: null, message: null, result: null };
+  return {
+    kind,
+    state: 'idle',
+    ...counts,
+    seconds_left: null,
+    started_at: null,
+    finished_at: null,
+    message: null,
+    result: null,
+  };
 }
 
 export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; readonly readOnly: boolean }) {
@@ -136,7 +168,9 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
   const shown = [
     ...always.map((kind) => jobs.find((job) => job.kind === kind) ?? neverRun(kind)),
     ...jobs.filter(
-      (job) => !always.includes(job.kind) && (isActive(job) || job.state === 'failed' || (job.kind === 'drain' && job.state !== 'idle')),
+      (job) =>
+        !always.includes(job.kind) &&
+        (isActive(job) || job.state === 'failed' || (job.kind === 'drain' && job.state !== 'idle')),
     ),
   ];
   return (

@@ -26,13 +26,14 @@ function summaryOf(status: StatusReport): string {
 }
 
 /**
- * Removes a failed disk as soon as heal has rebuilt its shards, as the commands do. The returned function names the disk. If this request
- * is refused or the page is closed, the daemon removes the disk at its next periodic attempt.
+ * Removes a failed disk as soon as heal has rebuilt its shards, as the commands do. The returned function names the
+ * disk. If this request is refused or the page is closed, the daemon removes the disk at its next periodic attempt.
  */
 function useRemovalAfterHeal(status: StatusReport | undefined): (id: string) => void {
   const [id, setId] = useState<string | undefined>(undefined);
   const heal = status?.jobs.find(({ kind }) => kind === 'heal');
-  const rebuilt = heal?.state === 'done' ? status?.disks.find((disk) => disk.id === id && disk.state === 'failed')?.id : undefined;
+  const rebuilt =
+    heal?.state === 'done' ? status?.disks.find((disk) => disk.id === id && disk.state === 'failed')?.id : undefined;
   useEffect(() => {
     if (rebuilt === undefined) return;
     setId(undefined);

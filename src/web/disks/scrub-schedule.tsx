@@ -44,7 +44,9 @@ export function ScrubSchedule({ readOnly }: { readonly readOnly: boolean }) {
   const due = next === null || next * 1000 <= nowMs() ? 'now' : formatTime(next);
   return (
     <div class="schedule row">
-      <span class="small">{days === 0 ? 'It has no schedule.' : `It starts every ${plural(days, 'day')}. The next is due ${due}.`}</span>
+      <span class="small">
+        {days === 0 ? 'It has no schedule.' : `It starts every ${plural(days, 'day')}. The next is due ${due}.`}
+      </span>
       {!readOnly && (
         <Button small icon="clock" href={href(['disks'], { schedule: '' })}>
           {days === 0 ? 'Schedule scrubs' : 'Change the schedule'}

@@ -1,4 +1,7 @@
-/** The dialogs that delete, restore from a snapshot, and ask for a name. Closing one stops its work after the present step. */
+/**
+ * The dialogs that delete, restore from a snapshot, and ask for a name. Closing one stops its work after the present
+ * step.
+ */
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { RestoreFailure } from '../../admin/snapshots/reports.js';
 import { withConnection } from '../api/client.js';
@@ -23,7 +26,9 @@ function useClosing(): AbortSignal {
 
 /** @throws Error */
 export function checkName(name: string): string {
-  if (name.includes('/') || name === '.' || name === '..') throw new Error('A name cannot contain a slash, or be "." or "..".');
+  if (name.includes('/') || name === '.' || name === '..') {
+    throw new Error('A name cannot contain a slash, or be "." or "..".');
+  }
   return name;
 }
 
@@ -44,7 +49,13 @@ export function DeleteDialog({ source, item, onClose, onChanged }: DialogProps) 
     }
   };
   return (
-    <FormDialog danger title={`Delete "${name}"?`} submitLabel="Delete" onSubmit={remove} onClose={() => closing.aborted || onClose()}>
+    <FormDialog
+      danger
+      title={`Delete "${name}"?`}
+      submitLabel="Delete"
+      onSubmit={remove}
+      onClose={() => closing.aborted || onClose()}
+    >
       <p>
         {isFolder && 'This deletes the folder and everything in it. '}
         {item.folder.bucket?.versioned === true
@@ -61,18 +72,26 @@ const TARGETS = [
   { value: 'copy', label: 'A copy with another name' },
 ] as const;
 
-/** Returns a function that restores a path of a snapshot, the line that shows its progress, and the signal of `useClosing`. */
+/**
+ * Returns a function that restores a path of a snapshot, the line that shows its progress, and the signal of
+ * `useClosing`.
+ */
 function useRestore(snapshot: string, subject: string) {
   const [files, setFiles] = useState(0);
   const closing = useClosing();
   const restore = (path: string[], to: string[]) =>
     withConnection(async (control) => {
       // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
-      const paths = /\p{Cs}/u.test(path.join('/')) ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true } : { path, to };
+      const paths = /\p{Cs}/u.test(path.join('/'))
+        ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true }
+        : { path, to };
       const failures: RestoreFailure[] = [];
       const omissions: RestoreFailure[] = [];
       let state = { files: 0, failed: 0, omitted: 0, versions: 0 };
-      for await (const page of taskPages({ request: control }, { verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths })) {
+      for await (const page of taskPages(
+        { request: control },
+        { verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths },
+      )) {
         for (const each of page.items) {
           const shown = 'kind' in each ? omissions : failures;
           if (shown.length < FAILURES_SHOWN_MAX) shown.push(each);
@@ -81,10 +100,16 @@ function useRestore(snapshot: string, subject: string) {
         setFiles(state.files);
         if (closing.aborted && !page.done) return;
       }
-      const reasons = [...failures, ...omissions].map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`)).join(' ');
+      const reasons = [...failures, ...omissions]
+        .map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`))
+        .join(' ');
       if (state.failed > 0) throw new Error(`${plural(state.failed, 'item')} could not be restored. ${reasons}`);
-      if (state.omitted > 0) throw new Error(`${subject} was restored with ${plural(state.omitted, 'omission')}. ${reasons}`);
-      toast(state.files + state.versions === 0 ? `${subject} is already as in the snapshot.` : `${subject} was restored.`);
+      if (state.omitted > 0) {
+        throw new Error(`${subject} was restored with ${plural(state.omitted, 'omission')}. ${reasons}`);
+      }
+      toast(
+        state.files + state.versions === 0 ? `${subject} is already as in the snapshot.` : `${subject} was restored.`,
+      );
     });
   return { restore, closing, progress: files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p> };
 }
@@ -97,7 +122,12 @@ export function RestoreDialog({ item, onClose }: DialogProps) {
   const { restore, closing, progress } = useRestore(snapshot, `"${name}"`);
   const submit = () => restore([...pathOf(item)], [...folder, target === 'place' ? item.entry.name : checkName(copy)]);
   return (
-    <FormDialog title={`Restore "${name}"?`} submitLabel="Restore" onSubmit={submit} onClose={() => closing.aborted || onClose()}>
+    <FormDialog
+      title={`Restore "${name}"?`}
+      submitLabel="Restore"
+      onSubmit={submit}
+      onClose={() => closing.aborted || onClose()}
+    >
       <p>
         The pool copies it from the snapshot "{snapshot}". A file that now has the same path is replaced.
         {item.entry.type === 'directory' && ' Files that were added to the folder later stay.'}
@@ -126,7 +156,10 @@ export function RestoreAllDialog({ snapshot, onClose }: { readonly snapshot: str
       onSubmit={() => restore([], target === 'place' ? [] : [checkName(copy)])}
       onClose={() => closing.aborted || onClose()}
     >
-      <p>A file that now has the same path is replaced. Files that were added later stay. To restore less, browse the snapshot.</p>
+      <p>
+        A file that now has the same path is replaced. Files that were added later stay. To restore less, browse the
+        snapshot.
+      </p>
       <Select label="Restore to" options={WHOLE_TARGETS} value={target} onChange={setTarget} />
       {target === 'copy' && <TextField label="Name of the folder" required value={copy} onChange={setCopy} />}
       {progress}

@@ -16,13 +16,22 @@ import { pathOf, type Item } from './source.js';
 /** Adds up the pages of a file's placement. A blob that spans two pages counts twice, which a summary can bear. */
 async function placementOf(item: Item, signal: AbortSignal) {
   const { file: ino } = await inodesOf(item);
-  const sum = { codes: new Set<string>(), inlineBytes: 0, missing: 0, disks: new Map<number, { path: string; shards: number }>() };
+  const sum = {
+    codes: new Set<string>(),
+    inlineBytes: 0,
+    missing: 0,
+    disks: new Map<number, { path: string; shards: number }>(),
+  };
   for (let from: number | null = 0; from !== null && !signal.aborted;) {
     const page: WhereAnswer = await control({ verb: 'where', ino, from });
     const shards = page.blobs.flatMap((blob) => blob.shards);
     for (const { code } of page.blobs) sum.codes.add(code);
-    for (const { number, path } of page.disks)
-      sum.disks.set(number, { path, shards: (sum.disks.get(number)?.shards ?? 0) + shards.filter((disk) => disk === number).length });
+    for (const { number, path } of page.disks) {
+      sum.disks.set(number, {
+        path,
+        shards: (sum.disks.get(number)?.shards ?? 0) + shards.filter((disk) => disk === number).length,
+      });
+    }
     sum.missing += shards.filter((disk) => disk === null).length;
     sum.inlineBytes += page.inline_bytes;
     from = page.next;
@@ -51,14 +60,20 @@ function Disks({ item }: { readonly item: Item }) {
     <Loaded load={load}>
       {({ codes, inlineBytes, missing, disks }) => (
         <>
-          {codes.size > 0 && <p class="muted">The data is stored with the code {[...codes].join(' and ')} on these disks.</p>}
+          {codes.size > 0 && (
+            <p class="muted">The data is stored with the code {[...codes].join(' and ')} on these disks.</p>
+          )}
           {disks.size > 0 && (
             <ul class="file-disks" aria-label="Disks that hold the file">
               {[...disks].sort(([a], [b]) => a - b).map(disk)}
             </ul>
           )}
-          {missing > 0 && <Notice tone="warning">The pool has yet to rebuild {plural(missing, 'missing shard')}.</Notice>}
-          {inlineBytes > 0 && <p class="muted">The pool's index holds {formatBytes(inlineBytes)} of the file. Each voter has a copy.</p>}
+          {missing > 0 && (
+            <Notice tone="warning">The pool has yet to rebuild {plural(missing, 'missing shard')}.</Notice>
+          )}
+          {inlineBytes > 0 && (
+            <p class="muted">The pool's index holds {formatBytes(inlineBytes)} of the file. Each voter has a copy.</p>
+          )}
           {codes.size === 0 && inlineBytes === 0 && <p class="muted">The file has no data on any disk.</p>}
         </>
       )}
@@ -68,8 +83,11 @@ function Disks({ item }: { readonly item: Item }) {
 
 function Tags({ source, item }: ItemProps) {
   const { data, error } = useLoad(() => source.tags(item), [item]);
-  if (data === undefined || data.length === 0)
-    return <span class="muted">{error !== undefined ? errorText(error) : data === undefined ? 'Loading…' : 'None'}</span>;
+  if (data === undefined || data.length === 0) {
+    return (
+      <span class="muted">{error !== undefined ? errorText(error) : data === undefined ? 'Loading…' : 'None'}</span>
+    );
+  }
   return (
     <ul class="file-tags">
       {data.map(([key, value]) => (
@@ -90,10 +108,22 @@ export function Details({ source, item }: ItemProps) {
       <Facts
         items={[
           ['Path', <bdi class="file-name">/{pathOf(item).map(shownName).join('/')}</bdi>],
-          ['Type', isFile ? undefined : type === 'symlink' ? 'Symbolic link. The console does not follow it.' : 'Device, pipe or socket'],
+          [
+            'Type',
+            isFile
+              ? undefined
+              : type === 'symlink'
+                ? 'Symbolic link. The console does not follow it.'
+                : 'Device, pipe or socket',
+          ],
           ['Target', target && <bdi class="file-name">{shownName(target)}</bdi>],
           ['Snapshot', snapshot],
-          ['Size', isFile && size !== undefined ? formatBytes(size) + (size < 1024 ? '' : ` (${formatCount(size)} bytes)`) : undefined],
+          [
+            'Size',
+            isFile && size !== undefined
+              ? formatBytes(size) + (size < 1024 ? '' : ` (${formatCount(size)} bytes)`)
+              : undefined,
+          ],
           ['Modified', modified === undefined ? undefined : formatTime(modified)],
           ['Bucket', item.folder.bucket?.name],
           ['Lock', protection && `The file ${protection}.`],

@@ -7,7 +7,10 @@ export type Chosen = Pick<Upload, 'path' | 'file'>;
 async function collect(entry: FileSystemEntry, above: readonly string[], found: Chosen[]): Promise<void> {
   const path = [...above, entry.name];
   if (entry.isFile) {
-    found.push({ path, file: await new Promise<File>((resolve, reject) => (entry as FileSystemFileEntry).file(resolve, reject)) });
+    found.push({
+      path,
+      file: await new Promise<File>((resolve, reject) => (entry as FileSystemFileEntry).file(resolve, reject)),
+    });
     return;
   }
   const reader = (entry as FileSystemDirectoryEntry).createReader();
@@ -25,13 +28,17 @@ async function droppedFiles(transfer: DataTransfer): Promise<Chosen[]> {
   // The browser empties the transfer when the event's handler returns.
   const items = Array.from(transfer.items, (item) => ({ entry: item.webkitGetAsEntry(), file: item.getAsFile() }));
   const found: Chosen[] = [];
-  for (const { entry, file } of items)
+  for (const { entry, file } of items) {
     if (entry?.isDirectory === true) await collect(entry, [], found);
     else if (file !== null) found.push({ path: [file.name], file });
+  }
   return found;
 }
 
-/** Returns true while files are dragged over the window. Without `onDrop` they are refused, which keeps the browser from opening them. */
+/**
+ * Returns true while files are dragged over the window. Without `onDrop` they are refused, which keeps the browser from
+ * opening them.
+ */
 export function useDrop(onDrop: ((files: Promise<Chosen[]>) => void) | undefined): boolean {
   const [isOver, setOver] = useState(false);
   const handler = useRef(onDrop);

@@ -27,14 +27,20 @@ export function viewLink({ snapshot, deleted }: View, path: Path): string {
 
 export function zipChoice({ archiveUrl }: FileSource, view: View): MenuItem | false {
   if (archiveUrl === undefined) return false;
-  return { label: 'Download as ZIP', icon: 'download', onSelect: () => void attempt(async () => saveUrl(await archiveUrl(view))) };
+  return {
+    label: 'Download as ZIP',
+    icon: 'download',
+    onSelect: () => void attempt(async () => saveUrl(await archiveUrl(view))),
+  };
 }
 
 /** A folder that fits on one page is sorted for people. A larger one stays in the order in which its pages arrive. */
 function entriesOf(pages: EntryTableProps['pages']): Entry[] {
   const entries = pages.flatMap((page) => page.entries);
   const rank = ({ type }: Entry) => Number(type !== 'directory');
-  return pages[0].next === undefined ? entries.sort((a, b) => rank(a) - rank(b) || collator.compare(a.name, b.name)) : entries;
+  return pages[0].next === undefined
+    ? entries.sort((a, b) => rank(a) - rank(b) || collator.compare(a.name, b.name))
+    : entries;
 }
 
 function sizeOf({ type, size }: Entry): string | null {
@@ -74,11 +80,20 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
   const columns: readonly Column<Item>[] = [
     { header: 'Name', cell: nameCell },
     { header: 'Size', align: 'right', wideOnly: true, cell: ({ entry }) => <span class="muted">{sizeOf(entry)}</span> },
-    { header: 'Modified', align: 'right', wideOnly: true, cell: ({ entry }) => <span class="muted">{timeOf(entry)}</span> },
+    {
+      header: 'Modified',
+      align: 'right',
+      wideOnly: true,
+      cell: ({ entry }) => <span class="muted">{timeOf(entry)}</span>,
+    },
   ];
   const actions = (item: Item) => {
     const name = shownName(item.entry.name);
-    const choice = (action: Action, label: string, icon: IconName) => ({ label, icon, onSelect: () => onAction(action, item) });
+    const choice = (action: Action, label: string, icon: IconName) => ({
+      label,
+      icon,
+      onSelect: () => onAction(action, item),
+    });
     const isPast = view.snapshot !== undefined;
     const canMove = source.rename !== undefined && !isPast && item.entry.deleted !== true;
     const items = [
@@ -92,9 +107,24 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
     ];
     return (
       <>
-        {isPast && <Button small variant="ghost" icon="history" label={`Restore ${name}`} onClick={() => onAction('restore', item)} />}
+        {isPast && (
+          <Button
+            small
+            variant="ghost"
+            icon="history"
+            label={`Restore ${name}`}
+            onClick={() => onAction('restore', item)}
+          />
+        )}
         {canDownload(item) && (
-          <Button small variant="ghost" icon="download" label={`Download ${name}`} href={source.url(item)} download="" />
+          <Button
+            small
+            variant="ghost"
+            icon="download"
+            label={`Download ${name}`}
+            href={source.url(item)}
+            download=""
+          />
         )}
         <Menu label={`Actions for ${name}`} items={items} />
       </>

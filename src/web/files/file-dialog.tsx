@@ -20,7 +20,8 @@ export interface DialogProps extends ItemProps {
   readonly onChanged: () => void;
 }
 
-export const canDownload = ({ entry }: Item): boolean => entry.type === 'file' && entry.deleted !== true && entry.customer_key !== true;
+export const canDownload = ({ entry }: Item): boolean =>
+  entry.type === 'file' && entry.deleted !== true && entry.customer_key !== true;
 export const canShare = (item: Item): boolean => canDownload(item) && item.view.snapshot === undefined;
 
 export function tabsOf({ entry, folder }: Item): readonly Tab[] {

@@ -64,35 +64,42 @@ function Failure({
   view,
   onGoTo,
 }: Pick<FolderProps, 'view' | 'onGoTo'> & { readonly error: unknown; readonly retry: () => void }) {
-  if (hasCode(error, 'AccessDenied'))
+  if (hasCode(error, 'AccessDenied')) {
     return (
       <Empty icon="lock" title="You may not list this folder" action={<Button onClick={onGoTo}>Type a path</Button>}>
         {errorText(error)} If your policies allow only one folder, type its path.
       </Empty>
     );
+  }
   if (!hasCode(error, 'ENOENT', 'ENOTDIR', 'NoSuchBucket')) return <ErrorState error={error} retry={retry} />;
   const title = view.snapshot === undefined ? 'There is no such folder' : 'The snapshot has no such folder';
   return (
-    <Empty icon="search" title={title} action={<Button href={viewLink({ ...view, deleted: false }, [])}>Go to the top</Button>}>
+    <Empty
+      icon="search"
+      title={title}
+      action={<Button href={viewLink({ ...view, deleted: false }, [])}>Go to the top</Button>}
+    >
       {errorText(error)}
     </Empty>
   );
 }
 
 function Nothing({ source, view, prefix }: Pick<FolderProps, 'source' | 'view'> & { readonly prefix: string }) {
-  if (prefix !== '')
+  if (prefix !== '') {
     return (
       <Empty icon="search" title="No name begins like this">
         The filter tells capital letters from small ones.
       </Empty>
     );
+  }
   if (view.snapshot !== undefined) return <Empty icon="folder" title="This folder was empty" />;
-  if (!source.isWholePool && view.path.length === 0)
+  if (!source.isWholePool && view.path.length === 0) {
     return (
       <Empty icon="bucket" title="You have no buckets">
         If you may use a bucket of another user, go to its path.
       </Empty>
     );
+  }
   return (
     <Empty icon="upload" title="This folder is empty">
       Drop files or folders here to upload them.
@@ -119,7 +126,15 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
   const count = load.data?.reduce((sum, { entries }) => sum + entries.length, 0) ?? 0;
   // Each poll of the pool's status renders the page, which must not include thousands of rows.
   const table = useMemo(
-    () => load.data && <EntryTable source={source} view={view} pages={load.data} onAction={(action, item) => setOpen({ action, item })} />,
+    () =>
+      load.data && (
+        <EntryTable
+          source={source}
+          view={view}
+          pages={load.data}
+          onAction={(action, item) => setOpen({ action, item })}
+        />
+      ),
     [load.data],
   );
   const dialog = open && { source, item: open.item, onClose: () => setOpen(undefined), onChanged: load.reload };
@@ -149,7 +164,9 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
       </div>
       {load.error !== undefined && <Failure error={load.error} retry={load.reload} view={view} onGoTo={onGoTo} />}
       {load.error === undefined && load.data === undefined && <Loading />}
-      {load.data !== undefined && count === 0 && more === undefined && <Nothing source={source} view={view} prefix={prefix} />}
+      {load.data !== undefined && count === 0 && more === undefined && (
+        <Nothing source={source} view={view} prefix={prefix} />
+      )}
       {count > 0 && table}
       {load.data !== undefined && more !== undefined && (
         <div class="folder-more">

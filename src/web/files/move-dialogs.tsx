@@ -19,8 +19,12 @@ async function rename({ source, item, onChanged }: DialogProps, to: Path, done: 
     await source.rename?.(item, to);
     toast(done);
   } catch (error) {
-    if (hasCode(error, 'EEXIST')) throw new Error(`${shownPath(to)} exists already. Nothing was changed.`, { cause: error });
-    if (hasCode(error, 'EXDEV')) throw new Error(`${errorText(error)} Use "mv" on the mount, which copies it instead.`, { cause: error });
+    if (hasCode(error, 'EEXIST')) {
+      throw new Error(`${shownPath(to)} exists already. Nothing was changed.`, { cause: error });
+    }
+    if (hasCode(error, 'EXDEV')) {
+      throw new Error(`${errorText(error)} Use "mv" on the mount, which copies it instead.`, { cause: error });
+    }
     throw error;
   } finally {
     onChanged();
@@ -33,7 +37,13 @@ export function RenameDialog(props: DialogProps) {
   const [name, setName] = useState(old);
   const submit = () => rename(props, [...view.path, checkName(name)], `"${old}" is now called "${shownName(name)}".`);
   return (
-    <FormDialog title={`Rename "${old}"`} submitLabel="Rename" disabled={name === old} onSubmit={submit} onClose={props.onClose}>
+    <FormDialog
+      title={`Rename "${old}"`}
+      submitLabel="Rename"
+      disabled={name === old}
+      onSubmit={submit}
+      onClose={props.onClose}
+    >
       <TextField label="New name" required value={name} onChange={setName} />
     </FormDialog>
   );
@@ -62,7 +72,13 @@ export function MoveDialog(props: DialogProps) {
       onClose={props.onClose}
     >
       <div class="row">
-        <Button small icon="left" label="Go up" disabled={path.length === 0} onClick={() => setPath(path.slice(0, -1))} />
+        <Button
+          small
+          icon="left"
+          label="Go up"
+          disabled={path.length === 0}
+          onClick={() => setPath(path.slice(0, -1))}
+        />
         <strong class="grow break" role="status">
           <bdi>{shownPath(path)}</bdi>
         </strong>
@@ -91,7 +107,9 @@ export function MoveDialog(props: DialogProps) {
           )
         }
       </Loaded>
-      {leavesBucket && <p class="muted">This move enters or leaves a bucket, which changes who can read it through S3.</p>}
+      {leavesBucket && (
+        <p class="muted">This move enters or leaves a bucket, which changes who can read it through S3.</p>
+      )}
     </FormDialog>
   );
 }

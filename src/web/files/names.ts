@@ -1,4 +1,7 @@
-/** Writes file names for URLs and for people. A name may hold bytes that are not UTF-8; `frontend/console/files/messages.ts` says how. */
+/**
+ * Writes file names for URLs and for people. A name may hold bytes that are not UTF-8;
+ * `frontend/console/files/messages.ts` says how.
+ */
 
 export type Path = readonly string[];
 
@@ -30,16 +33,25 @@ function unescapeCharacter(escaped: string): string {
 
 /** Returns the link to a folder. The router's own functions cannot carry a name that is not UTF-8. */
 export function folderLink(path: Path, query: Readonly<Record<string, string | undefined>> = {}): string {
-  const given = Object.entries(query).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${escapeName(value)}`));
-  return ['#/files', ...path.map((name) => escapeName(name) || EMPTY)].join('/') + (given.length === 0 ? '' : `?${given.join('&')}`);
+  const given = Object.entries(query).flatMap(([name, value]) =>
+    value === undefined ? [] : `${name}=${escapeName(value)}`,
+  );
+  return (
+    ['#/files', ...path.map((name) => escapeName(name) || EMPTY)].join('/') +
+    (given.length === 0 ? '' : `?${given.join('&')}`)
+  );
 }
 
 export function pathOfLink(link: string): Path {
   const segments = link.replace(/^#\/?|\?.*/g, '').split('/');
-  return segments.slice(1).flatMap((name) => (name === '' ? [] : name === EMPTY ? '' : name.replace(ESCAPED, unescapeCharacter)));
+  return segments
+    .slice(1)
+    .flatMap((name) => (name === '' ? [] : name === EMPTY ? '' : name.replace(ESCAPED, unescapeCharacter)));
 }
 
-/** Shows invalid bytes, control characters and the marks that reorder text by their values, as the command line does. */
+/**
+ * Shows invalid bytes, control characters and the marks that reorder text by their values, as the command line does.
+ */
 export function shownName(name: string): string {
   const hex = (character: string) => escapeCharacter(character).toLowerCase().replaceAll('%', '\\x');
   return name === '' ? '(no name)' : name.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\p{Cs}]/gu, hex);

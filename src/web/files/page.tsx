@@ -29,7 +29,10 @@ import { enqueue } from './upload-queue.js';
 
 function SnapshotSelector({ view, snapshots }: { readonly view: View; readonly snapshots: readonly SnapshotReport[] }) {
   if (snapshots.length === 0) return null;
-  const past = snapshots.map(({ name, created_at: created }) => ({ value: name, label: `${name} · ${formatTime(created)}` }));
+  const past = snapshots.map(({ name, created_at: created }) => ({
+    value: name,
+    label: `${name} · ${formatTime(created)}`,
+  }));
   const choose = (name: string) => navigate(folderLink(view.path, { snapshot: name || undefined }));
   return (
     <Select
@@ -68,20 +71,28 @@ export function FilesPage({ session, route }: PageProps) {
   const isOperator = session.role === 'operator';
   const source = isOperator ? poolSource : s3Source;
   const snapshot = (isOperator && route.query.get('snapshot')) || undefined;
-  const view: View = { path: pathOfLink(location.hash), snapshot, deleted: snapshot === undefined && route.query.has('deleted') };
+  const view: View = {
+    path: pathOfLink(location.hash),
+    snapshot,
+    deleted: snapshot === undefined && route.query.has('deleted'),
+  };
   const [dialog, setDialog] = useState<keyof typeof DIALOGS | undefined>(undefined);
   const [round, setRound] = useState(0);
   const { data: status } = usePoolStatus();
   const snapshotCount = status?.snapshots?.count;
   const snapshots = useLoad(() => (isOperator ? listSnapshots(false) : Promise.resolve([])), [round, snapshotCount]);
   const canAdd = snapshot === undefined && (isOperator || view.path.length > 0);
-  const upload = (files: Chosen[] | Promise<Chosen[]>) => void attempt(async () => enqueue(source, view.path, await files));
+  const upload = (files: Chosen[] | Promise<Chosen[]>) =>
+    void attempt(async () => enqueue(source, view.path, await files));
   const isDragging = useDrop(canAdd ? upload : undefined);
   const top = isOperator ? partitionName(session.pool, session.cluster ? chosenPartition : 0) : 'Buckets';
   const submit = async (text: string) => {
     if (dialog === 'path') return navigate(folderLink(text.split('/').filter(Boolean), { snapshot }));
-    if (dialog === 'folder') await source.makeFolder([...view.path, checkName(text)]);
-    else toast(`The snapshot "${(await control({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`);
+    if (dialog === 'folder') {
+      await source.makeFolder([...view.path, checkName(text)]);
+    } else {
+      toast(`The snapshot "${(await control({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`);
+    }
     setRound(round + 1);
   };
   const actions = (
@@ -114,11 +125,16 @@ export function FilesPage({ session, route }: PageProps) {
       <UploadList />
       <Folder
         key={folderLink(view.path)}
-        source={source} view={view} top={top} round={round}
+        source={source}
+        view={view}
+        top={top}
+        round={round}
         snapshotSelector={<SnapshotSelector view={view} snapshots={snapshots.data ?? []} />}
         onGoTo={() => setDialog('path')}
       />
-      {dialog !== undefined && <NameDialog {...DIALOGS[dialog]} onSubmit={submit} onClose={() => setDialog(undefined)} />}
+      {dialog !== undefined && (
+        <NameDialog {...DIALOGS[dialog]} onSubmit={submit} onClose={() => setDialog(undefined)} />
+      )}
       {isDragging && (
         <div class="drop-zone">
           <Icon name="upload" size={36} />

@@ -15,13 +15,24 @@ const escapePath = (path: Path): string => path.map(escapeName).join('/');
 const fileQuery = (item: Item): Query => ({ path: escapePath(pathOf(item)), snapshot: item.view.snapshot });
 const base64 = (text: string): string => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 
-/** Returns the inode numbers of an entry and its folder. A listing with deleted files has none, so they are looked up. */
-export async function inodesOf({ view, folder, entry }: Item): Promise<{ readonly folder: number; readonly file: number }> {
+/**
+ * Returns the inode numbers of an entry and its folder. A listing with deleted files has none, so they are looked up.
+ */
+export async function inodesOf({
+  view,
+  folder,
+  entry,
+}: Item): Promise<{ readonly folder: number; readonly file: number }> {
   if (folder.ino !== undefined && entry.ino !== undefined) return { folder: folder.ino, file: entry.ino };
-  const { ino, entries } = await call<Listing>('GET', 'list', { path: escapePath(view.path), prefix: escapeName(entry.name) });
+  const { ino, entries } = await call<Listing>('GET', 'list', {
+    path: escapePath(view.path),
+    prefix: escapeName(entry.name),
+  });
   // A bucket can have a key and a prefix of one name. Deleting the one must not remove the other.
   const file = entries.find(({ name, type }) => name === entry.name && type === entry.type)?.ino;
-  if (ino === undefined || file === undefined) throw new ApiError('ENOENT', 'There is no such file or folder any more.', 404);
+  if (ino === undefined || file === undefined) {
+    throw new ApiError('ENOENT', 'There is no such file or folder any more.', 404);
+  }
   return { folder: ino, file };
 }
 
@@ -29,7 +40,13 @@ export const poolSource: FileSource = {
   isWholePool: true,
 
   list({ path, snapshot, deleted }, { prefix, after }, signal) {
-    const query = { path: escapePath(path), snapshot, deleted: deleted ? '' : undefined, prefix: escapeName(prefix), after };
+    const query = {
+      path: escapePath(path),
+      snapshot,
+      deleted: deleted ? '' : undefined,
+      prefix: escapeName(prefix),
+      after,
+    };
     return call('GET', 'list', query, { signal });
   },
 
@@ -69,11 +86,17 @@ export const poolSource: FileSource = {
 
   async *remove(item) {
     const query = { path: escapePath(pathOf(item)), ino: (await inodesOf(item)).file };
-    for (let step = { removed: 0, done: false }; !step.done; yield step.removed) step = await call<RemovalReport>('DELETE', 'entry', query);
+    for (let step = { removed: 0, done: false }; !step.done; yield step.removed) {
+      step = await call<RemovalReport>('DELETE', 'entry', query);
+    }
   },
 
   async rename(item, to) {
-    await call('POST', 'rename', { path: escapePath(pathOf(item)), ino: (await inodesOf(item)).file, to: escapePath(to) });
+    await call('POST', 'rename', {
+      path: escapePath(pathOf(item)),
+      ino: (await inodesOf(item)).file,
+      to: escapePath(to),
+    });
   },
 
   async archiveUrl({ path, snapshot }) {
@@ -83,7 +106,11 @@ export const poolSource: FileSource = {
   },
 
   async upload(path, file, overwrite) {
-    const { id } = await call<UploadReport>('POST', 'upload', { path: escapePath(path), size: file.size, overwrite: String(overwrite) });
+    const { id } = await call<UploadReport>('POST', 'upload', {
+      path: escapePath(path),
+      size: file.size,
+      overwrite: String(overwrite),
+    });
     return {
       partBytes: PART_BYTES,
       send: (offset, body, signal) => call('PUT', 'upload', { id, offset }, { body, signal }),

@@ -40,7 +40,9 @@ function TextPreview({ source, item }: ItemProps) {
             <pre class="preview-text" tabIndex={0} role="region" aria-label="Content">
               {text}
             </pre>
-            {(item.entry.size ?? 0) > TEXT_BYTES_MAX && <p class="small muted">These are the first {formatBytes(TEXT_BYTES_MAX)}.</p>}
+            {(item.entry.size ?? 0) > TEXT_BYTES_MAX && (
+              <p class="small muted">These are the first {formatBytes(TEXT_BYTES_MAX)}.</p>
+            )}
           </>
         )
       }
@@ -52,11 +54,15 @@ export function Preview({ source, item }: ItemProps) {
   const [hasFailed, setFailed] = useState(false);
   const { name, size = 0, customer_key: hasCustomerKey } = item.entry;
   const kind = kindOf(name);
-  if (hasCustomerKey === true) return <NoPreview>The file is encrypted with a key that only its S3 client has (SSE-C).</NoPreview>;
+  if (hasCustomerKey === true) {
+    return <NoPreview>The file is encrypted with a key that only its S3 client has (SSE-C).</NoPreview>;
+  }
   if (item.entry.size === 0) return <NoPreview>The file is empty.</NoPreview>;
   // A media element does not say why it failed. Reading the file as text shows a denial or a read error.
   if (hasFailed || kind === 'text' || kind === 'file') return <TextPreview source={source} item={item} />;
-  if (kind === 'image' && size > IMAGE_BYTES_MAX) return <NoPreview>The image is too large. Download it to open it.</NoPreview>;
+  if (kind === 'image' && size > IMAGE_BYTES_MAX) {
+    return <NoPreview>The image is too large. Download it to open it.</NoPreview>;
+  }
   const media = { src: source.url(item, { inline: true }), onError: () => setFailed(true) };
   return (
     <div class="preview-media">

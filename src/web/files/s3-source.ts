@@ -1,7 +1,16 @@
 /** A user's files: the buckets and objects that the user's policies allow, through the S3 gateway. */
 import { ApiError, s3, s3Url, s3Xml, shareAsUser } from '../api/client.js';
 import type { Path } from './names.js';
-import { hasCode, objectOf, VERSIONS_PAGE, type Entry, type FileSource, type Listing, type Transfer, type Version } from './source.js';
+import {
+  hasCode,
+  objectOf,
+  VERSIONS_PAGE,
+  type Entry,
+  type FileSource,
+  type Listing,
+  type Transfer,
+  type Version,
+} from './source.js';
 
 /** The entries of a page fill several screens. */
 const PAGE_ENTRIES = 100;
@@ -13,7 +22,8 @@ const PARTS_MAX = 10_000;
 const all = (parent: ParentNode, selector: string): Element[] => Array.from(parent.querySelectorAll(selector));
 const text = (parent: ParentNode, selector: string): string => parent.querySelector(selector)?.textContent ?? '';
 /** Listings are requested with URL encoding, because XML cannot hold every character of a key. */
-const keyIn = (parent: ParentNode, selector: string): string => decodeURIComponent(text(parent, selector).replaceAll('+', ' '));
+const keyIn = (parent: ParentNode, selector: string): string =>
+  decodeURIComponent(text(parent, selector).replaceAll('+', ' '));
 const timeIn = (parent: ParentNode, selector: string): number => Date.parse(text(parent, selector)) / 1000;
 const prefixOf = (path: Path): string => [...path.slice(1), ''].join('/');
 const addressOf = ([bucket = '', ...names]: Path): [bucket: string, key: string] => [bucket, names.join('/')];
@@ -43,14 +53,23 @@ function entriesOf(answer: Document, prefix: string): Entry[] {
   const files = all(answer, 'Contents, Version, DeleteMarker')
     .filter((each) => text(each, 'IsLatest') !== 'false' && keyIn(each, 'Key') !== prefix)
     .map((each): Entry => {
-      const common = { name: keyIn(each, 'Key').slice(prefix.length), type: 'file', modified_at: timeIn(each, 'LastModified') } as const;
-      return each.localName === 'DeleteMarker' ? { ...common, deleted: true } : { ...common, size: Number(text(each, 'Size')) };
+      const common = {
+        name: keyIn(each, 'Key').slice(prefix.length),
+        type: 'file',
+        modified_at: timeIn(each, 'LastModified'),
+      } as const;
+      return each.localName === 'DeleteMarker'
+        ? { ...common, deleted: true }
+        : { ...common, size: Number(text(each, 'Size')) };
     });
   return [...folders, ...files].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /** Runs a request that must not replace an object unless `overwrite` is set. */
-async function unlessExisting<T>(overwrite: boolean, request: (headers: Record<string, string>) => Promise<T>): Promise<T> {
+async function unlessExisting<T>(
+  overwrite: boolean,
+  request: (headers: Record<string, string>) => Promise<T>,
+): Promise<T> {
   try {
     return await request(overwrite ? {} : { 'if-none-match': '*' });
   } catch (error) {
@@ -62,7 +81,9 @@ const exists = (): ApiError => new ApiError('EEXIST', 'This name is taken.', 409
 
 /** S3 may report the failure of a copy or a completion in the body of a successful response. */
 function checked(answer: Document): void {
-  if (answer.documentElement.localName === 'Error') throw new ApiError(text(answer, 'Code'), text(answer, 'Message'), 500);
+  if (answer.documentElement.localName === 'Error') {
+    throw new ApiError(text(answer, 'Code'), text(answer, 'Message'), 500);
+  }
 }
 
 async function uploadInParts(bucket: string, key: string, file: File, overwrite: boolean): Promise<Transfer> {
@@ -76,12 +97,17 @@ async function uploadInParts(bucket: string, key: string, file: File, overwrite:
     partBytes,
     async send(offset, body, signal) {
       const partNumber = offset / partBytes + 1;
-      const etag = (await s3('PUT', bucket, key, { query: { uploadId, partNumber }, body, signal })).headers.get('etag') ?? '';
+      const etag =
+        (await s3('PUT', bucket, key, { query: { uploadId, partNumber }, body, signal })).headers.get('etag') ?? '';
       parts[partNumber - 1] = `<Part><PartNumber>${partNumber}</PartNumber><ETag>${etag}</ETag></Part>`;
     },
     async finish() {
       const body = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
-      checked(await unlessExisting(overwrite, (headers) => s3Xml('POST', bucket, key, { query: { uploadId }, headers, body })));
+      checked(
+        await unlessExisting(overwrite, (headers) =>
+          s3Xml('POST', bucket, key, { query: { uploadId }, headers, body }),
+        ),
+      );
     },
     async cancel() {
       await s3('DELETE', bucket, key, { query: { uploadId } });
@@ -94,10 +120,16 @@ export const s3Source: FileSource = {
 
   async list({ path, deleted }, { prefix: filter, after }, signal) {
     const [name] = path;
-const prefix = prefixOf(path);
+    const prefix = prefixOf(path);
     if (name === undefined) return listBuckets(filter, signal);
     const kind = deleted ? { versions: '', 'key-marker': after } : { 'list-type': 2, 'continuation-token': after };
-    const query = { ...kind, prefix: prefix + filter, delimiter: '/', 'max-keys': PAGE_ENTRIES, 'encoding-type': 'url' };
+    const query = {
+      ...kind,
+      prefix: prefix + filter,
+      delimiter: '/',
+      'max-keys': PAGE_ENTRIES,
+      'encoding-type': 'url',
+    };
     const [answer, versioned] = await Promise.all([s3Xml('GET', name, '', { query, signal }), isVersioned(name)]);
     const next = deleted ? keyIn(answer, 'NextKeyMarker') : text(answer, 'NextContinuationToken');
     const isLast = text(answer, 'IsTruncated') !== 'true';
@@ -116,14 +148,19 @@ const prefix = prefixOf(path);
 
   async tags(item) {
     const { bucket, key } = objectOf(item);
-    return all(await s3Xml('GET', bucket, key, { query: { tagging: '' } }), 'Tag').map((tag) => [text(tag, 'Key'), text(tag, 'Value')]);
+    return all(await s3Xml('GET', bucket, key, { query: { tagging: '' } }), 'Tag').map((tag) => [
+      text(tag, 'Key'),
+      text(tag, 'Value'),
+    ]);
   },
 
   async versions(item, after) {
     const { bucket, key } = objectOf(item);
     const start = after === undefined ? {} : { 'key-marker': key, 'version-id-marker': after };
     const query = { versions: '', prefix: key, ...start, 'max-keys': VERSIONS_PAGE, 'encoding-type': 'url' };
-    const found = all(await s3Xml('GET', bucket, '', { query }), 'Version, DeleteMarker').filter((each) => keyIn(each, 'Key') === key);
+    const found = all(await s3Xml('GET', bucket, '', { query }), 'Version, DeleteMarker').filter(
+      (each) => keyIn(each, 'Key') === key,
+    );
     return found.map((each): Version => ({
       id: text(each, 'VersionId'),
       latest: text(each, 'IsLatest') === 'true',

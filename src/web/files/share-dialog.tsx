@@ -23,13 +23,13 @@ export function ShareDialog({ source, item, onClose }: DialogProps) {
   const [endpoint, setEndpoint] = useState('');
   const [link, setLink] = useState<ShareReport | undefined>(undefined);
   const title = `Share "${shownName(item.entry.name)}"`;
-  if (link !== undefined)
+  if (link !== undefined) {
     return (
       <Dialog title={title} onClose={onClose} footer={<Button onClick={onClose}>Done</Button>}>
         <Copyable text={link.url} label="Copy the link" />
         <p>
-          Anyone who has this link can download the file until {formatTime(link.expires_at)}. To end it earlier, disable the access key{' '}
-          <code>{link.access_key}</code> of the user {link.user}.
+          Anyone who has this link can download the file until {formatTime(link.expires_at)}. To end it earlier, disable
+          the access key <code>{link.access_key}</code> of the user {link.user}.
         </p>
         {link.warnings.map((warning) => (
           <Notice key={warning} tone="warning">
@@ -38,18 +38,29 @@ export function ShareDialog({ source, item, onClose }: DialogProps) {
         ))}
       </Dialog>
     );
+  }
   // The form closes itself after a success, which here only makes way for the link.
   let created: ShareReport | undefined;
   const options = { user: user.trim() || undefined, endpoint: endpoint.trim() || undefined };
   const create = async () => (created = await source.share(item, Number(seconds), options));
   return (
-    <FormDialog title={title} submitLabel="Create the link" onSubmit={create} onClose={() => (created ? setLink(created) : onClose())}>
+    <FormDialog
+      title={title}
+      submitLabel="Create the link"
+      onSubmit={create}
+      onClose={() => (created ? setLink(created) : onClose())}
+    >
       <p class="muted">The link leads to the pool's S3 server, and needs no sign-in.</p>
       <Select label="Valid for" options={LIFETIMES} value={seconds} onChange={setSeconds} />
       {source.isWholePool && (
         <>
           {' '}
-          <TextField label="Sign as user" hint="By default, a key of the bucket's owner signs the link." value={user} onChange={setUser} />
+          <TextField
+            label="Sign as user"
+            hint="By default, a key of the bucket's owner signs the link."
+            value={user}
+            onChange={setUser}
+          />
           <TextField
             label="Endpoint"
             hint="The address of a proxy, if others reach the S3 server through one."

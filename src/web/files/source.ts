@@ -44,13 +44,23 @@ export interface FileSource {
   versions(item: Item, after?: string): Promise<readonly Version[]>;
   restoreVersion(item: Item, id: string): Promise<void>;
   /** Only the operator can choose the signer and the address. */
-  share(item: Item, seconds: number, options: { readonly user?: string; readonly endpoint?: string }): Promise<ShareReport>;
+  share(
+    item: Item,
+    seconds: number,
+    options: { readonly user?: string; readonly endpoint?: string },
+  ): Promise<ShareReport>;
   makeFolder(path: Path): Promise<void>;
   /** Removes a file, or a folder with its contents. It yields the number of entries that each step has removed. */
   remove(item: Item): AsyncGenerator<number, void, undefined>;
-  /** Never replaces anything. S3 could only copy and delete object by object, so a user has neither this nor `archiveUrl`. */
+  /**
+   * Never replaces anything. S3 could only copy and delete object by object, so a user has neither this nor
+   * `archiveUrl`.
+   */
   readonly rename?: (item: Item, to: Path) => Promise<void>;
-  /** Returns the address of a folder's ZIP archive. A browser does not say why a download fails, so this finds out first. */
+  /**
+   * Returns the address of a folder's ZIP archive. A browser does not say why a download fails, so this finds out
+   * first.
+   */
   readonly archiveUrl?: (view: View) => Promise<string>;
   /** Without `overwrite`, this or a method of the transfer fails with EEXIST if the file exists. */
   upload(path: Path, file: File, overwrite: boolean): Promise<Transfer>;
@@ -63,7 +73,9 @@ export const pathOf = ({ view, entry }: Item): Path => [...view.path, entry.name
 
 /** Returns the S3 address of a file. @throws ApiError if it has none */
 export function objectOf({ folder: { bucket }, entry }: Item): { readonly bucket: string; readonly key: string } {
-  if (bucket === undefined || /\p{Cs}/u.test(entry.name)) throw new ApiError('EINVAL', 'No S3 key leads to this file.', 400);
+  if (bucket === undefined || /\p{Cs}/u.test(entry.name)) {
+    throw new ApiError('EINVAL', 'No S3 key leads to this file.', 400);
+  }
   return { bucket: bucket.name, key: bucket.prefix + entry.name };
 }
 

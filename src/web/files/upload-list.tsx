@@ -34,7 +34,9 @@ function UploadRow({ upload }: { readonly upload: Upload }) {
         <bdi class="file-name" title={path.map(shownName).join('/')}>
           {name}
         </bdi>
-        {(state === 'running' || state === 'retrying') && <Progress label={`Upload of ${name}`} value={sentBytes / (file?.size ?? 0)} />}
+        {(state === 'running' || state === 'retrying') && (
+          <Progress label={`Upload of ${name}`} value={sentBytes / (file?.size ?? 0)} />
+        )}
         <p class="small muted">{statusOf(upload)}</p>
       </div>
       {again !== undefined && (
@@ -56,8 +58,8 @@ export function UploadList() {
   if (all.length === 0) return null;
   const inState = (wanted: Upload['state']) => all.filter(({ state }) => state === wanted);
   const conflicts = inState('conflict');
-const failed = inState('failed');
-const underWay = all.filter(isUnderWay);
+  const failed = inState('failed');
+  const underWay = all.filter(isUnderWay);
   const sum = (bytesOf: (upload: Upload) => number) => all.reduce((total, upload) => total + bytesOf(upload), 0);
   const actions = (
     <>
@@ -82,7 +84,7 @@ const underWay = all.filter(isUnderWay);
     </>
   );
   const summary = `${formatCount(inState('done').length)} of ${formatCount(all.length)} uploaded`;
-  if (all.every(({ state }) => state === 'done'))
+  if (all.every(({ state }) => state === 'done')) {
     return (
       <Notice tone="good">
         <div class="upload-summary">
@@ -91,6 +93,7 @@ const underWay = all.filter(isUnderWay);
         </div>
       </Notice>
     );
+  }
   const shown = ORDER.flatMap(inState).slice(0, ROWS_MAX);
   return (
     <Card title="Uploads" description={<span role="status">{summary}</span>} actions={actions}>

@@ -1,4 +1,7 @@
-/** Sends the chosen files, a few at a time. The queue outlives the page, so uploads continue while the user looks at another one. */
+/**
+ * Sends the chosen files, a few at a time. The queue outlives the page, so uploads continue while the user looks at
+ * another one.
+ */
 import { ApiError } from '../api/client.js';
 import { after } from '../ui/clock.js';
 import { Store } from '../ui/load.js';
@@ -37,7 +40,8 @@ let lastId = 0;
 let running = 0;
 let isAnnouncing = false;
 
-export const isUnderWay = ({ state }: Upload): boolean => state === 'waiting' || state === 'running' || state === 'retrying';
+export const isUnderWay = ({ state }: Upload): boolean =>
+  state === 'waiting' || state === 'running' || state === 'retrying';
 
 window.addEventListener('beforeunload', (event) => {
   if (uploads.value.some(isUnderWay)) event.preventDefault();
@@ -76,7 +80,9 @@ async function withRetries<T>(upload: Upload, signal: AbortSignal, request: () =
 }
 
 async function send(upload: Upload, file: File, signal: AbortSignal): Promise<void> {
-  upload.transfer ??= await withRetries(upload, signal, () => upload.source.upload(upload.path, file, upload.overwrite));
+  upload.transfer ??= await withRetries(upload, signal, () =>
+    upload.source.upload(upload.path, file, upload.overwrite),
+  );
   const { transfer } = upload;
   // An empty file has one empty part.
   for (let offset = upload.sentBytes; offset < Math.max(file.size, 1); offset += transfer.partBytes) {
@@ -106,7 +112,10 @@ async function run(upload: Upload): Promise<void> {
     update(upload, { state: 'done', transfer: undefined });
   } catch (error) {
     if (controller.signal.aborted || !mayPass(error)) abandon(upload);
-    update(upload, { error, state: !hasCode(error, 'EEXIST') ? 'failed' : upload.file === undefined ? 'done' : 'conflict' });
+    update(upload, {
+      error,
+      state: !hasCode(error, 'EEXIST') ? 'failed' : upload.file === undefined ? 'done' : 'conflict',
+    });
   }
   running--;
   announce();
@@ -123,16 +132,24 @@ function startWaiting(): void {
 /** @param files their paths begin in `folder` @throws Error if the queue would be too long */
 export function enqueue(source: FileSource, folder: Path, files: readonly Pick<Upload, 'path' | 'file'>[]): void {
   const kept = uploads.value.some(isUnderWay) ? uploads.value : uploads.value.filter(({ state }) => state !== 'done');
-  if (kept.length + files.length > QUEUED_MAX)
-    throw new Error(`The console uploads at most ${QUEUED_MAX} files at a time. Use the mount or an S3 client for more.`);
+  if (kept.length + files.length > QUEUED_MAX) {
+    throw new Error(
+      `The console uploads at most ${QUEUED_MAX} files at a time. Use the mount or an S3 client for more.`,
+    );
+  }
   const fresh = { source, state: 'waiting', sentBytes: 0, overwrite: false } as const;
-  uploads.set([...kept, ...files.map(({ path, file }) => ({ ...fresh, id: ++lastId, path: [...folder, ...path], file }))]);
+  uploads.set([
+    ...kept,
+    ...files.map(({ path, file }) => ({ ...fresh, id: ++lastId, path: [...folder, ...path], file })),
+  ]);
   startWaiting();
 }
 
 /** Tries failed uploads again. One that has met an existing file now replaces it. */
 export function resume(chosen: readonly Upload[]): void {
-  for (const upload of chosen) Object.assign(upload, { overwrite: upload.overwrite || upload.state === 'conflict', state: 'waiting' });
+  for (const upload of chosen) {
+    Object.assign(upload, { overwrite: upload.overwrite || upload.state === 'conflict', state: 'waiting' });
+  }
   uploads.set([...uploads.value]);
   startWaiting();
 }
@@ -141,7 +158,8 @@ export function resume(chosen: readonly Upload[]): void {
 export function dismiss(chosen: readonly Upload[]): void {
   const gone = new Set(chosen);
   uploads.set(uploads.value.filter((upload) => !gone.has(upload)));
-  for (const upload of chosen)
+  for (const upload of chosen) {
     if (upload.state === 'running' || upload.state === 'retrying') upload.controller?.abort();
     else abandon(upload);
+  }
 }

@@ -17,7 +17,8 @@ const COLUMNS: readonly Column<Version>[] = [
     header: 'Modified',
     cell: ({ modified_at: modified, latest, delete_marker: isMarker }) => (
       <>
-        {formatTime(modified)} {isMarker ? <Badge tone="warning">Deleted</Badge> : latest && <Badge tone="good">Current</Badge>}
+        {formatTime(modified)}{' '}
+        {isMarker ? <Badge tone="warning">Deleted</Badge> : latest && <Badge tone="good">Current</Badge>}
       </>
     ),
   },
@@ -41,7 +42,11 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
     !version.delete_marker && (
       <>
         {!version.latest && (
-          <Button small icon="history" onClick={() => void restore(version).catch((error: unknown) => setFailure(errorText(error)))}>
+          <Button
+            small
+            icon="history"
+            onClick={() => void restore(version).catch((error: unknown) => setFailure(errorText(error)))}
+          >
             Restore
           </Button>
         )}
@@ -61,7 +66,14 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
       {failure !== undefined && <Notice tone="danger">{failure}</Notice>}
       <Loaded load={load}>
         {(pages) => (
-          <Table label="Versions" columns={COLUMNS} rows={pages.flat()} rowKey={({ id }) => id} actions={actions} empty={empty} />
+          <Table
+            label="Versions"
+            columns={COLUMNS}
+            rows={pages.flat()}
+            rowKey={({ id }) => id}
+            actions={actions}
+            empty={empty}
+          />
         )}
       </Loaded>
       {more !== undefined && (

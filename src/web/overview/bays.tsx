@@ -6,7 +6,9 @@ import { href } from '../ui/router.js';
 
 function Bay({ disk }: { readonly disk: DiskReport }) {
   const { label, tone } =
-    disk.state === 'online' && disk.hardware?.smart === 'failing' ? { label: 'SMART failing', tone: 'warning' } : diskLook(disk);
+    disk.state === 'online' && disk.hardware?.smart === 'failing'
+      ? { label: 'SMART failing', tone: 'warning' }
+      : diskLook(disk);
   const percent = Math.round(usedShare(disk) * 100);
   return (
     <a
@@ -14,7 +16,9 @@ function Bay({ disk }: { readonly disk: DiskReport }) {
       href={href(['disks', disk.id])}
       title={disk.present ? `${disk.path}, ${formatBytes(disk.size_bytes)}` : disk.path}
     >
-      <span class={disk.present ? 'bay-gauge' : 'bay-gauge absent'}>{disk.present && <span style={{ height: `${percent}%` }} />}</span>
+      <span class={disk.present ? 'bay-gauge' : 'bay-gauge absent'}>
+        {disk.present && <span style={{ height: `${percent}%` }} />}
+      </span>
       <span class="grow">
         <strong>
           {disk.role === 'witness' ? 'Witness' : 'Disk'} {disk.number}
@@ -22,7 +26,11 @@ function Bay({ disk }: { readonly disk: DiskReport }) {
         <span class="bay-path muted small">
           <bdi>{disk.path}</bdi>
         </span>
-        {tone === 'good' ? <span class="muted small">{percent}% full</span> : <span class="bay-state small">{label}</span>}
+        {tone === 'good' ? (
+          <span class="muted small">{percent}% full</span>
+        ) : (
+          <span class="bay-state small">{label}</span>
+        )}
       </span>
     </a>
   );

@@ -24,14 +24,24 @@ const SPAN_SECONDS_MIN = 120;
 const clockTime = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' });
 
 /** A canvas cannot use the style sheet's variables, so it takes its colours from elements whenever it is drawn. */
-function optionsFor(frame: HTMLElement, { format, floor, steps }: ChartProps, onHover: (index: number | null) => void): uPlot.Options {
-  const colourOf = (series: string) => getComputedStyle(frame.closest('.card')?.querySelector(`.series-${series} i`) ?? frame).color;
+function optionsFor(
+  frame: HTMLElement,
+  { format, floor, steps }: ChartProps,
+  onHover: (index: number | null) => void,
+): uPlot.Options {
+  const colourOf = (series: string) =>
+    getComputedStyle(frame.closest('.card')?.querySelector(`.series-${series} i`) ?? frame).color;
   const line = (series: string): uPlot.Series => ({
     width: 1.75,
     stroke: () => colourOf(series),
     fill: () => colourOf(series).replace(')', ', 0.08)'),
     // A value between two gaps has no line, so it gets a point.
-    points: { show: false, size: 4, fill: () => colourOf(series), filter: (plot, index) => lonePoints(plot.data[index] ?? []) },
+    points: {
+      show: false,
+      size: 4,
+      fill: () => colourOf(series),
+      filter: (plot, index) => lonePoints(plot.data[index] ?? []),
+    },
   });
   const axis: uPlot.Axis = {
     stroke: () => getComputedStyle(frame).color,
@@ -98,7 +108,7 @@ export function Chart(props: ChartProps) {
     const element = frame.current;
     if (element === null) return undefined;
     const chart = new uPlot(optionsFor(element, props, setHovered), data, element);
-plot.current = chart;
+    plot.current = chart;
     const resizes = new ResizeObserver(() => {
       chart.setSize({ width: element.clientWidth, height: HEIGHT_PX });
     });

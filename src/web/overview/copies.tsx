@@ -39,9 +39,13 @@ function BackupState({ backup }: { readonly backup: BackupReport }) {
       </Badge>
       {running !== null && <Progress label={`Progress of backup ${name}`} value={running.fraction} />}
       {running !== null && <p class="muted small">{sentence(`it is ${progressText(running)}`)}</p>}
-      {failure !== null && <p class="muted small break">{sentence(`The last run failed ${formatAgo(failure.at)}: ${failure.message}`)}</p>}
+      {failure !== null && (
+        <p class="muted small break">{sentence(`The last run failed ${formatAgo(failure.at)}: ${failure.message}`)}</p>
+      )}
       {!!backup.damage && <p class="muted small break">{sentence(damageText(backup.damage))}</p>}
-      {!!backup.risks?.length && <p class="muted small break">{backup.risks.map(({ message }) => message).join(' ')}</p>}
+      {!!backup.risks?.length && (
+        <p class="muted small break">{backup.risks.map(({ message }) => message).join(' ')}</p>
+      )}
     </div>
   );
 }
@@ -60,7 +64,9 @@ export const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
   },
   {
     header: 'Runs',
-    cell: ({ every_seconds: every }) => <span class="nowrap">{every === null ? 'On request' : `Every ${spanText(every)}`}</span>,
+    cell: ({ every_seconds: every }) => (
+      <span class="nowrap">{every === null ? 'On request' : `Every ${spanText(every)}`}</span>
+    ),
   },
   { header: 'Last good copy', cell: ({ last_good: good }) => <Ago seconds={good?.at ?? null} /> },
   { header: 'Last complete reading', cell: ({ verified_at: at = null }) => <Ago seconds={at} /> },
@@ -70,7 +76,11 @@ export const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
 function MirrorState({ mirror }: { readonly mirror: MirrorReport }) {
   const detail = mirror.failure ?? transferText(mirror);
   const [tone, word]: [Tone, string] =
-    mirror.failure !== null ? ['danger', 'Failed'] : detail === undefined ? ['good', 'Complete'] : ['info', 'Receiving'];
+    mirror.failure !== null
+      ? ['danger', 'Failed']
+      : detail === undefined
+        ? ['good', 'Complete']
+        : ['info', 'Receiving'];
   return (
     <div class="copy-state">
       <Badge tone={tone} dot>

@@ -1,4 +1,7 @@
-/** Answers "What could still lose my files?". The daemon examines the pool; this file shows its points, and leads to their remedies. */
+/**
+ * Answers "What could still lose my files?". The daemon examines the pool; this file shows its points, and leads to
+ * their remedies.
+ */
 import { useState } from 'preact/hooks';
 import type { DoctorReport, Point } from '../../admin/doctor/report.js';
 import { THREATS } from '../../admin/doctor/threats.js';
@@ -55,7 +58,9 @@ function Item({ point, reload }: { readonly point: Point; readonly reload: () =>
         <p class="muted break">
           <Message text={message} />
         </p>
-        {state === 'open' && link === undefined && command !== null && <Copyable text={command} label="Copy the command" />}
+        {state === 'open' && link === undefined && command !== null && (
+          <Copyable text={command} label="Copy the command" />
+        )}
       </div>
       {state !== 'covered' && (
         <div class="row">
@@ -99,7 +104,12 @@ function Points({ report, reload }: { readonly report: DoctorReport; readonly re
 export function Doctor({ load }: { readonly load: Load<DoctorReport> }) {
   const { data, error } = load;
   const open = error === undefined ? data?.open : undefined;
-  const summary = open === undefined ? undefined : open === 0 ? 'No point is open.' : `${plural(open, 'point is', 'points are')} open.`;
+  const summary =
+    open === undefined
+      ? undefined
+      : open === 0
+        ? 'No point is open.'
+        : `${plural(open, 'point is', 'points are')} open.`;
   return (
     <Card title="What could still lose my files?" description={summary} flush>
       {data !== undefined && error !== undefined && (

@@ -27,7 +27,9 @@ type Shown = EventReport | (EventReport & Place);
 type History = { readonly items: readonly Shown[] } & Partial<Omit<ClusterEvents, 'items'>>;
 
 function MissingNodes({ missing = [] }: { readonly missing: readonly Missing[] | undefined }) {
-  return missing.length === 0 ? null : <Notice tone="warning">Events may be missing. {missing.map(missingText).join(' ')}</Notice>;
+  return missing.length === 0 ? null : (
+    <Notice tone="warning">Events may be missing. {missing.map(missingText).join(' ')}</Notice>
+  );
 }
 
 function toneOf({ severity, resolves }: EventReport): Tone {
@@ -36,13 +38,20 @@ function toneOf({ severity, resolves }: EventReport): Tone {
 }
 
 /** Shows the newest event first. */
-function EventList({ events, when }: { readonly events: readonly Shown[]; readonly when: (seconds: number) => string }) {
-  if (events.length === 0)
+function EventList({
+  events,
+  when,
+}: {
+  readonly events: readonly Shown[];
+  readonly when: (seconds: number) => string;
+}) {
+  if (events.length === 0) {
     return (
       <Empty icon="activity" title="Nothing has happened yet">
         Changes of health, disks and jobs will appear here.
       </Empty>
     );
+  }
   return (
     <ul class="events">
       {events.toReversed().map((event) => (
@@ -91,9 +100,9 @@ export function EventsPage() {
           : control({ verb: 'events', after: history.items.at(-1)?.id ?? 0, limit: PAGE_EVENTS }));
         history = { ...page, items: [...history.items, ...page.items].slice(-EVENTS_MAX) };
         if (page.items.length === 0 || signal.aborted) {
-known.current = history;
-return known.current;
-}
+          known.current = history;
+          return known.current;
+        }
       }
     },
     [],

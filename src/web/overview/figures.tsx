@@ -12,7 +12,15 @@ interface Props {
   readonly status: StatusReport;
 }
 
-function Figure({ name, value, children }: { readonly name: string; readonly value: string; readonly children: ComponentChildren }) {
+function Figure({
+  name,
+  value,
+  children,
+}: {
+  readonly name: string;
+  readonly value: string;
+  readonly children: ComponentChildren;
+}) {
   return (
     <section class="card figure">
       <h2>{name}</h2>
@@ -38,7 +46,9 @@ function Tolerance({ status }: Props) {
       </div>
       <p class="muted small">{left === 0 ? 'Another failure may lose data' : 'may fail without loss of data'}</p>
       {zones !== undefined && <p class="muted small">{plural(zones, 'zone')} may fail</p>}
-      {status.survival?.on_one_device === true && <p class="muted small">All disks are on one device, which must not fail</p>}
+      {status.survival?.on_one_device === true && (
+        <p class="muted small">All disks are on one device, which must not fail</p>
+      )}
     </Figure>
   );
 }
@@ -62,7 +72,9 @@ function Scrub({ status }: Props) {
   const job = status.jobs.find(({ kind }) => kind === 'scrub');
   const finishedAt = job?.finished_at ?? null;
   const ended = finishedAt === null ? 'Never' : formatAgo(finishedAt).replace('just', 'Just');
-  const outcome = { done: 'It verified the whole pool.', failed: 'It failed.', cancelled: 'It was cancelled.' }[String(job?.state)];
+  const outcome = { done: 'It verified the whole pool.', failed: 'It failed.', cancelled: 'It was cancelled.' }[
+    String(job?.state)
+  ];
   const active = job !== undefined && isActive(job);
   return (
     <Figure name="Last scrub" value={active ? (job.state === 'paused' ? 'Paused' : 'In progress') : ended}>
@@ -83,7 +95,8 @@ export function Figures({ status }: Props) {
       <Space status={status} />
       <Figure name="Files and folders" value={formatCount(status.objects)}>
         <p class="muted small">
-          The default code is {status.code}, and the pool is {status.encrypted === true ? 'encrypted' : 'not encrypted'}.
+          The default code is {status.code}, and the pool is {status.encrypted === true ? 'encrypted' : 'not encrypted'}
+          .
         </p>
       </Figure>
       <Scrub status={status} />

@@ -18,9 +18,13 @@ function fractionOf(job: JobReport): number | null {
 
 function amountsOf(job: JobReport): string[] {
   const inBytes = job.total_bytes > 0 || job.done_bytes > 0;
-  const [done, total, format] = inBytes ? [job.done_bytes, job.total_bytes, formatBytes] : [job.done_items, job.total_items, formatCount];
+  const [done, total, format] = inBytes
+    ? [job.done_bytes, job.total_bytes, formatBytes]
+    : [job.done_items, job.total_items, formatCount];
   const amounts = total > 0 ? [`${format(done)} of ${format(total)}`] : done > 0 ? [format(done)] : [];
-  return job.state === 'running' && job.rate_per_second > 0 ? [...amounts, `${format(job.rate_per_second)}/s`] : amounts;
+  return job.state === 'running' && job.rate_per_second > 0
+    ? [...amounts, `${format(job.rate_per_second)}/s`]
+    : amounts;
 }
 
 function outlookOf({ state, seconds_left: secondsLeft }: JobReport): string {
@@ -39,7 +43,11 @@ export function JobProgress({ job }: { readonly job: JobReport }) {
   ];
   return (
     <div class="job-progress">
-      <Progress label={`Progress of ${job.kind}`} value={fraction ?? (running ? null : 0)} tone={running ? 'info' : 'neutral'} />
+      <Progress
+        label={`Progress of ${job.kind}`}
+        value={fraction ?? (running ? null : 0)}
+        tone={running ? 'info' : 'neutral'}
+      />
       <div class="row small">
         <span class="grow muted break">{details.join(' · ')}</span>
         <span>{outlookOf(job)}</span>

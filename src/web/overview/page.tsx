@@ -34,7 +34,9 @@ function Overview({ status }: { readonly status: StatusReport }) {
       <Verdict status={status} open={doctor.error === undefined ? doctor.data?.open : undefined} />
       {status.quotas !== undefined && status.quotas.nearly_full > 0 && (
         <Notice tone="warning">
-          <a href={href(['quotas'])}>{plural(status.quotas.nearly_full, 'quota is', 'quotas are')} full or nearly full.</a>
+          <a href={href(['quotas'])}>
+            {plural(status.quotas.nearly_full, 'quota is', 'quotas are')} full or nearly full.
+          </a>
         </Notice>
       )}
       <Doctor load={doctor} />

@@ -24,13 +24,19 @@ const COLUMNS: readonly Column<PartitionStatus>[] = [
   { header: 'Health', cell: Health },
   { header: 'Leader', cell: ({ leader }) => leader },
   { header: 'Used', cell: ({ used_bytes: used }) => used !== null && formatBytes(used) },
-  { header: 'Saved by dedup', wideOnly: true, cell: ({ dedup_saved_bytes: saved }) => saved !== null && formatBytes(saved) },
+  {
+    header: 'Saved by dedup',
+    wideOnly: true,
+    cell: ({ dedup_saved_bytes: saved }) => saved !== null && formatBytes(saved),
+  },
   { header: 'Snapshots', wideOnly: true, cell: ({ snapshots }) => snapshots },
 ];
 
 export function Partitions() {
   const { data, error } = useContext(WholeStatus) ?? {};
-  if (error !== undefined) return <Notice tone="danger">The partitions could not be checked. {errorText(error)}</Notice>;
+  if (error !== undefined) {
+    return <Notice tone="danger">The partitions could not be checked. {errorText(error)}</Notice>;
+  }
   if (data === undefined) return null;
   const problems = clusterProblems(data).map((text) => (
     <p key={text} class="break">

@@ -15,13 +15,22 @@ const SAMPLE_MS = 2000;
 const SAMPLES_MAX = 300;
 const BYTE_STEPS = Array.from({ length: 40 }, (_, power) => 2 ** power);
 
-function seriesOf(samples: Samples, combine: (points: TrafficPoint[], direction: 'read' | 'write') => number | null): ChartData {
+function seriesOf(
+  samples: Samples,
+  combine: (points: TrafficPoint[], direction: 'read' | 'write') => number | null,
+): ChartData {
   const points = samples.map(({ mount, s3 }) => [mount, s3].filter((point) => point !== null));
-  return [samples.map(({ time }) => time), points.map((both) => combine(both, 'read')), points.map((both) => combine(both, 'write'))];
+  return [
+    samples.map(({ time }) => time),
+    points.map((both) => combine(both, 'read')),
+    points.map((both) => combine(both, 'write')),
+  ];
 }
 
 function throughputOf(samples: Samples): ChartData {
-  return seriesOf(samples, (points, direction) => points.reduce((sum, point) => sum + point[`${direction}_bytes_per_second`], 0));
+  return seriesOf(samples, (points, direction) =>
+    points.reduce((sum, point) => sum + point[`${direction}_bytes_per_second`], 0),
+  );
 }
 
 /** The means of two front ends cannot be added, so the chart shows the slower one. */
@@ -43,19 +52,22 @@ export function Traffic() {
       const { samples } = await control({ verb: 'traffic-history', after: known.current.at(-1)?.time });
       const last = known.current.at(-1)?.time ?? 0;
       const since = (samples.at(-1)?.time ?? last) - (SAMPLES_MAX * SAMPLE_MS) / 1000;
-      known.current = [...known.current, ...samples.filter(({ time }) => time > last)].filter(({ time }) => time > since);
-return known.current;
+      known.current = [...known.current, ...samples.filter(({ time }) => time > last)].filter(
+        ({ time }) => time > since,
+      );
+      return known.current;
     },
     [],
     SAMPLE_MS,
   );
   const [throughput, latency] = useMemo(() => [throughputOf(data ?? []), latencyOf(data ?? [])], [data]);
-  if (data === undefined && error !== undefined)
+  if (data === undefined && error !== undefined) {
     return (
       <Card>
         <ErrorState title="The charts could not be loaded" error={error} retry={reload} />
       </Card>
     );
+  }
   return (
     <div class="columns">
       <Chart title="Throughput" data={throughput} format={formatRate} floor={1024 * 1024} steps={BYTE_STEPS} />

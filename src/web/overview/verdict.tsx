@@ -1,4 +1,6 @@
-/** The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it. */
+/**
+ * The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it.
+ */
 import { smartFindings } from '../../admin/monitoring/api/smart-text.js';
 import type { HealthProblem, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { damageRemedy, isAtRisk } from '../../copies/backup/damage-text.js';
@@ -45,7 +47,9 @@ function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
     const unreadable = status.problems.some(
       ({ code, health }) => health === 'failing' && (code === 'disks-missing' || code === 'blobs-lost'),
     );
-    const remedy = has('disk-offline') ? 'Reconnect the offline disks now, and do not erase any of them.' : worst.message;
+    const remedy = has('disk-offline')
+      ? 'Reconnect the offline disks now, and do not erase any of them.'
+      : worst.message;
     return {
       headline: `The pool is failing: ${unreadable ? 'some files cannot be read' : 'it cannot store some changes'}.`,
       remedy,
@@ -57,12 +61,13 @@ function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
     return { headline: 'Some data is endangered, because it has lost redundancy.', remedy, onDisksPage };
   }
   if (has('disk-offline')) return offlineAdvice(status);
-  if (has('disk-failed'))
+  if (has('disk-failed')) {
     return {
       headline: 'The pool is degraded until a failed disk is rebuilt.',
       remedy: 'Keep the other disks connected until heal has finished.',
       onDisksPage,
     };
+  }
   return { headline: 'The pool is degraded and needs attention.', remedy: worst.message, onDisksPage };
 }
 
@@ -71,53 +76,64 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
   const [worst] = status.problems;
   if (worst !== undefined) return adviceFor(status, worst);
   const doubtful = status.disks.find(({ hardware }) => hardware?.smart === 'failing');
-  if (doubtful !== undefined)
+  if (doubtful !== undefined) {
     return {
       headline: 'The pool is healthy, but a disk is about to fail.',
       remedy: `Replace disk ${doubtful.number}, which has failed its SMART test.`,
       onDisksPage: true,
       isWarning: true,
     };
+  }
   const worn = status.disks.find(({ hardware }) => smartFindings(hardware).length > 0);
-  if (worn !== undefined)
+  if (worn !== undefined) {
     return {
       headline: 'The pool is healthy, but a disk needs attention.',
       remedy: `Check disk ${worn.number}, which reports ${smartFindings(worn.hardware).join(', ')}.`,
       onDisksPage: true,
       isWarning: true,
     };
+  }
   const harmed = status.backups?.find((backup) => !!backup.damage || isAtRisk(backup));
-  if (harmed !== undefined)
+  if (harmed !== undefined) {
     return {
       headline: `The pool is healthy, but backup "${harmed.name}" is ${!harmed.damage ? 'at risk' : 'damaged'}.`,
       remedy: damageRemedy(harmed, status.pool),
       onDisksPage: false,
       isWarning: true,
     };
-  const lagging = status.backups?.find(({ overdue }) => overdue) ?? status.backups?.find(({ last_failure: failure }) => failure !== null);
-  if (lagging !== undefined)
+  }
+  const lagging =
+    status.backups?.find(({ overdue }) => overdue) ??
+    status.backups?.find(({ last_failure: failure }) => failure !== null);
+  if (lagging !== undefined) {
     return {
       headline: `The pool is healthy, but backup "${lagging.name}" ${lagging.overdue ? 'is overdue' : 'has failed'}.`,
       remedy: `Remove the cause, and run "ostraka backup run ${status.pool} ${lagging.name}".`,
       onDisksPage: false,
       isWarning: true,
     };
-  if (status.replicas?.some(({ failure }) => failure !== null) === true)
+  }
+  if (status.replicas?.some(({ failure }) => failure !== null) === true) {
     return {
       headline: 'The pool is healthy, but a mirror cannot be brought up to date.',
       remedy: 'The list of mirrors below gives the cause.',
       onDisksPage: false,
       isWarning: true,
     };
-  if (status.disks_may_fail === 0 && status.survival?.known === true)
+  }
+  if (status.disks_may_fail === 0 && status.survival?.known === true) {
     return {
       headline: 'The pool is healthy, but the loss of one disk may lose data.',
       remedy: `Give each disk a device of its own, and each class parity. "ostraka class list ${status.pool}" shows what each survives.`,
       onDisksPage: true,
       isWarning: true,
     };
+  }
   const present = status.disks.filter((disk) => disk.present).length;
-  const disks = present === status.disks.length && present > 1 ? `All ${present} disks are` : plural(present, 'disk is', 'disks are');
+  const disks =
+    present === status.disks.length && present > 1
+      ? `All ${present} disks are`
+      : plural(present, 'disk is', 'disks are');
   const rest =
     open === undefined
       ? ''

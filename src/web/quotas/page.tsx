@@ -2,7 +2,16 @@
 import { useState } from 'preact/hooks';
 import { control } from '../api/client.js';
 import { Listing } from '../buckets/listing.js';
-import { clearQuota, KIND_LABELS, QUOTA_REFRESH_MS, QuotaDialog, QuotaState, UsageBar, type Holder, type Quota } from '../buckets/quota.js';
+import {
+  clearQuota,
+  KIND_LABELS,
+  QUOTA_REFRESH_MS,
+  QuotaDialog,
+  QuotaState,
+  UsageBar,
+  type Holder,
+  type Quota,
+} from '../buckets/quota.js';
 import { Button } from '../ui/button.js';
 import { Select, TextField } from '../ui/field.js';
 import { useLoad } from '../ui/load.js';
@@ -14,7 +23,10 @@ import { usedShare } from '../../admin/monitoring/api/quota-share.js';
 
 type Row = Holder & Quota;
 
-const KINDS = (['bucket', 'user', 'uid', 'gid', 'directory'] as const).map((value) => ({ value, label: KIND_LABELS[value] }));
+const KINDS = (['bucket', 'user', 'uid', 'gid', 'directory'] as const).map((value) => ({
+  value,
+  label: KIND_LABELS[value],
+}));
 const HINTS = {
   bucket: 'It limits all that is in the bucket, also what the mount writes.',
   user: 'It limits what the user’s keys write from now on, in any bucket.',
@@ -78,7 +90,9 @@ export function QuotasPage() {
     <Page title="Quotas" description="Limits on the size and the number of files." actions={create}>
       <Card flush>
         <Loaded load={quotas}>
-          {(rows) => <Listing label="Quotas" columns={COLUMNS} rows={rows} rowKey={rowKey} actions={actions} empty={empty} />}
+          {(rows) => (
+            <Listing label="Quotas" columns={COLUMNS} rows={rows} rowKey={rowKey} actions={actions} empty={empty} />
+          )}
         </Loaded>
       </Card>
       {editing === 'new' && <CreateDialog onClose={close} />}

@@ -1,4 +1,6 @@
-/** The sign-in page. It redeems the operator's one-time link, takes a password or an access key, or leads to a provider. */
+/**
+ * The sign-in page. It redeems the operator's one-time link, takes a password or an access key, or leads to a provider.
+ */
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { SSO_CALLBACK_PATH, type ProviderChoice } from '../../frontend/console/api/messages.js';
@@ -27,7 +29,10 @@ async function resume(): Promise<boolean> {
   return true;
 }
 
-/** After a link from another site, Firefox withholds the cookie from every reload, so this starts a navigation of its own. */
+/**
+ * After a link from another site, Firefox withholds the cookie from every reload, so this starts a navigation of its
+ * own.
+ */
 function loadApplication(): void {
   const { hash } = location;
   // A browser loads nothing if only the fragment changes.
@@ -102,7 +107,14 @@ function SignIn() {
         <div class="sign-in-card">
           <Providers onError={setError} />
           <form class="stack" onSubmit={submit}>
-            <TextField label="User name or access key" autocomplete="username" mono required value={accessKey} onChange={setAccessKey} />
+            <TextField
+              label="User name or access key"
+              autocomplete="username"
+              mono
+              required
+              value={accessKey}
+              onChange={setAccessKey}
+            />
             <TextField
               label="Password or secret key"
               type="password"

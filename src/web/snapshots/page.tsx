@@ -26,7 +26,9 @@ const SHOWN_STEP = 100;
 const browseLink = (snapshot: string) => folderLink([], { snapshot });
 
 function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapshot>[] {
-  const sizes = new Map(sized.map(({ name, freed_bytes: bytes }) => [name, bytes === null ? 'Unknown' : formatBytes(bytes)]));
+  const sizes = new Map(
+    sized.map(({ name, freed_bytes: bytes }) => [name, bytes === null ? 'Unknown' : formatBytes(bytes)]),
+  );
   return [
     {
       header: 'Snapshot',
@@ -46,12 +48,16 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
 }
 
 async function remove(name: string): Promise<void> {
-  const ofBackup = name.startsWith('backup-') ? ' If a backup has taken it, the next run of that backup must copy everything.' : '';
+  const ofBackup = name.startsWith('backup-')
+    ? ' If a backup has taken it, the next run of that backup must copy everything.'
+    : '';
   const message = `Files that only this snapshot has are then gone for good.${ofBackup}`;
   if (!(await confirm({ title: `Delete the snapshot "${name}"?`, message, confirmLabel: 'Delete' }))) return;
   const work = withConnection(async (request) => {
     // The daemon frees the space without anyone watching.
-    for await (const { state } of taskPages({ request }, { verb: 'snapshot-delete', name })) if (state.deleted) return;
+    for await (const { state } of taskPages({ request }, { verb: 'snapshot-delete', name })) {
+      if (state.deleted) return;
+    }
   });
   await attempt(() => work, `The snapshot "${name}" was deleted.`);
 }
@@ -78,7 +84,12 @@ export function SnapshotsPage() {
         label={`Actions for ${name}`}
         items={[
           { label: 'Restore everything', icon: 'history', onSelect: () => setRestored(name) },
-          held === null && { label: 'Delete', icon: 'trash', danger: true, onSelect: () => void remove(name).then(reload) },
+          held === null && {
+            label: 'Delete',
+            icon: 'trash',
+            danger: true,
+            onSelect: () => void remove(name).then(reload),
+          },
         ]}
       />
     </>
@@ -96,7 +107,10 @@ export function SnapshotsPage() {
   return (
     <Page
       title="Snapshots"
-      description={state && `The pool has ${plural(state.count, 'snapshot')}, and ${formatBytes(state.bytes)} that only snapshots hold.`}
+      description={
+        state &&
+        `The pool has ${plural(state.count, 'snapshot')}, and ${formatBytes(state.bytes)} that only snapshots hold.`
+      }
       actions={takeButton}
     >
       <ScheduleCard />
@@ -108,12 +122,15 @@ export function SnapshotsPage() {
               columns={columnsWith(sized.data)}
               rows={all.slice(0, shown)}
               rowKey={({ name }) => name}
-              actions={actions} empty={empty}
+              actions={actions}
+              empty={empty}
             />
           )}
         </Loaded>
       </Card>
-      {(list.data?.length ?? 0) > shown && <Button onClick={() => setShown(shown + SHOWN_STEP)}>Show older snapshots</Button>}
+      {(list.data?.length ?? 0) > shown && (
+        <Button onClick={() => setShown(shown + SHOWN_STEP)}>Show older snapshots</Button>
+      )}
       {isTaking && <NameDialog {...SNAPSHOT_DIALOG} onSubmit={take} onClose={() => setTaking(false)} />}
       {restored !== undefined && <RestoreAllDialog snapshot={restored} onClose={() => setRestored(undefined)} />}
     </Page>

@@ -49,7 +49,9 @@ function ScheduleDialog({ schedule, onClose }: { readonly schedule: Schedule; re
         ))}
       </div>
       {summaryOf(counts) !== undefined && PERIODS.some((period) => counts[period] < schedule[period]) && (
-        <Notice tone="warning">The schedule deletes those of its snapshots that the lower numbers no longer keep.</Notice>
+        <Notice tone="warning">
+          The schedule deletes those of its snapshots that the lower numbers no longer keep.
+        </Notice>
       )}
     </FormDialog>
   );

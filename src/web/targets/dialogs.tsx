@@ -15,13 +15,23 @@ const EXAMPLES: Readonly<Record<Kind, string>> = {
   s3: 's3://BUCKET/PREFIX?endpoint=https://far:9000',
 };
 
-const NEW_TARGET = { name: '', kind: 'webhook' as Kind, url: '', token: '', jetstream: false, id: '', secret: '', buckets: '' };
+const NEW_TARGET = {
+  name: '',
+  kind: 'webhook' as Kind,
+  url: '',
+  token: '',
+  jetstream: false,
+  id: '',
+  secret: '',
+  buckets: '',
+};
 
 export function TargetDialog({ onClose }: { readonly onClose: () => void }) {
   const { form, field } = useForm(NEW_TARGET);
   const { name, kind, token, id, secret } = form;
   const add = async () => {
-    const credentials = kind === 's3' && id + secret !== '' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
+    const credentials =
+      kind === 's3' && id + secret !== '' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
     const access = {
       token: (kind !== 's3' && token) || undefined,
       jetstream: (kind === 'nats' && form.jetstream) || undefined,

@@ -1,6 +1,12 @@
 /** The targets of notifications and replication, with their backlogs. */
 import { useState } from 'preact/hooks';
-import { backlogText, behindText, droppedText, refusedText, lacksText } from '../../admin/monitoring/api/targets-text.js';
+import {
+  backlogText,
+  behindText,
+  droppedText,
+  refusedText,
+  lacksText,
+} from '../../admin/monitoring/api/targets-text.js';
 import type { TargetReport } from '../../copies/targets/target-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
@@ -80,7 +86,11 @@ const COLUMNS: readonly Column<TargetReport>[] = [
 export function TargetsPage() {
   const targets = useLoad(() => control({ verb: 'target-list' }), [], EVERY_MS);
   const [adding, setAdding] = useState(false);
-  const act = async (work: () => Promise<unknown>, done: string, question?: { title: string; message: string; confirmLabel: string }) => {
+  const act = async (
+    work: () => Promise<unknown>,
+    done: string,
+    question?: { title: string; message: string; confirmLabel: string },
+  ) => {
     if (question !== undefined && !(await confirm(question))) return;
     await attempt(work, done);
     targets.reload();
@@ -89,9 +99,12 @@ export function TargetsPage() {
     // A scan would find the versions again, so nothing can be cleared.
     const isReplicating = kind === 's3' && users.length > 0;
     const test = async () => {
-      for (const warning of (await control({ verb: 'target-test', name, connectOnly: false })).warnings) toast(sentence(warning));
+      for (const warning of (await control({ verb: 'target-test', name, connectOnly: false })).warnings) {
+        toast(sentence(warning));
+      }
     };
-    const resync = () => act(() => control({ verb: 'target-resync', name, all: false }), 'The bucket is being scanned.');
+    const resync = () =>
+      act(() => control({ verb: 'target-resync', name, all: false }), 'The bucket is being scanned.');
     const reset = () => act(() => control({ verb: 'target-clear', name, oldest: 0 }), 'The counts are reset.');
     const lost = 'The changes that wait for it will not be delivered.';
     const discard = () =>
@@ -112,8 +125,15 @@ export function TargetsPage() {
         items={[
           { label: 'Test', icon: 'activity', onSelect: () => void act(test, 'The target has answered.') },
           kind === 's3' && { label: 'Copy what it lacks', icon: 'refresh', onSelect: () => void resync() },
-          dropped + failed > 0 && !isReplicating && { label: 'Reset the counts', icon: 'check', onSelect: () => void reset() },
-          backlog > 0 && !isReplicating && { label: 'Discard the backlog', icon: 'close', danger: true, onSelect: () => void discard() },
+          dropped + failed > 0 &&
+            !isReplicating && { label: 'Reset the counts', icon: 'check', onSelect: () => void reset() },
+          backlog > 0 &&
+            !isReplicating && {
+              label: 'Discard the backlog',
+              icon: 'close',
+              danger: true,
+              onSelect: () => void discard(),
+            },
           { label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove() },
         ]}
       />
@@ -137,7 +157,16 @@ export function TargetsPage() {
     <Page title="Targets" description="Buckets can send their changes only to these servers." actions={add}>
       <Card flush>
         <Loaded load={targets}>
-          {({ items }) => <Table label="Targets" columns={COLUMNS} rows={items} rowKey={({ name }) => name} actions={menu} empty={empty} />}
+          {({ items }) => (
+            <Table
+              label="Targets"
+              columns={COLUMNS}
+              rows={items}
+              rowKey={({ name }) => name}
+              actions={menu}
+              empty={empty}
+            />
+          )}
         </Loaded>
       </Card>
       {adding && <TargetDialog onClose={close} />}

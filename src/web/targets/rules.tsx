@@ -26,7 +26,10 @@ const COLUMNS: readonly Column<Rule>[] = [
 
 export function TargetRules({ bucket }: { readonly bucket: string }) {
   const found = useLoad(async () => {
-    const [rules, targets] = await Promise.all([control({ verb: 'rules-list', bucket }), control({ verb: 'target-list' })]);
+    const [rules, targets] = await Promise.all([
+      control({ verb: 'rules-list', bucket }),
+      control({ verb: 'target-list' }),
+    ]);
     return {
       rules: rules.items.flatMap(({ notification, replication }): Rule[] => [...notification, ...replication]),
       targets: targets.items.filter(({ buckets }) => buckets.length === 0 || buckets.includes(bucket)),
@@ -50,7 +53,9 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
       A rule sends the changes of this bucket to a <a href={href(['targets'])}>target</a>.
     </Empty>
   );
-  const button = (rule: Rule) => <Button variant="ghost" icon="trash" label={`Delete ${rule.id}`} onClick={() => void remove(rule)} />;
+  const button = (rule: Rule) => (
+    <Button variant="ghost" icon="trash" label={`Delete ${rule.id}`} onClick={() => void remove(rule)} />
+  );
   const close = () => {
     setAdding(false);
     found.reload();
@@ -60,7 +65,14 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
     <Card title={title} flush actions={add}>
       <Loaded load={found}>
         {({ rules }) => (
-          <Table label={title} columns={COLUMNS} rows={rules} rowKey={(rule) => kindOf(rule) + rule.id} actions={button} empty={empty} />
+          <Table
+            label={title}
+            columns={COLUMNS}
+            rows={rules}
+            rowKey={(rule) => kindOf(rule) + rule.id}
+            actions={button}
+            empty={empty}
+          />
         )}
       </Loaded>
       {adding && <RuleDialog bucket={bucket} targets={targets} onClose={close} />}

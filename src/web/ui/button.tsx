@@ -32,13 +32,14 @@ export function Button(props: ButtonProps) {
     },
   };
   const picture = busy ? <span class="spinner" /> : icon !== undefined && <Icon name={icon} />;
-  if (href !== undefined)
+  if (href !== undefined) {
     return (
       <a {...shared} href={href} download={props.download}>
         {picture}
         {children}
       </a>
     );
+  }
   return (
     <button {...shared} type={props.type ?? 'button'} disabled={props.disabled} aria-busy={busy}>
       {picture}

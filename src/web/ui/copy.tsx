@@ -23,12 +23,15 @@ export function Copyable({ text, label = 'Copy' }: { readonly text: string; read
     setOutcome('Selected');
   };
   const copy = () => {
-    // A page that comes over plain HTTP from another machine has no clipboard. It selects the text for the user to copy.
-    if (window.isSecureContext)
+    // A page that comes over plain HTTP from another machine has no clipboard. It selects the text for the user to
+    // copy.
+    if (window.isSecureContext) {
       navigator.clipboard.writeText(text).then(() => {
         setOutcome('Copied');
       }, select);
-    else select();
+    } else {
+      select();
+    }
   };
   return (
     <div class="copyable">

@@ -14,12 +14,18 @@ interface DialogProps {
   readonly children?: ComponentChildren;
 }
 
-export function Dialog({ title, wide = false, onClose, children, footer }: DialogProps & { readonly footer?: ComponentChildren }) {
+export function Dialog({
+  title,
+  wide = false,
+  onClose,
+  children,
+  footer,
+}: DialogProps & { readonly footer?: ComponentChildren }) {
   const element = useRef<HTMLDialogElement>(null);
   const id = useId();
   useLayoutEffect(() => {
     const dialog = element.current;
-const opener = document.activeElement;
+    const opener = document.activeElement;
     dialog?.showModal();
     dialog?.querySelector<HTMLElement>('form :is(input, select, textarea):enabled')?.focus();
     return () => {
@@ -57,7 +63,14 @@ interface FormDialogProps extends DialogProps {
   readonly onSubmit: () => unknown;
 }
 
-export function FormDialog({ submitLabel, danger = false, disabled = false, onSubmit, children, ...dialog }: FormDialogProps) {
+export function FormDialog({
+  submitLabel,
+  danger = false,
+  disabled = false,
+  onSubmit,
+  children,
+  ...dialog
+}: FormDialogProps) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<string | undefined>(undefined);
   const submit = async () => {
@@ -115,7 +128,7 @@ export function confirm(question: Question): Promise<boolean> {
   openQuestion.value?.answer(false);
   return new Promise((resolve) => {
     lastId++;
-const id = lastId;
+    const id = lastId;
     const answer = (confirmed: boolean) => {
       if (openQuestion.value?.id === id) openQuestion.set(undefined);
       resolve(confirmed);

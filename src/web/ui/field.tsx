@@ -71,7 +71,11 @@ export function TextField(props: TextFieldProps) {
   return wrap(
     <input
       {...attributes}
-      value={value} placeholder={placeholder} min={min} max={max} autocomplete={autocomplete}
+      value={value}
+      placeholder={placeholder}
+      min={min}
+      max={max}
+      autocomplete={autocomplete}
       type={type}
       class={props.mono === true ? 'input mono' : 'input'}
       spellcheck={false}
@@ -89,7 +93,9 @@ export function TextArea(props: TextProps & { readonly rows?: number }) {
   return wrap(
     <textarea
       {...attributes}
-      value={value} placeholder={placeholder} rows={rows}
+      value={value}
+      placeholder={placeholder}
+      rows={rows}
       class={props.mono === true ? 'input mono' : 'input'}
       spellcheck={false}
       onInput={(event) => {

@@ -18,7 +18,15 @@ export function Badge({ tone = 'neutral', dot = false, children }: ToneProps & {
 }
 
 /** `value` runs from 0 to 1, and is null while the total is unknown. */
-export function Progress({ value, label, tone = 'info' }: { readonly value: number | null; readonly label: string; readonly tone?: Tone }) {
+export function Progress({
+  value,
+  label,
+  tone = 'info',
+}: {
+  readonly value: number | null;
+  readonly label: string;
+  readonly tone?: Tone;
+}) {
   const percent = value === null || Number.isNaN(value) ? undefined : Math.min(100, Math.max(0, value * 100));
   return (
     <div

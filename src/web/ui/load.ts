@@ -11,10 +11,14 @@ export interface Load<Data> {
 }
 
 /**
- * Calls `load` at first and whenever one of `inputs` changes. With `everyMs` it calls again that long after each answer, except while
- * the tab is hidden.
+ * Calls `load` at first and whenever one of `inputs` changes. With `everyMs` it calls again that long after each
+ * answer, except while the tab is hidden.
  */
-export function useLoad<Data>(load: (signal: AbortSignal) => Promise<Data>, inputs: readonly unknown[], everyMs?: number): Load<Data> {
+export function useLoad<Data>(
+  load: (signal: AbortSignal) => Promise<Data>,
+  inputs: readonly unknown[],
+  everyMs?: number,
+): Load<Data> {
   const subject = useMemo(() => ({}), inputs);
   const [result, setResult] = useState<{ subject?: object; data?: Data | undefined; error?: unknown }>({});
   const [round, setRound] = useState(0);
@@ -31,7 +35,9 @@ export function useLoad<Data>(load: (signal: AbortSignal) => Promise<Data>, inpu
         const data = await load(signal);
         if (!signal.aborted) setResult({ subject, data });
       } catch (error) {
-        if (!signal.aborted) setResult((last) => ({ subject, data: last.subject === subject ? last.data : undefined, error }));
+        if (!signal.aborted) {
+          setResult((last) => ({ subject, data: last.subject === subject ? last.data : undefined, error }));
+        }
       }
       if (everyMs !== undefined && !signal.aborted) cancelTimer = after(everyMs, poll);
     };
@@ -44,7 +50,9 @@ export function useLoad<Data>(load: (signal: AbortSignal) => Promise<Data>, inpu
   const reload = useCallback(() => {
     setRound((last) => last + 1);
   }, []);
-  return result.subject === subject ? { data: result.data, error: result.error, reload } : { data: undefined, error: undefined, reload };
+  return result.subject === subject
+    ? { data: result.data, error: result.error, reload }
+    : { data: undefined, error: undefined, reload };
 }
 
 /** A value that code outside components can change. A component reads it with `useStore`. */

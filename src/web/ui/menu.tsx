@@ -29,7 +29,9 @@ export function Menu({ label, items }: { readonly label: string; readonly items:
     });
   };
   const moveFocus = (event: KeyboardEvent) => {
-    if ((event.key !== 'ArrowDown' && event.key !== 'ArrowUp') || list.current?.matches(':popover-open') !== true) return;
+    if ((event.key !== 'ArrowDown' && event.key !== 'ArrowUp') || list.current?.matches(':popover-open') !== true) {
+      return;
+    }
     event.preventDefault();
     const buttons = Array.from(list.current.querySelectorAll('button'));
     const at = buttons.findIndex((item) => item === document.activeElement);

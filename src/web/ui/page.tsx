@@ -102,7 +102,13 @@ export function Tabs<Id extends string>({ label, tabs, current, onSelect }: Tabs
     <nav class="tabs" aria-label={label}>
       {tabs.map((tab) =>
         tab.href === undefined ? (
-          <button key={tab.id} type="button" class="tab" aria-pressed={tab.id === current} onClick={() => onSelect?.(tab.id)}>
+          <button
+            key={tab.id}
+            type="button"
+            class="tab"
+            aria-pressed={tab.id === current}
+            onClick={() => onSelect?.(tab.id)}
+          >
             {tab.label}
           </button>
         ) : (

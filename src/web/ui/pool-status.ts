@@ -6,7 +6,11 @@ import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js'
 import type { Tone } from './indicators.js';
 import type { Load } from './load.js';
 
-export const PoolStatus = createContext<Load<StatusReport>>({ data: undefined, error: undefined, reload: () => undefined });
+export const PoolStatus = createContext<Load<StatusReport>>({
+  data: undefined,
+  error: undefined,
+  reload: () => undefined,
+});
 
 /** An S3 user never gets data. */
 export function usePoolStatus(): Load<StatusReport> {
@@ -41,7 +45,9 @@ const DISK_STATES: Readonly<Record<ShownDiskState, Look>> = {
 };
 
 export function diskLook(disk: DiskReport): Look {
-  return disk.taken_offline === true && disk.state === 'offline' ? { label: 'Taken offline', tone: 'warning' } : DISK_STATES[disk.state];
+  return disk.taken_offline === true && disk.state === 'offline'
+    ? { label: 'Taken offline', tone: 'warning' }
+    : DISK_STATES[disk.state];
 }
 
 /** Returns the share of a disk's file system that is used, from 0 to 1. */

@@ -23,7 +23,11 @@ function decode(segment: string): string {
 function currentRoute(): Route {
   const [path = '', ...query] = location.hash.replace(/^#\/?/, '').split('?');
   const [page = '', ...segments] = path.split('/').map(decode);
-  return { page, segments: segments.length === 1 && segments[0] === '' ? [] : segments, query: new URLSearchParams(query.join('?')) };
+  return {
+    page,
+    segments: segments.length === 1 && segments[0] === '' ? [] : segments,
+    query: new URLSearchParams(query.join('?')),
+  };
 }
 
 const route = new Store(currentRoute());
@@ -38,11 +42,16 @@ export function useRoute(): Route {
 /** Returns the link to a route, as in `href(['files', 'photos'], { snapshot })`. It leaves out undefined parameters. */
 export function href(segments: readonly string[], query: Query = {}): string {
   const parameters = new URLSearchParams();
-  for (const [name, value] of Object.entries(query)) if (value !== undefined) parameters.set(name, value);
+  for (const [name, value] of Object.entries(query)) {
+    if (value !== undefined) parameters.set(name, value);
+  }
   return `#/${segments.map(encodeURIComponent).join('/')}${parameters.size === 0 ? '' : `?${parameters.toString()}`}`;
 }
 
-/** Returns whether the route has a parameter, as in `#/backups?add`, and a function that removes it. A link can so open a dialog. */
+/**
+ * Returns whether the route has a parameter, as in `#/backups?add`, and a function that removes it. A link can so open
+ * a dialog.
+ */
 export function useRouteFlag(name: string): readonly [isSet: boolean, clear: () => void] {
   const { page, query } = useRoute();
   return [query.has(name), () => navigate(href([page]), { replace: true })];

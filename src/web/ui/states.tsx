@@ -62,7 +62,13 @@ export function ErrorState({
 }
 
 /** Shows the data of `useLoad` once there is any, and until then the loading or error state. */
-export function Loaded<Data>({ load, children }: { readonly load: Load<Data>; readonly children: (data: Data) => ComponentChildren }) {
+export function Loaded<Data>({
+  load,
+  children,
+}: {
+  readonly load: Load<Data>;
+  readonly children: (data: Data) => ComponentChildren;
+}) {
   if (load.data !== undefined) return <>{children(load.data)}</>;
   return load.error === undefined ? <Loading /> : <ErrorState error={load.error} retry={load.reload} />;
 }

@@ -20,12 +20,13 @@ function dismiss(id: number): void {
 
 export function toast(message: string, tone: Tone = 'good'): void {
   lastId++;
-const id = lastId;
+  const id = lastId;
   toasts.set([...toasts.value, { id, message, tone }].slice(-TOASTS_MAX));
-  if (tone !== 'danger')
+  if (tone !== 'danger') {
     after(TOAST_MS, () => {
       dismiss(id);
     });
+  }
 }
 
 /** Runs an action, and reports its error or the message `done` in a toast. Returns whether it succeeded. */

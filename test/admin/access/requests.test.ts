@@ -21,8 +21,19 @@ const main = await rig.user('main', 'own-buckets');
 await rig.user('ann');
 await main.putObject({ Bucket: 'photos', Key: 'a', Body: 'a', Tagging: 'class=open' });
 const photos = (): Bucket => bucketNamed(store, 'photos');
-const running = { endpoint: rig.url, listen: '127.0.0.1:0', cert: null, domain: null, region: 'us-east-1', block_public_access: false };
-const contextOf = (server: Server): AccessContext => ({ store, clock: systemClock, server: server && { ...running, ...server } });
+const running = {
+  endpoint: rig.url,
+  listen: '127.0.0.1:0',
+  cert: null,
+  domain: null,
+  region: 'us-east-1',
+  block_public_access: false,
+};
+const contextOf = (server: Server): AccessContext => ({
+  store,
+  clock: systemClock,
+  server: server && { ...running, ...server },
+});
 
 const link = (fields: Partial<ControlRequest<'share'>> = {}, server: Server = {}): Promise<ShareReport> =>
   share(contextOf(server), photos(), { verb: 'share', bucket: 'photos', key: 'a', seconds: 3600, ...fields });
@@ -40,11 +51,18 @@ t.test('a shared URL gives its object', async (t) => {
   t.match(await link(), { user: 'main', warnings: [/only on this machine/] });
   const wildcard = { endpoint: 'http://0.0.0.0:9000' };
   t.equal(new URL((await link({}, wildcard)).url).host, `${hostname().toLowerCase()}:9000`);
-  t.match(await link({}, { ...wildcard, domain: 's3.test' }), { url: /^http:\/\/s3.test:9000\/photos\/a\?/, warnings: [/all addresses/] });
-  t.match((await link({ endpoint: 'https://photos.s3.test:443/' }, { domain: 's3.test' })).url, /^https:\/\/photos.s3.test\/a\?/);
+  t.match(await link({}, { ...wildcard, domain: 's3.test' }), {
+    url: /^http:\/\/s3.test:9000\/photos\/a\?/,
+    warnings: [/all addresses/],
+  });
+  t.match(
+    (await link({ endpoint: 'https://photos.s3.test:443/' }, { domain: 's3.test' })).url,
+    /^https:\/\/photos.s3.test\/a\?/,
+  );
   await t.rejects(link({ endpoint: 'https://other.s3.test' }, { domain: 's3.test' }), /for the bucket "other"/);
-  for (const endpoint of ['s3.test', 'ftp://s3.test', 'http://s3.test/path'])
+  for (const endpoint of ['s3.test', 'ftp://s3.test', 'http://s3.test/path']) {
     await t.rejects(link({ endpoint }), /--endpoint is not valid/);
+  }
   await t.rejects(link({}, null), /S3 is not enabled/);
   await t.rejects(link({ key: 'missing' }), /no object "missing"/);
   await t.rejects(link({ key: 'x'.repeat(2000) }), { code: 'ENAMETOOLONG' });
@@ -86,11 +104,21 @@ t.test('share asks the authoriser', async (t) => {
 });
 
 t.test('policy test names the statement', async (t) => {
-  t.match(await ask({ user: 'main' }), { allowed: true, policy: 'own-buckets', statement: { number: 2, text: /UseOwnBuckets/ } });
-  t.match(await ask({ user: 'main', action: 'createbucket', resource: 'fresh' }), { allowed: true, resource: 'arn:aws:s3:::fresh' });
+  t.match(await ask({ user: 'main' }), {
+    allowed: true,
+    policy: 'own-buckets',
+    statement: { number: 2, text: /UseOwnBuckets/ },
+  });
+  t.match(await ask({ user: 'main', action: 'createbucket', resource: 'fresh' }), {
+    allowed: true,
+    resource: 'arn:aws:s3:::fresh',
+  });
   t.match(await ask({ user: 'ann' }), { allowed: false, decided_by: 'default', statement: null });
   t.match(await ask({ user: 'main', versionId: 'null' }), { action: 's3:GetObjectVersion' });
-  const Condition = { StringEquals: { 's3:ExistingObjectTag/class': 'open' }, IpAddress: { 'aws:SourceIp': '10.0.0.0/8' } };
+  const Condition = {
+    StringEquals: { 's3:ExistingObjectTag/class': 'open' },
+    IpAddress: { 'aws:SourceIp': '10.0.0.0/8' },
+  };
   const plain = deny('s3:*', { ...toEveryone, Sid: 'Tls', Condition: { Bool: { 'aws:SecureTransport': 'false' } } });
   await rig.configure('policy', policyOf(allow('s3:GetObject', { ...toEveryone, Condition }), plain));
   const refused = await ask({ user: 'main' });
@@ -111,11 +139,17 @@ t.test('policy test for roles, sessions and disabled users', async (t) => {
   await putRole(rig, 'reader', { policies: ['read-only'], trustedUsers: ['ann'] });
   t.match(await ask({ role: 'reader' }), { allowed: true, policy: 'read-only' });
   const sessionPolicy = policyOf(allow('s3:*'), deny('s3:GetObject'));
-  t.match(await ask({ role: 'reader', sessionPolicy }), { allowed: false, decided_by: 'session policy', statement: { text: /Deny/ } });
+  t.match(await ask({ role: 'reader', sessionPolicy }), {
+    allowed: false,
+    decided_by: 'session policy',
+    statement: { text: /Deny/ },
+  });
   const assume = { user: 'ann', action: 'sts:AssumeRole', resource: 'reader' };
   t.match(await ask(assume), { allowed: true, decided_by: 'role trust' });
   t.match(await ask({ ...assume, sessionPolicy: policyOf(allow('*')) }), { allowed: false, reason: /temporary/ });
-  await store.accounts.edit((edit) => edit.putUser({ name: 'off', uid: 1, gid: 1, policies: ['admin'], groups: [], disabled: true }));
+  await store.accounts.edit((edit) =>
+    edit.putUser({ name: 'off', uid: 1, gid: 1, policies: ['admin'], groups: [], disabled: true }),
+  );
   t.match(await ask({ user: 'off' }), { allowed: false, reason: /"off" is disabled/, notes: [/"admin" allows/] });
   const mistakes: [Parameters<typeof ask>[0], RegExp][] = [
     [{ user: 'absent' }, /no user "absent"/],

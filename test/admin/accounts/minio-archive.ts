@@ -8,7 +8,12 @@ export const policy = (Effect: string, Action: string[], Condition?: object): ob
 });
 const user = { secretKey: 'secret-8', status: 'enabled' };
 export const account = (parent: string, claims: object = {}): object => ({
-  parent, secretKey: 'secret-9', status: 'on', groups: null, sessionPolicy: null, expiration: '1970-01-01T00:00:00Z',
+  parent,
+  secretKey: 'secret-9',
+  status: 'on',
+  groups: null,
+  sessionPolicy: null,
+  expiration: '1970-01-01T00:00:00Z',
   claims: { 'sa-policy': 'inherited-policy', ...claims },
 });
 const embedded = (document: object): object => ({
@@ -27,7 +32,11 @@ export const FILES = {
 
 /** Returns the archive in base64. A file whose change is undefined is left out. */
 export function archiveOf(changes: Record<string, object | undefined> = {}): string {
-  const files = Object.entries<object | undefined>({ ...FILES, ...changes }).filter(([, content]) => content !== undefined);
-  const entries = files.map(([name, content]) => [`iam-assets/${name}.json`, Buffer.from(JSON.stringify(content))] as const);
+  const files = Object.entries<object | undefined>({ ...FILES, ...changes }).filter(
+    ([, content]) => content !== undefined,
+  );
+  const entries = files.map(
+    ([name, content]) => [`iam-assets/${name}.json`, Buffer.from(JSON.stringify(content))] as const,
+  );
   return Buffer.from(zipSync(Object.fromEntries(entries))).toString('base64');
 }

@@ -1,4 +1,7 @@
-/** Tests the import of MinIO's accounts, and keys with a given secret. long/s3/minio-accounts compares the result with a real MinIO. */
+/**
+ * Tests the import of MinIO's accounts, and keys with a given secret. long/s3/minio-accounts compares the result with a
+ * real MinIO.
+ */
 import { zipSync } from 'fflate';
 import t, { type Test } from 'tap';
 import { newUuid } from '../../../src/base/data/ids.js';
@@ -42,7 +45,9 @@ t.test('an import can be tried and repeated', async (t) => {
   t.has(accounts.user('ann@example.com'), { policies: ['minio-readwrite'] });
   t.match(accounts.user('bob')?.groups, [/^the_staff-[\da-f]{8}$/]);
   t.ok((await featuresOf(pool.index)).includes('key-policies'));
-  const again = await load({ policies: { ...FILES.policies, keep: policy('Deny', ['s3:DeleteBucket', 's3:DeleteObject']) } });
+  const again = await load({
+    policies: { ...FILES.policies, keep: policy('Deny', ['s3:DeleteBucket', 's3:DeleteObject']) },
+  });
   t.same(
     again.counts.map(({ unchanged }) => unchanged),
     [2, 1, 2, 1],
@@ -73,7 +78,10 @@ t.test('only --replace overwrites, and never the user of another person', async 
   await askHost(host, { verb: 'user-create', name: 'bob', admin: true });
   await load();
   const users = { ...FILES.users, 'ann@example.com': { secretKey: 'another-secret', status: 'disabled' } };
-  const ann = (): unknown => [accounts.accessKey('ann@example.com')?.secret, accounts.user('ann@example.com')?.disabled];
+  const ann = (): unknown => [
+    accounts.accessKey('ann@example.com')?.secret,
+    accounts.user('ann@example.com')?.disabled,
+  ];
   t.match((await load({ users })).skipped[0], /"ann@example.com".*--replace/);
   t.same(ann(), ['secret-8', false]);
   t.match((await load({ users }, { replace: true })).skipped, [/"bob".*another user/, /"reader"/]);
@@ -84,10 +92,13 @@ t.test('only --replace overwrites, and never the user of another person', async 
 
 t.test('a bad archive changes nothing, and its secrets are not shown', async (t) => {
   const { host, load, accounts } = await open(t);
-  for (const archive of ['', 'bm90IGEgemlw', archiveOf().slice(0, -60)])
+  for (const archive of ['', 'bm90IGEgemlw', archiveOf().slice(0, -60)]) {
     await t.rejects(askHost(host, { verb: 'user-import', archive }), { code: 'EINVAL', message: /not a zip archive/ });
+  }
   await t.rejects(load({ group_mappings: undefined }), { message: /no file iam-assets\/group_mappings.json/ });
-  await t.rejects(load({ users: { bob: { secretKey: 12_345_678 } } }), { message: /invalid value at users.json.bob.secretKey$/ });
+  await t.rejects(load({ users: { bob: { secretKey: 12_345_678 } } }), {
+    message: /invalid value at users.json.bob.secretKey$/,
+  });
   await t.rejects(load({}, { rootUser: 'bob' }), { message: /ordinary user/ });
   t.equal(accounts.revision, 0);
 });
@@ -98,7 +109,10 @@ t.test('an archive that lies about its files, or has too much in them, is refuse
     t.rejects(askHost(host, { verb: 'user-import', archive: zip.toString('base64') }), { message });
   const zipOf = (text: string, level: 0 | 1 = 1): Buffer =>
     Buffer.from(zipSync({ 'iam-assets/policies.json': Buffer.from(text) }, { level }));
-  const withSize = (zip: Buffer, bytes: number): Buffer => (zip.writeUInt32LE(bytes, zip.lastIndexOf('PK\x01\x02') + 24), zip);
+  const withSize = (zip: Buffer, bytes: number): Buffer => (
+    zip.writeUInt32LE(bytes, zip.lastIndexOf('PK\x01\x02') + 24),
+    zip
+  );
   await refuses(withSize(zipOf(`{}${' '.repeat(100_000)}`), 2), /damaged/);
   await refuses(withSize(zipOf('{}'), 2 ** 31), /more than \d+ bytes/);
   const flipped = zipOf('{"keep":"Deny"}', 0);
@@ -106,7 +120,10 @@ t.test('an archive that lies about its files, or has too much in them, is refuse
   const deep = `${'['.repeat(10_000)}${']'.repeat(10_000)}`;
   await refuses(zipOf(`{"a\\"":${deep}}`), /nested too deeply/);
   t.throws(() => asMinioPolicy(`{"Statement":${deep}}`), /nested too deeply/);
-  await t.rejects(load({ user_mappings: { bob: { policy: ','.repeat(600_001) } } }), { code: 'EFBIG', message: /items/ });
+  await t.rejects(load({ user_mappings: { bob: { policy: ','.repeat(600_001) } } }), {
+    code: 'EFBIG',
+    message: /items/,
+  });
   t.equal(accounts.revision, 0);
   const whole = Buffer.from(archiveOf(), 'base64');
   for (let at = 0; at < whole.length; at += 23) {
@@ -119,7 +136,7 @@ t.test('an archive that lies about its files, or has too much in them, is refuse
 
 t.test('the policy of a key survives a rotation, a restart and a copy to another pool', async (t) => {
   const from = await open(t);
-const to = await open(t);
+  const to = await open(t);
   await from.load();
   const { access_key: keyId } = await askHost(from.host, { verb: 'key-rotate', id: 'reader', graceSeconds: 0 });
   const exported = exportAccounts(from.accounts);
@@ -129,18 +146,27 @@ const to = await open(t);
   const bucket = await buckets.create({ name: 'box', owner: 'bob', creator: { uid: 1, gid: 1 } });
   const authoriser = new Authoriser(accounts, { region: 'here', clock: systemClock });
   const [bob] = accounts.users().filter(({ name }) => name === 'bob');
-  const sender = { signature: undefined, client: { address: '::1', secure: false }, headers: new Map(), query: new Map() };
+  const sender = {
+    signature: undefined,
+    client: { address: '::1', secure: false },
+    headers: new Map(),
+    query: new Map(),
+  };
   const decisions = (['s3:GetObject', 's3:PutObject'] as const).map(
-    (action) => authoriser.authorise({ ...sender, identity: bob && { user: bob, keyId } }, { action, bucket, key: 'a' }).by,
+    (action) =>
+      authoriser.authorise({ ...sender, identity: bob && { user: bob, keyId } }, { action, bucket, key: 'a' }).by,
   );
   t.same(decisions, ['identity policy', 'key policy']);
 });
 
 t.test('a key with a given id and secret', async (t) => {
   const { host, accounts } = await open(t);
-  const create = (accessKey: string, secretKey: string) => askHost(host, { verb: 'key-create', user: 'app', accessKey, secretKey });
+  const create = (accessKey: string, secretKey: string) =>
+    askHost(host, { verb: 'key-create', user: 'app', accessKey, secretKey });
   await t.rejects(create('a/b', 'long enough'), { message: /3 to 128/ });
-  for (const secret of ['seven77', 'two\nlines here']) await t.rejects(create('app', secret), { message: /one line of 8 to 256/ });
+  for (const secret of ['seven77', 'two\nlines here']) {
+    await t.rejects(create('app', secret), { message: /one line of 8 to 256/ });
+  }
   t.same(accounts.users(), []);
   await create('app', 'pä ss/+=');
   await t.rejects(create('app', 'another one'), { code: 'EEXIST' });
@@ -151,7 +177,11 @@ t.test("MinIO's words load in any policy, with warnings", async (t) => {
   const { host } = await open(t);
   const Statement = [
     { Effect: 'Allow', Action: ['admin:*', 'kms:Status'] },
-    { Effect: 'Allow', Action: ['s3:HeadBucket', 's3:ForceDeleteBucket'], Resource: 'arn:aws:s3:::${ldap:user}/${jwt:sub}' },
+    {
+      Effect: 'Allow',
+      Action: ['s3:HeadBucket', 's3:ForceDeleteBucket'],
+      Resource: 'arn:aws:s3:::${ldap:user}/${jwt:sub}',
+    },
   ];
   const { warnings } = await askHost(host, {
     verb: 'policy-create',

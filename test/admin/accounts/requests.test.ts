@@ -12,7 +12,10 @@ import { askHost } from '../ask.js';
 import type { NewKeyReport, RotationReport, UserReport } from '../../../src/admin/accounts/reports.js';
 import type { Page } from '../../../src/admin/api/page.js';
 
-const document = JSON.stringify({ Version: '2012-10-17', Statement: { Effect: 'Deny', Action: 's3:DeleteObject', Resource: '*' } });
+const document = JSON.stringify({
+  Version: '2012-10-17',
+  Statement: { Effect: 'Deny', Action: 's3:DeleteObject', Resource: '*' },
+});
 const creator = { uid: 1, gid: 1 };
 const numbered = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
@@ -24,13 +27,19 @@ async function open(t: Test, settings: PoolSettings = {}) {
   const refuses = async (request: ControlRequest, code: string, message: RegExp): Promise<void> => {
     const before = [objects.accounts.revision, pool.log.entries.length];
     const error = await ask(request).catch((thrown: unknown) => thrown);
-    t.match(error instanceof OperatingError && [error.code, error.message], [code, message], `${request.verb}: ${message.source}`);
+    t.match(
+      error instanceof OperatingError && [error.code, error.message],
+      [code, message],
+      `${request.verb}: ${message.source}`,
+    );
     t.same([objects.accounts.revision, pool.log.entries.length], before);
   };
   return { pool, ask, refuses, accounts: objects.accounts, buckets: objects.buckets };
 }
 
-/** The user "ann" has a key, is in the group "staff" and is trusted by the role "ci". All three have the policy "keep". */
+/**
+ * The user "ann" has a key, is in the group "staff" and is trusted by the role "ci". All three have the policy "keep".
+ */
 async function populated(t: Test): ReturnType<typeof open> {
   const rig = await open(t);
   await rig.ask({ verb: 'policy-create', name: 'keep', document });
@@ -59,7 +68,9 @@ t.test('a new user gets own-buckets only if nothing else is named', async (t) =>
   t.same(policies(), [[], [], ['read-only', 'write-only'], ['own-buckets']], 'a further key restores no policy');
   await refuses({ verb: 'user-create', name: 'a' }, 'EEXIST', /user "a" exists/);
   await refuses({ verb: 'user-set', name: 'e', uid: 1 }, 'ENOENT', /no user "e"/);
-  for (const name of ['', 'a/b', 'ä', 'a\n', 'x'.repeat(65)]) await refuses({ verb: 'user-create', name }, 'EINVAL', /user name has/);
+  for (const name of ['', 'a/b', 'ä', 'a\n', 'x'.repeat(65)]) {
+    await refuses({ verb: 'user-create', name }, 'EINVAL', /user name has/);
+  }
 });
 
 t.test('a policy is validated, and a built-in one stays as it is', async (t) => {
@@ -67,7 +78,11 @@ t.test('a policy is validated, and a built-in one stays as it is', async (t) => 
   await refuses({ verb: 'policy-create', name: 'p', document: document.replace('Effect', 'Efect') }, 'EINVAL', /Efect/);
   await refuses({ verb: 'policy-create', name: 'keep', document }, 'EEXIST', /exists/);
   await refuses({ verb: 'policy-create', name: 'a,b', document }, 'EINVAL', /policy name has/);
-  await refuses({ verb: 'policy-create', name: 'readwrite', document, replace: true }, 'EINVAL', /"read-write" is built in/);
+  await refuses(
+    { verb: 'policy-create', name: 'readwrite', document, replace: true },
+    'EINVAL',
+    /"read-write" is built in/,
+  );
   await refuses({ verb: 'policy-delete', name: 'admin' }, 'EINVAL', /is built in/);
   const stored = await ask({ verb: 'policy-create', name: 'keep', document: `${document}\n`, replace: true });
   t.match(stored, { attachment_count: 3, users: ['ann'], groups: ['staff'], roles: ['ci'] });
@@ -78,8 +93,16 @@ t.test('what is in use cannot be deleted, and a revocation that would have no ef
   const { ask, refuses, accounts } = await populated(t);
   await refuses({ verb: 'policy-delete', name: 'keep' }, 'EBUSY', /attached to user "ann"; group "staff"; role "ci"/);
   await refuses({ verb: 'group-delete', name: 'staff' }, 'EBUSY', /in use by user "ann"; role "ci"/);
-  await refuses({ verb: 'policy-detach', policies: ['keep'], users: ['ann'], roles: ['other'] }, 'ENOENT', /no role "other"/);
-  await refuses({ verb: 'policy-detach', policies: ['admin'], users: ['ann'] }, 'ENOENT', /not attached to the user "ann"/);
+  await refuses(
+    { verb: 'policy-detach', policies: ['keep'], users: ['ann'], roles: ['other'] },
+    'ENOENT',
+    /no role "other"/,
+  );
+  await refuses(
+    { verb: 'policy-detach', policies: ['admin'], users: ['ann'] },
+    'ENOENT',
+    /not attached to the user "ann"/,
+  );
   await refuses({ verb: 'group-remove', name: 'stuff', users: ['ann'] }, 'ENOENT', /not in the group "stuff"/);
   await refuses({ verb: 'role-set', name: 'ci', untrustUsers: ['anne'] }, 'ENOENT', /"anne" is not among/);
   await ask({ verb: 'policy-detach', policies: ['keep'], users: ['ann'], groups: ['staff'], roles: ['ci'] });
@@ -97,21 +120,31 @@ t.test('deleting a user removes its keys and its trust, and reserves its name', 
   const ownerless = await buckets.setOwner(bucket, '');
   const entries = pool.log.entries.length;
   await ask({ verb: 'user-delete', name: 'ann' });
-  t.same([accounts.users(), accounts.accessKeys(), accounts.role('ci')?.trustedUsers, pool.log.entries.length], [[], [], [], entries + 1]);
+  t.same(
+    [accounts.users(), accounts.accessKeys(), accounts.role('ci')?.trustedUsers, pool.log.entries.length],
+    [[], [], [], entries + 1],
+  );
   await t.rejects(buckets.create({ name: 'late', owner: 'ann', creator }), { code: 'EACCES' });
   await t.rejects(buckets.setOwner(ownerless, 'ann'), { code: 'EACCES' });
   const next = await open(t, { entries: pool.log.entries, epoch: 2 });
   await next.refuses({ verb: 'key-create', user: 'ann' }, 'EEXIST', /name of a deleted user/);
-  t.match(await next.ask({ verb: 'user-create', name: 'ann', reuseName: true }), { keys: { length: 0 }, roles: { length: 0 } });
+  t.match(await next.ask({ verb: 'user-create', name: 'ann', reuseName: true }), {
+    keys: { length: 0 },
+    roles: { length: 0 },
+  });
   t.equal((await next.buckets.setOwner(ownerless, 'ann')).owner, 'ann');
 });
 
 t.test('a role keeps its id until it is deleted', async (t) => {
   const { ask, refuses, accounts } = await populated(t);
   const { id, sessionSecondsMax } = must(accounts.role('ci'), 'it was created');
-  t.match(await ask({ verb: 'role-set', name: 'ci', sessionSecondsMax: 43_200 }), { arn: 'arn:aws:iam::000000000000:role/ci' });
+  t.match(await ask({ verb: 'role-set', name: 'ci', sessionSecondsMax: 43_200 }), {
+    arn: 'arn:aws:iam::000000000000:role/ci',
+  });
   t.same([sessionSecondsMax, accounts.role('ci')?.id], [3600, id]);
-  for (const seconds of [899, 43_201]) await refuses({ verb: 'role-set', name: 'ci', sessionSecondsMax: seconds }, 'EINVAL', /12 hours/);
+  for (const seconds of [899, 43_201]) {
+    await refuses({ verb: 'role-set', name: 'ci', sessionSecondsMax: seconds }, 'EINVAL', /12 hours/);
+  }
   await ask({ verb: 'role-delete', name: 'ci' });
   await ask({ verb: 'role-create', name: 'ci' });
   t.not(accounts.role('ci')?.id, id);
@@ -120,18 +153,32 @@ t.test('a role keeps its id until it is deleted', async (t) => {
 t.test('rotation never prolongs the old key, and no report has a token secret', async (t) => {
   const { ask, accounts } = await open(t);
   const first = await ask<NewKeyReport>({ verb: 'key-create', user: 'ann' });
-  const rotate = (graceSeconds: number): Promise<RotationReport> => ask({ verb: 'key-rotate', id: first.access_key, graceSeconds });
+  const rotate = (graceSeconds: number): Promise<RotationReport> =>
+    ask({ verb: 'key-rotate', id: first.access_key, graceSeconds });
   const second = await rotate(600);
-  t.match(second, { user: 'ann', state: 'active', expires_at: null, old_key: { state: 'active', expires_at: second.created_at + 600 } });
+  t.match(second, {
+    user: 'ann',
+    state: 'active',
+    expires_at: null,
+    old_key: { state: 'active', expires_at: second.created_at + 600 },
+  });
   t.equal((await rotate(6000)).old_key.expires_at, second.old_key.expires_at);
   t.equal((await rotate(0)).old_key.state, 'expired');
   t.match(await ask({ verb: 'key-set', id: second.access_key, disabled: true }), { state: 'disabled' });
   await ask({ verb: 'user-set', name: 'ann', disabled: true });
   t.match(await ask({ verb: 'key-set', id: second.access_key, disabled: false }), { state: 'user-disabled' });
-  const lists = JSON.stringify([await ask({ verb: 'key-list', after: '' }), await ask({ verb: 'user-show', name: 'ann' })]);
+  const lists = JSON.stringify([
+    await ask({ verb: 'key-list', after: '' }),
+    await ask({ verb: 'user-show', name: 'ann' }),
+  ]);
   const keys = accounts.accessKeys();
   t.equal(new Set(keys.map(({ tokenSecret }) => tokenSecret)).size, 4);
-  t.notOk(keys.some(({ secret, tokenSecret }) => lists.includes(secret) || JSON.stringify([lists, first, second]).includes(tokenSecret)));
+  t.notOk(
+    keys.some(
+      ({ secret, tokenSecret }) =>
+        lists.includes(secret) || JSON.stringify([lists, first, second]).includes(tokenSecret),
+    ),
+  );
 });
 
 t.test('concurrent requests keep every change, and leave no dangling reference', async (t) => {
@@ -153,13 +200,14 @@ t.test('concurrent requests keep every change, and leave no dangling reference',
 t.test('the limits are enforced, and long lists come in pages', async (t) => {
   const { ask, refuses, accounts } = await populated(t);
   const users = numbered('u', 101);
-const names = numbered('n', 10);
+  const names = numbered('n', 10);
   await accounts.edit((edit) => {
     for (const name of users) edit.putUser({ name, ...creator, policies: [], groups: [], disabled: false });
     for (const name of names) edit.putGroup({ name, policies: [edit.putPolicy({ name, document }).name] });
     for (const id of numbered('KEY', ACCOUNT_LIMITS.keysOfUser)) edit.addKey({ id, secret: 's', user: 'u0' });
-    for (const name of numbered('r', ACCOUNT_LIMITS.rolesOfUser))
+    for (const name of numbered('r', ACCOUNT_LIMITS.rolesOfUser)) {
       edit.putRole({ name, policies: [], trustedUsers: ['u0'], trustedGroups: [], sessionSecondsMax: 900 });
+    }
   });
   await refuses({ verb: 'policy-attach', policies: names, roles: ['ci'] }, 'ENOSPC', /at most 10 policies/);
   await refuses({ verb: 'user-set', name: 'ann', groups: names }, 'ENOSPC', /at most 10 groups/);
@@ -184,7 +232,9 @@ t.test('damaged rows widen no access, and the commands repair them', async (t) =
   const { access_key: id } = await ask<NewKeyReport>({ verb: 'key-create', user: 'ben', admin: true });
   const lost = await ask<NewKeyReport>({ verb: 'key-create', user: 'lost' });
   await pool.index.transact((tx) => {
-    for (const key of [rows.policyKey('keep'), rows.groupKey('staff'), rows.userKey('ben')]) tx.put(key, Buffer.from([9]));
+    for (const key of [rows.policyKey('keep'), rows.groupKey('staff'), rows.userKey('ben')]) {
+      tx.put(key, Buffer.from([9]));
+    }
     tx.put(rows.deletedUserKey('gone'), Buffer.from([9]));
     tx.delete(rows.userKey('lost'));
   });
@@ -193,7 +243,10 @@ t.test('damaged rows widen no access, and the commands repair them', async (t) =
     const user = await next.ask<UserReport>({ verb: 'user-show', name: 'ann' });
     return [...user.missing_groups, ...user.missing_policies];
   };
-  t.match(await next.ask({ verb: 'user-show', name: 'ben' }), { disabled: true, keys: [{ access_key: id, admin: false }] });
+  t.match(await next.ask({ verb: 'user-show', name: 'ben' }), {
+    disabled: true,
+    keys: [{ access_key: id, admin: false }],
+  });
   await next.refuses({ verb: 'user-create', name: 'gone' }, 'EEXIST', /deleted user/);
   await next.ask({ verb: 'user-create', name: 'lost' });
   t.notOk(next.accounts.accessKey(lost.access_key), "a new user does not revive a lost user's key");

@@ -18,7 +18,9 @@ const caller = { uid: 1000, user: 'carol' };
 
 t.test('a request is answered after its line is written, and the line names the caller', async (t) => {
   const rig = await AuditRig.open(t);
-  const server = await ControlServer.open(`${rig.folder}.sock`, operations, (call) => rig.control.run(call, async () => ({})));
+  const server = await ControlServer.open(`${rig.folder}.sock`, operations, (call) =>
+    rig.control.run(call, async () => ({})),
+  );
   const client = must(await ControlClient.connect(`${rig.folder}.sock`), 'it listens');
   t.teardown(() => server.close());
   client.path = '/srv/photos/2031';
@@ -43,12 +45,18 @@ t.test('both sides work with the previous release', async (t) => {
   const rig = await AuditRig.open(t);
   const old = createServer((socket) => {
     createInterface(socket).on('line', (line) => {
-      socket.write(`${JSON.stringify(line.includes('"caller"') ? { error: { code: 'EPROTO', message: 'unknown' } } : { ok: line })}\n`);
+      socket.write(
+        `${JSON.stringify(line.includes('"caller"') ? { error: { code: 'EPROTO', message: 'unknown' } } : { ok: line })}\n`,
+      );
     });
   });
   await once(old.listen(`${rig.folder}.sock`), 'listening');
   const client = must(await ControlClient.connect(`${rig.folder}.sock`), 'it listens');
-  t.equal(await client.request({ verb: 'stop', lazy: false }), '{"verb":"stop","lazy":false}', 'the request itself is unchanged');
+  t.equal(
+    await client.request({ verb: 'stop', lazy: false }),
+    '{"verb":"stop","lazy":false}',
+    'the request itself is unchanged',
+  );
   client.close();
   old.close();
   await rig.control.run(callOf({ verb: 'stop' }), async () => ({}));
@@ -57,19 +65,42 @@ t.test('both sides work with the previous release', async (t) => {
 
 t.test('no verb records a secret of its answer, or a field that may hold one', async (t) => {
   const rig = await AuditRig.open(t);
-  const secrets = { secret_key: SECRET, secret: SECRET, session_token: SECRET, token: SECRET, url: SECRET, data: SECRET };
+  const secrets = {
+    secret_key: SECRET,
+    secret: SECRET,
+    session_token: SECRET,
+    token: SECRET,
+    url: SECRET,
+    data: SECRET,
+  };
   let recorded = 0;
   for (const operation of operations.all) {
     const { name: verb, request: entries } = operation;
     const fields = Object.keys(entries).filter(
-      (name) => /secret|token|password/i.test(name) || (name === 'id' && verb.startsWith('key-')) || verb === 'token-delete',
+      (name) =>
+        /secret|token|password/i.test(name) || (name === 'id' && verb.startsWith('key-')) || verb === 'token-delete',
     );
-    const given = { after: '', from: 0, settings: { snapshotKeep: 1 }, ...Object.fromEntries(fields.map((name) => [name, SECRET])), verb };
+    const given = {
+      after: '',
+      from: 0,
+      settings: { snapshotKeep: 1 },
+      ...Object.fromEntries(fields.map((name) => [name, SECRET])),
+      verb,
+    };
     const request = { ...Object.fromEntries(Object.entries(given).filter(([name]) => name in entries)), verb };
     const call = { operation, request, connection: new AbortController().signal, caller };
     const run = (handle: () => Promise<unknown>): Promise<unknown> => rig.control.run(call, handle);
-    await run(async () => ({ ...secrets, done: true, cursor: [], access_key: 'KEYID', items: [secrets], key: secrets }));
-    if (fields.length > 0) await t.rejects(run(() => Promise.reject(new OperatingError('ENOENT', `there is no key "${SECRET}"`))));
+    await run(async () => ({
+      ...secrets,
+      done: true,
+      cursor: [],
+      access_key: 'KEYID',
+      items: [secrets],
+      key: secrets,
+    }));
+    if (fields.length > 0) {
+      await t.rejects(run(() => Promise.reject(new OperatingError('ENOENT', `there is no key "${SECRET}"`))));
+    }
     if (operation.audit?.when?.(request) ?? isChange(call)) recorded += fields.length > 0 ? 2 : 1;
   }
   t.equal((await rig.find()).length, recorded);
@@ -82,11 +113,14 @@ t.test('an action of many steps has two lines', async (t) => {
   const rig = await AuditRig.open(t);
   const closed = new AbortController();
   const run = (request: ControlRequest, answer: object): Promise<unknown> =>
-    rig.control.run(callOf(request, caller, closed.signal), async () => (answer instanceof Error ? Promise.reject(answer) : answer));
+    rig.control.run(callOf(request, caller, closed.signal), async () =>
+      answer instanceof Error ? Promise.reject(answer) : answer,
+    );
   const lock = { legalHold: true };
   await run({ verb: 'lock-set', ino: 5, lock }, { changed: 1, cursor: [[5, 0]] });
-  for (let left = 1000; left >= 0; left--)
+  for (let left = 1000; left >= 0; left--) {
     await run({ verb: 'lock-tree', cursor: [[5, 0]], lock }, { changed: 2, cursor: left > 0 ? [[5, 0]] : [] });
+  }
   await run({ verb: 'snapshot-list', sizes: false }, { done: false });
   await run({ verb: 'snapshot-more' }, { done: true });
   await run({ verb: 'snapshot-delete', name: 'held' }, { done: false });
@@ -100,7 +134,13 @@ t.test('an action of many steps has two lines', async (t) => {
     { operation: 'lock-set', result: 'started', details: { lock: { legal_hold: true }, changed: 1 } },
     { operation: 'lock-set', result: 'ok', request_id: found[0]?.request_id, details: { changed: 2003 } },
     { operation: 'snapshot-delete', result: 'started' },
-    { operation: 'snapshot-delete', result: 'denied', error: 'EPERM', reason: 'it is held', details: { snapshot: 'held' } },
+    {
+      operation: 'snapshot-delete',
+      result: 'denied',
+      error: 'EPERM',
+      reason: 'it is held',
+      details: { snapshot: 'held' },
+    },
     { operation: 'snapshot-restore', result: 'started' },
     { operation: 'snapshot-restore', result: 'aborted', details: { state: { files: 9 } } },
   ]);
@@ -108,6 +148,11 @@ t.test('an action of many steps has two lines', async (t) => {
 
 t.test('a step that continues nothing is recorded by itself', async (t) => {
   const rig = await AuditRig.open(t);
-  await rig.control.run(callOf({ verb: 'lock-tree', cursor: [[5, 0]], lock: { legalHold: false } }), () => ({ changed: 2, cursor: [] }));
-  t.match(await rig.find(), [{ operation: 'lock-tree', result: 'ok', details: { lock: { legal_hold: false }, changed: 2 } }]);
+  await rig.control.run(callOf({ verb: 'lock-tree', cursor: [[5, 0]], lock: { legalHold: false } }), () => ({
+    changed: 2,
+    cursor: [],
+  }));
+  t.match(await rig.find(), [
+    { operation: 'lock-tree', result: 'ok', details: { lock: { legal_hold: false }, changed: 2 } },
+  ]);
 });

@@ -1,4 +1,7 @@
-/** Tests that waiting for a process detects its exit, even if its parent does not reap it, and is not misled by other processes. */
+/**
+ * Tests that waiting for a process detects its exit, even if its parent does not reap it, and is not misled by other
+ * processes.
+ */
 import { spawn } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -19,7 +22,9 @@ t.test('a process that has ended and whose parent does not look', async (test) =
 });
 
 t.test('a process that runs is waited for, whatever its name', async (test) => {
-  const child = spawn('bash', ['-c', 'printf ") Z (" > /proc/$$/comm; echo; read -r'], { stdio: ['pipe', 'pipe', 'ignore'] });
+  const child = spawn('bash', ['-c', 'printf ") Z (" > /proc/$$/comm; echo; read -r'], {
+    stdio: ['pipe', 'pipe', 'ignore'],
+  });
   test.teardown(() => child.kill('SIGKILL'));
   const pid = child.pid ?? 0;
   await new Promise((resolve) => child.stdout.once('data', resolve));

@@ -17,10 +17,13 @@ import { ask } from '../ask.js';
 const MiB = 1024 ** 2;
 const offline = (pool: Pool, disk: number): Promise<OutageAnswer> => ask(pool, { verb: 'offline', disk: String(disk) });
 const online = (pool: Pool, disk: number): Promise<OutageAnswer> => ask(pool, { verb: 'online', disk: String(disk) });
-const status = (pool: Pool): ReturnType<typeof reportPool> => reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
+const status = (pool: Pool): ReturnType<typeof reportPool> =>
+  reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
 
 async function openBelow(directory: string): Promise<string[]> {
-  const targets = await Promise.all((await readdir('/proc/self/fd')).map((fd) => readlink(`/proc/self/fd/${fd}`).catch(() => '')));
+  const targets = await Promise.all(
+    (await readdir('/proc/self/fd')).map((fd) => readlink(`/proc/self/fd/${fd}`).catch(() => '')),
+  );
   return targets.filter((target) => `${target}/`.startsWith(`${directory}/`));
 }
 
@@ -35,11 +38,15 @@ t.test('a disk stays offline until it is brought online', async (t) => {
   const rig = await PoolRig.create(t, 3);
   const path = must(rig.disks()[0], 'a disk');
   const before = randomBytes(2 * MiB);
-const meanwhile = randomBytes(2 * MiB);
+  const meanwhile = randomBytes(2 * MiB);
   let pool = await rig.open();
   await writeFile(pool, 'before', before);
   t.not((await openBelow(path)).length, 0);
-  t.match(await offline(pool, 1), { changed: true, disk: { path, present: false, taken_offline: true }, warnings: [/no redundancy/] });
+  t.match(await offline(pool, 1), {
+    changed: true,
+    disk: { path, present: false, taken_offline: true },
+    warnings: [/no redundancy/],
+  });
   t.same(await openBelow(path), [], 'no descriptor is left, not even those of SQLite');
   const traffic = must((await ask(pool, { verb: 'traffic' })).disks[0], 'a disk').traffic;
   t.ok(traffic.write.bytes >= MiB, 'its counters include the shard, and outlive the open disk');
@@ -49,13 +56,19 @@ const meanwhile = randomBytes(2 * MiB);
   t.match(await offline(pool, 1), { changed: false, disk: { present: false } });
   await t.rejects(offline(pool, 2), { code: 'EBUSY', message: /needs 2 disks to read and write, and 1 would be left/ });
   const report = await status(pool);
-  t.match(report, { health: 'endangered', disks: [{ state: 'offline', taken_offline: true }, { taken_offline: false }] });
+  t.match(report, {
+    health: 'endangered',
+    disks: [{ state: 'offline', taken_offline: true }, { taken_offline: false }],
+  });
   t.match(report.messages.join('\n'), /Disk 1 .* taken offline.*ostraka disk online/);
   t.notMatch(report.messages.join('\n'), /replace/);
 
   await rig.close(pool);
   const closed = await reportClosedPool(rig.folders, await readDefinition(rig.folders, 'p'), undefined);
-  t.match(closed, { health: 'degraded', disks: [{ state: 'offline', taken_offline: true, present: false }, { state: 'online' }] });
+  t.match(closed, {
+    health: 'degraded',
+    disks: [{ state: 'offline', taken_offline: true, present: false }, { state: 'online' }],
+  });
   pool = await rig.open();
   await pool.diskSet.probeNow();
   t.equal(pool.diskSet.disk(1), undefined, 'it is still offline after the pool was opened again');
@@ -112,7 +125,9 @@ t.test('a disk that was declared failed is drained when it returns', async (t) =
   await mkdir(fresh, { recursive: true });
   pool = await rig.open();
   await ask(pool, { verb: 'disk-replace', disk: '1', directory: fresh, force: false });
-  await until('heal has met the damage', async () => (await status(pool)).messages.join().includes('"ostraka disk drain" copies'));
+  await until('heal has met the damage', async () =>
+    (await status(pool)).messages.join().includes('"ostraka disk drain" copies'),
+  );
   await t.rejects(readFile(pool, 'file'), { code: 'EIO' });
   await t.rejects(ask(pool, { verb: 'disk-drain', disk: '1', on: true }), { code: 'ENODEV' });
   t.match(await status(pool), { disks: [{ state: 'failed' }] });
@@ -120,7 +135,10 @@ t.test('a disk that was declared failed is drained when it returns', async (t) =
   await rename(`${first}.away`, first);
   t.match(await ask(pool, { verb: 'disk-drain', disk: '1', on: true }), { disk: { state: 'draining' } });
   t.ok((await readFile(pool, 'file')).equals(content));
-  await until('the disk has left', async () => (await ask(pool, { verb: 'disk-remove', disk: '1', force: false })).gone);
+  await until(
+    'the disk has left',
+    async () => (await ask(pool, { verb: 'disk-remove', disk: '1', force: false })).gone,
+  );
   await healed(pool);
   t.ok((await readFile(pool, 'file')).equals(content));
 });

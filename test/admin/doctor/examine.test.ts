@@ -1,4 +1,7 @@
-/** Starts from a pool that is prepared for everything, takes away one piece of evidence at a time, and expects exactly its point to open. */
+/**
+ * Starts from a pool that is prepared for everything, takes away one piece of evidence at a time, and expects exactly
+ * its point to open.
+ */
 import t from 'tap';
 import { examine, type Evidence } from '../../../src/admin/doctor/examine.js';
 
@@ -6,8 +9,16 @@ const DAY = 86_400;
 const NOW = 2e9;
 const schedule = { hourly: 24, daily: 30, weekly: 0, monthly: 0, yearly: 0 };
 const backup = {
-  name: 'far', target: 'ssh://vault/tank/nas', path: '/', every_seconds: DAY, created_at: 0,
-  last_good: { at: NOW - 60 }, last_failure: null, overdue: false, damage: null, risks: [],
+  name: 'far',
+  target: 'ssh://vault/tank/nas',
+  path: '/',
+  every_seconds: DAY,
+  created_at: 0,
+  last_good: { at: NOW - 60 },
+  last_failure: null,
+  overdue: false,
+  damage: null,
+  risks: [],
 };
 const survival = { known: true, on_one_device: false, zones_may_fail: null };
 const status = {
@@ -23,9 +34,14 @@ const status = {
 };
 const receiver = { id: 1, receiver: 'root', level: 'warning', error: null, delivered_at: NOW - DAY };
 const evidence = {
-  now: NOW, scrubs: [{ outcome: 'done', finishedAt: NOW - DAY }], scrubIntervalSeconds: 30 * DAY,
-  scheduled: [NOW - 20 * DAY, NOW - 60], receivers: [receiver], backupKeys: new Map(),
-  rebuildAfterSeconds: 3600, rebuildObstacles: new Map([[1, []]]),
+  now: NOW,
+  scrubs: [{ outcome: 'done', finishedAt: NOW - DAY }],
+  scrubIntervalSeconds: 30 * DAY,
+  scheduled: [NOW - 20 * DAY, NOW - 60],
+  receivers: [receiver],
+  backupKeys: new Map(),
+  rebuildAfterSeconds: 3600,
+  rebuildObstacles: new Map([[1, []]]),
 };
 
 const findings = (ofStatus: object, rest: object = {}) =>
@@ -47,14 +63,18 @@ t.test('only what the operator must judge is open', async (t) => {
 t.test('a place that will not last, or is this machine, covers nothing', async (t) => {
   const { target } = backup;
   t.equal(open({}, { fleeting: new Map([[target, 'is in memory']]) }), 'backup:far off-site');
-  t.equal(open(withBackup({ target: 's3://b/p?endpoint=http://192.0.2.7:9000' }), { ownHosts: ['192.0.2.7'] }), 'off-site');
+  t.equal(
+    open(withBackup({ target: 's3://b/p?endpoint=http://192.0.2.7:9000' }), { ownHosts: ['192.0.2.7'] }),
+    'off-site',
+  );
   t.equal(open({ disks: [{ path: '/a', number: 1 }] }, { fleeting: new Map([['/a', 'is in memory']]) }), 'redundancy');
 });
 
 t.test('the rebuild of a dead disk', async (t) => {
   const rebuildObstacles = new Map([[1, [{ name: 'STANDARD', lacks: 'room', text: 'there is no room' }]]]);
-  for (const change of [{ rebuildAfterSeconds: 0 }, { rebuildObstacles: undefined }, { rebuildObstacles }])
+  for (const change of [{ rebuildAfterSeconds: 0 }, { rebuildObstacles: undefined }, { rebuildObstacles }]) {
     t.equal(open({}, change), 'rebuild');
+  }
   t.equal(open({ code: '1+0', disks_may_fail: 0 }, { rebuildObstacles }), 'redundancy');
 });
 
@@ -64,11 +84,17 @@ t.test('disks', async (t) => {
     { survival: { ...survival, known: false } },
     { survival: { ...survival, on_one_device: true } },
     { problems: [{ code: 'disk-offline', message: '' }] },
-  ])
+  ]) {
     t.equal(open(change), 'redundancy');
+  }
   t.equal(open({ disks: [{ hardware: { smart: 'failing' } }] }), 'smart');
-  for (const scrubs of [[], [{ outcome: 'failed', finishedAt: NOW }], [{ outcome: 'done', finishedAt: NOW - 41 * DAY }]])
+  for (const scrubs of [
+    [],
+    [{ outcome: 'failed', finishedAt: NOW }],
+    [{ outcome: 'done', finishedAt: NOW - 41 * DAY }],
+  ]) {
     t.equal(open({}, { scrubs }), 'scrub');
+  }
   t.equal(open({}, { scrubIntervalSeconds: 0 }), 'scrub');
 });
 
@@ -83,7 +109,9 @@ t.test('snapshots', async (t) => {
 });
 
 t.test('backups', async (t) => {
-  for (const change of [{ backups: [] }, { backups: null }, withBackup({ path: '/photos' })]) t.equal(open(change), 'backup');
+  for (const change of [{ backups: [] }, { backups: null }, withBackup({ path: '/photos' })]) {
+    t.equal(open(change), 'backup');
+  }
   for (const change of [
     { last_good: null },
     { overdue: true },
@@ -91,10 +119,12 @@ t.test('backups', async (t) => {
     { last_failure: { message: 'no route' } },
     { risks: [{ certain: true, message: 'A rule expires it.' }] },
     { damage: { newest: true, files: 1, points: ['1'], unrepaired_objects: 0 } },
-  ])
+  ]) {
     t.equal(open(withBackup(change)), 'backup:far');
-  for (const target of ['/mnt/usb', 'ssh://localhost/tank/nas', 's3://b/p?endpoint=http://127.0.0.1:9000'])
+  }
+  for (const target of ['/mnt/usb', 'ssh://localhost/tank/nas', 's3://b/p?endpoint=http://127.0.0.1:9000']) {
     t.equal(open(withBackup({ target })), 'off-site', target);
+  }
   t.equal(open(withBackup({ target: 's3://b/p?endpoint=https://s3.example.com' })), '');
   t.equal(
     open({
@@ -108,8 +138,9 @@ t.test('backups', async (t) => {
 });
 
 t.test('alerts', async (t) => {
-  for (const change of [{ delivered_at: null }, { error: 'refused' }, { level: 'critical' }])
+  for (const change of [{ delivered_at: null }, { error: 'refused' }, { level: 'critical' }]) {
     t.equal(open({}, { receivers: [{ ...receiver, ...change }] }), 'alerts');
+  }
   for (const receivers of [[], 'the file is damaged']) t.equal(open({}, { receivers }), 'alerts');
   t.equal(open({ state: 'unmounted' }), 'running');
 });
@@ -117,6 +148,10 @@ t.test('alerts', async (t) => {
 t.test('a new trouble has another cause than a dismissed one', async (t) => {
   const cause = (change: object): unknown => findings(withBackup(change)).find(({ id }) => id === 'backup:far')?.cause;
   const failure = { last_failure: { message: 'no route' } };
-  const causes = [{ every_seconds: null }, { every_seconds: null, ...failure }, { ...failure, last_good: { at: NOW } }].map(cause);
+  const causes = [
+    { every_seconds: null },
+    { every_seconds: null, ...failure },
+    { ...failure, last_good: { at: NOW } },
+  ].map(cause);
   t.equal(new Set(causes).size, 3);
 });

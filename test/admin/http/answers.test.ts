@@ -45,17 +45,26 @@ t.test('the answers about what protects the pool are as the table declares them'
 });
 
 t.test('dedup refuses invalid and internal options', async (t) => {
-  for (const options of [{ directory: 99_999 }, { automatic: true }, { path: 5 }, { path: '/.ostraka' }, { dryRun: 'yes' }, { rate: -1 }])
+  for (const options of [
+    { directory: 99_999 },
+    { automatic: true },
+    { path: 5 },
+    { path: '/.ostraka' },
+    { dryRun: 'yes' },
+    { rate: -1 },
+  ]) {
     await t.rejects(rig.client(token).call('job', { kind: 'dedup', action: 'start', options }), { code: 'EINVAL' });
+  }
 });
 
 t.test('GET status answers what status --json prints', async (t) => {
-  const MOVING = /^(\w+_bytes|free_inodes|counted_at|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
+  const MOVING =
+    /^(\w+_bytes|free_inodes|counted_at|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
   const steady = (status: unknown): unknown =>
     JSON.parse(JSON.stringify(status, (name, value: unknown) => (MOVING.test(name) ? typeof value : value)));
   let before: unknown;
-let printed: unknown;
-let body: unknown;
+  let printed: unknown;
+  let body: unknown;
   // A conversion or an index backup may still be changing the status.
   await until(
     'the status is steady',
@@ -68,7 +77,11 @@ let body: unknown;
     120_000,
   );
   t.strictSame(steady(body), steady(printed));
-  t.match(JSON.stringify(body), /"kind":"scrub".*"bad_records":0.*"badRecords":0/, "it has a job's result under both names");
+  t.match(
+    JSON.stringify(body),
+    /"kind":"scrub".*"bad_records":0.*"badRecords":0/,
+    "it has a job's result under both names",
+  );
 });
 
 t.test('the answers about disks are as the table declares them', async (t) => {
@@ -90,7 +103,15 @@ t.test('few operations were left out', async (t) => {
     'encryption-slots',
     'encryption-change',
   ];
-  const testedElsewhere = ['console', 'restart', 'stop', 'snapshot-more', 'backup-more', 'backup-promote', 'backup-forget'];
+  const testedElsewhere = [
+    'console',
+    'restart',
+    'stop',
+    'snapshot-more',
+    'backup-more',
+    'backup-promote',
+    'backup-forget',
+  ];
   const onlyOnSocket = ['send', 'receive', 'backup-serve', 'stream-exchange', 'server-start', 'server-store'];
   t.same(
     new Set(operations.all.map(({ name }) => name).filter((name) => !called.has(name))),

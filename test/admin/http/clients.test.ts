@@ -1,4 +1,7 @@
-/** Uses the API as other programs do: with a client that an outside generator makes, and with the client that the package exports. */
+/**
+ * Uses the API as other programs do: with a client that an outside generator makes, and with the client that the
+ * package exports.
+ */
 import { cp, mkdir, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import SwaggerParser from '@apidevtools/swagger-parser';
@@ -17,7 +20,9 @@ const document = join(project, 'openapi.json');
 
 // The package's sources are left out, because its types must not need them.
 await mkdir(installed, { recursive: true });
-for (const name of ['package.json', 'types']) await cp(join(packageRoot, name), join(installed, name), { recursive: true });
+for (const name of ['package.json', 'types']) {
+  await cp(join(packageRoot, name), join(installed, name), { recursive: true });
+}
 await symlink(join(packageRoot, 'dist'), join(installed, 'dist'));
 await symlink(join(packageRoot, 'node_modules/@oazapfts'), join(project, 'node_modules/@oazapfts'));
 await writeFile(document, await (await fetch(`${rig.url}/api/v1/openapi.json`)).text());
@@ -48,7 +53,13 @@ for (const [name, text] of Object.entries(sources)) await writeFile(join(project
 
 const program = ts.createProgram(
   ['generated.ts', 'exported.ts', 'wrong.ts'].map((name) => join(project, name)),
-  { strict: true, module: ts.ModuleKind.NodeNext, target: ts.ScriptTarget.ES2022, types: [], skipDefaultLibCheck: true },
+  {
+    strict: true,
+    module: ts.ModuleKind.NodeNext,
+    target: ts.ScriptTarget.ES2022,
+    types: [],
+    skipDefaultLibCheck: true,
+  },
 );
 program.emit();
 

@@ -1,4 +1,7 @@
-/** Tests the HTTP API's forms of requests, its long work, its limits on failures, and the operations that close its server. */
+/**
+ * Tests the HTTP API's forms of requests, its long work, its limits on failures, and the operations that close its
+ * server.
+ */
 import t from 'tap';
 import * as v from 'valibot';
 import { operation, type Operation } from '../../../src/admin/api/operation.js';
@@ -11,7 +14,10 @@ import { ApiRig, CONSOLE, EVERYTHING } from './rig.js';
 
 /** Each step has a thousand items. */
 const countDown = operation({
-  name: 'count-down', route: 'one', summary: 'Take steps', access: 'token',
+  name: 'count-down',
+  route: 'one',
+  summary: 'Take steps',
+  access: 'token',
   request: { left: v.number(), changes: v.boolean() },
   answer: v.object({ items: v.array(v.number()), left: v.number() }),
   changes: ({ changes }) => changes,
@@ -47,34 +53,59 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
     ['lock-tree', { cursor: [[1, Number.MAX_SAFE_INTEGER]], lock: {} }, 400, /cursor/],
     ['job', { kind: 'scrub', action: 'start', options: { a: 'a'.repeat(9000) } }, 413, /too long/],
   ];
-  for (const [path, body, status, message] of cases)
+  for (const [path, body, status, message] of cases) {
     t.match(await rig.send(path, token, body), { status, body: { error: { message } } }, path.slice(0, 30));
+  }
   t.equal((await rig.send('events?limit=1', token)).status, 200);
-  await t.rejects(new AdminClient({ endpoint: rig.url, token, pool: 'other' }).call('sync', {}), { code: 'ENOENT', hint: rig.pool.name });
+  await t.rejects(new AdminClient({ endpoint: rig.url, token, pool: 'other' }).call('sync', {}), {
+    code: 'ENOENT',
+    hint: rig.pool.name,
+  });
 });
 
 t.test('what a token reads is recorded among the requests, where it displaces no administrative line', async (t) => {
   await rig.client(await rig.token('reader', { readOnly: true })).call('key-list', {});
-  t.match(await rig.audited({ operation: 'key-list' }, 1), [{ kind: 'authenticated', user: 'token:reader', result: 'ok' }]);
+  t.match(await rig.audited({ operation: 'key-list' }, 1), [
+    { kind: 'authenticated', user: 'token:reader', result: 'ok' },
+  ]);
 });
 
 t.test('long work is completed in one request, within a bound', async (t) => {
-  t.match((await rig.send('count-down', token, { left: 3, changes: false })).body, { left: 0, items: { length: 3000 } });
-  t.match(await rig.send('count-down', token, { left: 12, changes: false }), { status: 413, body: { error: { code: 'E2BIG' } } });
-  t.match((await rig.send('count-down', token, { left: 12, changes: true })).body, { left: 0, items: { length: GATHERED_ITEMS_MAX } });
-  t.match(await rig.audited({ operation: 'count-down' }, 2), { length: 2, 0: { result: 'started' }, 1: { result: 'ok' } });
+  t.match((await rig.send('count-down', token, { left: 3, changes: false })).body, {
+    left: 0,
+    items: { length: 3000 },
+  });
+  t.match(await rig.send('count-down', token, { left: 12, changes: false }), {
+    status: 413,
+    body: { error: { code: 'E2BIG' } },
+  });
+  t.match((await rig.send('count-down', token, { left: 12, changes: true })).body, {
+    left: 0,
+    items: { length: GATHERED_ITEMS_MAX },
+  });
+  t.match(await rig.audited({ operation: 'count-down' }, 2), {
+    length: 2,
+    0: { result: 'started' },
+    1: { result: 'ok' },
+  });
 });
 
 t.test('with the task header, long work is answered step by step', async (t) => {
   await client.call('bucket-create', { name: 'tree' });
   await client.call('snapshot-create', { name: 'first' });
   const task = { task: 'one' };
-const lock = { legalHold: true };
+  const lock = { legalHold: true };
   const first = await client.call('lock-set', { path: '/', lock }, task);
   t.match(first, { changed: 1, cursor: [[1, 0]] });
   t.match(await client.call('lock-tree', { cursor: first.cursor, lock }, task), { changed: 1, cursor: { length: 0 } });
-  t.match(await rig.audited({ operation: 'lock-set' }, 2), [{ result: 'started' }, { result: 'ok', details: { changed: 2 } }]);
-  t.match(await client.call('lock-set', { path: '/', lock: { legalHold: false } }), { changed: 2, cursor: { length: 0 } });
+  t.match(await rig.audited({ operation: 'lock-set' }, 2), [
+    { result: 'started' },
+    { result: 'ok', details: { changed: 2 } },
+  ]);
+  t.match(await client.call('lock-set', { path: '/', lock: { legalHold: false } }), {
+    changed: 2,
+    cursor: { length: 0 },
+  });
 
   t.match(await client.call('snapshot-list', {}, { task: 'two' }), { items: [{ name: 'first' }], done: true });
   await t.rejects(client.call('snapshot-more', {}, { task: 'two' }), { code: 'EINVAL' }, 'the last page ends the task');
@@ -84,14 +115,16 @@ t.test('a change cannot hide in the audit line of other long work', async (t) =>
   const task = { task: 'three' };
   const { cursor } = await client.call('lock-set', { path: '/', lock: { legalHold: true } }, task);
   await client.call('lock-tree', { cursor, lock: { retention: null, bypassGovernance: true } }, task);
-  t.match(await rig.audited({ operation: 'lock-tree' }), [{ user: 'token:all', details: { lock: { bypass_governance: true } } }]);
+  t.match(await rig.audited({ operation: 'lock-tree' }), [
+    { user: 'token:all', details: { lock: { bypass_governance: true } } },
+  ]);
 });
 
 t.test('failures from one address are delayed, also those of a valid token', async (t) => {
   const reader = await rig.token('limited', { readOnly: true });
   // The clock stands still, because the budget would otherwise refill as fast as a busy machine spends it.
   const running = { ...systemClock };
-const nowMs = systemClock.monotonicMs();
+  const nowMs = systemClock.monotonicMs();
   t.teardown(() => void Object.assign(systemClock, running));
   Object.assign(systemClock, { monotonicMs: () => nowMs });
   for (const [address, secret] of Object.entries({ '192.0.2.1': 'wrong', '192.0.2.2': reader })) {

@@ -19,9 +19,14 @@ export interface Reply {
 }
 
 /** The scope that allows every request. */
-export const EVERYTHING = ['*', ...[...scopeNames(operations)].flatMap(([name, byPattern]) => (byPattern ? [] : [name]))];
+export const EVERYTHING = [
+  '*',
+  ...[...scopeNames(operations)].flatMap(([name, byPattern]) => (byPattern ? [] : [name])),
+];
 
-/** The server takes the test for a proxy, so that a request can come from an address with its own budget for failures. */
+/**
+ * The server takes the test for a proxy, so that a request can come from an address with its own budget for failures.
+ */
 export const CONSOLE = { host: '127.0.0.1', port: 0, trustedProxies: ['127.0.0.1'] };
 
 let addresses = 0;
@@ -55,13 +60,19 @@ export class ApiRig {
     const { pool, table } = this;
     const folders = foldersOf(pool.env, ownUid());
     const daemon = new Daemon({
-      folders, table, definition: await readDefinition(folders, pool.name), mountOptions: parseMountOptions(['']),
+      folders,
+      table,
+      definition: await readDefinition(folders, pool.name),
+      mountOptions: parseMountOptions(['']),
       ...(mounted ? { mountpoint: pool.mountpoint } : { mountpoint: undefined, work: 'serve' }),
       log: () => undefined,
       progress: () => undefined,
     });
     await daemon.start();
-    this.#running = { daemon, socket: must(await ControlClient.connect(poolPaths(folders, pool.name).socket), 'the daemon listens') };
+    this.#running = {
+      daemon,
+      socket: must(await ControlClient.connect(poolPaths(folders, pool.name).socket), 'the daemon listens'),
+    };
     this.url = (await this.socket.request({ verb: 'console', settings: CONSOLE }))?.url ?? '';
   }
 
@@ -82,7 +93,12 @@ export class ApiRig {
   }
 
   /** Sends a POST, or without a body a GET. Each request comes from a new address, unless `headers` name one. */
-  async send(path: string, token: string | undefined, body?: unknown, headers: Record<string, string> = {}): Promise<Reply> {
+  async send(
+    path: string,
+    token: string | undefined,
+    body?: unknown,
+    headers: Record<string, string> = {},
+  ): Promise<Reply> {
     addresses++;
     const response = await fetch(`${this.url}/api/v1/${path}`, {
       ...(body !== undefined && { method: 'POST', body: typeof body === 'string' ? body : JSON.stringify(body) }),
@@ -93,7 +109,11 @@ export class ApiRig {
         ...headers,
       },
     });
-    return { status: response.status, headers: response.headers, body: JSON.parse((await response.text()) || '{}') as Reply['body'] };
+    return {
+      status: response.status,
+      headers: response.headers,
+      body: JSON.parse((await response.text()) || '{}') as Reply['body'],
+    };
   }
 
   /** Waits until `count` lines of the audit log match, and returns all that do, oldest first. */

@@ -20,11 +20,17 @@ const greet = operation({
 });
 
 const expire = operation({
-  name: 'expire', summary: 'Let a token expire', route: 'one', access: 'token', changes: true,
+  name: 'expire',
+  summary: 'Let a token expire',
+  route: 'one',
+  access: 'token',
+  changes: true,
   request: { name: v.string() },
   answer: v.unknown(),
   run: ({ pool, clock }, { name }) =>
-    changeTokens(pool.index, (all) => all.map((each) => (each.name === name ? { ...each, expires_at: clock.now().seconds } : each))),
+    changeTokens(pool.index, (all) =>
+      all.map((each) => (each.name === name ? { ...each, expires_at: clock.now().seconds } : each)),
+    ),
 });
 
 const rig = await ApiRig.create(t, { table: new OperationTable<Operation>([...operations.all, greet, expire]) });
@@ -52,11 +58,14 @@ t.test('an added operation is served on the socket and over HTTP, and is recorde
     { kind: 'admin', user: 'token:greeter', address: '192.0.2.7', result: 'ok', details: { whom: 'HTTP' } },
   ]);
   t.notMatch(JSON.stringify(lines), 'hidden');
-  t.match((await rig.send('openapi.json', undefined)).body, { paths: { '/api/v1/greet': { post: { summary: 'Greet someone' } } } });
+  t.match((await rig.send('openapi.json', undefined)).body, {
+    paths: { '/api/v1/greet': { post: { summary: 'Greet someone' } } },
+  });
 });
 
 t.test('each operation on a pool declares how it spans the partitions of a cluster', async (t) => {
-  const namesOf = (chosen: (each: Operation) => boolean): string[] => operations.all.filter(chosen).map(({ name }) => name);
+  const namesOf = (chosen: (each: Operation) => boolean): string[] =>
+    operations.all.filter(chosen).map(({ name }) => name);
   t.same(
     namesOf(({ on, route }) => (on === 'pool') !== (route !== undefined)),
     [],
@@ -90,19 +99,43 @@ t.test('each operation is refused out of scope', async (t) => {
 t.test('* does not reach what names a path or a command, or controls access to the API', async (t) => {
   const token = await rig.token('star');
   const refused = [
-    's3', 'clock-trust', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-preview', 'disk-replace', 'lost-put-back',
-    'encryption-slots', 'encryption-change', 'token-create', 'token-delete', 'website', 'alert-add-all', 'alert-remove-all',
-    'alert-add', 'alert-remove', 'console-password', 'server-start', 'server-store',
-    'sso-add', 'sso-edit', 'sso-set', 'target-add', 'migrate-buckets', 'migrate-start',
+    's3',
+    'clock-trust',
+    'console',
+    'console-login',
+    'restart',
+    'stop',
+    'disk-add',
+    'disk-preview',
+    'disk-replace',
+    'lost-put-back',
+    'encryption-slots',
+    'encryption-change',
+    'token-create',
+    'token-delete',
+    'website',
+    'alert-add-all',
+    'alert-remove-all',
+    'alert-add',
+    'alert-remove',
+    'console-password',
+    'server-start',
+    'server-store',
+    'sso-add',
+    'sso-edit',
+    'sso-set',
+    'target-add',
+    'migrate-buckets',
+    'migrate-start',
     'backup-header',
-      'backup-add',
-      'backup-change-key',
-      'backup-forget',
-      'backup-restore',
-      'send',
-      'receive',
-      'backup-serve',
-      'stream-exchange',
+    'backup-add',
+    'backup-change-key',
+    'backup-forget',
+    'backup-restore',
+    'send',
+    'receive',
+    'backup-serve',
+    'stream-exchange',
   ];
   t.same((await refusing(token, 403)).sort(), refused.sort());
   const backups = await rig.token('backups', { scope: ['*', 'backup-header', 'backup-add', 'backup-restore'] });
@@ -110,18 +143,34 @@ t.test('* does not reach what names a path or a command, or controls access to t
     ['backup-header', {}],
     ['backup-add', { name: 'usb' }],
     ['backup-restore', { into: '/back' }],
-  ] as const)
-    for (const address of [rig.pool.scratch(), `FILE://${rig.pool.scratch()}`])
-      t.match(await rig.send(verb, backups, { ...fields, address }), { status: 403, body: { error: { message: /"backup-directory"/ } } });
+  ] as const) {
+    for (const address of [rig.pool.scratch(), `FILE://${rig.pool.scratch()}`]) {
+      t.match(await rig.send(verb, backups, { ...fields, address }), {
+        status: 403,
+        body: { error: { message: /"backup-directory"/ } },
+      });
+    }
+  }
   const exporting = { kind: 'export', action: 'start', options: { path: rig.pool.scratch() } };
   t.match(await rig.send('job', token, exporting), { status: 403, body: { error: { message: /"index-export"/ } } });
-  t.equal((await rig.send('job', await rig.token('exporter', { scope: ['job', 'index-export'] }), exporting)).status, 200);
+  t.equal(
+    (await rig.send('job', await rig.token('exporter', { scope: ['job', 'index-export'] }), exporting)).status,
+    200,
+  );
 });
 
 t.test('a read-only token changes nothing, and reads no file or key', async (t) => {
   const token = await rig.token('reader', { scope: EVERYTHING, readOnly: true });
   const changing = operations.all.filter(({ changes }) => changes === true).map(({ name }) => name);
-  const disclosing = ['share', 'version-read', 'encryption-slots', 'backup-header', 'stream-exchange', 'user-import', 'target-test'];
+  const disclosing = [
+    'share',
+    'version-read',
+    'encryption-slots',
+    'backup-header',
+    'stream-exchange',
+    'user-import',
+    'target-test',
+  ];
   disclosing.push('migrate-buckets');
   t.same((await refusing(token, 403)).sort(), [...changing, ...disclosing].sort());
   const next = { prefix: 0, key: '', noncurrent: 0 };
@@ -139,10 +188,14 @@ t.test('a read-only token changes nothing, and reads no file or key', async (t) 
       { bucket: 'a', next },
     ],
   };
-  for (const { name } of operations.all.filter((each) => typeof each.changes === 'function' && !disclosing.includes(each.name))) {
+  for (const { name } of operations.all.filter(
+    (each) => typeof each.changes === 'function' && !disclosing.includes(each.name),
+  )) {
     const [reads, changes] = requests[name] ?? [];
     t.match(String((await rig.send(name, token, reads)).status), /^(200|404)$/, name);
     t.equal((await rig.send(name, token, changes)).status, 403, name);
   }
-  t.match(await rig.audited({ user: 'token:reader', operation: 'AdminApi settings' }), [{ reason: 'the token is read-only' }]);
+  t.match(await rig.audited({ user: 'token:reader', operation: 'AdminApi settings' }), [
+    { reason: 'the token is read-only' },
+  ]);
 });

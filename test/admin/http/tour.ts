@@ -15,14 +15,24 @@ import { Secret } from '../../../src/base/crypto/secret.js';
 
 export type Call = AdminClient['call'];
 
-const POLICY = JSON.stringify({ Version: '2012-10-17', Statement: [{ Sid: 'a', Effect: 'Allow', Action: 's3:*', Resource: '*' }] });
-const RULES = JSON.stringify({ Rules: [{ ID: 'old', Status: 'Enabled', Filter: { Prefix: 'a' }, Expiration: { Days: 30 } }] });
+const POLICY = JSON.stringify({
+  Version: '2012-10-17',
+  Statement: [{ Sid: 'a', Effect: 'Allow', Action: 's3:*', Resource: '*' }],
+});
+const RULES = JSON.stringify({
+  Rules: [{ ID: 'old', Status: 'Enabled', Filter: { Prefix: 'a' }, Expiration: { Days: 30 } }],
+});
 const S3_SETTINGS = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
 const inAnHour = (): number => Math.floor(Date.now() / 1000) + 3600;
 
 export async function runJob(call: Call, kind: string, options: InputOf<'job'>['options'] = {}): Promise<void> {
   await call('job', { kind, action: 'start', options });
-  await until(`${kind} ends`, async () => (await call('job', { kind, action: 'status' })).job.finishedAt !== null, 60_000, 20);
+  await until(
+    `${kind} ends`,
+    async () => (await call('job', { kind, action: 'status' })).job.finishedAt !== null,
+    60_000,
+    20,
+  );
 }
 
 async function providers(call: Call): Promise<void> {
@@ -45,7 +55,13 @@ async function accounts(call: Call): Promise<void> {
     await call('policy-create', { name, document: POLICY });
     await call('user-create', { name, policies: ['read-only'], groups: [], uid: 1000, gid: 1000 });
     await call('group-create', { name, policies: ['read-only'], users: ['kept'] });
-    await call('role-create', { name, policies: ['kept'], trustUsers: ['kept'], trustGroups: ['kept'], sessionSecondsMax: 3600 });
+    await call('role-create', {
+      name,
+      policies: ['kept'],
+      trustUsers: ['kept'],
+      trustGroups: ['kept'],
+      sessionSecondsMax: 3600,
+    });
   }
   const holders = { policies: ['gone'], users: ['kept'], groups: ['kept'], roles: ['kept'] };
   await call('policy-attach', holders);
@@ -68,7 +84,12 @@ async function accounts(call: Call): Promise<void> {
   await call('token-delete', { name: 'gone' });
 }
 
-async function migration(call: Call, bucket: string, from: string, credentials: InputOf<'migrate-start'>['credentials']): Promise<void> {
+async function migration(
+  call: Call,
+  bucket: string,
+  from: string,
+  credentials: InputOf<'migrate-start'>['credentials'],
+): Promise<void> {
   await call('migrate-buckets', { from, credentials });
   const { id } = await call('migrate-start', { from, credentials, bucket, dryRun: true });
   await call('migrate-cancel', { buckets: [bucket] });
@@ -76,11 +97,26 @@ async function migration(call: Call, bucket: string, from: string, credentials: 
   await call('migrate-problems', { id });
 }
 
-async function targets(call: Call, bucket: string, url: string, credentials: InputOf<'target-add'>['credentials']): Promise<void> {
-  await call('target-add', { name: 'hook', kind: 'webhook', url: 'http://127.0.0.1:1/hook', token: 't', batch: 2, buckets: [bucket] });
+async function targets(
+  call: Call,
+  bucket: string,
+  url: string,
+  credentials: InputOf<'target-add'>['credentials'],
+): Promise<void> {
+  await call('target-add', {
+    name: 'hook',
+    kind: 'webhook',
+    url: 'http://127.0.0.1:1/hook',
+    token: 't',
+    batch: 2,
+    buckets: [bucket],
+  });
   await call('target-add', { name: 'far', kind: 's3', url, credentials });
   await call('target-test', { name: 'hook', connectOnly: true });
-  await call('notification-set', { bucket, rule: { target: 'hook', events: ['s3:ObjectAcl:Put'], arn: 'arn:ostraka:sqs::hook' } });
+  await call('notification-set', {
+    bucket,
+    rule: { target: 'hook', events: ['s3:ObjectAcl:Put'], arn: 'arn:ostraka:sqs::hook' },
+  });
   await call('replication-set', {
     bucket,
     rule: { target: 'far', prefix: 'none/', tags: [{ key: 'a', value: 'b' }], delete_markers: false },
@@ -97,12 +133,16 @@ async function objects(call: Call): Promise<void> {
   const endpoint = (await call('s3', { settings: S3_SETTINGS }))?.endpoint;
   const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
   const bucket = 'photos';
-const key = 'a/b';
+  const key = 'a/b';
   const defaultRetention = { mode: 'governance', count: 1, unit: 'days' } as const;
   await call('bucket-create', { name: bucket, owner: 'owner', uid: 1000, versioning: { state: 'enabled' } });
   await call('bucket-create', { name: 'locked', versioning: { state: 'enabled', objectLock: true, defaultRetention } });
   const settings = { region: 'us-east-1', forcePathStyle: true, defaultsMode: 'legacy' } as const;
-  const s3 = new S3({ ...settings, endpoint: must(endpoint ?? undefined, 'S3 runs'), credentials: { accessKeyId, secretAccessKey } });
+  const s3 = new S3({
+    ...settings,
+    endpoint: must(endpoint ?? undefined, 'S3 runs'),
+    credentials: { accessKeyId, secretAccessKey },
+  });
   const { VersionId: id = '' } = await s3.putObject({ Bucket: bucket, Key: key, Body: Buffer.alloc(300_000, 1) });
   const { VersionId: second = '' } = await s3.putObject({ Bucket: bucket, Key: key, Body: 'second' });
   await s3.putObject({ Bucket: bucket, Key: 'inside/c', Body: 'third' });
@@ -110,7 +150,12 @@ const key = 'a/b';
   await s3.createMultipartUpload({ Bucket: bucket, Key: 'unfinished' });
   s3.destroy();
   const Statement = [{ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::photos/*' }];
-  await call('bucket-set', { name: bucket, owner: 'owner', private: false, policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
+  await call('bucket-set', {
+    name: bucket,
+    owner: 'owner',
+    private: false,
+    policy: JSON.stringify({ Version: '2012-10-17', Statement }),
+  });
   await call('bucket-show', { name: bucket });
   await call('bucket-list', { after: '' });
   await call('bucket-delete', { name: 'locked' });
@@ -122,10 +167,30 @@ const key = 'a/b';
   await call('version-read', { bucket, key, id, from: 0 });
   await call('version-restore', { bucket, key, id });
   await call('version-delete', { bucket, key, id: second });
-  await call('share', { bucket, key, seconds: 60, user: 'owner', accessKey: accessKeyId, endpoint: 'http://127.0.0.1:9000' });
+  await call('share', {
+    bucket,
+    key,
+    seconds: 60,
+    user: 'owner',
+    accessKey: accessKeyId,
+    endpoint: 'http://127.0.0.1:9000',
+  });
   const context = [['aws:Referer', 'a']] as const;
-  await call('policy-test', { user: 'kept', action: 'GetObject', resource: 'photos/a/b', versionId: id, sourceIp: '::1', context });
-  await call('policy-test', { role: 'kept', sessionName: 'test', sessionPolicy: POLICY, action: 'ListBucket', resource: 'photos/a' });
+  await call('policy-test', {
+    user: 'kept',
+    action: 'GetObject',
+    resource: 'photos/a/b',
+    versionId: id,
+    sourceIp: '::1',
+    context,
+  });
+  await call('policy-test', {
+    role: 'kept',
+    sessionName: 'test',
+    sessionPolicy: POLICY,
+    action: 'ListBucket',
+    resource: 'photos/a',
+  });
   await targets(call, bucket, `s3://published?endpoint=${endpoint}`, { accessKeyId, secretAccessKey });
   await migration(call, bucket, endpoint ?? '', { accessKeyId, secretAccessKey });
   await call('website-set', { bucket, document: '{"IndexDocument": {"Suffix": "index.html"}}' });
@@ -142,7 +207,7 @@ const key = 'a/b';
 
 async function files(call: Call): Promise<void> {
   const path = '/photos/a/b';
-const lock = { legalHold: false };
+  const lock = { legalHold: false };
   await call('quota-set', { path: '/photos/a', bytes: 1e9, inodes: 1000 });
   const ino = (await call('quota-show', { path })).quotas[0]?.directory ?? 0;
   await call('quota-set', { ino, bytes: null });
@@ -156,7 +221,13 @@ const lock = { legalHold: false };
   await call('where', { path, from: 0 });
   await call('snapshot-create', { name: 'first' });
   await call('snapshot-create', { name: 'gone' });
-  await call('snapshot-restore', { name: 'first', path: ['photos', 'a'], to: ['copy'], escaped: false, omissions: true });
+  await call('snapshot-restore', {
+    name: 'first',
+    path: ['photos', 'a'],
+    to: ['copy'],
+    escaped: false,
+    omissions: true,
+  });
   await call('snapshot-restore', { name: 'first', path: ['photos', 'a', 'b'], to: ['copy', 'c'], escaped: true });
   await call('bucket-create', { name: 'published', directory: '/copy' });
   await call('snapshot-rollback-summary', { name: 'first', path: ['photos'], escaped: false });
@@ -186,15 +257,24 @@ const lock = { legalHold: false };
 /** The pool's own S3 API is the store. */
 async function backups(call: Call): Promise<void> {
   const name = 'cloud';
-const endpoint = (await call('s3', { settings: S3_SETTINGS }))?.endpoint;
+  const endpoint = (await call('s3', { settings: S3_SETTINGS }))?.endpoint;
   const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
-  const store = { address: `s3://store/prefix?endpoint=${endpoint ?? ''}`, credentials: { accessKeyId, secretAccessKey } };
+  const store = {
+    address: `s3://store/prefix?endpoint=${endpoint ?? ''}`,
+    credentials: { accessKeyId, secretAccessKey },
+  };
   await call('bucket-create', { name: 'store', owner: 'owner' });
   await call('backup-header', store);
-  const keys = await newRepositoryKey({ clock: systemClock, random: systemRandom }, new Secret(systemRandom.bytes(256)));
+  const keys = await newRepositoryKey(
+    { clock: systemClock, random: systemRandom },
+    new Secret(systemRandom.bytes(256)),
+  );
   await call('backup-add', { name, ...store, ...keys, path: '/photos/inside', keep: { daily: 2 }, limit: 1e9 });
   await call('backup-run', { name });
-  await call('backup-change-key', { name, slotKey: await deriveSlotKey(systemRandom, new Secret(systemRandom.bytes(256))) });
+  await call('backup-change-key', {
+    name,
+    slotKey: await deriveSlotKey(systemRandom, new Secret(systemRandom.bytes(256))),
+  });
   await call('backup-sheet', { name });
   await call('backup-check', { name });
   await call('backup-points', { name });
@@ -217,8 +297,17 @@ async function service(call: Call): Promise<void> {
   await call('traffic-history', { after: 0 });
   const filter = { sinceMs: 0, user: 'kept', bucket: 'photos', prefix: 'a', operation: 'PutObject' };
   await call('audit-search', { filter, from: { admin: { file: 1, offset: 100 } } });
-  for (const verb of ['audit-search', 'status', 'sync', 'writers', 'console-login', 'stop-progress', 'release'] as const)
+  for (const verb of [
+    'audit-search',
+    'status',
+    'sync',
+    'writers',
+    'console-login',
+    'stop-progress',
+    'release',
+  ] as const) {
     await call(verb, {});
+  }
   for (const verb of ['traffic', 'metrics'] as const) await call(verb, {});
 }
 
@@ -229,7 +318,7 @@ export async function tour(call: Call): Promise<void> {
 
 export async function changeDisks(call: Call, { root }: TestPool): Promise<void> {
   const added = join(root, 'added');
-const replacement = join(root, 'replacement');
+  const replacement = join(root, 'replacement');
   await Promise.all([mkdir(added), mkdir(replacement)]);
   await call('disk-preview', { directory: added });
   await call('disk-add', { directory: added });

@@ -1,4 +1,7 @@
-/** Tests that the lost data of locked files can be put back or given up, and that neither is possible while the data may still exist. */
+/**
+ * Tests that the lost data of locked files can be put back or given up, and that neither is possible while the data may
+ * still exist.
+ */
 import { createHash } from 'node:crypto';
 import { rename, writeFile as save } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,7 +16,12 @@ import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js'
 import type { FileId } from '../../../src/engine/durability/recover/lost-file.js';
 import { recordEndangered } from '../../../src/engine/durability/survey/survey.js';
 import { changedInode } from '../../../src/metadata/index/schema/inode-row.js';
-import { encodeObject, encodeObjectParts, objectKey, objectPartsKey } from '../../../src/metadata/index/schema/object-rows.js';
+import {
+  encodeObject,
+  encodeObjectParts,
+  objectKey,
+  objectPartsKey,
+} from '../../../src/metadata/index/schema/object-rows.js';
 import { extentRange } from '../../../src/metadata/index/schema/tables.js';
 import { extentOfRow } from '../../../src/engine/namespace/content/content.js';
 import { MISSING } from '../../../src/data/storage/format/location-codec.js';
@@ -31,11 +39,16 @@ let pool: Pool = await rig.open();
 
 async function lockedFile(name: string, etag = '', data = content): Promise<number> {
   const ino = await writeFile(pool, name, data);
-  if (etag !== '')
+  if (etag !== '') {
     await pool.namespace.objects.changes.first('s3', async (change) =>
       change.putInode(changedInode(must(await change.inode(ino), 'it exists'), { etag })),
     );
-  await pool.namespace.locker.set(ino, { parent: 1, name }, { retention: { mode: 'compliance', untilMs: Date.now() + 1e9 } });
+  }
+  await pool.namespace.locker.set(
+    ino,
+    { parent: 1, name },
+    { retention: { mode: 'compliance', untilMs: Date.now() + 1e9 } },
+  );
   return ino;
 }
 
@@ -49,8 +62,14 @@ async function lose(ino: number, shards: readonly number[]): Promise<void> {
   const { metadataStore } = pool.namespace;
   await pool.namespace.syncAll();
   const extent = await firstExtent(ino);
-  const location = must(extent.kind === 'blob' ? await metadataStore.locations.find(extent.blob) : undefined, 'it has a blob');
-  await pool.storage.free({ ...location, shards: location.shards.map((place, shard) => (shards.includes(shard) ? place : MISSING)) });
+  const location = must(
+    extent.kind === 'blob' ? await metadataStore.locations.find(extent.blob) : undefined,
+    'it has a blob',
+  );
+  await pool.storage.free({
+    ...location,
+    shards: location.shards.map((place, shard) => (shards.includes(shard) ? place : MISSING)),
+  });
   await recordEndangered(pool.index, new Map([[location.blob, shards]]));
 }
 
@@ -61,7 +80,8 @@ async function putBack(file: FileId, data: Buffer, unverified = false): Promise<
 }
 
 const giveUp = (file: FileId): Promise<unknown> => ask(pool, { verb: 'lost-give-up', files: [file] });
-const listed = async (givenUp = false): Promise<LostList['files']> => (await ask(pool, { verb: 'lost-list', givenUp })).files;
+const listed = async (givenUp = false): Promise<LostList['files']> =>
+  (await ask(pool, { verb: 'lost-list', givenUp })).files;
 const problems = async (): Promise<string[]> =>
   (await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false })).problems.map(({ code }) => code);
 const alteredAt = (offset: number): Buffer => Buffer.from(content).fill('other', offset, offset + 5);
@@ -124,7 +144,9 @@ await t.test('a file that only a snapshot has is given up, and put back without 
   await checkRows(pool.index);
   await t.rejects(putBack({ ino, snapshot }, content), { code: 'EPERM', hint: /--unverified/ });
   t.same(await putBack({ ino, snapshot }, content, true), { bytes: content.length, verified_by: [] });
-  const { pieces } = await namespace.snapshots.tree(must(namespace.snapshots.get('monday'), 'it exists')).read(ino, 0, content.length);
+  const { pieces } = await namespace.snapshots
+    .tree(must(namespace.snapshots.get('monday'), 'it exists'))
+    .read(ino, 0, content.length);
   t.ok(Buffer.concat(pieces).equals(content));
   await checkRows(pool.index);
 });
@@ -132,11 +154,17 @@ await t.test('a file that only a snapshot has is given up, and put back without 
 await t.test('the parts and the checksum of an object prove a copy', async (t) => {
   const digest = (algorithm: string, data: Buffer): Buffer => createHash(algorithm).update(data).digest();
   const parts = [content.subarray(0, 1000), content.subarray(1000)];
-  const ino = await lockedFile('parted', `${digest('md5', Buffer.concat(parts.map((part) => digest('md5', part)))).toString('hex')}-2`);
+  const ino = await lockedFile(
+    'parted',
+    `${digest('md5', Buffer.concat(parts.map((part) => digest('md5', part)))).toString('hex')}-2`,
+  );
   await pool.index.transact((tx) => {
     const checksum = { algorithm: 'SHA256', type: 'FULL_OBJECT', value: digest('sha256', content).toString('base64') };
     tx.put(objectKey(ino), encodeObject({ checksum, upload: 0 }));
-    tx.put(objectPartsKey(ino), encodeObjectParts(parts.map(({ length }, at) => ({ number: at + 1, size: length, checksum: '' }))));
+    tx.put(
+      objectPartsKey(ino),
+      encodeObjectParts(parts.map(({ length }, at) => ({ number: at + 1, size: length, checksum: '' }))),
+    );
   });
   await lose(ino, [0, 1, 2]);
   await giveUp({ ino });
@@ -167,48 +195,61 @@ await t.test('a readable file in a lost pack is saved intact, and only its neigh
   t.notOk((await problems()).includes('blobs-lost'));
 });
 
-await t.test('a backup repairs every file that it has or that shares its data, and never gives other bytes', async (t) => {
-  const { namespace } = pool;
-  const environment = { clock: systemClock, random: systemRandom };
-  const backups = new BackupService({ pool, ...environment, log: () => undefined });
-  const { header, key } = await newRepositoryKey(environment, 'unencrypted');
-  const settings = { name: 'usb', target: { address: join(rig.root, 'usb'), key }, path: [], accounts: false, expiresOthers: false };
-  const run = () => backups.perform(undefined, (work) => backups.run('usb', false, work));
-  const write = (name: string): Promise<number> => writeFile(pool, name, pattern(content.length, name.length));
-  const inos = [await write('moved'), await write('given up'), await write('deleted'), await write('rewritten')];
-  const [moved = 0, givenUp = 0, , rewritten = 0] = inos;
-  await backups.perform(undefined, (work) => backups.add(settings, header, false, work));
-  await run();
-  await namespace.snapshots.create('tuesday');
-  await lose(inos[2] ?? 0, [0, 1, 2]);
-  await namespace.unlink(1, 'deleted');
-  await run();
-  await namespace.rename(1, 'moved', 1, 'elsewhere', { noReplace: false, exchange: false });
-  const opened = async (ino: number) => ({ ino, handle: await namespace.open(ino, 2, caller), offset: 0 });
-  const from = await opened(moved);
-const clone = await opened(await writeFile(pool, 'clone', Buffer.alloc(0)));
-const over = await opened(rewritten);
-  const { mtime } = await namespace.getattr(rewritten);
-  await namespace.copyRange(from, clone, content.length, caller);
-  await namespace.write(rewritten, over.handle, 0, content, caller);
-  await namespace.syncAll();
-  await namespace.setattr(rewritten, { mtime }, caller);
-  for (const ino of [moved, givenUp, rewritten]) await lose(ino, ino === moved ? [1, 2] : [0, 1, 2]);
-  for (const ino of [givenUp, rewritten]) await giveUp({ ino });
+await t.test(
+  'a backup repairs every file that it has or that shares its data, and never gives other bytes',
+  async (t) => {
+    const { namespace } = pool;
+    const environment = { clock: systemClock, random: systemRandom };
+    const backups = new BackupService({ pool, ...environment, log: () => undefined });
+    const { header, key } = await newRepositoryKey(environment, 'unencrypted');
+    const settings = {
+      name: 'usb',
+      target: { address: join(rig.root, 'usb'), key },
+      path: [],
+      accounts: false,
+      expiresOthers: false,
+    };
+    const run = () => backups.perform(undefined, (work) => backups.run('usb', false, work));
+    const write = (name: string): Promise<number> => writeFile(pool, name, pattern(content.length, name.length));
+    const inos = [await write('moved'), await write('given up'), await write('deleted'), await write('rewritten')];
+    const [moved = 0, givenUp = 0, , rewritten = 0] = inos;
+    await backups.perform(undefined, (work) => backups.add(settings, header, false, work));
+    await run();
+    await namespace.snapshots.create('tuesday');
+    await lose(inos[2] ?? 0, [0, 1, 2]);
+    await namespace.unlink(1, 'deleted');
+    await run();
+    await namespace.rename(1, 'moved', 1, 'elsewhere', { noReplace: false, exchange: false });
+    const opened = async (ino: number) => ({ ino, handle: await namespace.open(ino, 2, caller), offset: 0 });
+    const from = await opened(moved);
+    const clone = await opened(await writeFile(pool, 'clone', Buffer.alloc(0)));
+    const over = await opened(rewritten);
+    const { mtime } = await namespace.getattr(rewritten);
+    await namespace.copyRange(from, clone, content.length, caller);
+    await namespace.write(rewritten, over.handle, 0, content, caller);
+    await namespace.syncAll();
+    await namespace.setattr(rewritten, { mtime }, caller);
+    for (const ino of [moved, givenUp, rewritten]) await lose(ino, ino === moved ? [1, 2] : [0, 1, 2]);
+    for (const ino of [givenUp, rewritten]) await giveUp({ ino });
 
-  const result = await backups.perform(undefined, (work) => putBackFrom({ pool, backups }, 'usb', false, work));
-  t.match(result, { files: 4, notes: [/--unverified/] });
-  t.same(
-    result.incomplete?.paths.filter((path) => !path.includes('small')),
-    ['/rewritten'],
-  );
-  for (const [name, length] of Object.entries({ elsewhere: 5, clone: 5, 'given up': 8 }))
-    t.ok((await readFile(pool, name)).equals(pattern(content.length, length)), name);
-  t.same(await firstExtent(clone.ino), await firstExtent(moved), 'the clone still shares the data');
-  const all = await listed(true);
-  t.same((await ask(pool, { verb: 'lost-list', givenUp: true, after: { ino: all[0]?.ino ?? 0 } })).files, all.slice(1));
-  await checkRows(pool.index);
-});
+    const result = await backups.perform(undefined, (work) => putBackFrom({ pool, backups }, 'usb', false, work));
+    t.match(result, { files: 4, notes: [/--unverified/] });
+    t.same(
+      result.incomplete?.paths.filter((path) => !path.includes('small')),
+      ['/rewritten'],
+    );
+    for (const [name, length] of Object.entries({ elsewhere: 5, clone: 5, 'given up': 8 })) {
+      t.ok((await readFile(pool, name)).equals(pattern(content.length, length)), name);
+    }
+    t.same(await firstExtent(clone.ino), await firstExtent(moved), 'the clone still shares the data');
+    const all = await listed(true);
+    t.same(
+      (await ask(pool, { verb: 'lost-list', givenUp: true, after: { ino: all[0]?.ino ?? 0 } })).files,
+      all.slice(1),
+    );
+    await checkRows(pool.index);
+  },
+);
 
 await t.test('nothing counts as lost while a disk is offline', async (t) => {
   const ino = await lockedFile('waiting');

@@ -25,7 +25,13 @@ export function sampleCopies(
     running: null,
   };
   const failure = { at: now - 120, code: 'EIO', message: 'cannot read "secret.txt"' };
-  const progress = { step: 'sending', done_bytes: 2 ** 30, total_bytes: 2 ** 32, fraction: 0.25, seconds_left: 180 } as const;
+  const progress = {
+    step: 'sending',
+    done_bytes: 2 ** 30,
+    total_bytes: 2 ** 32,
+    fraction: 0.25,
+    seconds_left: 180,
+  } as const;
   const whole: MirrorReport = {
     path: '/copies/office',
     source: null,
@@ -36,7 +42,14 @@ export function sampleCopies(
   };
   return {
     good,
-    late: { ...good, name: 'cloud', target: 's3://vault/photos', last_good: copied(10_800), last_failure: failure, overdue: true },
+    late: {
+      ...good,
+      name: 'cloud',
+      target: 's3://vault/photos',
+      last_good: copied(10_800),
+      last_failure: failure,
+      overdue: true,
+    },
     running: { ...good, name: 'usb', every_seconds: null, last_good: null, running: progress },
     damaged: {
       ...good,

@@ -132,36 +132,52 @@ t.test('an interrupted run never leaves a pool that opens, and the next one cont
     };
     t.teardown(() => Object.defineProperty(NativeDirectory.prototype, method, real));
   }
-  const segments = async (): Promise<number> => (await filesBelow(rig.root)).filter((path) => path.endsWith('.seg')).length;
+  const segments = async (): Promise<number> =>
+    (await filesBelow(rig.root)).filter((path) => path.endsWith('.seg')).length;
   const all = await segments();
   let runs = 0;
   for (; runs < 200 && (await destroyPool(options(rig)).catch(() => undefined)) === undefined; runs++, allowed = 1) {
     await t.rejects(rig.open(), { message: /partly destroyed/ });
     const superblocks = (await filesBelow(rig.root)).some((path) => path.endsWith('/ostraka.superblock'));
     t.ok(!superblocks || (await segments()) === all, 'no data goes while an older release could open a disk');
-    if (runs === 0) t.match(await reportClosedPool(rig.folders, definition, undefined), { problems: [{ code: 'destroyed' }] });
+    if (runs === 0) {
+      t.match(await reportClosedPool(rig.folders, definition, undefined), { problems: [{ code: 'destroyed' }] });
+    }
   }
   t.ok(runs > 20, `${runs} runs were interrupted`);
   t.same(await filesBelow(rig.root), []);
 });
 
-t.test('a removed witness goes too, and a run that has lost the definition is finished', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t, 2);
-  await mkdir(join(rig.root, 'new'));
-  const pool = await rig.open();
-  await ask(pool, { verb: 'disk-add', directory: join(rig.root, 'new'), zone: null });
-  t.match(await ask(pool, { verb: 'disk-remove', disk: '3', force: false }), { gone: true, disk: { role: 'witness' } });
-  await rig.close(pool);
-  const progress = (done: number, total: number): void => {
-    if (done === total) throw new OperatingError('EIO', 'the power is gone');
-  };
-  await t.rejects(destroyPool({ ...options(rig), progress }));
-  await rm(join(rig.folders.config, 'p.json'));
-  t.match(await destroyPool(options(rig)), { resumed: true });
-  t.same(await filesBelow(rig.root), []);
-});
+t.test(
+  'a removed witness goes too, and a run that has lost the definition is finished',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t, 2);
+    await mkdir(join(rig.root, 'new'));
+    const pool = await rig.open();
+    await ask(pool, { verb: 'disk-add', directory: join(rig.root, 'new'), zone: null });
+    t.match(await ask(pool, { verb: 'disk-remove', disk: '3', force: false }), {
+      gone: true,
+      disk: { role: 'witness' },
+    });
+    await rig.close(pool);
+    const progress = (done: number, total: number): void => {
+      if (done === total) throw new OperatingError('EIO', 'the power is gone');
+    };
+    await t.rejects(destroyPool({ ...options(rig), progress }));
+    await rm(join(rig.folders.config, 'p.json'));
+    t.match(await destroyPool(options(rig)), { resumed: true });
+    t.same(await filesBelow(rig.root), []);
+  },
+);
 
 t.test('fstab lines', async (t) => {
-  const lines = ['p /a ostraka defaults 0 0', '# p /a ostraka', 'pp /b ostraka', 'p /c ext4', ' p\t/d fuse.ostraka ro\r'];
+  const lines = [
+    'p /a ostraka defaults 0 0',
+    '# p /a ostraka',
+    'pp /b ostraka',
+    'p /c ext4',
+    ' p\t/d fuse.ostraka ro\r',
+  ];
   t.same(fstabLinesOf(lines.join('\n'), 'p'), [1, 5]);
 });

@@ -35,7 +35,9 @@ t.test('answers in order, errors with all they carry', async (t) => {
   const seen: object[] = [];
   const { path } = await serve(t, async ({ request }) => {
     seen.push(request);
-    if (request.verb === 'sync') throw new OperatingError('EROFS', 'no majority', { disk: '/a', path: '/a/b', hint: 'bring disks back' });
+    if (request.verb === 'sync') {
+      throw new OperatingError('EROFS', 'no majority', { disk: '/a', path: '/a/b', hint: 'bring disks back' });
+    }
     return { verb: request.verb };
   });
   t.equal((await stat(path)).mode & 0o777, 0o600);
@@ -46,7 +48,9 @@ t.test('answers in order, errors with all they carry', async (t) => {
     client.request({ verb: 'writers' }),
   ]);
   t.match(first, { value: { verb: 'status' } });
-  t.match(second, { reason: { code: 'EROFS', message: 'no majority', disk: '/a', path: '/a/b', hint: 'bring disks back' } });
+  t.match(second, {
+    reason: { code: 'EROFS', message: 'no majority', disk: '/a', path: '/a/b', hint: 'bring disks back' },
+  });
   t.match(third, { value: { verb: 'writers' } });
   t.equal(seen.length, 3);
 });
@@ -61,7 +65,9 @@ t.test('its socket is removed by somebody', async (t) => {
   await server.restore();
   t.not((await stat(path)).ino, ino);
   t.equal((await stat(path)).mode & 0o777, 0o600);
-  for (const client of [before, await connect(t, path)]) t.match(await client.request({ verb: 'status' }), { verb: 'status' });
+  for (const client of [before, await connect(t, path)]) {
+    t.match(await client.request({ verb: 'status' }), { verb: 'status' });
+  }
   server.stopListening();
   await server.restore();
   t.equal(await ControlClient.connect(path), undefined, 'not after its end');

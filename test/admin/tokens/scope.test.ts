@@ -26,22 +26,30 @@ t.test('a request needs the scope of all that it does', async (t) => {
 
 t.test('a token creates no token that can do more, or lasts longer', async (t) => {
   const may = (scope: string, more = {}, expires: number | null = null) =>
-    refusal('token-create,disk-*,status', { verb: 'token-create', name: 'b', scope: [scope], ...more }, expires) === undefined;
+    refusal('token-create,disk-*,status', { verb: 'token-create', name: 'b', scope: [scope], ...more }, expires) ===
+    undefined;
   t.same(
     ['status', 'disk-*', 'disk-drain', 'token-create', '*', 'd*', 'disk-add', 'status*'].filter((scope) => may(scope)),
     ['status', 'disk-*', 'disk-drain', 'token-create'],
   );
-  t.same([may('status', {}, 100), may('status', { expires: 101 }, 100), may('status', { expires: 100 }, 100)], [false, false, true]);
+  t.same(
+    [may('status', {}, 100), may('status', { expires: 101 }, 100), may('status', { expires: 100 }, 100)],
+    [false, false, true],
+  );
 });
 
 t.test('the list names real fields, and every operation with a field that grants rights', async (t) => {
   const fieldsOf = new Map(operations.all.map(({ name, request }) => [name, Object.keys(request)]));
-  for (const [name, implied = {}] of Object.entries(IMPLIED))
-    for (const [other, fields] of Object.entries(implied))
+  for (const [name, implied = {}] of Object.entries(IMPLIED)) {
+    for (const [other, fields] of Object.entries(implied)) {
       t.ok(
-        fieldsOf.has(name) && (other === '*' || fieldsOf.has(other)) && fields.every((field) => fieldsOf.get(name)?.includes(field)),
+        fieldsOf.has(name) &&
+          (other === '*' || fieldsOf.has(other)) &&
+          fields.every((field) => fieldsOf.get(name)?.includes(field)),
         name,
       );
+    }
+  }
   const grants = (field: string) => /^(admin|polic|groups|trust|accounts|archive|bypass|oldPermissions)/.test(field);
   const unlisted = operations.all.filter(
     ({ name, access }) => access !== 'socket' && fieldsOf.get(name)?.some(grants) && !(name in IMPLIED),

@@ -12,7 +12,9 @@ t.test('a token needs a new, valid name, a known scope and a future end', async 
   await rig.token('taken');
   await t.rejects(rig.token('taken'), { code: 'EEXIST' });
   await t.rejects(rig.token('a b'), { code: 'EINVAL' });
-  for (const pattern of ['stauts', 'restar*', '']) await t.rejects(rig.token('new', { scope: [pattern] }), /matches no operation/);
+  for (const pattern of ['stauts', 'restar*', '']) {
+    await t.rejects(rig.token('new', { scope: [pattern] }), /matches no operation/);
+  }
   await t.rejects(rig.token('new', { expires: 1 }), /expired already/);
 });
 
@@ -24,16 +26,17 @@ t.test('the secret is in no file and in no list', async (t) => {
     { name: 'secret', scope: ['token-*'], read_only: true, created_at: 0, expires_at: null },
   );
   await t.rejects(rig.socket.request({ verb: 'token-delete', name: token }), { code: 'ENOENT' });
-  const search = async (text: string): Promise<string> => (await run('grep', ['-rlF', text, rig.pool.root], { mayFail: true })).stdout;
+  const search = async (text: string): Promise<string> =>
+    (await run('grep', ['-rlF', text, rig.pool.root], { mayFail: true })).stdout;
   t.match(await search('"name":"secret"'), 'disk0');
   t.equal(await search(token), '');
 });
 
 t.test('a deleted token fails at once, and does not return with an older index', async (t) => {
   const kept = await rig.token('kept', { scope: ['*', 'index-export'] });
-const deleted = await rig.token('deleted');
+  const deleted = await rig.token('deleted');
   const client = rig.client(kept);
-const path = join(rig.pool.root, 'export');
+  const path = join(rig.pool.root, 'export');
   await runJob(client.call.bind(client), 'export', { path });
   t.equal(await statusFor(deleted), 200);
   await rig.socket.request({ verb: 'token-delete', name: 'deleted' });

@@ -1,4 +1,7 @@
-/** Tests the helpers for results that may be immediate or promised: the order of their steps, and that the final step always runs. */
+/**
+ * Tests the helpers for results that may be immediate or promised: the order of their steps, and that the final step
+ * always runs.
+ */
 import t from 'tap';
 import { each, withFinally, repeat, withRollback, when, type Awaitable } from '../../../src/base/async/awaitable.js';
 
@@ -31,7 +34,7 @@ const cases: Record<string, Case> = {
   'a rejection': { action: async () => Promise.reject(new Error('refused')), atOnce: false, becomes: 'refused' },
 };
 
-for (const [name, { action, atOnce, becomes }] of Object.entries(cases))
+for (const [name, { action, atOnce, becomes }] of Object.entries(cases)) {
   t.test(`the end comes once, behind what gives ${name}`, async (test) => {
     let ends = 0;
     const doing = async (): Promise<string> => {
@@ -52,8 +55,9 @@ for (const [name, { action, atOnce, becomes }] of Object.entries(cases))
     test.equal(await doing().catch((thrown: unknown) => (thrown as Error).message), becomes);
     test.equal(ends, 1);
   });
+}
 
-for (const [name, { action, atOnce, becomes }] of Object.entries(cases))
+for (const [name, { action, atOnce, becomes }] of Object.entries(cases)) {
   t.test(`what gives ${name} is undone where it fails, once`, async (test) => {
     let undone = 0;
     const fails = becomes !== 'done';
@@ -69,8 +73,9 @@ for (const [name, { action, atOnce, becomes }] of Object.entries(cases))
     test.equal(await doing().catch((thrown: unknown) => (thrown as Error).message), becomes);
     test.equal(undone, fails ? 1 : 0);
   });
+}
 
-for (const later of [[], [1], [0, 3], [0, 1, 2, 3, 4]])
+for (const later of [[], [1], [0, 3], [0, 1, 2, 3, 4]]) {
   t.test(`one after the other, of which ${later.join(', ') || 'none'} come later`, async (test) => {
     const begun: string[] = [];
     const act = (name: string): Awaitable<void> => {
@@ -85,6 +90,7 @@ for (const later of [[], [1], [0, 3], [0, 1, 2, 3, 4]])
     await doing;
     test.same(begun, ['a', 'b', 'c', 'd', 'e']);
   });
+}
 
 t.test('again and again, until it says that this is all; without taking stack for each time', async (test) => {
   let left = 100_000;

@@ -8,9 +8,11 @@ import { MessageStream } from '../../../src/base/async/message-stream.js';
 /** Returns a stream that delivers `content` in pieces of this size, and then ends. */
 function arriving(content: string, pieceBytes: number): PassThrough {
   const stream = new PassThrough();
-const bytes = Buffer.from(content);
+  const bytes = Buffer.from(content);
   void (async () => {
-    for (let at = 0; at < bytes.length; at += pieceBytes) await setImmediate(stream.write(bytes.subarray(at, at + pieceBytes)));
+    for (let at = 0; at < bytes.length; at += pieceBytes) {
+      await setImmediate(stream.write(bytes.subarray(at, at + pieceBytes)));
+    }
     stream.end();
   })();
   return stream;
@@ -18,7 +20,10 @@ const bytes = Buffer.from(content);
 
 void t.test('messages arrive intact, however the stream divides them', async (t) => {
   for (const pieceBytes of [1, 2, 7, 1000]) {
-    const messages = new MessageStream(arriving('"é€"\n{"call":7,"bytes":3}\na\nb{"call":8,"bytes":0}\n\n', pieceBytes), 20);
+    const messages = new MessageStream(
+      arriving('"é€"\n{"call":7,"bytes":3}\na\nb{"call":8,"bytes":0}\n\n', pieceBytes),
+      20,
+    );
     t.equal(await messages.readLine(), '"é€"');
     t.strictSame(await messages.read(), { call: 7, payload: Buffer.from('a\nb') });
     t.strictSame(await messages.read(), { call: 8, payload: Buffer.alloc(0) });
@@ -46,7 +51,9 @@ void t.test('a message that is too long, malformed or incomplete is refused', as
     ['GET / HTTP/1.1\n', 'EPROTO'],
     ['{"call":1,"bytes":3}\nab', 'ECONNRESET'],
   ] as const;
-  for (const [content, code] of cases) await t.rejects(new MessageStream(arriving(content, 16), 30).read(), { code }, content);
+  for (const [content, code] of cases) {
+    await t.rejects(new MessageStream(arriving(content, 16), 30).read(), { code }, content);
+  }
 });
 
 void t.test('the bytes after a first line stay in the stream', async (t) => {
@@ -58,7 +65,7 @@ void t.test('the bytes after a first line stay in the stream', async (t) => {
 void t.test('a slow reader holds the writer back', async (t) => {
   const stream = new PassThrough({ highWaterMark: 1000 });
   const reader = new MessageStream(stream, 100);
-const writer = new MessageStream(stream, 100);
+  const writer = new MessageStream(stream, 100);
   let written = 0;
   const writing = (async () => {
     for (; written < 10_000 && !stream.destroyed; written++) await writer.writeLine({ text: 'x'.repeat(88) });

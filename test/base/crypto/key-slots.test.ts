@@ -15,7 +15,9 @@ const poolId = newUuid(random);
 const otherPool = newUuid(random);
 
 t.test('a recovery key is read in any ordinary spelling, and every single slip is noticed', async (t) => {
-  const text = Array.from({ length: 50 }, () => newRecoveryKey(random)).find((each) => each.includes('0') && each.includes('1')) ?? '';
+  const text =
+    Array.from({ length: 50 }, () => newRecoveryKey(random)).find((each) => each.includes('0') && each.includes('1')) ??
+    '';
   t.match(text, /^([0-9A-Z]{5}-){7}[0-9A-Z]{5}$/);
   const bytes = new Secret(text).reveal();
   t.equal(bytes.length, 22);
@@ -29,10 +31,15 @@ t.test('a recovery key is read in any ordinary spelling, and every single slip i
   const plain = text.replaceAll('-', '');
   const slips = Array.from({ length: plain.length }, (_, at) => {
     const before = plain.slice(0, at);
-const here = plain.charAt(at);
-const after = plain.slice(at + 1);
+    const here = plain.charAt(at);
+    const after = plain.slice(at + 1);
     const replaced = Array.from('0123456789ABCDEFGHJKMNPQRSTUVWXYZ', (other) => before + other + after);
-    return [...replaced, before + after, before + here + here + after, before + after.slice(0, 1) + here + after.slice(1)];
+    return [
+      ...replaced,
+      before + after,
+      before + here + here + after,
+      before + after.slice(0, 1) + here + after.slice(1),
+    ];
   }).flat();
   t.same(
     slips.filter((slip) => slip !== plain && parseRecoveryKey(slip) !== 'mistyped'),
@@ -74,12 +81,21 @@ t.test('a slot opens only with its secret and in its pool, and its list is authe
     { memoryKiB: 2 ** 20, passes: 64, lanes: 1 },
     { memoryKiB: 1, passes: 1, lanes: 1 },
   ];
-  for (const argon2id of costs) t.equal(await openSlot({ ...slot, argon2id }, poolId, secret), undefined, 'the cost is bounded');
+  for (const argon2id of costs) {
+    t.equal(await openSlot({ ...slot, argon2id }, poolId, secret), undefined, 'the cost is bounded');
+  }
 
   const list = signSlots(keys, poolId, { epoch: 1, version: 2, lastNumber: 1, slots: [slot] });
   t.ok(isAuthentic(keys, poolId, list));
   t.notOk(isAuthentic(keys, otherPool, list));
   t.notOk(isAuthentic(new PoolKeys(random.bytes(32)), poolId, list));
-  for (const change of [{ epoch: 2 }, { version: 3 }, { lastNumber: 2 }, { slots: [] }, { slots: [{ ...slot, number: 2 }] }])
+  for (const change of [
+    { epoch: 2 },
+    { version: 3 },
+    { lastNumber: 2 },
+    { slots: [] },
+    { slots: [{ ...slot, number: 2 }] },
+  ]) {
     t.notOk(isAuthentic(keys, poolId, { ...list, ...change }), JSON.stringify(Object.keys(change)));
+  }
 });

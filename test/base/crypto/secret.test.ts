@@ -14,9 +14,14 @@ const keys = new PoolKeys(random.bytes(32));
 const id = newUuid(random);
 const wide = (text: string): Buffer => Buffer.from(text, 'utf16le');
 
-/** Whether a slot for exactly the first form, as earlier releases made it, opens with the second. It spares the cost of Argon2id. */
+/**
+ * Whether a slot for exactly the first form, as earlier releases made it, opens with the second. It spares the cost of
+ * Argon2id.
+ */
 async function opens(made: string | Buffer, given: string | Buffer): Promise<boolean> {
-  const key = Buffer.from(hkdfSync('sha256', new Secret(made).reveal(), Buffer.alloc(32), 'ostraka key slot', 32)).toString('hex');
+  const key = Buffer.from(
+    hkdfSync('sha256', new Secret(made).reveal(), Buffer.alloc(32), 'ostraka key slot', 32),
+  ).toString('hex');
   const slot = wrapSlot(environment, keys, id, { number: 1, kind: 'key-file', salt: '0'.repeat(64), key });
   return (await openSlot(slot, id, new Secret(given))) !== undefined;
 }
@@ -25,8 +30,9 @@ t.test('stray bytes do not matter, and old slots keep working', async (t) => {
   for (const text of ['caf\u00e9 au lait', 'two\nlines', newRecoveryKey(random)]) {
     const lines = `${text}\n`.replaceAll('\n', '\r\n');
     const usual = [`${text} \n`, lines, `\ufeff${lines}`, wide(`\ufeff${lines}`)];
-    for (const form of [...usual, `\n\t ${text}\u00a0\u200b`, wide(lines), wide(`\ufeff ${text}`).swap16()])
+    for (const form of [...usual, `\n\t ${text}\u00a0\u200b`, wide(lines), wide(`\ufeff ${text}`).swap16()]) {
       t.same([await opens(text, form), await opens(form, form)], [true, true]);
+    }
     for (const form of usual) t.ok(await opens(form, text));
   }
   t.same([await opens('a b', 'ab'), await opens('  ', ' '), await opens('  ', '  ')], [false, false, true]);

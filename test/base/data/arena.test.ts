@@ -1,4 +1,6 @@
-/** Tests the arena, which allocates buffers from larger chunks, and the handling of buffers that are adjacent in memory. */
+/**
+ * Tests the arena, which allocates buffers from larger chunks, and the handling of buffers that are adjacent in memory.
+ */
 import t from 'tap';
 import { Arena, joined } from '../../../src/base/data/arena.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
@@ -7,8 +9,8 @@ import { ARENA_PIECE_BYTES } from '../../../src/base/limits.js';
 t.test('buffers that are cut one after the other are one run of memory', async (test) => {
   const arena = new Arena();
   const a = arena.take(5);
-const b = arena.take(300);
-const c = arena.take(1);
+  const b = arena.take(300);
+  const c = arena.take(1);
   a.fill('a');
   b.fill('b');
   c.fill('c');

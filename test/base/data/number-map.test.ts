@@ -27,9 +27,13 @@ t.test('what a Map holds, in its order', async (t) => {
       } else if (dice < 500) {
         map.set(key, `${step}`);
         model.set(key, `${step}`);
-      } else if (map.delete(key) !== model.delete(key)) return `seed ${seed}, step ${step}: delete`;
+      } else if (map.delete(key) !== model.delete(key)) {
+        return `seed ${seed}, step ${step}: delete`;
+      }
       const other = random.below(range) * factor;
-      if (map.get(other) !== model.get(other) || map.has(other) !== model.has(other)) return `seed ${seed}, step ${step}: get`;
+      if (map.get(other) !== model.get(other) || map.has(other) !== model.has(other)) {
+        return `seed ${seed}, step ${step}: get`;
+      }
       if (step % 100 === 0 && !same()) return `seed ${seed}, step ${step}: entries`;
     }
     return same() ? 'same' : `seed ${seed}, at the end: entries`;

@@ -87,9 +87,13 @@ const CLIENTS: Record<string, (url: string, ca?: typeof own) => Promise<unknown>
   },
 };
 
-for (const [name, ask] of Object.entries(CLIENTS))
+for (const [name, ask] of Object.entries(CLIENTS)) {
   t.test(name, async (t) => {
-    for (const url of [`http://${HOST}:${plainPort}`, `https://${HOST}:${systemPort}`, `https://127.0.0.1:${systemPort}`]) {
+    for (const url of [
+      `http://${HOST}:${plainPort}`,
+      `https://${HOST}:${systemPort}`,
+      `https://127.0.0.1:${systemPort}`,
+    ]) {
       served = 0;
       await ask(url);
       t.ok(served, url);
@@ -98,22 +102,28 @@ for (const [name, ask] of Object.entries(CLIENTS))
     await t.rejects(ask(`https://other.invalid:${systemPort}`), /does not match/);
     if (ask.length === 2) {
       await t.resolves(ask(`https://${HOST}:${ownPort}`, own));
-      await t.rejects(ask(`https://${HOST}:${systemPort}`, own), /self.signed/, 'a private authority replaces the others');
+      await t.rejects(
+        ask(`https://${HOST}:${systemPort}`, own),
+        /self.signed/,
+        'a private authority replaces the others',
+      );
     }
     env.HTTPS_PROXY = `socks5://${LOGIN}@127.0.0.1:${plainPort}`;
     await t.rejects(ask(`https://${HOST}:${systemPort}`), /HTTPS_PROXY is not the URL of an HTTP proxy$/);
   });
+}
 
 const get = async (url: string): Promise<string> => String(await readBody(await new HttpClient(new URL(url)).send({})));
 
 t.test('a proxy may use TLS, refuse or hang', async (t) => {
   const url = `https://${HOST}:${systemPort}`;
-  env.HTTPS_PROXY = env.http_proxy = `https://${LOGIN}@127.0.0.1:${await listen(t, asProxy(createSecureServer(system)))}`;
+  env.HTTPS_PROXY =
+    env.http_proxy = `https://${LOGIN}@127.0.0.1:${await listen(t, asProxy(createSecureServer(system)))}`;
   t.same([await get(url), await get(`http://${HOST}:${plainPort}`)], ['{}', '{}']);
   env.HTTPS_PROXY = proxy.replace('ann', 'bob');
   await t.rejects(get(url), /^the proxy [\d.:]+ opened no tunnel: .* 407$/);
   const silent = createServer();
-const clock = new ManualClock();
+  const clock = new ManualClock();
   env.HTTPS_PROXY = `127.0.0.1:${await listen(t, silent)}`;
   const http = new HttpClient(new URL(url), {}, clock);
   const late = t.rejects(http.send({ limitMs: 1000 }), { code: 'ETIMEDOUT' });
@@ -133,7 +143,17 @@ t.test('a certificate must name the address', async (t) => {
 });
 
 t.test('NATS', async (t) => {
-  const server = spawn(natsServer, ['-a', '127.0.0.1', '-p', '-1', '--tls', '--tlscert', system.file, '--tlskey', system.keyFile]);
+  const server = spawn(natsServer, [
+    '-a',
+    '127.0.0.1',
+    '-p',
+    '-1',
+    '--tls',
+    '--tlscert',
+    system.file,
+    '--tlskey',
+    system.keyFile,
+  ]);
   t.teardown(() => server.kill('SIGKILL'));
   let output = '';
   server.stderr.on('data', (data: Buffer) => (output += data.toString()));
@@ -149,17 +169,23 @@ t.test('NATS', async (t) => {
 
 t.test('a migration renews temporary keys once, and keeps them while that fails', async (t) => {
   const from = `https://${HOST}:${systemPort}`;
-env.AWS_ENDPOINT_URL_STS = from;
+  env.AWS_ENDPOINT_URL_STS = from;
   let seconds = 0;
   const clock = { ...systemClock, now: () => ({ seconds, nanoseconds: 0 }) };
   const given = { from, credentials: { ...credentials, sessionToken: 't', expiresSeconds: 3600 } };
-  const sources = await Promise.all(['role', 'own', 'later', undefined].map((profile) => renewedKeys({ ...given, profile }, clock)));
-  const ids = async (): Promise<string> => (await Promise.all(sources.map((keys) => keys()))).map((keys) => keys.accessKeyId).join(' ');
+  const sources = await Promise.all(
+    ['role', 'own', 'later', undefined].map((profile) => renewedKeys({ ...given, profile }, clock)),
+  );
+  const ids = async (): Promise<string> =>
+    (await Promise.all(sources.map((keys) => keys()))).map((keys) => keys.accessKeyId).join(' ');
   t.equal(await ids(), 'a a a a');
   seconds = 3400;
-served = 0;
+  served = 0;
   t.same([await Promise.all([ids(), ids()]), served], [['new a a a', 'new a a a'], 1]);
-  await writeFile(join(folder, 'keys'), '[later]\naws_access_key_id = late\naws_secret_access_key = b\naws_session_token = t\n');
+  await writeFile(
+    join(folder, 'keys'),
+    '[later]\naws_access_key_id = late\naws_secret_access_key = b\naws_session_token = t\n',
+  );
   seconds = 3550;
   t.equal(await ids(), 'new a late a');
 });
@@ -171,10 +197,17 @@ t.test('the variables', async (t) => {
     NO_PROXY: 'A.test, .b.test,*.c.test d.test:443,10.0.0.0/8,fd00::/8,[fe80::1]:9,11.0.0.0/99,',
   };
   const via = (host: string): string | undefined => proxyFor(`https://${host}`, variables)?.host;
-  for (const host of 'localhost 127.0.0.2 [::1] a.test x.a.test b.test x.c.test d.test 10.1.2.3 [fd00::5] [fe80::1]:9'.split(' '))
+  for (const host of 'localhost 127.0.0.2 [::1] a.test x.a.test b.test x.c.test d.test 10.1.2.3 [fd00::5] [fe80::1]:9'.split(
+    ' ',
+  )) {
     t.equal(via(host), undefined, host);
+  }
   for (const host of 'xa.test d.test:9 11.0.0.0 [fe80::1] e.test.'.split(' ')) t.equal(via(host), 'lower', host);
   t.equal(proxyFor('http://e.test', variables), undefined);
   t.equal(proxyFor('https://e.test', { ...variables, no_proxy: '*' }), undefined);
-  t.strictSame(connectionVariables({ ...variables, HTTP_PROXY: proxy }), variables, 'a unit gets those without a password');
+  t.strictSame(
+    connectionVariables({ ...variables, HTTP_PROXY: proxy }),
+    variables,
+    'a unit gets those without a password',
+  );
 });

@@ -15,18 +15,22 @@ export const LOGIN = 'ann:p%40ss';
 
 /** Clears the machine's settings, and keeps a client that ignores the proxy from asking a name server. */
 export function isolate(): void {
-  for (const name of Object.keys(process.env)) if (/_proxy$|^(AWS|SSL|GRPC)_/i.test(name)) Reflect.deleteProperty(process.env, name);
+  for (const name of Object.keys(process.env)) {
+    if (/_proxy$|^(AWS|SSL|GRPC)_/i.test(name)) Reflect.deleteProperty(process.env, name);
+  }
   process.env.AWS_EC2_METADATA_DISABLED = 'true';
   const real = dns.lookup;
   const lookup = (host: string, ...rest: ((error: Error) => void)[]): unknown =>
-    host === '127.0.0.1' ? Reflect.apply(real, dns, [host, ...rest]) : setImmediate(() => rest.at(-1)?.(new Error('no such name')));
+    host === '127.0.0.1'
+      ? Reflect.apply(real, dns, [host, ...rest])
+      : setImmediate(() => rest.at(-1)?.(new Error('no such name')));
   Object.assign(dns, { lookup });
 }
 
 /** Returns a certificate that is its own authority. */
 export async function certificate(folder: string, name: string, names = `DNS:${HOST},IP:127.0.0.1`) {
   const file = join(folder, name);
-const keyFile = join(folder, `${name}.key`);
+  const keyFile = join(folder, `${name}.key`);
   const words = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${name} -addext subjectAltName=${names}`;
   await promisify(execFile)('openssl', [...words.split(' '), '-out', file, '-keyout', keyFile]);
   return { file, keyFile, cert: await readFile(file, 'utf8'), key: await readFile(keyFile, 'utf8') };

@@ -9,8 +9,8 @@ const broken = new OperatingError('EIO', 'broken');
 
 function rig(spec: Partial<TaskSpec>, gate?: Gate) {
   const clock = new ManualClock();
-const starts: number[] = [];
-const lines: string[] = [];
+  const starts: number[] = [];
+  const lines: string[] = [];
   const tasks = new Supervisor({ clock, gate, log: (_level, message) => lines.push(message) });
   const step = async (isRetry: boolean) => {
     starts.push(clock.monotonicMs());
@@ -66,7 +66,9 @@ t.test('a held task takes its step when the gate opens', async (t) => {
 t.test('cleanup that fails is repeated, and holds up no other', async (t) => {
   const { clock, tasks } = rig({});
   const failuresLeft = { slow: 3, quick: 1 };
-  for (const name of ['slow', 'quick'] as const) await tasks.finish(async () => failuresLeft[name]-- > 0 && Promise.reject(broken));
+  for (const name of ['slow', 'quick'] as const) {
+    await tasks.finish(async () => failuresLeft[name]-- > 0 && Promise.reject(broken));
+  }
   await clock.advance(1500);
   t.same([failuresLeft, tasks.failing().length], [{ slow: 1, quick: -1 }, 1]);
   await clock.advance(60_000);

@@ -14,7 +14,11 @@ const DAY_MS = 86_400_000;
 
 /** The spellings of each value are separated by bars. */
 const accepted: readonly (readonly [Parse, number, string])[] = [
-  [parseSize, 10 * GiB, '10G|10g|10Gi|10GB|10gb|10GiB|10 GiB| 10G\r\n|10\u00a0G|１０Ｇ|10240M|10 240 M|10_240M|10,240.0M|10.240,0M'],
+  [
+    parseSize,
+    10 * GiB,
+    '10G|10g|10Gi|10GB|10gb|10GiB|10 GiB| 10G\r\n|10\u00a0G|１０Ｇ|10240M|10 240 M|10_240M|10,240.0M|10.240,0M',
+  ],
   [parseSize, 1.5 * GiB, '1.5G|1,5G|1,50G|1.500G|1,5000G|1,610,612,736|1.610.612.736 bytes'],
   [parseSize, 512 * MiB, '.5G|0,500G'],
   [parseSize, 1500, "1500|1,500|1500B|1'500 B"],
@@ -31,20 +35,39 @@ const accepted: readonly (readonly [Parse, number, string])[] = [
 ];
 
 t.test('usual spellings', async (t) => {
-  for (const [parse, value, texts] of accepted) for (const text of texts.split('|')) t.equal(parse(text), value, `${parse.name} ${text}`);
-  for (const text of ['4+2', '4,2', '4:2', ' 4 + 2 ', 'k=4,m=2', 'k=4 m=2']) t.same(parseCode(text), { k: 4, m: 2 }, text);
+  for (const [parse, value, texts] of accepted) {
+    for (const text of texts.split('|')) t.equal(parse(text), value, `${parse.name} ${text}`);
+  }
+  for (const text of ['4+2', '4,2', '4:2', ' 4 + 2 ', 'k=4,m=2', 'k=4 m=2']) {
+    t.same(parseCode(text), { k: 4, m: 2 }, text);
+  }
 });
 
 t.test('text that is no value', async (t) => {
-  const never = ['', ' ', '-1', '1e3', '0x10', '1..5', '1,2,3', '1.5.', '1 5', 'NaN', '1x', '9'.repeat(30), '1 '.repeat(100_000)];
+  const never = [
+    '',
+    ' ',
+    '-1',
+    '1e3',
+    '0x10',
+    '1..5',
+    '1,2,3',
+    '1.5.',
+    '1 5',
+    'NaN',
+    '1x',
+    '9'.repeat(30),
+    '1 '.repeat(100_000),
+  ];
   const refused: readonly (readonly [Parse, readonly string[]])[] = [
     [parseSize, ['G', '1i', '1iB', '1GG', '1Gbit', '1G/s', '9999P', '1,000,00K']],
     [parseRate, ['/s', '1M/', '1M/x', '1M/s/s', '1Mbit/s']],
     [parseCount, ['1.5', '1.500', '1.0005k', '1kB']],
     [parseDuration, ['h', '30m1h', '1h1h', '1m30', '1h-5m', '1:2:3']],
   ];
-  for (const [parse, texts] of refused)
+  for (const [parse, texts] of refused) {
     for (const text of [...never, ...texts]) t.equal(parse(text), undefined, `${parse.name} ${text.slice(0, 20)}`);
+  }
 });
 
 t.test('an ambiguous value is refused with a valid spelling for each meaning', async (t) => {
@@ -61,7 +84,11 @@ t.test('an ambiguous value is refused with a valid spelling for each meaning', a
     [parseDuration, '1:30', '1h30min', '1min30s'],
   ];
   for (const [parse, text, one, other] of cases) {
-    t.throws(() => parse(text), { code: 'EINVAL', message: `"${text}" is ambiguous`, hint: `Write ${one} or ${other}.` }, text);
+    t.throws(
+      () => parse(text),
+      { code: 'EINVAL', message: `"${text}" is ambiguous`, hint: `Write ${one} or ${other}.` },
+      text,
+    );
     t.equal(new Set([undefined, parse(one), parse(other)]).size, 3, `${one} and ${other} differ`);
   }
 });
@@ -73,7 +100,10 @@ t.test('every printed value is read back, to the precision with which it was pri
     if (!(Math.abs((parse(text) ?? NaN) - value) <= tolerance)) wrong.push(`${parse.name}("${text}") is not ${value}`);
   };
   const edges = [0, 1, 59, 60, 999, 1000, 1023, 1024, 3600, 86_400, 999_499, 999_500, MiB - 1, 99_999_999, 999_999_999];
-  for (const n of [...edges, ...Array.from({ length: 3000 }, () => Math.floor(2 ** (random.below(52_000_000) / 1e6)))]) {
+  for (const n of [
+    ...edges,
+    ...Array.from({ length: 3000 }, () => Math.floor(2 ** (random.below(52_000_000) / 1e6))),
+  ]) {
     check(parseSize, formatBytes(n), n, n * 0.05);
     check(parseSize, formatExactBytes(n), n, 0);
     check(parseRate, `${formatBytes(n)}/s`, n, n * 0.05);

@@ -1,4 +1,6 @@
-/** Measures the processor time that a PUT costs each process of a cluster whose partition has its log in a further etcd. */
+/**
+ * Measures the processor time that a PUT costs each process of a cluster whose partition has its log in a further etcd.
+ */
 import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
@@ -25,14 +27,18 @@ async function cpuMs(path: string): Promise<number> {
 }
 
 async function familyMs(pid: unknown): Promise<number> {
-  const children = (await readFile(`/proc/${String(pid)}/task/${String(pid)}/children`, 'utf8')).split(' ').filter(Boolean);
+  const children = (await readFile(`/proc/${String(pid)}/task/${String(pid)}/children`, 'utf8'))
+    .split(' ')
+    .filter(Boolean);
   return (await Promise.all([cpuMs(String(pid)), ...children.map(familyMs)])).reduce((sum, ms) => sum + ms);
 }
 
 async function put(client: BenchClient, bytes: number, count: number): Promise<void> {
   let number = 0;
   const writer = async (): Promise<void> => {
-    while (number++ < count) await client.put('photos', { key: `folder-${number % 100}/${randomUUID()}.jpg`, number, bytes });
+    while (number++ < count) {
+      await client.put('photos', { key: `folder-${number % 100}/${randomUUID()}.jpg`, number, bytes });
+    }
   };
   await Promise.all(Array.from({ length: WRITERS }, writer));
 }
@@ -47,9 +53,12 @@ export async function measureCosts(t: Teardown): Promise<[string[], string[][]]>
   await leader.lead(1);
   await leader.ostraka(['bucket', 'create', `${CLUSTER}.1`, 'photos']);
   const key = await leader.json<NewKeyReport>('key', 'create', CLUSTER, 'writer', '--admin');
-  const client = new BenchClient(Number(new URL(receiver.endpoint).port), { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
+  const client = new BenchClient(Number(new URL(receiver.endpoint).port), {
+    accessKeyId: key.access_key,
+    secretAccessKey: key.secret_key,
+  });
   const report = await leader.report();
-const kv = await etcd.connect(CLUSTER);
+  const kv = await etcd.connect(CLUSTER);
   const daemon = String(report.partitions[1]?.pid);
   const meters: [string, () => Promise<number>][] = [
     ["the daemon's event loop, ms", () => cpuMs(`${daemon}/task/${daemon}`)],
@@ -66,7 +75,9 @@ const kv = await etcd.connect(CLUSTER);
   const addColumn = async (divisor: number, work: () => Promise<unknown>): Promise<void> => {
     const before = await Promise.all(meters.map(([, read]) => read()));
     await work();
-    for (const [at, [, read]] of meters.entries()) rows[at]?.push((((await read()) - (before[at] ?? 0)) / divisor).toFixed(2));
+    for (const [at, [, read]] of meters.entries()) {
+      rows[at]?.push((((await read()) - (before[at] ?? 0)) / divisor).toFixed(2));
+    }
   };
   for (const { bytes, count } of LOADS) {
     await put(client, bytes, count / 2);

@@ -1,4 +1,7 @@
-/** Fills a partition with small objects, many in each transaction, and keeps its etcd keys, stores and replica in a folder. */
+/**
+ * Fills a partition with small objects, many in each transaction, and keeps its etcd keys, stores and replica in a
+ * folder.
+ */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { cp, readFile, writeFile } from 'node:fs/promises';
@@ -27,7 +30,10 @@ const END = prefixEnd(partitionPrefix(0));
 
 export interface Filling {
   readonly objects: number;
-  /** The increments are as large as possible. Otherwise each transaction gets one, as a leader writes them at 250 PUTs a second. */
+  /**
+   * The increments are as large as possible. Otherwise each transaction gets one, as a leader writes them at 250 PUTs a
+   * second.
+   */
   readonly bulk: boolean;
 }
 
@@ -62,7 +68,9 @@ async function fillFolder(pool: Pool, folder: string, count: number, bulk: boole
   const { metadataStore } = pool.namespace;
   await putObject(pool, `${folder}/first`, randomBytes(OBJECT_BYTES));
   let entry = { ino: ROOT_INO, type: 0 };
-  for (const name of ['photos', folder, 'first']) entry = must(await metadataStore.dirent(entry.ino, name), 'it was written');
+  for (const name of ['photos', folder, 'first']) {
+    entry = must(await metadataStore.dirent(entry.ino, name), 'it was written');
+  }
   const model = must(await metadataStore.inode(entry.ino), 'it was written');
   for (let left = count - 1; left > 0; left -= TRANSACTION_OBJECTS) {
     const added = Math.min(left, TRANSACTION_OBJECTS);
@@ -71,11 +79,14 @@ async function fillFolder(pool: Pool, folder: string, count: number, bulk: boole
       const contents = randomBytes(added * OBJECT_BYTES);
       for (let at = 0; at < added; at++) {
         const ino = change.newIno();
-const cookie = parent.nextCookie + at;
+        const cookie = parent.nextCookie + at;
         const data = contents.subarray(at * OBJECT_BYTES, (at + 1) * OBJECT_BYTES);
         change.putInode(Object.assign(draftOf(model), { ino, cookie, etag: md5(data) }));
         change.putDirent(parent.ino, `${randomUUID()}.jpg`, { ino, type: entry.type, cookie });
-        change.put(extentKey(ino, model.generation, 0), encodeExtent({ kind: 'inline', offset: 0, bytes: OBJECT_BYTES, data }));
+        change.put(
+          extentKey(ino, model.generation, 0),
+          encodeExtent({ kind: 'inline', offset: 0, bytes: OBJECT_BYTES, data }),
+        );
       }
       change.putInode(changedInode(parent, { size: parent.size + added, nextCookie: parent.nextCookie + added }));
       change.count(added, added * OBJECT_BYTES);
@@ -95,12 +106,16 @@ async function fill(t: Teardown, { objects, bulk }: Filling, folder: string): Pr
   const [keys = []] = (await partition.kv.transact([], [{ get: START, end: END }])).values;
   const stores = [...partition.stores.all].map(([address, store]) => [address, new Map(store.objects)] as const);
   await cp(partition.folders('a').state, join(folder, 'state'), { recursive: true });
-  await writeFile(join(folder, 'kept'), serialize({ definition: partition.definition, keys, stores, fillBytes: written() } satisfies Kept));
+  await writeFile(
+    join(folder, 'kept'),
+    serialize({ definition: partition.definition, keys, stores, fillBytes: written() } satisfies Kept),
+  );
   await partition.etcd.stop();
 }
 
 /**
- * Returns a partition of which the nodes a and b have replicas, and the bytes that its checkpoints and all their merges took while it was filled.
+ * Returns a partition of which the nodes a and b have replicas, and the bytes that its checkpoints and all their merges
+ * took while it was filled.
  * @param folder is filled only if no earlier run has done that
  */
 export async function filledPartition(t: Teardown, filling: Filling, folder: string): Promise<[TestPartition, number]> {
@@ -111,7 +126,9 @@ export async function filledPartition(t: Teardown, filling: Filling, folder: str
   await partition.kv.transact([], [{ delete: START, end: END }]);
   for (const { key, value } of keys) await partition.kv.transact([], [{ put: key, value }]);
   partition.stores.all.clear();
-  for (const [address, kept] of stores) for (const [key, value] of kept) partition.stores.at(address).objects.set(key, value);
+  for (const [address, kept] of stores) {
+    for (const [key, value] of kept) partition.stores.at(address).objects.set(key, value);
+  }
   for (const node of ['a', 'b']) await cp(join(folder, 'state'), partition.folders(node).state, { recursive: true });
   return [partition, fillBytes];
 }

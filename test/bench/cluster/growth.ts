@@ -1,6 +1,7 @@
 /**
- * `npm run bench:growth` measures whether the costs of a partition grow with its objects. It uses a real etcd and real replicas, with the
- * stores in memory and all nodes in this process. Its times therefore lack the lease and the start of a process, which are constant.
+ * `npm run bench:growth` measures whether the costs of a partition grow with its objects. It uses a real etcd and real
+ * replicas, with the stores in memory and all nodes in this process. Its times therefore lack the lease and the start
+ * of a process, which are constant.
  */
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
@@ -58,7 +59,8 @@ async function put(pool: Pool, count: number): Promise<void> {
 
 /** Writes increments until they have been merged. @param putsOf is given the number of unmerged increments */
 async function mergeCycle(partition: TestPartition, pool: Pool, putsOf: (unmerged: number) => number): Promise<number> {
-  const count = async (): Promise<number> => (await partition.checkpoint()).runs.slice(1).filter(({ level }) => level === 0).length;
+  const count = async (): Promise<number> =>
+    (await partition.checkpoint()).runs.slice(1).filter(({ level }) => level === 0).length;
   for (let puts = 0; ;) {
     const before = await count();
     await put(pool, putsOf(before));
@@ -70,9 +72,11 @@ async function mergeCycle(partition: TestPartition, pool: Pool, putsOf: (unmerge
 
 async function measurePuts(partition: TestPartition, pool: Pool): Promise<Figures> {
   // These cycles merge the large increments of the filling, and leave a few of the usual size.
-  for (let cycle = 0; cycle < 2; cycle++) await mergeCycle(partition, pool, (unmerged) => (unmerged < MERGE_RUNS ? 1 : INCREMENT_PUTS));
+  for (let cycle = 0; cycle < 2; cycle++) {
+    await mergeCycle(partition, pool, (unmerged) => (unmerged < MERGE_RUNS ? 1 : INCREMENT_PUTS));
+  }
   const written = meterCheckpoints(partition);
-const startMs = cpuMs();
+  const startMs = cpuMs();
   const puts = await mergeCycle(partition, pool, () => INCREMENT_PUTS);
   return {
     'checkpoint bytes for a PUT, first merge only': written() / puts,
@@ -82,13 +86,17 @@ const startMs = cpuMs();
 
 async function filesOf(partition: TestPartition, node: string, part = '.sqlite'): Promise<string[]> {
   const { state } = partition.folders(node);
-  return (await readdir(state, { recursive: true })).filter((name) => name.includes(part)).map((name) => join(state, name));
+  return (await readdir(state, { recursive: true }))
+    .filter((name) => name.includes(part))
+    .map((name) => join(state, name));
 }
 
 /** A reboot empties the page cache, and voids the record of the replica's last verification. */
 async function reboot(partition: TestPartition, node: string): Promise<void> {
   for (const file of await filesOf(partition, node, 'verified')) await rm(file);
-  for (const file of await filesOf(partition, node)) await run('dd', [`of=${file}`, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0']);
+  for (const file of await filesOf(partition, node)) {
+    await run('dd', [`of=${file}`, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0']);
+  }
 }
 
 async function caughtUp(partition: TestPartition, node: string): ReturnType<TestPartition['follow']> {
@@ -100,7 +108,10 @@ async function caughtUp(partition: TestPartition, node: string): ReturnType<Test
   return follower;
 }
 
-/** The node takes over from a leader that gets no chance to stop cleanly. Returns the new leader, and the cost up to its first write. */
+/**
+ * The node takes over from a leader that gets no chance to stop cleanly. Returns the new leader, and the cost up to its
+ * first write.
+ */
 async function takeOver(partition: TestPartition, old: Pool, node: string, reboots: boolean): Promise<[Pool, Start]> {
   const follower = reboots ? undefined : await caughtUp(partition, node);
   await put(old, INCREMENT_PUTS);
@@ -108,7 +119,7 @@ async function takeOver(partition: TestPartition, old: Pool, node: string, reboo
   // A follower writes its last entries to its file while the lease runs out.
   else await sleep(800);
   const startMs = performance.now();
-const startKib = readKib();
+  const startKib = readKib();
   await (follower ?? (await caughtUp(partition, node))).stop();
   const pool = await partition.lead(node);
   await put(pool, 1);
@@ -127,13 +138,17 @@ async function measure(t: Teardown, objects: number, folder: string): Promise<Fi
   }
   const verifyMs = (cpuMs() - verifyFromMs) / 2;
   let pool = await partition.lead('a');
-  const figures: Figures = { 'checkpoint bytes for an object, all merges': fillBytes / objects, ...(await measurePuts(partition, pool)) };
+  const figures: Figures = {
+    'checkpoint bytes for an object, all merges': fillBytes / objects,
+    ...(await measurePuts(partition, pool)),
+  };
   figures['processor µs to verify an object'] = (1000 * verifyMs) / objects;
   let turn = 0;
   for (const kind of ['failover', 'reboot']) {
     const starts: Start[] = [];
-    while (starts.length < ROUNDS)
+    while (starts.length < ROUNDS) {
       [pool, starts[starts.length]] = await takeOver(partition, pool, turn++ % 2 ? 'a' : 'b', kind === 'reboot');
+    }
     figures[`${kind}, ms`] = median(starts.map(({ ms }) => ms)) ?? 0;
     if (kind === 'reboot') figures['reboot, KiB read'] = median(starts.map((start) => start.readKib)) ?? 0;
     const watchedFromMs = cpuMs();
@@ -142,7 +157,8 @@ async function measure(t: Teardown, objects: number, folder: string): Promise<Fi
   }
   await pool.close();
   const sizes = await Promise.all((await filesOf(partition, 'a')).map((file) => stat(file)));
-  figures['replica bytes for an object'] = sizes.reduce((sum, { size }) => sum + size, 0) / pool.namespace.status().inodes;
+  figures['replica bytes for an object'] =
+    sizes.reduce((sum, { size }) => sum + size, 0) / pool.namespace.status().inodes;
   if (options.load !== true) return figures;
   const startMs = cpuMs();
   await caughtUp(partition, 'empty');
@@ -155,10 +171,15 @@ const sizes = options.objects.split(',');
 const results: Figures[] = [];
 for (const size of sizes) {
   const root = options.keep ?? (await mkdtemp(join(tmpdir(), 'ostraka-growth-')));
-  const actions: (() => Promise<void> | void)[] = options.keep === undefined ? [() => rm(root, { recursive: true })] : [];
+  const actions: (() => Promise<void> | void)[] =
+    options.keep === undefined ? [() => rm(root, { recursive: true })] : [];
   try {
     results.push(
-      await measure({ teardown: (action) => actions.unshift(action) }, Number(size), join(root, options.bulk ? `${size}-bulk` : size)),
+      await measure(
+        { teardown: (action) => actions.unshift(action) },
+        Number(size),
+        join(root, options.bulk ? `${size}-bulk` : size),
+      ),
     );
   } finally {
     for (const action of actions) await action();

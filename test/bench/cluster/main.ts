@@ -1,6 +1,6 @@
 /**
- * `npm run bench:cluster` measures how soon writes resume after the loss of the leader, and compares large PUTs and GETs with a pool on one
- * machine. All hosts share this machine's processors with each other and with the client.
+ * `npm run bench:cluster` measures how soon writes resume after the loss of the leader, and compares large PUTs and
+ * GETs with a pool on one machine. All hosts share this machine's processors with each other and with the client.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { Command, Option } from 'commander';
@@ -44,7 +44,9 @@ async function rateOf(client: BenchClient, verb: 'put' | 'get', round: number): 
   const startMs = performance.now();
   await Promise.all(
     Array.from({ length: PARALLEL }, async () => {
-      for (let sample = waiting.shift(); sample !== undefined; sample = waiting.shift()) await client[verb]('bucket0', sample);
+      for (let sample = waiting.shift(); sample !== undefined; sample = waiting.shift()) {
+        await client[verb]('bucket0', sample);
+      }
     }),
   );
   return (OBJECTS * OBJECT_MIB * 1000) / (performance.now() - startMs);
@@ -61,11 +63,12 @@ async function compareRates(t: Teardown, rig: Rig): Promise<void> {
     { name: 'cluster, through the leader', client: through(host) },
     { name: 'cluster, through another node', client: through(rig.others(host)[0] as Host) },
   ].map((subject) => ({ ...subject, put: [] as number[], get: [] as number[] }));
-  for (const round of rounds)
+  for (const round of rounds) {
     for (const subject of subjects) {
       for (const verb of ['put', 'get'] as const) subject[verb].push(await rateOf(subject.client, verb, round));
       subject.client.close();
     }
+  }
   const cells = (rates: number[], base: number[] = []): string[] => [
     (median(rates) ?? 0).toFixed(0),
     ((median(rates) ?? 0) / (median(base) ?? 0)).toFixed(2),
@@ -84,7 +87,11 @@ async function secondsUntilWrite(rig: Rig, lost: Host): Promise<number> {
   const ends: number[] = [];
   const probes: Promise<unknown>[] = [];
   for (let probe = 0; ends.length === 0 && probe < PROBES_MAX; probe++) {
-    const written = history.write(clients[probe % clients.length] ?? rig.client(lost), `bucket0/probe-${probe}`, history.newValue(150_000));
+    const written = history.write(
+      clients[probe % clients.length] ?? rig.client(lost),
+      `bucket0/probe-${probe}`,
+      history.newValue(150_000),
+    );
     probes.push(written.then((answer) => answer && ends.push(performance.now())));
     await sleep(PROBE_MS);
   }

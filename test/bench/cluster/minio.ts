@@ -1,6 +1,7 @@
 /**
- * Compares the processor time of large PUTs and GETs with that of a distributed MinIO. Both run with their defaults on the same three hosts
- * with three disks each, one after the other. All processes of the hosts count, and the client does not.
+ * Compares the processor time of large PUTs and GETs with that of a distributed MinIO. Both run with their defaults on
+ * the same three hosts with three disks each, one after the other. All processes of the hosts count, and the client
+ * does not.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { Command } from 'commander';
@@ -32,15 +33,21 @@ async function startMinio(machines: Machines): Promise<Credentials> {
   const keys = { accessKeyId: 'benchmark', secretAccessKey: 'dummy-password' };
   const quiet = 'MINIO_UPDATE=off MINIO_BROWSER=off MINIO_CALLHOME_ENABLE=off MINIO_CI_CD=1';
   const root = `MINIO_ROOT_USER=${keys.accessKeyId} MINIO_ROOT_PASSWORD=${keys.secretAccessKey}`;
-  for (const host of HOSTS) machines.start(host, `${quiet} ${root} ${s3Program('minio')} server 'http://h{1...3}:${PORT}/mnt/disk{1...3}'`);
+  for (const host of HOSTS) {
+    machines.start(host, `${quiet} ${root} ${s3Program('minio')} server 'http://h{1...3}:${PORT}/mnt/disk{1...3}'`);
+  }
   return keys;
 }
 
 async function startOstraka(machines: Machines): Promise<Credentials> {
   const own = (host: string): string => `--advertise ${host} --listen :${PORT} --disk /mnt/{a,b,c}`;
   await machines.run('h1', `ostraka cluster create big ${own('h1')} --hosts 3`);
-  for (const host of HOSTS.slice(1))
-    await machines.run(host, `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`);
+  for (const host of HOSTS.slice(1)) {
+    await machines.run(
+      host,
+      `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`,
+    );
+  }
   const key = await machines.json<{ access_key: string; secret_key: string }>('h1', 'ostraka key create big bench');
   return { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
 }
@@ -49,10 +56,15 @@ async function startOstraka(machines: Machines): Promise<Credentials> {
 async function measure(machines: Machines, keys: Credentials): Promise<number[]> {
   const clients = HOSTS.map((host) => new BenchClient(PORT, keys, machines.place(host).address));
   const meter = new ProcessorMeter(machines.root);
-const totalMib = Number(options.total);
+  const totalMib = Number(options.total);
   await until('the bucket exists', () => (clients[0] as BenchClient).createBucket('bench').then(() => true), START_MS);
-  for (const client of clients)
-    await until('the host serves', () => client.put('bench', { key: 'first', number: 0, bytes: MiB }).then(() => true), START_MS);
+  for (const client of clients) {
+    await until(
+      'the host serves',
+      () => client.put('bench', { key: 'first', number: 0, bytes: MiB }).then(() => true),
+      START_MS,
+    );
+  }
   const transfer = async (verb: 'put' | 'get', round: number): Promise<void> => {
     const waiting = Array.from({ length: totalMib / OBJECT_MIB }, (_, number) => ({
       key: `${round}-${number}`,
@@ -60,17 +72,19 @@ const totalMib = Number(options.total);
       bytes: OBJECT_MIB * MiB,
     }));
     const work = async (): Promise<void> => {
-      for (let sample = waiting.shift(); sample !== undefined; sample = waiting.shift())
+      for (let sample = waiting.shift(); sample !== undefined; sample = waiting.shift()) {
         await clients[sample.number % clients.length]?.[verb]('bench', sample);
+      }
     };
     await Promise.all(Array.from({ length: PARALLEL }, work));
   };
   const costs = { put: new Array<number>(), get: new Array<number>() };
-  for (let round = 0; round <= Number(options.rounds); round++)
+  for (let round = 0; round <= Number(options.rounds); round++) {
     for (const verb of ['put', 'get'] as const) {
       const [, { all }] = await meter.measure(() => transfer(verb, round));
       if (round > 0) costs[verb].push(all / 1000 / totalMib);
     }
+  }
   const idleSinceMs = performance.now();
   const [, idle] = await meter.measure(() => sleep(IDLE_MS));
   for (const client of clients) client.close();
@@ -89,7 +103,9 @@ try {
     const [ours = 0, theirs = 0] = [ostraka[at], minio[at]];
     return [name, ours.toFixed(1), theirs.toFixed(1), (ours / theirs).toFixed(2)];
   });
-  process.stdout.write(`${markdownTable([`${OBJECT_MIB} MiB, ${PARALLEL} at a time`, 'Ostraka', 'MinIO', 'ratio'], rows)}\n`);
+  process.stdout.write(
+    `${markdownTable([`${OBJECT_MIB} MiB, ${PARALLEL} at a time`, 'Ostraka', 'MinIO', 'ratio'], rows)}\n`,
+  );
 } finally {
   for (const action of actions) await action();
 }

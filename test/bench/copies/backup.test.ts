@@ -12,22 +12,28 @@ import { longOnly } from '../../support/tier.js';
 import type { BackupSample } from './backup.js';
 import { leftovers, noRoot, place } from '../subjects/leftovers.js';
 
-const skip = longOnly || noRoot || lacksSshd || lacksS3Program('minio') || (await lacking('restic', 'rsync', '/usr/bin/time'));
+const skip =
+  longOnly || noRoot || lacksSshd || lacksS3Program('minio') || (await lacking('restic', 'rsync', '/usr/bin/time'));
 
-t.test('all tools copy both trees, and Ostraka sends little more than what changed', { skip, timeout: 400_000 }, async (t) => {
-  const folder = await place(t);
-  const program = fileURLToPath(new URL('./backup.js', import.meta.url));
-const json = join(folder, 'report.json');
-  const env = { ...process.env, TMPDIR: join(folder, 'tmp') };
-  const { stdout } = await run(process.execPath, [program, '--files', '1500', '--large-mib', '12', '--json', json], {
-    env,
-    limitMs: 350_000,
-  });
-  t.equal(stdout.match(/^\| ostraka-\w+ +(\| +[\d.]+ ){3}\|/gm)?.length, 8);
-  const { samples } = JSON.parse(await readFile(json, 'utf8')) as { samples: BackupSample[] };
-  t.equal(samples.length, 20);
-  for (const { tool, step, linkBytes, changedBytes } of samples)
-    if (changedBytes === null) t.ok(linkBytes > 1500 * 4096, `${tool}: ${step}`);
-    else if (tool.startsWith('ostraka')) t.ok(linkBytes <= 2 * changedBytes + MiB, `${tool}: ${step}`);
-  t.same(await leftovers(folder), []);
-});
+t.test(
+  'all tools copy both trees, and Ostraka sends little more than what changed',
+  { skip, timeout: 400_000 },
+  async (t) => {
+    const folder = await place(t);
+    const program = fileURLToPath(new URL('./backup.js', import.meta.url));
+    const json = join(folder, 'report.json');
+    const env = { ...process.env, TMPDIR: join(folder, 'tmp') };
+    const { stdout } = await run(process.execPath, [program, '--files', '1500', '--large-mib', '12', '--json', json], {
+      env,
+      limitMs: 350_000,
+    });
+    t.equal(stdout.match(/^\| ostraka-\w+ +(\| +[\d.]+ ){3}\|/gm)?.length, 8);
+    const { samples } = JSON.parse(await readFile(json, 'utf8')) as { samples: BackupSample[] };
+    t.equal(samples.length, 20);
+    for (const { tool, step, linkBytes, changedBytes } of samples) {
+      if (changedBytes === null) t.ok(linkBytes > 1500 * 4096, `${tool}: ${step}`);
+      else if (tool.startsWith('ostraka')) t.ok(linkBytes <= 2 * changedBytes + MiB, `${tool}: ${step}`);
+    }
+    t.same(await leftovers(folder), []);
+  },
+);

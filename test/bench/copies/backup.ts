@@ -1,7 +1,8 @@
 /**
- * `npm run bench:backup` compares backups over ssh and to MinIO with `rsync -a` and restic: the first copy of many small files and of one
- * large file, a run after a small change of each, and a full restore from MinIO. It runs in a network namespace of its own, so the counter of its loopback interface
- * gives the traffic of every tool in the same way.
+ * `npm run bench:backup` compares backups over ssh and to MinIO with `rsync -a` and restic: the first copy of many
+ * small files and of one large file, a run after a small change of each, and a full restore from MinIO. It runs in a
+ * network namespace of its own, so the counter of its loopback interface gives the traffic of every tool in the same
+ * way.
  */
 import { spawnSync } from 'node:child_process';
 import { randomBytes, randomFillSync } from 'node:crypto';
@@ -59,11 +60,12 @@ interface Tree {
   change(folder: string): void;
 }
 
-const smallFile = (folder: string, number: number): string => join(folder, `d${Math.floor(number / FILES_PER_DIRECTORY)}`, `f${number}`);
+const smallFile = (folder: string, number: number): string =>
+  join(folder, `d${Math.floor(number / FILES_PER_DIRECTORY)}`, `f${number}`);
 
 function writeLarge(folder: string, flags: string, first: number, count: number): void {
   const descriptor = openSync(join(folder, 'file'), flags);
-const data = Buffer.allocUnsafe(MiB);
+  const data = Buffer.allocUnsafe(MiB);
   for (let at = first; at < first + count; at++) writeSync(descriptor, randomFillSync(data), 0, MiB, at * MiB);
   closeSync(descriptor);
 }
@@ -85,8 +87,9 @@ const TREES: Readonly<Record<string, Tree>> = {
       }
     },
     change(folder) {
-      for (let at = 0; at < CHANGED_FILES; at++)
+      for (let at = 0; at < CHANGED_FILES; at++) {
         writeFileSync(smallFile(folder, Math.floor((at * files) / CHANGED_FILES)), randomBytes(fileBytes));
+      }
     },
   },
   large: {
@@ -121,7 +124,9 @@ interface Copier {
 
 async function ostrakaTo(t: Teardown, { source, tree }: Site, ...target: string[]): Promise<readonly string[]> {
   await source.ostraka(['backup', 'add', source.name, 'bench', '--path', source.at(tree), '--to', ...target]);
-  t.teardown(async () => void (await source.ostraka(['backup', 'remove', source.name, 'bench'], { limitMs: LIMIT_MS })));
+  t.teardown(
+    async () => void (await source.ostraka(['backup', 'remove', source.name, 'bench'], { limitMs: LIMIT_MS })),
+  );
   return [process.execPath, mainProgram, 'backup', 'run', source.name, 'bench'];
 }
 
@@ -146,7 +151,10 @@ const TOOLS: Readonly<Record<string, (t: Teardown, site: Site) => Promise<Copier
   async 'ostraka-ssh'(t, site) {
     const { source, receiver } = site;
     await startReceiver(t, receiver);
-    return { command: await ostrakaTo(t, site, `ssh://${TestSshd.HOST}/${receiver.name}/copy`), pools: [source, receiver] };
+    return {
+      command: await ostrakaTo(t, site, `ssh://${TestSshd.HOST}/${receiver.name}/copy`),
+      pools: [source, receiver],
+    };
   },
   async rsync(t, { source, receiver, tree }) {
     const target = join(receiver.root, 'rsync');
@@ -161,20 +169,44 @@ const TOOLS: Readonly<Record<string, (t: Teardown, site: Site) => Promise<Copier
     const place = [address, '--backup-key-file', source.keyFile];
     const restore = async () => {
       await startReceiver(t, receiver);
-      const command = [process.execPath, mainProgram, 'backup', 'restore', receiver.name, '--into', '/', '--from', ...place];
+      const command = [
+        process.execPath,
+        mainProgram,
+        'backup',
+        'restore',
+        receiver.name,
+        '--into',
+        '/',
+        '--from',
+        ...place,
+      ];
       return { command, pools: [receiver], folder: receiver.at() };
     };
     return { command: await ostrakaTo(t, site, ...place), pools: [source], restore };
   },
   async restic(t, { source, minio, tree }) {
     removeLater(t, storedAt(minio, `restic-${tree}`));
-    const repository = ['--repo', `s3:${endpointOf(minio)}/${BUCKET}/restic-${tree}`, '--password-file', source.keyFile];
+    const repository = [
+      '--repo',
+      `s3:${endpointOf(minio)}/${BUCKET}/restic-${tree}`,
+      '--password-file',
+      source.keyFile,
+    ];
     const common = ['--quiet', ...repository, '--cache-dir', source.scratch('restic-cache')];
     await run('restic', [...common, 'init'], { env: source.env });
     const target = source.scratch('restored');
     removeLater(t, target);
     // A pool has made its files durable when the restore ends, so restic's are synced too.
-    const command = ['sh', '-c', '"$@" --target "$0" && sync -f "$0"', target, 'restic', ...common, 'restore', 'latest'];
+    const command = [
+      'sh',
+      '-c',
+      '"$@" --target "$0" && sync -f "$0"',
+      target,
+      'restic',
+      ...common,
+      'restore',
+      'latest',
+    ];
     const restore = async () => ({ command, pools: [], folder: join(target, source.scratch(tree)) });
     return { command: ['restic', ...common, 'backup', source.scratch(tree)], pools: [], restore };
   },
@@ -188,7 +220,10 @@ export interface BackupSample {
   readonly linkBytes: number;
   /** Null for a first copy and a restore. */
   readonly changedBytes: number | null;
-  /** The peak resident memory of the command's largest process, and of the sender's and the receiver's daemon if they take part. */
+  /**
+   * The peak resident memory of the command's largest process, and of the sender's and the receiver's daemon if they
+   * take part.
+   */
   readonly peakBytes: readonly number[];
 }
 
@@ -196,15 +231,21 @@ async function linkBytes(): Promise<number> {
   return Number(/^\s*lo:\s*(\d+)/m.exec(await readFile('/proc/net/dev', 'utf8'))?.[1]);
 }
 
-async function measure({ source }: Site, { command, pools }: Copier): Promise<Pick<BackupSample, 'seconds' | 'linkBytes' | 'peakBytes'>> {
+async function measure(
+  { source }: Site,
+  { command, pools }: Copier,
+): Promise<Pick<BackupSample, 'seconds' | 'linkBytes' | 'peakBytes'>> {
   await source.ostraka(['sync', source.name], { limitMs: LIMIT_MS });
   await run('sync', ['-f', source.root], { limitMs: LIMIT_MS });
   // This makes the peak begin again at the present size.
   for (const pool of pools) await writeFile(`/proc/${await pool.pid()}/clear_refs`, '5');
   const report = source.scratch('time');
   const before = await linkBytes();
-const start = performance.now();
-  await run('/usr/bin/time', ['-f', '%M', '-o', report, ...command], { env: (pools[0] ?? source).env, limitMs: LIMIT_MS });
+  const start = performance.now();
+  await run('/usr/bin/time', ['-f', '%M', '-o', report, ...command], {
+    env: (pools[0] ?? source).env,
+    limitMs: LIMIT_MS,
+  });
   const measured = { seconds: (performance.now() - start) / 1000, linkBytes: (await linkBytes()) - before };
   const daemons = await Promise.all(pools.map(async (pool) => (await pool.memory()).peakBytes));
   return { ...measured, peakBytes: [Number(await readFile(report, 'utf8')) * 1024, ...daemons] };
@@ -259,26 +300,35 @@ function tableOf(step: string, samples: readonly BackupSample[]): string {
     const perChanged = changedBytes === null ? '' : (bytes / changedBytes).toFixed(2);
     return [tool, seconds.toFixed(2), against('rsync'), against('restic'), formatBytes(bytes), perChanged, ...memory];
   });
-  return markdownTable([step, 'seconds', '× rsync', '× restic', 'traffic', '÷ changed', 'command', 'daemon', 'other daemon'], rows);
+  return markdownTable(
+    [step, 'seconds', '× rsync', '× restic', 'traffic', '÷ changed', 'command', 'daemon', 'other daemon'],
+    rows,
+  );
 }
 
 async function main(t: Teardown): Promise<void> {
   const trees = options.only.split(',');
-const tools = options.tools.split(',');
+  const tools = options.tools.split(',');
   for (const name of trees) chosen(TREES, name);
   for (const name of tools) chosen(TOOLS, name);
   const lacking = lacksSshd || lacksS3Program('minio');
   if (lacking !== false) throw new Error(lacking);
   await run('ip', ['link', 'set', 'lo', 'up']);
   const source = await TestPool.create(t, { name: 'source' });
-const receiver = await TestPool.create(t, { name: 'receiver', raw: true });
+  const receiver = await TestPool.create(t, { name: 'receiver', raw: true });
   const minio = await Peer.create(t);
   await minio.spawnMinio(minio.place.disks[0] ?? '');
   (await minio.client()).close();
   const { accessKeyId, secretAccessKey } = minio.credentials;
   for (const { env } of [source, receiver]) {
-    for (const name of Object.keys(env)) if (/^(AWS|RESTIC)_/.test(name)) env[name] = undefined;
-    Object.assign(env, { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_EC2_METADATA_DISABLED: 'true' });
+    for (const name of Object.keys(env)) {
+      if (/^(AWS|RESTIC)_/.test(name)) env[name] = undefined;
+    }
+    Object.assign(env, {
+      AWS_ACCESS_KEY_ID: accessKeyId,
+      AWS_SECRET_ACCESS_KEY: secretAccessKey,
+      AWS_EC2_METADATA_DISABLED: 'true',
+    });
   }
   (await TestSshd.start(t, receiver.env)).admit(source.env);
   await writeFile(source.keyFile, randomBytes(32).toString('hex'), { mode: 0o600 });
@@ -288,20 +338,24 @@ const receiver = await TestPool.create(t, { name: 'receiver', raw: true });
   for (const name of trees) {
     const tree = chosen(TREES, name);
     samples.push(...(await measureTree({ source, receiver, minio, tree: name }, tree, tools)));
-    for (const title of tree.titles)
+    for (const title of tree.titles) {
       process.stdout.write(
         `${tableOf(
           title,
           samples.filter(({ step }) => step === title),
         )}\n`,
       );
+    }
     await mkdir(dirname(options.json), { recursive: true });
     await writeFile(options.json, `${JSON.stringify({ when: new Date().toISOString(), samples }, undefined, 2)}\n`);
   }
 }
 
 if (process.geteuid?.() !== 0) throw new Error('the benchmark mounts, and makes a network namespace: it needs root');
-if (options.isolated) await withTeardown(main);
-else
+if (options.isolated) {
+  await withTeardown(main);
+} else {
   process.exitCode =
-    spawnSync('unshare', ['--net', process.execPath, ...process.argv.slice(1), '--isolated'], { stdio: 'inherit' }).status ?? 1;
+    spawnSync('unshare', ['--net', process.execPath, ...process.argv.slice(1), '--isolated'], { stdio: 'inherit' })
+      .status ?? 1;
+}

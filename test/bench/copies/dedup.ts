@@ -1,6 +1,7 @@
 /**
- * `npm run bench:dedup` fills a new pool for each scene, and times a scrub and a dedup of it, both with cold caches. It also reports the
- * space that is left, the time of a later run, and the peak memory of a daemon that was started for these jobs.
+ * `npm run bench:dedup` fills a new pool for each scene, and times a scrub and a dedup of it, both with cold caches. It
+ * also reports the space that is left, the time of a later run, and the peak memory of a daemon that was started for
+ * these jobs.
  */
 import { mkdir, mkdtemp, readFile, statfs, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -40,11 +41,14 @@ interface Scene {
 }
 
 function scenesOf(root: string, client: string): Record<string, Scene> {
-  const call = (...words: (string | number)[]): Promise<unknown> => measure(client, [], LIMIT_SECONDS, words.map(String));
+  const call = (...words: (string | number)[]): Promise<unknown> =>
+    measure(client, [], LIMIT_SECONDS, words.map(String));
   const writeLarge = (folder: string): Promise<unknown> => call('write', join(folder, 'large'), largeMiB);
   let tree: ReturnType<typeof makeTree> | undefined;
   const writeTree = async (folder: string): Promise<unknown> =>
-    run('cp', ['-a', (await (tree ??= makeTree(root, TREE_FILES))).folder, process.execPath, folder], { limitMs: LIMIT_SECONDS * 1000 });
+    run('cp', ['-a', (await (tree ??= makeTree(root, TREE_FILES))).folder, process.execPath, folder], {
+      limitMs: LIMIT_SECONDS * 1000,
+    });
   return {
     distinct: { title: `a file of ${largeMiB} MiB`, copies: 1, writeCopy: writeLarge },
     large: { title: 'two copies of that file', copies: 2, writeCopy: writeLarge },
@@ -63,7 +67,9 @@ async function secondsOf(subject: Ostraka, kind: string): Promise<number> {
   const start = performance.now();
   await subject.withDaemon(async (daemon) => {
     let { job } = await daemon.request({ verb: 'job', kind, action: 'start' });
-    while (job.finishedAt === null) ({ job } = await sleep(50).then(() => daemon.request({ verb: 'job', kind, action: 'status' })));
+    while (job.finishedAt === null) {
+      ({ job } = await sleep(50).then(() => daemon.request({ verb: 'job', kind, action: 'status' })));
+    }
     if (job.state !== 'done') throw new Error(`the ${kind} has failed: ${job.message}`);
   });
   return (performance.now() - start) / 1000;
@@ -84,13 +90,15 @@ async function measureScene(subject: Ostraka, { title, copies, writeCopy }: Scen
   await subject.unmountPool();
   await subject.mountPool();
   const scrub = await secondsOf(subject, 'scrub');
-const dedup = await secondsOf(subject, 'dedup');
+  const dedup = await secondsOf(subject, 'dedup');
   const [empty = 0, one = 0] = sizes;
   const space = ((await used()) - empty) / (one - empty);
   await writeFile(join(subject.folder, 'new'), Buffer.alloc(MiB, 'new'), { flush: true });
   const later = await secondsOf(subject, 'dedup');
   let peakKiB = 0;
-  for (const pid of await subject.pids()) peakKiB += Number(/VmHWM:\s*(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))?.[1]);
+  for (const pid of await subject.pids()) {
+    peakKiB += Number(/VmHWM:\s*(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))?.[1]);
+  }
   return [
     title,
     scrub.toFixed(1),
@@ -123,7 +131,9 @@ try {
     rows.push(await measureScene(subject, must(scenes[name], `there is a scene called ${name}`)));
     await subject.down();
   }
-  process.stdout.write(markdownTable(['Data', 'Scrub, s', 'Dedup, s', '× scrub', 'Later run, s', '× one copy', 'Peak, MiB'], rows));
+  process.stdout.write(
+    markdownTable(['Data', 'Scrub, s', 'Dedup, s', '× scrub', 'Later run, s', '× one copy', 'Peak, MiB'], rows),
+  );
 } finally {
   await janitor.finish();
 }

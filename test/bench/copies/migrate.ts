@@ -1,6 +1,7 @@
 /**
- * `npm run bench:migrate` copies buckets from MinIO into a pool, with `ostraka migrate` and with `rclone sync` through the pool's S3 API. It
- * measures the first copy and a run without a difference, for small and for large objects. The tools alternate, and each gets a new pool.
+ * `npm run bench:migrate` copies buckets from MinIO into a pool, with `ostraka migrate` and with `rclone sync` through
+ * the pool's S3 API. It measures the first copy and a run without a difference, for small and for large objects. The
+ * tools alternate, and each gets a new pool.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -32,7 +33,10 @@ function countOf(option: 'small' | 'large' | 'rounds'): number {
   return Number(options[option]);
 }
 
-const BUCKETS = { small: samples('small/', countOf('small'), 4096), large: samples('large/', countOf('large'), 64 * MiB) };
+const BUCKETS = {
+  small: samples('small/', countOf('small'), 4096),
+  large: samples('large/', countOf('large'), 64 * MiB),
+};
 
 type Tool = (minio: Peer, target: S3Pool, bucket: string) => Promise<void>;
 
@@ -77,7 +81,10 @@ async function measure(t: Teardown, minio: Peer, tool: Tool, results: Map<string
     for (const step of ['first run', 'no difference']) {
       const startMs = performance.now();
       await tool(minio, target, bucket);
-      results.set(`${bucket}, ${step}`, [...(results.get(`${bucket}, ${step}`) ?? []), (performance.now() - startMs) / 1000]);
+      results.set(`${bucket}, ${step}`, [
+        ...(results.get(`${bucket}, ${step}`) ?? []),
+        (performance.now() - startMs) / 1000,
+      ]);
     }
     const { count } = JSON.parse(await rclone(minio, target, ['size', '--json', `new:${bucket}`])) as { count: number };
     if (count !== objects.length) throw new Error(`the pool has ${count} of ${objects.length} objects`);
@@ -96,13 +103,21 @@ await withTeardown(async (t) => {
   }
   client.close();
   const results = new Map(Object.keys(TOOLS).map((name) => [name, new Map<string, number[]>()]));
-  for (let round = 0; round < countOf('rounds'); round++)
-    for (const [name, tool] of Object.entries(TOOLS))
+  for (let round = 0; round < countOf('rounds'); round++) {
+    for (const [name, tool] of Object.entries(TOOLS)) {
       await withTeardown((inner) => measure(inner, minio, tool, results.get(name) ?? new Map<string, number[]>()));
+    }
+  }
   const steps = [...([...results.values()][0]?.keys() ?? [])];
-  const rows = steps.map((step) => [step, ...[...results.values()].map((seconds) => Math.min(...(seconds.get(step) ?? [])).toFixed(2))]);
+  const rows = steps.map((step) => [
+    step,
+    ...[...results.values()].map((seconds) => Math.min(...(seconds.get(step) ?? [])).toFixed(2)),
+  ]);
   process.stdout.write(`${markdownTable(['seconds, best round', ...results.keys()], rows)}\n`);
   const seconds = Object.fromEntries([...results].map(([name, each]) => [name, Object.fromEntries(each)]));
   await mkdir(dirname(options.json), { recursive: true });
-  await writeFile(options.json, `${JSON.stringify({ when: new Date().toISOString(), options, seconds }, undefined, 2)}\n`);
+  await writeFile(
+    options.json,
+    `${JSON.stringify({ when: new Date().toISOString(), options, seconds }, undefined, 2)}\n`,
+  );
 });

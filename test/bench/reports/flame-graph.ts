@@ -1,6 +1,6 @@
 /**
- * Draws the output of `perf script -F comm,ip,sym` as an SVG flame graph. Each call is as wide as the time sampled in it, and the threads
- * form the bottom row.
+ * Draws the output of `perf script -F comm,ip,sym` as an SVG flame graph. Each call is as wide as the time sampled in
+ * it, and the threads form the bottom row.
  */
 import { escape } from './picture.js';
 
@@ -27,7 +27,10 @@ function short(symbol: string): string {
   return name.replace(/^JS:[*+~^]?/, '').replace(/^(\S*) \S*\/(?:dist\/src|node_modules)\/(\S+?)(?::\d+)*$/, '$1 ($2)');
 }
 
-/** Samples by call stack. @param text blocks with an empty line after each: the thread's name, then its calls, the innermost first */
+/**
+ * Samples by call stack.
+ * @param text blocks with an empty line after each: the thread's name, then its calls, the innermost first
+ */
 function merge(text: string): Call {
   const all = newCall();
   for (const block of text.split('\n\n')) {

@@ -1,6 +1,7 @@
 /**
- * Draws a run's ratios as an SVG chart that is readable on light and dark pages. For each figure, a bar on a logarithmic axis runs from 1
- * to the first subject's ratio to bindfs (or to the second subject), and marks show the other subjects.
+ * Draws a run's ratios as an SVG chart that is readable on light and dark pages. For each figure, a bar on a
+ * logarithmic axis runs from 1 to the first subject's ratio to bindfs (or to the second subject), and marks show the
+ * other subjects.
  */
 import { figuresOf, ratioOf, type Report } from './report.js';
 import { stepsByFigure } from '../workloads/workloads.js';
@@ -54,13 +55,22 @@ function axis(height: number): string {
   return lines.join('\n');
 }
 
-function row(report: Report, figure: string, index: number, ours: string, base: string, others: readonly string[]): string {
+function row(
+  report: Report,
+  figure: string,
+  index: number,
+  ours: string,
+  base: string,
+  others: readonly string[],
+): string {
   const middle = TOP + index * ROW + ROW / 2;
-  const parts = [`<text x="${LEFT - 12}" y="${middle + 4}" text-anchor="end">${escape(stepsByFigure.get(figure)?.label ?? figure)}</text>`];
+  const parts = [
+    `<text x="${LEFT - 12}" y="${middle + 4}" text-anchor="end">${escape(stepsByFigure.get(figure)?.label ?? figure)}</text>`,
+  ];
   const ratio = ratioOf(report, ours, base, figure);
   if (ratio !== undefined) {
     const one = place(1);
-const end = place(ratio);
+    const end = place(ratio);
     const rect = `x="${Math.min(one, end)}" y="${middle - BAR / 2}" width="${Math.max(1, Math.abs(end - one)).toFixed(1)}" height="${BAR}"`;
     parts.push(`<rect class="${ratio >= 1 ? 'better' : 'worse'}" ${rect} rx="2"/>`);
     parts.push(`<text class="quiet" x="${WIDTH - 8}" y="${middle + 4}" text-anchor="end">${times(ratio)}</text>`);
@@ -68,8 +78,11 @@ const end = place(ratio);
   for (const [i, other] of others.entries()) {
     const theirs = ratioOf(report, other, base, figure);
     const mark = marks[i % marks.length];
-    if (theirs !== undefined && mark !== undefined)
-      parts.push(`<path class="mark" fill="${mark.colour}" transform="translate(${place(theirs)} ${middle})" d="${mark.path}"/>`);
+    if (theirs !== undefined && mark !== undefined) {
+      parts.push(
+        `<path class="mark" fill="${mark.colour}" transform="translate(${place(theirs)} ${middle})" d="${mark.path}"/>`,
+      );
+    }
   }
   return parts.join('\n');
 }

@@ -19,7 +19,12 @@ export interface Report {
   /** ISO 8601. */
   readonly when: string;
   readonly command: string;
-  readonly machine: { readonly kernel: string; readonly processors: number; readonly memoryBytes: number; readonly node: string };
+  readonly machine: {
+    readonly kernel: string;
+    readonly processors: number;
+    readonly memoryBytes: number;
+    readonly node: string;
+  };
   readonly size: string;
   readonly rounds: number;
   readonly tree: { readonly files: number; readonly bytes: number };
@@ -52,7 +57,10 @@ export function medianOf(report: Report, subject: string, figure: string): numbe
   return median([...valuesOf(report, subject, figure).values()]);
 }
 
-/** How many times better the subject is than the other, above 1 for rates and for seconds alike: the median of the rounds' ratios. */
+/**
+ * How many times better the subject is than the other, above 1 for rates and for seconds alike: the median of the
+ * rounds' ratios.
+ */
 export function ratioOf(report: Report, subject: string, other: string, figure: string): number | undefined {
   const theirs = valuesOf(report, other, figure);
   const ratios: number[] = [];
@@ -84,8 +92,11 @@ function showSpread(report: Report, subject: string, figure: string): string {
   const values = [...valuesOf(report, subject, figure).values()];
   const middle = median(values);
   if (middle === undefined) return '–';
-  const cut = report.samples.some((sample) => sample.subject === subject && sample.figure === figure && sample.partial !== undefined);
-  const spread = values.length < 2 ? '' : ` ±${Math.round(((Math.max(...values) - Math.min(...values)) / 2 / middle) * 100)}%`;
+  const cut = report.samples.some(
+    (sample) => sample.subject === subject && sample.figure === figure && sample.partial !== undefined,
+  );
+  const spread =
+    values.length < 2 ? '' : ` ±${Math.round(((Math.max(...values) - Math.min(...values)) / 2 / middle) * 100)}%`;
   return `${cut ? '~' : ''}${show(middle)}${spread}`;
 }
 
@@ -102,7 +113,9 @@ export function figuresTable(report: Report): string {
       ...against.map((name) => show(ratioOf(report, ours, name, figure))),
     ];
   });
-  const memory = report.subjects.map((subject) => (subject.peakBytes === 0 ? '–' : `${Math.round(subject.peakBytes / 1024 ** 2)}`));
+  const memory = report.subjects.map((subject) =>
+    subject.peakBytes === 0 ? '–' : `${Math.round(subject.peakBytes / 1024 ** 2)}`,
+  );
   rows.push(['peak memory of daemons, MiB', ...memory, ...against.map(() => '')]);
   return markdownTable(['figure', ...names, ...against.map((name) => `× ${name}`)], rows);
 }
@@ -114,7 +127,10 @@ export function processorTable(report: Report): string {
   const rows = figuresOf(report).map((figure) => {
     const step = stepsByFigure.get(figure);
     const per = step?.unit === 'MB/s' ? 'a MiB' : step?.operations === undefined ? 'each' : 'a file';
-    return [`${step?.label ?? figure}: ${per}`, ...names.map((name) => show(daemonMicrosecondsOf(report, name, figure)))];
+    return [
+      `${step?.label ?? figure}: ${per}`,
+      ...names.map((name) => show(daemonMicrosecondsOf(report, name, figure))),
+    ];
   });
   return markdownTable(['daemons, processor µs', ...names], rows);
 }
@@ -123,7 +139,9 @@ export function processorTable(report: Report): string {
 export function disksTable(report: Report): string {
   const rows = figuresOf(report).flatMap((figure) =>
     report.subjects.flatMap(({ name }) => {
-      const disks = report.samples.flatMap((sample) => (sample.subject === name && sample.figure === figure ? (sample.disks ?? []) : []));
+      const disks = report.samples.flatMap((sample) =>
+        sample.subject === name && sample.figure === figure ? (sample.disks ?? []) : [],
+      );
       return disks.length === 0 ? [] : [[`${stepsByFigure.get(figure)?.label ?? figure}: ${name}`, disks] as const];
     }),
   );

@@ -15,7 +15,10 @@ import { rate, samples } from './workloads.js';
 const OBJECTS = 100;
 const DECISIONS = 100_000;
 
-/** A policy with the denials that a careful operator writes. The request meets none of them, and needs the last statement. */
+/**
+ * A policy with the denials that a careful operator writes. The request meets none of them, and needs the last
+ * statement.
+ */
 function bucketPolicy(bucket: string): string {
   const all = { Principal: '*', Action: 's3:*', Resource: `arn:aws:s3:::${bucket}/*` };
   const Statement = [
@@ -28,7 +31,10 @@ function bucketPolicy(bucket: string): string {
   return JSON.stringify({ Version: '2012-10-17', Statement });
 }
 
-/** Returns the microseconds of one authorisation in this process, for a bucket's owner and for a guest under `bucketPolicy`. */
+/**
+ * Returns the microseconds of one authorisation in this process, for a bucket's owner and for a guest under
+ * `bucketPolicy`.
+ */
 async function decisionTimes(t: Teardown): Promise<number[]> {
   const { store, bucket: created } = await BucketRig.open(t);
   const authoriser = new Authoriser(store.accounts, { region: 'us-east-1', clock: systemClock });
@@ -49,8 +55,9 @@ async function decisionTimes(t: Teardown): Promise<number[]> {
     };
     const call = { store, authoriser, request } as unknown as Call;
     const startMs = performance.now();
-    for (let count = 0; count < DECISIONS; count++)
+    for (let count = 0; count < DECISIONS; count++) {
       await demandOnObject(call, 's3:GetObject', { bucket, key: `key-${count}`, version: undefined });
+    }
     times.push(((performance.now() - startMs) * 1000) / DECISIONS);
   }
   return times;
@@ -68,27 +75,30 @@ export async function measureAccess(t: Teardown, rounds: number, requests: numbe
   const s3 = await S3Pool.create(t, { mounted: false });
   const port = Number(new URL(s3.endpoint).port);
   const owner = new BenchClient(port, await s3.createKey('main'));
-const guest = new BenchClient(port, await s3.createKey('guest'));
+  const guest = new BenchClient(port, await s3.createKey('guest'));
   const cases = [
     { allowedBy: 'own-buckets', bucket: 'own', client: owner },
     { allowedBy: 'a bucket policy of five statements', bucket: 'policy', client: guest },
     { allowedBy: "the object's ACL", bucket: 'acl', client: guest },
   ].map((each) => ({ ...each, rates: [] as number[] }));
   const objects = samples('a', OBJECTS, 4096);
-const admin = clientOf(s3);
+  const admin = clientOf(s3);
   for (const { bucket } of cases) {
     await owner.createBucket(bucket);
     await rate(objects, 16, (each) => admin.put(bucket, each));
   }
   await s3.client.send(new PutBucketPolicyCommand({ Bucket: 'policy', Policy: bucketPolicy('policy') }));
-  for (const { key } of objects) await s3.client.send(new PutObjectAclCommand({ Bucket: 'acl', Key: key, GrantRead: 'id=guest' }));
+  for (const { key } of objects) {
+    await s3.client.send(new PutObjectAclCommand({ Bucket: 'acl', Key: key, GrantRead: 'id=guest' }));
+  }
   const reads = Array.from({ length: Math.ceil(requests / OBJECTS) }, () => objects).flat();
   // The first round only warms the daemon up.
-  for (let round = 0; round <= rounds; round++)
+  for (let round = 0; round <= rounds; round++) {
     for (const { bucket, client, rates } of cases) {
       const perSecond = await rate(reads, 16, (each) => client.get(bucket, each));
       if (round > 0) rates.push(perSecond);
     }
+  }
   for (const client of [owner, guest, admin]) client.close();
   const times = await decisionTimes(t);
   return cases.map(({ allowedBy, rates }, at) => ({

@@ -1,4 +1,7 @@
-/** A lean S3 client for the benchmark. An SDK would use more processor time than the servers do. It verifies all content that it reads. */
+/**
+ * A lean S3 client for the benchmark. An SDK would use more processor time than the servers do. It verifies all content
+ * that it reads.
+ */
 import { createCipheriv, createHash, createHmac } from 'node:crypto';
 import type { Credentials } from '../../support/s3-pool.js';
 import { Connection, type Answer } from './connection.js';
@@ -59,38 +62,48 @@ export class BenchClient {
     const seen = { bytes: 0, same: true };
     await this.#send('GET', `/${bucket}/${sample.key}`, '', undefined, (chunk) => {
       let at = 0;
-      for (const piece of content(sample, seen.bytes, seen.bytes + chunk.length))
+      for (const piece of content(sample, seen.bytes, seen.bytes + chunk.length)) {
         seen.same &&= piece.equals(chunk.subarray(at, (at += piece.length)));
+      }
       seen.bytes += chunk.length;
     });
     if (!seen.same || seen.bytes !== sample.bytes) throw new Error(`${sample.key} has the wrong content`);
   }
 
   async head(bucket: string, { key, bytes }: Sample): Promise<void> {
-    if ((await this.#send('HEAD', `/${bucket}/${key}`)).contentLength !== bytes) throw new Error(`${key} has the wrong size`);
+    if ((await this.#send('HEAD', `/${bucket}/${key}`)).contentLength !== bytes) {
+      throw new Error(`${key} has the wrong size`);
+    }
   }
 
   async delete(bucket: string, { key }: Sample): Promise<void> {
     await this.#send('DELETE', `/${bucket}/${key}`);
   }
 
-  async page(bucket: string, from: { token?: string | undefined; after?: string }): Promise<{ keys: string[]; token: string | undefined }> {
+  async page(
+    bucket: string,
+    from: { token?: string | undefined; after?: string },
+  ): Promise<{ keys: string[]; token: string | undefined }> {
     const { token, after } = from;
     const query = `${token === undefined ? '' : `continuation-token=${escape(token)}&`}list-type=2${after ? `&start-after=${escape(after)}` : ''}`;
     const { text } = await this.#send('GET', `/${bucket}`, query);
     return {
       keys: Array.from(text.matchAll(/<Key>([^<]*)</g), ([, key = '']) => key),
-      token: text.includes('<IsTruncated>true<') ? /<NextContinuationToken>([^<]*)/.exec(text)?.[1]?.replaceAll('&amp;', '&') : undefined,
+      token: text.includes('<IsTruncated>true<')
+        ? /<NextContinuationToken>([^<]*)/.exec(text)?.[1]?.replaceAll('&amp;', '&')
+        : undefined,
     };
   }
 
   /** @param samples all objects of the bucket, in order */
   async list(bucket: string, samples: readonly Sample[]): Promise<void> {
     let count = 0;
-let token = undefined as string | undefined;
+    let token = undefined as string | undefined;
     do {
       const page = await this.page(bucket, { token });
-      if (page.keys.some((key) => key !== samples[count++]?.key)) throw new Error(`the listing is wrong at key ${count}`);
+      if (page.keys.some((key) => key !== samples[count++]?.key)) {
+        throw new Error(`the listing is wrong at key ${count}`);
+      }
       token = page.keys.length === 0 ? undefined : page.token;
     } while (token !== undefined);
     if (count !== samples.length) throw new Error(`the listing has ${count} of ${samples.length} keys`);
@@ -100,11 +113,15 @@ let token = undefined as string | undefined;
   #sign(method: string, path: string, query: string): string {
     const { accessKeyId, secretAccessKey } = this.credentials;
     const host = `${this.host}:${this.port}`;
-const date = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
+    const date = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
     const scope = `${date.slice(0, 8)}/us-east-1/s3/aws4_request`;
-    if (scope !== this.#signing.scope) this.#signing = { scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secretAccessKey}`)) };
+    if (scope !== this.#signing.scope) {
+      this.#signing = { scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secretAccessKey}`)) };
+    }
     const headers = `host:${host}\nx-amz-content-sha256:${UNSIGNED}\nx-amz-date:${date}\n`;
-    const digest = createHash('sha256').update([method, path, query, headers, SIGNED_HEADERS, UNSIGNED].join('\n')).digest('hex');
+    const digest = createHash('sha256')
+      .update([method, path, query, headers, SIGNED_HEADERS, UNSIGNED].join('\n'))
+      .digest('hex');
     const signature = hmac(this.#signing.key, ['AWS4-HMAC-SHA256', date, scope, digest].join('\n')).toString('hex');
     const authorization = `AWS4-HMAC-SHA256 Credential=${accessKeyId}/${scope}, SignedHeaders=${SIGNED_HEADERS}, Signature=${signature}`;
     return `${headers.replaceAll('\n', '\r\n')}authorization:${authorization}\r\n`;
@@ -125,7 +142,13 @@ const date = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
     return connection;
   }
 
-  async #send(method: string, path: string, query = '', body?: Sample, onData?: (data: Buffer) => void): Promise<Answer> {
+  async #send(
+    method: string,
+    path: string,
+    query = '',
+    body?: Sample,
+    onData?: (data: Buffer) => void,
+  ): Promise<Answer> {
     const length = method === 'PUT' ? `content-length:${body?.bytes ?? 0}\r\n` : '';
     const head = `${method} ${query === '' ? path : `${path}?${query}`} HTTP/1.1\r\n${this.#sign(method, path, query)}${length}\r\n`;
     const connection = this.#connection();

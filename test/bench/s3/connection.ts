@@ -1,6 +1,6 @@
 /**
- * An HTTP/1.1 connection for the benchmark's client. It reads into one reused buffer. Node's own client allocates and copies each 64 KiB,
- * and would take as much processor time as a server.
+ * An HTTP/1.1 connection for the benchmark's client. It reads into one reused buffer. Node's own client allocates and
+ * copies each 64 KiB, and would take as much processor time as a server.
  */
 import { connect, type Socket } from 'node:net';
 
@@ -44,7 +44,13 @@ export class Connection {
       this.#receive(READ_BUFFER.subarray(0, bytes));
       return true;
     };
-    this.#socket = connect({ host, port, noDelay: true, timeout: IDLE_LIMIT_MS, onread: { buffer: READ_BUFFER, callback } })
+    this.#socket = connect({
+      host,
+      port,
+      noDelay: true,
+      timeout: IDLE_LIMIT_MS,
+      onread: { buffer: READ_BUFFER, callback },
+    })
       .on('timeout', () => this.#socket.destroy(new Error('the request timed out')))
       .on('error', (error) => this.#exchange?.reject(error))
       .on('close', () => this.#exchange?.reject(new Error('the connection was closed')));
@@ -61,8 +67,9 @@ export class Connection {
   send(request: Request): Promise<Answer> {
     const socket = this.#socket.ref();
     const write = (): void => {
-      for (let piece = request.body?.next(); piece?.done === false; piece = request.body?.next())
+      for (let piece = request.body?.next(); piece?.done === false; piece = request.body?.next()) {
         if (!socket.write(piece.value)) return void socket.once('drain', write);
+      }
     };
     return new Promise((resolve, reject) => {
       this.#exchange = { request, resolve, reject, expected: 'head', bodyBytes: 0, line: '' };
@@ -101,7 +108,7 @@ export class Connection {
     exchange.line = '';
     if (expected === 'head') {
       const status = Number(line.slice(9, 12));
-const contentLength = Number(/^content-length: *(\d+)/im.exec(line)?.[1] ?? 0);
+      const contentLength = Number(/^content-length: *(\d+)/im.exec(line)?.[1] ?? 0);
       const bodiless = request.head.startsWith('HEAD') || status === 204;
       exchange.answer = { status, contentLength, text: '' };
       exchange.expected = !bodiless && /^transfer-encoding:/im.test(line) ? 'chunk' : 'nothing';
@@ -111,6 +118,8 @@ const contentLength = Number(/^content-length: *(\d+)/im.exec(line)?.[1] ?? 0);
     } else if (expected === 'chunk' && line !== '\r\n') {
       exchange.bodyBytes = parseInt(line, 16);
       if (exchange.bodyBytes === 0) exchange.expected = 'trailer';
-    } else if (expected === 'trailer' && line === '\r\n') exchange.expected = 'nothing';
+    } else if (expected === 'trailer' && line === '\r\n') {
+      exchange.expected = 'nothing';
+    }
   }
 }

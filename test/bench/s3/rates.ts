@@ -20,9 +20,12 @@ export interface Comparison {
 export const rounded = (value: number | undefined): string => Math.round(value ?? 0).toLocaleString('en');
 
 /** The servers alternate, so that other load affects them equally. */
-export async function compare(servers: ReadonlyMap<string, Running>, options: RoundOptions & { rounds: number }): Promise<Comparison> {
+export async function compare(
+  servers: ReadonlyMap<string, Running>,
+  options: RoundOptions & { rounds: number },
+): Promise<Comparison> {
   const { rates, processorTimes, diskCounts }: Comparison = { rates: {}, processorTimes: {}, diskCounts: {} };
-  for (let round = 1; round <= options.rounds; round++)
+  for (let round = 1; round <= options.rounds; round++) {
     for (const [name, server] of servers) {
       process.stderr.write(`round ${round}: ${name}\n`);
       for (const [row, { rate, time, disks }] of await measureRound(server, round, options)) {
@@ -35,17 +38,29 @@ export async function compare(servers: ReadonlyMap<string, Running>, options: Ro
       // What one server has not synced must not slow down the next.
       await run('sync', server.diskCounts === undefined ? ['-f', server.meter.root] : []);
     }
+  }
   return { rates, processorTimes, diskCounts };
 }
 
-export function tablesOf(servers: ReadonlyMap<string, Running>, { rates, processorTimes, diskCounts }: Comparison): string[] {
+export function tablesOf(
+  servers: ReadonlyMap<string, Running>,
+  { rates, processorTimes, diskCounts }: Comparison,
+): string[] {
   const names = [...servers.keys()];
   const [first = '', ...others] = names;
   const rateRows = Object.entries(rates).map(([row, by]) => {
-    const ratio = (other: string): number | undefined => median((by[first] ?? []).map((value, i) => value / (by[other]?.[i] ?? NaN)));
-    return [row, ...names.map((name) => rounded(median(by[name] ?? []))), ...others.map((name) => ratio(name)?.toFixed(2) ?? '')];
+    const ratio = (other: string): number | undefined =>
+      median((by[first] ?? []).map((value, i) => value / (by[other]?.[i] ?? NaN)));
+    return [
+      row,
+      ...names.map((name) => rounded(median(by[name] ?? []))),
+      ...others.map((name) => ratio(name)?.toFixed(2) ?? ''),
+    ];
   });
-  const timeTable = (head: readonly string[], cells: (time: (name: string, part: keyof ProcessorTime) => number) => string[]): string =>
+  const timeTable = (
+    head: readonly string[],
+    cells: (time: (name: string, part: keyof ProcessorTime) => number) => string[],
+  ): string =>
     markdownTable(
       head,
       Object.entries(processorTimes).map(([row, by]) => [
@@ -55,12 +70,15 @@ export function tablesOf(servers: ReadonlyMap<string, Running>, { rates, process
     );
   const shown = (time: number): string => (time < 100 ? time.toFixed(1) : rounded(time));
   const ownerTable = (name: string): string =>
-    timeTable([`${name}, µs`, 'All processes', 'Owner', "Owner's share, %", 'Event loop', 'Calculated ceiling, /s'], (time) => {
-      const all = time(name, 'all');
-const owner = time(name, 'owner');
-const eventLoop = time(name, 'eventLoop');
-      return [shown(all), shown(owner), rounded((100 * owner) / all), shown(eventLoop), rounded(1e6 / eventLoop)];
-    });
+    timeTable(
+      [`${name}, µs`, 'All processes', 'Owner', "Owner's share, %", 'Event loop', 'Calculated ceiling, /s'],
+      (time) => {
+        const all = time(name, 'all');
+        const owner = time(name, 'owner');
+        const eventLoop = time(name, 'eventLoop');
+        return [shown(all), shown(owner), rounded((100 * owner) / all), shown(eventLoop), rounded(1e6 / eventLoop)];
+      },
+    );
   const diskRows = Object.entries(diskCounts).flatMap(([row, by]) =>
     Object.entries(by).map(([name, disks]) => [`${row.replace(/, \w*\/s$/, '')}: ${name}`, disks] as const),
   );

@@ -1,4 +1,7 @@
-/** Starts the servers that the S3 benchmark compares. Each listens on 127.0.0.1, uses six directories, and survives the loss of two. */
+/**
+ * Starts the servers that the S3 benchmark compares. Each listens on 127.0.0.1, uses six directories, and survives the
+ * loss of two.
+ */
 import { spawn } from 'node:child_process';
 import { randomBytes, randomInt } from 'node:crypto';
 import { once } from 'node:events';
@@ -31,7 +34,8 @@ interface Server {
   start(t: Teardown, prepare?: PoolOptions['prepare']): Promise<Running>;
 }
 
-export const clientOf = ({ endpoint, credentials }: S3Pool): BenchClient => new BenchClient(Number(new URL(endpoint).port), credentials);
+export const clientOf = ({ endpoint, credentials }: S3Pool): BenchClient =>
+  new BenchClient(Number(new URL(endpoint).port), credentials);
 
 async function isFree(port: number): Promise<boolean> {
   const server = createServer().listen(port, '127.0.0.1');
@@ -53,7 +57,10 @@ async function freePorts(): Promise<number> {
   throw new Error('no free ports were found');
 }
 
-/** A peer's directories and processes. The `TestPool` provides only the former, and cleans up if the benchmark is killed. */
+/**
+ * A peer's directories and processes. The `TestPool` provides only the former, and cleans up if the benchmark is
+ * killed.
+ */
 export class Peer {
   readonly credentials = { accessKeyId: 'benchmark', secretAccessKey: randomBytes(20).toString('hex') };
 
@@ -113,7 +120,10 @@ export class Peer {
   }
 }
 
-const running = async (peer: Peer): Promise<Running> => ({ client: await peer.client(), meter: new ProcessorMeter(peer.place.root) });
+const running = async (peer: Peer): Promise<Running> => ({
+  client: await peer.client(),
+  meter: new ProcessorMeter(peer.place.root),
+});
 
 const ostraka = (program: string): Server => ({
   lacking: () => false,
@@ -147,12 +157,25 @@ const seaweedfs: Server = {
     await mkdir(at('meta'));
     const loopback = ['-ip=127.0.0.1', '-ip.bind=127.0.0.1'];
     await peer.spawn('weed', [
-      'server', ...loopback, '-volume=false', `-dir=${at('meta')}`, '-master.telemetry=false', '-master.peers=none',
-      `-master.port=${port + 1}`, '-master.volumeSizeLimitMB=1024', '-master.defaultReplication=002',
-      '-filer', `-filer.port=${port + 2}`, `-filer.localSocket=${at('filer.sock')}`,
-      '-s3', `-s3.port=${port}`, '-s3.port.iceberg=0', `-s3.config=${at('s3.json')}`, `-s3.localSocket=${at('s3.sock')}`,
+      'server',
+      ...loopback,
+      '-volume=false',
+      `-dir=${at('meta')}`,
+      '-master.telemetry=false',
+      '-master.peers=none',
+      `-master.port=${port + 1}`,
+      '-master.volumeSizeLimitMB=1024',
+      '-master.defaultReplication=002',
+      '-filer',
+      `-filer.port=${port + 2}`,
+      `-filer.localSocket=${at('filer.sock')}`,
+      '-s3',
+      `-s3.port=${port}`,
+      '-s3.port.iceberg=0',
+      `-s3.config=${at('s3.json')}`,
+      `-s3.localSocket=${at('s3.sock')}`,
     ]);
-    for (const [i, disk] of place.disks.entries())
+    for (const [i, disk] of place.disks.entries()) {
       await peer.spawn('weed', [
         'volume',
         ...loopback,
@@ -161,11 +184,14 @@ const seaweedfs: Server = {
         `-dir=${disk}`,
         '-max=200',
       ]);
+    }
     return running(peer);
   },
 };
 
-const servers: ReadonlyMap<string, Server> = new Map(Object.entries({ ostraka: ostraka(mainProgram), minio, seaweedfs }));
+const servers: ReadonlyMap<string, Server> = new Map(
+  Object.entries({ ostraka: ostraka(mainProgram), minio, seaweedfs }),
+);
 export const SERVER_NAMES = [...servers.keys()];
 
 /** The name `ostraka@DIRECTORY` stands for another checkout, which must be built. */

@@ -8,7 +8,10 @@ const SAMPLE_MS = 50;
 const QUIET_MS = 150;
 const QUIET_POLLS_MAX = 10;
 
-/** Processor time in microseconds. The owner is Ostraka's daemon without its child processes, and the event loop is its main thread. */
+/**
+ * Processor time in microseconds. The owner is Ostraka's daemon without its child processes, and the event loop is its
+ * main thread.
+ */
 export type ProcessorTime = Record<'all' | 'owner' | 'eventLoop' | 'client', number>;
 
 /** Returns nothing for a process that has ended. */
@@ -26,7 +29,11 @@ async function processesOf(root: string): Promise<number[]> {
   const found = new Set(await pidsOf([root]));
   const all = (await readdir('/proc')).filter((name) => /^\d+$/.test(name));
   const parents = await Promise.all(all.map(async (name) => [Number(name), (await statOf(name)).parent] as const));
-  for (const pid of found) for (const [child, parent] of parents) if (parent === pid) found.add(child);
+  for (const pid of found) {
+    for (const [child, parent] of parents) {
+      if (parent === pid) found.add(child);
+    }
+  }
   return [...found];
 }
 
@@ -39,7 +46,10 @@ export class ProcessorMeter {
     readonly owner?: number,
   ) {}
 
-  /** Returns the result of `act`, and the time that it cost. That includes the work that the server does until it is idle again. */
+  /**
+   * Returns the result of `act`, and the time that it cost. That includes the work that the server does until it is
+   * idle again.
+   */
   async measure<T>(act: () => Promise<T>): Promise<[T, ProcessorTime]> {
     const before = await this.#read();
     const start = process.cpuUsage();
@@ -74,7 +84,10 @@ export async function peakMemory<T>(root: string, act: () => Promise<T>): Promis
     for (let samples = 0, pids: number[] = []; state.running; samples++) {
       if (samples % 10 === 0) pids = await processesOf(root);
       const texts = await Promise.all(pids.map((pid) => readProc(`${pid}/smaps_rollup`)));
-      state.peakBytes = Math.max(state.peakBytes, 1024 * sum(texts.map((text) => Number(/^Pss:\s+(\d+)/m.exec(text)?.[1] ?? 0))));
+      state.peakBytes = Math.max(
+        state.peakBytes,
+        1024 * sum(texts.map((text) => Number(/^Pss:\s+(\d+)/m.exec(text)?.[1] ?? 0))),
+      );
       await sleep(SAMPLE_MS);
     }
   })();

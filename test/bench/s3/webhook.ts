@@ -1,4 +1,7 @@
-/** Measures what a webhook on every write costs small PUTs. The time of a round ends when the webhook has all its events. */
+/**
+ * Measures what a webhook on every write costs small PUTs. The time of a round ends when the webhook has all its
+ * events.
+ */
 import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import type { Teardown } from '../../support/pool.js';
@@ -16,7 +19,10 @@ export interface WebhookResult {
   readonly ratio: number;
 }
 
-/** The receiver shares the machine with the daemon, so it parses as little as it can. It calls `received` with each number of events. */
+/**
+ * The receiver shares the machine with the daemon, so it parses as little as it can. It calls `received` with each
+ * number of events.
+ */
 async function listen(t: Teardown, received: (events: number) => void): Promise<string> {
   const server = createServer({ noDelay: true }, (socket) => {
     let text = '';
@@ -38,7 +44,7 @@ export async function measureWebhook(t: Teardown, rounds: number, requests: numb
   const url = await listen(t, (events) => (awaited.events -= events) === 0 && awaited.done());
   const s3 = await S3Pool.create(t, { mounted: false });
   const client = clientOf(s3);
-const { pool } = s3;
+  const { pool } = s3;
   const cases = [
     { webhook: 'none', bucket: 'plain', options: undefined },
     { webhook: 'one event in a request', bucket: 'single', options: [] },
@@ -51,15 +57,16 @@ const { pool } = s3;
     await pool.ostraka(['notification', 'add', pool.name, bucket, bucket]);
   }
   // The first round only warms the daemon up.
-  for (let round = 0; round <= rounds; round++)
+  for (let round = 0; round <= rounds; round++) {
     for (const { bucket, options, rates } of cases) {
       const objects = samples(`r${round}`, requests, 4096);
-const startMs = performance.now();
+      const startMs = performance.now();
       const delivered = options && new Promise<void>((done) => Object.assign(awaited, { events: requests, done }));
       await rate(objects, 16, (each) => client.put(bucket, each));
       await delivered;
       if (round > 0) rates.push((1000 * requests) / (performance.now() - startMs));
     }
+  }
   client.close();
   return cases.map(({ webhook, rates }) => ({
     webhook,

@@ -22,9 +22,13 @@ export const samples = (prefix: string, count: number, bytes: number): Sample[] 
   Array.from({ length: count }, (_, i) => sample(prefix, i, bytes));
 
 /** Calls `act` for each item, with that many calls in progress. Returns the items per second. */
-export async function rate<T>(items: readonly T[], connections: number, act: (item: T) => Promise<unknown>): Promise<number> {
+export async function rate<T>(
+  items: readonly T[],
+  connections: number,
+  act: (item: T) => Promise<unknown>,
+): Promise<number> {
   const queue = items.values();
-const startMs = performance.now();
+  const startMs = performance.now();
   const work = async (): Promise<void> => {
     for (const item of queue) await act(item);
   };
@@ -35,7 +39,7 @@ const startMs = performance.now();
 /** Returns the result of `act`, during which one more connection keeps replacing an object of its own. */
 async function besideWriter<T>(client: BenchClient, act: () => Promise<T>): Promise<T> {
   const state = { running: true };
-const written = sample('w', 0, 4096);
+  const written = sample('w', 0, 4096);
   const write = async (): Promise<void> => {
     while (state.running) await client.put(BUCKET, written);
     await client.delete(BUCKET, written);
@@ -75,18 +79,27 @@ export async function measureRound(
   const large = samples(`l${round}`, rows.some((row) => row.endsWith('-large')) ? options.large : 0, 64 * MiB);
   const all = [...large, ...small];
   const results = new Map<string, Measurement>();
-  const measure = async (row: (typeof ROWS)[number], title: string, units: number, act: () => Promise<unknown>): Promise<void> => {
+  const measure = async (
+    row: (typeof ROWS)[number],
+    title: string,
+    units: number,
+    act: () => Promise<unknown>,
+  ): Promise<void> => {
     if (!rows.includes(row)) {
       if (row.startsWith('put') || row === 'delete') await meter.measure(act);
       return;
     }
     const before = (await diskCounts?.()) ?? [];
-    const [seconds, { all, owner, eventLoop, client }] = await meter.measure(async () => 1 / (await rate([act], 1, (each) => each())));
+    const [seconds, { all, owner, eventLoop, client }] = await meter.measure(
+      async () => 1 / (await rate([act], 1, (each) => each())),
+    );
     const time = { all: all / units, owner: owner / units, eventLoop: eventLoop / units, client: client / units };
     results.set(title, { rate: units / seconds, time, disks: countsSince(before, (await diskCounts?.()) ?? []) });
   };
-  const onSmall = (verb: 'put' | 'get' | 'head' | 'delete') => () => rate(small, 16, (each) => client[verb](BUCKET, each));
-  const onLarge = (verb: 'put' | 'get' | 'delete') => () => rate(large, largeConnections, (each) => client[verb](BUCKET, each));
+  const onSmall = (verb: 'put' | 'get' | 'head' | 'delete') => () =>
+    rate(small, 16, (each) => client[verb](BUCKET, each));
+  const onLarge = (verb: 'put' | 'get' | 'delete') => () =>
+    rate(large, largeConnections, (each) => client[verb](BUCKET, each));
   const repeated = small.flatMap((_, i) => small[i % POPULAR_KEYS] ?? []);
   const measureReads = async (verb: 'get' | 'head', title: string): Promise<void> => {
     const again = (): Promise<number> => rate(repeated, 16, (each) => client[verb](BUCKET, each));
@@ -94,7 +107,9 @@ export async function measureRound(
     if (rows.includes(verb)) await meter.measure(() => rate(small.slice(0, 1), 1, (each) => client.put(BUCKET, each)));
     await measure(verb, `${title}, each key once, /s`, small.length, onSmall(verb));
     await measure(`${verb}-again`, `${title}, repeated keys, /s`, small.length, again);
-    await measure(`${verb}-writer`, `${title}, repeated keys beside a writer, /s`, small.length, () => besideWriter(client, again));
+    await measure(`${verb}-writer`, `${title}, repeated keys beside a writer, /s`, small.length, () =>
+      besideWriter(client, again),
+    );
   };
   await measure('put', 'PUT 4 KiB, 16 connections, /s', small.length, onSmall('put'));
   await measureReads('get', 'GET 4 KiB');
@@ -110,7 +125,10 @@ export async function measureRound(
   return results;
 }
 
-/** Grows a bucket by factors of ten up to `keysMax`. Returns the median time of a full page, from starts all over the bucket. */
+/**
+ * Grows a bucket by factors of ten up to `keysMax`. Returns the median time of a full page, from starts all over the
+ * bucket.
+ */
 export async function measurePages(client: BenchClient, keysMax: number): Promise<{ keys: number; pageMs: number }[]> {
   const results: { keys: number; pageMs: number }[] = [];
   await client.createBucket('pages');
@@ -123,24 +141,29 @@ export async function measurePages(client: BenchClient, keysMax: number): Promis
       const startMs = performance.now();
       const found = await client.page('pages', { after: first === 0 ? '' : sample('k', first - 1, 0).key });
       times.push(performance.now() - startMs);
-      if (found.keys.length !== PAGE_KEYS || found.keys.some((key, i) => key !== sample('k', first + i, 0).key))
+      if (found.keys.length !== PAGE_KEYS || found.keys.some((key, i) => key !== sample('k', first + i, 0).key)) {
         throw new Error(`the page from key ${first} is wrong`);
+      }
     }
     results.push({ keys, pageMs: median(times) ?? 0 });
   }
   return results;
 }
 
-/** Returns the peak memory of all processes of a new server that stores these objects at once, and then returns them. */
+/**
+ * Returns the peak memory of all processes of a new server that stores these objects at once, and then returns them.
+ */
 export async function measureMemory(s3: S3Pool, count: number, bytes: number): Promise<number> {
   await s3.pool.unmount();
   await s3.start();
   const client = clientOf(s3);
-const bucket = `memory-${count}`;
-const objects = samples('m', count, bytes);
+  const bucket = `memory-${count}`;
+  const objects = samples('m', count, bytes);
   await client.createBucket(bucket);
   const [, peakBytes] = await peakMemory(s3.pool.root, async () => {
-    for (const verb of ['put', 'get', 'delete'] as const) await rate(objects, count, (each) => client[verb](bucket, each));
+    for (const verb of ['put', 'get', 'delete'] as const) {
+      await rate(objects, count, (each) => client[verb](bucket, each));
+    }
   });
   client.close();
   return peakBytes;

@@ -1,6 +1,6 @@
 /**
- * Provides disks for benchmark subjects as images on loop devices. They use direct I/O, so a sync reaches the underlying disk and no page
- * is cached twice.
+ * Provides disks for benchmark subjects as images on loop devices. They use direct I/O, so a sync reaches the
+ * underlying disk and no page is cached twice.
  */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -31,7 +31,11 @@ export class LoopDisks {
       await run('truncate', ['-s', String(this.#site.diskBytes), image]);
       if (this.#site.rotating === true) {
         this.#models.push(await startModel(image));
-        this.devices.push((await run('losetup', ['-f', '--show', '--direct-io=on', must(this.#models[i], 'pushed above')])).stdout.trim());
+        this.devices.push(
+          (
+            await run('losetup', ['-f', '--show', '--direct-io=on', must(this.#models[i], 'pushed above')])
+          ).stdout.trim(),
+        );
         await setRotational(this.device(i), true);
         continue;
       }
@@ -82,11 +86,15 @@ export class LoopDisks {
   /** Releases the file systems' free space from the images. */
   async trim(): Promise<void> {
     if (this.#site.folders) return;
-    for (const [i, folder] of this.folders.entries()) if (this.devices[i] !== undefined) await run('fstrim', [folder], { mayFail: true });
+    for (const [i, folder] of this.folders.entries()) {
+      if (this.devices[i] !== undefined) await run('fstrim', [folder], { mayFail: true });
+    }
   }
 
   async detach(): Promise<void> {
-    for (const folder of this.folders.splice(0)) if (!this.#site.folders) await unmount(folder);
+    for (const folder of this.folders.splice(0)) {
+      if (!this.#site.folders) await unmount(folder);
+    }
     for (const i of this.devices.keys()) await this.#release(i).catch(String);
     this.devices.length = 0;
     for (const model of this.#models.splice(0)) await unmount(model);

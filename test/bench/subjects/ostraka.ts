@@ -1,6 +1,6 @@
 /**
- * Defines the Ostraka subjects, with a 4+2 code on six disks: this checkout, another checkout, and a pool with two disks missing from the
- * start. It also defines a null file system on Ostraka's FUSE channel.
+ * Defines the Ostraka subjects, with a 4+2 code on six disks: this checkout, another checkout, and a pool with two
+ * disks missing from the start. It also defines a null file system on Ostraka's FUSE channel.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
@@ -56,14 +56,18 @@ export class Ostraka extends MountedSubject {
     this.#main = options.checkout === undefined ? mainProgram : join(options.checkout, 'dist/src/cli/main.js');
     const where = site.folders ? 'six folders of one disk' : 'six ext4 disks';
     this.about = `Ostraka 4+2 on ${where}${this.#degraded ? ', two of them missing' : ''}${options.checkout === undefined ? '' : ` (${options.checkout})`}`;
-    if (this.#snapshots !== undefined) this.about += `, with ${SNAPSHOTS} snapshots and a new one before each ${this.#snapshots}`;
+    if (this.#snapshots !== undefined) {
+      this.about += `, with ${SNAPSHOTS} snapshots and a new one before each ${this.#snapshots}`;
+    }
     if (this.#encrypted) this.about += ', encrypted';
     if (this.#setting !== undefined) this.about += `, with ${this.#setting}`;
     this.#disks = new LoopDisks(site);
   }
 
   async missing(): Promise<string | undefined> {
-    return (await run('test', ['-f', this.#main], { mayFail: true })).code === 0 ? undefined : `there is no ${this.#main}`;
+    return (await run('test', ['-f', this.#main], { mayFail: true })).code === 0
+      ? undefined
+      : `there is no ${this.#main}`;
   }
 
   #ostraka(...args: readonly string[]): Promise<RunResult> {
@@ -102,7 +106,9 @@ export class Ostraka extends MountedSubject {
   async beforeStep(isFirstOfGroup: boolean): Promise<void> {
     if (this.#snapshots === undefined || (this.#snapshots === 'group' && !isFirstOfGroup)) return;
     // The disks could not hold the data of all earlier groups.
-    if (isFirstOfGroup) for (const name of this.#recent.splice(0)) await this.#ostraka('snapshot', 'delete', 'bench', name);
+    if (isFirstOfGroup) {
+      for (const name of this.#recent.splice(0)) await this.#ostraka('snapshot', 'delete', 'bench', name);
+    }
     const name = `step${this.#recent.length}`;
     await this.#ostraka('snapshot', 'create', 'bench', name);
     this.#recent.push(name);
@@ -145,12 +151,18 @@ export class Ostraka extends MountedSubject {
   }
 
   async down(): Promise<void> {
-    await run(process.execPath, [this.#main, 'unmount', 'bench'], { env: this.environment, mayFail: true, limitMs: 60_000 });
+    await run(process.execPath, [this.#main, 'unmount', 'bench'], {
+      env: this.environment,
+      mayFail: true,
+      limitMs: 60_000,
+    });
     await unmount(this.folder);
     await this.end('SIGKILL');
     await forgetJournals(join(this.site.root, 'config'));
     await this.#disks.detach();
-    for (const name of ['config', 'state', 'run']) await rm(join(this.site.root, name), { recursive: true, force: true });
+    for (const name of ['config', 'state', 'run']) {
+      await rm(join(this.site.root, name), { recursive: true, force: true });
+    }
   }
 
   trim(): Promise<void> {
@@ -171,7 +183,10 @@ export class NullFileSystem extends MountedSubject {
     const program = fileURLToPath(new URL('../null-fuse.js', import.meta.url));
     await this.start('null', process.execPath, [...KEEP_CODE_FLAGS, program, '--serve', this.folder]);
     await this.mounted();
-    await until('it answers', async () => (await run('stat', [this.folder], { mayFail: true, limitMs: 5000 })).code === 0);
+    await until(
+      'it answers',
+      async () => (await run('stat', [this.folder], { mayFail: true, limitMs: 5000 })).code === 0,
+    );
   }
 
   async down(): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Defines the subjects without redundancy: ext4, ext4 behind bindfs (a FUSE server in C), mergerfs over six disks, and an existing
- * directory.
+ * Defines the subjects without redundancy: ext4, ext4 behind bindfs (a FUSE server in C), mergerfs over six disks, and
+ * an existing directory.
  */
 import { mkdir } from 'node:fs/promises';
 import { run } from '../../support/run.js';
@@ -97,7 +97,9 @@ export class Folder implements Subject {
   ) {}
 
   async missing(): Promise<string | undefined> {
-    return (await run('test', ['-d', this.folder], { mayFail: true })).code === 0 ? undefined : `${this.folder} is no folder`;
+    return (await run('test', ['-d', this.folder], { mayFail: true })).code === 0
+      ? undefined
+      : `${this.folder} is no folder`;
   }
 
   async up(): Promise<void> {

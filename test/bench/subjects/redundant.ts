@@ -12,7 +12,10 @@ export class Btrfs extends MountedSubject {
   readonly #disks = new LoopDisks(this.site);
 
   async missing(): Promise<string | undefined> {
-    return (await lacking('btrfs-progs', 'mkfs.btrfs', 'btrfs')) ?? (this.site.folders ? 'needs disks, not folders' : undefined);
+    return (
+      (await lacking('btrfs-progs', 'mkfs.btrfs', 'btrfs')) ??
+      (this.site.folders ? 'needs disks, not folders' : undefined)
+    );
   }
 
   async up(): Promise<void> {
@@ -50,7 +53,8 @@ export class ZfsFuse extends MountedSubject {
   readonly #pool = `bench${process.pid}`;
 
   async missing(): Promise<string | undefined> {
-    const lacks = (await lacking('zfs-fuse', 'zfs-fuse', 'zpool')) ?? (this.site.folders ? 'needs disks, not folders' : undefined);
+    const lacks =
+      (await lacking('zfs-fuse', 'zfs-fuse', 'zpool')) ?? (this.site.folders ? 'needs disks, not folders' : undefined);
     return lacks ?? ((await this.#answers()) ? 'a zfs-fuse runs here already' : undefined);
   }
 
@@ -83,7 +87,10 @@ export class ZfsFuse extends MountedSubject {
 
 const HOST = 'ostraka-bench-peer';
 
-/** One at a time on a machine: its daemon has one socket and one port. It wants a host's name, which /etc/hosts gets by a mount over it. */
+/**
+ * One at a time on a machine: its daemon has one socket and one port. It wants a host's name, which /etc/hosts gets by
+ * a mount over it.
+ */
 export class Gluster extends MountedSubject {
   readonly name = 'gluster';
   readonly about = 'GlusterFS disperse 4+2 over six ext4 disks, FUSE mount';
@@ -134,8 +141,9 @@ export class Gluster extends MountedSubject {
     for (const args of [
       ['stop', 'bench', 'force'],
       ['delete', 'bench'],
-    ])
+    ]) {
       await run('gluster', ['--mode=script', 'volume', ...args], { mayFail: true, limitMs: 60_000 });
+    }
     await this.end();
     if (await isMounted('/etc/hosts')) await run('umount', ['/etc/hosts'], { mayFail: true });
     await this.#disks.detach();
@@ -149,7 +157,9 @@ export class Gluster extends MountedSubject {
   async loseTwoDisks(): Promise<void> {
     for (const pid of await this.pids()) {
       const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
-      if ([1, 4].some((i) => command.includes(`${join(this.#disks.folders[i] ?? '', 'brick')}\0`))) kill(pid, 'SIGKILL');
+      if ([1, 4].some((i) => command.includes(`${join(this.#disks.folders[i] ?? '', 'brick')}\0`))) {
+        kill(pid, 'SIGKILL');
+      }
     }
     await sleep(2000);
   }

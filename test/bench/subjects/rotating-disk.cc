@@ -1,7 +1,9 @@
-// A model of a 7,200 rpm disk: rotating-disk IMAGE FILE shows IMAGE at FILE, with delays. A loop device with direct I/O goes on FILE.
+// A model of a 7,200 rpm disk: rotating-disk IMAGE FILE shows IMAGE at FILE, with delays. A loop device with direct I/O
+// goes on FILE.
 //
-// The disk transfers 180 MB/s. A read elsewhere takes 8 ms. Writes go to a cache of 16 MB, which is emptied in the order of the offsets, at
-// 4 ms for each jump. It serves one request at a time. It has not been compared with a real disk.
+// The disk transfers 180 MB/s. A read elsewhere takes 8 ms. Writes go to a cache of 16 MB, which is emptied in the
+// order of the offsets, at 4 ms for each jump. It serves one request at a time. It has not been compared with a real
+// disk.
 //
 // The attribute user.counts of FILE holds what the disk has done, as JSON.
 #define FUSE_USE_VERSION 31
@@ -116,7 +118,8 @@ int flushDisk(const char*, int, fuse_file_info*) {
 int readCounts(const char*, const char* name, char* out, size_t room) {
   if (std::string_view(name) != "user.counts") return -ENODATA;
   char text[256];
-  const int bytes = snprintf(text, sizeof text, R"({"seeks":%ld,"flushes":%ld,"readBytes":%ld,"writtenBytes":%ld,"busySeconds":%.6f})",
+  const int bytes = snprintf(text, sizeof text,
+                             R"({"seeks":%ld,"flushes":%ld,"readBytes":%ld,"writtenBytes":%ld,"busySeconds":%.6f})",
                              counts.seeks, counts.flushes, counts.readBytes, counts.writtenBytes, counts.busySeconds);
   if (room > 0 && room < size_t(bytes)) return -ERANGE;
   if (room > 0) std::copy_n(text, bytes, out);
@@ -132,7 +135,9 @@ int main(int argc, char** argv) {
     connection->want |= connection->capable & (FUSE_CAP_SPLICE_READ | FUSE_CAP_SPLICE_WRITE);
     return nullptr;
   };
-  operations.getattr = [](const char*, struct stat* out, fuse_file_info*) { return fstat(image, out) == 0 ? 0 : -errno; };
+  operations.getattr = [](const char*, struct stat* out, fuse_file_info*) {
+    return fstat(image, out) == 0 ? 0 : -errno;
+  };
   operations.open = [](const char*, fuse_file_info* file) {
     file->direct_io = 1;
     return 0;

@@ -1,4 +1,7 @@
-/** Puts the model of a rotating disk (rotating-disk.cc) between an image and its loop device, and reads what the model has counted. */
+/**
+ * Puts the model of a rotating disk (rotating-disk.cc) between an image and its loop device, and reads what the model
+ * has counted.
+ */
 import { access, readdir, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';
@@ -35,7 +38,10 @@ export async function startModel(image: string): Promise<string> {
   return file;
 }
 
-/** Makes the kernel treat a loop device as it treats a rotating disk, or as before. The setting outlives the device's file. */
+/**
+ * Makes the kernel treat a loop device as it treats a rotating disk, or as before. The setting outlives the device's
+ * file.
+ */
 export async function setRotational(device: string, rotational: boolean): Promise<void> {
   const queue = `/sys/block/${basename(device)}/queue`;
   await writeFile(`${queue}/rotational`, rotational ? '1' : '0');
@@ -45,7 +51,8 @@ export async function setRotational(device: string, rotational: boolean): Promis
 /** Returns the counts of the models whose images lie in a folder, in the order of their names. */
 export async function countsIn(folder: string): Promise<DiskCounts[]> {
   const models = (await readdir(folder).catch(() => [])).filter((name) => name.endsWith(MODEL_SUFFIX)).sort();
-  const read = (name: string) => run('getfattr', ['--only-values', '--absolute-names', '-n', 'user.counts', join(folder, name)]);
+  const read = (name: string) =>
+    run('getfattr', ['--only-values', '--absolute-names', '-n', 'user.counts', join(folder, name)]);
   return (await Promise.all(models.map(read))).map(({ stdout }) => JSON.parse(stdout) as DiskCounts);
 }
 
@@ -68,7 +75,8 @@ export function countsTable(rows: readonly (readonly [label: string, disks: read
   return markdownTable(
     ['each disk', 'seeks', 'flushes', 'MB read', 'MB written', 'busy, s'],
     rows.map(([label, disks]) => {
-      const mean = (field: keyof DiskCounts): number => disks.reduce((sum, disk) => sum + disk[field], 0) / disks.length;
+      const mean = (field: keyof DiskCounts): number =>
+        disks.reduce((sum, disk) => sum + disk[field], 0) / disks.length;
       const whole = [mean('seeks'), mean('flushes'), mean('readBytes') / 1e6, mean('writtenBytes') / 1e6];
       return [label, ...whole.map((value) => value.toFixed(0)), mean('busySeconds').toFixed(2)];
     }),

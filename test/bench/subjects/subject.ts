@@ -1,6 +1,6 @@
 /**
- * Defines a subject: a file system that the benchmark sets up, measures and tears down. Each has its own directory under the run's root,
- * and its daemons carry MARK in their environment so that they can be found.
+ * Defines a subject: a file system that the benchmark sets up, measures and tears down. Each has its own directory
+ * under the run's root, and its daemons carry MARK in their environment so that they can be found.
  */
 import { spawn } from 'node:child_process';
 import { mkdir, open, readFile } from 'node:fs/promises';
@@ -55,9 +55,11 @@ export interface Subject {
 
 /** Why a subject cannot be measured: one of its programs is not there. */
 export async function lacking(debianPackage: string, ...programs: readonly string[]): Promise<string | undefined> {
-  for (const program of programs)
-    if ((await run('sh', ['-c', `command -v ${program}`], { mayFail: true })).code !== 0)
+  for (const program of programs) {
+    if ((await run('sh', ['-c', `command -v ${program}`], { mayFail: true })).code !== 0) {
       return `no ${program} here (Debian package ${debianPackage})`;
+    }
+  }
   return undefined;
 }
 
@@ -113,7 +115,9 @@ export abstract class MountedSubject implements Subject {
     const log = await open(join(this.site.root, `${name}.log`), 'a');
     const child = spawn(command, args, { stdio: ['ignore', log.fd, log.fd], env: this.environment, detached: true });
     child.unref();
-    await new Promise((resolve, reject) => child.once('spawn', resolve).once('error', reject)).finally(() => log.close());
+    await new Promise((resolve, reject) => child.once('spawn', resolve).once('error', reject)).finally(() =>
+      log.close(),
+    );
   }
 
   protected mounted(): Promise<void> {

@@ -23,7 +23,15 @@ const GRACE_MS = 5000;
 /** Compiles the client, and resolves with its path. By default the data that it writes does not compress. */
 export async function buildClient(folder: string, compressible = false): Promise<string> {
   const program = join(folder, 'client');
-  const flags = ['-std=c++17', '-O2', '-pthread', '-Wall', '-Wextra', '-Werror', ...(compressible ? ['-DCOMPRESSIBLE'] : [])];
+  const flags = [
+    '-std=c++17',
+    '-O2',
+    '-pthread',
+    '-Wall',
+    '-Wextra',
+    '-Werror',
+    ...(compressible ? ['-DCOMPRESSIBLE'] : []),
+  ];
   await run('g++', [...flags, '-o', program, join(packageRoot, 'test/bench/workloads/client.cc')]);
   return program;
 }
@@ -43,7 +51,12 @@ export function plus(a: Measurement, b: Measurement): Measurement {
  * @param pids the daemons whose CPU time is counted
  * @throws Error with the client's message, or if the client does not finish
  */
-export function measure(client: string, pids: readonly number[], limitSeconds: number, args: readonly string[]): Promise<Measurement> {
+export function measure(
+  client: string,
+  pids: readonly number[],
+  limitSeconds: number,
+  args: readonly string[],
+): Promise<Measurement> {
   return new Promise((resolve, reject) => {
     const environment = { ...process.env, GIT_CONFIG_GLOBAL: '/dev/null', GIT_CONFIG_NOSYSTEM: '1', LC_ALL: 'C' };
     // A session of its own, so that what it started can be ended with it.

@@ -1,6 +1,6 @@
 /**
- * Compares the same work on live files and on a snapshot, within one run. The snapshot is read twice: where the live files are unchanged,
- * and where they have been removed, so that it consists of saved rows.
+ * Compares the same work on live files and on a snapshot, within one run. The snapshot is read twice: where the live
+ * files are unchanged, and where they have been removed, so that it consists of saved rows.
  */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -57,7 +57,8 @@ function cellsOf(rounds: readonly (readonly Measurement[])[]): string[] {
     );
   const rates = (round: readonly Measurement[]): number[] => round.map(rateOf);
   const ratios = (round: readonly Measurement[]): number[] => rates(round).map((rate, _, [live = NaN]) => rate / live);
-  const costs = (round: readonly Measurement[]): number[] => round.map((each) => (1e6 * each.daemonSeconds) / each.operations);
+  const costs = (round: readonly Measurement[]): number[] =>
+    round.map((each) => (1e6 * each.daemonSeconds) / each.operations);
   const columns = [...(rounds[0] ?? []).keys()];
   return [
     ...columns.map((at) => (at === 0 ? median(rates, at).toFixed(0) : median(ratios, at).toFixed(2))),
@@ -68,7 +69,8 @@ function cellsOf(rounds: readonly (readonly Measurement[])[]): string[] {
 export async function measureRatios(subject: Ostraka, daemon: ControlClient, options: RatioOptions): Promise<void> {
   const { client, files, bigMiB, rounds } = options;
   const pids = await subject.pids();
-  const run = (args: readonly (string | number)[]): Promise<Measurement> => measure(client, pids, LIMIT_SECONDS, args.map(String));
+  const run = (args: readonly (string | number)[]): Promise<Measurement> =>
+    measure(client, pids, LIMIT_SECONDS, args.map(String));
   const create = async (folder: string): Promise<void> => {
     await mkdir(folder, { recursive: true });
     await run(['create', folder, 0, files, DIRECTORIES]);
@@ -82,8 +84,8 @@ export async function measureRatios(subject: Ostraka, daemon: ControlClient, opt
   };
 
   const kept = join(subject.folder, 'kept');
-const removed = join(subject.folder, 'removed');
-const young = join(subject.folder, 'young');
+  const removed = join(subject.folder, 'removed');
+  const young = join(subject.folder, 'young');
   const snapshot = join(subject.folder, '.ostraka/snapshots/read');
   for (const tree of [kept, removed]) {
     await create(join(tree, 'small'));
@@ -95,11 +97,12 @@ const young = join(subject.folder, 'young');
   const rows: string[][] = [];
   for (const { label, warm, args } of readsOf(options)) {
     const found: Measurement[][] = Array.from({ length: rounds }, () => []);
-    for (const round of found)
+    for (const round of found) {
       for (const tree of [kept, join(snapshot, 'kept'), join(snapshot, 'removed')]) {
         await (warm === true ? run(args(tree)) : dropKernelCaches());
         round.push(await run(args(tree)));
       }
+    }
     rows.push([label, ...cellsOf(found)]);
   }
   process.stdout.write(markdownTable(['Read', 'live, /s', '× unchanged', '× removed', 'CPU, µs'], rows));
@@ -118,5 +121,7 @@ const young = join(subject.folder, 'young');
     }
     unlinks.push(both);
   }
-  process.stdout.write('\n' + markdownTable(['Change', 'new files, /s', '× in a snapshot', 'CPU, µs'], [['unlink', ...cellsOf(unlinks)]]));
+  process.stdout.write(
+    '\n' + markdownTable(['Change', 'new files, /s', '× in a snapshot', 'CPU, µs'], [['unlink', ...cellsOf(unlinks)]]),
+  );
 }

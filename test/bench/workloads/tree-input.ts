@@ -1,6 +1,6 @@
 /**
- * Builds the input for tar, rsync, git and find in shared memory. It is a sample of this machine's headers, Python and npm files, and is
- * always the same on one machine.
+ * Builds the input for tar, rsync, git and find in shared memory. It is a sample of this machine's headers, Python and
+ * npm files, and is always the same on one machine.
  */
 import { cp, lstat, mkdir, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -23,9 +23,11 @@ export interface Tree {
 
 async function candidates(): Promise<string[]> {
   const found: string[] = [];
-  for (const source of SOURCES)
-    for (const entry of await readdir(source, { recursive: true, withFileTypes: true }).catch(() => []))
+  for (const source of SOURCES) {
+    for (const entry of await readdir(source, { recursive: true, withFileTypes: true }).catch(() => [])) {
       if (entry.isFile()) found.push(join(entry.parentPath, entry.name));
+    }
+  }
   return found.sort();
 }
 
@@ -53,7 +55,13 @@ export async function makeTree(folder: string, filesMax: number): Promise<Tree> 
   await run('tar', ['-cf', archive, '-C', folder, 'tree']);
   bytes = (await stat(archive)).size;
   const warm = async (): Promise<void> => {
-    await run('sh', ['-c', 'find "$1" -type f -print0 | xargs -0 cat >/dev/null; cat "$2" >/dev/null', 'sh', root, archive]);
+    await run('sh', [
+      '-c',
+      'find "$1" -type f -print0 | xargs -0 cat >/dev/null; cat "$2" >/dev/null',
+      'sh',
+      root,
+      archive,
+    ]);
   };
   return { folder: root, archive, files, bytes, warm };
 }

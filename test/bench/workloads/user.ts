@@ -23,7 +23,13 @@ export function percentile(numbers: readonly number[], share: number): number {
  * Repeatedly reads 4 KiB of the file `big`, bypassing the kernel's cache, and then creates a file of 4 KiB.
  * @param goOn called before each round; the measurement ends early if it returns false
  */
-export async function load(pool: TestPool, into: Sample, turn: string, forMs: number, goOn = (): boolean => true): Promise<void> {
+export async function load(
+  pool: TestPool,
+  into: Sample,
+  turn: string,
+  forMs: number,
+  goOn = (): boolean => true,
+): Promise<void> {
   const random = seededRandom(turn.length);
   const folder = pool.at(turn);
   await mkdir(folder);

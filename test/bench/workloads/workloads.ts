@@ -1,6 +1,7 @@
 /**
- * Defines the benchmark's groups of steps. A group starts with an empty directory, and its steps build on each other. A "cold" step runs
- * after dropping the kernel's caches and, where possible, the subject's own; a figure is either a rate or a program's run time in seconds.
+ * Defines the benchmark's groups of steps. A group starts with an empty directory, and its steps build on each other. A
+ * "cold" step runs after dropping the kernel's caches and, where possible, the subject's own; a figure is either a rate
+ * or a program's run time in seconds.
  */
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -23,8 +24,26 @@ export interface Sizes {
 }
 
 export const sizes: Readonly<Record<'full' | 'quick' | 'tiny', Sizes>> = {
-  full: { bigMiB: 1024, files: 5000, syncedFiles: 1000, names: 2000, randomMiB: 512, loopSeconds: 5, treeFiles: 8000, restMs: 1100 },
-  quick: { bigMiB: 192, files: 1000, syncedFiles: 200, names: 400, randomMiB: 64, loopSeconds: 2, treeFiles: 1500, restMs: 1100 },
+  full: {
+    bigMiB: 1024,
+    files: 5000,
+    syncedFiles: 1000,
+    names: 2000,
+    randomMiB: 512,
+    loopSeconds: 5,
+    treeFiles: 8000,
+    restMs: 1100,
+  },
+  quick: {
+    bigMiB: 192,
+    files: 1000,
+    syncedFiles: 200,
+    names: 400,
+    randomMiB: 64,
+    loopSeconds: 2,
+    treeFiles: 1500,
+    restMs: 1100,
+  },
   tiny: { bigMiB: 18, files: 60, syncedFiles: 32, names: 20, randomMiB: 4, loopSeconds: 1, treeFiles: 40, restMs: 0 },
 };
 
@@ -59,9 +78,9 @@ export interface Group {
   /** The group runs only on subjects that can lose disks, and the subject is set up again afterwards. */
   readonly losesDisks?: boolean;
   /**
-   * The group writes so much that the disks must be trimmed afterwards, or their images would fill the machine. Other groups are not
-   * followed by a trim: on a virtual machine, each trimmed page later causes a fault that costs as much as a small file, which would favour
-   * subjects that write to one disk or none.
+   * The group writes so much that the disks must be trimmed afterwards, or their images would fill the machine. Other
+   * groups are not followed by a trim: on a virtual machine, each trimmed page later causes a fault that costs as much
+   * as a small file, which would favour subjects that write to one disk or none.
    */
   readonly fills?: boolean;
   readonly steps: readonly Step[];
@@ -101,13 +120,21 @@ const big: Group = {
       run: async (bench) => {
         const copied = await bench.program('cp', bigFile(bench), join(bench.folder, 'copy'));
         const both = plus(copied, await bench.program('sync', '-f', bench.folder));
-        return { ...both, operations: bench.sizes.bigMiB, asked: bench.sizes.bigMiB, bytes: bench.sizes.bigMiB * 1024 ** 2 };
+        return {
+          ...both,
+          operations: bench.sizes.bigMiB,
+          asked: bench.sizes.bigMiB,
+          bytes: bench.sizes.bigMiB * 1024 ** 2,
+        };
       },
     },
   ],
 };
 
-/** Few streams share eight files, so that their rows differ only in concurrency. Together the files are as large as the big file. */
+/**
+ * Few streams share eight files, so that their rows differ only in concurrency. Together the files are as large as the
+ * big file.
+ */
 function streamFiles(bench: Bench, writers: number, threads = writers): (string | number)[] {
   const files = Math.max(8, writers);
   return [join(bench.folder, `by${writers}-`), files, Math.ceil(bench.sizes.bigMiB / files), threads];
@@ -149,7 +176,12 @@ const streams: Group = {
       settles: true,
       run: async (bench) => {
         await bench.cold();
-        const four = (prefix: string): (string | number)[] => [join(bench.folder, prefix), 4, Math.ceil(bench.sizes.bigMiB / 8), 4];
+        const four = (prefix: string): (string | number)[] => [
+          join(bench.folder, prefix),
+          4,
+          Math.ceil(bench.sizes.bigMiB / 8),
+          4,
+        ];
         return bench.client('streams', ...four('beside-'), ...four('by8-'), check(bench));
       },
     },
@@ -217,14 +249,24 @@ const synced = (figure: string, label: string, writers: number): Step => ({
 
 const fsync: Group = {
   name: 'fsync',
-  steps: [synced('fsync_1', 'create + 4K + fsync, 1 writer', 1), synced('fsync_16', 'create + 4K + fsync, 16 writers', 16)],
+  steps: [
+    synced('fsync_1', 'create + 4K + fsync, 1 writer', 1),
+    synced('fsync_16', 'create + 4K + fsync, 16 writers', 16),
+  ],
 };
 
 const git = (bench: Bench, ...args: readonly string[]): Promise<Measurement> =>
   bench.program(
     'git',
-    '-C', join(bench.folder, 'copy'), '-c', 'user.name=bench', '-c', 'user.email=bench@localhost',
-    '-c', 'gc.auto=0', ...args,
+    '-C',
+    join(bench.folder, 'copy'),
+    '-c',
+    'user.name=bench',
+    '-c',
+    'user.email=bench@localhost',
+    '-c',
+    'gc.auto=0',
+    ...args,
   );
 
 const rsync = async (bench: Bench): Promise<Measurement> => {
@@ -407,7 +449,9 @@ const degraded: Group = {
 
 export const groups: readonly Group[] = [big, streams, small, fsync, tree, random, names, degraded];
 
-export const stepsByFigure: ReadonlyMap<string, Step> = new Map(groups.flatMap(({ steps }) => steps.map((step) => [step.figure, step])));
+export const stepsByFigure: ReadonlyMap<string, Step> = new Map(
+  groups.flatMap(({ steps }) => steps.map((step) => [step.figure, step])),
+);
 
 /** A figure's value from a measurement. @returns undefined when the loop was cut short before anything was done */
 export function valueOf(step: Step, { operations, bytes, seconds }: Measurement): number {

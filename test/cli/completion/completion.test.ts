@@ -1,4 +1,7 @@
-/** Tests completion in the real shells. bash and zsh get keystrokes on a terminal, and fish is asked for its completions. */
+/**
+ * Tests completion in the real shells. bash and zsh get keystrokes on a terminal, and fish is asked for its
+ * completions.
+ */
 import t from 'tap';
 import { chmod, writeFile } from 'node:fs/promises';
 import { Argument, Command, Option } from 'commander';
@@ -44,7 +47,10 @@ const REAL: Cases = [
   ['completion z', 'zsh'],
 ];
 
-/** A command with definitions that the real one may lack, and with descriptions that a shell would interpret if they were not quoted. */
+/**
+ * A command with definitions that the real one may lack, and with descriptions that a shell would interpret if they
+ * were not quoted.
+ */
 function invented(): Command {
   const program = new Command('ostraka');
   program
@@ -70,26 +76,45 @@ const INVENTED: Cases = [
 const place = await Place.create(t);
 await place.folders('bin', 'config', 'cwd/disks/a', 'cwd/disks/b', 'cwd/mnt', 'cwd/two words');
 for (const file of ['config/photos.json', 'config/music.json', 'cwd/export.bin']) await writeFile(place.at(file), '');
-await writeFile(place.at('bin/ostraka'), `#!/bin/sh\nexec ${shellWord(process.execPath)} ${shellWord(mainProgram)} "$@"\n`);
+await writeFile(
+  place.at('bin/ostraka'),
+  `#!/bin/sh\nexec ${shellWord(process.execPath)} ${shellWord(mainProgram)} "$@"\n`,
+);
 await chmod(place.at('bin/ostraka'), 0o755);
 const options = {
   cwd: place.at('cwd'),
-  env: { ...place.env, PATH: `${place.at('bin')}:${process.env.PATH ?? ''}`, HOME: place.root, TERM: 'dumb', SHELL: '/bin/sh' },
+  env: {
+    ...place.env,
+    PATH: `${place.at('bin')}:${process.env.PATH ?? ''}`,
+    HOME: place.root,
+    TERM: 'dumb',
+    SHELL: '/bin/sh',
+  },
 };
 
-/** Types each line and a tab. Ctrl-A then moves to the line's start, to put a function there that records the last word. */
+/**
+ * Types each line and a tab. Ctrl-A then moves to the line's start, to put a function there that records the last word.
+ */
 async function typeInto(shell: string, setUp: string, cases: Cases): Promise<string[]> {
   const record = 'record() { printf "%s\\n" "${@: -1}" >>../results; }';
   const keys = [': >../results', record, setUp, ...cases.map(([typed]) => `ostraka ${typed}\t\x01record `), 'exit'];
   await writeFile(place.at('keys'), `${keys.join('\n')}\n`);
-  const { stdout } = await run('sh', ['-c', `script -qec '${shell}' /dev/null <../keys >../screen; cat ../results`], options);
+  const { stdout } = await run(
+    'sh',
+    ['-c', `script -qec '${shell}' /dev/null <../keys >../screen; cat ../results`],
+    options,
+  );
   return stdout.trimEnd().split('\n');
 }
 
 async function askFish(cases: Cases): Promise<string[]> {
   const words: string[] = [];
   for (const [typed] of cases) {
-    const { stdout, stderr } = await run('fish', ['--no-config', '-c', 'source ../script; complete -C "ostraka $argv"', typed], options);
+    const { stdout, stderr } = await run(
+      'fish',
+      ['--no-config', '-c', 'source ../script; complete -C "ostraka $argv"', typed],
+      options,
+    );
     const last = typed.split(' ').at(-1) ?? '';
     // fish also lists the words that contain what was typed, but inserts one that starts with it.
     const offered = stdout.split('\n').flatMap((line) => (line.startsWith(last) ? line.split('\t', 1) : []));
@@ -101,11 +126,15 @@ async function askFish(cases: Cases): Promise<string[]> {
 const complete: Readonly<Record<Shell, (cases: Cases) => Promise<string[]>>> = {
   bash: (cases) => typeInto('bash --norc -i', 'source ../script', cases),
   zsh: (cases) =>
-    typeInto('zsh -f -i', 'bindkey -e; setopt no_auto_remove_slash; autoload compinit; compinit -uD; source ../script', cases),
+    typeInto(
+      'zsh -f -i',
+      'bindkey -e; setopt no_auto_remove_slash; autoload compinit; compinit -uD; source ../script',
+      cases,
+    ),
   fish: askFish,
 };
 
-for (const shell of ['bash', 'zsh', 'fish'] as const)
+for (const shell of ['bash', 'zsh', 'fish'] as const) {
   t.test(shell, { skip: shell !== 'bash' && longOnly }, async (t) => {
     const check = async (script: string, cases: Cases): Promise<void> => {
       await writeFile(place.at('script'), script);
@@ -119,6 +148,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const)
     await check(completionScript(invented(), shell), INVENTED);
     t.notOk((await place.content()).has('/cwd/ran'), 'descriptions stay text');
   });
+}
 
 t.test('zsh loads the script from its function path', { skip: longOnly }, async (t) => {
   await place.folders('functions');
@@ -128,5 +158,7 @@ t.test('zsh loads the script from its function path', { skip: longOnly }, async 
 });
 
 t.test('a missing or unknown shell is refused', async (t) => {
-  for (const args of [[], ['csh']]) t.match(await place.ostraka(['completion', ...args]), { code: 2, stderr: /bash, zsh, fish/ });
+  for (const args of [[], ['csh']]) {
+    t.match(await place.ostraka(['completion', ...args]), { code: 2, stderr: /bash, zsh, fish/ });
+  }
 });

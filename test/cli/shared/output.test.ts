@@ -40,12 +40,13 @@ t.test('every method escapes a name, on a terminal and in a pipe', async (t) => 
     hint: (output) => output.error(new OperatingError('EIO', 'failed', { hint: NAME })),
     bug: (output) => output.error(new TypeError(NAME)),
   };
-  for (const [name, print] of Object.entries(methods))
+  for (const [name, print] of Object.entries(methods)) {
     for (const isTTY of [true, false]) {
       const text = printed(print, isTTY, { ...PLAIN, COLUMNS: '200' });
       t.ok(text.includes(SHOWN), name);
       t.notMatch(text, /^FORGED|[^\n -~é]/m, name);
     }
+  }
   t.equal(journalLine('info', '\x1b[8m', { path: '\x9b' }), '<6>\\x1b[8m {"path":"\\u009b"}\n');
 });
 
@@ -133,10 +134,18 @@ t.test('tables', async (t) => {
   t.same(table([['1', '/写真', '5']], false, 16), ['KEY  PATH   SIZE', '1    /写真     5', '']);
   t.same(table([['1', '/写真', '5']], false, 15), ['KEY  PATH', '1    /写真', '', 'KEY  SIZE', '1       5', '']);
   t.same(table([['1', '/0123456789', '5']], true, 12).slice(0, 3), ['KEY  PATH', '1    /012345', '     6789']);
-  t.same(table([['1', '/0123456789', '5']], false, 12).slice(0, 2), ['KEY  PATH', '1    /0123456789'], 'a program gets a path intact');
+  t.same(
+    table([['1', '/0123456789', '5']], false, 12).slice(0, 2),
+    ['KEY  PATH', '1    /0123456789'],
+    'a program gets a path intact',
+  );
   t.same(table([['/a/long/key', '/b', '5']], false, 16), ['KEY  PATH  SIZE', '/a/long/key', '     /b       5', '']);
   const sentence = 'one two three four five six seven eight';
-  t.same(table([['1', '/b', sentence]], false, 36, 2).slice(1), ['1    /b    one two three four five', '           six seven eight', '']);
+  t.same(table([['1', '/b', sentence]], false, 36, 2).slice(1), [
+    '1    /b    one two three four five',
+    '           six seven eight',
+    '',
+  ]);
   const wide = Array.from({ length: 14 }, (_, i) => `cell-${i}-`.repeat(i === 1 ? 20 : 1));
   const lines = printed(
     (output) =>
@@ -152,11 +161,22 @@ t.test('tables', async (t) => {
 });
 
 t.test('a bar fits the terminal, and keeps the percentage and the time left', async (t) => {
-  const progress: Progress = { label: 'rebalance', fraction: 0.425, secondsLeft: 185, details: ['1.2 GiB of 3.0 GiB', '180 MiB/s'] };
+  const progress: Progress = {
+    label: 'rebalance',
+    fraction: 0.425,
+    secondsLeft: 185,
+    details: ['1.2 GiB of 3.0 GiB', '180 MiB/s'],
+  };
   t.equal(barLine(progress, 80), 'rebalance ██████░░░░░░░░░░ 42 %, 3 min 5 s left, 1.2 GiB of 3.0 GiB, 180 MiB/s');
   for (let columns = 10; columns < 160; columns++) {
     const line = barLine({ ...progress, message: `写真 ${NAME}` }, columns);
-    if (stringWidth(line) >= columns || /\p{Cc}/u.test(line) || (columns >= 50 && !line.includes('42 %, 3 min 5 s left'))) t.fail(line);
+    if (
+      stringWidth(line) >= columns ||
+      /\p{Cc}/u.test(line) ||
+      (columns >= 50 && !line.includes('42 %, 3 min 5 s left'))
+    ) {
+      t.fail(line);
+    }
   }
   t.match(barLine({ ...progress, fraction: 0.9999 }, 80), ' 99 %');
 });
@@ -169,8 +189,12 @@ t.test('no message names a path three times', async (t) => {
   t.equal(count(error(`${disk} is in use`, disk, `Run fuser -vm ${disk} first.`)), 2);
   t.equal(count(error(`cannot open '${disk}/file'`, `${disk}/file`)), 2);
   t.equal(error('failed', 'file'), `ostraka: failed\n  disk: ${disk}\n  path: file\n`);
-  const reason = (path: string | undefined): string => reasonWithoutPath(nativeError(-2, 'open', disk, path).message, disk);
+  const reason = (path: string | undefined): string =>
+    reasonWithoutPath(nativeError(-2, 'open', disk, path).message, disk);
   for (const path of [disk, undefined]) t.equal(reason(path), 'cannot open its directory: no such file or directory');
   t.equal(reason('log'), 'cannot open log: no such file or directory');
-  t.equal(reasonWithoutPath(`${disk} is not a disk, but ${disk}0 is`, disk), `its directory is not a disk, but ${disk}0 is`);
+  t.equal(
+    reasonWithoutPath(`${disk} is not a disk, but ${disk}0 is`, disk),
+    `its directory is not a disk, but ${disk}0 is`,
+  );
 });

@@ -19,7 +19,9 @@ const value = Buffer.from('value');
 
 async function firstChanges(kv: KeyValueStore, from: number, count: number): Promise<KeyChange[]> {
   const seen: KeyChange[] = [];
-  for await (const changes of kv.watch('a/', 'a0', from, new AbortController().signal)) if (seen.push(...changes) >= count) break;
+  for await (const changes of kv.watch('a/', 'a0', from, new AbortController().signal)) {
+    if (seen.push(...changes) >= count) break;
+  }
   return seen;
 }
 
@@ -33,7 +35,9 @@ t.test('bad settings are refused with their cause', async (t) => {
     [{ endpoints: ['https://127.0.0.1:1'], caFile: '/nonexistent' }, /cannot read etcd's CA file/],
     [{ endpoints: ['http://127.0.0.1:1'], user: 'u' }, /together/],
   ] as const;
-  for (const [settings, message] of cases) await t.rejects(connectEtcd({ ...settings, endpoints: [...settings.endpoints] }, 'c'), message);
+  for (const [settings, message] of cases) {
+    await t.rejects(connectEtcd({ ...settings, endpoints: [...settings.endpoints] }, 'c'), message);
+  }
 });
 
 t.test('transactions, watches, leases and leadership', { skip }, async (t) => {
@@ -41,7 +45,10 @@ t.test('transactions, watches, leases and leadership', { skip }, async (t) => {
   const kv = await etcd.connect('c');
   const { revision } = await kv.transact([{ key: 'a/1', createRevision: 0 }], [{ put: 'a/1', value }]);
   t.match(await kv.transact([{ key: 'a/1', createRevision: 0 }], [{ put: 'a/1', value }]), { succeeded: false });
-  const both = await kv.transact([{ key: 'a/1', modRevision: revision }], [{ get: 'a/', end: 'a0' }, { delete: 'a/1' }]);
+  const both = await kv.transact(
+    [{ key: 'a/1', modRevision: revision }],
+    [{ get: 'a/', end: 'a0' }, { delete: 'a/1' }],
+  );
   t.same(both.values, [[{ key: 'a/1', value, createRevision: revision, modRevision: revision }], []]);
   t.match(await firstChanges(kv, revision, 2), [{ deleted: false }, { key: 'a/1', deleted: true }]);
   await kv.compact(both.revision);
@@ -89,8 +96,13 @@ t.test('TLS, client certificates and expiring tokens', { skip: skip || longOnly 
     { user: undefined, passwordFile: undefined },
     { caFile: undefined },
     { certFile: undefined, keyFile: undefined },
-  ])
-    await t.rejects((await etcd.connect('c', wrong)).transact([], [{ put: 'a/1', value }]), { code: 'EACCES' }, Object.keys(wrong).join());
+  ]) {
+    await t.rejects(
+      (await etcd.connect('c', wrong)).transact([], [{ put: 'a/1', value }]),
+      { code: 'EACCES' },
+      Object.keys(wrong).join(),
+    );
+  }
 });
 
 t.test('reads work while etcd is over its quota', { skip }, async (t) => {
@@ -133,7 +145,9 @@ t.test('a renewed certificate and a new password are read without a restart', { 
   await setTimeout(ETCD_REREAD_MS);
   await t.resolves(write());
   await etcd.etcdctl(['user', 'delete', 'ostraka']);
-  for (const command of ['add ostraka:another', 'grant-role ostraka ostraka']) await etcd.etcdctl(['user', ...command.split(' ')]);
+  for (const command of ['add ostraka:another', 'grant-role ostraka ostraka']) {
+    await etcd.etcdctl(['user', ...command.split(' ')]);
+  }
   await t.rejects(write(), { code: 'EACCES', summary: /password/ });
   await writeFile(etcd.settings.passwordFile ?? '', 'another\n');
   await setTimeout(ETCD_REREAD_MS);
@@ -143,7 +157,11 @@ t.test('a renewed certificate and a new password are read without a restart', { 
 t.test('the common name of a client certificate identifies the user', { skip }, async (t) => {
   const etcd = await TestEtcd.start(t, { tls: true, auth: true, flags: ['--enable-grpc-gateway=false'] });
   const writeAs = async (name: string): Promise<unknown> => {
-    const kv = await etcd.connect('c', { ...(await etcd.issueCertificate(name, 1)), user: undefined, passwordFile: undefined });
+    const kv = await etcd.connect('c', {
+      ...(await etcd.issueCertificate(name, 1)),
+      user: undefined,
+      passwordFile: undefined,
+    });
     return kv.transact([], [{ put: 'a/1', value }]);
   };
   t.match(await writeAs('ostraka'), { succeeded: true });
@@ -153,8 +171,8 @@ t.test('the common name of a client certificate identifies the user', { skip }, 
 t.test('a member that hangs is left, and a minority refuses', { skip: skip || longOnly }, async (t) => {
   const etcd = await TestEtcd.start(t, { members: 3 });
   const writer = await etcd.connect('c');
-const watcher = await etcd.connect('c');
-const renewer = await etcd.connect('c');
+  const watcher = await etcd.connect('c');
+  const renewer = await etcd.connect('c');
   const lease = await renewer.grantLease(600);
   const { revision } = await writer.transact([], [{ put: 'a/1', value }]);
   const watched = firstChanges(watcher, revision, 2);
@@ -162,7 +180,9 @@ const renewer = await etcd.connect('c');
   etcd.members[0]?.signal('SIGSTOP');
   const startMs = performance.now();
   const timed = async (what: string, work: () => Promise<unknown>): Promise<void> => {
-    for (let round = 0; round < 10; round++) if (await work().then(Boolean, () => false)) break;
+    for (let round = 0; round < 10; round++) {
+      if (await work().then(Boolean, () => false)) break;
+    }
     t.comment(`${what} after ${Math.round(performance.now() - startMs)} ms`);
   };
   await Promise.all([

@@ -1,6 +1,6 @@
 /**
- * A program that mounts a local pool as a node mounts a partition that it leads, but without etcd. Its arguments are NAME MOUNTPOINT. It
- * ends when the pool is unmounted.
+ * A program that mounts a local pool as a node mounts a partition that it leads, but without etcd. Its arguments are
+ * NAME MOUNTPOINT. It ends when the pool is unmounted.
  */
 import { join } from 'node:path';
 import { systemClock } from '../../../src/base/async/clock.js';
@@ -33,10 +33,26 @@ const pool = await openPool({
 });
 const path = join(folders.run, 'files');
 const nothing = async (): Promise<undefined> => undefined;
-const server = await serveFiles({ path, self: 'a', namespaceFor: () => pool.namespace, describe: nothing, confirm: nothing, log });
+const server = await serveFiles({
+  path,
+  self: 'a',
+  namespaceFor: () => pool.namespace,
+  describe: nothing,
+  confirm: nothing,
+  log,
+});
 const peers = { clock: systemClock, attempt: () => connectLocally(path) };
-const namespace = new RemoteNamespace(new LeaderLink({ peers, partition: 0, node: 'a', readOnly: false, setId: false, devices: false }));
-const mount = await mountFuse({ mountpoint, namespace, source: name, uncached: true, noAtime: true, spinMicroseconds: 0 });
+const namespace = new RemoteNamespace(
+  new LeaderLink({ peers, partition: 0, node: 'a', readOnly: false, setId: false, devices: false }),
+);
+const mount = await mountFuse({
+  mountpoint,
+  namespace,
+  source: name,
+  uncached: true,
+  noAtime: true,
+  spinMicroseconds: 0,
+});
 await mount.closed;
 await namespace.close();
 await server.close();

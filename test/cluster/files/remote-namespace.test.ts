@@ -1,4 +1,6 @@
-/** Tests the calls between a mount and its leader over a real socket and namespace, without the kernel and without etcd. */
+/**
+ * Tests the calls between a mount and its leader over a real socket and namespace, without the kernel and without etcd.
+ */
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { connect } from 'node:net';
@@ -69,7 +71,9 @@ class Partition {
   mount(node: string, speed = 1): RemoteNamespace {
     const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() * speed };
     const peers = { clock, attempt: () => connectLocally(this.path) };
-    const namespace = new RemoteNamespace(new LeaderLink({ peers, partition: 0, node, readOnly: false, setId: false, devices: false }));
+    const namespace = new RemoteNamespace(
+      new LeaderLink({ peers, partition: 0, node, readOnly: false, setId: false, devices: false }),
+    );
     this.t.teardown(() => namespace.close());
     return namespace;
   }
@@ -81,7 +85,7 @@ const read = async (mount: RemoteNamespace, ino: number, handle: number): Promis
 void t.test("only the leader's mount changes files, and the others see each change at once (I11)", async (t) => {
   const partition = await Partition.create(t);
   const a = partition.mount('a');
-const b = partition.mount('b');
+  const b = partition.mount('b');
   const data = pattern(1024 * KiB, 1);
   const { attributes, handle } = await a.create(ROOT, 'file', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -102,7 +106,11 @@ const b = partition.mount('b');
     () => b.setxattr(ino, 'user.a', data.subarray(0, 1), 0, root),
   ];
   for (const call of refused) t.equal(await codeOf(call), 'EROFS');
-  t.equal(await codeOf(() => a.create(ROOT, 'file', 0o644, O_RDWR, root)), 'ESTALE', 'the kernel looks the name up again');
+  t.equal(
+    await codeOf(() => a.create(ROOT, 'file', 0o644, O_RDWR, root)),
+    'ESTALE',
+    'the kernel looks the name up again',
+  );
 
   await Promise.all(Array.from({ length: 300 }, (_, index) => a.mkdir(ROOT, `directory${index}`, 0o755, root)));
   const names: string[] = [];
@@ -117,7 +125,7 @@ void t.test('I5: a file that is open on another node keeps its data until that m
   const partition = await Partition.create(t);
   const { pool } = partition;
   const a = partition.mount('a');
-const b = partition.mount('b');
+  const b = partition.mount('b');
   const data = pattern(300 * KiB, 2);
   const ino = await writeFile(pool.namespace, ROOT, 'file', data);
   const handle = await b.open(ino, O_RDONLY, root);
@@ -125,7 +133,9 @@ const b = partition.mount('b');
   await collect(pool);
   t.ok((await read(b, ino, handle)).equals(data));
   await b.close();
-  for (let round = 0; round < 1000 && pool.storage.blobs.size > 0; round++) await systemClock.sleep(10).then(() => collect(pool));
+  for (let round = 0; round < 1000 && pool.storage.blobs.size > 0; round++) {
+    await systemClock.sleep(10).then(() => collect(pool));
+  }
   t.equal(pool.storage.blobs.size, 0);
 });
 
@@ -149,7 +159,7 @@ void t.test('nothing is answered before the leadership is confirmed', async (t) 
 void t.test('open files survive a change of leader, and a writer learns of what may be lost (I8)', async (t) => {
   const partition = await Partition.create(t);
   const a = partition.mount('a');
-const b = partition.mount('b');
+  const b = partition.mount('b');
   const data = pattern(100, 3);
   const written = async (name: string): Promise<[number, number]> => {
     const { attributes, handle } = await a.create(ROOT, name, 0o644, O_RDWR, root);
@@ -157,7 +167,7 @@ const b = partition.mount('b');
     return [attributes.ino, handle];
   };
   const saved = await written('saved');
-const unsaved = await written('unsaved');
+  const unsaved = await written('unsaved');
   await a.fsync(...saved);
   const other = await a.open(unsaved[0], O_RDONLY, root);
   const remote = await b.open(saved[0], O_RDONLY, root);
@@ -168,8 +178,14 @@ const unsaved = await written('unsaved');
   t.ok((await read(a, ...saved)).equals(data));
   t.equal(await codeOf(() => a.write(...saved, 0, data, root)), 'EROFS');
   t.equal(await codeOf(() => a.flush(...saved)), 'none');
-  for (const call of [() => a.flush(...unsaved), () => a.fsync(...unsaved), () => read(a, ...unsaved), () => a.fsync(unsaved[0], other)])
+  for (const call of [
+    () => a.flush(...unsaved),
+    () => a.fsync(...unsaved),
+    () => read(a, ...unsaved),
+    () => a.fsync(unsaved[0], other),
+  ]) {
     t.equal(await codeOf(call), 'EIO');
+  }
   await b.mkdir(ROOT, 'directory', 0o755, root);
 
   await partition.lead('a');

@@ -11,7 +11,13 @@ import { newUuid } from '../../../src/base/data/ids.js';
 import { DAY_MS, MiB } from '../../../src/base/limits.js';
 import { hostFiles } from '../../../src/base/user-folders.js';
 import { describeProtection } from '../../../src/cli/commands/cluster/hosts.js';
-import { invite, keyPairOf, parseInvitation, requestAdmission, serveAdmission } from '../../../src/cluster/hosts/admission.js';
+import {
+  invite,
+  keyPairOf,
+  parseInvitation,
+  requestAdmission,
+  serveAdmission,
+} from '../../../src/cluster/hosts/admission.js';
 import { ensureAuthority, ensureCertificate, revokeHosts } from '../../../src/cluster/hosts/certificates.js';
 import { Connection } from '../../../src/cluster/hosts/connection.js';
 import { ensureEtcd, reclaimSpace, stopEtcd } from '../../../src/cluster/hosts/etcd-member.js';
@@ -35,7 +41,12 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
   process.env.OSTRAKA_TEST_FOLDER = root;
   const folders = { config: join(root, 'config'), state: join(root, 'state'), run: join(root, 'run') };
   // The ports are below the range from which the kernel picks.
-  const place = { host: '127.0.0.1', bind: '127.0.0.1', port: 26_000 + (process.pid % 1000) * 5, s3: { host: '127.0.0.1', port: 0 } };
+  const place = {
+    host: '127.0.0.1',
+    bind: '127.0.0.1',
+    port: 26_000 + (process.pid % 1000) * 5,
+    s3: { host: '127.0.0.1', port: 0 },
+  };
   const host: Host = {
     ...place,
     cluster: 'big',
@@ -61,7 +72,10 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
   await until('etcd runs', () => etcd.members().then(Boolean), 100_000);
 
   await t.test('serves a renewed certificate without a restart', async (t) => {
-    t.same([await ensureCertificate(host, longAgo + 100 * DAY_MS), await ensureCertificate(host, Date.now())], [false, true]);
+    t.same(
+      [await ensureCertificate(host, longAgo + 100 * DAY_MS), await ensureCertificate(host, Date.now())],
+      [false, true],
+    );
     const socket = connect({
       host: host.host,
       port: portOf(host, 'etcd'),
@@ -69,7 +83,10 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
       ...(await keyPairOf(host)),
     });
     await once(socket, 'secureConnect');
-    t.equal(socket.getPeerCertificate().fingerprint256, new X509Certificate(await readFile(host.files.cert)).fingerprint256);
+    t.equal(
+      socket.getPeerCertificate().fingerprint256,
+      new X509Certificate(await readFile(host.files.cert)).fingerprint256,
+    );
     t.ok(Date.parse(socket.getPeerCertificate().valid_to) > Date.now() + 300 * DAY_MS);
     socket.destroy();
   });
@@ -81,7 +98,9 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
     await kv.compact((await kv.transact([], [{ delete: 'large' }])).revision);
     // etcd counts pages as free only after later writes.
     const isUnused = async (): Promise<boolean> =>
-      kv.transact([], [{ put: 'small', value: Buffer.from('x') }]).then(async () => (await space()).usedBytes < 4 * MiB);
+      kv
+        .transact([], [{ put: 'small', value: Buffer.from('x') }])
+        .then(async () => (await space()).usedBytes < 4 * MiB);
     await until('the history is gone', isUnused, 100_000);
     await reclaimSpace(connection, log);
     t.ok((await space()).fileBytes > 15 * MiB, 'not for little');
@@ -95,7 +114,10 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
     await ensureCertificate(host, Date.now() + 300 * DAY_MS);
     const server = await serveAdmission(host, log);
     t.teardown(() => void server.close());
-    await t.rejects(requestAdmission(parseInvitation(await invite(host, 0), 'big'), host), /clock is more than a day away/);
+    await t.rejects(
+      requestAdmission(parseInvitation(await invite(host, 0), 'big'), host),
+      /clock is more than a day away/,
+    );
     t.equal(await ensureCertificate(host, Date.now()), true, 'and is replaced once the clock is right');
   });
 
@@ -117,9 +139,10 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
 t.test('a full etcd takes writes again', { skip: lacksEtcd(), timeout: 300_000 }, async (t) => {
   const full = await TestEtcd.start(t, { flags: [`--quota-backend-bytes=${8 * MiB}`] });
   const kv = await full.connect('big');
-const admin = await EtcdAdmin.connect(full.settings, 'big');
+  const admin = await EtcdAdmin.connect(full.settings, 'big');
   t.teardown(() => admin.close());
-  const write = (): Promise<boolean> => kv.transact([], [{ put: 'large', value: Buffer.alloc(MiB) }]).then(Boolean, () => false);
+  const write = (): Promise<boolean> =>
+    kv.transact([], [{ put: 'large', value: Buffer.alloc(MiB) }]).then(Boolean, () => false);
   await until('etcd is full', async () => !(await write()), 100_000, 10);
   const [member] = (await admin.members()) as [Member];
   t.equal((await admin.space(member)).isFull, true);

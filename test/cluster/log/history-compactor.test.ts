@@ -17,7 +17,12 @@ t.test('a refused compaction is trouble only while nothing else compacts', async
     },
     isCompacted: async (revision: number): Promise<boolean> => revision < etcd.compacted,
   };
-  const compactor = new HistoryCompactor({ kv, clock, logBytesMax: () => 1000, log: (_, message) => logged.push(message) });
+  const compactor = new HistoryCompactor({
+    kv,
+    clock,
+    logBytesMax: () => 1000,
+    log: (_, message) => logged.push(message),
+  });
   const troubleAfter = async (ms: number): Promise<string | undefined> => {
     clock.after(ms, () => compactor.retryIfDue());
     await time.run(() => false, ms + 1);

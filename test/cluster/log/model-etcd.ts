@@ -1,10 +1,18 @@
 /**
- * A model of etcd in virtual time. A user of `KeyValueStore` must survive its faults: a request or its answer is lost, a request takes
- * effect long after it has failed, a client is cut off or hangs, and a watch finds its history compacted.
+ * A model of etcd in virtual time. A user of `KeyValueStore` must survive its faults: a request or its answer is lost,
+ * a request takes effect long after it has failed, a client is cut off or hangs, and a watch finds its history
+ * compacted.
  */
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Clock, Random } from '../../../src/base/async/clock.js';
-import type { Condition, KeyChange, KeyValueStore, Operation, Outcome, StoredValue } from '../../../src/cluster/api/key-value.js';
+import type {
+  Condition,
+  KeyChange,
+  KeyValueStore,
+  Operation,
+  Outcome,
+  StoredValue,
+} from '../../../src/cluster/api/key-value.js';
 
 const REQUEST_BYTES_MAX = 1.5 * 1024 * 1024;
 const OPERATIONS_MAX = 128;
@@ -22,9 +30,12 @@ export class ModelEtcd {
 
   transact(conditions: readonly Condition[], operations: readonly Operation[]): Outcome {
     const bytes = operations.reduce((sum, operation) => sum + ('put' in operation ? operation.value.length : 0), 0);
-    if (bytes > REQUEST_BYTES_MAX || operations.length > OPERATIONS_MAX) throw new Error('the request exceeds the limits of etcd');
-    if (!conditions.every((condition) => this.ignores(condition) || this.#holds(condition)))
+    if (bytes > REQUEST_BYTES_MAX || operations.length > OPERATIONS_MAX) {
+      throw new Error('the request exceeds the limits of etcd');
+    }
+    if (!conditions.every((condition) => this.ignores(condition) || this.#holds(condition))) {
       return { succeeded: false, revision: this.revision, values: operations.map(() => []) };
+    }
     const modRevision = this.revision + 1;
     const change = (next: KeyChange): void => {
       this.revision = modRevision;
@@ -35,12 +46,19 @@ export class ModelEtcd {
     };
     const values = operations.map((operation) => {
       if ('get' in operation) return this.range(operation.get, operation.end).slice(0, operation.limit);
-      if ('delete' in operation)
-        for (const { key } of this.range(operation.delete, operation.end))
+      if ('delete' in operation) {
+        for (const { key } of this.range(operation.delete, operation.end)) {
           change({ key, value: Buffer.alloc(0), createRevision: 0, modRevision, deleted: true });
-      else {
+        }
+      } else {
         const createRevision = this.values.get(operation.put)?.createRevision ?? modRevision;
-        change({ key: operation.put, value: Buffer.from(operation.value), createRevision, modRevision, deleted: false });
+        change({
+          key: operation.put,
+          value: Buffer.from(operation.value),
+          createRevision,
+          modRevision,
+          deleted: false,
+        });
       }
       return [];
     });
@@ -48,20 +66,22 @@ export class ModelEtcd {
   }
 
   range(start: string, end?: string): StoredValue[] {
-    const found = [...this.values.values()].filter(({ key }) => (end === undefined ? key === start : key >= start && key < end));
+    const found = [...this.values.values()].filter(({ key }) =>
+      end === undefined ? key === start : key >= start && key < end,
+    );
     return found.sort((a, b) => (a.key < b.key ? -1 : 1));
   }
 
   /** Takes a snapshot, and returns the function that restores it. The revisions after it are then used again. */
   snapshot(): () => void {
     const values = [...this.values];
-const { revision } = this;
+    const { revision } = this;
     return () => {
       this.values.clear();
       for (const [key, value] of values) this.values.set(key, value);
       this.revision = revision;
-this.compacted = revision;
-this.history = [];
+      this.compacted = revision;
+      this.history = [];
     };
   }
 
@@ -72,7 +92,9 @@ this.history = [];
 
   #holds(condition: Condition): boolean {
     const { createRevision = 0, modRevision = 0 } = this.values.get(condition.key) ?? {};
-    return 'createRevision' in condition ? condition.createRevision === createRevision : condition.modRevision === modRevision;
+    return 'createRevision' in condition
+      ? condition.createRevision === createRevision
+      : condition.modRevision === modRevision;
   }
 }
 
@@ -106,11 +128,18 @@ export class ModelClient implements KeyValueStore {
     return this.#call(() => revision < this.etcd.compacted);
   }
 
-  async *watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncGenerator<readonly KeyChange[]> {
+  async *watch(
+    start: string,
+    end: string,
+    fromRevision: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<readonly KeyChange[]> {
     for (let next = fromRevision; !signal.aborted; await this.clock.sleep(20 + this.random.below(200))) {
       if (this.link.stalledUntilMs > this.clock.monotonicMs()) continue;
       if (next <= this.etcd.compacted) throw new OperatingError('ESTALE', 'the history was compacted');
-      const changes = this.etcd.history.filter(({ key, modRevision }) => modRevision >= next && key >= start && key < end);
+      const changes = this.etcd.history.filter(
+        ({ key, modRevision }) => modRevision >= next && key >= start && key < end,
+      );
       next = this.etcd.revision + 1;
       if (changes.length > 0) yield changes;
     }
@@ -130,7 +159,10 @@ export class ModelClient implements KeyValueStore {
 
   #call<T>(effect: () => T): Promise<T> {
     const { clock, network, random, link } = this;
-    const fault = random.below(1000) < link.faultsPerThousand ? (['lost', 'unanswered', 'late'] as const)[random.below(3)] : undefined;
+    const fault =
+      random.below(1000) < link.faultsPerThousand
+        ? (['lost', 'unanswered', 'late'] as const)[random.below(3)]
+        : undefined;
     const travelMs = (): number => Math.max(0, link.stalledUntilMs - clock.monotonicMs()) + 1 + random.below(10);
     return new Promise((resolve, reject) => {
       const limitMs = fault === undefined || random.below(4) === 0 ? CALL_MS : random.below(300);

@@ -26,15 +26,29 @@ const stores = new MemoryStores();
 const store = stores.at('s3://1');
 const access = { poolId, connect: stores.connect, ciphers: { log: undefined, export: undefined }, clock: systemClock };
 const membership = { epoch: 0, version: 1, poolId, poolName: 'p', k: 2, m: 1, lastNumber: 0, members: [] };
-const at = (position: number, epoch = 1): StoredPoint => ({ position, epoch, chain: `${epoch}${position}`.padStart(32, 'a') });
+const at = (position: number, epoch = 1): StoredPoint => ({
+  position,
+  epoch,
+  chain: `${epoch}${position}`.padStart(32, 'a'),
+});
 const span = (from: number | undefined, to: number): Omit<RunContent, 'pages'> => ({
-  from: from === undefined ? undefined : at(from), point: at(to),
-  level: 0, seconds: 2 * to, logBytes: 0,
+  from: from === undefined ? undefined : at(from),
+  point: at(to),
+  level: 0,
+  seconds: 2 * to,
+  logBytes: 0,
 });
 
 let serial = 0;
 const stored = (content: RunContent): Promise<Run> =>
-  writeRun({ ...access, membership, content, name: runName(1, ++serial), stores: [store.address], failed: () => undefined });
+  writeRun({
+    ...access,
+    membership,
+    content,
+    name: runName(1, ++serial),
+    stores: [store.address],
+    failed: () => undefined,
+  });
 
 function write(from: number | undefined, to: number, rows: Rows): Promise<Run> {
   const page = Object.entries(rows).map(([key, value]) => ({
@@ -45,7 +59,15 @@ function write(from: number | undefined, to: number, rows: Rows): Promise<Run> {
 }
 
 const described = (from: number | undefined, to: number, more: Partial<Run> = {}): Run => ({
-  ...span(from, to), poolId, name: runName(1, ++serial), parts: 1, bytes: 0, rows: 1, deletions: 0, stores: [], durationMs: 0,
+  ...span(from, to),
+  poolId,
+  name: runName(1, ++serial),
+  parts: 1,
+  bytes: 0,
+  rows: 1,
+  deletions: 0,
+  stores: [],
+  durationMs: 0,
   ...more,
 });
 
@@ -53,16 +75,23 @@ const described = (from: number | undefined, to: number, more: Partial<Run> = {}
 async function restored(runs: readonly Run[], replica = new MemoryWorkingReplica(), ends = [at(50)]): Promise<Rows> {
   const head = { poolId, point: at(99, 2), epoch: 2, logBytes: 0 };
   const state: LogState = { head, ends, revision: 1, headRevision: 1, headCreated: 1, batches: [] };
-  await restore({ ...access, replica, log: () => undefined }, state, { runs, trimmed: runs.at(-1) ?? null, incremental: true });
+  await restore({ ...access, replica, log: () => undefined }, state, {
+    runs,
+    trimmed: runs.at(-1) ?? null,
+    incremental: true,
+  });
   const rows = replica.scan({ start: Buffer.of(0), end: Buffer.of(255), limit: 16_000 });
   return Object.fromEntries(rows.map(({ key, value }) => [String(key), String(value)]));
 }
 
 t.test('a merge has the effect of its runs, and a full one drops the deletions', async (t) => {
   const runs: Run[] = [];
-const model = {} as Rows;
+  const model = {} as Rows;
   for (const count of [3000, 0, 2500, 1, 4000, 300]) {
-    const change = (): [string, string | undefined] => [`k${random.below(6000)}`, [undefined, '', `v${runs.length}`][random.below(3)]];
+    const change = (): [string, string | undefined] => [
+      `k${random.below(6000)}`,
+      [undefined, '', `v${runs.length}`][random.below(3)],
+    ];
     const rows = Object.fromEntries(Array.from({ length: count }, change));
     Object.assign(model, rows);
     runs.push(await write(runs.length || undefined, runs.length + 1, rows));
@@ -79,7 +108,9 @@ const model = {} as Rows;
 });
 
 t.test('a replica reads only the increments that it lacks, and completes one that was interrupted', async (t) => {
-  const large = Object.fromEntries(Array.from({ length: 60 }, (_, key) => [`l${key}`, Buffer.from(random.bytes(30_000)).toString('hex')]));
+  const large = Object.fromEntries(
+    Array.from({ length: 60 }, (_, key) => [`l${key}`, Buffer.from(random.bytes(30_000)).toString('hex')]),
+  );
   const runs = [
     await write(undefined, 10, { a: '1', b: '1' }),
     await write(10, 20, { a: '2' }),
@@ -115,17 +146,21 @@ t.test('a replica with entries that the log may lack is replaced', async (t) => 
     t.same(await restored(runs, replica, [...ends]), { a: '1', b: '2' }, why);
   }
   const last = must(runs[2], 'there are three');
-  await t.rejects(restored([{ ...last, from: undefined }]), /holds another index/, 'an increment is never taken for the whole');
+  await t.rejects(
+    restored([{ ...last, from: undefined }]),
+    /holds another index/,
+    'an increment is never taken for the whole',
+  );
   await t.rejects(restored(runs.toSpliced(1, 1)), /has a gap/);
   t.equal(store.openClients, 0);
 });
 
 t.test('a day of increments leaves few runs, and writes a row once for each level', async (t) => {
   const full = described(undefined, 1, { rows: 1e9 });
-const count = 43_200;
+  const count = 43_200;
   let runs = [full];
-let written = 0;
-let longest = 0;
+  let written = 0;
+  let longest = 0;
   for (let position = 1; position <= count; position++) {
     runs.push(described(position, position + 1));
     for (const { runs: inputs, level } of dueMerges(runs, 2 * position)) {
@@ -149,8 +184,8 @@ t.test('many deletions lead to a new full run, once they are old', async (t) => 
 
 t.test('a chain takes the fewest runs, and crosses no gap or fork', async (t) => {
   const full = described(undefined, 1);
-const merged = described(1, 3);
-const last = described(3, 4);
+  const merged = described(1, 3);
+  const last = described(3, 4);
   const others = [described(1, 2), described(2, 3), described(5, 6), described(4, 9, { from: at(4, 2) })];
   t.same(chainsOf([last, ...others, merged, full])[0]?.runs, [full, merged, last]);
   t.equal(chainsOf([last, ...others, full])[0]?.runs.length, 4);
@@ -159,17 +194,22 @@ const last = described(3, 4);
 
 t.test('the runs in the golden file are read', async (t) => {
   const golden = stores.at('s3://golden');
-  const objects = JSON.parse(await readFile(join(packageRoot, 'test/golden/checkpoint-runs.json'), 'utf8')) as Record<string, string>;
+  const objects = JSON.parse(await readFile(join(packageRoot, 'test/golden/checkpoint-runs.json'), 'utf8')) as Record<
+    string,
+    string
+  >;
   for (const [key, content] of Object.entries(objects)) golden.objects.set(key, Buffer.from(content, 'base64'));
   const client = golden.connect();
   const manifests = await Promise.all((await listRuns(client)).map((name) => readManifest(client, name)));
-  const [chain] = chainsOf(manifests.map((manifest) => ({ ...manifest, stores: [golden.address], logBytes: 0, durationMs: 0 })));
+  const [chain] = chainsOf(
+    manifests.map((manifest) => ({ ...manifest, stores: [golden.address], logBytes: 0, durationMs: 0 })),
+  );
   t.same(await restored(chain?.runs ?? []), { changed: 'new', empty: '', kept: 'old' });
 });
 
 t.test('only an increment that has passed through a replica continues it', async (t) => {
   const plain = described(10, 20);
-const spanning = described(20, 40, { point: at(40, 2) });
+  const spanning = described(20, 40, { point: at(40, 2) });
   const fitting = (point: StoredPoint, forked = false): number[] =>
     [plain, spanning].flatMap((run, index) => (continuesReplica(run, logPoint(point), forked) ? [index] : []));
   t.same(

@@ -1,6 +1,7 @@
 /**
- * Three nodes lead and follow one log in virtual time, while leaderships end, nodes crash and hang, and requests go astray. A leader that
- * was replaced keeps running. The world records what etcd accepts, and throws as soon as a rule is broken.
+ * Three nodes lead and follow one log in virtual time, while leaderships end, nodes crash and hang, and requests go
+ * astray. A leader that was replaced keeps running. The world records what etcd accepts, and throws as soon as a rule
+ * is broken.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
@@ -100,7 +101,7 @@ export class World {
 
   constructor(seed: number, ignores: (condition: Condition) => boolean = () => false) {
     const random = seededRandom(seed);
-this.#random = random;
+    this.#random = random;
     this.#keys = seed % 2 === 0 ? new PoolKeys(random.bytes(32)) : undefined;
     this.#upgradeMs = (seed % 3) * 20_000;
     const members = [1, 2, 3].map((number): Member => ({
@@ -112,7 +113,16 @@ this.#random = random;
       zone: undefined,
       directory: `s3://${number}`,
     }));
-    this.#membership = { epoch: 0, version: 1, poolId: newUuid(random), poolName: 'p', k: 2, m: 1, lastNumber: 4, members };
+    this.#membership = {
+      epoch: 0,
+      version: 1,
+      poolId: newUuid(random),
+      poolName: 'p',
+      k: 2,
+      m: 1,
+      lastNumber: 4,
+      members,
+    };
     const head = { poolId: this.#membership.poolId, point: storedPoint(originPoint), epoch: 0, logBytes: 0 };
     this.#etcd.transact([], [{ put: headKey(0), value: encodeRecord(head) }]);
     this.#etcd.ignores = ignores;
@@ -149,15 +159,15 @@ this.#random = random;
   }
 
   /**
-   * Restores etcd from a snapshot, under running nodes or stopped ones, and across changes of the leader or not. It then requires that the
-   * cluster halts, and that no replica is given up.
+   * Restores etcd from a snapshot, under running nodes or stopped ones, and across changes of the leader or not. It
+   * then requires that the cluster halts, and that no replica is given up.
    */
   async runRollback(steps: number, evidence: Evidence): Promise<void> {
     const random = this.#random;
     await this.#runWithFaults(random.below(steps));
     if (random.below(2) === 0) await this.#calmDown();
     const restore = this.#etcd.snapshot();
-const kept = this.accepted.length;
+    const kept = this.accepted.length;
     await this.#pass(3000);
     if (this.accepted.length < kept + 10 || random.below(2) === 0) {
       await this.#runWithFaults(random.below(steps));
@@ -171,19 +181,27 @@ const kept = this.accepted.length;
     const stops = !evidence.nodes || !evidence.stores || random.below(2) === 0;
     for (const node of stops ? this.#nodes : []) {
       if (!evidence.nodes) {
-node.replica = new MemoryWorkingReplica();
-node.seen = new Seen();
-}
+        node.replica = new MemoryWorkingReplica();
+        node.seen = new Seen();
+      }
       this.#kill(node);
     }
     await this.#pass(100);
-    if (!evidence.stores)
-      for (const { objects } of this.#stores.all.values())
-        for (const key of objects.keys()) if (/^high-water|manifest$/.test(key)) objects.delete(key);
+    if (!evidence.stores) {
+      for (const { objects } of this.#stores.all.values()) {
+        for (const key of objects.keys()) {
+          if (/^high-water|manifest$/.test(key)) objects.delete(key);
+        }
+      }
+    }
     this.#stores.at(`s3://${1 + random.below(3)}`).fault = () => 'ENOTCONN';
     if (this.#restored.mayLead) {
       // A new machine leads for a while before the others return.
-      const fresh = { ...must(this.#nodes[0], 'there are three'), replica: new MemoryWorkingReplica(), seen: new Seen() };
+      const fresh = {
+        ...must(this.#nodes[0], 'there are three'),
+        replica: new MemoryWorkingReplica(),
+        seen: new Seen(),
+      };
       this.#elect(fresh);
       await this.#pass(random.below(3000));
     }
@@ -228,18 +246,31 @@ node.seen = new Seen();
 
   async #checkState(): Promise<void> {
     this.#require(!this.#etcd.values.has(ROLLBACK_KEY), 'the cluster is halted without a rollback');
-    for (const node of this.#nodes) if (node.follower?.caughtUp === true) this.#checkRows(node);
+    for (const node of this.#nodes) {
+      if (node.follower?.caughtUp === true) this.#checkRows(node);
+    }
     const held = new Map([...this.#stores.all].map(([address, store]) => [address, new Set(store.objects.keys())]));
-    const checkpoint = await readCheckpoint({ kv: { transact: async (...request) => this.#etcd.transact(...request) }, partition: 0 });
+    const checkpoint = await readCheckpoint({
+      kv: { transact: async (...request) => this.#etcd.transact(...request) },
+      partition: 0,
+    });
     this.#require(isComplete(checkpoint), 'the runs of the checkpoint have a gap');
     this.#require(this.#time.nowMs >= this.#upgradeMs || !checkpoint.incremental, 'an increment precedes the upgrade');
     for (const { name, stores, level } of keptRuns(checkpoint)) {
       this.counts.mergeLevels = Math.max(this.counts.mergeLevels, level);
-      for (const address of stores)
-        this.#require(held.get(address)?.has(`checkpoints/${name}/manifest`) === true, 'a checkpoint that is in use was deleted');
+      for (const address of stores) {
+        this.#require(
+          held.get(address)?.has(`checkpoints/${name}/manifest`) === true,
+          'a checkpoint that is in use was deleted',
+        );
+      }
     }
-    for (const store of this.#stores.all.values()) this.#require(store.rewritten.size === 0, 'an object was written twice');
-    const kept = this.#etcd.range(batchPrefix(0), prefixEnd(batchPrefix(0))).reduce((sum, { value }) => sum + value.length, 0);
+    for (const store of this.#stores.all.values()) {
+      this.#require(store.rewritten.size === 0, 'an object was written twice');
+    }
+    const kept = this.#etcd
+      .range(batchPrefix(0), prefixEnd(batchPrefix(0)))
+      .reduce((sum, { value }) => sum + value.length, 0);
     this.#require(kept <= 2 * LOG_BYTES_MAX + 4000, 'the log in etcd is not bounded');
   }
 
@@ -252,19 +283,25 @@ node.seen = new Seen();
     const node = must(this.#nodes[random.below(3)], 'there are three');
     const store = this.#stores.at(`s3://${1 + random.below(3)}`);
     const choice = random.below(12);
-    if (choice < 4) this.#elect(node);
-    else if (choice < 6) node.stalledUntilMs = this.#time.nowMs + random.below(12_000);
-    else if (choice < 8) node.faultsPerThousand = random.below(150);
-    else if (choice === 8) {
+    if (choice < 4) {
+      this.#elect(node);
+    } else if (choice < 6) {
+      node.stalledUntilMs = this.#time.nowMs + random.below(12_000);
+    } else if (choice < 8) {
+      node.faultsPerThousand = random.below(150);
+    } else if (choice === 8) {
       // The node's disk may be lost too.
       if (random.below(2) === 0) node.replica = new MemoryWorkingReplica();
       this.#restart(node);
-    } else if (choice === 9) this.#etcd.compact(this.#etcd.revision);
-    else if (choice === 10) store.deliverLate();
-    else {
+    } else if (choice === 9) {
+      this.#etcd.compact(this.#etcd.revision);
+    } else if (choice === 10) {
+      store.deliverLate();
+    } else {
       const share = random.below(3) * 15;
       const faults = ['EIO', 'unanswered', 'late', 'repeated', undefined] as const;
-      store.fault = () => (random.below(100) < share ? (faults[random.below(5)] ?? this.#network.sleep(random.below(8000))) : undefined);
+      store.fault = () =>
+        random.below(100) < share ? (faults[random.below(5)] ?? this.#network.sleep(random.below(8000))) : undefined;
     }
   }
 
@@ -291,13 +328,17 @@ node.seen = new Seen();
     const point = must(replica.point, 'the replica is in use');
     this.#require(this.#isAccepted(point), 'a replica is at a point that is not in the log');
     const expected = new Map<string, string | undefined>();
-    for (const { kind, payload } of this.accepted.slice(0, point.position))
-      if (kind === 'data') for (const { key, value } of decodeWrites(payload)) expected.set(key.toString(), value?.toString('hex'));
-    for (let number = 0; number < KEYS; number++)
+    for (const { kind, payload } of this.accepted.slice(0, point.position)) {
+      if (kind === 'data') {
+        for (const { key, value } of decodeWrites(payload)) expected.set(key.toString(), value?.toString('hex'));
+      }
+    }
+    for (let number = 0; number < KEYS; number++) {
       this.#require(
         replica.get(Buffer.from(`k${number}`))?.toString('hex') === expected.get(`k${number}`),
         'a replica differs from the log',
       );
+    }
   }
 
   #ciphers(): Ciphers {
@@ -323,7 +364,10 @@ node.seen = new Seen();
     return { kv, seen: node.seen, partition: 0, poolId: this.#membership.poolId, ciphers: this.#ciphers(), clock, log };
   }
 
-  /** Kills the node's process. The next one has a copy of the replica, which the calls that are still pending cannot reach. */
+  /**
+   * Kills the node's process. The next one has a copy of the replica, which the calls that are still pending cannot
+   * reach.
+   */
   #kill(node: Node): void {
     if (node.clock !== this.#network) node.clock.die();
     node.clock = new ProcessClock(this.#time);
@@ -335,7 +379,11 @@ node.seen = new Seen();
   #restart(node: Node): void {
     this.#kill(node);
     const { replica } = node;
-    node.follower = new Follower({ ...this.#common(node), connect: this.#stores.connect, openReplica: async () => replica });
+    node.follower = new Follower({
+      ...this.#common(node),
+      connect: this.#stores.connect,
+      openReplica: async () => replica,
+    });
   }
 
   /** Ends the current leadership without telling its holder, and gives the next one to this node. */
@@ -373,10 +421,24 @@ node.seen = new Seen();
       connect: fencedStores(this.#stores.connect, leadership, clock),
     });
     const { log } = await openEtcdLog(
-      { ...common, working: replica, cipher: common.ciphers.log, syncData, commitIntervalMs: 1000, voters: [{ number: 4, disk }] },
       {
-        ...common, leadership, replica, logBytesMax: () => LOG_BYTES_MAX, log: quiet,
-        marks, connect: marks.connect, mergeRuns: 3, nodesReadIncrements: async () => this.#time.nowMs >= this.#upgradeMs,
+        ...common,
+        working: replica,
+        cipher: common.ciphers.log,
+        syncData,
+        commitIntervalMs: 1000,
+        voters: [{ number: 4, disk }],
+      },
+      {
+        ...common,
+        leadership,
+        replica,
+        logBytesMax: () => LOG_BYTES_MAX,
+        log: quiet,
+        marks,
+        connect: marks.connect,
+        mergeRuns: 3,
+        nodesReadIncrements: async () => this.#time.nowMs >= this.#upgradeMs,
         disks: { membership: this.#membership, disk: () => disk },
       },
     );
@@ -388,12 +450,17 @@ node.seen = new Seen();
     // A replaced leader may take a while to notice that it should stop.
     const state = { runs: true };
     void leadership.lost.then(() => clock.sleep(this.#random.below(5000))).then(() => (state.runs = false));
-    for (; state.runs; await clock.sleep(this.#random.below(120))) if (this.#writing) await this.#request(log, leadership, store);
+    for (; state.runs; await clock.sleep(this.#random.below(120))) {
+      if (this.#writing) await this.#request(log, leadership, store);
+    }
     this.counts.fenced++;
     await log.close();
   }
 
-  /** Writes or deletes an object, as the storage layer does, and requires that the store then has the mark that covers this. */
+  /**
+   * Writes or deletes an object, as the storage layer does, and requires that the store then has the mark that covers
+   * this.
+   */
   #changeStore({ epoch, durablePosition }: QuorumLog, store: ObjectClient): void {
     const deletes = this.#random.below(2) === 0;
     const key = `segments/${epoch}`;
@@ -412,9 +479,10 @@ node.seen = new Seen();
     if (random.below(40) === 0) return void log.external?.renewCheckpoint().catch(ignoreFailure);
     if (random.below(1500) === 0) return void log.external?.checkpoint().catch(ignoreFailure);
     if (random.below(5) === 0) {
-      // A read is answered once the leadership is confirmed. It must then have seen everything that was durable when it began.
+      // A read is answered once the leadership is confirmed. It must then have seen everything that was durable when it
+      // began.
       const durable = this.accepted.at(-1)?.point ?? originPoint;
-const seen = log.head;
+      const seen = log.head;
       void leadership.confirm().then(() => {
         this.counts.reads++;
         this.#require(
@@ -425,9 +493,15 @@ const seen = log.head;
       return;
     }
     const writes = new WriteSet();
-    for (let count = 1 + random.below(3); count > 0; count--)
-      writes.set(Buffer.from(`k${random.below(1 + random.below(KEYS))}`), random.below(4) === 0 ? null : random.bytes(random.below(600)));
-    for (let room = log.reserve(writes.payloadBytes); room !== undefined; room = log.reserve(writes.payloadBytes)) await room;
+    for (let count = 1 + random.below(3); count > 0; count--) {
+      writes.set(
+        Buffer.from(`k${random.below(1 + random.below(KEYS))}`),
+        random.below(4) === 0 ? null : random.bytes(random.below(600)),
+      );
+    }
+    for (let room = log.reserve(writes.payloadBytes); room !== undefined; room = log.reserve(writes.payloadBytes)) {
+      await room;
+    }
     if (!log.writable) return;
     const position = log.append(writes.encode());
     const point = log.head;

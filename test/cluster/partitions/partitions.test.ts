@@ -17,7 +17,9 @@ const etcd = skip === false ? await TestEtcd.start(t) : undefined;
 const OTHER = { id: 'OTHERKEY', secret: 'secret of other' };
 
 function test(name: string, body: (t: Test, rig: RoutingRig) => Promise<void>, options?: RoutingRigOptions): void {
-  void t.test(name, { skip }, async (t) => body(t, await RoutingRig.open(t, etcd as TestEtcd, { partitions: 3, ...options })));
+  void t.test(name, { skip }, async (t) =>
+    body(t, await RoutingRig.open(t, etcd as TestEtcd, { partitions: 3, ...options })),
+  );
 }
 
 async function entries({ kv }: RoutingRig): Promise<string[]> {
@@ -37,14 +39,17 @@ test('buckets spread over the partitions, and are listed together', async (t, ri
     await until(() => buckets.partitionOf(Bucket) !== undefined);
   }
   t.same(counts(rig), [2, 2, 2]);
-  const listed = async (options = {}): Promise<unknown> => (await rig.node(1).s3.listBuckets(options)).Buckets?.map(({ Name }) => Name);
+  const listed = async (options = {}): Promise<unknown> =>
+    (await rig.node(1).s3.listBuckets(options)).Buckets?.map(({ Name }) => Name);
   t.same(await listed(), names);
   t.same(await listed({ MaxBuckets: 2, ContinuationToken: 'bbb' }), ['ccc', 'ddd']);
   for (const Bucket of names) await s3.deleteBucket({ Bucket });
   await rig.partition(0).store.accounts.addKey({ ...USER, name: 'other', policies: [] }, OTHER);
   t.equal(await codeOf(rig.client(rig.node(0).router, OTHER).createBucket({ Bucket: 'denied' })), 'AccessDenied');
   t.equal(await codeOf(s3.createBucket({ Bucket: 'a..b' })), 'InvalidBucketName');
-  await t.rejects(rig.partition(1).store.buckets.create({ name: 'failed', owner: '', creator: owner, directory: 999_999 }));
+  await t.rejects(
+    rig.partition(1).store.buckets.create({ name: 'failed', owner: '', creator: owner, directory: 999_999 }),
+  );
   t.same(await entries(rig), []);
 });
 
@@ -102,7 +107,10 @@ test('a change of the accounts applies to the next request in every partition', 
     );
   }
   await t.rejects(rig.partition(1).store.accounts.addKey(USER, OTHER), { code: 'EROFS' });
-  const deletion = askHost({ store: rig.partition(0).store, cluster: rig.partition(0).front }, { verb: 'user-delete', name: USER.name });
+  const deletion = askHost(
+    { store: rig.partition(0).store, cluster: rig.partition(0).front },
+    { verb: 'user-delete', name: USER.name },
+  );
   await t.rejects(deletion, { code: 'EBUSY', message: /owns the bucket "one" and 1 more/ });
   await rig.resign(0);
   t.same(await outcomes(['one', 'two']), ['none', 'none'], 'the others serve while partition 0 has no leader');
@@ -118,13 +126,28 @@ test('a copy reads its source in another partition, with the rights of the calle
   for (const Body of [Buffer.alloc(0), bytesOf(100), large]) {
     const { VersionId } = await s3.putObject({ Bucket: 'from', Key: 'a', Body, Metadata: { m: 'n' }, Tagging: 'k=v' });
     const copied = await s3.copyObject({ Bucket: 'into', Key: 'a', CopySource: 'from/a' });
-    t.match(copied, { CopySourceVersionId: VersionId, CopyObjectResult: { ETag: createHash('md5').update(Body).digest('hex') } });
+    t.match(copied, {
+      CopySourceVersionId: VersionId,
+      CopyObjectResult: { ETag: createHash('md5').update(Body).digest('hex') },
+    });
     t.ok((await get('a')).equals(Body));
   }
   t.match(await s3.getObject({ Bucket: 'into', Key: 'a', Range: 'bytes=0-0' }), { Metadata: { m: 'n' }, TagCount: 1 });
-  const upload = { Bucket: 'into', Key: 'b', UploadId: (await s3.createMultipartUpload({ Bucket: 'into', Key: 'b' })).UploadId };
-  const part = await s3.uploadPartCopy({ ...upload, PartNumber: 1, CopySource: 'from/a', CopySourceRange: 'bytes=5-4999999' });
-  await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts: [{ PartNumber: 1, ETag: part.CopyPartResult?.ETag }] } });
+  const upload = {
+    Bucket: 'into',
+    Key: 'b',
+    UploadId: (await s3.createMultipartUpload({ Bucket: 'into', Key: 'b' })).UploadId,
+  };
+  const part = await s3.uploadPartCopy({
+    ...upload,
+    PartNumber: 1,
+    CopySource: 'from/a',
+    CopySourceRange: 'bytes=5-4999999',
+  });
+  await s3.completeMultipartUpload({
+    ...upload,
+    MultipartUpload: { Parts: [{ PartNumber: 1, ETag: part.CopyPartResult?.ETag }] },
+  });
   t.ok((await get('b')).equals(large.subarray(5, 5_000_000)));
   const copy = (CopySource: string, client = s3, Bucket = 'into'): Promise<string> =>
     codeOf(client.copyObject({ Bucket, Key: 'c', CopySource }));
@@ -134,24 +157,38 @@ test('a copy reads its source in another partition, with the rights of the calle
   const other = rig.client(router, OTHER);
   await rig.partition(0).store.buckets.create({ name: 'theirs', owner: 'other', creator: owner });
   await s3.putObject({ Bucket: 'from', Key: 'shared', Body: 'shared' });
-  t.same([await copy('from/shared', other, 'theirs'), await copy('from/absent', other, 'theirs')], ['AccessDenied', 'AccessDenied']);
+  t.same(
+    [await copy('from/shared', other, 'theirs'), await copy('from/absent', other, 'theirs')],
+    ['AccessDenied', 'AccessDenied'],
+  );
   const statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::from/shared' };
-  await s3.putBucketPolicy({ Bucket: 'from', Policy: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
+  await s3.putBucketPolicy({
+    Bucket: 'from',
+    Policy: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }),
+  });
   t.same([await copy('from/shared', other, 'theirs'), await copy('from/a', other, 'theirs')], ['none', 'AccessDenied']);
 });
 
 void t.test('a copy between partitions opens a customer key, over the TLS of a router', { skip }, async (t) => {
   const ca = await selfSigned();
-const file = join(t.testdir(), 'pem');
+  const file = join(t.testdir(), 'pem');
   await writeFile(file, ca);
-  const rig = await RoutingRig.open(t, etcd as TestEtcd, { partitions: 2, ca, router: { tls: { cert: file, key: file } } });
+  const rig = await RoutingRig.open(t, etcd as TestEtcd, {
+    partitions: 2,
+    ca,
+    router: { tls: { cert: file, key: file } },
+  });
   await Promise.all([create(rig, 0, 'from'), create(rig, 1, 'into')]);
   const { s3 } = rig.node(1);
-const Body = bytesOf(200_000);
-const key = 'k'.repeat(32);
+  const Body = bytesOf(200_000);
+  const key = 'k'.repeat(32);
   await s3.putObject({ Bucket: 'from', Key: 'a', Body, SSECustomerAlgorithm: 'AES256', SSECustomerKey: key });
   const copy = { Bucket: 'into', Key: 'a', CopySource: 'from/a' };
   t.not(await codeOf(s3.copyObject(copy)), 'none');
   await s3.copyObject({ ...copy, CopySourceSSECustomerAlgorithm: 'AES256', CopySourceSSECustomerKey: key });
-  t.ok(Body.equals((await (await s3.getObject({ Bucket: 'into', Key: 'a' })).Body?.transformToByteArray()) ?? Buffer.alloc(0)));
+  t.ok(
+    Body.equals(
+      (await (await s3.getObject({ Bucket: 'into', Key: 'a' })).Body?.transformToByteArray()) ?? Buffer.alloc(0),
+    ),
+  );
 });

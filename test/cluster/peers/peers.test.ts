@@ -17,13 +17,14 @@ const host = '127.0.0.1';
 async function echoNode(t: Test): Promise<{ port: number; served: () => number; logs: string[] }> {
   const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
   const path = join(folder, 'echo');
-const logs: string[] = [];
+  const logs: string[] = [];
   let served = 0;
   const echo = createServer({ allowHalfOpen: true }, (socket) => {
     served++;
     socket.on('error', () => undefined).pipe(socket);
   }).listen(path);
-  const socketOf = (partition: number, service: string): string | undefined => (partition === 0 && service === 'echo' ? path : undefined);
+  const socketOf = (partition: number, service: string): string | undefined =>
+    partition === 0 && service === 'echo' ? path : undefined;
   const listener = await listenForPeers({
     host,
     port: 0,
@@ -42,7 +43,7 @@ const logs: string[] = [];
 
 function peersOf(t: Test, port: number, secret = SECRET): { peers: Peers; view: ManualView; clock: JumpingClock } {
   const view = new ManualView(1);
-const clock = new JumpingClock();
+  const clock = new JumpingClock();
   const peers = new Peers({ view, self: 'b', secret, clock });
   view.set(0, { name: 'a', host, port });
   t.teardown(() => peers.close());
@@ -61,7 +62,10 @@ t.test('a node with the secret gets a stream with forward secrecy', async (t) =>
   t.equal(stream.getProtocol(), 'TLSv1.3');
   t.match(stream.getEphemeralKeyInfo(), { type: 'ECDH' });
   const data = Buffer.alloc(3 << 20, 'abcdefg');
-  t.ok(Buffer.concat((await stream.end(data).toArray()) as Buffer[]).equals(data), 'the answer arrives after the request has ended');
+  t.ok(
+    Buffer.concat((await stream.end(data).toArray()) as Buffer[]).equals(data),
+    'the answer arrives after the request has ended',
+  );
   await t.rejects(peers.attempt(0, 'other'), { code: 'ENOTCONN', message: /does not serve partition 0/ });
 });
 
@@ -84,15 +88,18 @@ t.test('a server without the secret learns nothing', async (t) => {
       .on('error', () => undefined)
       .on('data', (data) => (received += String(data)))
       .write('ok\n');
-  for (const options of [{ key: pem, cert: pem }, { pskCallback: () => Buffer.alloc(32, 8) }])
-    await t.rejects(peersOf(t, await portOf(t, createTlsServer(options, serve))).peers.attempt(0, 'echo'), { code: 'ENOTCONN' });
+  for (const options of [{ key: pem, cert: pem }, { pskCallback: () => Buffer.alloc(32, 8) }]) {
+    await t.rejects(peersOf(t, await portOf(t, createTlsServer(options, serve))).peers.attempt(0, 'echo'), {
+      code: 'ENOTCONN',
+    });
+  }
   t.equal(received, '');
 });
 
 t.test('a stream to a former leader ends, but not before its data is read', async (t) => {
   const { peers, view } = peersOf(t, (await echoNode(t)).port);
   const idle = await peers.connect(0, 'echo');
-const unread = await peers.connect(0, 'echo');
+  const unread = await peers.connect(0, 'echo');
   unread.write('late\n');
   await once(unread, 'readable');
   view.set(0, undefined);

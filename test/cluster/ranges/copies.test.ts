@@ -9,13 +9,20 @@ import { BucketCopies } from '../../../src/engine/partitioning/ranges/bucket-cop
 import type { Backup } from '../../../src/copies/backup/definitions.js';
 import { until } from '../../frontend/s3/server-rig.js';
 import { openPool, pattern, ROOT, writeFile } from '../../engine/namespace/fixture.js';
-import { assertSameTree, describeTree, outgoing, receiveStream, streamOf } from '../../engine/history/mirrors/support.js';
+import {
+  assertSameTree,
+  describeTree,
+  outgoing,
+  receiveStream,
+  streamOf,
+} from '../../engine/history/mirrors/support.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { Bucket, RangeRig } from './rig.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : undefined;
-const open = (t: Test, options?: Parameters<typeof RangeRig.open>[2]): Promise<RangeRig> => RangeRig.open(t, etcd as TestEtcd, options);
+const open = (t: Test, options?: Parameters<typeof RangeRig.open>[2]): Promise<RangeRig> =>
+  RangeRig.open(t, etcd as TestEtcd, options);
 
 void t.test('incremental streams follow the keys that come and go', { skip }, async (t) => {
   const rig = await open(t, { partitions: 2, versioning: { state: 'enabled' } });
@@ -28,14 +35,20 @@ void t.test('incremental streams follow the keys that come and go', { skip }, as
     () => rig.move(0),
   ];
   for (const [at, step] of steps.entries()) {
-    for (const Key of ['a', 'd/1', 'd/2', 'd//3']) await rig.s3.putObject({ Bucket, Key, Body: pattern(Key === 'd/2' ? 300_000 : 50, at) });
+    for (const Key of ['a', 'd/1', 'd/2', 'd//3']) {
+      await rig.s3.putObject({ Bucket, Key, Body: pattern(Key === 'd/2' ? 300_000 : 50, at) });
+    }
     await rig.s3.deleteObject({ Bucket, Key: at % 2 === 0 ? 'd/2' : 'a' });
     await step();
     for (const [partition, copy] of copies.entries()) {
       const pool = rig.pool(partition);
       await pool.namespace.snapshots.create(`${at}`);
       await receiveStream(copy, await streamOf(await outgoing(pool, `${at}`, `${at - 1}`)), []);
-      assertSameTree(await describeTree(copy.namespace, []), await describeTree(pool.namespace, []), `${partition} after step ${at}`);
+      assertSameTree(
+        await describeTree(copy.namespace, []),
+        await describeTree(pool.namespace, []),
+        `${partition} after step ${at}`,
+      );
       t.equal(pool.namespace.snapshots.all().length, at + 1, 'a move takes no snapshot');
     }
   }
@@ -44,13 +57,18 @@ void t.test('incremental streams follow the keys that come and go', { skip }, as
 
 void t.test('nothing is restored into a split bucket, whose next move would delete it', { skip }, async (t) => {
   const rig = await open(t);
-const other = await openPool(t);
+  const other = await openPool(t);
   await writeFile(other.namespace, ROOT, 'z', Buffer.from('restored'));
   await other.namespace.snapshots.create('s');
   const stream = await streamOf(await outgoing(other, 's'));
   await rig.split('m', 1);
-  for (const path of [[Bucket], [Bucket, 'new'], []])
-    await t.rejects(receiveStream(rig.pool(0), stream, path, { promote: true, force: true }), /split or moving/, `/${path.join('/')}`);
+  for (const path of [[Bucket], [Bucket, 'new'], []]) {
+    await t.rejects(
+      receiveStream(rig.pool(0), stream, path, { promote: true, force: true }),
+      /split or moving/,
+      `/${path.join('/')}`,
+    );
+  }
   await receiveStream(rig.pool(1), stream, ['beside']);
   await rig.move(0);
   await receiveStream(rig.pool(0), stream, [Bucket, 'new'], { promote: true });
@@ -62,7 +80,7 @@ void t.test('a snapshot keeps the keys of an index from before a split (I14)', {
   await rig.at(0).put('z', pattern(300_000, 1));
   // Only the map knows of the split, as if both partitions had gone back.
   const map = new BucketMap({ kv: rig.cluster.kv });
-const whole = wholeLayout(Bucket, 0, 1);
+  const whole = wholeLayout(Bucket, 0, 1);
   const value = map.encode({ ...whole, ranges: reassigned(whole, { start: 'm', end: KEYS_END }, 1) });
   await rig.cluster.kv.transact([], [{ put: must(map.keyOf(Bucket), 'a valid name'), value }]);
   for (const partition of [0, 1]) await rig.ranges(partition).status(Bucket);
@@ -76,31 +94,36 @@ const whole = wholeLayout(Bucket, 0, 1);
   t.match(snapshots.all(), [{ name: /^moved-keys-/ }]);
 });
 
-for (const exported of ['before a step', 'the middle of a step'])
-  void t.test(`a snapshot keeps the keys of an accepted index from ${exported} of the running move (I14)`, { skip }, async (t) => {
-    const rig = await open(t, { partitions: 2 });
-    await rig.at(0).put('z', pattern(300_000, 1));
-    const map = new BucketMap({ kv: rig.cluster.kv });
-const whole = wholeLayout(Bucket, 0, 1);
-const { index, namespace } = rig.pool(0);
-    const move = { start: 'm', end: KEYS_END, to: 1, from: [0], files: 0 };
-    const later = { ...whole, generation: 2, move, ranges: reassigned(whole, move, 1) };
-    // The index has this layout, and partition 1 has gone back to before it got the key.
-    namespace.metadataStore.splitBuckets.setLayout(
-      rig.at(0).bucket.directory,
-      exported === 'before a step' ? { ...whole, move } : later,
-      0,
-    );
-    await new BucketCopies(namespace.rangeDependencies, 0, () => undefined).saveLayout(Bucket);
-    for (const { name } of namespace.snapshots.all()) await namespace.snapshots.delete(name);
-    await finishRestore(index, 1);
-    await discardUnknown(index);
-    await rig.cluster.kv.transact([], [{ put: must(map.keyOf(Bucket), 'a valid name'), value: map.encode(later) }]);
-    await rig.ranges(1).status(Bucket);
-    await rig.moved();
-    t.same(await rig.checked(), [1, 0]);
-    t.match(namespace.snapshots.all(), [{ name: /^moved-keys-/ }]);
-  });
+for (const exported of ['before a step', 'the middle of a step']) {
+  void t.test(
+    `a snapshot keeps the keys of an accepted index from ${exported} of the running move (I14)`,
+    { skip },
+    async (t) => {
+      const rig = await open(t, { partitions: 2 });
+      await rig.at(0).put('z', pattern(300_000, 1));
+      const map = new BucketMap({ kv: rig.cluster.kv });
+      const whole = wholeLayout(Bucket, 0, 1);
+      const { index, namespace } = rig.pool(0);
+      const move = { start: 'm', end: KEYS_END, to: 1, from: [0], files: 0 };
+      const later = { ...whole, generation: 2, move, ranges: reassigned(whole, move, 1) };
+      // The index has this layout, and partition 1 has gone back to before it got the key.
+      namespace.metadataStore.splitBuckets.setLayout(
+        rig.at(0).bucket.directory,
+        exported === 'before a step' ? { ...whole, move } : later,
+        0,
+      );
+      await new BucketCopies(namespace.rangeDependencies, 0, () => undefined).saveLayout(Bucket);
+      for (const { name } of namespace.snapshots.all()) await namespace.snapshots.delete(name);
+      await finishRestore(index, 1);
+      await discardUnknown(index);
+      await rig.cluster.kv.transact([], [{ put: must(map.keyOf(Bucket), 'a valid name'), value: map.encode(later) }]);
+      await rig.ranges(1).status(Bucket);
+      await rig.moved();
+      t.same(await rig.checked(), [1, 0]);
+      t.match(namespace.snapshots.all(), [{ name: /^moved-keys-/ }]);
+    },
+  );
+}
 
 void t.test('a move after a recovery takes no snapshot of the keys that it sends', { skip }, async (t) => {
   const rig = await open(t, { partitions: 2 });
@@ -141,7 +164,7 @@ void t.test('keys leave their backup only by force', { skip }, async (t) => {
 
 void t.test('retained versions leave a replica only by force, and it keeps them', { skip }, async (t) => {
   const rig = await open(t, { partitions: 2, versioning: { state: 'enabled', objectLock: true } });
-const copy = await openPool(t);
+  const copy = await openPool(t);
   const send = async (snapshot: string, into: string, since?: string): Promise<unknown> => {
     await rig.pool(0).namespace.snapshots.create(snapshot);
     return receiveStream(copy, await streamOf(await outgoing(rig.pool(0), snapshot, since)), [into]);

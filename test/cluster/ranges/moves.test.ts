@@ -10,7 +10,16 @@ import type { Snapshot } from '../../../src/engine/namespace/api/snapshots.js';
 import { codeOf } from '../../frontend/s3/operations/fixture.js';
 import { until } from '../../frontend/s3/server-rig.js';
 import { ARCHIVE } from '../../engine/rewriting/classes/fixture.js';
-import { codeOf as errnoOf, contentOf, O_WRONLY, pattern, root, ROOT, writeFile, type Pool } from '../../engine/namespace/fixture.js';
+import {
+  codeOf as errnoOf,
+  contentOf,
+  O_WRONLY,
+  pattern,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+} from '../../engine/namespace/fixture.js';
 import { md5 } from '../../engine/objects/fixture.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { Bucket, RangeRig } from './rig.js';
@@ -38,7 +47,11 @@ const KEYS = [
 ];
 const LARGE = pattern(2_200_000, 1);
 
-function test(name: string, body: (t: Test, rig: RangeRig) => Promise<void>, options?: Parameters<typeof RangeRig.open>[2]): void {
+function test(
+  name: string,
+  body: (t: Test, rig: RangeRig) => Promise<void>,
+  options?: Parameters<typeof RangeRig.open>[2],
+): void {
   void t.test(name, { skip }, async (t) => {
     const rig = await RangeRig.open(t, etcd as TestEtcd, options);
     await body(t, rig);
@@ -49,7 +62,7 @@ function test(name: string, body: (t: Test, rig: RangeRig) => Promise<void>, opt
 /** Returns every page of the three kinds of listing, for several requests. */
 async function listings(rig: RangeRig, partition: number): Promise<string[]> {
   const { store, bucket } = rig.at(partition, 'all');
-const pages: unknown[] = [];
+  const pages: unknown[] = [];
   for (const [prefix, delimiter, limit] of [
     ['', '', 1000],
     ['', '', 3],
@@ -59,12 +72,23 @@ const pages: unknown[] = [];
     ['d', 'e', 2],
   ] as const) {
     const options = { prefix, delimiter, limit };
-    for (let page; page === undefined || page.next !== undefined; pages.push(page))
+    for (let page; page === undefined || page.next !== undefined; pages.push(page)) {
       page = await store.list(bucket, { ...options, after: page?.next ?? '' });
-    for (let page; page === undefined || page.next !== undefined; pages.push(page))
-      page = await store.versions.list(bucket, { ...options, after: page?.next?.key ?? '', afterVersion: page?.next?.version });
-    for (let page; page === undefined || page.next !== undefined; pages.push([page.uploads.map(({ key, id }) => key + id), page.prefixes]))
+    }
+    for (let page; page === undefined || page.next !== undefined; pages.push(page)) {
+      page = await store.versions.list(bucket, {
+        ...options,
+        after: page?.next?.key ?? '',
+        afterVersion: page?.next?.version,
+      });
+    }
+    for (
+      let page;
+      page === undefined || page.next !== undefined;
+      pages.push([page.uploads.map(({ key, id }) => key + id), page.prefixes])
+    ) {
       page = await store.uploads.list(bucket, { ...options, after: page?.next?.key ?? '', afterId: page?.next?.id });
+    }
   }
   return pages.map((page) => JSON.stringify(page));
 }
@@ -83,7 +107,7 @@ test(
   'objects, versions, locks and listings stay the same through splits and moves',
   async (t, rig) => {
     const { s3 } = rig;
-    for (const [at, Key] of [...KEYS, 'a', 'd/f', 'd/f', 'm/1'].entries())
+    for (const [at, Key] of [...KEYS, 'a', 'd/f', 'd/f', 'm/1'].entries()) {
       await s3.putObject({
         Bucket,
         Key,
@@ -91,13 +115,14 @@ test(
         Metadata: { at: `${at}` },
         Tagging: 'k=v',
       });
+    }
     for (const Key of ['d/f', 'm/2', 'never']) await s3.deleteObject({ Bucket, Key });
     for (const key of ['d/e/1', 'd/e/2', 'd/e/2', 'z']) await rig.at(0).createUpload(key);
     const lock = { ObjectLockMode: 'COMPLIANCE', ObjectLockRetainUntilDate: new Date(Date.now() + 1e8) } as const;
     const { VersionId } = await s3.putObject({ Bucket, Key: 'm/locked', Body: 'x', ...lock });
     const listed = await listings(rig, 0);
-const stored = await contents(rig);
-const blobs = await rig.checked();
+    const stored = await contents(rig);
+    const blobs = await rig.checked();
     const same = async (partition: number): Promise<void> => {
       t.same(await rig.checked(), blobs, 'no data was copied or freed');
       t.same(await listings(rig, partition), listed);
@@ -134,15 +159,20 @@ async function tree({ namespace }: Pool, ino: number): Promise<unknown> {
   const found: Record<string, unknown> = { '.': { mode, links, uid, size, mtime, ctime, rdev } };
   for (const name of await namespace.listxattr(ino)) found[name] = md5(must(await namespace.getxattr(ino, name), name));
   const entries: { name: string; ino: number }[] = [];
-  if (isDirectory(mode)) await namespace.readdir(ino, 0, false, (entry) => entries.push(entry) > 0);
-  else if (size > 0) found.content = md5(await (mode >> 12 === 0o12 ? namespace.readlink(ino) : contentOf(namespace, ino)));
-  for (const entry of entries) if (!/^\.\.?$/.test(entry.name)) found[entry.name] = await tree({ namespace } as Pool, entry.ino);
+  if (isDirectory(mode)) {
+    await namespace.readdir(ino, 0, false, (entry) => entries.push(entry) > 0);
+  } else if (size > 0) {
+    found.content = md5(await (mode >> 12 === 0o12 ? namespace.readlink(ino) : contentOf(namespace, ino)));
+  }
+  for (const entry of entries) {
+    if (!/^\.\.?$/.test(entry.name)) found[entry.name] = await tree({ namespace } as Pool, entry.ino);
+  }
   return found;
 }
 
 test('what a mount has made moves too, and is read-only while the bucket is split', async (t, rig) => {
   const { namespace } = rig.pool(0);
-const top = rig.at(0).bucket.directory;
+  const top = rig.at(0).bucket.directory;
   const { ino: folder } = await namespace.mkdir(top, 'm', 0o700, { ...root, uid: 7 });
   await namespace.mkdir(folder, 'empty', 0o750, root);
   await namespace.symlink(folder, 'link', Buffer.from('../a'), root);
@@ -158,7 +188,7 @@ const top = rig.at(0).bucket.directory;
   await t.rejects(rig.move(1), /open for writing/);
   await namespace.release(file, handle);
   const before = await tree(rig.pool(0), top);
-const listed = await listings(rig, 0);
+  const listed = await listings(rig, 0);
   await rig.move(1);
   t.same(await tree(rig.pool(1), rig.at(1).bucket.directory), before);
   t.same(await listings(rig, 1), listed);
@@ -177,7 +207,7 @@ const listed = await listings(rig, 0);
 test('uploads continue after a move, although the target has one with the same id', async (t, rig) => {
   await rig.split('m', 1);
   const first = await rig.at(0).createUpload('a');
-const second = await rig.at(1).createUpload('z');
+  const second = await rig.at(1).createUpload('z');
   t.equal(first.id, second.id);
   await rig.at(0).putPart(first, 1, LARGE);
   await rig.at(1).putPart(second, 1, Buffer.from('other'));
@@ -188,8 +218,12 @@ const second = await rig.at(1).createUpload('z');
   await rig.moved();
   await rig.checked();
   const { store, bucket } = rig.at(1);
-  for (const upload of [first, second])
-    await store.uploads.complete(bucket, upload, await store.uploads.parts(bucket, upload, 0, 10), { owner: root, etag: 'e-2' });
+  for (const upload of [first, second]) {
+    await store.uploads.complete(bucket, upload, await store.uploads.parts(bucket, upload, 0, 10), {
+      owner: root,
+      etag: 'e-2',
+    });
+  }
   t.ok((await rig.at(1).get('a'))?.equals(Buffer.concat([LARGE, LARGE])));
   t.equal(String(await rig.at(1).get('z')), 'other');
 });
@@ -203,7 +237,10 @@ test('requests that cross a boundary', async (t, rig) => {
   t.same(await rig.at(0).list(), ['a', 'a/b'], 'a file and a directory of one name meet');
   t.same(await rig.split(undefined, 2), [':0', 'a/b:2']);
   for (const key of ['a', 'a/b']) t.ok((await rig.at(2, 'all').get(key))?.equals(LARGE));
-  const refused = await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key: 'a' }, { Key: 'a/b', ETag: '"other"' }] } });
+  const refused = await s3.deleteObjects({
+    Bucket,
+    Delete: { Objects: [{ Key: 'a' }, { Key: 'a/b', ETag: '"other"' }] },
+  });
   t.match(refused, { Deleted: [{ Key: 'a' }], Errors: [{ Key: 'a/b', Code: 'PreconditionFailed' }] });
   t.equal(await codeOf(s3.deleteBucket({ Bucket })), 'BucketNotEmpty');
   await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key: 'a/b' }] } });
@@ -230,10 +267,14 @@ test(
     t.match((await s3.listObjectsV2({ Bucket })).Contents, [{ StorageClass: 'ARCHIVE' }]);
     await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
     t.equal(await codeOf(s3.putObject({ Bucket, Key: 'a', Body: pattern(600, 1) })), 'QuotaExceeded');
-    await s3.putBucketOwnershipControls({ Bucket, OwnershipControls: { Rules: [{ ObjectOwnership: 'ObjectWriter' }] } });
+    await s3.putBucketOwnershipControls({
+      Bucket,
+      OwnershipControls: { Rules: [{ ObjectOwnership: 'ObjectWriter' }] },
+    });
     await s3.deletePublicAccessBlock({ Bucket });
     t.ok((await s3.putObject({ Bucket, Key: 'z', Body: 'x', ACL: 'public-read' })).VersionId);
-    const status = async (): Promise<number> => (await fetch(`${cluster.node(1).router.url}/${Bucket}/z`, { method: 'HEAD' })).status;
+    const status = async (): Promise<number> =>
+      (await fetch(`${cluster.node(1).router.url}/${Bucket}/z`, { method: 'HEAD' })).status;
     await rig.pool(0).namespace.classes.define({ ...ARCHIVE, name: 'OTHER' });
     await rig.move(1);
     await rig.move(0);
@@ -252,7 +293,9 @@ test('clients notice no move', async (t, rig) => {
   const client = async (own: string[], node: number): Promise<void> => {
     const { s3 } = rig.cluster.node(node);
     for (let round = 0; state.isMoving && round < 1000; round++) {
-      for (const Key of own) await s3.putObject({ Bucket, Key, Body: `${round + 1}`, IfMatch: md5(Buffer.from(`${round}`)) });
+      for (const Key of own) {
+        await s3.putObject({ Bucket, Key, Body: `${round + 1}`, IfMatch: md5(Buffer.from(`${round}`)) });
+      }
       const listed = (await s3.listObjectsV2({ Bucket })).Contents?.map(({ Key }) => Key);
       if (listed?.join() !== keys.join()) state.wrong.push(listed);
     }
@@ -273,7 +316,7 @@ test('clients notice no move', async (t, rig) => {
 test('a listener hears all partitions, and learns when it may have missed an event', async (t, rig) => {
   await rig.split('m', 1);
   const { store, bucket } = rig.at(0, 'all');
-const heard = new Set<string | undefined>();
+  const heard = new Set<string | undefined>();
   const stop = await store.outbox.listen(bucket, (event) => heard.add(event?.key));
   for (const Key of ['a', 'z']) await rig.s3.putObject({ Bucket, Key, Body: '' });
   await until(() => heard.has('z'));
@@ -285,7 +328,8 @@ const heard = new Set<string | undefined>();
 
 test('a rollback spares the keys that were in another partition', async (t, rig) => {
   const { snapshots, rollbacks } = rig.pool(0).namespace;
-  const rollBack = (snapshot: Snapshot, path: string[]) => rollbacks.run(snapshot, path, { presentName: `before-${snapshot.name}` });
+  const rollBack = (snapshot: Snapshot, path: string[]) =>
+    rollbacks.run(snapshot, path, { presentName: `before-${snapshot.name}` });
   await rig.at(0).put('z');
   await rig.split('m', 1);
   const [whileSplit] = await Promise.all([0, 1].map((each) => rig.pool(each).namespace.snapshots.create('split')));
@@ -316,7 +360,7 @@ test('a move waits for a writer that came through a hard link, and every copy fo
 test('the settings of a primary that has gone back do not spread (I14)', async (t, rig) => {
   await rig.split('m', 1);
   const old = rig.at(0).bucket;
-const { objects } = rig.pool(0).namespace;
+  const { objects } = rig.pool(0).namespace;
   await objects.buckets.setVersioning(old, { state: 'enabled' });
   await objects.buckets.configure(old, 'tags', 'new');
   await finishRestore(rig.pool(0).index, 1, false);
@@ -332,23 +376,28 @@ const { objects } = rig.pool(0).namespace;
   t.same([rig.at(1).bucket.settings.get('tags'), rig.at(1).bucket.versioning], ['chosen', 'enabled']);
 });
 
-for (const full of [0, 1])
-  void t.test(`a move does not fill the logs while partition ${full} cannot write a checkpoint`, { skip }, async (t) => {
-    const rig = await RangeRig.open(t, etcd as TestEtcd, { partitions: 2 });
-    await rig.at(0).put('z', pattern(300_000, 1));
-    const partition = rig.cluster.partition(full);
-const counters: number[] = [];
-    partition.checkpoint = async () => {
-      counters.push(rig.pool(1).namespace.metadataStore.counters.nextIno);
-      throw new OperatingError('ENOSPC', 'the store is full');
-    };
-    await t.rejects(rig.move(1), { code: 'ENOSPC' });
-    await until(() => counters.length > 1);
-    t.equal(counters[1], counters[0], 'the rows were not written again');
-    await rig.s3.putObject({ Bucket, Key: 'y', Body: 'meanwhile' });
-    partition.checkpoint = undefined;
-    await until(() => rig.ranges(0).failure === undefined);
-    await rig.moved();
-    t.same(await rig.at(1).list(), ['y', 'z']);
-    await rig.checked();
-  });
+for (const full of [0, 1]) {
+  void t.test(
+    `a move does not fill the logs while partition ${full} cannot write a checkpoint`,
+    { skip },
+    async (t) => {
+      const rig = await RangeRig.open(t, etcd as TestEtcd, { partitions: 2 });
+      await rig.at(0).put('z', pattern(300_000, 1));
+      const partition = rig.cluster.partition(full);
+      const counters: number[] = [];
+      partition.checkpoint = async () => {
+        counters.push(rig.pool(1).namespace.metadataStore.counters.nextIno);
+        throw new OperatingError('ENOSPC', 'the store is full');
+      };
+      await t.rejects(rig.move(1), { code: 'ENOSPC' });
+      await until(() => counters.length > 1);
+      t.equal(counters[1], counters[0], 'the rows were not written again');
+      await rig.s3.putObject({ Bucket, Key: 'y', Body: 'meanwhile' });
+      partition.checkpoint = undefined;
+      await until(() => rig.ranges(0).failure === undefined);
+      await rig.moved();
+      t.same(await rig.at(1).list(), ['y', 'z']);
+      await rig.checked();
+    },
+  );
+}

@@ -17,9 +17,15 @@ export class RangeRig {
   private constructor(readonly cluster: RoutingRig) {}
 
   /** The bucket begins in partition 0 of three. */
-  static async open(t: Test, etcd: TestEtcd, options: RoutingRigOptions & { versioning?: VersioningChange } = {}): Promise<RangeRig> {
+  static async open(
+    t: Test,
+    etcd: TestEtcd,
+    options: RoutingRigOptions & { versioning?: VersioningChange } = {},
+  ): Promise<RangeRig> {
     const cluster = await RoutingRig.open(t, etcd, { partitions: 3, ...options });
-    await cluster.partition(0).store.buckets.create({ name: Bucket, owner: USER.name, creator: owner, versioning: options.versioning });
+    await cluster
+      .partition(0)
+      .store.buckets.create({ name: Bucket, owner: USER.name, creator: owner, versioning: options.versioning });
     return new RangeRig(cluster);
   }
 

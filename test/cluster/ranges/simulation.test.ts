@@ -5,9 +5,10 @@ import { byTier } from '../../support/tier.js';
 import { World } from './world.js';
 
 const first = Number(process.env.OSTRAKA_SEED ?? 1);
-const seeds = (count: number): number[] => Array.from({ length: Number(process.env.OSTRAKA_SEEDS ?? count) }, (_, at) => first + at);
+const seeds = (count: number): number[] =>
+  Array.from({ length: Number(process.env.OSTRAKA_SEEDS ?? count) }, (_, at) => first + at);
 
-for (const ending of ['calm', 'etcd is lost'] as const)
+for (const ending of ['calm', 'etcd is lost'] as const) {
   t.test(`no key is lost, repeated or stranded: ${ending}`, async (t) => {
     for (const seed of seeds(byTier(2, 60))) {
       const world = new World(seed);
@@ -15,6 +16,7 @@ for (const ending of ['calm', 'etcd is lost'] as const)
       t.ok(Object.values(world.counts).every(Boolean), JSON.stringify(world.counts));
     }
   });
+}
 
 async function runAll(run: (seed: number) => Promise<void>): Promise<void> {
   for (let seed = 1; seed <= 40; seed++) await run(seed);

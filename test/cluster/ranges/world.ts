@@ -1,6 +1,6 @@
 /**
- * Three partitions move and split one bucket in virtual time, while clients use it. Leaders crash or linger after their replacement, and
- * requests to etcd and to other partitions are lost, unanswered or late.
+ * Three partitions move and split one bucket in virtual time, while clients use it. Leaders crash or linger after their
+ * replacement, and requests to etcd and to other partitions are lost, unanswered or late.
  */
 import { strict as assert } from 'node:assert';
 import { deserialize, serialize } from 'node:v8';
@@ -33,7 +33,8 @@ const CALL_MS = 3000;
 const log = (): void => undefined;
 
 /** About half of the values need blobs. */
-const bodyOf = (value: string): Buffer => Buffer.alloc(value.charCodeAt(value.length - 1) % 2 === 0 ? 50 : 9000, `${value}\n`);
+const bodyOf = (value: string): Buffer =>
+  Buffer.alloc(value.charCodeAt(value.length - 1) % 2 === 0 ? 50 : 9000, `${value}\n`);
 const copyOf = <T>(value: T): T => deserialize(serialize(value)) as T;
 
 interface Leader {
@@ -60,7 +61,12 @@ export class World {
   readonly #link = { faultsPerThousand: 0, stalledUntilMs: 0 };
   readonly #random: Random;
   readonly #map: BucketMap;
-  readonly #partitions: Partition[] = PARTITIONS.map(() => ({ storage: new MemoryStorage(), entries: [], checkpointed: 0, epoch: 0 }));
+  readonly #partitions: Partition[] = PARTITIONS.map(() => ({
+    storage: new MemoryStorage(),
+    entries: [],
+    checkpointed: 0,
+    epoch: 0,
+  }));
   readonly #histories = new Map<string, Operation[]>();
   #values = 0;
 
@@ -77,7 +83,10 @@ export class World {
   async run(ending: 'calm' | 'etcd is lost'): Promise<void> {
     let hasEnded = false;
     const story = this.#story(ending).finally(() => (hasEnded = true));
-    await Promise.all([story, this.#time.run(() => hasEnded, 600_000).then((ended) => assert.ok(ended, 'the run has stalled'))]);
+    await Promise.all([
+      story,
+      this.#time.run(() => hasEnded, 600_000).then((ended) => assert.ok(ended, 'the run has stalled')),
+    ]);
   }
 
   #pick<T>(all: readonly T[]): T {
@@ -98,9 +107,12 @@ export class World {
   }
 
   #send<T>(clock: ProcessClock, deliver: () => Promise<T>): Promise<T> {
-    const fault = this.#random.below(1000) < this.#link.faultsPerThousand ? this.#pick(['lost', 'unanswered', 'late']) : undefined;
+    const fault =
+      this.#random.below(1000) < this.#link.faultsPerThousand ? this.#pick(['lost', 'unanswered', 'late']) : undefined;
     return new Promise((resolve, reject) => {
-      const cancel = clock.after(fault === undefined ? CALL_MS : 50, () => reject(new OperatingError('ENOTCONN', 'there is no answer')));
+      const cancel = clock.after(fault === undefined ? CALL_MS : 50, () =>
+        reject(new OperatingError('ENOTCONN', 'there is no answer')),
+      );
       if (fault === 'lost') return;
       this.#clock.after(1 + this.#random.below(fault === 'late' ? 2000 : 6), () => {
         const answer = deliver();
@@ -113,9 +125,12 @@ export class World {
 
   async #open(partition: Partition, clock: ProcessClock): Promise<Pool> {
     const { storage, entries } = partition;
-partition.epoch++;
-const epoch = partition.epoch;
-    const pool = await openPool({ teardown: () => undefined }, { storage, entries, epoch, clock, settings: { readCacheBytesMax: 1 } });
+    partition.epoch++;
+    const epoch = partition.epoch;
+    const pool = await openPool(
+      { teardown: () => undefined },
+      { storage, entries, epoch, clock, settings: { readCacheBytesMax: 1 } },
+    );
     pool.log.durable = async (position) => {
       if (position <= pool.log.durablePosition) return;
       await clock.sleep(1 + this.#random.below(8));
@@ -128,28 +143,39 @@ const epoch = partition.epoch;
 
   async #lead(number: number): Promise<void> {
     const partition = this.#partition(number);
-const clock = new ProcessClock(this.#time);
-const key = leaderKey(number);
+    const clock = new ProcessClock(this.#time);
+    const key = leaderKey(number);
     partition.former?.clock.die();
     partition.former = partition.leader;
-partition.leader = undefined;
+    partition.leader = undefined;
     if (this.#random.below(2) === 0) partition.former?.clock.die();
     const { revision } = this.etcd.transact([], [{ delete: key }, { put: key, value: Buffer.alloc(1) }]);
     const kv = new ModelClient(this.etcd, this.#link, clock, this.#clock, this.#random);
     const leadership = fencedLeadership({ kv, partition: number, revision, clock });
-const pool = await this.#open(partition, clock);
+    const pool = await this.#open(partition, clock);
     const { namespace, index, storage } = pool;
     const ranges = new BucketRanges({
-      dependencies: namespace.rangeDependencies, map: new BucketMap({ kv }), leadership, clock, log, stepFiles: 3, backups: async () => [],
+      dependencies: namespace.rangeDependencies,
+      map: new BucketMap({ kv }),
+      leadership,
+      clock,
+      log,
+      stepFiles: 3,
+      backups: async () => [],
       ask: (to, question) => this.#send(clock, async () => this.#leader(to).ranges.answer(copyOf(question))),
-      checkpoint: () => index.durable().then(() => void (this.keepsCheckpoints && (partition.checkpointed = partition.entries.length))),
+      checkpoint: () =>
+        index.durable().then(() => void (this.keepsCheckpoints && (partition.checkpointed = partition.entries.length))),
     });
     namespace.loans.connect({
-      partition: number, partitions: () => PARTITIONS, proveLoss: async () => 'none',
+      partition: number,
+      partitions: () => PARTITIONS,
+      proveLoss: async () => 'none',
       call: (to, name, argument) =>
         this.#send(clock, async () => {
           const lender = this.#leader(to);
-          return (lender.pool.namespace.loans.service[name](copyOf(argument) as never) as Promise<never>).finally(lender.confirm);
+          return (lender.pool.namespace.loans.service[name](copyOf(argument) as never) as Promise<never>).finally(
+            lender.confirm,
+          );
         }),
     });
     while ((await ranges.start().then(() => true, ignoreFailure)) === undefined);
@@ -157,12 +183,13 @@ const pool = await this.#open(partition, clock);
     this.counts.leaders++;
     const collector = new Collector({ namespace, storage, clock, log });
     const free = async (): Promise<void> => {
-      for (; partition.leader?.pool === pool; await clock.sleep(700))
+      for (; partition.leader?.pool === pool; await clock.sleep(700)) {
         await index
           .durable()
           .then(() => collector.collect())
           .then(() => namespace.loans.settle())
           .catch(ignoreFailure);
+      }
     };
     void free();
   }
@@ -170,12 +197,15 @@ const pool = await this.#open(partition, clock);
   /** Sends a request to any partition that has the bucket, and sometimes to a replaced leader. */
   #request<T>(use: (rig: BucketRig) => Promise<T>): Promise<T> {
     const leaders = this.#partitions.flatMap(
-      ({ leader, former }) => (this.#link.faultsPerThousand > 0 && this.#random.below(60) === 0 ? former : leader) ?? [],
+      ({ leader, former }) =>
+        (this.#link.faultsPerThousand > 0 && this.#random.below(60) === 0 ? former : leader) ?? [],
     );
     const leader = this.#pick<Leader | undefined>(leaders.filter(({ ranges }) => ranges.store.buckets.get(NAME)));
     return this.#send(this.#clock, async () => {
       const { pool, ranges, confirm } = leader ?? refuse('ENOTCONN', 'no leader has the bucket');
-      return use(new BucketRig(pool, ranges.store, ranges.store.buckets.get(NAME) ?? refuse('EAGAIN', 'it has left'))).finally(confirm);
+      return use(
+        new BucketRig(pool, ranges.store, ranges.store.buckets.get(NAME) ?? refuse('EAGAIN', 'it has left')),
+      ).finally(confirm);
     });
   }
 
@@ -184,8 +214,12 @@ const pool = await this.#open(partition, clock);
     const [history = [], startMs] = [this.#histories.get(key), this.#time.count];
     this.#histories.set(key, history);
     const action = await this.#request(async (rig): Promise<Action> => {
-      if (value !== undefined)
-        return (value === null ? rig.store.delete(rig.bucket, key) : rig.put(key, bodyOf(value))).then(() => ({ kind: 'write', value }));
+      if (value !== undefined) {
+        return (value === null ? rig.store.delete(rig.bucket, key) : rig.put(key, bodyOf(value))).then(() => ({
+          kind: 'write',
+          value,
+        }));
+      }
       const body = await rig.get(key);
       const found = body?.toString().split('\n', 1)[0] ?? null;
       return { kind: 'get', value: found === null || body?.equals(bodyOf(found)) ? found : 'damaged' };
@@ -204,13 +238,18 @@ const pool = await this.#open(partition, clock);
   }
 
   async #repeat(pauseMs: number, action: () => Promise<unknown>): Promise<void> {
-    for (const endMs = this.#time.nowMs + 20_000; this.#time.nowMs < endMs; await this.#clock.sleep(this.#random.below(pauseMs)))
+    for (
+      const endMs = this.#time.nowMs + 20_000;
+      this.#time.nowMs < endMs;
+      await this.#clock.sleep(this.#random.below(pauseMs))
+    ) {
       await action();
+    }
   }
 
   #client(): Promise<unknown> {
     const dice = this.#random.below(10);
-const key = this.#pick(SHARED);
+    const key = this.#pick(SHARED);
     if (dice === 0) return this.#list();
     return this.#use(key, dice < 6 ? undefined : dice === 6 ? null : `v${this.#values++}`);
   }
@@ -218,8 +257,8 @@ const key = this.#pick(SHARED);
   async #operator(): Promise<void> {
     if (this.#layout.move !== undefined && this.#random.below(20) > 0) return;
     const to = this.#pick(PARTITIONS);
-const key = this.#pick([...FIXED, ...SHARED, undefined]);
-const dice = this.#random.below(3);
+    const key = this.#pick([...FIXED, ...SHARED, undefined]);
+    const dice = this.#random.below(3);
     await this.#send(this.#clock, async () => {
       const { ranges } = this.#leader(this.#layout.primary);
       await (dice === 0 ? ranges.split(NAME, key, [to]) : ranges.move(NAME, to, dice === 1 ? key : undefined));
@@ -250,15 +289,20 @@ const dice = this.#random.below(3);
     await this.#clock.sleep(2 * CALL_MS);
     while (this.#layout.move !== undefined) await this.#clock.sleep(500);
     await this.#list();
-    for (const key of ending === 'calm' ? [...FIXED, ...SHARED] : FIXED) assert.ok(await this.#use(key), `${key} is lost`);
-    for (const [key, history] of this.#histories)
+    for (const key of ending === 'calm' ? [...FIXED, ...SHARED] : FIXED) {
+      assert.ok(await this.#use(key), `${key} is lost`);
+    }
+    for (const [key, history] of this.#histories) {
       assert.equal(findViolation(history), undefined, `the history of ${key} is not linearizable`);
+    }
     if (ending === 'calm') await this.#deleteAll();
   }
 
   /** Each partition goes back to its last checkpoint, or keeps all of its log. */
   async #recover(): Promise<void> {
-    for (const { leader, former } of this.#partitions) for (const each of [leader, former]) each?.clock.die();
+    for (const { leader, former } of this.#partitions) {
+      for (const each of [leader, former]) each?.clock.die();
+    }
     await this.#clock.sleep(30_000);
     const found = [];
     for (const partition of this.#partitions) {
@@ -278,8 +322,9 @@ const dice = this.#random.below(3);
   }
 
   async #deleteAll(): Promise<void> {
-    for (const number of PARTITIONS)
+    for (const number of PARTITIONS) {
       assert.deepEqual((await check({ index: this.#leader(number).pool.index, clock: this.#clock })).findings, []);
+    }
     const { store } = this.#leader(this.#layout.primary).ranges;
     const bucket = must(store.buckets.get(NAME), 'the primary has the bucket');
     const { versions } = await store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1000 });

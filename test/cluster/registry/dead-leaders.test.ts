@@ -13,7 +13,13 @@ import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 
 const LEASE_SECONDS = 300;
 
-const LISTENER = { host: '127.0.0.1', port: 0, secret: Buffer.alloc(32), socketOf: () => undefined, clock: systemClock };
+const LISTENER = {
+  host: '127.0.0.1',
+  port: 0,
+  secret: Buffer.alloc(32),
+  socketOf: () => undefined,
+  clock: systemClock,
+};
 const fastClock: Clock = { ...systemClock, after: (ms, action) => systemClock.after(ms / 1000, action) };
 
 /** Like the kernel for a stopped process, it accepts connections and never ends them. */
@@ -31,7 +37,7 @@ async function hungListener(): Promise<PeerListener> {
 t.test('both signs are needed', { skip: lacksEtcd() }, async (t) => {
   const etcd = await TestEtcd.start(t, { auth: true });
   const log = (_: string, message: string): void => void t.fail(message);
-  for (const isOverdue of [false, true])
+  for (const isOverdue of [false, true]) {
     for (const port of ['answers', 'closed', 'hangs']) {
       const name = `overdue-${isOverdue}-${port}`;
       const kv = await etcd.connect(name);
@@ -41,7 +47,9 @@ t.test('both signs are needed', { skip: lacksEtcd() }, async (t) => {
       if (port === 'closed') await listener.close();
       const leader = await NodeSession.begin(kv, systemClock, 'leader', isOverdue ? LEASE_SECONDS / 2 : LEASE_SECONDS);
       const follower = await NodeSession.begin(kv, systemClock, 'follower', LEASE_SECONDS);
-      for (const each of [leader, follower]) await each.announce({ pid: 1, version: '', endpoint: null, upToDate: [0] });
+      for (const each of [leader, follower]) {
+        await each.announce({ pid: 1, version: '', endpoint: null, upToDate: [0] });
+      }
       await leader.campaign(0);
       await endDeadLeaders({
         kv,
@@ -54,4 +62,5 @@ t.test('both signs are needed', { skip: lacksEtcd() }, async (t) => {
       await listener.close();
       await Promise.all([leader.close(), follower.close()]);
     }
+  }
 });

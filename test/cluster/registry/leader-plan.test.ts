@@ -20,7 +20,9 @@ function plan({ leaders, running, behind = '', removed = '', preferred = {} }: S
     config: { partitions: partitions.length },
     nodes: new Map(names.filter((name) => !removed.includes(name)).map((name) => [name, {}])),
     alive: new Map(names.map((name) => [name, { upToDate: behind.includes(name) ? [] : partitions }])),
-    leaders: new Map(partitions.filter((number) => leaders[number] !== '-').map((number) => [number, { node: leaders[number] }])),
+    leaders: new Map(
+      partitions.filter((number) => leaders[number] !== '-').map((number) => [number, { node: leaders[number] }]),
+    ),
     preferred: new Map(Object.entries(preferred).map(([number, name]) => [Number(number), name])),
   } as unknown as Registry;
   return planLeaders(registry)
@@ -50,11 +52,15 @@ t.test('every plan is balanced, and stays the same once it is carried out', (t) 
   const wrong = [];
   for (let round = 0; round < 2000; round++) {
     const running = 'abcdef'.slice(0, 1 + random.below(6));
-    const leaders = Array.from({ length: 1 + random.below(12) }, () => `-${running}`[random.below(running.length + 1)]).join('');
+    const leaders = Array.from(
+      { length: 1 + random.below(12) },
+      () => `-${running}`[random.below(running.length + 1)],
+    ).join('');
     const planned = plan({ leaders, running });
     const loads = running.split('').map((name) => planned.split(name).length - 1);
-    if (Math.max(...loads) - Math.min(...loads) > 1 || plan({ leaders: planned, running }) !== planned)
+    if (Math.max(...loads) - Math.min(...loads) > 1 || plan({ leaders: planned, running }) !== planned) {
       wrong.push({ leaders, running, planned });
+    }
   }
   t.same(wrong.slice(0, 3), []);
   t.end();

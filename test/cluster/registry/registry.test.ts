@@ -23,7 +23,7 @@ t.test('the registry', { skip: lacksEtcd() }, async (t) => {
   const view = await watchCluster(kv, systemClock);
   t.teardown(() => view.close());
   const a = await NodeSession.begin(kv, systemClock, 'a', 300);
-const b = await NodeSession.begin(kv, systemClock, 'b', 300);
+  const b = await NodeSession.begin(kv, systemClock, 'b', 300);
 
   await registerNode(kv, 'a', record(1));
   await t.rejects(registerNode(kv, 'b', record(1)), { message: /already advertises/ });
@@ -44,7 +44,11 @@ const b = await NodeSession.begin(kv, systemClock, 'b', 300);
   t.ok(second > first, 'the key ends with the lease');
   await resign(kv, 0, first);
   await b.publish(0, first, 78);
-  t.same((await readRegistry(kv)).leaders.get(0), { node: 'b', pid: null, revision: second }, 'an old leadership changes nothing');
+  t.same(
+    (await readRegistry(kv)).leaders.get(0),
+    { node: 'b', pid: null, revision: second },
+    'an old leadership changes nothing',
+  );
 
   await b.announce(ALIVE);
   await b.publish(0, second, 78);

@@ -27,7 +27,17 @@ interface Situation {
 }
 
 function registryOf(situation: Situation): Registry {
-  const { nodes, holders, zones = '', away = '', gone = '', behind = '', older = '', leaders = [], preferred } = situation;
+  const {
+    nodes,
+    holders,
+    zones = '',
+    away = '',
+    gone = '',
+    behind = '',
+    older = '',
+    leaders = [],
+    preferred,
+  } = situation;
   const alive = (name: string): object => {
     const held = [...holders.keys()].filter((partition) => holders[partition]?.includes(name));
     return {
@@ -46,7 +56,8 @@ function registryOf(situation: Situation): Registry {
   } as unknown as Registry;
 }
 
-const plan = (situation: Situation): string[] => planReplicas(registryOf(situation), new Set(situation.gone)).map((each) => each.join(''));
+const plan = (situation: Situation): string[] =>
+  planReplicas(registryOf(situation), new Set(situation.gone)).map((each) => each.join(''));
 
 function spread(nodes: string, all: readonly (string | undefined)[]): number {
   const loads = nodes.split('').map((name) => all.join('').split(name).length - 1);
@@ -57,7 +68,11 @@ t.test('chosen situations', async (t) => {
   const cases: [Situation, string[], string][] = [
     [{ nodes: 'ab', holders: [''] }, ['ab'], 'a small cluster'],
     [{ nodes: 'abcdef', zones: '112233', holders: ['', ''] }, ['ace', 'bdf'], 'a new cluster'],
-    [{ nodes: 'abcd', zones: '1123', holders: ['abc'], leaders: ['a'] }, ['acd'], 'a third zone has joined, and the leader stays'],
+    [
+      { nodes: 'abcd', zones: '1123', holders: ['abc'], leaders: ['a'] },
+      ['acd'],
+      'a third zone has joined, and the leader stays',
+    ],
     [{ nodes: 'abde', zones: '1223', holders: ['abc'] }, ['abe'], 'a node has left'],
     [{ nodes: 'abcd', holders: ['abc'], away: 'c' }, ['abc'], 'a node reboots'],
     [{ nodes: 'abcd', zones: '1231', holders: ['abc'], gone: 'c', preferred: 'c' }, ['abd'], 'a zone is gone'],
@@ -70,9 +85,19 @@ t.test('chosen situations', async (t) => {
 t.test('a replica is needed until three others are current', async (t) => {
   const situation = { nodes: 'abcd', holders: ['abc'] };
   t.ok(isRelieved(registryOf(situation), 'd', 0));
-  for (const change of [{ behind: 'a' }, { away: 'a' }, { holders: ['ab'] }, { holders: ['abd'] }, { preferred: 'd' }])
+  for (const change of [
+    { behind: 'a' },
+    { away: 'a' },
+    { holders: ['ab'] },
+    { holders: ['abd'] },
+    { preferred: 'd' },
+  ]) {
     t.notOk(isRelieved(registryOf({ ...situation, ...change }), 'd', 0), JSON.stringify(change));
-  t.notOk(isRelieved({ ...registryOf(situation), rollback: { partition: 0, source: '', position: 1, epoch: 1 } }, 'd', 0), 'halted');
+  }
+  t.notOk(
+    isRelieved({ ...registryOf(situation), rollback: { partition: 0, source: '', position: 1, epoch: 1 } }, 'd', 0),
+    'halted',
+  );
   t.same(lineOfSuccession(registryOf({ nodes: 'abcde', holders: ['cde'], away: 'cd' }), 0), ['e', 'a', 'b']);
 });
 
@@ -91,18 +116,24 @@ t.test('replicas and leaders come to rest evenly while a cluster grows', async (
     const leaders: (string | undefined)[] = [];
     for (let count = 4; count <= 12; count++) {
       const nodes = 'abcdefghijkl'.slice(0, count);
-const before = holders;
+      const before = holders;
       holders = plan({ nodes, zones, holders, leaders });
       const situation = { nodes, zones, holders, leaders };
       // A handover leaves the partition without a leader for a moment, and the nodes act in any order.
-      const unsettled = (): number[] => planLeaders(registryOf(situation)).flatMap((name, at) => (name === leaders[at] ? [] : [at]));
+      const unsettled = (): number[] =>
+        planLeaders(registryOf(situation)).flatMap((name, at) => (name === leaders[at] ? [] : [at]));
       for (let steps = 0, open = unsettled(); open.length > 0 && steps < 200; steps++, open = unsettled()) {
         const partition = must(open[random.below(open.length)], 'in range');
-        leaders[partition] = leaders[partition] === undefined ? planLeaders(registryOf(situation))[partition] : undefined;
+        leaders[partition] =
+          leaders[partition] === undefined ? planLeaders(registryOf(situation))[partition] : undefined;
       }
       const checks = {
-        zones: holders.every((names) => new Set(names.split('').map((name) => zones[nodes.indexOf(name)] ?? name)).size === 3),
-        onlyToNewNode: holders.every((names, at) => names.split('').every((name) => `${before[at]}${nodes.at(-1)}`.includes(name))),
+        zones: holders.every(
+          (names) => new Set(names.split('').map((name) => zones[nodes.indexOf(name)] ?? name)).size === 3,
+        ),
+        onlyToNewNode: holders.every((names, at) =>
+          names.split('').every((name) => `${before[at]}${nodes.at(-1)}`.includes(name)),
+        ),
         reboot: plan({ ...situation, away: nodes.charAt(random.below(count)) }).join() === holders.join(),
         settled: unsettled().length === 0,
         even: (zones !== '' && count % 3 > 0) || (spread(nodes, holders) <= 1 && spread(nodes, leaders) <= 1),
@@ -117,7 +148,9 @@ t.test('a node is replaced once it has been away for long, without a break', asy
   let nowMs = 0;
   const written: string[] = [];
   const transact: KeyValueStore['transact'] = async (_, operations) => {
-    for (const operation of operations) if ('put' in operation) written.push(Buffer.from(operation.value).toString());
+    for (const operation of operations) {
+      if ('put' in operation) written.push(Buffer.from(operation.value).toString());
+    }
     return { succeeded: true, revision: 2, values: [] };
   };
   const placers = ['b', 'd'].map((name) => new ReplicaPlacer({ transact }, { monotonicMs: () => nowMs }, name));
@@ -134,10 +167,13 @@ t.test('a node is replaced once it has been away for long, without a break', asy
 
 t.test('a node with a full disk is replaced, and gets no replica for a time after that has made room', async (t) => {
   let nowMs = 0;
-let holders = ['abc', 'abc', 'abd'];
+  let holders = ['abc', 'abc', 'abd'];
   const transact: KeyValueStore['transact'] = async (_, [operation]) => {
-    if (operation !== undefined && 'put' in operation)
-      holders = (JSON.parse(Buffer.from(operation.value).toString()) as { holders: string[][] }).holders.map((each) => each.join(''));
+    if (operation !== undefined && 'put' in operation) {
+      holders = (JSON.parse(Buffer.from(operation.value).toString()) as { holders: string[][] }).holders.map((each) =>
+        each.join(''),
+      );
+    }
     return { succeeded: true, revision: 2, values: [] };
   };
   const placer = new ReplicaPlacer({ transact }, { monotonicMs: () => nowMs }, 'a');

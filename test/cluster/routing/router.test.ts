@@ -14,7 +14,11 @@ const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : undefined;
 const Bucket = 'photos';
 
-function test(name: string, body: (t: Test, rig: RoutingRig, follower: RigNode) => Promise<void>, options?: RoutingRigOptions): void {
+function test(
+  name: string,
+  body: (t: Test, rig: RoutingRig, follower: RigNode) => Promise<void>,
+  options?: RoutingRigOptions,
+): void {
   void t.test(name, { skip }, async (t) => {
     const rig = await RoutingRig.open(t, etcd as TestEtcd, options);
     await rig.node(1).s3.createBucket({ Bucket });
@@ -46,7 +50,11 @@ async function raw({ router }: RigNode, text: string, localAddress = '127.0.0.1'
 }
 
 async function statusOf(node: RigNode, headers: string, localAddress?: string): Promise<string | undefined> {
-  const connection = await raw(node, `GET /${Bucket}/a HTTP/1.1\r\n${headers}Host: x\r\nConnection: close\r\n\r\n`, localAddress);
+  const connection = await raw(
+    node,
+    `GET /${Bucket}/a HTTP/1.1\r\n${headers}Host: x\r\nConnection: close\r\n\r\n`,
+    localAddress,
+  );
   await connection.closed;
   return connection.text.split(' ')[1];
 }
@@ -54,10 +62,14 @@ async function statusOf(node: RigNode, headers: string, localAddress?: string): 
 test('objects of any size pass through both nodes unchanged', async (t, rig) => {
   for (const size of [0, 1, 8193, 70_000, 3_000_000]) {
     const Body = bytesOf(size);
-const Key = `ä ${size}`;
+    const Key = `ä ${size}`;
     await rig.node(size % 2).s3.putObject({ Bucket, Key, Body, ContentDisposition: 'inline', Metadata: { a: 'b' } });
     for (const node of rig.nodes) t.ok((await get(node, Key)).equals(Body), `${size} bytes`);
-    t.match(await rig.node(1).s3.headObject({ Bucket, Key }), { ContentLength: size, Metadata: { a: 'b' }, ContentDisposition: 'inline' });
+    t.match(await rig.node(1).s3.headObject({ Bucket, Key }), {
+      ContentLength: size,
+      Metadata: { a: 'b' },
+      ContentDisposition: 'inline',
+    });
   }
   const stranger = rig.client(rig.node(1).router, { id: 'NOBODY', secret: 'wrong' });
   t.equal(await codeOf(stranger.putObject({ Bucket, Key: 'a', Body: bytesOf(3_000_000) })), 'InvalidAccessKeyId');
@@ -86,16 +98,26 @@ test('a client cannot forge its address or its use of TLS', async (t, rig, follo
     'X-Forwarded-For: 127.0.0.9\r\nX-Forwarded-Proto: https\r\n',
     'x-ostraka-signer: A\r\n',
   ];
-  for (const Condition of [{ Bool: { 'aws:SecureTransport': 'true' } }, { IpAddress: { 'aws:SourceIp': '127.0.0.9/32' } }]) {
+  for (const Condition of [
+    { Bool: { 'aws:SecureTransport': 'true' } },
+    { IpAddress: { 'aws:SourceIp': '127.0.0.9/32' } },
+  ]) {
     await open(follower, Condition);
-    for (const node of rig.nodes) for (const headers of forgeries) t.equal(await statusOf(node, headers), '403', headers);
+    for (const node of rig.nodes) {
+      for (const headers of forgeries) t.equal(await statusOf(node, headers), '403', headers);
+    }
   }
-  for (const node of rig.nodes) t.equal(await statusOf(node, '', '127.0.0.9'), '200', 'the leader sees the real address');
+  for (const node of rig.nodes) {
+    t.equal(await statusOf(node, '', '127.0.0.9'), '200', 'the leader sees the real address');
+  }
   const direct = new RawConnection((await follower.peers.connect(0, 's3')).resume());
   direct.socket.write(`GET /${Bucket}/a HTTP/1.1\r\nx-ostraka-envelope: ${envelope}\r\n\r\n`);
   await direct.closed;
   t.notMatch(direct.text, /HTTP/, 'an envelope needs the greeting of the server');
-  const ambiguous = await raw(follower, `PUT /${Bucket}/a HTTP/1.1\r\nTransfer-Encoding:\r\nContent-Length: 1\r\n\r\na`);
+  const ambiguous = await raw(
+    follower,
+    `PUT /${Bucket}/a HTTP/1.1\r\nTransfer-Encoding:\r\nContent-Length: 1\r\n\r\na`,
+  );
   t.match(await ambiguous.receive(/<\/Error>/), /^HTTP\/1.1 (400|501)/);
   ambiguous.socket.destroy();
 });
@@ -114,8 +136,8 @@ test(
 test('no response reveals what is not durable, or what a deposed leader holds', async (t, rig, follower) => {
   await follower.s3.putObject({ Bucket, Key: 'a', Body: 'a' });
   let answered = 0;
-let waiting = 0;
-let makeDurable = (): void => undefined;
+  let waiting = 0;
+  let makeDurable = (): void => undefined;
   const durable = new Promise<void>((resolve) => (makeDurable = resolve));
   Object.defineProperty(rig.partition(0), 'durable', { get: () => (waiting++, durable) });
   const reads = ['a', 'absent'].map((Key) => codeOf(get(follower, Key)).finally(() => answered++));
@@ -133,7 +155,7 @@ test('a handover fails no request and runs none twice', async (t, rig) => {
   const state = { moving: true, done: 0 };
   const workers = [0, 5, 5, 20_000, 200_000, 300_000].map(async (size, worker) => {
     const node = rig.node(worker % 2);
-const Body = bytesOf(size);
+    const Body = bytesOf(size);
     for (let count = 0; state.moving && count < 10_000; count++, state.done++) {
       const Key = `${worker}/${count}`;
       await node.s3.putObject({ Bucket, Key, Body, IfNoneMatch: '*' });
@@ -208,7 +230,10 @@ test('a request is held for a bounded time, and the error names the cause', asyn
   const put = (): Promise<unknown> => follower.s3.putObject({ Bucket, Key: 'a', Body: 'a' });
   await t.rejects(put(), { Code: 'ServiceUnavailable', message: /partition 0 has no leader/ });
   rig.view.whyLeaderless = () => etcdFailure('http://192.0.2.1', 'etcdserver: mvcc: database space exceeded');
-  await t.rejects(put(), { Code: 'ServiceUnavailable', message: /: etcd has used up its quota \(NOSPACE\), and refuses changes\.$/ });
+  await t.rejects(put(), {
+    Code: 'ServiceUnavailable',
+    message: /: etcd has used up its quota \(NOSPACE\), and refuses changes\.$/,
+  });
   for (const [reason, message] of [
     ['connect ECONNREFUSED', /: a node cannot reach a majority of the members of etcd\.$/],
     ['authentication failed, invalid user ID or password', /: etcd refuses a node's user or password\.$/],
@@ -234,7 +259,9 @@ test(
     for (const connection of slow) await connection.receive(/Continue/);
     await t.resolves(rig.client(follower.router, KEY).headBucket({ Bucket }), 'a new client replaces a slow form');
     for (const { socket } of slow) socket.destroy();
-    for (let count = 0; count < 1000 && follower.router.load.refusals.address_failures === 0; count++) await statusOf(follower, '');
+    for (let count = 0; count < 1000 && follower.router.load.refusals.address_failures === 0; count++) {
+      await statusOf(follower, '');
+    }
     t.ok(follower.router.load.refusals.address_failures > 0);
   },
   { router: { limits: { requests: 2, address_failures: 2 } } },

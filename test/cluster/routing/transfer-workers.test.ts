@@ -15,9 +15,9 @@ import { ManualClock } from '../../data/disk/manual-clock.js';
 
 t.test('transfer workers', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
-const clock = new ManualClock();
+  const clock = new ManualClock();
   const children: LaunchedWorker[] = [];
-const logged: string[] = [];
+  const logged: string[] = [];
   const workers = new TransferWorkers({
     workersMax: 1,
     leads: (partition) => partition === 1,
@@ -37,7 +37,9 @@ const logged: string[] = [];
     const channel = channelOver<TransferCalls>(control, systemClock);
     t.ok(await channel.call('download', nothing));
     process.kill(must(children.at(-1), 'a worker runs').pid, signal);
-    for (; logged.length === 0; await systemClock.sleep(5)) if (signal === 'SIGSTOP') await clock.advance(SILENCE_CHECK_MS);
+    for (; logged.length === 0; await systemClock.sleep(5)) {
+      if (signal === 'SIGSTOP') await clock.advance(SILENCE_CHECK_MS);
+    }
     t.match(logged.pop(), cause);
     await t.rejects(channel.call('download', nothing), { code: 'ECONNRESET' });
     body.destroy();

@@ -16,11 +16,29 @@ import { DAY_MS, HOUR_MS, type Machine, MINUTE_MS, pair } from './machines.js';
 const times = ({ snapshots }: Machine): string[] => snapshots.map((name) => name.slice(-12, -4));
 
 t.test('--keep takes the usual spellings, and refuses the rest', async (t) => {
-  for (const text of ['hourly=24,daily=30', 'daily=30 hourly=24', ' Hourly: 24; DAILY = 30, ', 'hourly=24,daily=30,weekly=0'])
+  for (const text of [
+    'hourly=24,daily=30',
+    'daily=30 hourly=24',
+    ' Hourly: 24; DAILY = 30, ',
+    'hourly=24,daily=30,weekly=0',
+  ]) {
     t.equal(formatKeep(must(parseKeep(text), text)), 'hourly=24,daily=30', text);
+  }
   t.equal(parseKeep('all'), undefined);
-  for (const text of ['', '30', 'daily', 'daily=', 'daily=0', 'daily=-1', 'daily=1.5', 'days=3', 'daily=1,daily=2', 'daily=99999'])
+  for (const text of [
+    '',
+    '30',
+    'daily',
+    'daily=',
+    'daily=0',
+    'daily=-1',
+    'daily=1.5',
+    'days=3',
+    'daily=1,daily=2',
+    'daily=99999',
+  ]) {
     t.throws(() => parseKeep(text), { code: 'EINVAL' }, `"${text}"`);
+  }
 });
 
 t.test('the schedule runs once in each interval, and not after it is stopped', async (t) => {
@@ -43,7 +61,7 @@ t.test('a failed run is retried after growing pauses, and the backup is overdue 
   const { world, nas, vault } = await pair(t, { everySeconds: 3600 });
   await nas.copy();
   vault.faults = { isDown: true };
-vault.connections = 0;
+  vault.connections = 0;
   nas.start();
   await world.pass(HOUR_MS);
   t.match(await nas.report(), { last_failure: { code: 'EHOSTUNREACH' }, last_good: { is_full: true }, overdue: false });
@@ -90,11 +108,21 @@ t.test('the snapshot schedule deletes neither the base of a backup nor that of a
   const { index, namespace } = nas.pool;
   const parts = { index, store: namespace.snapshots, bases: () => sentBases(index) };
   const context = { clock: world.clock, log: () => undefined };
-  const scheduler = new SnapshotScheduler({ ...parts, ...context, tasks: new Supervisor(context), gate: { refusal: () => undefined } });
+  const scheduler = new SnapshotScheduler({
+    ...parts,
+    ...context,
+    tasks: new Supervisor(context),
+    gate: { refusal: () => undefined },
+  });
   scheduler.task.start(0);
   await scheduler.change({ hourly: 1 });
   const sendNewest = (): Promise<unknown> => {
-    const sending = { snapshot: must(namespace.snapshots.all().at(-1), 'one'), since: undefined, path: [], accounts: false };
+    const sending = {
+      snapshot: must(namespace.snapshots.all().at(-1), 'one'),
+      since: undefined,
+      path: [],
+      accounts: false,
+    };
     return nas.perform(undefined, (work) => send(nas.site, sending, new BytePipe(), work));
   };
   const passHours = async (): Promise<void> => {
@@ -138,24 +166,31 @@ t.test('a run whose last answer was lost is the base of the next', async (t) => 
   t.same([await vault.tree('copy'), nas.snapshots.length, vault.snapshots.length], [await nas.tree(), 1, 2]);
 });
 
-t.test('a source with an older index sends its whole tree, and nothing expires until that index is accepted', async (t) => {
-  const { world, nas, vault } = await pair(t, { keep: parseKeep('daily=1') });
-  await nas.copy();
-  const older = { entries: [...nas.pool.log.entries], storage: nas.pool.storage, epoch: 2 };
-  await nas.write('forgotten');
-  const { snapshot: newer } = await nas.copy();
-  const recovered = await world.start('nas', { ...older, undecided: true });
-  await recovered.write('other');
-  await world.pass(DAY_MS);
-  t.match(await recovered.copy(), { is_full: true, expired_points: 0, notes: [/Nothing expires/] });
-  t.same(await vault.tree('copy'), await recovered.tree());
-  vault.serves = { keep: parseKeep('daily=1') };
-  t.match(await recovered.copy(), { is_full: false, expired_points: 0 }, 'nor by the counts of the receiver');
-  t.same([vault.snapshots.length, vault.snapshots[1], recovered.snapshots.length], [4, newer, 3]);
-  const accepted = await world.start('nas', { ...older, entries: [...older.entries, ...recovered.pool.log.entries], epoch: 3 });
-  await accepted.copy();
-  t.same([vault.snapshots.length, accepted.snapshots.length], [2, 1]);
-});
+t.test(
+  'a source with an older index sends its whole tree, and nothing expires until that index is accepted',
+  async (t) => {
+    const { world, nas, vault } = await pair(t, { keep: parseKeep('daily=1') });
+    await nas.copy();
+    const older = { entries: [...nas.pool.log.entries], storage: nas.pool.storage, epoch: 2 };
+    await nas.write('forgotten');
+    const { snapshot: newer } = await nas.copy();
+    const recovered = await world.start('nas', { ...older, undecided: true });
+    await recovered.write('other');
+    await world.pass(DAY_MS);
+    t.match(await recovered.copy(), { is_full: true, expired_points: 0, notes: [/Nothing expires/] });
+    t.same(await vault.tree('copy'), await recovered.tree());
+    vault.serves = { keep: parseKeep('daily=1') };
+    t.match(await recovered.copy(), { is_full: false, expired_points: 0 }, 'nor by the counts of the receiver');
+    t.same([vault.snapshots.length, vault.snapshots[1], recovered.snapshots.length], [4, newer, 3]);
+    const accepted = await world.start('nas', {
+      ...older,
+      entries: [...older.entries, ...recovered.pool.log.entries],
+      epoch: 3,
+    });
+    await accepted.copy();
+    t.same([vault.snapshots.length, accepted.snapshots.length], [2, 1]);
+  },
+);
 
 t.test('a receiver whose recovered index is undecided expires nothing', async (t) => {
   const { world, nas } = await pair(t, { keep: parseKeep('daily=1') });

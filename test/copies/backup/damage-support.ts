@@ -25,10 +25,13 @@ export async function writeNoise({ pool }: Machine, name: string, bytes: number,
 }
 
 /** Makes the blobs unreadable that `write` stores. Returns a function that brings them back. */
-export async function unreadably({ pool: { storage, namespace } }: Machine, write: () => Promise<unknown>): Promise<() => void> {
+export async function unreadably(
+  { pool: { storage, namespace } }: Machine,
+  write: () => Promise<unknown>,
+): Promise<() => void> {
   await namespace.packer.packAll();
   const before = new Set(storage.blobs.keys());
-const read = storage.read.bind(storage);
+  const read = storage.read.bind(storage);
   await write();
   const lost = new Set([...storage.blobs.keys()].filter((blob) => !before.has(blob)));
   storage.read = (location, ...rest) =>
@@ -48,7 +51,12 @@ export async function restored(world: World, options: Partial<RestoreOptions> = 
   const { namespace } = machine.pool;
   const { incomplete } = await machine.perform(undefined, (work) =>
     machine.readFrom({ address }, undefined, work, (target) =>
-      restore(machine.site, target, { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...options }, work),
+      restore(
+        machine.site,
+        target,
+        { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...options },
+        work,
+      ),
     ),
   );
   const find = async (path: string): Promise<number> => {

@@ -1,6 +1,6 @@
 /**
- * Tests the restore of a cluster's backup as one tree. Every partition has a version of every key, as if moves had left them behind, so the
- * content shows whose point has supplied a key.
+ * Tests the restore of a cluster's backup as one tree. Every partition has a version of every key, as if moves had left
+ * them behind, so the content shows whose point has supplied a key.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -18,7 +18,23 @@ import { BucketRig, contentOfReader, owner } from '../../engine/objects/fixture.
 import { definerOf, type Machine, World } from './machines.js';
 
 const ADDRESS = 'ssh://vault/tank/copy';
-const KEYS = ['a', 'a.txt', 'a/', 'a/b', 'a/b/c', 'a/z', 'd/', 'd/e/f', 'd/e/g', 'd/h', 'k1', 'k2', 'm//n', 'ü/x', `z${'y'.repeat(300)}`];
+const KEYS = [
+  'a',
+  'a.txt',
+  'a/',
+  'a/b',
+  'a/b/c',
+  'a/z',
+  'd/',
+  'd/e/f',
+  'd/e/g',
+  'd/h',
+  'k1',
+  'k2',
+  'm//n',
+  'ü/x',
+  `z${'y'.repeat(300)}`,
+];
 const BOUNDARIES = ['a.', 'a/', 'a/b', 'a/b/', 'a/c', 'd/e/', 'd/e/g', 'k2', 'm/', 'z'];
 
 const layoutOf = (...starts: [string, number][]): Layout =>
@@ -57,11 +73,13 @@ class Cluster {
         versioning: { state: 'enabled' },
       });
       const rig = new BucketRig(machine.pool, objects, bucket);
-      for (const round of ['old', 'new'])
-        for (const key of keysOf(partition))
+      for (const round of ['old', 'new']) {
+        for (const key of keysOf(partition)) {
           await rig.put(key, key.endsWith('/') ? '' : `${round} ${partition}`, {
             metadata: new Map([['x-amz-meta-of', String(partition)]]),
           });
+        }
+      }
       await machine.define({}, partAddress(ADDRESS, partition));
       cluster.rigs.push(rig);
       cluster.machines.push(machine);
@@ -72,7 +90,11 @@ class Cluster {
   async copy(layout: Layout, partitions = [0, 1, 2]): Promise<void> {
     for (const partition of partitions) {
       const machine = must(this.machines[partition], 'it exists');
-      machine.pool.namespace.metadataStore.splitBuckets.setLayout(this.rigs[partition]?.bucket.directory ?? 0, layout, partition);
+      machine.pool.namespace.metadataStore.splitBuckets.setLayout(
+        this.rigs[partition]?.bucket.directory ?? 0,
+        layout,
+        partition,
+      );
       await machine.copy();
     }
   }
@@ -94,43 +116,52 @@ class Cluster {
 async function versionsIn({ pool }: Machine): Promise<Record<string, string[]>> {
   const { objects } = pool.namespace;
   const bucket = must(objects.buckets.get('box'), 'it is restored');
-const found = {} as Record<string, string[]>;
-  for (const { key } of (await objects.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1000 })).objects)
+  const found = {} as Record<string, string[]>;
+  for (const { key } of (await objects.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1000 })).objects) {
     for (const { version } of await objects.versions.of(bucket, key, 10)) {
       const reader = must(await objects.open(bucket, key, version), 'it is listed');
-      (found[key] ??= []).push(`${String(await contentOfReader(reader))} of ${reader.info.metadata.get('x-amz-meta-of')}`);
+      (found[key] ??= []).push(
+        `${String(await contentOfReader(reader))} of ${reader.info.metadata.get('x-amz-meta-of')}`,
+      );
       await reader.close();
     }
+  }
   return found;
 }
 
 const expected = (ownerOf: (key: string) => number): Record<string, string[]> =>
   Object.fromEntries(
-    KEYS.map((key) => [key, ['new', 'old'].map((round) => `${key.endsWith('/') ? '' : `${round} ${ownerOf(key)}`} of ${ownerOf(key)}`)]),
+    KEYS.map((key) => [
+      key,
+      ['new', 'old'].map((round) => `${key.endsWith('/') ? '' : `${round} ${ownerOf(key)}`} of ${ownerOf(key)}`),
+    ]),
   );
 const ownerIn =
   (layout: Layout) =>
   (key: string): number =>
     rangeOf(layout, toBytes(key)).partition;
 
-for (let seed = 1; seed <= 8; seed++)
+for (let seed = 1; seed <= 8; seed++) {
   void t.test(`each key comes from its owner (seed ${seed})`, async (t) => {
     const random = seededRandom(seed);
     const layout = layoutOf(
       ['', random.below(3)],
       ...BOUNDARIES.flatMap((start): [string, number][] => (random.below(2) === 0 ? [[start, random.below(3)]] : [])),
     );
-    const cluster = await Cluster.create(t, (partition) => KEYS.filter((key) => seed % 2 === 0 || ownerIn(layout)(key) === partition));
+    const cluster = await Cluster.create(t, (partition) =>
+      KEYS.filter((key) => seed % 2 === 0 || ownerIn(layout)(key) === partition),
+    );
     await cluster.copy(layout);
     const fresh = await cluster.world.start('fresh');
     t.equal((await cluster.restore(fresh)).incomplete, undefined);
     t.same(await versionsIn(fresh), expected(ownerIn(layout)));
     await checkRows(fresh.pool.index);
   });
+}
 
 void t.test('keys that moved between two points', async (t) => {
   const before = layoutOf(['k', 1]);
-const after = layoutOf(['m', 1]);
+  const after = layoutOf(['m', 1]);
   await t.test('come from the newer one if both have them', async (t) => {
     const cluster = await Cluster.create(t);
     await cluster.copy(before, [1, 2]);
@@ -152,13 +183,16 @@ const after = layoutOf(['m', 1]);
     await cluster.copy(before, [0]);
     await cluster.copy(after, [1]);
     const { incomplete } = await cluster.restore(await cluster.world.start('fresh'));
-    t.same(incomplete?.paths, ['(partition 2, which has no point in time)', '(the keys from "k" up to "m" of the bucket "box")']);
+    t.same(incomplete?.paths, [
+      '(partition 2, which has no point in time)',
+      '(the keys from "k" up to "m" of the bucket "box")',
+    ]);
   });
 });
 
 void t.test('other files, a part of the tree, and an interrupted restore', async (t) => {
   const cluster = await Cluster.create(t);
-const layout = layoutOf(['d/e/g', 1], ['k2', 2]);
+  const layout = layoutOf(['d/e/g', 1], ['k2', 2]);
   for (const machine of cluster.machines.slice(0, 2)) await machine.write('same', 3_000_000);
   await cluster.copy(layout);
   const fresh = await cluster.world.start('fresh');
@@ -171,7 +205,7 @@ const layout = layoutOf(['d/e/g', 1], ['k2', 2]);
   await cluster.restore(fresh);
   t.same(await versionsIn(fresh), expected(ownerIn(layout)));
   const one = await fresh.tree('partition-1');
-const other = await must(cluster.machines[1], 'it exists').tree();
+  const other = await must(cluster.machines[1], 'it exists').tree();
   t.same(one['/same'] ?? one.same, must(other['/same'] ?? other.same, 'it was written'));
   t.notMatch((await names()).join(), /partition-2/);
 
@@ -191,7 +225,9 @@ void t.test("a restore leaves out the points of another cluster, and charges a b
   await ownerQuotas.set('user:ann', { bytesMax: 1e6 });
   await cluster.copy(layoutOf(['k', 2]), [2]);
   const other = { id: async () => 'second', partitions: () => 2 };
-  for (const { site } of cluster.machines) if (site !== last.site) Object.assign(site.cluster as object, other);
+  for (const { site } of cluster.machines) {
+    if (site !== last.site) Object.assign(site.cluster as object, other);
+  }
   await cluster.copy(layoutOf(['k', 1]), [0, 1]);
   await cluster.copy(layoutOf(['k', 2]), [2]);
   const fresh = await cluster.world.start('fresh');

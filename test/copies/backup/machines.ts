@@ -20,7 +20,15 @@ import { BytePipe } from '../../../src/copies/backup/transfer/byte-pipe.js';
 import { parseSshAddress } from '../../../src/copies/backup/ssh/address.js';
 import type { Connection } from '../../../src/copies/backup/ssh/channel.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
-import { openPool, pattern, type Pool, type PoolSettings, ROOT, type Test, writeFile } from '../../engine/namespace/fixture.js';
+import {
+  openPool,
+  pattern,
+  type Pool,
+  type PoolSettings,
+  ROOT,
+  type Test,
+  writeFile,
+} from '../../engine/namespace/fixture.js';
 import { describeTree } from '../../engine/history/mirrors/support.js';
 import type { TestBackup } from './repository/support.js';
 
@@ -109,24 +117,31 @@ export class Machine extends BackupService {
   }
 
   connect(): Connection {
-    const { isDown, breaksAfterBytes = Infinity, breaksAfterSentBytes = Infinity, losesLastAnswer, greeting = '' } = this.faults;
+    const {
+      isDown,
+      breaksAfterBytes = Infinity,
+      breaksAfterSentBytes = Infinity,
+      losesLastAnswer,
+      greeting = '',
+    } = this.faults;
     this.connections++;
     if (isDown === true) throw new OperatingError('EHOSTUNREACH', 'no route to host');
     const input = new BytePipe();
-const output = new BytePipe();
-const far = { input: new BytePipe(), output: new BytePipe() };
+    const output = new BytePipe();
+    const far = { input: new BytePipe(), output: new BytePipe() };
     const cut = (): void => {
       far.input.end();
       for (const pipe of [input, output, far.output]) pipe.fail(new OperatingError('ECONNRESET', 'the link is down'));
     };
     let bytes = 0;
-let sentBytes = 0;
+    let sentBytes = 0;
     input.push([Buffer.from(greeting)]);
     void relay(output, far.input, ({ length }) => (bytes += length) > breaksAfterBytes, cut);
     void relay(
       far.output,
       input,
-      (piece) => (sentBytes += piece.length) > breaksAfterSentBytes || (losesLastAnswer === true && piece.includes('"expired"')),
+      (piece) =>
+        (sentBytes += piece.length) > breaksAfterSentBytes || (losesLastAnswer === true && piece.includes('"expired"')),
       cut,
     );
     const options = { pool: 'tank', accounts: false, ...this.serves };
@@ -179,7 +194,10 @@ export class World {
   constructor(private readonly t: Test) {}
 
   /** A machine with the name of an earlier one takes its place, and has the same pool id. */
-  async start(name: string, { undecided = false, ...settings }: PoolSettings & { undecided?: boolean } = {}): Promise<Machine> {
+  async start(
+    name: string,
+    { undecided = false, ...settings }: PoolSettings & { undecided?: boolean } = {},
+  ): Promise<Machine> {
     const pool = await openPool(this.t, { ...settings, clock: { ...systemClock, now: () => this.clock.now() } });
     const machine = new Machine(this, pool, [...new Set([...this.machines.keys(), name])].indexOf(name) + 1, undecided);
     this.machines.set(name, machine);
@@ -194,17 +212,26 @@ export class World {
 }
 
 /** Returns a source with one file and a backup, and its target. */
-export async function pair(t: Test, settings: Partial<Settings> = {}): Promise<{ world: World; nas: Machine; vault: Machine }> {
+export async function pair(
+  t: Test,
+  settings: Partial<Settings> = {},
+): Promise<{ world: World; nas: Machine; vault: Machine }> {
   const world = new World(t);
   const nas = await world.start('nas');
-const vault = await world.start('vault');
+  const vault = await world.start('vault');
   await nas.write('first');
   await nas.define(settings);
   return { world, nas, vault };
 }
 
 export function definerOf({ site, pool }: Machine): Definer {
-  const targets = new TargetService({ pool: site.pool, clock: site.clock, random: site.random, log: site.log, region: () => '' });
+  const targets = new TargetService({
+    pool: site.pool,
+    clock: site.clock,
+    random: site.random,
+    log: site.log,
+    region: () => '',
+  });
   return {
     defineClass: async (wanted) => void (await pool.namespace.classes.define(wanted)),
     setOwnerQuota: (owner, limits) => pool.namespace.ownerQuotas.set(owner, limits),

@@ -1,6 +1,6 @@
 /**
- * Damages, truncates and deletes random objects of a store, between runs and during them. A point that is reported good restores exactly,
- * and the restore of any other names exactly the files that it lacks (I15, I16).
+ * Damages, truncates and deletes random objects of a store, between runs and during them. A point that is reported good
+ * restores exactly, and the restore of any other names exactly the files that it lacks (I15, I16).
  */
 import assert from 'node:assert/strict';
 import t from 'tap';
@@ -27,8 +27,8 @@ function harm(bucket: MemoryBucket, random: Random, isSilent: boolean): void {
   const keys = bucket.keys().filter((key) => key !== 'ostraka-backup.2');
   const among = random.below(2) === 0 ? keys : keys.filter((key) => bucket.bytes(key) > 3000);
   const key = among[random.below(among.length || 1)];
-const kind = random.below(isSilent ? 5 : 2);
-const share = random.below(1000) / 1000;
+  const kind = random.below(isSilent ? 5 : 2);
+  const share = random.below(1000) / 1000;
   if (key === undefined) return;
   for (const copy of random.below(2) === 0 && key.includes('/') ? bucket.keys(key.replace(/[-.]\w+$/, '')) : [key]) {
     const bytes = bucket.get(copy)?.length ?? 0;
@@ -45,7 +45,10 @@ async function change(nas: Machine, model: Model, random: Random, round: number)
   // The first round writes enough rows for several frames of the tree.
   for (let step = 0; step < (round === 0 ? 150 : 8); step++) {
     const [folder = '', name] = [FOLDERS[random.below(3)], `${round}-${step}-${'n'.repeat(150)}`];
-    const [parent, [old = '', digest = ''] = []] = [await inoAt(namespace, [folder]), [...model][random.below(model.size || 1)]];
+    const [parent, [old = '', digest = ''] = []] = [
+      await inoAt(namespace, [folder]),
+      [...model][random.below(model.size || 1)],
+    ];
     const [, oldFolder = '', oldName = ''] = old.split('/');
     const kind = old === '' ? 9 : random.below(round === 0 ? 40 : 5);
     if (kind === 0) {
@@ -54,7 +57,9 @@ async function change(nas: Machine, model: Model, random: Random, round: number)
     } else if (kind === 1) {
       await namespace.link(await inoAt(namespace, [oldFolder, oldName]), parent, name);
       model.set(`/${folder}/${name}`, digest);
-    } else model.set(`/${folder}/${name}`, await writeNoise(nas, name, random.below(kind === 2 ? 200_000 : 2000), parent));
+    } else {
+      model.set(`/${folder}/${name}`, await writeNoise(nas, name, random.below(kind === 2 ? 200_000 : 2000), parent));
+    }
   }
 }
 
@@ -68,8 +73,11 @@ async function restoreAndCompare(world: World, point: number, model: Model): Pro
     const found = await copy.digest(path);
     assert.ok(found === undefined || found === wanted, `${path} has wrong bytes`);
     // A name that the store has lost can be reported only by its directory.
-    const isNameless = (await copy.find(path)) === 0 && ['/', path.slice(0, 2)].some((above) => copy.named.includes(above));
-    if (!isNameless) assert.equal(copy.named.includes(path), found === undefined, `${path} is named if it is not whole`);
+    const isNameless =
+      (await copy.find(path)) === 0 && ['/', path.slice(0, 2)].some((above) => copy.named.includes(above));
+    if (!isNameless) {
+      assert.equal(copy.named.includes(path), found === undefined, `${path} is named if it is not whole`);
+    }
   }
   await copy.machine.write('writable');
   seen[copy.named.length === 0 ? 'exact' : 'incomplete']++;
@@ -86,23 +94,33 @@ async function history(test: Test, seed: number): Promise<void> {
     parityPercent: seed % 4 === 1 ? 0 : 5,
     keep: parseKeep('hourly=3'),
   };
-  const { world, nas, bucket } = await withStore(test, settings, new MemoryBucket({ isVersioned: seed % 2 === 0, hasLock: false }));
+  const { world, nas, bucket } = await withStore(
+    test,
+    settings,
+    new MemoryBucket({ isVersioned: seed % 2 === 0, hasLock: false }),
+  );
   bucket.pageKeys = 30;
   const model = new Map() as Model;
-const models = new Map<number, Model>();
+  const models = new Map<number, Model>();
   for (const folder of FOLDERS) await nas.pool.namespace.mkdir(ROOT, folder, 0o755, root);
   const compare = async (isReported: boolean): Promise<void> => {
     const { damage, last_good: good } = await nas.report();
-const points = await (await must(world.store, 'it').open()).points();
+    const points = await (await must(world.store, 'it').open()).points();
     const isGood = (number: number): boolean => damage?.points.includes(String(number)) !== true;
-    if (isReported && good !== null)
+    if (isReported && good !== null) {
       assert.ok(
         points.some(({ number, state }) => state.createdSeconds === good.at && isGood(number)),
         'the last good copy',
       );
-    for (const { number, state } of new Set([...points.slice(-1), ...points.slice(random.below(points.length || 1)).slice(0, 1)])) {
+    }
+    for (const { number, state } of new Set([
+      ...points.slice(-1),
+      ...points.slice(random.below(points.length || 1)).slice(0, 1),
+    ])) {
       const named = await restoreAndCompare(world, number, must(models.get(state.createdSeconds), 'a state'));
-      if (isReported) assert.equal(named?.length === 0, isGood(number), `point ${number} restores exactly if it is called good`);
+      if (isReported) {
+        assert.equal(named?.length === 0, isGood(number), `point ${number} restores exactly if it is called good`);
+      }
     }
   };
   const run = async () => {
@@ -116,10 +134,11 @@ const points = await (await must(world.store, 'it').open()).points();
     const putBack = await unreadably(
       nas,
       async () =>
-        losesFile && model.set(`/a/x${round}`, await writeNoise(nas, `x${round}`, 300_000, await inoAt(nas.pool.namespace, ['a']))),
+        losesFile &&
+        model.set(`/a/x${round}`, await writeNoise(nas, `x${round}`, 300_000, await inoAt(nas.pool.namespace, ['a']))),
     );
     let left = random.below(120);
-let mayBeStale = false;
+    let mayBeStale = false;
     bucket.onRequest = async () => {
       if (left-- !== 0) return;
       harm(bucket, random, readsBack);
@@ -130,8 +149,9 @@ let mayBeStale = false;
     bucket.onRequest = () => undefined;
     if (result instanceof OperatingError) assert.ok(left < 0, `only harm during a run may fail it: ${result.message}`);
     else seen.repaired += result.repaired_objects ?? 0;
-    if (!(result instanceof OperatingError) && !mayBeStale)
+    if (!(result instanceof OperatingError) && !mayBeStale) {
       assert.deepEqual(result.incomplete?.paths, losesFile ? [`/a/x${round}`] : undefined);
+    }
     await compare(!(result instanceof OperatingError) && !mayBeStale);
     putBack();
     for (let count = 1 + random.below(3); count > 0; count--) harm(bucket, random, readsBack);
@@ -144,7 +164,9 @@ let mayBeStale = false;
 }
 
 const [first = 1, last = byTier(5, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
-for (let seed = first; seed <= last; seed++) void t.test(`history ${seed}`, (test) => test.resolves(history(test, seed)));
+for (let seed = first; seed <= last; seed++) {
+  void t.test(`history ${seed}`, (test) => test.resolves(history(test, seed)));
+}
 
 t.test('the histories have had each outcome', async (t) => {
   t.ok(

@@ -11,7 +11,7 @@ t.test('a run on request copies the present files, and later runs keep working',
   await nas.copy();
   await nas.write('thesis');
   const base = nas.snapshots;
-const tree = await nas.tree();
+  const tree = await nas.tree();
   nas.pool.log.writable = false;
   nas.start();
   await world.pass(HOUR_MS);

@@ -1,4 +1,7 @@
-/** Tests that a restore widens nothing (I17), that a full one brings the definitions, and that an interrupted one blocks nothing. */
+/**
+ * Tests that a restore widens nothing (I17), that a full one brings the definitions, and that an interrupted one blocks
+ * nothing.
+ */
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -21,14 +24,23 @@ import { inoAt, restore as restoreSnapshot } from '../../engine/history/snapshot
 import { pump, TestBackup } from './repository/support.js';
 import { type Machine, pair, definerOf } from './machines.js';
 
-const RULES = JSON.stringify({ Rules: [{ ID: 'mistake', Status: 'Enabled', Filter: {}, Expiration: { Date: '2020-01-01' } }] });
+const RULES = JSON.stringify({
+  Rules: [{ ID: 'mistake', Status: 'Enabled', Filter: {}, Expiration: { Date: '2020-01-01' } }],
+});
 const POLICY = JSON.stringify({
   Statement: [{ Effect: 'Allow', Principal: { AWS: 'arn:aws:iam:::user/ann' }, Action: 's3:*', Resource: '*' }],
 });
 const HOOK = JSON.stringify({ kind: 'webhook', url: 'http://127.0.0.1:1/hush', token: 'hush' });
 
 function restoreTo(machine: Machine, into: string, more: Partial<RestoreOptions> = {}): Promise<ReceiveResult> {
-  const options = { into: into.split('/').filter(Boolean), path: [], accounts: false, exact: false, definer: definerOf(machine), ...more };
+  const options = {
+    into: into.split('/').filter(Boolean),
+    path: [],
+    accounts: false,
+    exact: false,
+    definer: definerOf(machine),
+    ...more,
+  };
   return machine.perform(undefined, (work) =>
     machine.withDestination({ address: 'ssh://vault/tank/copy' }, undefined, work, (target) =>
       restore(machine.site, target, options, work),
@@ -56,8 +68,9 @@ async function furnished(test: Test): ReturnType<typeof pair> {
     versioning: { state: 'enabled', objectLock: true },
   });
   const s3 = new BucketRig(nas.pool, namespace.objects, bucket);
-  for (const key of ['tax', 'tax', 'gone'])
+  for (const key of ['tax', 'tax', 'gone']) {
     await s3.put(key, key, { lock: { retention: { mode: 'compliance', untilMs: 4e12 }, legalHold: true } });
+  }
   await s3.store.delete(bucket, 'gone');
   await namespace.setQuota(bucket.directory, { bytesMax: 1 });
   await namespace.ownerQuotas.set('uid:7', { inodesMax: 9 });
@@ -73,20 +86,27 @@ async function furnished(test: Test): ReturnType<typeof pair> {
 t.test('a copy is no more open than its original was or is', async (t) => {
   const { world, nas } = await pair(t);
   const { namespace } = nas.pool;
-  for (const [name, mode] of Object.entries({ closed: 0o700, listed: 0o755, open: 0o755 }))
+  for (const [name, mode] of Object.entries({ closed: 0o700, listed: 0o755, open: 0o755 })) {
     await nas.write('pay', 10, await mkdir(nas, await mkdir(nas, ROOT, name, mode), 'docs'));
-  const acl = encodeAcl([0x01, 0x02, 0x04, 0x10, 0x20].map((tag) => ({ tag, permissions: tag === 0x02 ? 0 : 5, id: 1000 })));
+  }
+  const acl = encodeAcl(
+    [0x01, 0x02, 0x04, 0x10, 0x20].map((tag) => ({ tag, permissions: tag === 0x02 ? 0 : 5, id: 1000 })),
+  );
   await namespace.setxattr(await inoAt(nas.pool, 'listed'), ACCESS_ACL, acl, 0, root);
   await nas.copy();
   const other = await world.start('other');
-const store = await (await TestBackup.create()).open();
-const snapshot = await namespace.snapshots.create('s');
+  const store = await (await TestBackup.create()).open();
+  const snapshot = await namespace.snapshots.create('s');
   const point = await pump(store, await namespace.mirrors.outgoing({ pool: nas.site.id, snapshot, path: [] }));
   for (const [name, mode] of Object.entries({ closed: 0o700, listed: 0o700, open: 0o755 })) {
     const path = [name, 'docs', 'pay'];
     await restoreTo(other, name, { path });
     t.equal(await modeAt(other, name), mode, name);
-    t.strictSame(await store.barriers(point, path), await barriersAbove(stateAt(nas.site), path), 'a store finds the same directories');
+    t.strictSame(
+      await store.barriers(point, path),
+      await barriersAbove(stateAt(nas.site), path),
+      'a store finds the same directories',
+    );
   }
   await restoreTo(nas, 'closed/old', { path: ['closed', 'docs'] });
   await restoreTo(nas, 'exact', { path: ['closed', 'docs'], exact: true });
@@ -94,7 +114,11 @@ const snapshot = await namespace.snapshots.create('s');
   await namespace.setattr(await inoAt(nas.pool, 'open/docs/pay'), { mode: 0o600 }, root);
   await mkdir(nas, ROOT, 'drill', 0o700);
   await restoreTo(nas, 'drill');
-  t.same([await modeAt(nas, 'drill'), await modeAt(nas, 'drill/open/docs/pay')], [0o700, 0o600], 'no tightening is undone');
+  t.same(
+    [await modeAt(nas, 'drill'), await modeAt(nas, 'drill/open/docs/pay')],
+    [0o700, 0o600],
+    'no tightening is undone',
+  );
 
   await world.start('vault');
   await nas.define({ path: ['closed', 'docs'] });
@@ -126,13 +150,29 @@ t.test('the restored directory is closed wherever it could admit a user who is k
     await chmod(machine, 'a', 0o700, 4321);
     t.same(await accessOf(machine, 'r3', 'a/in'), [0o700, 4321], 'its owner keeps the others out');
   }
-  await namespace.rename(await inoAt(nas.pool, 'b'), 'in', await inoAt(nas.pool, 'a'), 'sealed', { noReplace: false, exchange: false });
-  t.same([await accessOf(nas, 'r4', 'b'), await accessOf(nas, 'r5', 'b/in')], [closed, closed], 'an original has moved');
+  await namespace.rename(await inoAt(nas.pool, 'b'), 'in', await inoAt(nas.pool, 'a'), 'sealed', {
+    noReplace: false,
+    exchange: false,
+  });
+  t.same(
+    [await accessOf(nas, 'r4', 'b'), await accessOf(nas, 'r5', 'b/in')],
+    [closed, closed],
+    'an original has moved',
+  );
   await chmod(nas, 'b', 0o750);
   t.same(await accessOf(nas, 'b', 'b'), closed, 'the emptied directory was tightened');
   await namespace.unlink(await inoAt(nas.pool, 'c/in'), 'f', root);
-  await namespace.objects.buckets.create({ name: 'site', owner: '', creator: owner, directory: await inoAt(nas.pool, 'c') });
-  await t.rejects(accessOf(nas, 'c/in', 'c/in'), { message: /is in the bucket "site"/ }, 'the files were never in that bucket');
+  await namespace.objects.buckets.create({
+    name: 'site',
+    owner: '',
+    creator: owner,
+    directory: await inoAt(nas.pool, 'c'),
+  });
+  await t.rejects(
+    accessOf(nas, 'c/in', 'c/in'),
+    { message: /is in the bucket "site"/ },
+    'the files were never in that bucket',
+  );
 });
 
 t.test("a full restore keeps the server's block of public access, and the names of deleted users", async (t) => {
@@ -156,7 +196,12 @@ t.test('a drill leaves nothing once it is deleted', async (t) => {
   const state = async (): Promise<unknown> => {
     await namespace.idle();
     await checkRows(index);
-    return [nas.snapshots, namespace.objects.buckets.all(), namespace.snapshots.savedBytes, namespace.metadataStore.counters.usedBytes];
+    return [
+      nas.snapshots,
+      namespace.objects.buckets.all(),
+      namespace.snapshots.savedBytes,
+      namespace.metadataStore.counters.usedBytes,
+    ];
   };
   const before = await state();
   await t.rejects(restoreTo(nas, 'docs/old'), { message: /is in the bucket "docs"/ });
@@ -166,7 +211,7 @@ t.test('a drill leaves nothing once it is deleted', async (t) => {
   t.same(await state(), before);
 });
 
-for (const into of ['', 'drill'])
+for (const into of ['', 'drill']) {
   void t.test(`a restore into /${into} has the same result after a crash at any commit`, async (t) => {
     const { world, nas } = await furnished(t);
     const stateOf = async (machine: Machine): Promise<object> => {
@@ -175,8 +220,13 @@ for (const into of ['', 'drill'])
       await namespace.idle();
       await checkRows(index);
       return {
-        buckets: objects.buckets.all().map((each) => [each.owner, isLifecycleHeld(each.settings), rulesOf(each).notification.length]),
-        quotas: [...metadataStore.quotas.all().map(([, { bytesMax }]) => bytesMax), ...metadataStore.ownerQuotas.rows.keys()],
+        buckets: objects.buckets
+          .all()
+          .map((each) => [each.owner, isLifecycleHeld(each.settings), rulesOf(each).notification.length]),
+        quotas: [
+          ...metadataStore.quotas.all().map(([, { bytesMax }]) => bytesMax),
+          ...metadataStore.ownerQuotas.rows.keys(),
+        ],
         defined: [
           ...metadataStore.classes
             .all()
@@ -201,13 +251,18 @@ for (const into of ['', 'drill'])
     t.same(wanted, into === '' ? full : { buckets: [], quotas: [], defined: [], snapshots: 0, items: 5 });
     const { entries } = first.pool.log;
     for (let kept = 1; kept < entries.length; kept++) {
-      const next = await world.start('fresh', { storage: first.pool.storage.copy(), entries: entries.slice(0, kept), epoch: 2 });
+      const next = await world.start('fresh', {
+        storage: first.pool.storage.copy(),
+        entries: entries.slice(0, kept),
+        epoch: 2,
+      });
       await next.pool.namespace.idle();
       assert.equal(next.pool.namespace.metadataStore.mirrors.size, 0, 'nothing is read-only');
       if (Object.keys(await next.tree()).length < 3) await restoreTo(next, into, { accounts: true });
       assert.deepEqual(await stateOf(next), wanted, `after ${kept} commits`);
     }
   });
+}
 
 t.test('names of users, classes and secrets that do not fit are reported', async (t) => {
   const { world, nas } = await furnished(t);
@@ -218,10 +273,17 @@ t.test('names of users, classes and secrets that do not fit are reported', async
   const { notes } = await restoreTo(other, '', {
     definer: { ...definerOf(other), defineClass: async () => refuse('EINVAL', 'too few disks') },
   });
-  t.strictSame([docsOf(other).owner, docsOf(other).settings.has('policy'), other.pool.namespace.outbox.targets()], ['', false, []]);
-  for (const note of [/its owner "ann"/, /COLD.*too few disks/, /target "hook"/, /lifecycle confirm/]) t.match(notes.join('\n'), note);
+  t.strictSame(
+    [docsOf(other).owner, docsOf(other).settings.has('policy'), other.pool.namespace.outbox.targets()],
+    ['', false, []],
+  );
+  for (const note of [/its owner "ann"/, /COLD.*too few disks/, /target "hook"/, /lifecycle confirm/]) {
+    t.match(notes.join('\n'), note);
+  }
   const backup = { ...(await nas.definitions.get('b')), accounts: false };
-  const sent = String(await definitionsFor(nas.site, backup, await nas.pool.namespace.snapshots.create('s'), new Set()));
+  const sent = String(
+    await definitionsFor(nas.site, backup, await nas.pool.namespace.snapshots.create('s'), new Set()),
+  );
   t.same([sent.includes('hook'), sent.includes('hush')], [true, false], 'no secret travels unasked');
 });
 
@@ -249,7 +311,12 @@ t.test('lifecycle rules that come back wait for the operator', async (t) => {
   t.match(await pass(undefined), [{ key: 'plain', error: null }]);
 
   const { snapshots, objects } = nas.pool.namespace;
-  const logs = await objects.buckets.create({ name: 'logs', owner: '', creator: owner, settings: new Map([['lifecycle', RULES]]) });
+  const logs = await objects.buckets.create({
+    name: 'logs',
+    owner: '',
+    creator: owner,
+    settings: new Map([['lifecycle', RULES]]),
+  });
   const held = (): boolean[] => objects.buckets.all().map(({ settings }) => isLifecycleHeld(settings));
   await snapshots.create('s');
   await objects.buckets.configure(docsOf(nas), 'lifecycle', undefined);

@@ -19,8 +19,17 @@ async function confined(t: Test, keep?: string): ReturnType<typeof pair> {
   return made;
 }
 
-async function inSession<T>(vault: Machine, path: readonly string[], act: (session: Session) => Promise<T>, pool = 'tank'): Promise<T> {
-  const session = new Session({ user: undefined, host: 'vault', port: undefined, pool, path }, vault.connect(), vault.site);
+async function inSession<T>(
+  vault: Machine,
+  path: readonly string[],
+  act: (session: Session) => Promise<T>,
+  pool = 'tank',
+): Promise<T> {
+  const session = new Session(
+    { user: undefined, host: 'vault', port: undefined, pool, path },
+    vault.connect(),
+    vault.site,
+  );
   return session
     .hello()
     .then(() => act(session))
@@ -28,7 +37,12 @@ async function inSession<T>(vault: Machine, path: readonly string[], act: (sessi
 }
 
 /** Sends the changes since the source's last snapshot, with a state and a request that the source has made up. */
-async function forge(nas: Machine, vault: Machine, state: Partial<Transfer['target']>, adopt = false): Promise<unknown> {
+async function forge(
+  nas: Machine,
+  vault: Machine,
+  state: Partial<Transfer['target']>,
+  adopt = false,
+): Promise<unknown> {
   const { snapshots, mirrors } = nas.pool.namespace;
   const since = snapshots.all().at(-1);
   const outgoing = await mirrors.outgoing({
@@ -40,7 +54,12 @@ async function forge(nas: Machine, vault: Machine, state: Partial<Transfer['targ
   const transfer = { ...outgoing.transfer, target: { ...outgoing.transfer.target, ...state } };
   const watch = { clock: nas.site.clock, gauge: new Meter(nas.site.clock), signal: new AbortController().signal };
   return inSession(vault, ['copy'], async (session) =>
-    pump(outgoing, await session.incoming({ transfer, adopt, force: false, keep: 'hourly=1' }, undefined), 'sending', watch),
+    pump(
+      outgoing,
+      await session.incoming({ transfer, adopt, force: false, keep: 'hourly=1' }, undefined),
+      'sending',
+      watch,
+    ),
   );
 }
 
@@ -50,11 +69,16 @@ t.test('it cannot leave its directory', async (t) => {
   await vault.write('secret');
   await nas.copy();
   const nothing = async (): Promise<void> => undefined;
-  for (const path of [[], ['other'], ['copy2'], ['other', 'copy']]) await t.rejects(inSession(vault, path, nothing), { code: 'EPERM' });
+  for (const path of [[], ['other'], ['copy2'], ['other', 'copy']]) {
+    await t.rejects(inSession(vault, path, nothing), { code: 'EPERM' });
+  }
   await t.rejects(inSession(vault, ['copy'], nothing, 'other'), { code: 'EPERM' });
-  for (const name of ['..', '../secret', '.', '']) await t.rejects(inSession(vault, ['copy', name], nothing), { code: 'EPROTO' });
+  for (const name of ['..', '../secret', '.', '']) {
+    await t.rejects(inSession(vault, ['copy', name], nothing), { code: 'EPROTO' });
+  }
   const { id } = must((await vault.site.states(['copy'])).at(-1), 'a state').state;
-  const open = (...path: string[]): Promise<unknown> => inSession(vault, ['copy'], (session) => session.outgoing(id, path, false));
+  const open = (...path: string[]): Promise<unknown> =>
+    inSession(vault, ['copy'], (session) => session.outgoing(id, path, false));
   await t.resolves(open('first'));
   await t.rejects(open('..', 'secret'), { code: 'EPROTO' });
   await t.rejects(open('up', 'secret'), { code: /ENOTDIR|ENOENT/ });
@@ -105,8 +129,9 @@ t.test('a flood of states with forged times and names displaces no earlier perio
   const { world, nas, vault } = await confined(t, 'daily=3');
   for (let day = 0; day < 2; day++) await world.pass(DAY_MS).then(() => nas.copy());
   const history = vault.snapshots;
-  for (let day = 1; day <= 8; day++)
+  for (let day = 1; day <= 8; day++) {
     await forge(nas, vault, { name: history[day % 3] ?? '', createdSeconds: world.clock.now().seconds + day * 86_400 });
+  }
   t.same([vault.snapshots.slice(0, 3), vault.snapshots.length], [history, 4]);
   await world.pass(DAY_MS);
   await forge(nas, vault, {});

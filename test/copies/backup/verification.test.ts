@@ -73,7 +73,11 @@ t.test("an incomplete copy expires neither another pool's points nor the one bef
 });
 
 t.test('the runs of one period read each pack once, and an overwritten pack at once', async (t) => {
-  const { world, nas, bucket } = await withStore(t, { everySeconds: 86_400, verifySeconds: 10 * 86_400, keep: parseKeep('daily=2') });
+  const { world, nas, bucket } = await withStore(t, {
+    everySeconds: 86_400,
+    verifySeconds: 10 * 86_400,
+    keep: parseKeep('daily=2'),
+  });
   for (let file = 0; file < 8; file++) await writeNoise(nas, `f${file}`, 100 * KiB).then(() => nas.copy());
   const packs = bucket.keys('packs/').filter((key) => bucket.bytes(key) > 100 * KiB);
   const reads: string[][] = [];
@@ -91,7 +95,7 @@ t.test('the runs of one period read each pack once, and an overwritten pack at o
   t.match(await nas.copy(), { repaired_objects: 1 });
 });
 
-for (const address of [STORE, 'ssh://vault/tank/copy'])
+for (const address of [STORE, 'ssh://vault/tank/copy']) {
   void t.test(`an unreadable file stops no other, and is sent once it is back: ${address}`, async (t) => {
     const settings = { everySeconds: 3600, keep: parseKeep('hourly=1') };
     const { world, nas } = await (address === STORE ? withStore(t, settings) : pair(t, settings));
@@ -99,7 +103,9 @@ for (const address of [STORE, 'ssh://vault/tank/copy'])
     let digest = '';
     const putBack = await unreadably(nas, async () => (digest = await writeNoise(nas, 'lost', 300 * KiB)));
     const thesis = await writeNoise(nas, 'thesis', 400 * KiB);
-    for (let run = 0; run < 2; run++) t.same((await world.pass(HOUR_MS).then(() => nas.copy())).incomplete, { count: 1, paths: ['/lost'] });
+    for (let run = 0; run < 2; run++) {
+      t.same((await world.pass(HOUR_MS).then(() => nas.copy())).incomplete, { count: 1, paths: ['/lost'] });
+    }
     t.match(await nas.report(), { last_good: { at }, last_failure: { code: 'ENODATA' }, damage: { newest: true } });
     t.same((await check(nas)).damaged_points?.at(-1)?.incomplete?.paths, ['/lost']);
     const copy = await restored(world, {}, address);
@@ -127,6 +133,7 @@ for (const address of [STORE, 'ssh://vault/tank/copy'])
     t.ok(good !== null && good.sent_bytes < 340 * KiB);
     t.equal(await (await restored(world, {}, address)).digest('/lost'), digest);
   });
+}
 
 t.test('a run sends again what the other pool has lost', async (t) => {
   const { nas, vault } = await pair(t, { verifySeconds: 1 });
@@ -160,8 +167,9 @@ t.test('a run learns what the other pool knows to be lost, before a read is due'
   const { nas, vault } = await pair(t, { verifySeconds: 0 });
   await writeNoise(nas, 'photo', 300 * KiB);
   await unreadably(vault, () => nas.copy());
-  for (const blob of vault.pool.storage.blobs.keys())
+  for (const blob of vault.pool.storage.blobs.keys()) {
     await vault.pool.index.transact((tx) => tx.put(endangeredKey(blob), encodeEndangered([0, 1, 2])));
+  }
   t.match(await nas.copy(), { is_full: false, incomplete: undefined, notes: [/2 older points/] });
   t.same(await vault.tree('copy'), await nas.tree());
 });
@@ -172,8 +180,9 @@ t.test('transfers outlast minutes of errors, but not for ever', async (t) => {
   const fail = (pattern: string, minutes: number): void => {
     const untilMs = world.clock.monotonicMs() + minutes * MINUTE_MS;
     bucket.onRequest = (request) => {
-      if (request.includes(pattern) && world.clock.monotonicMs() < untilMs)
+      if (request.includes(pattern) && world.clock.monotonicMs() < untilMs) {
         throw new StoreError('EIO', 'down', { disk: '', transience: 'failed', status: 500 });
+      }
     };
   };
   fail('PUT packs', 60);

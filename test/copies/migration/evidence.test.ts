@@ -1,4 +1,7 @@
-/** Migrates from a source whose answers are wrong or missing, into a pool whose clients write and delete, and uses the old version ids. */
+/**
+ * Migrates from a source whose answers are wrong or missing, into a pool whose clients write and delete, and uses the
+ * old version ids.
+ */
 import { appendFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
@@ -8,40 +11,54 @@ import { longOnly } from '../../support/tier.js';
 import { ModelSource, refusal } from './model-source.js';
 import { migrate } from './support.js';
 
-const [old, { pool, client }] = await Promise.all([ModelSource.start(t), S3Pool.create(t, { disks: 3, s3Arguments: ['--workers', '1'] })]);
-const run = (buckets: string, ...more: string[]) => migrate(pool, old.endpoint, old.credentials, '--bucket', buckets, ...more);
+const [old, { pool, client }] = await Promise.all([
+  ModelSource.start(t),
+  S3Pool.create(t, { disks: 3, s3Arguments: ['--workers', '1'] }),
+]);
+const run = (buckets: string, ...more: string[]) =>
+  migrate(pool, old.endpoint, old.credentials, '--bucket', buckets, ...more);
 const read = (Bucket: string, Key: string, VersionId?: string) =>
   client.send(new s3.GetObjectCommand({ Bucket, Key, VersionId })).then(
     ({ Body }) => Body?.transformToString(),
     (error: unknown) => (error as Error).name,
   );
-const remove = (Bucket: string, Key: string, VersionId?: string) => client.send(new s3.DeleteObjectCommand({ Bucket, Key, VersionId }));
-const names = (problems: readonly string[]): string[] => [...new Set(problems.map((each) => each.replace(/: a client .*/, '')))];
+const remove = (Bucket: string, Key: string, VersionId?: string) =>
+  client.send(new s3.DeleteObjectCommand({ Bucket, Key, VersionId }));
+const names = (problems: readonly string[]): string[] => [
+  ...new Set(problems.map((each) => each.replace(/: a client .*/, ''))),
+];
 t.afterEach(() => void (old.quirk = () => undefined));
 
 await t.test('every operation takes the ids of the source', async (t) => {
   const Bucket = 'ids';
-const Key = 'a';
+  const Key = 'a';
   const first = old.put(Bucket, Key, 'first');
-const second = old.put(Bucket, Key, 'second');
-const marker = old.put(Bucket, Key);
+  const second = old.put(Bucket, Key, 'second');
+  const marker = old.put(Bucket, Key);
   await client.send(new s3.CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
   t.match(await run(Bucket), { code: 0, copied: 3 });
   const name = { Bucket, Key, VersionId: first };
   t.match(await client.send(new s3.HeadObjectCommand(name)), { VersionId: first, ContentLength: 5 });
-  t.match(await client.send(new s3.GetObjectAttributesCommand({ ...name, ObjectAttributes: ['ObjectSize'] })), { ObjectSize: 5 });
+  t.match(await client.send(new s3.GetObjectAttributesCommand({ ...name, ObjectAttributes: ['ObjectSize'] })), {
+    ObjectSize: 5,
+  });
   await client.send(new s3.PutObjectTaggingCommand({ ...name, Tagging: { TagSet: [{ Key: 'k', Value: 'v' }] } }));
   t.match(await client.send(new s3.GetObjectTaggingCommand(name)), { VersionId: first, TagSet: [{ Value: 'v' }] });
   await client.send(new s3.PutObjectLegalHoldCommand({ ...name, LegalHold: { Status: 'ON' } }));
   await t.rejects(remove(Bucket, Key, first), { name: 'AccessDenied' });
   const copy = new s3.CopyObjectCommand({ Bucket, Key: 'copy', CopySource: `ids/a?versionId=${first}` });
   t.match([await client.send(copy), await read(Bucket, 'copy')], [{ CopySourceVersionId: first }, 'first']);
-  const page = await client.send(new s3.ListObjectVersionsCommand({ Bucket, Prefix: Key, KeyMarker: Key, VersionIdMarker: second }));
+  const page = await client.send(
+    new s3.ListObjectVersionsCommand({ Bucket, Prefix: Key, KeyMarker: Key, VersionIdMarker: second }),
+  );
   t.strictSame(
     page.Versions?.map(({ Size }) => Size),
     [5],
   );
-  t.strictSame([await read(Bucket, 'copy', first), await read(Bucket, Key, marker)], ['NoSuchVersion', 'MethodNotAllowed']);
+  t.strictSame(
+    [await read(Bucket, 'copy', first), await read(Bucket, Key, marker)],
+    ['NoSuchVersion', 'MethodNotAllowed'],
+  );
   t.match(await remove(Bucket, Key, marker), { DeleteMarker: true, VersionId: marker });
   await remove(Bucket, Key, 'unknown');
   t.equal(await read(Bucket, Key), 'second');
@@ -60,7 +77,11 @@ await t.test('a later run neither covers nor revives what a client has changed',
     unlinked: (bucket, key) => rm(join(pool.mountpoint, bucket, key)),
   };
   const keys = ['plain', 'versioned'].flatMap((bucket) =>
-    Object.keys(changes).map((key) => ({ bucket, key, ids: [old.put(bucket, key, 'one'), old.put(bucket, key, 'two')] })),
+    Object.keys(changes).map((key) => ({
+      bucket,
+      key,
+      ids: [old.put(bucket, key, 'one'), old.put(bucket, key, 'two')],
+    })),
   );
   old.put('plain', 'returns', 'one');
   const expired = old.put('versioned', 'expired', 'one');
@@ -74,10 +95,18 @@ await t.test('a later run neither covers nor revives what a client has changed',
   const before = await contents();
   for (const copied of [0, 2]) {
     const outcome = await run('plain,versioned', '--delete');
-    t.strictSame([outcome.code, outcome.copied, names(outcome.problems)], [10, copied, keys.map(({ bucket, key }) => `${bucket}/${key}`)]);
+    t.strictSame(
+      [outcome.code, outcome.copied, names(outcome.problems)],
+      [10, copied, keys.map(({ bucket, key }) => `${bucket}/${key}`)],
+    );
     t.strictSame(await contents(), before);
-    for (const { bucket, key } of [...keys, { bucket: 'plain', key: 'returns' }, { bucket: 'versioned', key: 'expired' }])
+    for (const { bucket, key } of [
+      ...keys,
+      { bucket: 'plain', key: 'returns' },
+      { bucket: 'versioned', key: 'expired' },
+    ]) {
       old.put(bucket, key, 'later');
+    }
   }
   t.strictSame(names((await run('plain', '--recopy')).problems), ['plain/appended', 'plain/put']);
   t.equal(await read('plain', 'unlinked'), 'later');
@@ -97,7 +126,12 @@ await t.test('--delete keeps a version that a client has made current again', as
 
 await t.test('a grant that the source has withdrawn ends here too', async (t) => {
   const Action = ['s3:GetObject', 's3:GetObjectTagging'];
-  const rule = (Effect: string, path: string) => ({ Effect, Principal: '*', Action, Resource: `arn:aws:s3:::narrowed/${path}` });
+  const rule = (Effect: string, path: string) => ({
+    Effect,
+    Principal: '*',
+    Action,
+    Resource: `arn:aws:s3:::narrowed/${path}`,
+  });
   const after = async (...Statement: object[]) => {
     old.quirk = ({ search }) =>
       search === '?policy=' ? { status: 200, body: JSON.stringify({ Version: '2012-10-17', Statement }) } : undefined;
@@ -106,8 +140,8 @@ await t.test('a grant that the source has withdrawn ends here too', async (t) =>
     return [code, (JSON.parse(Policy) as { Statement: unknown }).Statement];
   };
   const wide = rule('Allow', 'a*');
-const same = rule('Allow', 'b');
-const denial = rule('Deny', 'c');
+  const same = rule('Allow', 'b');
+  const denial = rule('Deny', 'c');
   old.put('narrowed', 'a', 'one');
   await after(wide, same, denial);
   await client.send(new s3.PutObjectCommand({ Bucket: 'narrowed', Key: 'mine', Body: 'x' }));
@@ -118,15 +152,18 @@ const denial = rule('Deny', 'c');
 });
 
 await t.test('the plain listing finds what the first listing has skipped or misplaced', async (t) => {
-  for (const bucket of ['skips', 'plain-skips', 'stale']) for (const body of ['one', 'other']) old.put(bucket, 'a', body);
+  for (const bucket of ['skips', 'plain-skips', 'stale']) {
+    for (const body of ['one', 'other']) old.put(bucket, 'a', body);
+  }
   old.quirk = ({ pathname, searchParams: query }, { body }) => {
     if (query.get('max-keys') !== '1000') return undefined;
-    if (pathname === '/stale')
+    if (pathname === '/stale') {
       return {
         body: String(body)
           .replace(/\n.*<\/Version>/, '')
           .replace('false', 'true'),
       };
+    }
     return query.has('prefix') ? undefined : { body: String(body).replace(/<(Version|Contents)>[^]*<\/\1>/, '') };
   };
   t.match(await run('skips,plain-skips,stale'), {
@@ -149,8 +186,17 @@ await t.test('an unreadable version and an unknown answer are listed, and stop n
   answers.set('?publicAccessBlock=', { body: '<Other/>' }).set('?object-lock=', refusal(400, 'InvalidArgument'));
   answers.set('?website=', { status: 204 }).set('?cors=', { body: '<ListBucketResult/>' });
   old.quirk = ({ search, searchParams }) => answers.get(searchParams.get('versionId') ?? search);
-  const problems = [/Block Public Access: /, /Object Lock: /, /policy: it is public/, /archived: it is archived/, /denied: /, /lost: /];
-  for (const copied of [3, 0]) t.match(await run('odd'), { code: 10, copied, problems, buckets: { odd: { left_out: problems.length } } });
+  const problems = [
+    /Block Public Access: /,
+    /Object Lock: /,
+    /policy: it is public/,
+    /archived: it is archived/,
+    /denied: /,
+    /lost: /,
+  ];
+  for (const copied of [3, 0]) {
+    t.match(await run('odd'), { code: 10, copied, problems, buckets: { odd: { left_out: problems.length } } });
+  }
   for (const key of Object.keys(errors)) t.equal(await read('odd', key), 'current');
 });
 
@@ -167,7 +213,10 @@ await t.test('a version that a client has restored is neither removed nor covere
   await run('restored');
   await pool.ostraka(['versions', join(pool.mountpoint, 'restored', 'a'), '--restore', id]);
   old.put('restored', 'a', 'three');
-  t.strictSame([names((await run('restored', '--delete')).problems), await read('restored', 'a')], [['restored/a'], 'one']);
+  t.strictSame(
+    [names((await run('restored', '--delete')).problems), await read('restored', 'a')],
+    [['restored/a'], 'one'],
+  );
 });
 
 await t.test('a source that cannot list versions gives its current objects', { skip: longOnly }, async (t) => {

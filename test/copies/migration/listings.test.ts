@@ -20,7 +20,10 @@ function page(entries: readonly string[], next?: string): string {
 
 /** Returns each key with the ids of its history. The server repeats its last answer. */
 async function listed(t: Test, answers: string[]): Promise<string[]> {
-  const server = createServer((_, response) => response.end(answers.length > 1 ? answers.shift() : answers[0])).listen(0, '127.0.0.1');
+  const server = createServer((_, response) => response.end(answers.length > 1 ? answers.shift() : answers[0])).listen(
+    0,
+    '127.0.0.1',
+  );
   await once(server, 'listening');
   const abort = new AbortController();
   t.teardown(() => {
@@ -28,16 +31,25 @@ async function listed(t: Test, answers: string[]): Promise<string[]> {
     server.close();
   });
   const from = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const source = await Source.open({ from, credentials: { accessKeyId: 'a', secretAccessKey: 'b' } }, systemClock, abort.signal);
+  const source = await Source.open(
+    { from, credentials: { accessKeyId: 'a', secretAccessKey: 'b' } },
+    systemClock,
+    abort.signal,
+  );
   const keys: string[] = [];
-  for await (const batch of sourceKeys({ source, name: 'bucket', isVersioned: true }))
+  for await (const batch of sourceKeys({ source, name: 'bucket', isVersioned: true })) {
     keys.push(...batch.map(({ key, there }) => `${key}: ${there.map(({ id }) => id).join(' ')}`));
+  }
   return keys;
 }
 
 t.test('delete markers that are listed apart find their places', async (t) => {
   const markers = [entry('DeleteMarker', 'a', 'm', 2), entry('DeleteMarker', 'b', 'm', 1, true)];
-  const versions = [entry('Version', 'a', 'new', 3, true), entry('Version', 'a', 'old', 1), entry('Version', 'b', 'old', 1)];
+  const versions = [
+    entry('Version', 'a', 'new', 3, true),
+    entry('Version', 'a', 'old', 1),
+    entry('Version', 'b', 'old', 1),
+  ];
   t.strictSame(await listed(t, [page([...markers, ...versions])]), ['a: old m new', 'b: old m']);
   t.strictSame(await listed(t, [page([...versions, ...markers])]), ['a: old m new', 'b: old m']);
 });
@@ -67,16 +79,22 @@ t.test('a listing that is endless or malformed fails', async (t) => {
 });
 
 t.test('the latest version is last and times order the others, whatever the order of the listing', async (t) => {
-  const entries = [entry('Version', 'a', 'old', 1), entry('Version', 'a', 'new', 3), entry('Version', 'a', 'null', 3, true)];
+  const entries = [
+    entry('Version', 'a', 'old', 1),
+    entry('Version', 'a', 'new', 3),
+    entry('Version', 'a', 'null', 3, true),
+  ];
   t.strictSame(await listed(t, [page(entries)]), ['a: old new null']);
 });
 
 t.test('a redirect is followed only within the domain of the source', async (t) => {
-  const to = (from: string, host: string) => redirected(new URL(from), { bucket: 'b', region: 'eu-west-1', host })?.origin;
+  const to = (from: string, host: string) =>
+    redirected(new URL(from), { bucket: 'b', region: 'eu-west-1', host })?.origin;
   t.equal(to('https://s3.amazonaws.com', 'b.s3.amazonaws.com'), 'https://s3.eu-west-1.amazonaws.com');
   t.equal(to('https://s3.store.example', 'b.s3.eu.store.example'), 'https://s3.eu.store.example');
   t.equal(to('http://127.0.0.1:1', '127.0.0.1:2'), 'http://127.0.0.1:2');
-  for (const host of ['other.example', 'nostore.example', 'a.store.example@other.example'])
+  for (const host of ['other.example', 'nostore.example', 'a.store.example@other.example']) {
     t.equal(to('https://s3.store.example', host), undefined);
+  }
   t.equal(to('https://store.example', 'other.example'), undefined);
 });

@@ -28,7 +28,10 @@ interface Version {
 const etagOf = ({ body = '' }: Version): string => `"${createHash('md5').update(body).digest('hex')}"`;
 const isVersioned = (bucket: string): boolean => !bucket.startsWith('plain');
 
-/** Every bucket exists, and has versioning unless its name begins with "plain". It lists the oldest version of a key first. */
+/**
+ * Every bucket exists, and has versioning unless its name begins with "plain". It lists the oldest version of a key
+ * first.
+ */
 export class ModelSource {
   endpoint = '';
   readonly credentials = { accessKeyId: 'dummy', secretAccessKey: 'dummy' };
@@ -64,16 +67,21 @@ export class ModelSource {
 
   #answer({ pathname, searchParams: query }: URL): Answer {
     const [, bucket = '', key] = pathname.split('/');
-    const all = this.#versions.filter((each) => each.bucket === bucket && each.key.startsWith(query.get('prefix') ?? ''));
+    const all = this.#versions.filter(
+      (each) => each.bucket === bucket && each.key.startsWith(query.get('prefix') ?? ''),
+    );
     const isLatest = (version: Version): boolean => all.findLast((each) => each.key === version.key) === version;
     const entry = (name: string, each: Version): string =>
       `<${name}><Key>${each.key}</Key><VersionId>${each.id}</VersionId><IsLatest>${isLatest(each)}</IsLatest><ETag>${etagOf(each)}</ETag>` +
       `<LastModified>${each.at.toISOString()}</LastModified><Size>${each.body?.length ?? 0}</Size></${name}>`;
-    if (query.has('versioning') && isVersioned(bucket))
+    if (query.has('versioning') && isVersioned(bucket)) {
       return { body: '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>' };
+    }
     const versions = all.map((each) => entry(each.body === undefined ? 'DeleteMarker' : 'Version', each));
     if (query.has('versions')) return { body: `<ListVersionsResult>${versions.join('\n')}</ListVersionsResult>` };
-    const current = all.filter((each) => each.body !== undefined && isLatest(each)).map((each) => entry('Contents', each));
+    const current = all
+      .filter((each) => each.body !== undefined && isLatest(each))
+      .map((each) => entry('Contents', each));
     if (query.has('list-type')) return { body: `<ListBucketResult>${current.join('\n')}</ListBucketResult>` };
     if (key === undefined || query.size > Number(query.has('versionId'))) return refusal(501, 'NotImplemented');
     const found = all.findLast((each) => each.key === key && each.id === (query.get('versionId') ?? each.id));

@@ -1,4 +1,7 @@
-/** Describes the buckets of an S3 server with the AWS SDK, runs `ostraka migrate`, and disturbs its requests with a proxy. */
+/**
+ * Describes the buckets of an S3 server with the AWS SDK, runs `ostraka migrate`, and disturbs its requests with a
+ * proxy.
+ */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, request, type IncomingMessage } from 'node:http';
@@ -25,17 +28,34 @@ async function describeVersion(client: s3.S3Client, name: s3.GetObjectCommandInp
     parts.push([part.ContentRange, part.PartsCount, await digest(part)]);
   }
   const { TagSet = [] } = got.TagCount === undefined ? {} : await client.send(new s3.GetObjectTaggingCommand(name));
-  const { Metadata, ContentType, CacheControl, ContentEncoding, ContentDisposition, ChecksumCRC32, ChecksumCRC32C } = got;
+  const { Metadata, ContentType, CacheControl, ContentEncoding, ContentDisposition, ChecksumCRC32, ChecksumCRC32C } =
+    got;
   return {
     redirect: got.WebsiteRedirectLocation,
-    content, parts, Metadata, ContentType, CacheControl, ContentEncoding, ContentDisposition, ChecksumCRC32, ChecksumCRC32C,
+    content,
+    parts,
+    Metadata,
+    ContentType,
+    CacheControl,
+    ContentEncoding,
+    ContentDisposition,
+    ChecksumCRC32,
+    ChecksumCRC32C,
     tags: TagSet.map(({ Key, Value }) => `${Key}=${Value}`).sort(),
     lock: [got.ObjectLockMode, got.ObjectLockRetainUntilDate?.getTime(), got.ObjectLockLegalHoldStatus === 'ON'],
   };
 }
 
-/** Returns each key's versions and delete markers, the newest first. A page of one entry shows the order that the SDK would lose. */
-export async function historiesOf(client: s3.S3Client, Bucket: string, skips = /^$/, MaxKeys = 1): Promise<Record<string, object[]>> {
+/**
+ * Returns each key's versions and delete markers, the newest first. A page of one entry shows the order that the SDK
+ * would lose.
+ */
+export async function historiesOf(
+  client: s3.S3Client,
+  Bucket: string,
+  skips = /^$/,
+  MaxKeys = 1,
+): Promise<Record<string, object[]>> {
   const histories: Record<string, object[]> = {};
   for (let next = {}, isTruncated = true; isTruncated;) {
     const page = await client.send(new s3.ListObjectVersionsCommand({ Bucket, MaxKeys, EncodingType: 'url', ...next }));
@@ -45,10 +65,17 @@ export async function historiesOf(client: s3.S3Client, Bucket: string, skips = /
       const Key = decode(encoded);
       if (skips.test(Key)) continue;
       const details = ETag === undefined ? {} : await describeVersion(client, { Bucket, Key, VersionId }, ETag);
-      (histories[Key] ??= []).push({ isNull: VersionId === 'null', ETag, Size, at: LastModified?.getTime(), IsLatest, ...details });
+      (histories[Key] ??= []).push({
+        isNull: VersionId === 'null',
+        ETag,
+        Size,
+        at: LastModified?.getTime(),
+        IsLatest,
+        ...details,
+      });
     }
     isTruncated = page.IsTruncated === true;
-next = { KeyMarker: decode(page.NextKeyMarker), VersionIdMarker: page.NextVersionIdMarker };
+    next = { KeyMarker: decode(page.NextKeyMarker), VersionIdMarker: page.NextVersionIdMarker };
   }
   return histories;
 }
@@ -57,7 +84,8 @@ export async function settingsOf(client: s3.S3Client, Bucket: string): Promise<R
   const policy = (await client.send(new s3.GetBucketPolicyCommand({ Bucket })).catch(absent))?.Policy;
   return {
     versioning: (await client.send(new s3.GetBucketVersioningCommand({ Bucket }))).Status,
-    lock: (await client.send(new s3.GetObjectLockConfigurationCommand({ Bucket })).catch(absent))?.ObjectLockConfiguration,
+    lock: (await client.send(new s3.GetObjectLockConfigurationCommand({ Bucket })).catch(absent))
+      ?.ObjectLockConfiguration,
     policy: policy && (JSON.parse(policy) as unknown),
     lifecycle: (await client.send(new s3.GetBucketLifecycleConfigurationCommand({ Bucket })).catch(absent))?.Rules,
     cors: (await client.send(new s3.GetBucketCorsCommand({ Bucket })).catch(absent))?.CORSRules,
@@ -81,9 +109,18 @@ export interface Outcome {
   readonly copied: number;
 }
 
-export async function migrate(pool: TestPool, from: string, keys: Credentials, ...more: readonly string[]): Promise<Outcome> {
+export async function migrate(
+  pool: TestPool,
+  from: string,
+  keys: Credentials,
+  ...more: readonly string[]
+): Promise<Outcome> {
   const args = ['migrate', pool.name, '--from', from, '--watch', '--json', ...more];
-  const { code, stdout, stderr } = await pool.ostraka(args, { env: keysIn(pool, keys), mayFail: true, limitMs: 400_000 });
+  const { code, stdout, stderr } = await pool.ostraka(args, {
+    env: keysIn(pool, keys),
+    mayFail: true,
+    limitMs: 400_000,
+  });
   if (stdout === '') throw new Error(stderr);
   const { buckets, refused } = JSON.parse(stdout) as {
     buckets: (Migration & { problems: Problem[] })[];
@@ -93,12 +130,17 @@ export async function migrate(pool: TestPool, from: string, keys: Credentials, .
     code,
     refused,
     buckets: Object.fromEntries(buckets.map((each) => [each.bucket, each])),
-    problems: buckets.flatMap(({ bucket, problems }) => problems.map(({ key, reason }) => `${bucket}/${key ?? ''}: ${reason}`)).sort(),
+    problems: buckets
+      .flatMap(({ bucket, problems }) => problems.map(({ key, reason }) => `${bucket}/${key ?? ''}: ${reason}`))
+      .sort(),
     copied: buckets.reduce((sum, each) => sum + each.copied_versions, 0),
   };
 }
 
-/** `hold` sends half of the body and then nothing, `cut` then closes the connection, and a function changes the body in place. */
+/**
+ * `hold` sends half of the body and then nothing, `cut` then closes the connection, and a function changes the body in
+ * place.
+ */
 export type Fault = 'hold' | 'cut' | ((body: Buffer) => unknown) | undefined;
 
 export class FaultyProxy {

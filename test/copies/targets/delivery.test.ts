@@ -20,7 +20,12 @@ class Receiver {
       if (events.some(this.refuses)) throw new OperatingError('EIO', 'it is down');
       this.events.push(...events);
     };
-    const service = serviceOf(t, rig.objects, rig.clock, async () => ({ batch: 2, send, test: async () => [], close: () => undefined }));
+    const service = serviceOf(t, rig.objects, rig.clock, async () => ({
+      batch: 2,
+      send,
+      test: async () => [],
+      close: () => undefined,
+    }));
     await service.start();
     const drain = async (): Promise<void> => {
       while (!(await isDrained(service))) await rig.clock.jump(RETRY_MS_MAX);
@@ -31,7 +36,9 @@ class Receiver {
   /** The sizes of each key's events, without repetitions. */
   get sizes(): Record<string, number[]> {
     const sizes: Record<string, number[]> = {};
-    for (const { key, size } of this.events) if (!(sizes[key] ??= []).includes(size)) sizes[key].push(size);
+    for (const { key, size } of this.events) {
+      if (!(sizes[key] ??= []).includes(size)) sizes[key].push(size);
+    }
     return sizes;
   }
 }
@@ -47,7 +54,12 @@ t.test('an outage of an hour and a crash in it lose no event, and keep the order
     for (const key of 'abc') await rig.objects.put(key, Buffer.alloc(size));
     for (let pauses = 0; pauses < 2; pauses++) await rig.clock.jump(RETRY_MS_MAX);
   }
-  t.match((await service.reports())[0], { backlog: 180, lag_seconds: 3600, dropped: 0, failure: { message: 'it is down' } });
+  t.match((await service.reports())[0], {
+    backlog: 180,
+    lag_seconds: 3600,
+    dropped: 0,
+    failure: { message: 'it is down' },
+  });
   t.ok(receiver.attempts < 130, 'a dead target gets one request in each pause');
   const { log, storage } = rig.objects.pool;
   const random = seededRandom(1);

@@ -1,6 +1,6 @@
 /**
- * Changes a bucket at random by every path: S3, the mount, the deletion of versions, restores, rollbacks and received streams. Replaying
- * its events must give the bucket, and the current objects of its replica must be its own.
+ * Changes a bucket at random by every path: S3, the mount, the deletion of versions, restores, rollbacks and received
+ * streams. Replaying its events must give the bucket, and the current objects of its replica must be its own.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -18,33 +18,54 @@ import { byTier } from '../../support/tier.js';
 const SEEDS = Number(process.env.SEEDS ?? byTier(12, 300));
 const KEYS = ['a', 'b', 'c', 'd/e', 'odd//key', 'a/x', 'b/x'];
 const ALL = { prefix: '', delimiter: '', after: '', limit: 1000 };
-const RULE = { id: '', target: 'far', prefix: '', tags: [], enabled: true, priority: 0, delete_markers: true, existing: true };
+const RULE = {
+  id: '',
+  target: 'far',
+  prefix: '',
+  tags: [],
+  enabled: true,
+  priority: 0,
+  delete_markers: true,
+  existing: true,
+};
 
-for (let seed = 1; seed <= SEEDS; seed++)
+for (let seed = 1; seed <= SEEDS; seed++) {
   t.test(`seed ${seed}`, async (t) => {
     const random = seededRandom(seed);
     const pick = <T>(items: readonly T[]): T => items[random.below(items.length)] as T;
     const rig = await OutboxRig.open(t);
     const { store, queues, namespace } = rig;
-const { pool } = rig.objects;
-const isVersioned = seed % 4 !== 0;
+    const { pool } = rig.objects;
+    const isVersioned = seed % 4 !== 0;
     // A short queue overflows, and leaves the work to the scan.
-    const target = { ...must(queues.get('hook'), 'the rig has it').target, name: 'far', kind: 's3', backlogMax: pick([2, 1000]) } as const;
+    const target = {
+      ...must(queues.get('hook'), 'the rig has it').target,
+      name: 'far',
+      kind: 's3',
+      backlogMax: pick([2, 1000]),
+    } as const;
     await queues.define('far', () => target);
-    if (isVersioned)
-      await store.outbox.setRules(await store.buckets.setVersioning(rig.bucket, { state: 'enabled' }), () => ({ replication: [RULE] }));
+    if (isVersioned) {
+      await store.outbox.setRules(await store.buckets.setVersioning(rig.bucket, { state: 'enabled' }), () => ({
+        replication: [RULE],
+      }));
+    }
 
     const replayed = new Map<string, { etag: string; version: number | undefined }>();
-const copies = new Map<string, string>();
+    const copies = new Map<string, string>();
     const destination = {
       put: async (reader: ObjectReader) => (copies.set(reader.info.key, String(await contentOfReader(reader))), 'id'),
       markDeleted: async (key: string) => (copies.delete(key), 'id'),
-      update: async () => [], isVersioned: async () => true, close: () => undefined,
+      update: async () => [],
+      isVersioned: async () => true,
+      close: () => undefined,
     };
     const replicator = new Replicator({ target, store, queues, destination, log: () => undefined });
     const deliverOne = async (): Promise<boolean> => {
       const [first] = await queues.read('far', 0, 1);
-      if (first === undefined) return queues.get('far')?.target.scan !== undefined && scanStep(store, queues, 'far').then(() => true);
+      if (first === undefined) {
+        return queues.get('far')?.target.scan !== undefined && scanStep(store, queues, 'far').then(() => true);
+      }
       await replicator.send([must(first.event, 'it is intact')]);
       await queues.trim('far', first.number + 1);
       return true;
@@ -54,10 +75,10 @@ const copies = new Map<string, string>();
     const done: string[] = [];
     for (let step = 1; step <= 80; step++) {
       const key = pick(KEYS);
-const old = pick(snapshots);
-const text = `text ${step}`;
+      const old = pick(snapshots);
+      const text = `text ${step}`;
       const path = `photos/${pick(KEYS.slice(0, 3))}`;
-const other = `photos/${pick(KEYS.slice(0, 3))}`;
+      const other = `photos/${pick(KEYS.slice(0, 3))}`;
       const version = (await store.versions.of(rig.bucket, key, 3))[pick([0, 0, 1, 2])]?.version;
       const receive = async () =>
         receiveStream(pool, await streamOf(await outgoing(pool, old.name, 'first', ['photos'])), ['photos'], {
@@ -86,12 +107,13 @@ const other = `photos/${pick(KEYS.slice(0, 3))}`;
 
       for (const event of await rig.take()) {
         if (event.name.startsWith('ObjectCreated')) replayed.set(event.key, event);
-        const removesCurrent = event.name.endsWith('Removed:Delete') && event.version === replayed.get(event.key)?.version;
+        const removesCurrent =
+          event.name.endsWith('Removed:Delete') && event.version === replayed.get(event.key)?.version;
         if (removesCurrent || event.name.endsWith('DeleteMarkerCreated')) replayed.delete(event.key);
       }
       while (await deliverOne());
       const { objects } = await store.list(rig.bucket, ALL);
-const history = done.splice(0).join(', ');
+      const history = done.splice(0).join(', ');
       t.same(
         [...replayed].map(([key, { etag }]) => `${key} ${etag}`).sort(),
         objects.map(({ key, etag }) => `${key} ${etag}`),
@@ -102,3 +124,4 @@ const history = done.splice(0).join(', ');
       if (!t.passing()) return;
     }
   });
+}

@@ -38,12 +38,23 @@ async function openSite(t: Test, objectLock?: true) {
   await store.buckets.setVersioning(objects.bucket, { state: 'enabled', objectLock });
   const bucket = () => must(store.buckets.get(Bucket), 'it exists');
   return {
-    server, objects, client, store, service, bucket,
+    server,
+    objects,
+    client,
+    store,
+    service,
+    bucket,
     aim: (other: { server: ServerRig }, backlog?: number) => {
       const credentials = { accessKeyId: KEY.id, secretAccessKey: KEY.secret };
-      return addTarget(service, 'far', { kind: 's3', url: `s3://photos?endpoint=${other.server.server.url}`, credentials }, backlog);
+      return addTarget(
+        service,
+        'far',
+        { kind: 's3', url: `s3://photos?endpoint=${other.server.server.url}`, credentials },
+        backlog,
+      );
     },
-    rule: (rule: Partial<ReplicationRule> = {}) => store.outbox.setRules(bucket(), () => ({ replication: [{ ...RULE, ...rule }] })),
+    rule: (rule: Partial<ReplicationRule> = {}) =>
+      store.outbox.setRules(bucket(), () => ({ replication: [{ ...RULE, ...rule }] })),
     drain: async () => {
       await service.start();
       await until(async () => objects.pool.namespace.outbox.delayed === 0 && (await isDrained(service)));
@@ -51,8 +62,17 @@ async function openSite(t: Test, objectLock?: true) {
     queues: objects.pool.namespace.outbox.delivery,
     /** Applies a rule under which every noncurrent version is due, and returns the keys of those that it removes. */
     expire: async () => {
-      const Rules = [{ ID: 'all', Status: 'Enabled' as const, Filter: {}, NoncurrentVersionExpiration: { NoncurrentDays: 1 } }];
-      const pass = { store, bucket: bucket(), configuration: { Rules }, uploadExpiryDays: 0, nowMs: Date.UTC(3000, 0), dryRun: false };
+      const Rules = [
+        { ID: 'all', Status: 'Enabled' as const, Filter: {}, NoncurrentVersionExpiration: { NoncurrentDays: 1 } },
+      ];
+      const pass = {
+        store,
+        bucket: bucket(),
+        configuration: { Rules },
+        uploadExpiryDays: 0,
+        nowMs: Date.UTC(3000, 0),
+        dryRun: false,
+      };
       return (await passStep(pass, START)).actions.map(({ key }) => key);
     },
     status: async (Key: string, VersionId?: string) =>
@@ -60,11 +80,14 @@ async function openSite(t: Test, objectLock?: true) {
     /** Describes each version by its key and its content, the oldest first. */
     history: async () => {
       const lines: string[] = [];
-      for (const { key, version } of (await store.versions.list(bucket(), { prefix: '', delimiter: '', after: '', limit: 1000 }))
-        .versions) {
+      for (const { key, version } of (
+        await store.versions.list(bucket(), { prefix: '', delimiter: '', after: '', limit: 1000 })
+      ).versions) {
         const reader = await store.open(bucket(), key, version);
         const content = reader && (await contentOfReader(reader));
-        lines.unshift(`${key} ${content === undefined ? 'deleted' : content.length > 20 ? md5(content) : content.toString()}`);
+        lines.unshift(
+          `${key} ${content === undefined ? 'deleted' : content.length > 20 ? md5(content) : content.toString()}`,
+        );
         await reader?.close();
       }
       return lines;
@@ -74,14 +97,20 @@ async function openSite(t: Test, objectLock?: true) {
 
 t.test('versions from both front ends arrive in order, with metadata, parts, tags and locks', async (t) => {
   const near = await openSite(t, true);
-const far = await openSite(t, true);
+  const far = await openSite(t, true);
   const { objects, store, client } = near;
   await objects.put('old', 'before');
   await near.aim(far);
   const rule = { Status: 'Enabled', Filter: {}, Destination: { Bucket: 'arn:aws:s3:::photos' } } as const;
-  const switches = { DeleteMarkerReplication: { Status: 'Enabled' }, ExistingObjectReplication: { Status: 'Enabled' } } as const;
+  const switches = {
+    DeleteMarkerReplication: { Status: 'Enabled' },
+    ExistingObjectReplication: { Status: 'Enabled' },
+  } as const;
   await client.send(
-    new s3.PutBucketReplicationCommand({ Bucket, ReplicationConfiguration: { Role: 'r', Rules: [{ ...rule, ...switches }] } }),
+    new s3.PutBucketReplicationCommand({
+      Bucket,
+      ReplicationConfiguration: { Role: 'r', Rules: [{ ...rule, ...switches }] },
+    }),
   );
   const metadata = new Map([
     ['meta.name', Buffer.from('é €').toString('latin1')],
@@ -101,20 +130,30 @@ const far = await openSite(t, true);
     exchange: false,
   });
   const upload = await objects.createUpload('parts');
-  const parts = [await objects.putPart(upload, 1, Buffer.alloc(5 * MiB, 1)), await objects.putPart(upload, 4, Buffer.from('end'))];
+  const parts = [
+    await objects.putPart(upload, 1, Buffer.alloc(5 * MiB, 1)),
+    await objects.putPart(upload, 4, Buffer.from('end')),
+  ];
   const etag = `${md5(Buffer.from(parts.map((part) => part.etag).join(''), 'hex'))}-2`;
   await store.uploads.complete(objects.bucket, upload, parts, { owner, etag });
   t.equal(await near.status('large'), 'PENDING');
   await near.drain();
   t.same(await far.history(), await near.history());
-  t.same([await near.status('old'), await near.status('file'), await far.status('parts')], ['COMPLETED', 'COMPLETED', 'REPLICA']);
+  t.same(
+    [await near.status('old'), await near.status('file'), await far.status('parts')],
+    ['COMPLETED', 'COMPLETED', 'REPLICA'],
+  );
   t.equal((await far.store.head(far.bucket(), 'parts'))?.etag, etag);
   t.match(await far.store.head(far.bucket(), '../odd//key ?'), { metadata, lock: { retention, legalHold: true } });
 
   const [, second] = (await store.versions.of(near.bucket(), 'a', 9)).reverse();
   const later = { mode: 'compliance', untilMs: retention.untilMs + 1000 } as const;
   await store.updateMetadata(near.bucket(), 'a', new Map([['tags', 'n=2']]), second?.version);
-  await store.versions.lock(near.bucket(), '../odd//key ?', { legalHold: false, retention: later, bypassGovernance: true });
+  await store.versions.lock(near.bucket(), '../odd//key ?', {
+    legalHold: false,
+    retention: later,
+    bypassGovernance: true,
+  });
   await store.delete(near.bucket(), 'large', { version: (await store.head(near.bucket(), 'large'))?.version });
   await near.drain();
   const [, copy] = (await far.store.versions.of(far.bucket(), 'a', 9)).reverse();
@@ -126,12 +165,16 @@ const far = await openSite(t, true);
     [true, false],
     'a permanent deletion hides the copy, and keeps it',
   );
-  t.equal((await rowsByTable(objects.pool.index)).get('Z')?.length, (await near.history()).length, 'each version has one row');
+  t.equal(
+    (await rowsByTable(objects.pool.index)).get('Z')?.length,
+    (await near.history()).length,
+    'each version has one row',
+  );
 });
 
 t.test('two pools that replicate to each other pass nothing back, and agree after both wrote a key', async (t) => {
   const one = await openSite(t);
-const two = await openSite(t);
+  const two = await openSite(t);
   for (const [site, other] of [[one, two] as const, [two, one] as const]) {
     await site.aim(other);
     await site.rule();
@@ -145,7 +188,12 @@ const two = await openSite(t);
   t.same(await two.history(), ['both two', 'both one', 'b b', 'a a', 'a deleted']);
   t.same(await one.history(), ['both one', 'both two', 'both one', 'b b', 'a a', 'a deleted']);
   await t.rejects(one.store.buckets.setVersioning(one.bucket(), { state: 'suspended' }), /must stay enabled/);
-  const other = await one.store.buckets.create({ name: 'other', owner: 'main', creator: owner, versioning: { state: 'enabled' } });
+  const other = await one.store.buckets.create({
+    name: 'other',
+    owner: 'main',
+    creator: owner,
+    versioning: { state: 'enabled' },
+  });
   await t.rejects(
     one.store.outbox.setRules(other, () => ({ replication: [RULE] })),
     /another bucket replicates/,
@@ -154,11 +202,13 @@ const two = await openSite(t);
 
 t.test('a scan copies what a full queue has missed, and leaves the newest version current', async (t) => {
   const near = await openSite(t);
-const far = await openSite(t);
+  const far = await openSite(t);
   await near.objects.put('key', 'unwanted');
   await near.aim(far, 2);
   await near.rule({ existing: false });
-  for (const key of 'abcde') for (const text of ['1', '2']) await near.objects.put(key, text);
+  for (const key of 'abcde') {
+    for (const text of ['1', '2']) await near.objects.put(key, text);
+  }
   await near.objects.put('key', 'new');
   t.equal((await near.service.reports())[0]?.dropped, 9);
   await near.drain();
@@ -172,7 +222,7 @@ const far = await openSite(t);
 
 t.test('a target without locks gets the content, the status says what it lacks, and a resync adds that', async (t) => {
   const near = await openSite(t, true);
-const far = await openSite(t);
+  const far = await openSite(t);
   await near.aim(far);
   await near.rule({ delete_markers: false });
   await near.objects.put('held', 'held', { lock: { retention: undefined, legalHold: true } });
@@ -194,7 +244,7 @@ const far = await openSite(t);
 
 t.test('a target that is full holds the backlog, and fails no version', async (t) => {
   const near = await openSite(t);
-const far = await openSite(t);
+  const far = await openSite(t);
   const { quotas } = far.objects.pool.namespace;
   await quotas.set(far.bucket().directory, { bytesMax: 1000, inodesMax: null });
   await near.aim(far);
@@ -210,7 +260,7 @@ const far = await openSite(t);
 
 t.test('a full resync refills a rebuilt peer with its own versions too, once and in order', async (t) => {
   const one = await openSite(t);
-const two = await openSite(t);
+  const two = await openSite(t);
   for (const [site, other] of [[one, two] as const, [two, one] as const]) {
     await site.aim(other);
     await site.rule({ existing: false });
@@ -224,8 +274,11 @@ const two = await openSite(t);
   await two.drain();
   const before = await one.history();
   await two.rule({ enabled: false });
-  for (const key of ['both', 'gone'])
-    for (const { version } of await two.store.versions.of(two.bucket(), key, 9)) await two.store.delete(two.bucket(), key, { version });
+  for (const key of ['both', 'gone']) {
+    for (const { version } of await two.store.versions.of(two.bucket(), key, 9)) {
+      await two.store.delete(two.bucket(), key, { version });
+    }
+  }
   await two.rule({ existing: false });
   await one.service.resync('far', true);
   await two.objects.put('later', 'x');
@@ -239,7 +292,7 @@ const two = await openSite(t);
 
 t.test('lifecycle rules spare a version that a scan has yet to copy, and one that has failed', async (t) => {
   const near = await openSite(t);
-const far = await openSite(t);
+  const far = await openSite(t);
   for (const key of ['a', 'a', 'other', 'other']) await near.objects.put(key, 'x');
   await near.aim(far);
   await near.rule({ prefix: 'a', storage_class: 'UNKNOWN' });
@@ -255,17 +308,18 @@ const far = await openSite(t);
   t.same([await near.expire(), await far.history()], [['a'], ['a x', 'a x']]);
 });
 
-for (const way of ['the rule is removed and added again', 'the backlog is cleared'])
+for (const way of ['the rule is removed and added again', 'the backlog is cleared']) {
   t.test(`no pending version is forgotten when ${way}`, async (t) => {
     const near = await openSite(t);
-const far = await openSite(t);
+    const far = await openSite(t);
     const clears = way.endsWith('cleared');
     await near.aim(far, clears ? 9 : 2);
     await near.rule({ existing: false });
     await scanStep(near.store, near.queues, 'far');
     for (const key of 'abcde') await near.objects.put(key, key);
-    if (clears) await near.service.clear('far');
-    else {
+    if (clears) {
+      await near.service.clear('far');
+    } else {
       await near.store.outbox.setRules(near.bucket(), () => ({ replication: [] }));
       await near.drain();
       await near.rule({ existing: false });
@@ -273,6 +327,7 @@ const far = await openSite(t);
     await near.drain();
     t.same(await far.history(), await near.history());
   });
+}
 
 t.test('a denied version fails only if the target accepts other requests', async (t) => {
   const near = await openSite(t);
@@ -286,7 +341,10 @@ t.test('a denied version fails only if the target accepts other requests', async
     return 'id';
   };
   const destination = {
-    put: ({ info }: ObjectReader) => answer(info.key), markDeleted: answer, update: async () => [], close: () => undefined,
+    put: ({ info }: ObjectReader) => answer(info.key),
+    markDeleted: answer,
+    update: async () => [],
+    close: () => undefined,
     isVersioned: () => answer('versioning').then(() => true),
   };
   const replicator = new Replicator({
@@ -311,7 +369,9 @@ async function aimAtMock(t: Test, near: Awaited<ReturnType<typeof openSite>>, an
   const server = createServer((request, response) => request.resume().on('end', () => answer(request, response)));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => server.close().closeAllConnections());
-  await near.aim({ server: { server: { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` } } as ServerRig });
+  await near.aim({
+    server: { server: { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` } } as ServerRig,
+  });
   await near.rule();
 }
 
@@ -319,35 +379,49 @@ for (const [what, headers, body] of [
   ['a web page', { 'content-type': 'text/html', etag: '"5f3a-1c"' }, '<html>Back soon</html>'],
   ['an empty answer', { 'content-length': 0 }, ''],
   ['the ETag of something else', { 'content-length': 0, etag: '"5f3a-0"' }, ''],
-] as const)
+] as const) {
   t.test(`${what} is no proof of a copy or a deletion`, async (t) => {
     const near = await openSite(t);
-const methods: unknown[] = [];
-    await aimAtMock(t, near, ({ method }, response) => methods.push(method) && response.writeHead(200, headers).end(body));
+    const methods: unknown[] = [];
+    await aimAtMock(
+      t,
+      near,
+      ({ method }, response) => methods.push(method) && response.writeHead(200, headers).end(body),
+    );
     await near.objects.put('a');
     const { marker = 0 } = await near.store.delete(near.bucket(), 'b');
     await near.service.start();
     await until(async () => ['PUT', 'DELETE'].every((method) => methods.indexOf(method) < methods.lastIndexOf(method)));
-    t.same([await near.status('a'), await near.store.outbox.replicationStatus(near.bucket(), 'b', marker)], ['PENDING', 'PENDING']);
+    t.same(
+      [await near.status('a'), await near.store.outbox.replicationStatus(near.bucket(), 'b', marker)],
+      ['PENDING', 'PENDING'],
+    );
     t.match((await near.service.reports())[0]?.failure?.message, 'does not confirm');
   });
+}
 
-t.test('a target that ignores tags and locks is found out, and a version that it refuses holds up no other', async (t) => {
-  const near = await openSite(t, true);
-  await aimAtMock(t, near, ({ url = '' }, response) => {
-    const status = /tagging|legal-hold/.test(url) ? 501 : url.includes('refused') ? 400 : 200;
-    response.writeHead(status, { 'content-length': 0, etag: `"${md5(Buffer.from('a'))}"` }).end();
-  });
-  await near.objects.put('refused');
-  await near.objects.put('a', 'a', { metadata: new Map([['tags', 'a=b']]), lock: { retention: undefined, legalHold: true } });
-  await near.drain();
-  t.same([await near.status('a'), await near.status('refused')], ['COMPLETED', 'FAILED']);
-  t.match((await near.service.reports())[0], { failed: 1, last_refusal: /refused/, lacks: ['locks', 'tags'] });
-});
+t.test(
+  'a target that ignores tags and locks is found out, and a version that it refuses holds up no other',
+  async (t) => {
+    const near = await openSite(t, true);
+    await aimAtMock(t, near, ({ url = '' }, response) => {
+      const status = /tagging|legal-hold/.test(url) ? 501 : url.includes('refused') ? 400 : 200;
+      response.writeHead(status, { 'content-length': 0, etag: `"${md5(Buffer.from('a'))}"` }).end();
+    });
+    await near.objects.put('refused');
+    await near.objects.put('a', 'a', {
+      metadata: new Map([['tags', 'a=b']]),
+      lock: { retention: undefined, legalHold: true },
+    });
+    await near.drain();
+    t.same([await near.status('a'), await near.status('refused')], ['COMPLETED', 'FAILED']);
+    t.match((await near.service.reports())[0], { failed: 1, last_refusal: /refused/, lacks: ['locks', 'tags'] });
+  },
+);
 
 t.test('a permanent deletion never takes the only copy from a target without versioning', async (t) => {
   const near = await openSite(t);
-const server = await ServerRig.open(t);
+  const server = await ServerRig.open(t);
   await near.aim({ server });
   await near.rule();
   await near.objects.put('a');
@@ -357,20 +431,25 @@ const server = await ServerRig.open(t);
   t.same([await server.objects.list(), (await near.service.reports())[0]?.lacks], [['a'], ['deletions']]);
 });
 
-t.test('a target that treats keys as paths gets none that would replace another, and a lock counts only with Object Lock', async (t) => {
-  const near = await openSite(t, true);
-const changed: string[] = [];
-  await aimAtMock(t, near, ({ url = '', method = '' }, response) => {
-    const key = url.replace(/^\/photos\/|\?.*/g, '');
-    if (url.includes('uploads')) return void response.end(`<Result><Key>${key.replace(/\/+/g, '/')}</Key><UploadId>1</UploadId></Result>`);
-    if (/PUT|DELETE/.test(method) && !url.includes('uploadId')) changed.push(key);
-    const headers = { 'content-length': 0, etag: `"${md5(Buffer.from('a'))}"`, 'x-amz-object-lock-legal-hold': 'ON' };
-    response.writeHead(url.includes('object-lock') ? 404 : 200, headers).end();
-  });
-  for (const key of ['d//e', '../other', 'dir/']) await near.objects.put(key, 'a');
-  await near.store.delete(near.bucket(), 'd//e');
-  await near.objects.put('a', 'a', { lock: { retention: undefined, legalHold: true } });
-  await near.drain();
-  t.same(changed, ['a']);
-  t.match((await near.service.reports())[0], { failed: 4, lacks: ['locks'] });
-});
+t.test(
+  'a target that treats keys as paths gets none that would replace another, and a lock counts only with Object Lock',
+  async (t) => {
+    const near = await openSite(t, true);
+    const changed: string[] = [];
+    await aimAtMock(t, near, ({ url = '', method = '' }, response) => {
+      const key = url.replace(/^\/photos\/|\?.*/g, '');
+      if (url.includes('uploads')) {
+        return void response.end(`<Result><Key>${key.replace(/\/+/g, '/')}</Key><UploadId>1</UploadId></Result>`);
+      }
+      if (/PUT|DELETE/.test(method) && !url.includes('uploadId')) changed.push(key);
+      const headers = { 'content-length': 0, etag: `"${md5(Buffer.from('a'))}"`, 'x-amz-object-lock-legal-hold': 'ON' };
+      response.writeHead(url.includes('object-lock') ? 404 : 200, headers).end();
+    });
+    for (const key of ['d//e', '../other', 'dir/']) await near.objects.put(key, 'a');
+    await near.store.delete(near.bucket(), 'd//e');
+    await near.objects.put('a', 'a', { lock: { retention: undefined, legalHold: true } });
+    await near.drain();
+    t.same(changed, ['a']);
+    t.match((await near.service.reports())[0], { failed: 4, lacks: ['locks'] });
+  },
+);

@@ -31,7 +31,11 @@ t.test('a webhook gets the JSON of Amazon S3, and a redirection is a failure', a
   const received: { url: string | undefined; headers: IncomingHttpHeaders; body: unknown }[] = [];
   const server = createServer((request, response) => {
     void request.toArray().then((pieces) => {
-      received.push({ url: request.url, headers: request.headers, body: JSON.parse(Buffer.concat(pieces as Buffer[]).toString()) });
+      received.push({
+        url: request.url,
+        headers: request.headers,
+        body: JSON.parse(Buffer.concat(pieces as Buffer[]).toString()),
+      });
       response.writeHead(received.length === 1 ? 307 : 204, { location: '/elsewhere' }).end();
     });
   }).listen(0, '127.0.0.1');
@@ -46,8 +50,19 @@ t.test('a webhook gets the JSON of Amazon S3, and a redirection is a failure', a
     Array(2).fill(['/secret?key=1', 'Bearer word']),
   );
   const object = { key: 'a+b/%C3%A9%2B.txt', size: 5, eTag: md5(Buffer.from('hello')), sequencer: /^[\dA-F]{16}$/ };
-  const s3 = { s3SchemaVersion: '1.0', configurationId: 'rule-1', bucket: { name: 'photos', arn: 'arn:aws:s3:::photos' }, object };
-  const record = { eventVersion: '2.1', eventSource: 'aws:s3', eventName: /^ObjectCreated:Put$/, userIdentity: { principalId: 'ann' }, s3 };
+  const s3 = {
+    s3SchemaVersion: '1.0',
+    configurationId: 'rule-1',
+    bucket: { name: 'photos', arn: 'arn:aws:s3:::photos' },
+    object,
+  };
+  const record = {
+    eventVersion: '2.1',
+    eventSource: 'aws:s3',
+    eventName: /^ObjectCreated:Put$/,
+    userIdentity: { principalId: 'ann' },
+    s3,
+  };
   t.match(received[1]?.body, { EventName: 's3:ObjectCreated:Put', Key: 'photos/a b/é+.txt', Records: [record] });
   t.notMatch(JSON.stringify(await service.reports()), /secret|word/);
 });
@@ -60,10 +75,12 @@ t.test('a webhook may hang, trickle, or close a connection that is used again', 
     () => clock.advance(SILENCE_MS),
     (response) => response.write('the answer never ends', () => void clock.advance(SILENCE_MS)),
   ];
-  const server = createServer((request, response) => request.resume().on('end', () => answers.shift()?.(response))).listen(0, '127.0.0.1');
+  const server = createServer((request, response) =>
+    request.resume().on('end', () => answers.shift()?.(response)),
+  ).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const clock = new ManualClock();
-const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const sender = new WebhookSender({ kind: 'webhook', url }, undefined, clock, () => '');
   t.teardown(() => server.close().closeAllConnections());
   await sender.test('{}');
@@ -81,15 +98,19 @@ t.test('the definition of a target is checked, and no message repeats it', async
     { kind: 'webhook', url: 'http://example.com', subject: 'secret' },
     { kind: 'nats', url: 'nats://example.com', subject: 'secret.*' },
     { kind: 's3', url: 's3://bucket?endpoint=http://a:secret@example.com' },
-  ] as const)
+  ] as const) {
     t.throws(() => describeAccess(access), { code: 'EINVAL', message: /^(?!.*secret)/ }, access.url);
+  }
   t.equal(describeAccess({ kind: 'nats', url: 'ann:secret@broker:4222' }).address, 'nats://broker:4222/ostraka.events');
 });
 
 t.test('NATS', async (t) => {
   const folder = t.testdir();
   const users = '[{user: ann, password: pw}, {user: bob, password: pw, permissions: {publish: {deny: ">"}}}]';
-  await writeFile(join(folder, 'conf'), `listen: "127.0.0.1:-1"\njetstream {store_dir: "${folder}"}\nauthorization {users: ${users}}\n`);
+  await writeFile(
+    join(folder, 'conf'),
+    `listen: "127.0.0.1:-1"\njetstream {store_dir: "${folder}"}\nauthorization {users: ${users}}\n`,
+  );
   const server = spawn(natsServer, ['-c', join(folder, 'conf')]);
   let output = '';
   server.stderr.on('data', (data: Buffer) => (output += data.toString()));
@@ -105,9 +126,14 @@ t.test('NATS', async (t) => {
 
   await t.test('a forbidden subject keeps the event, and a subscriber gets it later', async (t) => {
     const keys: unknown[] = [];
-    reader.subscribe('photos.changes', { callback: (_, message) => void keys.push(message.json<{ Key: string }>().Key) });
+    reader.subscribe('photos.changes', {
+      callback: (_, message) => void keys.push(message.json<{ Key: string }>().Key),
+    });
     await reader.flush();
-    const { objects, service, failure, fails } = await open(t, { kind: 'nats', url: `nats://bob:pw@${host}/photos.changes` });
+    const { objects, service, failure, fails } = await open(t, {
+      kind: 'nats',
+      url: `nats://bob:pw@${host}/photos.changes`,
+    });
     await objects.put('a');
     await fails();
     t.match(await failure(), /permissions violation/i);
@@ -118,7 +144,12 @@ t.test('NATS', async (t) => {
   });
 
   await t.test('with JetStream, an event waits until a stream has it', async (t) => {
-    const { objects, service, failure, fails } = await open(t, { kind: 'nats', url: host, token: 'ann:pw', jetstream: true });
+    const { objects, service, failure, fails } = await open(t, {
+      kind: 'nats',
+      url: host,
+      token: 'ann:pw',
+      jetstream: true,
+    });
     for (const key of 'abc') await objects.put(key);
     await fails();
     t.match(await failure(), /no NATS stream/);

@@ -21,9 +21,9 @@ async function setUp(t: Test, clock: Clock = systemClock) {
   const address = join(root, 'usb');
   await mkdir(address);
   const options = { address, clock, random: systemRandom };
-const held = await HeldDirectory.open(address, clock);
+  const held = await HeldDirectory.open(address, clock);
   const client = new DirectoryClient(held, options);
-const other = await DirectoryClient.open(options);
+  const other = await DirectoryClient.open(options);
   t.teardown(async () => {
     for (const each of [client, other]) each.close();
     await rm(root, { recursive: true });
@@ -31,7 +31,8 @@ const other = await DirectoryClient.open(options);
   const call = held.call.bind(held);
   /** Replaces some of the system calls of `client`. */
   const inject = (calls: (io: NativeIo) => Partial<NativeIo>): void => {
-    held.call = (action, path, start) => call(action, path, (io, disk) => start(Object.setPrototypeOf(calls(io), io) as NativeIo, disk));
+    held.call = (action, path, start) =>
+      call(action, path, (io, disk) => start(Object.setPrototypeOf(calls(io), io) as NativeIo, disk));
   };
   return { root, address, client, other, inject };
 }
@@ -60,12 +61,14 @@ t.test('objects are private files, and are listed in pages', async (t) => {
   await Promise.all(keys.map((key) => client.create(key, [Buffer.from(key), Buffer.alloc(0), ...X])));
   t.same(await readdir(join(address, '.ostraka-partial')), []);
   for (const path of ['a', 'p', 'p/1/a-0']) t.equal((await stat(join(address, path))).mode & 0o077, 0);
-  for (const limit of [1, 2, 1000])
-    for (const prefix of ['', 'p', 'p/', 'p/1/a', 'p/3/', 'q'])
+  for (const limit of [1, 2, 1000]) {
+    for (const prefix of ['', 'p', 'p/', 'p/1/a', 'p/3/', 'q']) {
       assert.deepEqual(
         await listed(client, { prefix, limit }),
         keys.filter((key) => key.startsWith(prefix)),
       );
+    }
+  }
   t.same(await listed(client, { prefix: '', delimited: true, limit: 1 }), ['a', 'p/', 'z']);
   t.same(await listed(client, { prefix: 'p/', after: 'p/1/a-1' }), ['p/1/b-0', 'p/2/a-0']);
   t.equal(String(await client.read('p/1/a-0', { offset: 4, bytes: 99 })), 'a-0x');
@@ -101,10 +104,12 @@ t.test('a failed write leaves nothing, and no link is followed', async (t) => {
 t.test('a bad sector reads as zeros, and a dead disk is an error', async (t) => {
   const { client, inject } = await setUp(t);
   const content = noise(1, MiB);
-const bad = 300 * KiB;
+  const bad = 300 * KiB;
   await client.create('header', X);
   await client.create('p/a', [content]);
-  inject((io) => ({ read: async (file, at, bytes) => (at <= bad && bad < at + bytes ? -errnoNumber('EIO') : io.read(file, at, bytes)) }));
+  inject((io) => ({
+    read: async (file, at, bytes) => (at <= bad && bad < at + bytes ? -errnoNumber('EIO') : io.read(file, at, bytes)),
+  }));
   t.ok((await client.read('p/a', { offset: 7, bytes: MiB })).equals(content.fill(0, bad, bad + 4 * KiB).subarray(7)));
   inject(() => ({ read: async () => -errnoNumber('EIO'), list: async () => [] }));
   for (const key of ['p/a', 'missing']) await t.rejects(client.read(key), { code: 'ENODEV' });
@@ -126,7 +131,9 @@ t.test('a hung disk is given up, and blocks nothing else', async (t) => {
   const fifo = join(root, 'fifo');
   await run('mkfifo', [fifo]);
   inject((io) => ({ openFile: (disk) => io.hangForTest(disk, fifo) }));
-  const reads = Array.from({ length: 8 }, () => t.rejects(client.read('a'), { code: 'ENODEV', message: 'does not answer' }));
+  const reads = Array.from({ length: 8 }, () =>
+    t.rejects(client.read('a'), { code: 'ENODEV', message: 'does not answer' }),
+  );
   await stat(root);
   await clock.jump(180_000);
   await Promise.all(reads);
@@ -146,7 +153,9 @@ t.test('a large directory is read once for all pages and prefixes', async (t) =>
   const listing = new DirectoryListing(held, systemClock);
   const client = { list: (options: ListOptions) => listing.page(options) };
   assert.deepEqual(await listed(client, { prefix: 'p/' }), names.map((name) => `p/${name}`).sort());
-  for (const name of names.slice(0, 100)) assert.deepEqual(await listed(client, { prefix: `p/${name}` }), [`p/${name}`]);
+  for (const name of names.slice(0, 100)) {
+    assert.deepEqual(await listed(client, { prefix: `p/${name}` }), [`p/${name}`]);
+  }
   t.equal(calls.names, 1);
   t.ok(calls.size < 1.1 * names.length);
 });

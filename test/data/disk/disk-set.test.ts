@@ -58,7 +58,12 @@ void t.test('I9: of two that open a pool at one moment, one gets it', async (t) 
       await wait(path);
       return opener.openDisk(path, identify, forReading).finally(() => wait(path));
     };
-    return openWatchedDiskSet({ opener: { ...opener, openDisk }, clock: new ManualClock(), membership, log: () => undefined });
+    return openWatchedDiskSet({
+      opener: { ...opener, openDisk },
+      clock: new ManualClock(),
+      membership,
+      log: () => undefined,
+    });
   };
   const opened = async (both: readonly Promise<WatchedDiskSet>[]): Promise<string[]> => {
     const outcomes = await Promise.allSettled(both);
@@ -69,7 +74,11 @@ void t.test('I9: of two that open a pool at one moment, one gets it', async (t) 
     return found;
   };
   t.same(await opened([openWithLate('/d1'), openWithLate('/d3')]), ['+++']);
-  t.equal((await opened([openWithLate('/d2', '/d1'), openWithLate('/d3', '/d1')])).length, 1, 'also where the first disk cannot be locked');
+  t.equal(
+    (await opened([openWithLate('/d2', '/d1'), openWithLate('/d3', '/d1')])).length,
+    1,
+    'also where the first disk cannot be locked',
+  );
 });
 
 void t.test('a disk that vanishes goes offline, and comes back by itself', async (t) => {
@@ -108,21 +117,24 @@ void t.test('missing is not new: an empty directory in the place of a disk is ne
   t.same(second.list(''), []);
 });
 
-void t.test('a directory that is moved away while open counts as offline; one that appears elsewhere is found', async (t) => {
-  const { machine, clock, set, changes } = await openPool(t, ['/mnt/new']);
-  machine.move('/d3', '/hidden');
-  await clock.advance(1000);
-  t.same(changes, ['3 out ENOENT']);
-  machine.move('/hidden', '/mnt/new');
-  await clock.advance(6000);
-  t.same(changes, ['3 out ENOENT', '3 in']);
-  t.equal(set.disk(3)?.directory, '/mnt/new');
-  machine.move('/mnt/new', '/d3');
-  await set.probeNow();
-  t.equal(states(set), '++-');
-  await set.probeNow();
-  t.equal(set.disk(3)?.directory, '/d3', 'and found again where it was');
-});
+void t.test(
+  'a directory that is moved away while open counts as offline; one that appears elsewhere is found',
+  async (t) => {
+    const { machine, clock, set, changes } = await openPool(t, ['/mnt/new']);
+    machine.move('/d3', '/hidden');
+    await clock.advance(1000);
+    t.same(changes, ['3 out ENOENT']);
+    machine.move('/hidden', '/mnt/new');
+    await clock.advance(6000);
+    t.same(changes, ['3 out ENOENT', '3 in']);
+    t.equal(set.disk(3)?.directory, '/mnt/new');
+    machine.move('/mnt/new', '/d3');
+    await set.probeNow();
+    t.equal(states(set), '++-');
+    await set.probeNow();
+    t.equal(set.disk(3)?.directory, '/d3', 'and found again where it was');
+  },
+);
 
 void t.test('a caller that probes the disks does not get the result of an earlier probe', async (t) => {
   const { machine, set } = await openPool(t);
@@ -226,17 +238,22 @@ void t.test('disks that take no writes any more are read while too few others ca
   t.same(readOnly(), []);
 });
 
-void t.test('a disk that takes no writes any more stays in where data has no other redundancy, and is told of no change', async (t) => {
-  const { machine, clock, set, changes, membership } = await openPool(t);
-  machine.medium('/d1').failNext('unlink', 'EROFS', Infinity);
-  set.reportFailure(1, new OperatingError('EROFS', 'read-only file system'));
-  await clock.advance(5000);
-  t.same(changes, ['1 out EROFS', '1 in']);
-  const members = membership.members.map((member) => ({ ...member, voter: member.number < 3 }));
-  const refused = set.changeMembership({ ...membership, epoch: 1, members }, () => Promise.resolve());
-  t.equal((await failure(refused)).code, 'EROFS', 'one of two voters would know');
-  for (const directory of directories) t.same((await readSuperblock(machine.open(directory, false))).membership, membership);
-});
+void t.test(
+  'a disk that takes no writes any more stays in where data has no other redundancy, and is told of no change',
+  async (t) => {
+    const { machine, clock, set, changes, membership } = await openPool(t);
+    machine.medium('/d1').failNext('unlink', 'EROFS', Infinity);
+    set.reportFailure(1, new OperatingError('EROFS', 'read-only file system'));
+    await clock.advance(5000);
+    t.same(changes, ['1 out EROFS', '1 in']);
+    const members = membership.members.map((member) => ({ ...member, voter: member.number < 3 }));
+    const refused = set.changeMembership({ ...membership, epoch: 1, members }, () => Promise.resolve());
+    t.equal((await failure(refused)).code, 'EROFS', 'one of two voters would know');
+    for (const directory of directories) {
+      t.same((await readSuperblock(machine.open(directory, false))).membership, membership);
+    }
+  },
+);
 
 void t.test('a deleted directory is noticed by the ENOENT that it causes', async (t) => {
   const { machine, set, clock, changes } = await openPool(t);
@@ -376,8 +393,9 @@ void t.test('random comings and goings end with all disks in', async (t) => {
       else if (action === 4) set.reportFailure(index + 1, new OperatingError('EIO', 'random'));
       else medium.failNext('read', 'EIO', random.below(4));
       if (random.below(2) === 0) await clock.advance(random.below(3000));
-      for (const [i, member] of set.members().entries())
+      for (const [i, member] of set.members().entries()) {
         if (member.disk && member.disk.id !== media[i]?.id) t.fail(`seed ${seed}: the wrong disk is in`);
+      }
     }
     for (const [i, medium] of media.entries()) {
       machine.comeBack(medium);
@@ -473,6 +491,10 @@ void t.test('import: finds pools on disks', async (t) => {
     photos?.missing.map((member) => member.number),
     [3],
   );
-  t.same(failures.map(({ directory, error }) => `${directory} ${error.code}`).sort(), ['/copy ESTALE', '/empty ENOENT', '/nowhere ENOENT']);
+  t.same(failures.map(({ directory, error }) => `${directory} ${error.code}`).sort(), [
+    '/copy ESTALE',
+    '/empty ENOENT',
+    '/nowhere ENOENT',
+  ]);
   t.equal(machine.isLocked(machine.medium('/d2')), false);
 });

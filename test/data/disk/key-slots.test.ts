@@ -1,4 +1,7 @@
-/** Tests the key slots in the superblocks: their stored form, changes with absent disks and power cuts, and which keys unlock afterwards. */
+/**
+ * Tests the key slots in the superblocks: their stored form, changes with absent disks and power cuts, and which keys
+ * unlock afterwards.
+ */
 import t, { type Test } from 'tap';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -48,35 +51,54 @@ class Disks {
     for (const directory of DISKS) machine.addDisk(directory);
     const membership = newMembership(machine, 'photos', DISKS);
     const slotOf = (number: number, secret: Secret): Promise<KeySlot> =>
-      createSlot({ clock: systemClock, random: machine.random }, keys, membership.poolId, { number, kind: 'key-file', secret });
-    const keySlots = signSlots(keys, membership.poolId, { epoch: 0, version: 1, lastNumber: 1, slots: [await slotOf(1, secrets.old)] });
-    await initialiseDisks({ opener: simulatedOpener(machine), membership, settings: {}, created: '2026-01-01T00:00:00Z', keySlots });
+      createSlot({ clock: systemClock, random: machine.random }, keys, membership.poolId, {
+        number,
+        kind: 'key-file',
+        secret,
+      });
+    const keySlots = signSlots(keys, membership.poolId, {
+      epoch: 0,
+      version: 1,
+      lastNumber: 1,
+      slots: [await slotOf(1, secrets.old)],
+    });
+    await initialiseDisks({
+      opener: simulatedOpener(machine),
+      membership,
+      settings: {},
+      created: '2026-01-01T00:00:00Z',
+      keySlots,
+    });
     return new Disks(machine, membership, await slotOf(2, secrets.new));
   }
 
   async open(t: Test, readOnly = false): Promise<Opened> {
     const pool = await openOn(t, this.machine, this.membership);
     this.#epoch++;
-const leader = { epoch: this.#epoch, writable: true };
+    const leader = { epoch: this.#epoch, writable: true };
     const slots = await PoolKeySlots.open({ diskSet: pool.set, keys, leader, readOnly, log: () => undefined });
     const replace = (next: KeySlot): Promise<Member[]> => {
       const base = slots.list.mac;
-const content = { lastNumber: next.number, slots: [next] };
+      const content = { lastNumber: next.number, slots: [next] };
       return slots.change({ base, ...content, proof: proveChange(keys, base, content) });
     };
     return { ...pool, slots, replace };
   }
 
   async lists(directories = DISKS): Promise<KeySlotList[]> {
-    return slotListsOf((await findPools(simulatedOpener(this.machine), directories)).pools.flatMap(({ superblocks }) => superblocks));
+    return slotListsOf(
+      (await findPools(simulatedOpener(this.machine), directories)).pools.flatMap(({ superblocks }) => superblocks),
+    );
   }
 
   /** Returns the names of the secrets that unlock these disks. */
   async unlockedBy(directories = DISKS): Promise<string> {
     const pool = { name: 'photos', poolId: this.membership.poolId };
-const lists = await this.lists(directories);
+    const lists = await this.lists(directories);
     const names: string[] = [];
-    for (const [name, secret] of Object.entries(secrets)) if (await unlock(pool, lists, secret).catch(ignoreFailure)) names.push(name);
+    for (const [name, secret] of Object.entries(secrets)) {
+      if (await unlock(pool, lists, secret).catch(ignoreFailure)) names.push(name);
+    }
     return names.join();
   }
 }
@@ -92,7 +114,9 @@ void t.test('a stored superblock opens with its passphrase, its key file and its
   if (process.env.OSTRAKA_WRITE_GOLDEN === '1') {
     const { machine, membership } = await Disks.create();
     const environment = { clock: systemClock, random: machine.random };
-    const slots = await Promise.all(given.map((key, i) => createSlot(environment, keys, membership.poolId, { ...key, number: i + 1 })));
+    const slots = await Promise.all(
+      given.map((key, i) => createSlot(environment, keys, membership.poolId, { ...key, number: i + 1 })),
+    );
     const keySlots = signSlots(keys, membership.poolId, { epoch: 4, version: 2, lastNumber: 3, slots });
     const bytes = encodeSlot({ ...(await readSuperblock(machine.open('/d1'))), keySlots }, 7);
     writeFileSync(path, `${(bytes.toString('hex').match(/.{1,128}/g) ?? []).join('\n')}\n`);
@@ -104,7 +128,11 @@ void t.test('a stored superblock opens with its passphrase, its key file and its
   t.same(superblock.features, ['encryption']);
   t.same(superblock.keySlots?.slots[0]?.argon2id, { memoryKiB: 65_536, passes: 3, lanes: 4 });
   for (const { kind, secret } of given) {
-    const unlocked = await unlock({ name: 'photos', poolId: superblock.membership.poolId }, slotListsOf([superblock]), secret);
+    const unlocked = await unlock(
+      { name: 'photos', poolId: superblock.membership.poolId },
+      slotListsOf([superblock]),
+      secret,
+    );
     t.same([unlocked.slot.kind, unlocked.keys.exportMaster()], [kind, keys.exportMaster()]);
   }
 });
@@ -113,20 +141,30 @@ void t.test('a change without two disks holds against them, and reaches them and
   const disks = await Disks.create();
   const { machine } = disks;
   const fourth = machine.unmount('/d4');
-const fifth = machine.unmount('/d5');
+  const fifth = machine.unmount('/d5');
   const pool = await disks.open(t);
   t.match(await pool.replace(disks.newSlot), [{ number: 4 }, { number: 5 }]);
   await pool.set.close();
   machine.mount('/d4', fourth);
   t.equal(await disks.unlockedBy(['/d4']), 'old', 'the stale disk alone still has the slot');
   t.equal(await disks.unlockedBy(['/d4', '/d1']), 'new');
-  t.match(await failure(unlock({ name: 'p', ...disks.membership }, await disks.lists(), secrets.old)), { message: /was removed/ });
+  t.match(await failure(unlock({ name: 'p', ...disks.membership }, await disks.lists(), secrets.old)), {
+    message: /was removed/,
+  });
 
   const { set, slots, clock } = await disks.open(t);
   machine.mount('/d5', fifth);
   await clock.advance(1000);
-  const joining = { ...must(set.membership.members[0], 'one'), number: 6, id: machine.addDisk('/d6').id, voter: false, directory: '/d6' };
-  await set.changeMembership({ ...set.membership, epoch: 2, members: [...set.membership.members, joining] }, () => Promise.resolve());
+  const joining = {
+    ...must(set.membership.members[0], 'one'),
+    number: 6,
+    id: machine.addDisk('/d6').id,
+    voter: false,
+    directory: '/d6',
+  };
+  await set.changeMembership({ ...set.membership, epoch: 2, members: [...set.membership.members, joining] }, () =>
+    Promise.resolve(),
+  );
   await addFeatures(must(set.disk(1), 'online'), ['s3']);
   await slots.close();
   for (const directory of [...DISKS, '/d6']) t.equal(await disks.unlockedBy([directory]), 'new', directory);
@@ -148,33 +186,36 @@ void t.test('a change needs the master key, the current list, a remaining slot a
   t.equal(await disks.unlockedBy(), 'old', 'the two disks that took it were set back');
 });
 
-void t.test('after a power cut at any point exactly one key works, and an absent disk does not change that later', async (t) => {
-  const outcomes = new Set<string>();
-  for (let seed = 0; seed < 60; seed++) {
-    const disks = await Disks.create(seed);
-    const { machine } = disks;
-    const first = await disks.open(t);
-    let left = 40 + seed;
-    machine.schedule = (_operation, run) => {
-      if (left-- > 0) queueMicrotask(run);
-    };
-    const change = first.replace(disks.newSlot).catch(ignoreFailure);
-    await new Promise((resolve) => setImmediate(resolve));
-    machine.crash({ power: true });
-    machine.schedule = (_operation, run) => {
-      queueMicrotask(run);
-    };
-    await change;
-    await first.set.close();
-    const withAll = await disks.unlockedBy();
-    const away = ['/d1', '/d2'].map((directory) => ({ directory, medium: machine.unmount(directory) }));
-    const withoutTwo = await disks.unlockedBy();
-    await (await disks.open(t)).set.close();
-    for (const { directory, medium } of away) machine.mount(directory, medium);
-    outcomes.add(`${withAll} ${withoutTwo} ${await disks.unlockedBy()}`);
-  }
-  t.same([...outcomes].sort(), ['new new new', 'new old old', 'old old old']);
-});
+void t.test(
+  'after a power cut at any point exactly one key works, and an absent disk does not change that later',
+  async (t) => {
+    const outcomes = new Set<string>();
+    for (let seed = 0; seed < 60; seed++) {
+      const disks = await Disks.create(seed);
+      const { machine } = disks;
+      const first = await disks.open(t);
+      let left = 40 + seed;
+      machine.schedule = (_operation, run) => {
+        if (left-- > 0) queueMicrotask(run);
+      };
+      const change = first.replace(disks.newSlot).catch(ignoreFailure);
+      await new Promise((resolve) => setImmediate(resolve));
+      machine.crash({ power: true });
+      machine.schedule = (_operation, run) => {
+        queueMicrotask(run);
+      };
+      await change;
+      await first.set.close();
+      const withAll = await disks.unlockedBy();
+      const away = ['/d1', '/d2'].map((directory) => ({ directory, medium: machine.unmount(directory) }));
+      const withoutTwo = await disks.unlockedBy();
+      await (await disks.open(t)).set.close();
+      for (const { directory, medium } of away) machine.mount(directory, medium);
+      outcomes.add(`${withAll} ${withoutTwo} ${await disks.unlockedBy()}`);
+    }
+    t.same([...outcomes].sort(), ['new new new', 'new old old', 'old old old']);
+  },
+);
 
 void t.test('an altered list locks no key out, and is reported and repaired like an outdated one', async (t) => {
   const disks = await Disks.create();
@@ -185,7 +226,9 @@ void t.test('an altered list locks no key out, and is reported and repaired like
   await writeKeySlots(must(first.set.disk(2), 'online'), outdated);
   await first.set.close();
   t.equal(await disks.unlockedBy(), 'new');
-  t.match(await failure(unlock({ name: 'p', ...disks.membership }, await disks.lists(['/d1']), secrets.old)), { code: 'EBADMSG' });
+  t.match(await failure(unlock({ name: 'p', ...disks.membership }, await disks.lists(['/d1']), secrets.old)), {
+    code: 'EBADMSG',
+  });
   const { set, slots } = await disks.open(t, true);
   const inspect = (): Promise<Awaited<ReturnType<PoolKeySlots['inspect']>>[]> =>
     Promise.all([1, 2, 3].map((number) => slots.inspect(must(set.disk(number), 'online'))));

@@ -11,7 +11,11 @@ import { ManualClock } from './manual-clock.js';
 
 export const directories = ['/d1', '/d2', '/d3'];
 
-export function newMembership(machine: SimulatedMachine, poolName = 'photos', at: readonly string[] = directories): Membership {
+export function newMembership(
+  machine: SimulatedMachine,
+  poolName = 'photos',
+  at: readonly string[] = directories,
+): Membership {
   const members = at.map((directory, i) => ({
     number: i + 1,
     id: machine.medium(directory).id,
@@ -21,7 +25,16 @@ export function newMembership(machine: SimulatedMachine, poolName = 'photos', at
     zone: undefined,
     directory,
   }));
-  return { epoch: 0, version: 1, poolId: newUuid(machine.random), poolName, k: 2, m: 1, lastNumber: members.length, members };
+  return {
+    epoch: 0,
+    version: 1,
+    poolId: newUuid(machine.random),
+    poolName,
+    k: 2,
+    m: 1,
+    lastNumber: members.length,
+    members,
+  };
 }
 
 export async function newPool(
@@ -31,7 +44,12 @@ export async function newPool(
 ): Promise<{ machine: SimulatedMachine; membership: Membership }> {
   for (const directory of at) machine.addDisk(directory);
   const membership = newMembership(machine, poolName, at);
-  await initialiseDisks({ opener: simulatedOpener(machine), membership, settings: {}, created: '2026-01-01T00:00:00Z' });
+  await initialiseDisks({
+    opener: simulatedOpener(machine),
+    membership,
+    settings: {},
+    created: '2026-01-01T00:00:00Z',
+  });
   return { machine, membership };
 }
 

@@ -1,6 +1,6 @@
 /**
- * Provides pools for the tests of storage/, on simulated disks (with all faults and power cuts) or on real directories. The test controls
- * the disk set, and the index is a Map.
+ * Provides pools for the tests of storage/, on simulated disks (with all faults and power cuts) or on real directories.
+ * The test controls the disk set, and the index is a Map.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -114,7 +114,9 @@ export class ManualDiskSet implements DiskSet {
 
   count(number: DiskNumber, kind?: string): number {
     let sum = 0;
-    for (const [key, count] of this.counts) if (kind ? key === `${number} ${kind}` : key.startsWith(`${number} `)) sum += count;
+    for (const [key, count] of this.counts) {
+      if (kind ? key === `${number} ${kind}` : key.startsWith(`${number} `)) sum += count;
+    }
     return sum;
   }
 
@@ -135,10 +137,11 @@ export class ManualDiskSet implements DiskSet {
   }
 
   async probeNow(): Promise<void> {
-    for (const [number, disk] of [...this.#disks])
+    for (const [number, disk] of [...this.#disks]) {
       await disk.probe().catch((error: unknown) => {
         this.takeOut(number, error as OperatingError);
       });
+    }
   }
 
   takeOut(number: DiskNumber, reason = new OperatingError('ENODEV', 'taken out by the test')): void {
@@ -230,7 +233,7 @@ export class Rig {
     this.diskSet = this.#makeDiskSet();
     for (const { member } of this.diskSet.members()) await this.diskSet.bringBack(member.number).catch(() => undefined);
     this.epoch++;
-const epoch = this.epoch;
+    const epoch = this.epoch;
     const salvage = (): boolean => this.salvage;
     this.storage = await createStorage({
       poolId: this.poolId,
@@ -284,7 +287,9 @@ const epoch = this.epoch;
 
   /** Syncs until everything is durable, and returns the number of rounds. */
   async syncAll(): Promise<number> {
-    for (let rounds = 1; rounds <= 10; rounds++) if (await this.storage.sync()) return rounds;
+    for (let rounds = 1; rounds <= 10; rounds++) {
+      if (await this.storage.sync()) return rounds;
+    }
     throw new Error('sync does not come to an end');
   }
 
@@ -310,7 +315,9 @@ export function simulatedBackend(shape: PoolShape): SimulatedBackend {
   const directories = Array.from({ length: shape.disks }, (_, index) => `/disk${index + 1}`);
   directories.forEach((directory, index) => {
     const { capacityBytes = 128 * MiB } = shape;
-    machine.addDisk(directory, { capacityBytes: typeof capacityBytes === 'number' ? capacityBytes : must(capacityBytes[index], 'size') });
+    machine.addDisk(directory, {
+      capacityBytes: typeof capacityBytes === 'number' ? capacityBytes : must(capacityBytes[index], 'size'),
+    });
   });
   return {
     machine,

@@ -10,7 +10,9 @@ type Make = (shape: PoolShape) => Promise<Rig>;
 /** Every pair out of `count`. */
 export function pairs(count: number): [number, number][] {
   const found: [number, number][] = [];
-  for (let a = 1; a <= count; a++) for (let b = a + 1; b <= count; b++) found.push([a, b]);
+  for (let a = 1; a <= count; a++) {
+    for (let b = a + 1; b <= count; b++) found.push([a, b]);
+  }
   return found;
 }
 
@@ -32,7 +34,10 @@ export function storageSuite(t: Test, make: Make): void {
         for (let n = 0; n < 30; n++) {
           const offset = rig.random.below(bytes);
           const length = 1 + rig.random.below(bytes - offset);
-          t.ok((await rig.get(location, offset, length)).equals(data.subarray(offset, offset + length)), `${offset}+${length} of ${bytes}`);
+          t.ok(
+            (await rig.get(location, offset, length)).equals(data.subarray(offset, offset + length)),
+            `${offset}+${length} of ${bytes}`,
+          );
         }
       }
       t.ok(rig.storage.unsyncedBytes > 0);
@@ -152,8 +157,9 @@ export function storageSuite(t: Test, make: Make): void {
       await rig.stop();
       await rig.start();
       const expected = new Set<string>();
-      for (const { blob, shards } of [...kept.map(([location]) => location), orphan])
+      for (const { blob, shards } of [...kept.map(([location]) => location), orphan]) {
         shards.forEach(({ disk, segment, offset }, shard) => expected.add([blob, shard, disk, segment, offset].join()));
+      }
       const seen = new Set<string>();
       for await (const found of rig.storage.scan()) {
         seen.add([found.blob, found.shard, found.disk, found.segment, found.offset].join());
@@ -164,7 +170,9 @@ export function storageSuite(t: Test, make: Make): void {
       t.not(await codeOf(rig.get(orphan)), 'resolved');
       for (const [location, data] of kept) t.ok((await rig.get(location)).equals(data), 'kept');
       for (const [location] of kept) await rig.storage.free(location);
-      for (const { disk } of rig.diskSet.members()) t.same(await disk?.list('segments'), [], 'segments without records are unlinked');
+      for (const { disk } of rig.diskSet.members()) {
+        t.same(await disk?.list('segments'), [], 'segments without records are unlinked');
+      }
     }),
   );
 
@@ -197,8 +205,9 @@ export function storageSuite(t: Test, make: Make): void {
             const bytes = 1 + rig.random.below(one.bytes - offset);
             // Another worker may free the blob's space once the read has started, but not before.
             t.ok((await rig.get(one, offset, bytes)).equals(data.subarray(offset, offset + bytes)));
-          } else if (what === 8) t.ok(await rig.storage.sync());
-          else {
+          } else if (what === 8) {
+            t.ok(await rig.storage.sync());
+          } else {
             model.delete(one);
             await rig.storage.free(one);
           }

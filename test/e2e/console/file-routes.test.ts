@@ -21,14 +21,22 @@ await t.test('the mount sees an upload, a replacement and a deletion at once, in
   t.notOk(await exists(pool.at('home/new')), 'the kernel has cached the name as missing');
   await files.upload('home/new/a.txt', 'first');
   t.equal(await text('home/new/a.txt'), 'first');
-  t.match(await stat(pool.at('home/new/a.txt')), { uid: 1234, gid: 5678, mode: 0o100644 }, "the file belongs to its directory's owner");
+  t.match(
+    await stat(pool.at('home/new/a.txt')),
+    { uid: 1234, gid: 5678, mode: 0o100644 },
+    "the file belongs to its directory's owner",
+  );
   await t.rejects(files.upload('home/new/a.txt', 'x'), { code: 'EEXIST' });
   await chown(pool.at('home/new/a.txt'), 7, 8);
   await chmod(pool.at('home/new/a.txt'), 0o4700);
   const old = await open(pool.at('home/new/a.txt'));
   await files.upload('home/new/a.txt', 'the second', true);
   t.equal(await text('home/new/a.txt'), 'the second');
-  t.match(await stat(pool.at('home/new/a.txt')), { uid: 7, gid: 8, mode: 0o100700 }, 'a private file stays private, without set-id');
+  t.match(
+    await stat(pool.at('home/new/a.txt')),
+    { uid: 7, gid: 8, mode: 0o100700 },
+    'a private file stays private, without set-id',
+  );
   t.equal(await old.readFile('utf8'), 'first', 'an open file keeps its content');
   await old.close();
   await files.remove('home/new/a.txt');
@@ -45,26 +53,35 @@ await t.test('parts may be repeated, and the file appears only when it is comple
   await t.rejects(part(4 * MiB, 4 * MiB + 9), { code: 'EINVAL', message: /gap/ });
   await Promise.all([part(2 * MiB, 9 * MiB), part(0, 9 * MiB)]);
   await t.rejects(files.call('POST', 'finish', { id }), { code: 'EINVAL', message: /have arrived/ });
-  await t.rejects(files.call('PUT', 'upload', { id, offset: 9 * MiB }, 'too many'), { code: 'EINVAL', message: /announced/ });
+  await t.rejects(files.call('PUT', 'upload', { id, offset: 9 * MiB }, 'too many'), {
+    code: 'EINVAL',
+    message: /announced/,
+  });
   t.notOk(await exists(pool.at('big')));
   await part(9 * MiB, big.length);
   await files.call('POST', 'finish', { id });
   t.ok((await readFile(pool.at('big'))).equals(big));
-  t.same(await files.read('big', {}, { range: `bytes=${8 * MiB - 3}-${8 * MiB + 3}` }), big.subarray(8 * MiB - 3, 8 * MiB + 4));
+  t.same(
+    await files.read('big', {}, { range: `bytes=${8 * MiB - 3}-${8 * MiB + 3}` }),
+    big.subarray(8 * MiB - 3, 8 * MiB + 4),
+  );
   await files.upload('empty', '');
   t.equal((await files.read('empty')).length, 0);
 });
 
-await t.test('an upload does not replace a file that appeared meanwhile, and unfinished uploads are bounded', async (t) => {
-  const id = await files.begin('raced', 0);
-  await writeFile(pool.at('raced'), 'mine');
-  await t.rejects(files.call('POST', 'finish', { id }), { code: 'EEXIST' });
-  t.equal(await text('raced'), 'mine');
-  const ids = await Promise.all(Array.from({ length: UPLOADS_MAX }, () => files.begin('never', 1)));
-  await t.rejects(files.begin('never', 1), { code: 'EAGAIN' });
-  await Promise.all(ids.map((each) => files.call('DELETE', 'upload', { id: each })));
-  await t.rejects(files.call('PUT', 'upload', { id: ids[0] ?? '', offset: 0 }, 'x'), { code: 'ENOENT' });
-});
+await t.test(
+  'an upload does not replace a file that appeared meanwhile, and unfinished uploads are bounded',
+  async (t) => {
+    const id = await files.begin('raced', 0);
+    await writeFile(pool.at('raced'), 'mine');
+    await t.rejects(files.call('POST', 'finish', { id }), { code: 'EEXIST' });
+    t.equal(await text('raced'), 'mine');
+    const ids = await Promise.all(Array.from({ length: UPLOADS_MAX }, () => files.begin('never', 1)));
+    await t.rejects(files.begin('never', 1), { code: 'EAGAIN' });
+    await Promise.all(ids.map((each) => files.call('DELETE', 'upload', { id: each })));
+    await t.rejects(files.call('PUT', 'upload', { id: ids[0] ?? '', offset: 0 }, 'x'), { code: 'ENOENT' });
+  },
+);
 
 await t.test('listings have pages and a filter, also in a snapshot, and a tree is removed in steps', async (t) => {
   const names = Array.from({ length: 260 }, (_, at) => `f${String(at).padStart(3, '0')}`);
@@ -75,7 +92,10 @@ await t.test('listings have pages and a filter, also in a snapshot, and a tree i
     const first = await files.list('many', more);
     const second = await files.list('many', { ...more, after: first.next ?? '' });
     const third = await files.list('many', { ...more, after: second.next ?? '' });
-    t.same([[...first.entries, ...second.entries, ...third.entries].map(({ name }) => name), third.next], [[...names, 'sub'], undefined]);
+    t.same(
+      [[...first.entries, ...second.entries, ...third.entries].map(({ name }) => name), third.next],
+      [[...names, 'sub'], undefined],
+    );
     t.same(
       (await files.list('many', { ...more, prefix: 'f25', after: 'f257' })).entries.map(({ name }) => name),
       ['f258', 'f259'],
@@ -97,7 +117,13 @@ await t.test('names are bytes, and symbolic links are shown but never followed',
   t.match((await files.list('odd')).entries, [{ name: 'ü%\udcff', size: 3 }]);
   await files.control({ verb: 'snapshot-create', name: 'odd' });
   await files.remove('odd/%c3%bc%25%ff');
-  await files.control({ verb: 'snapshot-restore', name: 'odd', path: ['odd', 'ü%25%ff'], to: ['odd', 'ü%25%ff'], escaped: true });
+  await files.control({
+    verb: 'snapshot-restore',
+    name: 'odd',
+    path: ['odd', 'ü%25%ff'],
+    to: ['odd', 'ü%25%ff'],
+    escaped: true,
+  });
   await until('the file is restored', async () => (await files.list('odd')).entries[0]?.name === 'ü%\udcff');
   await symlink('home', pool.at('link'));
   t.match(await files.entry('link'), { type: 'symlink', target: 'home' });
@@ -109,9 +135,12 @@ await t.test('names are bytes, and symbolic links are shown but never followed',
 });
 
 await t.test('bad input is refused with its cause', async (t) => {
-  for (const path of ['', '..', 'a/../b', 'a//b', 'a%2fb', 'a%00', 'a\0', '100%', '.ostraka/status'])
+  for (const path of ['', '..', 'a/../b', 'a//b', 'a%2fb', 'a%00', 'a\0', '100%', '.ostraka/status']) {
     await t.rejects(files.begin(path, 1), { code: 'EINVAL' }, JSON.stringify(path));
-  for (const path of ['x'.repeat(256), `${'d/'.repeat(100)}x`]) await t.rejects(files.begin(path, 1), { code: 'ENAMETOOLONG' });
+  }
+  for (const path of ['x'.repeat(256), `${'d/'.repeat(100)}x`]) {
+    await t.rejects(files.begin(path, 1), { code: 'ENAMETOOLONG' });
+  }
   await t.rejects(files.begin('home', 1, true), { code: 'EISDIR' });
   await t.rejects(files.begin('x', -1), { code: 'EINVAL' });
   await t.rejects(files.begin('x', 10 ** 15 - 1), { code: 'ENOSPC' });
@@ -123,7 +152,7 @@ await t.test('bad input is refused with its cause', async (t) => {
 await t.test('locks and quotas hold, also against an upload that began earlier', async (t) => {
   await files.upload('kept/locked', 'safe');
   const replacing = await files.begin('kept/locked', 0, true);
-const filling = await files.begin('kept/large', MiB);
+  const filling = await files.begin('kept/large', MiB);
   await files.call('PUT', 'upload', { id: filling, offset: 0 }, big.subarray(0, MiB));
   await pool.ostraka(['lock', pool.at('kept/locked'), '--legal-hold', 'on']);
   await pool.ostraka(['quota', 'set', pool.at('kept'), '--bytes', '100K']);
@@ -143,8 +172,16 @@ await t.test('a versioned bucket keeps what is replaced or deleted, and its dire
   await t.rejects(files.upload('docs/%ff', 'x'), { code: 'EILSEQ' });
   await t.rejects(files.remove('docs'), { code: 'EBUSY' });
   await files.remove('docs/in');
-  t.match(await files.list('docs/in', { deleted: '' }), { bucket: { prefix: 'in/' }, entries: [{ name: 'a', deleted: true }] });
-  const { items } = (await files.control({ verb: 'version-list', bucket: 'docs', key: 'in/a', below: false })) as VersionPage;
+  t.match(await files.list('docs/in', { deleted: '' }), {
+    bucket: { prefix: 'in/' },
+    entries: [{ name: 'a', deleted: true }],
+  });
+  const { items } = (await files.control({
+    verb: 'version-list',
+    bucket: 'docs',
+    key: 'in/a',
+    below: false,
+  })) as VersionPage;
   const read = async (id: string): Promise<string> =>
     (await files.send('GET', 'files/version', { bucket: 'docs', key: 'in/a', id })).text();
   t.same(await Promise.all(items.slice(1).map(({ id }) => read(id))), ['two', 'one']);
@@ -153,19 +190,24 @@ await t.test('a versioned bucket keeps what is replaced or deleted, and its dire
 
 await t.test('downloads and changes are in the audit log', async (t) => {
   const log = (await pool.ostraka(['audit', pool.name, '--admin'])).stdout;
-  for (const line of [/file-upload.*\/big/, /file-download.*\/big/, /file-mkdir.*\/made/, /file-delete.*\/many/]) t.match(log, line);
+  for (const line of [/file-upload.*\/big/, /file-download.*\/big/, /file-mkdir.*\/made/, /file-delete.*\/many/]) {
+    t.match(log, line);
+  }
 });
 
-await t.test('an answered upload survives a crash, and the routes work with two disks missing and no mount', async (t) => {
-  await files.upload('last', big);
-  await files.call('PUT', 'upload', { id: await files.begin('unfinished', 2 * big.length), offset: 0 }, big);
-  await pool.kill9();
-  for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.gone`);
-  await pool.ostraka(['serve', pool.name]);
-  files = await FilesClient.signIn(pool);
-  t.ok((await files.read('last')).equals(big));
-  await t.rejects(files.read('unfinished'), { code: 'ENOENT' });
-  await files.upload('degraded', big);
-  t.ok((await files.read('degraded')).equals(big));
-  await files.remove('last');
-});
+await t.test(
+  'an answered upload survives a crash, and the routes work with two disks missing and no mount',
+  async (t) => {
+    await files.upload('last', big);
+    await files.call('PUT', 'upload', { id: await files.begin('unfinished', 2 * big.length), offset: 0 }, big);
+    await pool.kill9();
+    for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.gone`);
+    await pool.ostraka(['serve', pool.name]);
+    files = await FilesClient.signIn(pool);
+    t.ok((await files.read('last')).equals(big));
+    await t.rejects(files.read('unfinished'), { code: 'ENOENT' });
+    await files.upload('degraded', big);
+    t.ok((await files.read('degraded')).equals(big));
+    await files.remove('last');
+  },
+);

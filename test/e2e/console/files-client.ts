@@ -1,7 +1,17 @@
 /** Calls the console's file routes over HTTP, as the operator. Paths are written as the routes take them. */
 import { must } from '../../../src/base/assert.js';
-import { TOKEN_HEADER, type ErrorAnswer, type SignInAnswer, type SignInRequest } from '../../../src/frontend/console/api/messages.js';
-import type { EntryReport, ListingReport, RemovalReport, UploadReport } from '../../../src/frontend/console/files/messages.js';
+import {
+  TOKEN_HEADER,
+  type ErrorAnswer,
+  type SignInAnswer,
+  type SignInRequest,
+} from '../../../src/frontend/console/api/messages.js';
+import type {
+  EntryReport,
+  ListingReport,
+  RemovalReport,
+  UploadReport,
+} from '../../../src/frontend/console/files/messages.js';
 import type { TestPool } from '../../support/pool.js';
 
 type Query = Readonly<Record<string, string | number | boolean>>;
@@ -16,7 +26,7 @@ export class FilesClient {
   static async signIn(pool: TestPool, key?: SignInRequest): Promise<FilesClient> {
     const { origin, hash } = new URL(((await pool.json(['console', 'login', pool.name])) as { url: string }).url);
     const type = { 'content-type': 'application/json' };
-const body = JSON.stringify(key ?? { link: hash.replace('#login=', '') });
+    const body = JSON.stringify(key ?? { link: hash.replace('#login=', '') });
     const response = await fetch(`${origin}/api/session`, { method: 'POST', headers: type, body });
     const cookie = response.headers.get('set-cookie')?.split(';')[0] ?? '';
     return new FilesClient(origin, { cookie, [TOKEN_HEADER]: ((await response.json()) as SignInAnswer).token });
@@ -37,7 +47,9 @@ const body = JSON.stringify(key ?? { link: hash.replace('#login=', '') });
   }
 
   async control(request: object): Promise<unknown> {
-    return (await this.send('POST', 'control', {}, JSON.stringify(request), { 'content-type': 'application/json' })).json();
+    return (
+      await this.send('POST', 'control', {}, JSON.stringify(request), { 'content-type': 'application/json' })
+    ).json();
   }
 
   list(path: string, more: Query = {}): Promise<ListingReport> {
@@ -51,7 +63,9 @@ const body = JSON.stringify(key ?? { link: hash.replace('#login=', '') });
   }
 
   async read(path: string, more: Query = {}, headers = {}): Promise<Buffer> {
-    return Buffer.from(await (await this.send('GET', 'files/content', { path, ...more }, undefined, headers)).arrayBuffer());
+    return Buffer.from(
+      await (await this.send('GET', 'files/content', { path, ...more }, undefined, headers)).arrayBuffer(),
+    );
   }
 
   async begin(path: string, size: number, overwrite = false): Promise<string> {
@@ -69,15 +83,18 @@ const body = JSON.stringify(key ?? { link: hash.replace('#login=', '') });
   }
 
   async archive(path: string, more: Query = {}, headers = {}): Promise<Buffer> {
-    return Buffer.from(await (await this.send('GET', 'files/archive', { path, ...more }, undefined, headers)).arrayBuffer());
+    return Buffer.from(
+      await (await this.send('GET', 'files/archive', { path, ...more }, undefined, headers)).arrayBuffer(),
+    );
   }
 
   /** Returns the number of entries that each request has removed. */
   async remove(path: string): Promise<number[]> {
     const { ino = 0 } = await this.entry(path);
     const counts: number[] = [];
-    for (let step = { removed: 0, done: false }; !step.done; counts.push(step.removed))
+    for (let step = { removed: 0, done: false }; !step.done; counts.push(step.removed)) {
       step = await this.call<RemovalReport>('DELETE', 'entry', { path, ino });
+    }
     return counts;
   }
 }

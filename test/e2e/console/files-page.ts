@@ -2,16 +2,20 @@
 import { readFile } from 'node:fs/promises';
 import type { Locator, Page } from 'playwright-core';
 
-export const button = (parent: Page | Locator, name: string): Locator => parent.getByRole('button', { name, exact: true });
+export const button = (parent: Page | Locator, name: string): Locator =>
+  parent.getByRole('button', { name, exact: true });
 export const dialog = (page: Page): Locator => page.getByRole('dialog').last();
-export const entry = (page: Page, name: string): Locator => page.getByRole('table', { name: 'Files' }).getByText(name, { exact: true });
+export const entry = (page: Page, name: string): Locator =>
+  page.getByRole('table', { name: 'Files' }).getByText(name, { exact: true });
 
 /** Drags files and folders from the machine onto the page, as the desktop does. */
 export async function drop(page: Page, files: string[]): Promise<void> {
   await button(page, 'Upload').waitFor();
   const devTools = await page.context().newCDPSession(page);
   const drag = { x: 600, y: 400, data: { items: [], files, dragOperationsMask: 1 } };
-  for (const type of ['dragEnter', 'dragOver', 'drop'] as const) await devTools.send('Input.dispatchDragEvent', { type, ...drag });
+  for (const type of ['dragEnter', 'dragOver', 'drop'] as const) {
+    await devTools.send('Input.dispatchDragEvent', { type, ...drag });
+  }
 }
 
 export async function download(page: Page, link: Locator): Promise<Buffer> {

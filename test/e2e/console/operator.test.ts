@@ -1,4 +1,7 @@
-/** Signs in to the console of a real pool, and uses the overview and the page of the disks to notice and replace a lost disk. */
+/**
+ * Signs in to the console of a real pool, and uses the overview and the page of the disks to notice and replace a lost
+ * disk.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -61,7 +64,11 @@ async function replacesDisk(t: Test, { pool }: ConsoleRig, page: Page): Promise<
   const directory = join(pool.root, 'new-disk');
   await page.keyboard.type(directory);
   await page.keyboard.press('Enter');
-  t.match(await page.getByRole('dialog').getByRole('alert').textContent(), directory, 'a missing directory is refused in the dialog');
+  t.match(
+    await page.getByRole('dialog').getByRole('alert').textContent(),
+    directory,
+    'a missing directory is refused in the dialog',
+  );
   await review(t, page, 'replace');
   await mkdir(directory);
   await page.getByRole('button', { name: 'Replace disk', exact: true }).click();

@@ -1,6 +1,7 @@
 /**
- * Drives the console of a real pool in Chromium. A page fails its test if it throws, violates the content security policy, or sends a
- * request to another host. If OSTRAKA_SCREENSHOTS names a folder, `screenshots` writes pictures there.
+ * Drives the console of a real pool in Chromium. A page fails its test if it throws, violates the content security
+ * policy, or sends a request to another host. If OSTRAKA_SCREENSHOTS names a folder, `screenshots` writes pictures
+ * there.
  */
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -71,7 +72,10 @@ export class ConsoleRig {
 
   /** Enables the console of a pool that is mounted or served, and starts the browser. */
   static async create(t: Test, pool: TestPool): Promise<ConsoleRig> {
-    const [browser] = await Promise.all([launch(t), pool.ostraka(['console', 'enable', pool.name, '--listen', '127.0.0.1:0'])]);
+    const [browser] = await Promise.all([
+      launch(t),
+      pool.ostraka(['console', 'enable', pool.name, '--listen', '127.0.0.1:0']),
+    ]);
     return new ConsoleRig(pool, browser);
   }
 
@@ -124,8 +128,9 @@ const AXE_RUN = `axe.run({ resultTypes: ['violations'] }).then(({ violations }) 
 
 /** Asserts that axe-core has no serious or critical finding on the page, in either theme. */
 export async function checkAccessibility(t: Test, page: Page, name: string): Promise<void> {
-  if ((await page.evaluate('typeof axe')) === 'undefined')
+  if ((await page.evaluate('typeof axe')) === 'undefined') {
     await page.evaluate(await readFile(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8'));
+  }
   for (const colorScheme of THEMES) {
     await page.emulateMedia({ colorScheme });
     t.same(await page.evaluate(AXE_RUN), [], `${name} is accessible in the ${colorScheme} theme`);

@@ -1,6 +1,6 @@
 /**
- * Tests I13 from outside. It stores marked names, contents and attributes through the mount and S3, and searches every file that Ostraka
- * writes. An unencrypted pool gets the same treatment, to show that the search finds the markers.
+ * Tests I13 from outside. It stores marked names, contents and attributes through the mount and S3, and searches every
+ * file that Ostraka writes. An unencrypted pool gets the same treatment, to show that the search finds the markers.
  */
 import { mkdir, readdir, readFile, symlink, truncate, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
@@ -17,7 +17,19 @@ import { S3Pool } from '../../support/s3-pool.js';
 /** Every marker is this stem, followed by what it marks and "0". */
 const STEM = 'zqxmarkedjvk';
 const mark = (what: string): string => `${STEM}${what}0`;
-const INDEXED = ['bucket', 'directory', 'file', 'inline', 'key', 'metadata', 'snapshot', 'tag', 'target', 'xattr', 'xattrvalue'];
+const INDEXED = [
+  'bucket',
+  'directory',
+  'file',
+  'inline',
+  'key',
+  'metadata',
+  'snapshot',
+  'tag',
+  'target',
+  'xattr',
+  'xattrvalue',
+];
 
 const KINDS = {
   segment: /^disk\d\/segments\//,
@@ -52,9 +64,12 @@ function inflated(bytes: Buffer): Buffer[] {
 }
 
 function markersIn(bytes: Buffer, secret: string): string[] {
-  const found = [secret, Buffer.from(secret, 'base64'), ...encodings(secret)].some((form) => bytes.includes(form)) ? ['secret'] : [];
-  for (let at = bytes.indexOf(STEM); at >= 0; at = bytes.indexOf(STEM, at + 1))
+  const found = [secret, Buffer.from(secret, 'base64'), ...encodings(secret)].some((form) => bytes.includes(form))
+    ? ['secret']
+    : [];
+  for (let at = bytes.indexOf(STEM); at >= 0; at = bytes.indexOf(STEM, at + 1)) {
     found.push(/^[a-z]*(?=0)/.exec(bytes.toString('latin1', at + STEM.length, at + 40))?.[0] ?? 'cut');
+  }
   return found.length === 0 && encodings(STEM).some((form) => bytes.includes(form)) ? ['encoded'] : found;
 }
 
@@ -67,7 +82,9 @@ async function filesBelow(folder: string): Promise<string[]> {
   return (await Promise.all(paths)).flat();
 }
 
-/** Searches the disks, the pool's folders and its shared memory. Returns the markers in each kind of file that exists. */
+/**
+ * Searches the disks, the pool's folders and its shared memory. Returns the markers in each kind of file that exists.
+ */
 async function search({ pool, credentials }: S3Pool): Promise<Record<string, string[]>> {
   const folders = { config: join(pool.root, 'config'), state: join(pool.root, 'state'), run: join(pool.root, 'run') };
   const { poolId } = await readDefinition(folders, pool.name);
@@ -77,9 +94,12 @@ async function search({ pool, credentials }: S3Pool): Promise<Record<string, str
   for (const path of [...(await filesBelow(pool.root)), ...shared]) {
     // A running daemon may delete a file meanwhile.
     const bytes = await readFile(path).catch(() => Buffer.alloc(0));
-    const markers = [Buffer.from(path), bytes, ...inflated(bytes)].flatMap((each) => markersIn(each, credentials.secretAccessKey));
+    const markers = [Buffer.from(path), bytes, ...inflated(bytes)].flatMap((each) =>
+      markersIn(each, credentials.secretAccessKey),
+    );
     const name = relative(pool.root, path);
-    const kind = Object.entries(KINDS).find(([, pattern]) => pattern.test(name))?.[0] ?? (markers.length > 0 ? name : 'other');
+    const kind =
+      Object.entries(KINDS).find(([, pattern]) => pattern.test(name))?.[0] ?? (markers.length > 0 ? name : 'other');
     found[kind] = [...new Set([...(found[kind] ?? []), ...markers])].sort();
   }
   return found;
@@ -99,7 +119,9 @@ async function store({ pool, client }: S3Pool): Promise<void> {
   // The kernel now knows the bucket's directory, and must be told of new names in it.
   await readdir(pool.at(Bucket));
   const Body = Buffer.alloc(MiB, mark('object').padEnd(4096));
-  await client.send(new PutObjectCommand({ Bucket, Key, Body, Metadata: { note: mark('metadata') }, Tagging: `note=${mark('tag')}` }));
+  await client.send(
+    new PutObjectCommand({ Bucket, Key, Body, Metadata: { note: mark('metadata') }, Tagging: `note=${mark('tag')}` }),
+  );
   for (const name of [mark('snapshot'), mark('deleted')]) await pool.ostraka(['snapshot', 'create', pool.name, name]);
   await pool.ostraka(['snapshot', 'delete', pool.name, mark('deleted')]);
   await pool.ostraka(['index', 'snapshot', pool.name]);
@@ -110,7 +132,7 @@ async function store({ pool, client }: S3Pool): Promise<void> {
 async function exercise(t: Test, encrypt: boolean): Promise<Record<string, string[]>[]> {
   const pool = await TestPool.create(t, { disks: 3, encrypt });
   pool.env.TMPDIR = join(pool.root, 'tmp');
-await mkdir(pool.env.TMPDIR);
+  await mkdir(pool.env.TMPDIR);
   const s3 = S3Pool.around(t, pool, true);
   await pool.ostraka(['s3', 'enable', pool.name, '--listen', '127.0.0.1:0']);
   await s3.start();
@@ -122,7 +144,9 @@ await mkdir(pool.env.TMPDIR);
   const killed = await search(s3);
 
   // The loss of all data makes both front ends log errors.
-  for (const path of await filesBelow(pool.root)) if (KINDS.segment.test(relative(pool.root, path))) await truncate(path);
+  for (const path of await filesBelow(pool.root)) {
+    if (KINDS.segment.test(relative(pool.root, path))) await truncate(path);
+  }
   await run('umount', ['-l', pool.mountpoint]);
   await s3.start();
   t.equal(await readFile(pool.at(mark('late')), 'utf8'), mark('late'), 'the journal is read back');
@@ -140,11 +164,12 @@ t.jobs = 2;
 t.test('no marker is found in an encrypted pool', async (t) => {
   const results = await exercise(t, true);
   t.hasProps(results[0] ?? {}, Object.keys(KINDS), 'each kind of file was searched');
-  for (const found of results)
+  for (const found of results) {
     t.same(
       Object.entries(found).filter(([, markers]) => markers.length > 0),
       [],
     );
+  }
 });
 
 t.test('the same search finds them in an unencrypted pool', async (t) => {
@@ -163,10 +188,11 @@ t.test('the same search finds them in an unencrypted pool', async (t) => {
   };
   t.same(markersIn(Buffer.from('a key'), 'a key'), ['secret']);
   t.notMatch(JSON.stringify(results), '"secret"', 'the secret of a key is sealed in this pool too');
-  for (const [kind, markers] of Object.entries(expected))
+  for (const [kind, markers] of Object.entries(expected)) {
     t.same(
       markers.filter((marker) => !results.some((found) => found[kind]?.includes(marker))),
       [],
       `not found in the ${kind}`,
     );
+  }
 });

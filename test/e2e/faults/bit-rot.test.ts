@@ -1,6 +1,6 @@
 /**
- * Flips bits in the shard records of two disks. Every byte must still read correctly, and the errors must be counted on the right disks
- * (I6, I8).
+ * Flips bits in the shard records of two disks. Every byte must still read correctly, and the errors must be counted on
+ * the right disks (I6, I8).
  */
 import t from 'tap';
 import { open, readdir, stat } from 'node:fs/promises';
@@ -41,7 +41,10 @@ t.test('rot on two disks', async (t) => {
   await TestPool.dropCaches();
   t.same(differences(want, await digests(pool.mountpoint)), [], 'every file reads right');
   for (const disk of (await pool.status()).disks) {
-    if (['disk1', 'disk4'].includes(basename(disk.path))) t.ok(disk.errors > 0, `${basename(disk.path)} has ${disk.errors} errors`);
-    else t.equal(disk.errors, 0, `${basename(disk.path)} has none`);
+    if (['disk1', 'disk4'].includes(basename(disk.path))) {
+      t.ok(disk.errors > 0, `${basename(disk.path)} has ${disk.errors} errors`);
+    } else {
+      t.equal(disk.errors, 0, `${basename(disk.path)} has none`);
+    }
   }
 });

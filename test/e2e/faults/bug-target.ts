@@ -4,6 +4,8 @@ import { BlobWriter } from '../../../src/engine/namespace/content/blob-writer.js
 // eslint-disable-next-line @typescript-eslint/unbound-method -- It is called with its object below.
 const { store } = BlobWriter.prototype;
 BlobWriter.prototype.store = function (data, ...rest) {
-  if (Buffer.from(data.subarray(0, 4)).toString() === 'bug!') return Promise.reject(new TypeError('injected by the test'));
+  if (Buffer.from(data.subarray(0, 4)).toString() === 'bug!') {
+    return Promise.reject(new TypeError('injected by the test'));
+  }
   return store.call(this, data, ...rest);
 };

@@ -14,7 +14,9 @@ t.test('a TypeError during write-back ends the daemon, and the next one has what
   await pool.mount();
   await writeFile(pool.at('before'), 'committed');
   await writeFile(pool.at('fails'), 'bug!'.repeat(100_000)).catch(() => undefined);
-  await until('the daemon ends', async () => (await pool.daemonLog()).some((line) => line.includes('exited with status 70')));
+  await until('the daemon ends', async () =>
+    (await pool.daemonLog()).some((line) => line.includes('exited with status 70')),
+  );
   t.match((await pool.daemonLog()).join('\n'), /TypeError: injected by the test.*internal error/);
   // The pid file may still name the daemon that ended, while the keeper starts the next one.
   await until('the keeper and its daemons are gone', async () => {
@@ -31,7 +33,9 @@ t.test('a daemon that dies as soon as it has told the command that it is ready i
   const pool = await TestPool.create(t, { disks: 3 });
   pool.env.NODE_OPTIONS = `--import=${new URL('./ready-target.js', import.meta.url).href}`;
   await pool.mount();
-  await until('the keeper reacts', async () => (await pool.daemonLog()).some((line) => line.includes('killed by signal 9; starting')));
+  await until('the keeper reacts', async () =>
+    (await pool.daemonLog()).some((line) => line.includes('killed by signal 9; starting')),
+  );
   await until('the pool is mounted', async () => (await pool.status().catch(() => undefined))?.state === 'mounted');
   t.pass('the next daemon serves the mount');
 });

@@ -1,7 +1,7 @@
 /**
- * Tests a disk that loses files: they are deleted while the pool is mounted, moved by a file-system repair, or the disk is an older copy of
- * itself. New data must be stored safely and lost shards rebuilt automatically, so that the pool again survives the loss of any two disks
- * (I4, I8).
+ * Tests a disk that loses files: they are deleted while the pool is mounted, moved by a file-system repair, or the disk
+ * is an older copy of itself. New data must be stored safely and lost shards rebuilt automatically, so that the pool
+ * again survives the loss of any two disks (I4, I8).
  */
 import { cp, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 /**
- * Tests stale sizes on a real mount: a write-back that grew a file fails, and the kernel keeps the larger size (I3, I4). An append through
- * any handle must not produce a file with zeros in the middle. After it is closed and reopened, the file has its old content and can be
- * written.
+ * Tests stale sizes on a real mount: a write-back that grew a file fails, and the kernel keeps the larger size (I3,
+ * I4). An append through any handle must not produce a file with zeros in the middle. After it is closed and reopened,
+ * the file has its old content and can be written.
  */
 import t from 'tap';
 import { appendFile, open, readFile, rename, writeFile } from 'node:fs/promises';
@@ -55,14 +55,25 @@ t.test('appended to after failed write-back', async (t) => {
   // The write fails itself if the kernel has to read the rest of its page.
   t.equal(await codeOf(file.write('behind').then(() => file.sync())), 'EIO', 'appended behind what is lost');
   await codeOf(other.write('behind', OLD.length + 2_000_000));
-  t.equal(await codeOf(other.write('behind', OLD.length + 2_000_000).then(() => other.sync())), 'EIO', 'by another handle');
+  t.equal(
+    await codeOf(other.write('behind', OLD.length + 2_000_000).then(() => other.sync())),
+    'EIO',
+    'by another handle',
+  );
   await codeOf(file.close());
   await codeOf(other.close());
 
   if (kernelForgets()) {
-    await until('the kernel forgot its length', async () => (await readFile(pool.at('f'))).length === OLD.length, 30_000);
+    await until(
+      'the kernel forgot its length',
+      async () => (await readFile(pool.at('f'))).length === OLD.length,
+      30_000,
+    );
     await appendFile(pool.at('f'), 'again');
-    t.ok((await readFile(pool.at('f'))).equals(Buffer.concat([OLD, Buffer.from('again')])), 'once reopened, it can be appended to');
+    t.ok(
+      (await readFile(pool.at('f'))).equals(Buffer.concat([OLD, Buffer.from('again')])),
+      'once reopened, it can be appended to',
+    );
   } else {
     t.comment(`Linux ${release()} cannot be told to forget a file: it is emptied instead`);
     await writeFile(pool.at('f'), OLD);

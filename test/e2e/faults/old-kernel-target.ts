@@ -1,4 +1,7 @@
-/** Loaded by a daemon before anything else. It makes the kernel seem to offer the FUSE protocol of Linux 5.4, so nothing newer is used. */
+/**
+ * Loaded by a daemon before anything else. It makes the kernel seem to offer the FUSE protocol of Linux 5.4, so nothing
+ * newer is used.
+ */
 import { Opcode } from '../../../src/frontend/fuse/wire/protocol.js';
 import { Request } from '../../../src/frontend/fuse/wire/request.js';
 

@@ -1,6 +1,7 @@
 /**
- * Tests that a program which opens a file after a failed write gets the committed content at the committed size, or an error (I6). Another
- * program keeps the file open, so that the kernel cannot forget the size that the lost write gave it.
+ * Tests that a program which opens a file after a failed write gets the committed content at the committed size, or an
+ * error (I6). Another program keeps the file open, so that the kernel cannot forget the size that the lost write gave
+ * it.
  */
 import t, { type Test } from 'tap';
 import { type FileHandle, link, mkdir, open, readFile, rm, stat } from 'node:fs/promises';
@@ -23,7 +24,8 @@ const PYTHON_READERS = {
   read: 'data = open(source, "rb").read()',
   'read, opened for writing too': 'data = open(source, "r+b").read()',
   mmap: 'file = open(source, "rb"); data = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)[:]',
-  'stat and read': 'size = os.stat(source).st_size; data = open(source, "rb").read(size); data += bytes(size - len(data))',
+  'stat and read':
+    'size = os.stat(source).st_size; data = open(source, "rb").read(size); data += bytes(size - len(data))',
 };
 
 const TAR_COPY = 'tar -Scf archive.tar -C "${1%/*}" "${1##*/}" && tar -xOf archive.tar >"$2"';
@@ -42,7 +44,9 @@ async function append(path: string, content: Buffer): Promise<void> {
   await file.close().catch(ignoreFailure);
 }
 
-/** Each exceeds the quota. `shortens` is true if the kernel's size ends up below the true one, which can be corrected. */
+/**
+ * Each exceeds the quota. `shortens` is true if the kernel's size ends up below the true one, which can be corrected.
+ */
 const REFUSALS = [
   { name: 'a longer content', shortens: false, write: (path: string) => replace(path, pattern(5 * MiB, 2)) },
   { name: 'a shorter content', shortens: true, write: (path: string) => replace(path, pattern(2 * MiB, 3)) },
@@ -100,12 +104,12 @@ const MOUNTS = [
   { name: 'with fuse-native', options: ['--binding', 'fuse-native'], ownsSizes: false },
 ];
 
-for (const { name, options, ownsSizes, preload, restarts } of MOUNTS)
+for (const { name, options, ownsSizes, preload, restarts } of MOUNTS) {
   t.test(name, async (t) => {
     const pool = await TestPool.create(t, { disks: 3 });
     if (preload !== undefined) pool.env.NODE_OPTIONS = `--import=${new URL(preload, import.meta.url).href}`;
     await pool.mount(...options);
-    for (const [index, refusal] of REFUSALS.entries())
+    for (const [index, refusal] of REFUSALS.entries()) {
       await t.test(refusal.name, async (t) => {
         const path = await fileOverQuota(pool, `folder-${index}`);
         const holder = await open(path, 'r');
@@ -114,14 +118,18 @@ for (const { name, options, ownsSizes, preload, restarts } of MOUNTS)
           if (restarts === true) await pool.ostraka(['restart', pool.name]);
           if (refusal.shortens) t.equal((await stat(path)).size, OLD.length, 'the size is corrected');
           const served = await readEveryWay(t, pool, path);
-          if (refusal.shortens || !ownsSizes) t.equal(served.length, 7, `every reader gets the file: ${served.join(', ')}`);
+          if (refusal.shortens || !ownsSizes) {
+            t.equal(served.length, 7, `every reader gets the file: ${served.join(', ')}`);
+          }
         } finally {
           await holder.close().catch(ignoreFailure);
         }
         await until('the file can be read once it is closed', () => isIntact(path, OLD));
       });
+    }
     await pool.unmount();
   });
+}
 
 t.test('an old kernel forgets a file with several hard links', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
@@ -146,7 +154,7 @@ async function tryWrite(file: FileHandle, data: string, position?: number): Prom
   }
 }
 
-for (const { name, preload } of MOUNTS.slice(0, 2))
+for (const { name, preload } of MOUNTS.slice(0, 2)) {
   t.test(`no page gets zeros for lost bytes, ${name}`, async (t) => {
     const pool = await TestPool.create(t, { disks: 3 });
     if (preload !== undefined) pool.env.NODE_OPTIONS = `--import=${new URL(preload, import.meta.url).href}`;
@@ -178,6 +186,7 @@ for (const { name, preload } of MOUNTS.slice(0, 2))
     await closeAll();
     await pool.unmount();
   });
+}
 
 t.test('a program that opens the file afterwards changes its last page, and nothing else', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });

@@ -12,7 +12,8 @@ import { TestPool, until } from '../../support/pool.js';
 const WAIT_MS = 120_000;
 const content = randomBytes(6 * MiB);
 
-const status = async (pool: TestPool): Promise<StatusReport> => (await pool.json(['status', pool.name])) as StatusReport;
+const status = async (pool: TestPool): Promise<StatusReport> =>
+  (await pool.json(['status', pool.name])) as StatusReport;
 const diskOf = (pool: TestPool, number: number): string => must(pool.disks[number - 1], 'the pool has the disk');
 
 async function pull(pool: TestPool, number: number): Promise<void> {
@@ -42,8 +43,12 @@ await t.test('a dead disk is rebuilt and taken back, and a planned outage is lef
   for (let file = 0; file < 8; file++) await writeFile(pool.at(`file-${file}`), content);
   await pool.ostraka(['sync', pool.name]);
   t.match(await rebuildPoint(pool), { state: 'covered', message: /dead for 1 h\.$/ });
-  const holder = must((await status(pool)).disks.find(({ voter, shards }) => voter && shards !== 0)?.number, 'a voter has shards');
-  const reportOf = async (): Promise<StatusReport['disks'][number] | undefined> => (await status(pool)).disks[holder - 1];
+  const holder = must(
+    (await status(pool)).disks.find(({ voter, shards }) => voter && shards !== 0)?.number,
+    'a voter has shards',
+  );
+  const reportOf = async (): Promise<StatusReport['disks'][number] | undefined> =>
+    (await status(pool)).disks[holder - 1];
   const hasEvent = async (kind: string): Promise<boolean> =>
     (await pool.ostraka(['events', pool.name, '--json'])).stdout.includes(`"${kind}"`);
 
@@ -82,12 +87,20 @@ await t.test('a dead disk is rebuilt and taken back, and a planned outage is lef
   await pool.remount();
   await rename(`${diskOf(pool, holder)}.away`, diskOf(pool, holder));
   await until('the pool is healthy', async () => (await status(pool)).health === 'good', WAIT_MS);
-  await until('the old shards are freed', async () => (await readdir(join(diskOf(pool, holder), 'segments'))).length === 0, WAIT_MS);
+  await until(
+    'the old shards are freed',
+    async () => (await readdir(join(diskOf(pool, holder), 'segments'))).length === 0,
+    WAIT_MS,
+  );
 });
 
 await t.test('the loss of a zone is judged by the shards in it', async (t) => {
   const pool = await TestPool.create(t, { disks: 6, raw: true });
-  await pool.init(['--code', '2+1', ...pool.disks.flatMap((disk, at) => ['--zone', `${disk}=${'abc'.charAt(at % 3)}`])]);
+  await pool.init([
+    '--code',
+    '2+1',
+    ...pool.disks.flatMap((disk, at) => ['--zone', `${disk}=${'abc'.charAt(at % 3)}`]),
+  ]);
   await pool.mount();
   await writeFile(pool.at('file'), content);
   await pool.ostraka(['sync', pool.name]);
@@ -151,7 +164,9 @@ await t.test('errors count until they are cleared, and a failed disk is drained 
 
   await pool.ostraka(['disk', 'clear', pool.name, '3']);
   t.equal(await errorsOf(), errors);
-  t.match(await pool.json(['disk', 'clear', pool.name]), { disks: [{ number: 1 }, { number: 2, cleared_errors: errors }] });
+  t.match(await pool.json(['disk', 'clear', pool.name]), {
+    disks: [{ number: 1 }, { number: 2, cleared_errors: errors }],
+  });
   await pool.kill9();
   await pool.mount();
   t.equal(await errorsOf(), 0);

@@ -1,4 +1,7 @@
-/** With the option idmap, a directory can be mounted with other ids, and a user who is mapped to uid 0 gains none of root's rights. */
+/**
+ * With the option idmap, a directory can be mounted with other ids, and a user who is mapped to uid 0 gains none of
+ * root's rights.
+ */
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
@@ -30,8 +33,9 @@ t.test('an id-mapped mount', { skip }, async (t) => {
   t.equal(await root('cd mnt; stat -c %u:%g file dir link fifo'), '7:7\n'.repeat(4));
   t.match(await as(8, 'cat acl'), /denied/);
   t.match(await as(7, 'head -c 2M /dev/zero >large'), /quota exceeded/);
-  for (const change of ['chattr -i locked', 'rm -f locked', 'echo a >>locked', 'chown 100007 acl'])
+  for (const change of ['chattr -i locked', 'rm -f locked', 'echo a >>locked', 'chown 100007 acl']) {
     t.match(await as(0, change), /not permitted/);
+  }
   t.match(await as(0, 'touch .ostraka/new'), /cannot touch/);
   t.notMatch(await as(0, 'getfattr -m - acl'), /trusted/);
   t.equal(await as(0, 'echo a >>setid; stat -c %a setid'), '777\n');

@@ -1,4 +1,7 @@
-/** A write that does not fit a quota fails itself. The calls are Samba's: it opens with O_RDWR, may set the size, and uses pwrite. */
+/**
+ * A write that does not fit a quota fails itself. The calls are Samba's: it opens with O_RDWR, may set the size, and
+ * uses pwrite.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import t from 'tap';
@@ -79,5 +82,8 @@ t.test('with writethrough, the cache does not keep the bytes of a refused write'
   await file.write(data);
   await t.rejects(file.write(data), EDQUOT);
   await file.close().catch(String);
-  await until('they read as zeros', async () => !(await readFile(pool.at('directory/sized'))).subarray(data.length).some(Boolean));
+  await until(
+    'they read as zeros',
+    async () => !(await readFile(pool.at('directory/sized'))).subarray(data.length).some(Boolean),
+  );
 });

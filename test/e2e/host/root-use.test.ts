@@ -1,4 +1,7 @@
-/** Root's use of a user's pool leaves nothing that the user cannot open. The user only checks the pool, which needs no /dev/fuse. */
+/**
+ * Root's use of a user's pool leaves nothing that the user cannot open. The user only checks the pool, which needs no
+ * /dev/fuse.
+ */
 import { randomBytes } from 'node:crypto';
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,8 +13,18 @@ import { run, type RunResult } from '../../support/run.js';
 import { longOnly } from '../../support/tier.js';
 
 const USER = '65534';
-const AS_USER = [`--reuid=${USER}`, `--regid=${USER}`, '--clear-groups', 'env', 'NODE_OPTIONS=', process.execPath, mainProgram];
-const skip = (await run('setpriv', [...AS_USER, '--version'], { mayFail: true })).code !== 0 && 'other users cannot run this checkout';
+const AS_USER = [
+  `--reuid=${USER}`,
+  `--regid=${USER}`,
+  '--clear-groups',
+  'env',
+  'NODE_OPTIONS=',
+  process.execPath,
+  mainProgram,
+];
+const skip =
+  (await run('setpriv', [...AS_USER, '--version'], { mayFail: true })).code !== 0 &&
+  'other users cannot run this checkout';
 
 async function usersPool(t: Teardown): Promise<{ pool: TestPool; user: (...args: string[]) => Promise<RunResult> }> {
   const pool = await TestPool.create(t, { disks: 3, raw: true });
@@ -25,7 +38,7 @@ async function usersPool(t: Teardown): Promise<{ pool: TestPool; user: (...args:
 const filesOfRoot = async ({ root }: TestPool): Promise<string> =>
   (await shell('find disk* config state -uid 0 ! -type l', [], { cwd: root })).stdout;
 
-for (const whose of ["the user's", 'its own'])
+for (const whose of ["the user's", 'its own']) {
   t.test(`root works with ${whose} directories`, { skip: skip || (whose === 'its own' && longOnly) }, async (t) => {
     const { pool, user } = await usersPool(t);
     if (whose === 'its own') {
@@ -50,6 +63,7 @@ for (const whose of ["the user's", 'its own'])
     t.equal(await filesOfRoot(pool), '');
     t.match(await user('snapshot', 'create', pool.name), { code: 0 });
   });
+}
 
 t.test('files that root has left are named, with the remedy', { skip }, async (t) => {
   const { pool, user } = await usersPool(t);

@@ -14,11 +14,12 @@ const faults = {
   'out of inodes': 'rm -r state/working state/*.log; for n in {1..200}; do : >$n || break; done',
   full: 'rm state/working/*/*/*; cat /dev/zero >filler || true',
   'full, without a reboot': 'cat /dev/zero >filler || true',
-  'read-only': 'for f in state/working/*/*/*.sqlite; do mv $f ${f%/*}/working-earlier.sqlite; done; mount -o remount,ro "$PWD"',
+  'read-only':
+    'for f in state/working/*/*/*.sqlite; do mv $f ${f%/*}/working-earlier.sqlite; done; mount -o remount,ro "$PWD"',
   'read-only, without a reboot': 'mount -o remount,ro "$PWD"',
 };
 
-for (const [index, [name, fault]] of Object.entries(faults).entries())
+for (const [index, [name, fault]] of Object.entries(faults).entries()) {
   t.test(`the system disk is ${name}`, { skip: index > 0 && longOnly }, async (t) => {
     const encrypt = index % 2 === 0;
     // Two disks need a witness, which is on the system disk.
@@ -44,7 +45,9 @@ for (const [index, [name, fault]] of Object.entries(faults).entries())
     t.equal(await readFile(pool.at('private-name'), 'utf8'), 'private-content');
     const folders = foldersOf(pool.env, 0);
     const replica = await sharedPath(folders, await readDefinition(folders, pool.name), 'working');
-    if (index < 2) t.equal((await shell('grep -rq private- "$1"', [replica], { mayFail: true })).code, encrypt ? 1 : 0, 'I13');
+    if (index < 2) {
+      t.equal((await shell('grep -rq private- "$1"', [replica], { mayFail: true })).code, encrypt ? 1 : 0, 'I13');
+    }
     await pool.unmount();
     t.notOk(await exists(replica), 'the memory is freed');
     if (longOnly !== false) return;
@@ -53,3 +56,4 @@ for (const [index, [name, fault]] of Object.entries(faults).entries())
     await writeFile(pool.at('next'), await readFile(pool.at('private-name')));
     await pool.unmount();
   });
+}

@@ -16,7 +16,11 @@ import { longOnly } from '../../support/tier.js';
 t.test('which copies an unmount takes with it', async (t) => {
   const own = parseMountTable('1 0 8:1 / / rw shared:1 - ext4 a\n2 1 0:9 / /srv/p rw shared:2 - fuse.ostraka p');
   const stays = (parent: string, path: string): boolean =>
-    outlasting(must(own[1], 'listed'), own, parseMountTable(`3 0 ${parent} - ext4 a\n4 3 0:9 / ${path} rw - fuse.ostraka p`)).length > 0;
+    outlasting(
+      must(own[1], 'listed'),
+      own,
+      parseMountTable(`3 0 ${parent} - ext4 a\n4 3 0:9 / ${path} rw - fuse.ostraka p`),
+    ).length > 0;
   t.notOk(stays('8:1 / / rw shared:7 master:1', '/srv/p'), 'a service of systemd');
   t.notOk(stays('8:1 /srv /host rw shared:1', '/host/p'), 'a shared bind mount of the parent');
   t.ok(stays('8:1 / / rw', '/srv/p'), 'a private namespace');
@@ -59,6 +63,11 @@ t.test('a pool that is in use elsewhere', async (t) => {
   }
 
   await run('umount', [pool.mountpoint]);
-  t.match(await pool.status(), { state: 'served', mountpoint: null, health: 'failing', problems: [{ code: 'detached' }] });
+  t.match(await pool.status(), {
+    state: 'served',
+    mountpoint: null,
+    health: 'failing',
+    problems: [{ code: 'detached' }],
+  });
   await file.close();
 });

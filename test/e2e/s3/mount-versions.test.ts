@@ -54,7 +54,12 @@ t.test('cp, rsync, mv and editors keep versions under a default retention', asyn
   const deleted = DeleteMarkers.flatMap(({ Key, IsLatest }) => (IsLatest === true ? Key : []));
   t.same(deleted, ['edited~', 'open', 'out', 'tree/synced']);
 
-  await pool.ostraka(['versions', pool.at(`${Bucket}/open`), '--restore', Versions.find(({ Key }) => Key === 'open')?.VersionId ?? '']);
+  await pool.ostraka([
+    'versions',
+    pool.at(`${Bucket}/open`),
+    '--restore',
+    Versions.find(({ Key }) => Key === 'open')?.VersionId ?? '',
+  ]);
   t.equal(await readFile(pool.at(`${Bucket}/open`), 'utf8'), 'kept\n');
   await pool.ostraka(['check', pool.name]);
 });

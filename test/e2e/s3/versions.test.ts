@@ -26,7 +26,11 @@ t.test('a file is restored after its directory was deleted', async (t) => {
   await writeFile(file, 'second');
   await rm(pool.at('docs/für'), { recursive: true });
   const versions = await versionsOf(file);
-  t.match(versions, [{ key: 'für/plan', delete_marker: true, latest: true }, { size: 6, latest: false }, { size: 1_200_000 }]);
+  t.match(versions, [
+    { key: 'für/plan', delete_marker: true, latest: true },
+    { size: 6, latest: false },
+    { size: 1_200_000 },
+  ]);
   t.equal(versions.length, 3);
   const first = versions[2]?.id ?? '';
   await pool.ostraka(['versions', file, '--restore', first, '--to', pool.scratch('copy')]);
@@ -42,23 +46,30 @@ t.test('the operator locks a bucket', async (t) => {
     object_lock: { default_retention: { mode: 'governance', days: null, years: 2 }, bypass: 'admins' },
   });
   const { VersionId = '' } = await client.send(new PutObjectCommand({ Bucket: 'docs', Key: 'locked', Body: 'x' }));
-  t.match((await pool.ostraka(['versions', pool.at('docs')])).stdout, new RegExp(`${VersionId} +locked [^]*governance until`));
-  t.match(await refused('versions', pool.at('docs/locked'), '--delete', VersionId), { stderr: /retained in governance mode/ });
+  t.match(
+    (await pool.ostraka(['versions', pool.at('docs')])).stdout,
+    new RegExp(`${VersionId} +locked [^]*governance until`),
+  );
+  t.match(await refused('versions', pool.at('docs/locked'), '--delete', VersionId), {
+    stderr: /retained in governance mode/,
+  });
   await pool.ostraka(['versions', pool.at('docs/locked'), '--delete', VersionId, '--bypass-governance']);
   t.notOk(await exists(pool.at('docs/locked')));
 });
 
 t.test('long lists, odd keys and sparse files', { skip: longOnly }, async (t) => {
   await pool.ostraka(['bucket', 'create', name, 'many', '--versioning']);
-  const put = (Key: string, Body: string): Promise<unknown> => client.send(new PutObjectCommand({ Bucket: 'many', Key, Body }));
+  const put = (Key: string, Body: string): Promise<unknown> =>
+    client.send(new PutObjectCommand({ Bucket: 'many', Key, Body }));
   for (let count = 0; count < 230; count++) await put('a//b', 'x'.repeat(count + 1));
   await client.send(new DeleteObjectCommand({ Bucket: 'many', Key: 'a//b' }));
   const sizes = [null, ...Array.from({ length: 230 }, (_, index) => 230 - index)];
-  for (const path of ['many', 'many/.s3-keys/a._._b'])
+  for (const path of ['many', 'many/.s3-keys/a._._b']) {
     t.same(
       (await versionsOf(pool.at(path))).map(({ size }) => size),
       sizes,
     );
+  }
   const file = pool.at('many/zeros');
   await writeFile(file, Buffer.alloc(3_000_000));
   const [{ id = '', modified_at: modified } = {}] = await versionsOf(file);
@@ -73,7 +84,7 @@ t.test('long lists, odd keys and sparse files', { skip: longOnly }, async (t) =>
 t.test('bad input is refused, and changes nothing', { skip: longOnly }, async (t) => {
   await pool.ostraka(['bucket', 'create', name, 'plain']);
   const file = pool.at('docs/für/plan');
-const taken = pool.scratch('taken');
+  const taken = pool.scratch('taken');
   await writeFile(taken, 'kept');
   const [latest = '', marker = ''] = (await versionsOf(file)).map(({ id }) => id);
   const set = ['bucket', 'set', name];

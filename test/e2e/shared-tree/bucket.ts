@@ -63,22 +63,30 @@ export class TestBucket {
   /** Returns the size of each key with this prefix. */
   async sizes(prefix = ''): Promise<Map<string, number>> {
     const sizes = new Map<string, number>();
-    for await (const page of s3.paginateListObjectsV2({ client: this.client }, { Bucket: this.name, Prefix: prefix }))
+    for await (const page of s3.paginateListObjectsV2({ client: this.client }, { Bucket: this.name, Prefix: prefix })) {
       for (const { Key = '', Size = 0 } of page.Contents ?? []) sizes.set(Key, Size);
+    }
     return sizes;
   }
 
   async startUpload(key: string): Promise<string> {
-    return must((await this.client.send(new s3.CreateMultipartUploadCommand(this.names(key)))).UploadId, 'an upload has an id');
+    return must(
+      (await this.client.send(new s3.CreateMultipartUploadCommand(this.names(key)))).UploadId,
+      'an upload has an id',
+    );
   }
 
   async putPart(key: string, UploadId: string, PartNumber: number, Body: Buffer): Promise<s3.CompletedPart> {
-    const { ETag } = await this.client.send(new s3.UploadPartCommand({ ...this.names(key), UploadId, PartNumber, Body }));
+    const { ETag } = await this.client.send(
+      new s3.UploadPartCommand({ ...this.names(key), UploadId, PartNumber, Body }),
+    );
     return { PartNumber, ETag: must(ETag, 'a part has an ETag') };
   }
 
   async complete(key: string, UploadId: string, Parts: s3.CompletedPart[]): Promise<void> {
-    await this.client.send(new s3.CompleteMultipartUploadCommand({ ...this.names(key), UploadId, MultipartUpload: { Parts } }));
+    await this.client.send(
+      new s3.CompleteMultipartUploadCommand({ ...this.names(key), UploadId, MultipartUpload: { Parts } }),
+    );
   }
 
   async abort(key: string, UploadId: string): Promise<void> {

@@ -31,7 +31,11 @@ async function isEmptyAndClean(t: Test, { pool }: S3Pool): Promise<void> {
 
 /** Waits for the daemon that takes the mount over from the killed one with this pid. */
 async function nextDaemon(pid: number): Promise<void> {
-  await until('the next daemon serves S3', async () => (await pool.pid()) !== pid && (await served.findEndpoint()) !== '', 60_000);
+  await until(
+    'the next daemon serves S3',
+    async () => (await pool.pid()) !== pid && (await served.findEndpoint()) !== '',
+    60_000,
+  );
   // A change is answered only when the kernel knows of all earlier ones.
   await bucket.delete('nothing');
 }
@@ -39,7 +43,7 @@ async function nextDaemon(pid: number): Promise<void> {
 /** Starts a PUT that never ends, and resolves when the pool has stored some of it. */
 async function startEndlessPut(): Promise<{ readonly abort: () => void; readonly ended: Promise<unknown> }> {
   const Body = new PassThrough();
-const controller = new AbortController();
+  const controller = new AbortController();
   const put = new s3.PutObjectCommand({ ...bucket.names('endless'), Body, ContentLength: 100 * MiB });
   const ended = served.client.send(put, { abortSignal: controller.signal }).catch(codeOf);
   for (let i = 0; i < 20; i++) Body.write(Buffer.alloc(MiB, 'endless'));
@@ -47,20 +51,30 @@ const controller = new AbortController();
   return { abort: () => controller.abort(), ended };
 }
 
-/** Returns the process that sends the notifications of the pool's daemon. It names the mount's device, and is younger than the daemon. */
+/**
+ * Returns the process that sends the notifications of the pool's daemon. It names the mount's device, and is younger
+ * than the daemon.
+ */
 async function waiterPid(): Promise<number> {
   const minor = (await run('stat', ['-c', '%Ld', pool.mountpoint])).stdout.trim();
   const startOf = async (pid: number): Promise<number> =>
     Number((await readFile(`/proc/${pid}/stat`, 'utf8')).split(') ')[1]?.split(' ')[19]);
   for (const pid of (await readdir('/proc')).map(Number).filter(Number.isInteger)) {
     const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
-    if (command.endsWith(`ostraka-waiter\0notify\0${minor}\0`) && (await startOf(pid)) > (await startOf(await pool.pid()))) return pid;
+    if (
+      command.endsWith(`ostraka-waiter\0notify\0${minor}\0`) &&
+      (await startOf(pid)) > (await startOf(await pool.pid()))
+    ) {
+      return pid;
+    }
   }
   throw new Error('the daemon has no waiter');
 }
 
 /** Commits a PUT of a key that the kernel has cached as missing, while no notification can be sent. */
-async function putUnnotified(key: string): Promise<{ readonly killWaiter: () => void; readonly answer: Promise<unknown> }> {
+async function putUnnotified(
+  key: string,
+): Promise<{ readonly killWaiter: () => void; readonly answer: Promise<unknown> }> {
   await bucket.put('other', '');
   await Promise.all([exists(bucket.at(key)), readdir(bucket.at())]);
   const waiter = await waiterPid();
@@ -100,7 +114,11 @@ async function kills(t: Test, seed: number, rounds: number): Promise<void> {
   for (let round = 0; round < rounds; round++) {
     const keepsMount = !cannotResend() && round % 2 === 1;
     const pid = await pool.pid();
-    t.same(await load.runUntil(() => (keepsMount ? pool.killPid(pid) : pool.kill9())), [], `round ${round}: no request failed before`);
+    t.same(
+      await load.runUntil(() => (keepsMount ? pool.killPid(pid) : pool.kill9())),
+      [],
+      `round ${round}: no request failed before`,
+    );
     await (keepsMount ? nextDaemon(pid) : served.start());
     t.same(await load.verify(), [], `round ${round}: after ${load.acknowledged.changes} changes`);
   }
@@ -141,21 +159,29 @@ t.test('power cuts during uploads', { skip: longOnly }, async (t) => {
   await isEmptyAndClean(t, looped);
 });
 
-t.test('power cuts during uploads and their conversion, on an encrypted, compressed pool', { skip: longOnly }, async (t) => {
-  const looped = await S3Pool.create(t, { loopBytes: 300 * MiB, encrypt: true });
-  const mixed = await MixedPool.around(looped.pool);
-  const cuts = await TestBucket.create(looped, 'cuts');
-  const load = new UploadLoad(cuts, 4);
-  const cut = (): Promise<void> => mixed.convert(cuts.at()).then(() => looped.pool.cutPower());
-  for (let round = 0; round < 3; round++) {
-    t.same(await load.runUntil(cut), [], `round ${round}: no request failed before`);
-    await looped.start();
-    t.same([await load.verify(), await mixed.verify()], [[], []], `round ${round}: after ${load.acknowledged.changes} changes`);
-  }
-  await load.clear();
-  await mixed.remove();
-  await isEmptyAndClean(t, looped);
-});
+t.test(
+  'power cuts during uploads and their conversion, on an encrypted, compressed pool',
+  { skip: longOnly },
+  async (t) => {
+    const looped = await S3Pool.create(t, { loopBytes: 300 * MiB, encrypt: true });
+    const mixed = await MixedPool.around(looped.pool);
+    const cuts = await TestBucket.create(looped, 'cuts');
+    const load = new UploadLoad(cuts, 4);
+    const cut = (): Promise<void> => mixed.convert(cuts.at()).then(() => looped.pool.cutPower());
+    for (let round = 0; round < 3; round++) {
+      t.same(await load.runUntil(cut), [], `round ${round}: no request failed before`);
+      await looped.start();
+      t.same(
+        [await load.verify(), await mixed.verify()],
+        [[], []],
+        `round ${round}: after ${load.acknowledged.changes} changes`,
+      );
+    }
+    await load.clear();
+    await mixed.remove();
+    await isEmptyAndClean(t, looped);
+  },
+);
 
 t.test('a full pool refuses uploads, and takes them again after deletions', { skip: longOnly }, async (t) => {
   const small = await S3Pool.create(t, { disks: 3, loopBytes: 96 * MiB });
@@ -167,7 +193,11 @@ t.test('a full pool refuses uploads, and takes them again after deletions', { sk
     for (let count = 0; count < 5000; count++) {
       const code = await full.put(`${prefix}/${count}`, content.subarray(0, bytes)).catch(codeOf);
       if (code === undefined) continue;
-      t.same([code, await full.get(`${prefix}/${count}`)], ['InsufficientStorage', undefined], `the pool is full after ${count} objects`);
+      t.same(
+        [code, await full.get(`${prefix}/${count}`)],
+        ['InsufficientStorage', undefined],
+        `the pool is full after ${count} objects`,
+      );
       return count;
     }
     throw new Error('the pool does not fill');

@@ -1,12 +1,25 @@
 /**
- * Makes random changes through S3 and the mount, and after each compares both with a model (I11). The comparison also fills the kernel's
- * caches with every name, missing name, attribute and listing, so a change that the kernel was not told of shows at once.
+ * Makes random changes through S3 and the mount, and after each compares both with a model (I11). The comparison also
+ * fills the kernel's caches with every name, missing name, attribute and listing, so a change that the kernel was not
+ * told of shows at once.
  *
- * Several actors can share a bucket. Each has a tree of its own, whose directories it models too, and its own names in the directory
- * `shared`, which must exist.
+ * Several actors can share a bucket. Each has a tree of its own, whose directories it models too, and its own names in
+ * the directory `shared`, which must exist.
  */
 import assert from 'node:assert/strict';
-import { appendFile, link, mkdir, open, readdir, rename, rmdir, stat, truncate, unlink, writeFile } from 'node:fs/promises';
+import {
+  appendFile,
+  link,
+  mkdir,
+  open,
+  readdir,
+  rename,
+  rmdir,
+  stat,
+  truncate,
+  unlink,
+  writeFile,
+} from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
 import { must } from '../../../src/base/assert.js';
@@ -41,8 +54,12 @@ export class ModelActor {
     this.#bucket = bucket;
     this.#random = seededRandom(seed);
     const name = `seed${seed}`;
-this.#name = name;
-    this.#keys = [...['a', 'd/b', 'd/ü c', 'd/e/f', 'g/h'].map((key) => `${name}/${key}`), `shared/${name}-x`, `shared/${name}-y`];
+    this.#name = name;
+    this.#keys = [
+      ...['a', 'd/b', 'd/ü c', 'd/e/f', 'g/h'].map((key) => `${name}/${key}`),
+      `shared/${name}-x`,
+      `shared/${name}-y`,
+    ];
   }
 
   /** @throws at the first difference, with the last steps in the message */
@@ -53,8 +70,8 @@ this.#name = name;
       await this.#compare(this.#keys);
       for (let step = 0; step < steps; step++) {
         const [what, change] = pick(changes);
-const key = pick(this.#keys);
-const other = pick(this.#keys);
+        const key = pick(this.#keys);
+        const other = pick(this.#keys);
         this.#history.push(`${what} ${key} ${other}`);
         await change(key, other);
         await this.#compare([key, other]);
@@ -75,13 +92,16 @@ const other = pick(this.#keys);
 
   #stored(key: string, file: File): void {
     this.#files.set(key, file);
-    for (const path of ancestorsOf(key)) if (!this.#directories.has(path)) this.#directories.set(path, true);
+    for (const path of ancestorsOf(key)) {
+      if (!this.#directories.has(path)) this.#directories.set(path, true);
+    }
   }
 
   #deleted(key: string): void {
     if (!this.#files.delete(key)) return;
-    for (const path of ancestorsOf(key))
+    for (const path of ancestorsOf(key)) {
       if (this.#directories.get(path) === true && this.#children(path).length === 0) this.#directories.delete(path);
+    }
   }
 
   #throughS3(): Record<string, (key: string, other: string) => Promise<void>> {
@@ -115,7 +135,9 @@ const other = pick(this.#keys);
       'PUT while open': whileOpen(put),
       'DELETE while open': whileOpen(remove),
       'PUT of a new key': async (key) => {
-        if (this.#files.has(key)) return assert.rejects(bucket.put(key, '', { IfNoneMatch: '*' }), { name: 'PreconditionFailed' });
+        if (this.#files.has(key)) {
+          return assert.rejects(bucket.put(key, '', { IfNoneMatch: '*' }), { name: 'PreconditionFailed' });
+        }
         const mtime = async (): Promise<bigint | undefined> =>
           (await stat(bucket.at(dirname(key)), { bigint: true }).catch(unless('ENOENT')))?.mtimeNs;
         const before = await mtime();
@@ -123,18 +145,22 @@ const other = pick(this.#keys);
         assert.notEqual(await mtime(), before, "the directory's mtime");
       },
       'DELETE of two': async (...keys) => {
-        await bucket.client.send(new s3.DeleteObjectsCommand({ Bucket: bucket.name, Delete: { Objects: keys.map((Key) => ({ Key })) } }));
+        await bucket.client.send(
+          new s3.DeleteObjectsCommand({ Bucket: bucket.name, Delete: { Objects: keys.map((Key) => ({ Key })) } }),
+        );
         for (const key of keys) this.#deleted(key);
       },
       COPY: async (key, other) => {
         const source = this.#files.get(key);
         if (source === undefined || key === other) return;
-        await bucket.client.send(new s3.CopyObjectCommand({ ...bucket.names(other), CopySource: encodeURI(`${bucket.name}/${key}`) }));
+        await bucket.client.send(
+          new s3.CopyObjectCommand({ ...bucket.names(other), CopySource: encodeURI(`${bucket.name}/${key}`) }),
+        );
         this.#stored(other, { ...source });
       },
       'multipart upload': async (key) => {
         const content = this.#content();
-const id = await bucket.startUpload(key);
+        const id = await bucket.startUpload(key);
         const part = await bucket.putPart(key, id, 1, content);
         await this.#compare([key]);
         await bucket.complete(key, id, [part]);
@@ -143,18 +169,24 @@ const id = await bucket.startUpload(key);
       tag: async (key) => {
         if (!this.#files.has(key)) return;
         const Value = String(this.#random.below(1000));
-        await bucket.client.send(new s3.PutObjectTaggingCommand({ ...bucket.names(key), Tagging: { TagSet: [{ Key: 'k', Value }] } }));
-        assert.equal((await run('getfattr', ['--only-values', '-n', 'user.s3.tags', bucket.at(key)])).stdout, `k=${Value}`);
+        await bucket.client.send(
+          new s3.PutObjectTaggingCommand({ ...bucket.names(key), Tagging: { TagSet: [{ Key: 'k', Value }] } }),
+        );
+        assert.equal(
+          (await run('getfattr', ['--only-values', '-n', 'user.s3.tags', bucket.at(key)])).stdout,
+          `k=${Value}`,
+        );
       },
     };
   }
 
   async #makeParents(key: string): Promise<void> {
-    for (const path of ancestorsOf(key).reverse())
+    for (const path of ancestorsOf(key).reverse()) {
       if (!this.#directories.has(path)) {
         await mkdir(this.#bucket.at(path));
         this.#directories.set(path, false);
       }
+    }
   }
 
   #throughMount(): Record<string, (key: string, other: string) => Promise<void>> {
@@ -167,7 +199,9 @@ const id = await bucket.startUpload(key);
       const before = await bucket.get(key);
       file.content = await change(bucket.at(key), file.content);
       files.set(key, file);
-      if (before?.content.equals(file.content) === false) assert.notEqual((await bucket.get(key))?.etag, before.etag, 'the ETag');
+      if (before?.content.equals(file.content) === false) {
+        assert.notEqual((await bucket.get(key))?.etag, before.etag, 'the ETag');
+      }
     };
     return {
       write: write(async (path) => {
@@ -215,12 +249,15 @@ const id = await bucket.startUpload(key);
     };
   }
 
-  /** Compares all names and attributes, and the contents of `changed`. The mount goes first, so that it has no time to catch up. */
+  /**
+   * Compares all names and attributes, and the contents of `changed`. The mount goes first, so that it has no time to
+   * catch up.
+   */
   async #compare(changed: readonly string[]): Promise<void> {
     const bucket = this.#bucket;
     for (const key of this.#keys) {
       const file = this.#files.get(key);
-const found = await stat(bucket.at(key)).catch(unless('ENOENT'));
+      const found = await stat(bucket.at(key)).catch(unless('ENOENT'));
       const links = [...this.#files.values()].filter((each) => each === file).length;
       assert.deepEqual([key, found?.size, found?.nlink ?? 0], [key, file?.content.length, links]);
     }
@@ -228,12 +265,21 @@ const found = await stat(bucket.at(key)).catch(unless('ENOENT'));
     for (const key of changed) {
       const { content, note } = this.#files.get(key) ?? {};
       const read = await bucket.read(key);
-const got = await bucket.get(key);
-      assert.ok(content === undefined ? read === undefined : read?.equals(content), `the content of ${key} in the mount`);
-      assert.ok(content === undefined ? got === undefined : got?.content.equals(content), `the content of ${key} through S3`);
+      const got = await bucket.get(key);
+      assert.ok(
+        content === undefined ? read === undefined : read?.equals(content),
+        `the content of ${key} in the mount`,
+      );
+      assert.ok(
+        content === undefined ? got === undefined : got?.content.equals(content),
+        `the content of ${key} through S3`,
+      );
       assert.equal(got?.note, note, `the metadata of ${key}`);
     }
-    const listed = new Map([...(await bucket.sizes(`${this.#name}/`)), ...(await bucket.sizes(`shared/${this.#name}-`))]);
+    const listed = new Map([
+      ...(await bucket.sizes(`${this.#name}/`)),
+      ...(await bucket.sizes(`shared/${this.#name}-`)),
+    ]);
     assert.deepEqual(listed, new Map([...this.#files].map(([key, { content }]) => [key, content.length])));
   }
 
@@ -244,10 +290,16 @@ const got = await bucket.get(key);
       const links = 2 + this.#children(path).filter((child) => this.#directories.has(child)).length;
       const found = await stat(bucket.at(path)).catch(unless('ENOENT'));
       assert.deepEqual([path, found?.nlink], [path, this.#directories.has(path) ? links : undefined]);
-      if (found !== undefined) assert.deepEqual([path, (await readdir(bucket.at(path))).sort()], [path, namesIn(path).sort()]);
+      if (found !== undefined) {
+        assert.deepEqual([path, (await readdir(bucket.at(path))).sort()], [path, namesIn(path).sort()]);
+      }
     }
     const shared = (await readdir(bucket.at('shared'))).filter((name) => name.startsWith(`${this.#name}-`));
     assert.deepEqual(shared.sort(), namesIn('shared').sort());
-    assert.equal((await readdir(bucket.at())).includes(this.#name), this.#directories.has(this.#name), 'the listing of the bucket');
+    assert.equal(
+      (await readdir(bucket.at())).includes(this.#name),
+      this.#directories.has(this.#name),
+      'the listing of the bucket',
+    );
   }
 }

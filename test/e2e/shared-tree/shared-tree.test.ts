@@ -26,9 +26,14 @@ async function model(t: Test, bucket: TestBucket, firstSeed: number): Promise<vo
 }
 
 /** Repeats each action of `others` for as long as the actions of `main` run, and returns the errors of all. */
-async function race(main: readonly (() => Promise<unknown>)[], others: readonly (() => Promise<unknown>)[], times = 1): Promise<string[]> {
+async function race(
+  main: readonly (() => Promise<unknown>)[],
+  others: readonly (() => Promise<unknown>)[],
+  times = 1,
+): Promise<string[]> {
   const errors: string[] = [];
-  const attempt = (action: () => Promise<unknown>): Promise<unknown> => action().catch((error: unknown) => errors.push(String(error)));
+  const attempt = (action: () => Promise<unknown>): Promise<unknown> =>
+    action().catch((error: unknown) => errors.push(String(error)));
   let running = main.length;
   await Promise.all([
     ...main.map(async (action) => {
@@ -46,29 +51,49 @@ async function races(t: Test, bucket: TestBucket): Promise<void> {
   const times = byTier(25, 250);
   const put = (key: string) => (): Promise<void> => bucket.put(key, randomBytes(8).toString('hex').repeat(300));
   const mustExist = async (): Promise<void> => {
-    if (!/^(.{16})\1{299}$/.test(await readFile(bucket.at('kept'), 'latin1'))) throw new Error('the content is a mixture');
+    if (!/^(.{16})\1{299}$/.test(await readFile(bucket.at('kept'), 'latin1'))) {
+      throw new Error('the content is a mixture');
+    }
   };
   const mustBeListed = async (): Promise<void> => {
-    if ((await readdir(bucket.at())).filter((name) => name === 'kept').length !== 1) throw new Error('the name is not listed once');
+    if ((await readdir(bucket.at())).filter((name) => name === 'kept').length !== 1) {
+      throw new Error('the name is not listed once');
+    }
   };
   await put('kept')();
-  t.same(await race([put('kept'), put('kept')], [mustExist, mustBeListed], times), [], 'a key that is replaced is always there');
+  t.same(
+    await race([put('kept'), put('kept')], [mustExist, mustBeListed], times),
+    [],
+    'a key that is replaced is always there',
+  );
 
   const create = async (): Promise<void> => (await open(bucket.at('fleeting'), 'a')).close();
   const remove = (): Promise<void> => bucket.delete('fleeting');
-  t.same(await race([put('fleeting'), put('fleeting'), remove, remove], [create], times), [], 'O_CREAT always opens a file');
+  t.same(
+    await race([put('fleeting'), put('fleeting'), remove, remove], [create], times),
+    [],
+    'O_CREAT always opens a file',
+  );
 
-  const move = (from: string, to: string) => (): Promise<void> => rename(bucket.at(from), bucket.at(to)).catch(unless('ENOENT'));
+  const move = (from: string, to: string) => (): Promise<void> =>
+    rename(bucket.at(from), bucket.at(to)).catch(unless('ENOENT'));
   const differences: string[] = [];
   for (let i = 0; i < times; i++) {
-    differences.push(...(await race([put('a'), () => bucket.delete('b')], [move('a', 'b'), move('b', 'a'), () => bucket.read('a')])));
+    differences.push(
+      ...(await race([put('a'), () => bucket.delete('b')], [move('a', 'b'), move('b', 'a'), () => bucket.read('a')])),
+    );
     const sizes = await bucket.sizes();
-    if (String((await readdir(bucket.at())).sort()) !== String([...sizes.keys()])) differences.push(`${i}: the listing`);
+    if (String((await readdir(bucket.at())).sort()) !== String([...sizes.keys()])) {
+      differences.push(`${i}: the listing`);
+    }
     for (const key of ['a', 'b']) {
-      // An open would notice a deleted inode and look the name up again. Only its attributes show that the kernel still has it.
+      // An open would notice a deleted inode and look the name up again. Only its attributes show that the kernel still
+      // has it.
       const links = (await stat(bucket.at(key)).catch(unless('ENOENT')))?.nlink ?? -1;
       if (links !== (sizes.has(key) ? 1 : -1)) differences.push(`${i}: ${key} has ${links} links`);
-      if (String(await bucket.read(key)) !== String((await bucket.get(key))?.content)) differences.push(`${i}: the content of ${key}`);
+      if (String(await bucket.read(key)) !== String((await bucket.get(key))?.content)) {
+        differences.push(`${i}: the content of ${key}`);
+      }
     }
   }
   t.same(differences.slice(0, 5), [], 'both front ends agree after renames that raced with S3');
@@ -99,9 +124,27 @@ async function ownersAndQuotas(t: Test, name: string): Promise<void> {
   const ownerOf = async (path: string): Promise<string> => (await run('stat', ['-c', '%u:%g %a', path])).stdout.trim();
   const own = await TestBucket.create(served, name, alice);
   await own.put('d/file', 'text', { ContentType: 'text/plain' });
-  t.same(await Promise.all(['', 'd', 'd/file'].map((key) => ownerOf(own.at(key)))), ['1234:2345 755', '1234:2345 755', '1234:2345 644']);
-  t.equal((await run('getfattr', ['--only-values', '-n', 'user.s3.content-type', own.at('d/file')])).stdout, 'text/plain');
-  await pool.ostraka(['bucket', 'create', pool.name, `${name}-fixed`, '--owner', 'alice', '--uid', '77', '--gid', '88']);
+  t.same(await Promise.all(['', 'd', 'd/file'].map((key) => ownerOf(own.at(key)))), [
+    '1234:2345 755',
+    '1234:2345 755',
+    '1234:2345 644',
+  ]);
+  t.equal(
+    (await run('getfattr', ['--only-values', '-n', 'user.s3.content-type', own.at('d/file')])).stdout,
+    'text/plain',
+  );
+  await pool.ostraka([
+    'bucket',
+    'create',
+    pool.name,
+    `${name}-fixed`,
+    '--owner',
+    'alice',
+    '--uid',
+    '77',
+    '--gid',
+    '88',
+  ]);
   const fixed = new TestBucket(served, `${name}-fixed`, alice);
   await fixed.put('file', '');
   t.equal(await ownerOf(fixed.at('file')), '77:88 644', "the bucket's ids take precedence");
@@ -126,11 +169,12 @@ async function ownersAndQuotas(t: Test, name: string): Promise<void> {
 
 for (const [round, state] of byTier(['degraded'], ['healthy', 'degraded']).entries()) {
   const bucket = (name: string): Promise<TestBucket> => TestBucket.create(served, `${state}-${name}`);
-  if (state === 'degraded')
+  if (state === 'degraded') {
     t.test('two disks are lost', async (t) => {
       await loseTwoDisks(served);
       t.equal((await pool.status()).disks.filter((disk) => disk.state !== 'online').length, 2);
     });
+  }
   t.test(`${state}: random changes agree with the model`, async (t) => model(t, await bucket('model'), 100 * round));
   t.test(`${state}: changes of one name race`, async (t) => races(t, await bucket('races')));
   t.test(`${state}: a GET keeps its version`, async (t) => keptVersions(t, await bucket('versions')));

@@ -1,4 +1,7 @@
-/** Tests `snapshot rollback` as a user sees it: through the command and a real mount. The cases share one pool, in order. */
+/**
+ * Tests `snapshot rollback` as a user sees it: through the command and a real mount. The cases share one pool, in
+ * order.
+ */
 import { readdir, readFile } from 'node:fs/promises';
 import t from 'tap';
 import { lacking, shell } from '../../support/place.js';
@@ -10,7 +13,8 @@ import { buildTree, everythingIn } from './tree.js';
 const pool = await TestPool.create(t);
 await pool.mount();
 const tree = pool.at('tree');
-const rollback = (...args: string[]): Promise<RunResult> => pool.ostraka(['snapshot', 'rollback', pool.name, ...args], { mayFail: true });
+const rollback = (...args: string[]): Promise<RunResult> =>
+  pool.ostraka(['snapshot', 'rollback', pool.name, ...args], { mayFail: true });
 
 await buildTree(tree);
 await pool.ostraka(['snapshot', 'create', pool.name, 'one']);
@@ -22,7 +26,10 @@ await shell(
 const changed = await everythingIn(tree);
 
 t.test('without a terminal it shows the summary, and changes nothing', async (t) => {
-  t.match(await rollback('one'), { code: 2, stderr: /remove 3 newer paths\n.*revert 2 changed[^]*move back 1 renamed path[^]*add --yes/ });
+  t.match(await rollback('one'), {
+    code: 2,
+    stderr: /remove 3 newer paths\n.*revert 2 changed[^]*move back 1 renamed path[^]*add --yes/,
+  });
   t.same(await readdir(pool.at('.ostraka', 'snapshots')), ['one']);
 });
 
@@ -30,14 +37,23 @@ t.test('the mount shows the snapshot at once, and the snapshot of the present un
   const done = await rollback('one', '--path', tree, '--yes');
   t.equal(await everythingIn(tree), before);
   t.equal(await readFile(pool.at('outside'), 'utf8'), '1\n');
-  const [, present = ''] = /run: ostraka snapshot rollback \S+ (before-rollback-\S+) --path 'tree'\n/.exec(done.stdout) ?? [];
-  t.match(JSON.parse((await rollback(present, '-y', '--json')).stdout), { snapshot: present, path: '/', failed: 0, moved: 1 });
+  const [, present = ''] =
+    /run: ostraka snapshot rollback \S+ (before-rollback-\S+) --path 'tree'\n/.exec(done.stdout) ?? [];
+  t.match(JSON.parse((await rollback(present, '-y', '--json')).stdout), {
+    snapshot: present,
+    path: '/',
+    failed: 0,
+    moved: 1,
+  });
   t.equal(await everythingIn(tree), changed);
 });
 
 t.test('a locked file stays, and the exit code says so', { skip: longOnly }, async (t) => {
   await run('chattr', ['+i', pool.at('outside')]);
-  t.match(await rollback('one', '--yes'), { code: 1, stderr: /\/outside: the file is immutable[^]*1 path could not be rolled back/ });
+  t.match(await rollback('one', '--yes'), {
+    code: 1,
+    stderr: /\/outside: the file is immutable[^]*1 path could not be rolled back/,
+  });
   t.equal(await everythingIn(tree), before);
   await run('chattr', ['-i', pool.at('outside')]);
 });
@@ -56,7 +72,12 @@ t.test('it can be repeated after kill -9', { skip: longOnly, timeout: 300_000 },
   const wanted = await everythingIn(tree);
   await shell('rm -r "$1"/many && mv "$1" "$1"-moved', [tree]);
   const running = rollback('two', '--yes');
-  await until('the rollback has begun', async () => (await readdir(`${tree}/many`).catch(() => [])).length > 0, undefined, 5);
+  await until(
+    'the rollback has begun',
+    async () => (await readdir(`${tree}/many`).catch(() => [])).length > 0,
+    undefined,
+    5,
+  );
   await pool.kill9();
   await running;
   await pool.mount();

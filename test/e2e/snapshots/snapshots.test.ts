@@ -1,5 +1,18 @@
 /** Tests snapshots as a user sees them: through the commands and a real mount. The cases share one pool, in order. */
-import { chmod, link, mkdir, open, readdir, readFile, rename, rm, stat, unlink, utimes, writeFile } from 'node:fs/promises';
+import {
+  chmod,
+  link,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  unlink,
+  utimes,
+  writeFile,
+} from 'node:fs/promises';
 import { constants } from 'node:os';
 import t from 'tap';
 import { cannotResend, shell } from '../../support/place.js';
@@ -13,10 +26,12 @@ await chmod(pool.root, 0o711);
 await pool.mount();
 const snapshots = pool.at('.ostraka', 'snapshots');
 const old = `${snapshots}/one/tree`;
-const snapshot = (verb: string, ...args: string[]): Promise<RunResult> => pool.ostraka(['snapshot', verb, pool.name, ...args]);
+const snapshot = (verb: string, ...args: string[]): Promise<RunResult> =>
+  pool.ostraka(['snapshot', verb, pool.name, ...args]);
 const refused = (verb: string, ...args: string[]): Promise<RunResult> =>
   pool.ostraka(['snapshot', verb, pool.name, ...args], { mayFail: true });
-const json = async (verb: string, ...args: string[]): Promise<unknown> => JSON.parse((await snapshot(verb, ...args, '--json')).stdout);
+const json = async (verb: string, ...args: string[]): Promise<unknown> =>
+  JSON.parse((await snapshot(verb, ...args, '--json')).stdout);
 const asOther = (...args: string[]): Promise<RunResult> => run('setpriv', [...OTHER_USER, ...args], { mayFail: true });
 
 await buildTree(pool.at('tree'));
@@ -53,8 +68,9 @@ t.test('it is read-only, and has the permissions of its time', async (t) => {
   for (const [name, change] of Object.entries(changes)) await t.rejects(change(), { code: 'EROFS' }, name);
   await rm(pool.at('live'));
   t.equal((await asOther('cat', `${old}/a/small`, `${old}/acl`)).stdout, 'small\nacl\n');
-  for (const path of [`${old}/private`, `${old}/closed/file`, pool.at('.ostraka/config')])
+  for (const path of [`${old}/private`, `${old}/closed/file`, pool.at('.ostraka/config')]) {
     t.match((await asOther('cat', path)).stderr, /Permission denied/, path);
+  }
 });
 
 t.test('with two disks gone, restore brings back every byte and attribute', async (t) => {
@@ -76,15 +92,25 @@ t.test('diff and list show what changed, and restore replaces what the kernel ha
     'removed  /tree/odd\\n\\x1b[2J\\xff',
   ];
   for (const line of wanted) t.ok(lines.includes(line), line);
-  t.match((await snapshot('list')).stdout, /^SNAPSHOT +TAKEN +FREES.*\none +\d{4}-\d\d-\d\d .*\ntwo .* [1-9]\d* B +command +-\n$/);
+  t.match(
+    (await snapshot('list')).stdout,
+    /^SNAPSHOT +TAKEN +FREES.*\none +\d{4}-\d\d-\d\d .*\ntwo .* [1-9]\d* B +command +-\n$/,
+  );
   t.equal(await readFile(pool.at('tree/private'), 'utf8'), 'private\nmore\n');
   await mkdir(pool.at('tree/large'));
   t.match(await refused('restore', 'two', 'tree'), { code: 1, stderr: /\/tree\/large: a directory is in the place/ });
   t.equal(await readFile(pool.at('tree/private'), 'utf8'), 'private\n');
   t.equal(await readFile(pool.at('tree/new'), 'utf8'), 'new\n', 'a file that the snapshot lacks stays');
   await run('chmod', ['700', pool.at('tree/a')]);
-  t.match(await json('restore', 'two', 'tree/a'), { failed: 0, omitted: 1, omissions: [{ path: '/tree/a', kind: 'permissions' }] });
-  t.match((await snapshot('restore', 'two', 'tree/a')).stderr, /\/tree\/a: the mode is 700 instead of[^]*--old-permissions/);
+  t.match(await json('restore', 'two', 'tree/a'), {
+    failed: 0,
+    omitted: 1,
+    omissions: [{ path: '/tree/a', kind: 'permissions' }],
+  });
+  t.match(
+    (await snapshot('restore', 'two', 'tree/a')).stderr,
+    /\/tree\/a: the mode is 700 instead of[^]*--old-permissions/,
+  );
   t.match(await json('restore', 'two', 'tree/a', '--old-permissions'), { omitted: 0 });
 });
 
@@ -96,7 +122,9 @@ t.test('a deleted snapshot disappears at once, and its name can be used again', 
   await writeFile(pool.at('tree/a/small'), 'later');
   await snapshot('create', 'two');
   t.equal(await readFile(`${snapshots}/two/tree/a/small`, 'utf8'), 'later');
-  t.match(await file.read(Buffer.alloc(10), 0, 10, 0).catch((error: unknown) => error), { errno: -constants.errno.ESTALE });
+  t.match(await file.read(Buffer.alloc(10), 0, 10, 0).catch((error: unknown) => error), {
+    errno: -constants.errno.ESTALE,
+  });
   await file.close();
   t.match(await pool.status(), { snapshots: { count: 2, deleting: 0, schedule: null } });
 });
@@ -121,7 +149,7 @@ t.test('cp, rsync and tar copy from it', { skip: longOnly }, async (t) => {
 t.test('open files and working directories outlive the daemon', { skip: longOnly || cannotResend() }, async (t) => {
   const content = await readFile(`${old}/large`);
   const file = await open(`${old}/large`);
-const directory = await open(`${old}/a`);
+  const directory = await open(`${old}/a`);
   for (const replace of [() => pool.ostraka(['restart', pool.name]), async () => pool.killPid(await pool.pid())]) {
     await replace();
     await TestPool.dropCaches();
@@ -143,7 +171,9 @@ t.test('bad requests are refused, and a hold keeps a snapshot', { skip: longOnly
     [2, /not in the future/, 'hold', 'one', '--until', '2001-01-01'],
     [2, /--daily/, 'schedule', '--daily', '-1'],
   ];
-  for (const [code, stderr, verb, ...args] of cases) t.match(await refused(verb, ...args), { code, stderr }, `${verb} ${args.join(' ')}`);
+  for (const [code, stderr, verb, ...args] of cases) {
+    t.match(await refused(verb, ...args), { code, stderr }, `${verb} ${args.join(' ')}`);
+  }
   t.match(await pool.ostraka(['where', `${old}/large`], { mayFail: true }), { code: 2, stderr: /is in a snapshot/ });
   await snapshot('hold', 'one', '--until', '2d');
   t.match(await refused('delete', 'one'), { code: 6, stderr: /held until/ });
@@ -157,23 +187,40 @@ t.test('the commands work on a pool that is not running, and on a served one', {
     if (state === 'served') await pool.ostraka(['serve', pool.name]);
     await snapshot('create', state);
     await snapshot('restore', 'one', `${old}/a/small`, '--to', pool.at(state, 'small'));
-    const added = ((await json('diff', state)) as { change: string; path: string }[]).filter(({ change }) => change === 'added');
+    const added = ((await json('diff', state)) as { change: string; path: string }[]).filter(
+      ({ change }) => change === 'added',
+    );
     t.same(added.map(({ path }) => path).sort(), [`/${state}`, `/${state}/small`]);
-    t.match(await json('list'), [{ name: 'one', held_until: Number }, { name: 'two', held_until: null }, { name: state }]);
+    t.match(await json('list'), [
+      { name: 'one', held_until: Number },
+      { name: 'two', held_until: null },
+      { name: state },
+    ]);
     await snapshot('delete', state);
   }
-  t.match(await json('schedule', '--hourly', '24', '--daily', '30', '--monthly', '12'), { hourly: 24, daily: 30, weekly: 0, monthly: 12 });
+  t.match(await json('schedule', '--hourly', '24', '--daily', '30', '--monthly', '12'), {
+    hourly: 24,
+    daily: 30,
+    weekly: 0,
+    monthly: 12,
+  });
   await pool.unmount();
 });
 
 t.test('the schedule travels with the disks, and starts with the daemon', { skip: longOnly }, async (t) => {
-  for (const { name, scheduled } of (await json('list')) as { name: string; scheduled: boolean }[])
+  for (const { name, scheduled } of (await json('list')) as { name: string; scheduled: boolean }[]) {
     if (scheduled) await snapshot('delete', name);
+  }
   await rm(`${pool.root}/config`, { recursive: true });
   await pool.ostraka(['import', '--disk', ...pool.disks]);
   await pool.mount('-o', 'suid,dev');
-  await until('the schedule takes a snapshot', async () => (await readdir(snapshots)).some((name) => /^\d{4}-.*Z$/.test(name)));
-  t.match((await pool.ostraka(['status', pool.name])).stdout, /snapshots +\d, holding .*\n +schedule +24 hourly, 30 daily, 12 monthly/);
+  await until('the schedule takes a snapshot', async () =>
+    (await readdir(snapshots)).some((name) => /^\d{4}-.*Z$/.test(name)),
+  );
+  t.match(
+    (await pool.ostraka(['status', pool.name])).stdout,
+    /snapshots +\d, holding .*\n +schedule +24 hourly, 30 daily, 12 monthly/,
+  );
   t.match(await readFile(pool.at('.ostraka/stats'), 'utf8'), /^snapshots [34]\nsnapshot_bytes [1-9]/m);
   t.match((await snapshot('schedule', '--off')).stdout, /has no snapshot schedule/);
 });

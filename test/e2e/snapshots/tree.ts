@@ -1,4 +1,6 @@
-/** A small tree with every kind of file and attribute, and a complete description of a tree, for the tests of snapshots. */
+/**
+ * A small tree with every kind of file and attribute, and a complete description of a tree, for the tests of snapshots.
+ */
 import { shell } from '../../support/place.js';
 
 /** The user who may read `acl` but not `private`. */
@@ -30,7 +32,10 @@ export async function buildTree(path: string): Promise<void> {
   await shell(BUILD, [path]);
 }
 
-/** Returns the type, mode, owner, mtime, link count, size, content and extended attributes of everything below a directory. */
+/**
+ * Returns the type, mode, owner, mtime, link count, size, content and extended attributes of everything below a
+ * directory.
+ */
 export async function everythingIn(path: string): Promise<string> {
   return (await shell(DESCRIBE, [path], { limitMs: 600_000 })).stdout;
 }

@@ -54,7 +54,7 @@ export class TestServer {
 
   spawn(words: readonly string[] = this.place.disks, env: NodeJS.ProcessEnv = {}): void {
     const child = spawn(process.execPath, [mainProgram, 'server', ...words], { env: { ...this.env, ...env } });
-this.#child = child;
+    this.#child = child;
     this.stdout = this.stderr = '';
     child.stdout.setEncoding('utf8').on('data', (text: string) => (this.stdout += text));
     child.stderr.setEncoding('utf8').on('data', (text: string) => (this.stderr += text));
@@ -62,11 +62,15 @@ this.#child = child;
 
   async start(words?: readonly string[], env?: NodeJS.ProcessEnv): Promise<void> {
     this.spawn(words, env);
-    await until('the server has started', async () => /^Console: .*\n/m.test(this.stdout) || this.#child?.exitCode !== null, 120_000);
+    await until(
+      'the server has started',
+      async () => /^Console: .*\n/m.test(this.stdout) || this.#child?.exitCode !== null,
+      120_000,
+    );
     const [, endpoint, console] = /^S3: +(\S+)\nConsole: (\S+)/m.exec(this.stdout) ?? [];
     if (endpoint === undefined || console === undefined) throw new Error(this.stdout + this.stderr);
     this.endpoint = endpoint;
-this.console = console;
+    this.console = console;
   }
 
   /** Resolves with the exit code. */
@@ -81,7 +85,9 @@ this.console = console;
     const config = join(this.place.root, 'config');
     await until('all processes are gone', async () => {
       const pids = await pidsOf([config]);
-      for (const signal of ['SIGSTOP', 'SIGKILL'] as const) for (const pid of pids) kill(pid, signal);
+      for (const signal of ['SIGSTOP', 'SIGKILL'] as const) {
+        for (const pid of pids) kill(pid, signal);
+      }
       return pids.length === 0;
     });
     await forgetJournals(config);
@@ -112,9 +118,17 @@ this.console = console;
 }
 
 /** Resolves with the session's role, or with the status of a refusal. `again` asks the same of that session later. */
-export async function signIn(url: string, name: string, password: string): Promise<{ role: unknown; again: () => Promise<number> }> {
+export async function signIn(
+  url: string,
+  name: string,
+  password: string,
+): Promise<{ role: unknown; again: () => Promise<number> }> {
   const body = JSON.stringify({ access_key: name, secret_key: password });
-  const answer = await fetch(`${url}/api/session`, { method: 'POST', body, headers: { 'content-type': 'application/json' } });
+  const answer = await fetch(`${url}/api/session`, {
+    method: 'POST',
+    body,
+    headers: { 'content-type': 'application/json' },
+  });
   const { role = answer.status, token = '' } = (await answer.json()) as { role?: string; token?: string };
   const headers = { cookie: answer.headers.get('set-cookie')?.split(';')[0] ?? '', 'x-console-token': token };
   return { role, again: async () => (await fetch(`${url}/api/session`, { headers })).status };

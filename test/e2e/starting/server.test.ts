@@ -12,10 +12,10 @@ import { run } from '../../support/run.js';
 import { readSource } from '../../support/sources.js';
 import { ROOT, signIn, TestServer } from './rig.js';
 
-for (const count of [1, 3])
+for (const count of [1, 3]) {
   t.test(`a new machine has everything that was acknowledged on ${count} directories`, async (t) => {
     const server = await TestServer.create(t, { disks: count });
-const hook = await startWebhook(t);
+    const hook = await startWebhook(t);
     const { disks } = server.place;
     await server.start([...disks, '--bucket', 'data']);
     t.match(server.stdout, /"msg":"S3 is served at/, 'the log goes to standard output');
@@ -26,8 +26,9 @@ const hook = await startWebhook(t);
     await server.json('alert', 'add', 'main', '--webhook', hook.url);
     await server.json('s3', 'enable', 'main', '--region', 'moon');
     await server.replaceMachine();
-    for (const secret of [SECRET, ROOT.secretAccessKey])
+    for (const secret of [SECRET, ROOT.secretAccessKey]) {
       t.equal((await run('grep', ['-rl', secret, ...disks], { mayFail: true })).stdout, '');
+    }
 
     const moved = disks.map((disk) => `${disk}-moved`).reverse();
     for (const [at, disk] of disks.entries()) await rename(disk, moved[at] ?? '');
@@ -39,7 +40,8 @@ const hook = await startWebhook(t);
     t.match((await server.ostraka(['doctor', 'main'])).stdout, 'dismissed (backup)');
     t.match((await server.ostraka(['audit', 'main'])).stdout, 'key-create');
     await until('the alert has arrived', async () => hook.events().some(({ kind }) => kind === 'unclean-stop'));
-    const hasScrubbed = ({ jobs }: StatusReport): boolean => jobs.some(({ kind, state }) => kind === 'scrub' && state === 'done');
+    const hasScrubbed = ({ jobs }: StatusReport): boolean =>
+      jobs.some(({ kind, state }) => kind === 'scrub' && state === 'done');
     await until('the schedule has scrubbed', async () => hasScrubbed(await server.json('status', 'main')));
     t.equal((await server.ostraka(['server-health'])).code, 0);
     t.equal(await server.stop(), 0);
@@ -48,20 +50,31 @@ const hook = await startWebhook(t);
     t.match(await server.json('destroy', 'main', '--confirm', 'main'), { kept: { length: 0 } });
     for (const disk of moved) t.same(await readdir(disk), []);
   });
+}
 
 t.test("the guides' commands work as they are printed", async (t) => {
   const server = await TestServer.create(t, { disks: 3 });
   const [, second = ''] = server.place.disks;
   const linesOf = async (page: string): Promise<string[]> =>
-    [...(await readSource(page)).text.matchAll(/^```sh\n([^]*?)^```/gm)].flatMap(([, code = '']) => code.trim().split('\n'));
-  const [variables = '', start = '', ...rest] = [...(await linesOf('docs/start/server.md')), ...(await linesOf('docs/guides/doctor.md'))];
+    [...(await readSource(page)).text.matchAll(/^```sh\n([^]*?)^```/gm)].flatMap(([, code = '']) =>
+      code.trim().split('\n'),
+    );
+  const [variables = '', start = '', ...rest] = [
+    ...(await linesOf('docs/start/server.md')),
+    ...(await linesOf('docs/guides/doctor.md')),
+  ];
   const wordsOf = (line: string): string[] =>
     adapted(line, { '/mnt/{a,b,c}': server.place.disks.join(' '), '/mnt/b': second, photos: 'main' })
       .split(' ')
       .slice(1);
-  await server.start(wordsOf(start).slice(1), Object.fromEntries(wordsOf(variables).map((word) => word.split('=') as [string, string])));
+  await server.start(
+    wordsOf(start).slice(1),
+    Object.fromEntries(wordsOf(variables).map((word) => word.split('=') as [string, string])),
+  );
   for (const words of rest.map(wordsOf)) {
-    if (words[0] === 'disk') for (const name of await readdir(second)) await rm(join(second, name), { recursive: true, force: true });
+    if (words[0] === 'disk') {
+      for (const name of await readdir(second)) await rm(join(second, name), { recursive: true, force: true });
+    }
     const { code, stderr } = await server.ostraka(words);
     t.equal(code, words.join(' ') === 'doctor main' ? 7 : 0, `${words.join(' ')} ${stderr}`);
   }
@@ -71,16 +84,24 @@ t.test("the guides' commands work as they are printed", async (t) => {
 t.test('new credentials replace the old ones, in S3 and in the console', async (t) => {
   const server = await TestServer.create(t, { disks: 1 });
   const words = [...server.place.disks, '--bucket', 'data'];
-const file = join(server.place.root, 'password');
+  const file = join(server.place.root, 'password');
   await server.start(words);
   await server.put('kept', 'content');
   t.match(await signIn(server.console, ROOT.accessKeyId, ROOT.secretAccessKey), { role: 'operator' });
   t.match(await signIn(server.console, ROOT.accessKeyId, 'another password'), { role: 401 });
   await writeFile(file, 'another password\n');
-  t.match(await server.ostraka(['console', 'password', 'main', '--password-file', file]), { code: 2, stderr: /root user/ });
+  t.match(await server.ostraka(['console', 'password', 'main', '--password-file', file]), {
+    code: 2,
+    stderr: /root user/,
+  });
   await server.stop();
 
-  await server.start(words, { OSTRAKA_ROOT_USER: '', OSTRAKA_ROOT_PASSWORD: '', MINIO_ROOT_USER: 'boss', MINIO_ROOT_PASSWORD_FILE: file });
+  await server.start(words, {
+    OSTRAKA_ROOT_USER: '',
+    OSTRAKA_ROOT_PASSWORD: '',
+    MINIO_ROOT_USER: 'boss',
+    MINIO_ROOT_PASSWORD_FILE: file,
+  });
   t.equal(await server.get('kept', { accessKeyId: 'boss', secretAccessKey: 'another password' }), 'content');
   await t.rejects(server.get('kept'), { name: 'InvalidAccessKeyId' });
   t.match(await signIn(server.console, 'boss', 'another password'), { role: 'operator' });
@@ -119,14 +140,16 @@ t.test('bad input changes nothing', async (t) => {
     [[disk, minio], {}, 4, /MinIO[^]*ostraka migrate/],
     [[disk, '/no-such-volume'], { container: 'oci' }, 5, /no volume/],
     [[disk, join(disk, '..', 'new'), '--code', '4+2'], {}, 2, /needs 6 disks/],
-  ] as const)
+  ] as const) {
     t.match(await server.ostraka(['server', ...words], env), { code, stderr });
+  }
   t.same(await readdir(disk), []);
   t.notOk((await readdir(join(disk, '..'))).includes('new'));
 });
 
 t.test('ranges and lists of directories', async (t) => {
   t.same(expandDirectories(['/d{1...2}/{a,b}', '/e{09..10}']), ['/d1/a', '/d1/b', '/d2/a', '/d2/b', '/e09', '/e10']);
-  for (const word of ['/d{2...1}', '/d{1...9999999999}', '/{1...99}{1...99}', 'http://h{1...4}/d', ''])
+  for (const word of ['/d{2...1}', '/d{1...9999999999}', '/{1...99}{1...99}', 'http://h{1...4}/d', '']) {
     t.throws(() => expandDirectories([word]), { code: 'EINVAL' });
+  }
 });

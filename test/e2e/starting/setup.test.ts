@@ -1,4 +1,7 @@
-/** Runs `ostraka setup` with questions and as its guide has it, with a real mail server, and follows `doctor` until no point is open. */
+/**
+ * Runs `ostraka setup` with questions and as its guide has it, with a real mail server, and follows `doctor` until no
+ * point is open.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
@@ -17,14 +20,19 @@ import { signIn } from './rig.js';
 
 const skip = (await lacking('script')) || (await lacksMailServer());
 
-/** A test must install no service on the machine that runs it. long/operations/setup.test.ts has a systemd of its own. */
+/**
+ * A test must install no service on the machine that runs it. long/operations/setup.test.ts has a systemd of its own.
+ */
 const NO_BOOT = '--no-boot';
 
 t.test("the guide's command, first with a wrong password", { skip }, async (t) => {
   const pool = await TestPool.create(t, { name: 'nas', disks: 3, raw: true, loopBytes: 256 * 1024 ** 2 });
   const mail = await startMailServer(t, { account: ['me', 'right password'] });
   const at = (name: string): string => join(pool.root, name);
-  const guide = must(/^```sh\n([^]*?)\n```/m.exec((await readSource('docs/start/setup.md')).text)?.[1], 'the guide has a command');
+  const guide = must(
+    /^```sh\n([^]*?)\n```/m.exec((await readSource('docs/start/setup.md')).text)?.[1],
+    'the guide has a command',
+  );
   const line = guide
     .replace('ostraka', `"${process.execPath}" "${mainProgram}"`)
     .replace('/mnt/{a,b,c}', pool.disks.join(' '))
@@ -55,7 +63,9 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
 
   const doctor = (...words: string[]) => pool.ostraka(['doctor', 'nas', ...words], { mayFail: true });
   const open = async (): Promise<string[]> =>
-    (JSON.parse((await doctor('--json')).stdout) as DoctorReport).points.flatMap(({ id, state }) => (state === 'open' ? id : []));
+    (JSON.parse((await doctor('--json')).stdout) as DoctorReport).points.flatMap(({ id, state }) =>
+      state === 'open' ? id : [],
+    );
   const own = ['rebuild', 'intruder', 'off-site', 'backup-key:daily'];
   await until('the first scrub and backup are done', async () => (await open()).join() === own.join(), 120_000);
   t.equal((await doctor()).code, 7);
@@ -85,13 +95,15 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
 
 t.test('the questions', { skip }, async (t) => {
   const pool = await TestPool.create(t, { name: 'nas', disks: 2, raw: true });
-const hook = await startWebhook(t);
+  const hook = await startWebhook(t);
   const keyAlone = ['setup', 'nas', '--disk', ...pool.disks, '--key-file', 'key', '--no-alert', '--dry-run'];
   await t.rejects(pool.ostraka(keyAlone), /needs --encrypt/);
-  const child = spawn('script', ['-qec', `"${process.execPath}" "${mainProgram}" setup ${NO_BOOT}`, '/dev/null'], { env: pool.env });
+  const child = spawn('script', ['-qec', `"${process.execPath}" "${mainProgram}" setup ${NO_BOOT}`, '/dev/null'], {
+    env: pool.env,
+  });
   const ended = once(child, 'close');
   let shown = '';
-let read = 0;
+  let read = 0;
   child.stdout.setEncoding('utf8').on('data', (text: string) => (shown += text));
   for (const [question, answer] of [
     ['name of the pool [nas]', ''],

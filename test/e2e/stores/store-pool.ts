@@ -51,7 +51,9 @@ export class StorePool {
 
   async damagedFiles(): Promise<string[]> {
     const damaged: string[] = [];
-    for (const [name, data] of this.files) if (!data.equals(await readFile(this.pool.at(name)))) damaged.push(name);
+    for (const [name, data] of this.files) {
+      if (!data.equals(await readFile(this.pool.at(name)))) damaged.push(name);
+    }
     return damaged;
   }
 

@@ -1,6 +1,6 @@
 /**
- * Tests jobs on a pool with unreadable blob rows. Each job must process all other blobs, report the damage when it ends, and free nothing
- * that those rows may refer to.
+ * Tests jobs on a pool with unreadable blob rows. Each job must process all other blobs, report the damage when it
+ * ends, and free nothing that those rows may refer to.
  */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';

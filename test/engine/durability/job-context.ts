@@ -1,6 +1,6 @@
 /**
- * Provides a job's environment without the daemon: a context that a test can pause, cancel and inspect, and disks whose state the test
- * controls.
+ * Provides a job's environment without the daemon: a context that a test can pause, cancel and inspect, and disks whose
+ * state the test controls.
  */
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import type { SetMember } from '../../../src/data/disk/disk-set.js';
@@ -29,7 +29,7 @@ export class TestContext implements JobContext {
 
   async checkpoint(): Promise<void> {
     this.checkpoints++;
-if (this.checkpoints >= this.endAt) throw new JobEnded();
+    if (this.checkpoints >= this.endAt) throw new JobEnded();
   }
 
   wanted(): boolean {
@@ -57,7 +57,9 @@ export class FakeDisks implements Disks {
       const state = this.states.get(number) ?? 'active';
       const capacity = async (): Promise<{ totalBytes: number; freeBytes: number }> =>
         this.capacities.get(number) ?? { totalBytes: 1e9, freeBytes: 1e9 };
-      const disk = this.out.has(number) ? undefined : ({ capacity, directory: `/disk${number}` } as Partial<Disk> as Disk);
+      const disk = this.out.has(number)
+        ? undefined
+        : ({ capacity, directory: `/disk${number}` } as Partial<Disk> as Disk);
       const member = {
         number,
         id: newUuid(seededRandom(number)),

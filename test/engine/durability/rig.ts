@@ -1,6 +1,7 @@
 /**
- * Provides a pool for tests of the durability services: the real storage layer on simulated disks (test/data/storage/rig.ts), a real namespace
- * and an in-memory index. The test controls when disks leave, return, fail, drain and join.
+ * Provides a pool for tests of the durability services: the real storage layer on simulated disks
+ * (test/data/storage/rig.ts), a real namespace and an in-memory index. The test controls when disks leave, return,
+ * fail, drain and join.
  */
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
@@ -137,25 +138,31 @@ export class DurabilityRig<Disks extends Backend = SimulatedBackend> {
 
   async locations(): Promise<Map<BlobId, Location>> {
     const found = new Map<BlobId, Location>();
-    for await (const { blobs } of surveyBlobs(this.index, systemClock))
+    for await (const { blobs } of surveyBlobs(this.index, systemClock)) {
       for (const { location } of blobs) found.set(location.blob, location);
+    }
     return found;
   }
 
   /** Counts the shards on each disk. Disk number 0 counts the missing shards. */
   async shardsByDisk(): Promise<Map<DiskNumber, number>> {
     const counts = new Map<DiskNumber, number>();
-    for (const { shards } of (await this.locations()).values())
+    for (const { shards } of (await this.locations()).values()) {
       for (const { disk } of shards) counts.set(disk, (counts.get(disk) ?? 0) + 1);
+    }
     return counts;
   }
 
   /** Counts the shard records on all online disks. */
   async countRecords(): Promise<number> {
     let count = 0;
-    for (const { member, disk } of this.disks.members())
-      if (disk !== undefined)
-        for await (const { kind } of this.storage.scanRecords(member.number, undefined, { frames: false })) if (kind === 'record') count++;
+    for (const { member, disk } of this.disks.members()) {
+      if (disk !== undefined) {
+        for await (const { kind } of this.storage.scanRecords(member.number, undefined, { frames: false })) {
+          if (kind === 'record') count++;
+        }
+      }
+    }
     return count;
   }
 
@@ -170,7 +177,11 @@ export class DurabilityRig<Disks extends Backend = SimulatedBackend> {
     const { membership } = this.disks;
     const first = must(membership.members[0], 'a member');
     const member = { ...first, number: disk, directory: `/disk${disk}` };
-    this.disks.membership = { ...membership, version: membership.version + 1, members: [...membership.members, member] };
+    this.disks.membership = {
+      ...membership,
+      version: membership.version + 1,
+      members: [...membership.members, member],
+    };
     await this.disks.bringBack(disk);
   }
 
@@ -183,7 +194,12 @@ export class DurabilityRig<Disks extends Backend = SimulatedBackend> {
   /** Frees all space that can be freed. */
   async collect(): Promise<void> {
     await this.storage.sync();
-    const collector = new Collector({ namespace: this.namespace, storage: this.storage, clock: systemClock, log: () => undefined });
+    const collector = new Collector({
+      namespace: this.namespace,
+      storage: this.storage,
+      clock: systemClock,
+      log: () => undefined,
+    });
     await collector.collect();
     await collector.collect();
   }

@@ -31,7 +31,7 @@ class Asked {
     const scan = source.scan.bind(source);
     const count = (rows: number): void => {
       this.#rows += rows;
-this.most = Math.max(this.most, this.#rows);
+      this.most = Math.max(this.most, this.#rows);
     };
     source.get = (key) => {
       count(1);
@@ -50,7 +50,14 @@ t.test('scrub and check stop nobody while they go over all blobs', async (test) 
   await index.transact((tx) => {
     for (let number = 1; number <= BLOBS; number++) {
       const blob = makeBlobId(1, number);
-      const location = { blob, codec: 0, k: 1, m: 0, bytes: 1, shards: [{ disk: 1, segment: makeSegmentId(1, 1), offset: 4096 * number }] };
+      const location = {
+        blob,
+        codec: 0,
+        k: 1,
+        m: 0,
+        bytes: 1,
+        shards: [{ disk: 1, segment: makeSegmentId(1, 1), offset: 4096 * number }],
+      };
       tx.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
     }
   });

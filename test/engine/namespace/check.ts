@@ -1,4 +1,6 @@
-/** Uses the pool's own check to verify the consistency of the rows of a committed state, and throws if it finds a fault. */
+/**
+ * Uses the pool's own check to verify the consistency of the rows of a committed state, and throws if it finds a fault.
+ */
 import { strict as assert } from 'node:assert';
 import { systemClock } from '../../../src/base/async/clock.js';
 import type { BlobId } from '../../../src/base/data/ids.js';
@@ -25,7 +27,9 @@ export async function checkRows(index: IndexStore): Promise<Checked> {
   const rows = (letter: string) => tables.get(letter) ?? [];
   return {
     blobs: new Set(rows('b').map(({ key }) => parseBlobKey(key))),
-    freeBlobs: new Set(rows('f').flatMap(({ key }) => (parseFreeKey(key).serial === 0 ? [parseFreeKey(key).blob] : []))),
+    freeBlobs: new Set(
+      rows('f').flatMap(({ key }) => (parseFreeKey(key).serial === 0 ? [parseFreeKey(key).blob] : [])),
+    ),
     inodes: new Map(rows('i').map(({ key, value }) => [parseNumberKey(key), decodeInode(parseNumberKey(key), value)])),
   };
 }

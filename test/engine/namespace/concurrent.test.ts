@@ -1,5 +1,6 @@
 /**
- * Replaces files while other callers read them and while packing and collection run. Every read must return one complete version (I3, I5).
+ * Replaces files while other callers read them and while packing and collection run. Every read must return one
+ * complete version (I3, I5).
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -85,14 +86,19 @@ t.test('files are replaced while they are read, packed and collected', async (te
 
 t.test('readers of a file that is rewritten in place see what was written', async (test) => {
   const storage = new MemoryStorage(16 * 1024, 1024);
-  const { namespace, index } = await openPool(test, { storage, settings: { commitIntervalMs: 1, writeBackBytesMax: 64 * 1024 } });
+  const { namespace, index } = await openPool(test, {
+    storage,
+    settings: { commitIntervalMs: 1, writeBackBytesMax: 64 * 1024 },
+  });
   const collector = new Collector({ namespace, storage, clock: systemClock, log: () => undefined });
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
   const blockBytes = 1000;
   const blocks = 120;
   const latest = new Array<number>(blocks).fill(0);
-  for (let block = 0; block < blocks; block++) await namespace.write(ino, handle, block * blockBytes, Buffer.alloc(blockBytes, 0), root);
+  for (let block = 0; block < blocks; block++) {
+    await namespace.write(ino, handle, block * blockBytes, Buffer.alloc(blockBytes, 0), root);
+  }
   const reader = await namespace.open(ino, O_RDONLY, root);
   let wrong = 0;
   let running = true;
@@ -136,13 +142,18 @@ t.test('readers of a file that is rewritten in place see what was written', asyn
 
 t.test('the pool fails now and then: all data is intact or its loss is reported', async (test) => {
   const storage = new MemoryStorage(16 * 1024, 1024);
-  const { namespace, index } = await openPool(test, { storage, settings: { commitIntervalMs: 2, writeBackBytesMax: 96 * 1024 } });
+  const { namespace, index } = await openPool(test, {
+    storage,
+    settings: { commitIntervalMs: 2, writeBackBytesMax: 96 * 1024 },
+  });
   const random = seededRandom(77);
   const expected = new Map<string, Buffer>();
   let told = 0;
   const write = async (file: number): Promise<void> => {
     for (let round = 0; round < 20; round++) {
-      if (random.below(3) === 0) storage.failStores = { count: 1 + random.below(2), code: random.below(2) === 0 ? 'EIO' : 'ENOSPC' };
+      if (random.below(3) === 0) {
+        storage.failStores = { count: 1 + random.below(2), code: random.below(2) === 0 ? 'EIO' : 'ENOSPC' };
+      }
       const name = `f${file}-${round}`;
       const data = version(file * 1000 + round);
       try {

@@ -1,6 +1,7 @@
 /**
- * Runs arbitrary concurrent operations on a few names, with an index that answers late or a journal that is sometimes full. In any order,
- * deleted files must leave nothing behind, and data written before a close must be found under the file's latest name.
+ * Runs arbitrary concurrent operations on a few names, with an index that answers late or a journal that is sometimes
+ * full. In any order, deleted files must leave nothing behind, and data written before a close must be found under the
+ * file's latest name.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -8,7 +9,18 @@ import { seededRandom, systemClock, type Random } from '../../../src/base/async/
 import type { Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
 import { lateIndex } from '../../metadata/index/late-index.js';
 import { checkRows } from './check.js';
-import { codeOf, contentOf, O_RDWR, O_TRUNC, openPool, pattern, root, ROOT, rowsByTable, type Pool } from './fixture.js';
+import {
+  codeOf,
+  contentOf,
+  O_RDWR,
+  O_TRUNC,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  rowsByTable,
+  type Pool,
+} from './fixture.js';
 import { MemoryStorage } from './memory-storage.js';
 
 const PROGRAMS = 5;
@@ -52,7 +64,9 @@ class Program {
     await namespace.release(ino, handle);
     if ((await linking) !== 'none') return;
     this.#known.push(ino);
-    if (!(await contentOf(namespace, ino)).equals(data)) throw new Error(`inode ${ino} lacks what was written before it was closed`);
+    if (!(await contentOf(namespace, ino)).equals(data)) {
+      throw new Error(`inode ${ino} lacks what was written before it was closed`);
+    }
     await namespace.unlink(ROOT, `published-${ino}`, root);
   }
 
@@ -83,9 +97,14 @@ class Program {
         this.#open.push([attributes.ino, handle]);
       },
       () => this.#publish(),
-      () => this.#found(async (ino) => this.#open.push([ino, await namespace.open(ino, O_RDWR | this.#one([0, 0, O_TRUNC]), someone)])),
+      () =>
+        this.#found(async (ino) =>
+          this.#open.push([ino, await namespace.open(ino, O_RDWR | this.#one([0, 0, O_TRUNC]), someone)]),
+        ),
       async () => {
-        if (this.#open.length > 0) await namespace.write(...this.#one(this.#open), random.below(30_000), pattern(9000, 1), someone);
+        if (this.#open.length > 0) {
+          await namespace.write(...this.#one(this.#open), random.below(30_000), pattern(9000, 1), someone);
+        }
       },
       () => this.#close(),
       async () => {
@@ -95,9 +114,18 @@ class Program {
         await removing;
       },
       () => namespace.unlink(...this.#place(), root),
-      () => namespace.rename(...this.#place(), ...this.#place(), { noReplace: false, exchange: random.below(4) === 0 }, root),
+      () =>
+        namespace.rename(
+          ...this.#place(),
+          ...this.#place(),
+          { noReplace: false, exchange: random.below(4) === 0 },
+          root,
+        ),
       () => this.#found(async (ino) => this.#known.push((await namespace.link(ino, ...this.#place(), root)).ino)),
-      () => this.#found((ino) => namespace.setattr(ino, this.#one([{ size: random.below(20_000) }, { mode: 0o4755 }]), someone)),
+      () =>
+        this.#found((ino) =>
+          namespace.setattr(ino, this.#one([{ size: random.below(20_000) }, { mode: 0o4755 }]), someone),
+        ),
       () => namespace.quotas.set(this.#one(this.#folders), { bytesMax: 1e9 }),
       () => namespace.quotas.clear(this.#one(this.#folders)),
       async () => {
@@ -123,7 +151,7 @@ class Program {
   }
 }
 
-for (let seed = 1; seed <= 12; seed++)
+for (let seed = 1; seed <= 12; seed++) {
   t.test(`crowd ${seed} leaves nothing of what is gone`, async (test) => {
     const pool = await openPool(test, {
       storage: new MemoryStorage(16 * 1024, 1024),
@@ -132,7 +160,9 @@ for (let seed = 1; seed <= 12; seed++)
     });
     const { namespace, index } = pool;
     const folders = [ROOT];
-    for (const name of ['x', 'y', 'z']) folders.push((await namespace.mkdir(must(folders.at(-1), 'one'), name, 0o755, root)).ino);
+    for (const name of ['x', 'y', 'z']) {
+      folders.push((await namespace.mkdir(must(folders.at(-1), 'one'), name, 0o755, root)).ino);
+    }
     const programs = Array.from({ length: PROGRAMS }, (_, number) => new Program(pool, folders, seed * 100 + number));
     await Promise.all(programs.map((program) => program.run()));
     await namespace.quotas.settled();
@@ -149,3 +179,4 @@ for (let seed = 1; seed <= 12; seed++)
     }
     await checkRows(index);
   });
+}

@@ -53,7 +53,11 @@ export interface PoolSettings {
 }
 
 /** Builds an index by applying these entries. */
-export function indexAfter(entries: readonly LogEntry[]): { index: IndexStore; log: FakeLog; working: MemoryWorkingReplica } {
+export function indexAfter(entries: readonly LogEntry[]): {
+  index: IndexStore;
+  log: FakeLog;
+  working: MemoryWorkingReplica;
+} {
   const working = new MemoryWorkingReplica(true);
   for (const entry of entries) working.apply(entry);
   const log = new FakeLog(working);
@@ -100,7 +104,13 @@ export interface Test {
   teardown(action: () => Promise<void> | void): void;
 }
 
-export async function readAll(namespace: PoolNamespace, ino: Ino, handle: number, offset: number, bytes: number): Promise<Buffer> {
+export async function readAll(
+  namespace: PoolNamespace,
+  ino: Ino,
+  handle: number,
+  offset: number,
+  bytes: number,
+): Promise<Buffer> {
   const read = await namespace.read(ino, handle, offset, bytes);
   const out = Buffer.concat(read.pieces);
   read.release();
@@ -129,7 +139,9 @@ export async function contentOf(namespace: PoolNamespace, ino: Ino): Promise<Buf
 /** Creates a file, writes `data` to it and closes it. */
 export async function writeFile(namespace: PoolNamespace, parent: Ino, name: string, data: Uint8Array): Promise<Ino> {
   const { attributes, handle } = await namespace.create(parent, name, 0o644, O_WRONLY, root);
-  for (let at = 0; at < data.length; at += 50_000) await namespace.write(attributes.ino, handle, at, data.subarray(at, at + 50_000), root);
+  for (let at = 0; at < data.length; at += 50_000) {
+    await namespace.write(attributes.ino, handle, at, data.subarray(at, at + 50_000), root);
+  }
   await namespace.flush(attributes.ino, handle);
   await namespace.release(attributes.ino, handle);
   return attributes.ino;

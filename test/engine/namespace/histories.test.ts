@@ -1,6 +1,6 @@
 /**
- * Runs random histories. It checks what processes see, what a crash at any commit leaves (I3, I4, I10), and that deleting everything leaves
- * nothing behind.
+ * Runs random histories. It checks what processes see, what a crash at any commit leaves (I3, I4, I10), and that
+ * deleting everything leaves nothing behind.
  */
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
@@ -86,7 +86,9 @@ for (const seed of [11, 12, 13, 17]) {
       await crashed.namespace.idle();
       const { blobs, inodes } = await checkRows(crashed.index);
       const tables = await rowsByTable(crashed.index);
-      for (const letter of ['u', 'p', 'z']) test.equal(tables.get(letter), undefined, `no row of the dead session in ${letter}`);
+      for (const letter of ['u', 'p', 'z']) {
+        test.equal(tables.get(letter), undefined, `no row of the dead session in ${letter}`);
+      }
       for (const row of inodes.values()) {
         const known = versions.get(row.ino);
         if ((row.mode & 0o170000) !== 0o100000 || known === undefined) continue;
@@ -96,9 +98,11 @@ for (const seed of [11, 12, 13, 17]) {
       for (const { ino, position, until, digest } of promises) {
         if (length < position || length >= until) continue;
         const row = inodes.get(ino);
-        if (row === undefined) test.fail(`inode ${ino} was closed at ${position} and is not there after ${length} commits`);
-        else if (digestOf(await contentOf(crashed.namespace, ino)) !== digest)
+        if (row === undefined) {
+          test.fail(`inode ${ino} was closed at ${position} and is not there after ${length} commits`);
+        } else if (digestOf(await contentOf(crashed.namespace, ino)) !== digest) {
           test.fail(`inode ${ino}, closed at ${position}, is another after ${length} commits`);
+        }
       }
       await collectAll(crashed);
       await freeStranded({ ...crashed, storage, ...quiet, diskSet: { disk: () => undefined } });

@@ -1,6 +1,6 @@
 /**
- * Runs random file operations against a plain model. The model tracks each file's visible content and the contents that a crash may
- * restore: any earlier version, or only the latest once all writers have closed the file.
+ * Runs random file operations against a plain model. The model tracks each file's visible content and the contents that
+ * a crash may restore: any earlier version, or only the latest once all writers have closed the file.
  */
 import { strict as assert } from 'node:assert';
 import { createHash } from 'node:crypto';
@@ -144,7 +144,14 @@ export class History {
     }
     const { attributes, handle } = await create();
     const empty = Buffer.alloc(0);
-    const file: ModelFile = { ino: attributes.ino, content: empty, links: 1, handles: [handle], versions: new Set(), closed: undefined };
+    const file: ModelFile = {
+      ino: attributes.ino,
+      content: empty,
+      links: 1,
+      handles: [handle],
+      versions: new Set(),
+      closed: undefined,
+    };
     this.#changed(file, empty);
     this.files.set(file.ino, file);
     directory.entries.set(name, file.ino);
@@ -187,7 +194,10 @@ export class History {
     const bytes = 1 + this.#random.below(CONTENT_BYTES_MAX);
     const handle = must(this.#pick(file.handles), 'it is open');
     const read = await readAll(this.#pool.namespace, file.ino, handle, offset, bytes);
-    assert.ok(read.equals(file.content.subarray(offset, offset + bytes)), `inode ${file.ino}, ${bytes} bytes at ${offset}`);
+    assert.ok(
+      read.equals(file.content.subarray(offset, offset + bytes)),
+      `inode ${file.ino}, ${bytes} bytes at ${offset}`,
+    );
     assert.equal((await this.#pool.namespace.getattr(file.ino)).size, file.content.length);
   }
 
@@ -222,9 +232,11 @@ export class History {
   async #unlink(): Promise<void> {
     const { directory, name, ino } = this.#place();
     const unlink = () => this.#pool.namespace.unlink(directory.ino, name, root);
-    if (ino === undefined) assert.equal(await codeOf(unlink), 'ENOENT');
-    else if (this.directories.has(ino)) assert.equal(await codeOf(unlink), 'EISDIR');
-    else {
+    if (ino === undefined) {
+      assert.equal(await codeOf(unlink), 'ENOENT');
+    } else if (this.directories.has(ino)) {
+      assert.equal(await codeOf(unlink), 'EISDIR');
+    } else {
       this.#unlinked(ino);
       await unlink();
       directory.entries.delete(name);
@@ -234,7 +246,9 @@ export class History {
 
   #isBelow(ino: Ino, above: Ino): boolean {
     if (ino === above) return true;
-    for (const [at, { entries }] of this.directories) if ([...entries.values()].includes(ino)) return this.#isBelow(at, above);
+    for (const [at, { entries }] of this.directories) {
+      if ([...entries.values()].includes(ino)) return this.#isBelow(at, above);
+    }
     return false;
   }
 
@@ -280,7 +294,8 @@ export class History {
       if (this.directories.has(to.ino)) this.directories.delete(to.ino);
       else this.#unlinked(to.ino);
     }
-    const rename = () => this.#pool.namespace.rename(from.directory.ino, from.name, to.directory.ino, to.name, flags, root);
+    const rename = () =>
+      this.#pool.namespace.rename(from.directory.ino, from.name, to.directory.ino, to.name, flags, root);
     assert.equal(await codeOf(rename), expected === 'same' ? 'none' : expected, `${from.name} to ${to.name}`);
     if (expected !== 'none' || from.ino === undefined) return;
     to.directory.entries.set(to.name, from.ino);
@@ -312,7 +327,8 @@ export class History {
   async #rmdir(): Promise<void> {
     const { directory, name, ino } = this.#place();
     const found = ino === undefined ? undefined : this.directories.get(ino);
-    const expected = ino === undefined ? 'ENOENT' : found === undefined ? 'ENOTDIR' : found.entries.size > 0 ? 'ENOTEMPTY' : 'none';
+    const expected =
+      ino === undefined ? 'ENOENT' : found === undefined ? 'ENOTDIR' : found.entries.size > 0 ? 'ENOTEMPTY' : 'none';
     assert.equal(await codeOf(() => this.#pool.namespace.rmdir(directory.ino, name, root)), expected);
     if (expected !== 'none' || found === undefined) return;
     this.directories.delete(found.ino);
@@ -347,12 +363,15 @@ export class History {
   /** Closes and deletes everything. */
   async removeAll(): Promise<void> {
     const { namespace } = this.#pool;
-    for (const file of this.files.values()) for (const handle of file.handles) await namespace.release(file.ino, handle);
+    for (const file of this.files.values()) {
+      for (const handle of file.handles) await namespace.release(file.ino, handle);
+    }
     const remove = async ({ ino, entries }: Directory): Promise<void> => {
       for (const [name, child] of entries) {
         const below = this.directories.get(child);
-        if (below === undefined) await namespace.unlink(ino, name, root);
-        else {
+        if (below === undefined) {
+          await namespace.unlink(ino, name, root);
+        } else {
           await remove(below);
           await namespace.rmdir(ino, name, root);
         }

@@ -1,6 +1,6 @@
 /**
- * Ends the process at arbitrary moments (I4). From its records of unsaved data and the kernel's cached pages, the next process must restore
- * the file that programs saw.
+ * Ends the process at arbitrary moments (I4). From its records of unsaved data and the kernel's cached pages, the next
+ * process must restore the file that programs saw.
  */
 import t from 'tap';
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
@@ -65,7 +65,9 @@ interface Cached {
 interface Request {
   readonly name: string;
   readonly send: (namespace: Pool['namespace'], ino: number, handle: number) => Awaitable<unknown>;
-  /** From when on the kernel has it so: it writes from its pages, and cuts them when it is told that the file is cut. */
+  /**
+   * From when on the kernel has it so: it writes from its pages, and cuts them when it is told that the file is cut.
+   */
   readonly from: 'asked' | 'answered';
   readonly now: Cached;
 }
@@ -104,7 +106,10 @@ function allocated({ content, pages }: Cached, offset: number, bytes: number, mo
     name: `${JSON.stringify(mode)} of ${bytes} at ${offset}`,
     send: (namespace, ino, handle) => namespace.allocate(ino, handle, offset, bytes, mode, root),
     from: 'answered',
-    now: { content: now, pages: new Set([...pages].filter((page) => !clears || page * PAGE < offset || (page + 1) * PAGE > end)) },
+    now: {
+      content: now,
+      pages: new Set([...pages].filter((page) => !clears || page * PAGE < offset || (page + 1) * PAGE > end)),
+    },
   };
 }
 
@@ -116,9 +121,13 @@ function copied({ content, pages }: Cached, offset: number): Request {
   data.copy(now, to);
   return {
     name: `copy of ${data.length} to ${to}`,
-    send: (namespace, ino, handle) => namespace.copyRange({ ino, handle, offset: 0 }, { ino, handle, offset: to }, data.length, root),
+    send: (namespace, ino, handle) =>
+      namespace.copyRange({ ino, handle, offset: 0 }, { ino, handle, offset: to }, data.length, root),
     from: 'answered',
-    now: { content: now, pages: new Set([...pages].filter((page) => (page + 1) * PAGE <= to || page * PAGE >= to + data.length)) },
+    now: {
+      content: now,
+      pages: new Set([...pages].filter((page) => (page + 1) * PAGE <= to || page * PAGE >= to + data.length)),
+    },
   };
 }
 
@@ -126,7 +135,9 @@ function randomRequest(random: Random, cached: Cached, seed: number): Request {
   const offset = random.below(3) === 0 ? cached.content.length : random.below(40_000);
   const kind = random.below(7);
   if (kind === 4) return truncated(cached, random.below(2) === 0 ? 0 : offset);
-  if (kind === 5) return allocated(cached, offset, 10_000, must(allocateModes[random.below(allocateModes.length)], 'there are some'));
+  if (kind === 5) {
+    return allocated(cached, offset, 10_000, must(allocateModes[random.below(allocateModes.length)], 'there are some'));
+  }
   if (kind === 6 && cached.content.length > 0 && cached.content.length < 100_000) return copied(cached, offset);
   return written(cached, offset, pattern(1 + random.below(random.below(3) === 0 ? 70_000 : 5000), seed));
 }
@@ -199,7 +210,14 @@ async function goOn({ pool, ino, handle, unnamed }: History, moment: Moment): Pr
     ghosts: [],
   };
   const entries = pool.log.entries.slice(0, moment.entries);
-  const { namespace } = await openPool(t, { storage: pool.storage.copy(), entries, epoch: 2, unsaved, written: notes, inherited });
+  const { namespace } = await openPool(t, {
+    storage: pool.storage.copy(),
+    entries,
+    epoch: 2,
+    unsaved,
+    written: notes,
+    inherited,
+  });
   await namespace.takeover.restore(async function* (_ino, start, end) {
     for (let at = start; at < end && cached.pages.has(Math.floor(at / PAGE));) {
       const next = Math.min(end, (Math.floor(at / PAGE) + 1) * PAGE);

@@ -1,19 +1,32 @@
 /**
- * Tests that no data moves to a less protected place while disks are offline (I2). Inline data stays in the index, and intact blobs stay
- * intact.
+ * Tests that no data moves to a less protected place while disks are offline (I2). Inline data stays in the index, and
+ * intact blobs stay intact.
  */
 import t from 'tap';
 import { PACK_LACKING_BYTES_MIN } from '../../../src/engine/namespace/limits.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import { checkRows } from './check.js';
-import { collect, contentOf, openPool, pattern, root, ROOT, rowsByTable, until, writeFile, type Pool } from './fixture.js';
+import {
+  collect,
+  contentOf,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  rowsByTable,
+  until,
+  writeFile,
+  type Pool,
+} from './fixture.js';
 
 const BYTES = 3000;
 const NOTHING = { sparsePacks: 0, windows: 0, windowBytes: 0 };
 
 async function many(pool: Pool, files: number): Promise<number[]> {
   const inos: number[] = [];
-  for (let file = 0; file < files; file++) inos.push(await writeFile(pool.namespace, ROOT, `f${file}`, pattern(BYTES, file)));
+  for (let file = 0; file < files; file++) {
+    inos.push(await writeFile(pool.namespace, ROOT, `f${file}`, pattern(BYTES, file)));
+  }
   return inos;
 }
 
@@ -23,7 +36,9 @@ async function inlineExtents(pool: Pool): Promise<number> {
 
 async function wrong(pool: Pool, inos: readonly number[]): Promise<number[]> {
   const files: number[] = [];
-  for (const [file, ino] of inos.entries()) if (!(await contentOf(pool.namespace, ino)).equals(pattern(BYTES, file))) files.push(file);
+  for (const [file, ino] of inos.entries()) {
+    if (!(await contentOf(pool.namespace, ino)).equals(pattern(BYTES, file))) files.push(file);
+  }
   return files;
 }
 
@@ -51,7 +66,9 @@ t.test('a disk goes offline while a pack is stored', async (test) => {
     const before = await openPool(test);
     const inos = await many(before, 20);
     // After a start nothing is in memory.
-    const pool = fromMemory ? before : await openPool(test, { storage: before.storage, entries: before.log.entries, epoch: 2 });
+    const pool = fromMemory
+      ? before
+      : await openPool(test, { storage: before.storage, entries: before.log.entries, epoch: 2 });
     pool.storage.missing = [2];
     pool.storage.hold();
     const packing = pool.namespace.packer.packAll();
@@ -90,7 +107,9 @@ t.test('sparse packs stay what they are', async (test) => {
   const { namespace, storage } = pool;
   const inos = await many(pool, 200);
   await namespace.packer.packAll();
-  for (let file = 20; file < 200; file++) if (file % 10 !== 0) await namespace.unlink(ROOT, `f${file}`, root);
+  for (let file = 20; file < 200; file++) {
+    if (file % 10 !== 0) await namespace.unlink(ROOT, `f${file}`, root);
+  }
   await collect(pool);
   const { usedBytes, stores } = storage;
   storage.lacking = true;

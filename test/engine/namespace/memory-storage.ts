@@ -1,7 +1,7 @@
 /**
- * Implements the storage layer as a map of blobs, for tests of the layers above it. It can simulate stores that fail (`failStores`), wait
- * (`hold`) or leave shards missing (`missing`), a full pool (`capacityBytes`) and reads that fail (`failReads`). Reading or freeing a blob
- * that does not exist fails an assertion.
+ * Implements the storage layer as a map of blobs, for tests of the layers above it. It can simulate stores that fail
+ * (`failStores`), wait (`hold`) or leave shards missing (`missing`), a full pool (`capacityBytes`) and reads that fail
+ * (`failReads`). Reading or freeing a blob that does not exist fails an assertion.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError, type ErrnoName } from '../../../src/base/errors.js';
@@ -144,7 +144,11 @@ export class MemoryStorage implements Storage {
     return location;
   }
 
-  async store(data: Uint8Array, _streamed?: boolean, { storageClass, k, m, usesReserve } = this.profileOf(0)): Promise<StoredBlob> {
+  async store(
+    data: Uint8Array,
+    _streamed?: boolean,
+    { storageClass, k, m, usesReserve } = this.profileOf(0),
+  ): Promise<StoredBlob> {
     assert(data.length > 0 && data.length <= this.blobBytesMax, `blob of ${data.length} bytes`);
     this.stores++;
     this.#inFlight++;
@@ -164,11 +168,22 @@ export class MemoryStorage implements Storage {
       this.failStores.count--;
       throw new OperatingError(this.failStores.code, 'told to fail');
     }
-    if (this.usedBytes + data.length > this.capacityBytes + (usesReserve ? this.reserveBytes : -this.#backupBytes()))
+    if (this.usedBytes + data.length > this.capacityBytes + (usesReserve ? this.reserveBytes : -this.#backupBytes())) {
       throw new OperatingError('ENOSPC', 'full');
+    }
     const blob = makeBlobId(this.epoch, this.#counter++);
-    const shards = Array.from({ length: k + m }, (_, shard) => (this.missing.includes(shard) ? nowhere : this.#place(shard)));
-    const location: Location = { blob, codec: 0, k, m, bytes: data.length, shards, ...(storageClass > 0 && { storageClass }) };
+    const shards = Array.from({ length: k + m }, (_, shard) =>
+      this.missing.includes(shard) ? nowhere : this.#place(shard),
+    );
+    const location: Location = {
+      blob,
+      codec: 0,
+      k,
+      m,
+      bytes: data.length,
+      shards,
+      ...(storageClass > 0 && { storageClass }),
+    };
     this.blobs.set(blob, { data: before, places: new Map() });
     this.#keep(location);
     return { location, missing: this.missing };
@@ -249,11 +264,16 @@ export class MemoryStorage implements Storage {
 
   /** A shard is lost, as when its disk breaks. */
   lose(blob: BlobId, shard: number): void {
-    for (const { place, shard: number } of this.blobs.get(blob)?.places.values() ?? []) if (number === shard) this.#drop(blob, place);
+    for (const { place, shard: number } of this.blobs.get(blob)?.places.values() ?? []) {
+      if (number === shard) this.#drop(blob, place);
+    }
   }
 
   async rebuild(location: Location, shards: readonly number[]): Promise<StoredBlob> {
-    const now = { ...location, shards: location.shards.map((place, shard) => (shards.includes(shard) ? this.#place(shard) : place)) };
+    const now = {
+      ...location,
+      shards: location.shards.map((place, shard) => (shards.includes(shard) ? this.#place(shard) : place)),
+    };
     this.#keep(now);
     return { location: now, missing: now.shards.flatMap(({ disk }, shard) => (disk === 0 ? [shard] : [])) };
   }
@@ -271,14 +291,26 @@ export class MemoryStorage implements Storage {
   }
 
   async *scanRecords(disk: number): AsyncIterable<ScannedRecord> {
-    for (const [blob, { data, places }] of [...this.blobs])
-      for (const { shard, place } of [...places.values()])
+    for (const [blob, { data, places }] of [...this.blobs]) {
+      for (const { shard, place } of [...places.values()]) {
         if (place.disk === disk) {
           const { k, m } = this;
           const cursor = { segment: place.segment, offset: place.offset + 4096 };
           const header = { codec: 0, k, m, blobBytes: data.length, digest: 0 };
-          yield { kind: 'record', state: 'good', code: undefined, blob, shard, ...place, bytes: 4096, ...header, cursor };
+          yield {
+            kind: 'record',
+            state: 'good',
+            code: undefined,
+            blob,
+            shard,
+            ...place,
+            bytes: 4096,
+            ...header,
+            cursor,
+          };
         }
+      }
+    }
   }
 
   async setAside(): Promise<boolean> {
@@ -302,9 +334,11 @@ export class MemoryStorage implements Storage {
   }
 
   async *scan(): AsyncIterable<FoundRecord> {
-    for (const [blob, { places }] of [...this.blobs])
-      for (const { shard, place } of [...places.values()])
+    for (const [blob, { places }] of [...this.blobs]) {
+      for (const { shard, place } of [...places.values()]) {
         if (segmentEpoch(place.segment) < this.epoch) yield { blob, shard, ...place, bytes: 4096 };
+      }
+    }
   }
 
   async freeRecord({ blob, disk, segment, offset }: FoundRecord): Promise<void> {

@@ -1,7 +1,12 @@
 /** Builds the rows of mirrors by hand, so that a test can hold a mirror in any phase. */
 import { parse } from 'valibot';
 import { uuid } from '../../../src/base/data/schemas.js';
-import { encodeMirror, type Receipt, mirrorKey, type TreeState } from '../../../src/metadata/index/schema/mirror-rows.js';
+import {
+  encodeMirror,
+  type Receipt,
+  mirrorKey,
+  type TreeState,
+} from '../../../src/metadata/index/schema/mirror-rows.js';
 import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 
@@ -21,7 +26,11 @@ export const receiptOf = (fields: Partial<Receipt>): Receipt => ({
 });
 
 /** Makes a directory a mirror. With `promoted`, it becomes an ordinary one. */
-export async function setMirror({ metadataStore, objects }: PoolNamespace, directory: Ino, receipt?: Receipt | 'promoted'): Promise<void> {
+export async function setMirror(
+  { metadataStore, objects }: PoolNamespace,
+  directory: Ino,
+  receipt?: Receipt | 'promoted',
+): Promise<void> {
   const row = receipt === 'promoted' ? undefined : { directory, adopted: true, receipt };
   await objects.changes.first('replicas', async (change) => {
     if (row === undefined) change.delete(mirrorKey(directory));

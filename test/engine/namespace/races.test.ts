@@ -57,7 +57,9 @@ t.test('a blob goes right behind a move of one of its shards: nobody takes it fo
   await writeFile(namespace, ROOT, 'f', pattern(50_000, 1));
   const [row] = (await rowsByTable(namespace.metadataStore.index)).get('b') ?? [];
   const old = decodeLocation(decodeLocationRow(must(row, 'it has a blob').value));
-  const shards = old.shards.map((place, shard) => (shard === 0 ? { ...place, offset: place.offset + (1 << 20) } : place));
+  const shards = old.shards.map((place, shard) =>
+    shard === 0 ? { ...place, offset: place.offset + (1 << 20) } : place,
+  );
   await Promise.all([locations.swap(old, { ...old, shards }), namespace.unlink(ROOT, 'f', root)]);
   test.equal(await locations.find(old.blob), undefined);
 });
@@ -269,8 +271,11 @@ t.test('a scratch file without a name that is written over and over takes its le
   const { ino } = attributes;
   await namespace.unlink(ROOT, 'f', root);
   const window = storage.blobBytesMax;
-  for (let round = 0; round < 5; round++)
-    for (let at = 0; at < 4; at++) await namespace.write(ino, handle, at * window, pattern(window, round * 4 + at), root);
+  for (let round = 0; round < 5; round++) {
+    for (let at = 0; at < 4; at++) {
+      await namespace.write(ino, handle, at * window, pattern(window, round * 4 + at), root);
+    }
+  }
   await namespace.idle();
   for (let turn = 0; turn < 1000 && storage.usedBytes > 4 * window; turn++) {
     await new Promise((resolve) => setTimeout(resolve, 2));
@@ -281,27 +286,32 @@ t.test('a scratch file without a name that is written over and over takes its le
   await namespace.release(ino, handle);
 });
 
-t.test('times of an unlinked file that come after its last close, while it is being committed, do not keep it', async (test) => {
-  const { namespace, storage } = await openPool(test, { settings: { commitIntervalMs: 2 } });
-  const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
-  const { ino } = attributes;
-  await namespace.write(ino, handle, 0, pattern(50_000, 1), root);
-  storage.hold();
-  const committed = namespace.fsync(ino, handle, false);
-  await namespace.unlink(ROOT, 'f', root);
-  const closed = namespace.release(ino, handle);
-  const time = { seconds: 2e9, nanoseconds: 0 };
-  const told = namespace.setattr(ino, { mtime: time, ctime: time }, { ...root, datesContent: true });
-  storage.letGo();
-  await Promise.all([committed, closed, told]);
-  namespace.forget(ino, 1);
-  for (let turn = 0; turn < 1000 && namespace.status().activeInodes > 0; turn++) await new Promise((resolve) => setTimeout(resolve, 2));
-  test.match(namespace.status(), { activeInodes: 0, inodes: 1, usedBytes: 0 });
-});
+t.test(
+  'times of an unlinked file that come after its last close, while it is being committed, do not keep it',
+  async (test) => {
+    const { namespace, storage } = await openPool(test, { settings: { commitIntervalMs: 2 } });
+    const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
+    const { ino } = attributes;
+    await namespace.write(ino, handle, 0, pattern(50_000, 1), root);
+    storage.hold();
+    const committed = namespace.fsync(ino, handle, false);
+    await namespace.unlink(ROOT, 'f', root);
+    const closed = namespace.release(ino, handle);
+    const time = { seconds: 2e9, nanoseconds: 0 };
+    const told = namespace.setattr(ino, { mtime: time, ctime: time }, { ...root, datesContent: true });
+    storage.letGo();
+    await Promise.all([committed, closed, told]);
+    namespace.forget(ino, 1);
+    for (let turn = 0; turn < 1000 && namespace.status().activeInodes > 0; turn++) {
+      await new Promise((resolve) => setTimeout(resolve, 2));
+    }
+    test.match(namespace.status(), { activeInodes: 0, inodes: 1, usedBytes: 0 });
+  },
+);
 
 t.test('a read between a commit and the answer of the index sees all of the commit', async (test) => {
   let begins = async (): Promise<void> => undefined;
-let committed = async (): Promise<void> => undefined;
+  let committed = async (): Promise<void> => undefined;
   const slow = (index: IndexStore): IndexStore =>
     over(index, {
       transact: async (body, onCommit) => {
@@ -317,14 +327,15 @@ let committed = async (): Promise<void> => undefined;
     return { ino: attributes.ino, handle };
   };
   const from = await open('from');
-const to = await open('to');
+  const to = await open('to');
   // With holes between them: so many extents that a reader asks for no more than it reads.
   for (const [{ ino, handle }, letter] of [
     [from, 'b'],
     [to, 'a'],
   ] as const) {
-    for (let piece = 0; piece < 2 * EXTENT_RANGE_ROWS; piece++)
+    for (let piece = 0; piece < 2 * EXTENT_RANGE_ROWS; piece++) {
       await namespace.write(ino, handle, piece * 100, Buffer.alloc(60, letter), root);
+    }
     await namespace.flush(ino, handle);
   }
   const offset = 5000;

@@ -44,14 +44,16 @@ t.test('an upload of thousands of parts goes', async (test) => {
 for (const [what, commitIntervalMs] of [
   ['the pool is synced', 3_600_000],
   ['the commit interval has passed', 1],
-] as const)
+] as const) {
   t.test(`hundreds of small files are committed when ${what}`, async (test) => {
     const clock = countingClock();
     const { namespace } = await openPool(test, { clock, settings: { commitIntervalMs } });
     const files: Awaited<ReturnType<typeof namespace.create>>[] = [];
     for (let file = 0; file < 300; file++) files.push(await namespace.create(ROOT, `f${file}`, 0o644, O_RDWR, root));
     clock.turns = 0;
-    for (const { attributes, handle } of files) await namespace.write(attributes.ino, handle, 0, Buffer.from('written'), root);
+    for (const { attributes, handle } of files) {
+      await namespace.write(attributes.ino, handle, 0, Buffer.from('written'), root);
+    }
     if (commitIntervalMs > 1) await namespace.syncAll();
     else await until(() => namespace.status().dirtyBytes === 0);
     test.ok(clock.turns >= 30, `${clock.turns} yields`);
@@ -60,6 +62,7 @@ for (const [what, commitIntervalMs] of [
       await namespace.release(attributes.ino, handle);
     }
   });
+}
 
 t.test('a thousand small pieces of a file are one commit', async (test) => {
   const clock = countingClock();
@@ -102,7 +105,10 @@ t.test('a commit whose write-back is lost while it yields changes nothing', asyn
 });
 
 t.test('more files are synced while the log has no room than transactions may wait', async (test) => {
-  const { namespace, log, logged } = await openPool(test, { clock: countingClock(), settings: { writeBackBytesMax: 1 << 26 } });
+  const { namespace, log, logged } = await openPool(test, {
+    clock: countingClock(),
+    settings: { writeBackBytesMax: 1 << 26 },
+  });
   const inos: number[] = [];
   for (let file = 0; file < INDEX_WAITERS_MAX + 100; file++) {
     const { attributes, handle } = await namespace.create(ROOT, `f${file}`, 0o644, O_RDWR, root);
@@ -116,6 +122,8 @@ t.test('more files are synced while the log has no room than transactions may wa
   await synced;
   test.same(logged, []);
   let written = 0;
-  for (const ino of inos) if ((await contentOf(namespace, ino)).toString() === 'written') written++;
+  for (const ino of inos) {
+    if ((await contentOf(namespace, ino)).toString() === 'written') written++;
+  }
   test.equal(written, inos.length);
 });

@@ -30,7 +30,9 @@ export class BucketRig {
   static async open(t: Test, settings: PoolSettings = {}): Promise<BucketRig> {
     const pool = await openPool(t, settings);
     const { objects } = pool.namespace;
-    const bucket = objects.buckets.get('photos') ?? (await objects.buckets.create({ name: 'photos', owner: 'main', creator: owner }));
+    const bucket =
+      objects.buckets.get('photos') ??
+      (await objects.buckets.create({ name: 'photos', owner: 'main', creator: owner }));
     return new BucketRig(pool, objects, bucket);
   }
 
@@ -39,19 +41,30 @@ export class BucketRig {
     const draft = await this.store.draft(this.bucket, key, data.length);
     try {
       for (let at = 0; at < data.length; at += 10_000) await draft.write(data.subarray(at, at + 10_000));
-      return (await this.store.put(this.bucket, key, draft, { owner, etag: md5(data), metadata: new Map(), ...options })).etag;
+      return (
+        await this.store.put(this.bucket, key, draft, { owner, etag: md5(data), metadata: new Map(), ...options })
+      ).etag;
     } finally {
       await draft.close();
     }
   }
 
   createUpload(key: string): Promise<Upload> {
-    return this.store.uploads.create(this.bucket, { key, initiator: 'main', metadata: new Map(), checksumAlgorithm: '', checksumType: '' });
+    return this.store.uploads.create(this.bucket, {
+      key,
+      initiator: 'main',
+      metadata: new Map(),
+      checksumAlgorithm: '',
+      checksumType: '',
+    });
   }
 
   /** @param meanwhile runs while the part is arriving */
   async putPart(upload: Upload, number: number, data: Uint8Array, meanwhile?: () => Promise<unknown>): Promise<Part> {
-    const draft = await this.store.draft(this.bucket, upload.key, data.length, undefined, { upload: upload.id, number });
+    const draft = await this.store.draft(this.bucket, upload.key, data.length, undefined, {
+      upload: upload.id,
+      number,
+    });
     try {
       await draft.write(data);
       await meanwhile?.();

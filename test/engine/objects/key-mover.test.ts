@@ -14,11 +14,13 @@ async function appears(rig: BucketRig, path: string): Promise<void> {
 t.test('a deletion through S3 moves the keys that it no longer blocks', async (t) => {
   const rig = await BucketRig.open(t);
   const { store, bucket } = rig;
-  for (const key of ['a', 'a/b', 'a/b/c', 'a//d', 'e/f/g', 'e']) await rig.put(key, key, { metadata: new Map([['meta.key', key]]) });
+  for (const key of ['a', 'a/b', 'a/b/c', 'a//d', 'e/f/g', 'e']) {
+    await rig.put(key, key, { metadata: new Map([['meta.key', key]]) });
+  }
   await rig.put('a/', '');
   const describe = (): Promise<unknown[]> => Promise.all(['a/b', 'a/b/c', 'e'].map((key) => store.head(bucket, key)));
   const before = await describe();
-const folder = await store.head(bucket, 'a/');
+  const folder = await store.head(bucket, 'a/');
   await store.delete(bucket, 'a');
   await store.delete(bucket, 'e/f/g');
   await appears(rig, 'a/b');
@@ -42,7 +44,8 @@ t.test('a removal through the mount moves them too, with their versions', async 
   await store.buckets.setVersioning(bucket, { state: 'enabled' });
   await namespace.mkdir(bucket.directory, 'd', 0o755, root);
   for (const content of ['one', 'two']) await rig.put('d', content);
-  const versions = (): Promise<unknown> => store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 9 });
+  const versions = (): Promise<unknown> =>
+    store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 9 });
   const before = await versions();
   await namespace.rmdir(bucket.directory, 'd');
   await appears(rig, 'd');
@@ -97,28 +100,33 @@ t.test('a restore gives no second file to a key that has moved since the snapsho
   t.equal(await rig.ino('.s3-keys/a._b'), undefined);
 });
 
-for (const isVersioned of [false, true])
-  t.test(`a ${isVersioned ? 'versioned ' : ''}file is restored although a moved key has made a directory in its place`, async (t) => {
-    const rig = await VersionRig.open(t, isVersioned ? { state: 'enabled' } : {});
-    const { namespace, store, bucket, s3 } = rig;
-    await namespace.setattr((await namespace.mkdir(bucket.directory, 'private', 0o700, root)).ino, owner, root);
-    const keys = ['a', 'a/b', 'private/c', 'private/c/d'];
-    for (const key of keys) await s3.put(key, key);
-    await namespace.snapshots.create('s');
-    for (const key of ['a', 'private/c']) await store.delete(bucket, key);
-    for (const key of ['a/b', 'private/c/d']) await appears(s3, key);
-    for (let round = 0; round < 2; round++) {
-      t.match(await restore(s3.pool, '/'), { failed: 0, reasons: /the file goes into .s3-keys/ });
-      t.same(await Promise.all(keys.map((key) => rig.read(key))), keys);
-    }
-    const modeOf = async (name: string): Promise<number> => (await namespace.getattr(await s3.existing(`.s3-keys/${name}`))).mode & 0o777;
-    t.same([await modeOf('a'), await modeOf('private._c')], [0o644, 0o600]);
-    await store.delete(bucket, 'a/b');
-    await appears(s3, 'a');
-    await store.delete(bucket, 'a');
-    await namespace.mkdir(bucket.directory, 'a', 0o755, root);
-    await t.rejects(restore(s3.pool, 'photos/a'), { code: 'EISDIR' }, 'a directory of the mount is still in the way');
-  });
+for (const isVersioned of [false, true]) {
+  t.test(
+    `a ${isVersioned ? 'versioned ' : ''}file is restored although a moved key has made a directory in its place`,
+    async (t) => {
+      const rig = await VersionRig.open(t, isVersioned ? { state: 'enabled' } : {});
+      const { namespace, store, bucket, s3 } = rig;
+      await namespace.setattr((await namespace.mkdir(bucket.directory, 'private', 0o700, root)).ino, owner, root);
+      const keys = ['a', 'a/b', 'private/c', 'private/c/d'];
+      for (const key of keys) await s3.put(key, key);
+      await namespace.snapshots.create('s');
+      for (const key of ['a', 'private/c']) await store.delete(bucket, key);
+      for (const key of ['a/b', 'private/c/d']) await appears(s3, key);
+      for (let round = 0; round < 2; round++) {
+        t.match(await restore(s3.pool, '/'), { failed: 0, reasons: /the file goes into .s3-keys/ });
+        t.same(await Promise.all(keys.map((key) => rig.read(key))), keys);
+      }
+      const modeOf = async (name: string): Promise<number> =>
+        (await namespace.getattr(await s3.existing(`.s3-keys/${name}`))).mode & 0o777;
+      t.same([await modeOf('a'), await modeOf('private._c')], [0o644, 0o600]);
+      await store.delete(bucket, 'a/b');
+      await appears(s3, 'a');
+      await store.delete(bucket, 'a');
+      await namespace.mkdir(bucket.directory, 'a', 0o755, root);
+      await t.rejects(restore(s3.pool, 'photos/a'), { code: 'EISDIR' }, 'a directory of the mount is still in the way');
+    },
+  );
+}
 
 t.test('a directory is restored although a moved key has put its file in that place', async (t) => {
   const rig = await VersionRig.open(t, { state: 'enabled' });

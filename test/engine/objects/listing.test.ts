@@ -1,4 +1,6 @@
-/** Tests that every key can be stored, listed in order and deleted, by comparing random operations with a sorted list. */
+/**
+ * Tests that every key can be stored, listed in order and deleted, by comparing random operations with a sorted list.
+ */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { lateIndex } from '../../metadata/index/late-index.js';
@@ -38,17 +40,21 @@ function expected(keys: Iterable<string>, prefix: string, delimiter: string, aft
   return [...new Set(items)].filter((item) => byBytes(item, after) > 0).sort(byBytes);
 }
 
-for (let seed = 1; seed <= 6; seed++)
+for (let seed = 1; seed <= 6; seed++) {
   t.test(`random keys agree with a sorted list, seed ${seed}`, async (t) => {
     const rig = await BucketRig.open(t, seed % 2 === 0 ? { wrap: lateIndex } : {});
     const random = seededRandom(seed);
     const pick = <T>(list: readonly T[]): T => list[random.below(list.length)] as T;
-    const text = (pieces: number): string => Array.from({ length: pieces }, () => pick(seed > 3 ? PIECES : PIECES.slice(0, 10))).join('');
+    const text = (pieces: number): string =>
+      Array.from({ length: pieces }, () => pick(seed > 3 ? PIECES : PIECES.slice(0, 10))).join('');
     const model = new Map<string, string>();
-    const near = (): string => [...(pick([...model.keys()]) ?? '')].slice(0, random.below(8) ** 3).join('') + text(random.below(2));
+    const near = (): string =>
+      [...(pick([...model.keys()]) ?? '')].slice(0, random.below(8) ** 3).join('') + text(random.below(2));
     const wrong: unknown[] = [];
     for (let step = 0; step < 500; step++) {
-      const key = [...((random.below(2) === 0 ? near() : '') + text(1 + random.below(4)))].slice(0, 250 + random.below(250)).join('');
+      const key = [...((random.below(2) === 0 ? near() : '') + text(1 + random.below(4)))]
+        .slice(0, 250 + random.below(250))
+        .join('');
       if (Buffer.byteLength(key) > 1024) continue;
       if (random.below(4) > 0) {
         const content = random.below(2) === 0 ? '' : String(step);
@@ -59,7 +65,11 @@ for (let seed = 1; seed <= 6; seed++)
         if ((await rig.store.delete(rig.bucket, gone)).existed !== model.delete(gone)) wrong.push({ gone });
       }
       if (step % 3 !== 0) continue;
-      const options = { prefix: pick(['', near()]), delimiter: pick(['', '/', '/', 'a', '.', 'é', '/a']), after: pick(['', near()]) };
+      const options = {
+        prefix: pick(['', near()]),
+        delimiter: pick(['', '/', '/', 'a', '.', 'é', '/a']),
+        after: pick(['', near()]),
+      };
       const found = await rig.list({ ...options, limit: pick([3, 1000]) });
       const wanted = expected(model.keys(), options.prefix, options.delimiter, options.after);
       if (JSON.stringify(found) !== JSON.stringify(wanted)) wrong.push({ options, found, wanted });
@@ -72,6 +82,7 @@ for (let seed = 1; seed <= 6; seed++)
     t.equal(rig.pool.namespace.status().inodes, 2, 'only the root and the bucket remain');
     await checkRows(rig.pool.index);
   });
+}
 
 t.test('a listing shows the regular files of the mount, and nothing else', async (t) => {
   const rig = await BucketRig.open(t);
@@ -87,7 +98,9 @@ t.test('a listing shows the regular files of the mount, and nothing else', async
   for (const name of ['a-b', 'a.txt']) await writeFile(namespace, top, name, Buffer.from('x'));
   t.same(await rig.list(), ['a-b', 'a.txt', 'a/b']);
   t.same(await rig.list({ delimiter: '/' }), ['a-b', 'a.txt', 'a/']);
-  for (const key of ['link', 'link/secret', '../outside/secret', 'fifo', 'empty/', 'a', 'a/']) t.equal(await rig.get(key), undefined, key);
+  for (const key of ['link', 'link/secret', '../outside/secret', 'fifo', 'empty/', 'a', 'a/']) {
+    t.equal(await rig.get(key), undefined, key);
+  }
   await rig.put('link/secret', 'mine');
   t.equal((await namespace.getattr(outside.ino)).size, 1);
   t.ok(await rig.ino('.s3-keys/link._secret'), 'a key behind a link is escaped');

@@ -27,7 +27,11 @@ void t.test('while the mount is away, nothing that the kernel may have cached ch
   for (const [what, change] of Object.entries(changes)) test.equal(await codeOf(change), 'EBUSY', what);
   test.same(await rig.history('key'), ['second', 'first']);
   await store.buckets.configure(bucket, 'tags', 'a=b');
-  test.equal(must(store.buckets.get(bucket.name), 'the bucket').settings.get('tags'), 'a=b', 'the kernel caches no setting');
+  test.equal(
+    must(store.buckets.get(bucket.name), 'the bucket').settings.get('tags'),
+    'a=b',
+    'the kernel caches no setting',
+  );
   namespace.objects.changes.isMountAway = () => false;
   for (const [what, change] of Object.entries(changes)) test.equal(await codeOf(change), 'none', what);
 });

@@ -3,7 +3,18 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { lateIndex } from '../../metadata/index/late-index.js';
 import { checkRows } from '../namespace/check.js';
-import { codeOf, contentOf, O_RDWR, O_WRONLY, pattern, readAll, ROOT, root, until, writeFile } from '../namespace/fixture.js';
+import {
+  codeOf,
+  contentOf,
+  O_RDWR,
+  O_WRONLY,
+  pattern,
+  readAll,
+  ROOT,
+  root,
+  until,
+  writeFile,
+} from '../namespace/fixture.js';
 import { ageless } from './fixture.js';
 import { MARKER, VersionRig } from './version-fixture.js';
 
@@ -20,7 +31,10 @@ t.test('each kind of change keeps the old version, once for each open', async (t
     copy: [(file) => namespace.copyRange({ ...file, offset: 3 }, { ...file, offset: 0 }, 1, root), 'dbcd'],
   };
   for (const [key, [change, result]] of Object.entries(changes)) {
-    await rig.s3.put(key, 'abcd', { checksum: { algorithm: 'CRC32', type: 'FULL_OBJECT', value: 'A' }, metadata: new Map([['a', 'b']]) });
+    await rig.s3.put(key, 'abcd', {
+      checksum: { algorithm: 'CRC32', type: 'FULL_OBJECT', value: 'A' },
+      metadata: new Map([['a', 'b']]),
+    });
     const before = must(await rig.store.head(rig.bucket, key), 'it exists');
     const file = await rig.openFile(key, O_RDWR);
     for (let round = 0; round < 2; round++) {
@@ -123,7 +137,7 @@ t.test('what would change keys without leaving versions is refused', async (t) =
   const { namespace, bucket } = rig;
   await rig.write('d/f', 'one');
   const folder = await rig.s3.existing('d');
-const file = await rig.s3.existing('d/f');
+  const file = await rig.s3.existing('d/f');
   const linked = await writeFile(namespace, ROOT, 'linked', Buffer.from('x'));
   await namespace.link(linked, ROOT, 'second');
   await writeFile(namespace, (await namespace.mkdir(ROOT, 'tree', 0o755, root)).ino, 'f', Buffer.from('x'));
@@ -160,7 +174,10 @@ t.test('the mount keeps the versions of folders and of escaped keys', async (t) 
   await rig.s3.put('d/', '', { metadata: new Map([['a', 'b']]) });
   const folder = must(await rig.store.head(rig.bucket, 'd/'), 'it exists');
   await rig.namespace.rmdir(rig.bucket.directory, 'd');
-  t.same([await rig.history('d/'), ageless(await rig.store.head(rig.bucket, 'd/', folder.version))], [[MARKER, ''], ageless(folder)]);
+  t.same(
+    [await rig.history('d/'), ageless(await rig.store.head(rig.bucket, 'd/', folder.version))],
+    [[MARKER, ''], ageless(folder)],
+  );
   await rig.s3.put('a//b', 'one');
   await rig.write('.s3-keys/a._._b', 'two');
   t.same(await rig.history('a//b'), ['two', 'one']);
@@ -181,7 +198,10 @@ t.test('a default retention protects what the mount writes, and lets the mount c
   for (const { version } of (await rig.versions('f')).filter(({ isMarker }) => !isMarker)) {
     t.equal((await store.head(bucket, 'f', version))?.lock.retention?.mode, 'compliance');
     t.equal(await codeOf(() => store.delete(bucket, 'f', { version, bypassGovernance: true })), 'EPERM');
-    t.equal(await codeOf(() => store.versions.lock(bucket, 'f', { retention: null, bypassGovernance: true }, version)), 'EPERM');
+    t.equal(
+      await codeOf(() => store.versions.lock(bucket, 'f', { retention: null, bypassGovernance: true }, version)),
+      'EPERM',
+    );
   }
   await rig.write('f', 'four');
   t.equal((await store.head(bucket, 'f'))?.lock.retention, undefined, 'the retention stays with the old content');
@@ -191,15 +211,18 @@ t.test('a default retention protects what the mount writes, and lets the mount c
   await checkRows(rig.s3.pool.index);
 });
 
-t.test('a new file that was listed as an older version keeps its id when it is current again and is renamed', async (t) => {
-  const rig = await VersionRig.open(t);
-  await rig.write('f', 'one');
-  await rig.unlink('f');
-  const [marker, listed] = await rig.ids('f');
-  await rig.store.delete(rig.bucket, 'f', { version: marker });
-  await rig.rename('f', 'g');
-  t.equal(await rig.read('f', must(listed, 'it has two')), 'one');
-});
+t.test(
+  'a new file that was listed as an older version keeps its id when it is current again and is renamed',
+  async (t) => {
+    const rig = await VersionRig.open(t);
+    await rig.write('f', 'one');
+    await rig.unlink('f');
+    const [marker, listed] = await rig.ids('f');
+    await rig.store.delete(rig.bucket, 'f', { version: marker });
+    await rig.rename('f', 'g');
+    t.equal(await rig.read('f', must(listed, 'it has two')), 'one');
+  },
+);
 
 t.test('a rename keeps what a truncation by name has left, although a reader has the file open', async (t) => {
   const rig = await VersionRig.open(t);
@@ -236,7 +259,10 @@ t.test('a restore from a snapshot brings deleted versions back, and a copy of a 
   await rig.write('f', 'three');
   await snapshots.restore(snapshot, ['photos'], ['photos']);
   await snapshots.restore(snapshot, ['photos', 'd', 'f'], ['photos', 'f']);
-  t.same([await rig.history('d/'), await rig.history('d/f'), await rig.history('f')], [[''], ['two', 'one'], ['two', 'three']]);
+  t.same(
+    [await rig.history('d/'), await rig.history('d/f'), await rig.history('f')],
+    [[''], ['two', 'one'], ['two', 'three']],
+  );
   t.notOk((await rig.list()).versions.some(({ version }) => version === 0));
   await checkRows(rig.s3.pool.index);
 });
@@ -257,14 +283,16 @@ t.test('no id that a reader has seen changes while a file is written, renamed an
     repeat((round) => (round % 2 === 0 ? rig.rename('a', 'b') : rig.rename('b', 'a'))),
     repeat((round) => (round === 20 ? rig.s3.put('a').then(() => rig.s3.put('b')) : rig.s3.put('c'))),
     repeat(async () => {
-      for (const { key, version, ...rest } of (await rig.list({ limit: 50 })).versions)
+      for (const { key, version, ...rest } of (await rig.list({ limit: 50 })).versions) {
         if (!rest.isMarker) seen.set(`${key} ${version} ${rest.etag}`, [key, version, rest.etag]);
+      }
     }),
   ]);
   await rig.close({ ino, handle });
   const changed = [];
-  for (const [key, version, etag] of seen.values())
+  for (const [key, version, etag] of seen.values()) {
     if ((await rig.store.head(rig.bucket, key, version))?.etag !== etag) changed.push(version);
+  }
   t.same(changed, []);
   t.ok(seen.size > 10, `${seen.size} versions were seen`);
   await checkRows(rig.s3.pool.index);

@@ -47,7 +47,10 @@ t.test('completion joins the parts without storing data, within a quota that hol
   t.equal(storage.stores, stores);
   t.ok((await rig.get('d/k'))?.equals(whole));
   const reader = must(await rig.store.open(rig.bucket, 'd/k'), 'it exists');
-  t.match([reader.info, await reader.parts()], [{ upload: name.id }, contents.map(({ length }, at) => ({ number: at + 1, size: length }))]);
+  t.match(
+    [reader.info, await reader.parts()],
+    [{ upload: name.id }, contents.map(({ length }, at) => ({ number: at + 1, size: length }))],
+  );
   t.equal(reader.info.metadata.get('meta.a'), 'b');
   await reader.close();
   t.equal(namespace.metadataStore.quotas.get(rig.bucket.directory)?.usedBytes, whole.length);
@@ -66,11 +69,22 @@ t.test('after a crash at any point there is the upload or the object, and no los
   await rig.store.uploads.complete(rig.bucket, name, parts, options);
   const outcomes = new Set<string>();
   for (let count = before; count <= rig.pool.log.entries.length; count++) {
-    const next = await BucketRig.open(t, { storage: rig.pool.storage, entries: rig.pool.log.entries.slice(0, count), epoch: 2 });
+    const next = await BucketRig.open(t, {
+      storage: rig.pool.storage,
+      entries: rig.pool.log.entries.slice(0, count),
+      epoch: 2,
+    });
     await next.pool.namespace.idle();
     const isDone = (await next.list()).length > 0;
     outcomes.add(isDone ? 'object' : 'upload');
-    if (!isDone) await next.store.uploads.complete(next.bucket, name, await next.store.uploads.parts(next.bucket, name, 0, 9), options);
+    if (!isDone) {
+      await next.store.uploads.complete(
+        next.bucket,
+        name,
+        await next.store.uploads.parts(next.bucket, name, 0, 9),
+        options,
+      );
+    }
     t.ok((await next.get('d/k'))?.equals(whole), `after ${count} entries`);
     t.match(next.pool.namespace.status(), { inodes: 4, usedBytes: whole.length });
   }
@@ -85,7 +99,7 @@ t.test('a completion fails if a part was replaced, and leaves the upload', async
   t.equal((await rig.store.uploads.parts(rig.bucket, name, 1, 9)).length, 2);
 });
 
-for (const how of ['an abort', 'deleting the bucket'])
+for (const how of ['an abort', 'deleting the bucket']) {
   t.test(`${how} frees the parts`, async (t) => {
     const rig = await BucketRig.open(t);
     const { name } = await upload(rig);
@@ -94,6 +108,7 @@ for (const how of ['an abort', 'deleting the bucket'])
     await collect(rig.pool);
     t.same([rig.pool.storage.blobs.size, rig.pool.namespace.status().usedBytes], [0, 0]);
   });
+}
 
 t.test('uploads are listed by key and id, in pages', async (t) => {
   const rig = await BucketRig.open(t);
@@ -101,8 +116,17 @@ t.test('uploads are listed by key and id, in pages', async (t) => {
   for (const key of ['b', 'a/1', 'b', long, 'a/2', 'a']) await create(rig, key);
   const all = async (delimiter: string): Promise<string[]> => {
     const found: string[] = [];
-    for (let next: { key: string; id: number | undefined } | undefined = { key: '', id: undefined }; next !== undefined;) {
-      const page = await rig.store.uploads.list(rig.bucket, { prefix: '', delimiter, after: next.key, afterId: next.id, limit: 1 });
+    for (
+      let next: { key: string; id: number | undefined } | undefined = { key: '', id: undefined };
+      next !== undefined;
+    ) {
+      const page = await rig.store.uploads.list(rig.bucket, {
+        prefix: '',
+        delimiter,
+        after: next.key,
+        afterId: next.id,
+        limit: 1,
+      });
       found.push(...page.uploads.map(({ key }) => key), ...page.prefixes);
       ({ next } = page);
     }

@@ -3,13 +3,28 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { Outdated } from '../../../src/engine/namespace/api/object-change-feed.js';
 import { checkRows } from '../namespace/check.js';
-import { codeOf, collect, contentOf, O_TRUNC, O_WRONLY, pattern, root, rowsByTable, until } from '../namespace/fixture.js';
+import {
+  codeOf,
+  collect,
+  contentOf,
+  O_TRUNC,
+  O_WRONLY,
+  pattern,
+  root,
+  rowsByTable,
+  until,
+} from '../namespace/fixture.js';
 import { BucketRig, contentOfReader, md5, owner, reasonOf } from './fixture.js';
 
 const big = pattern(700_001, 1);
 const checksum = { algorithm: 'CRC32', type: 'FULL_OBJECT', value: 'AAAAAA==' };
 
-async function overwrite({ pool: { namespace } }: BucketRig, ino: number, data: Buffer, flags = O_WRONLY | O_TRUNC): Promise<void> {
+async function overwrite(
+  { pool: { namespace } }: BucketRig,
+  ino: number,
+  data: Buffer,
+  flags = O_WRONLY | O_TRUNC,
+): Promise<void> {
   const handle = await namespace.open(ino, flags, root);
   await namespace.write(ino, handle, 0, data, root);
   await namespace.flush(ino, handle);
@@ -64,8 +79,9 @@ t.test('a write through the mount drops the ETag and the checksum, and other cha
 for (const [how, replace] of Object.entries({
   'a PUT': (rig: BucketRig) => rig.put('k', 'new'),
   'a DELETE': (rig: BucketRig) => rig.store.delete(rig.bucket, 'k'),
-  'an overwrite through the mount': async (rig: BucketRig) => overwrite(rig, await rig.existing('k'), pattern(300_000, 2)),
-}))
+  'an overwrite through the mount': async (rig: BucketRig) =>
+    overwrite(rig, await rig.existing('k'), pattern(300_000, 2)),
+})) {
   t.test(`a read keeps its version during ${how}`, async (t) => {
     const rig = await BucketRig.open(t, { settings: { readCacheBytesMax: 0 } });
     await rig.put('k', big);
@@ -83,6 +99,7 @@ for (const [how, replace] of Object.entries({
     t.equal(rig.pool.storage.blobs.size, 0, 'then the space is freed');
     t.match(rig.pool.namespace.status(), { pinnedBlobs: 0, inodes: 2 });
   });
+}
 
 t.test('a reader refuses a file that changed before its first byte, and fills holes', async (t) => {
   const rig = await BucketRig.open(t);
@@ -99,7 +116,9 @@ t.test('of racing conditional writers one wins, and the others leave nothing', a
   const precondition = (current: unknown): void => {
     if (current !== undefined) throw new Error('exists');
   };
-  const results = await Promise.allSettled(Array.from({ length: 32 }, (_, n) => rig.put('d/k', pattern(150_000, n), { precondition })));
+  const results = await Promise.allSettled(
+    Array.from({ length: 32 }, (_, n) => rig.put('d/k', pattern(150_000, n), { precondition })),
+  );
   t.same(
     results.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])),
     [md5(must(await rig.get('d/k'), 'it exists'))],
@@ -113,13 +132,19 @@ t.test('a change is answered only when it is durable and the mount knows of it',
   await namespace.lookup(1, 'photos');
   const told: Outdated[] = [];
   let finish = (): void => undefined;
-  namespace.objects.changes.onOutdated = (outdated) => new Promise((resolve) => void (told.push(outdated), (finish = resolve)));
+  namespace.objects.changes.onOutdated = (outdated) =>
+    new Promise((resolve) => void (told.push(outdated), (finish = resolve)));
   let done = false;
   const put = rig.put('a/b').then(() => (done = true));
   await until(() => told.length > 0);
   await new Promise(setImmediate);
   t.notOk(done);
-  t.match(told, [{ names: [{ parent: rig.bucket.directory, name: 'a' }], inodes: [{ ino: rig.bucket.directory, isDirectory: true }] }]);
+  t.match(told, [
+    {
+      names: [{ parent: rig.bucket.directory, name: 'a' }],
+      inodes: [{ ino: rig.bucket.directory, isDirectory: true }],
+    },
+  ]);
   finish();
   await put;
   t.equal(log.durablePosition, log.head.position);
@@ -152,14 +177,17 @@ t.test('buckets do not nest, and the mount cannot remove their directories', asy
   const { buckets } = rig.store;
   const outer = await namespace.mkdir(1, 'outer', 0o755, root);
   const inner = await namespace.mkdir(outer.ino, 'inner', 0o755, root);
-  const create = (name: string, directory?: number) => buckets.create({ name, owner: 'main', creator: owner, directory });
+  const create = (name: string, directory?: number) =>
+    buckets.create({ name, owner: 'main', creator: owner, directory });
   t.equal(await reasonOf(create('outer')), 'BucketExists', 'a directory is published only on request');
-  for (const name of ['ab', 'Upper', 'a..b', '10.0.0.1', '../x', 'a'.repeat(64)])
+  for (const name of ['ab', 'Upper', 'a..b', '10.0.0.1', '../x', 'a'.repeat(64)]) {
     t.equal(await reasonOf(create(name)), 'InvalidBucketName');
+  }
   const published = await create('inner', inner.ino);
   await rig.put('d/k');
-  for (const directory of [outer.ino, inner.ino, await rig.existing('d')])
+  for (const directory of [outer.ino, inner.ino, await rig.existing('d')]) {
     t.equal(await codeOf(() => create('nested', directory)), 'EINVAL');
+  }
   const flags = { noReplace: false, exchange: false };
   t.equal(await codeOf(() => namespace.rmdir(outer.ino, 'inner')), 'EBUSY');
   t.equal(await codeOf(() => namespace.rename(rig.bucket.directory, 'd', outer.ino, 'inner', flags)), 'EBUSY');
@@ -168,7 +196,10 @@ t.test('buckets do not nest, and the mount cannot remove their directories', asy
   await rig.store.delete(rig.bucket, 'd/k');
   await buckets.delete(rig.bucket);
   await buckets.delete(published);
-  t.same([await namespace.lookup(1, 'photos'), (await namespace.lookup(outer.ino, 'inner'))?.ino], [undefined, inner.ino]);
+  t.same(
+    [await namespace.lookup(1, 'photos'), (await namespace.lookup(outer.ino, 'inner'))?.ino],
+    [undefined, inner.ino],
+  );
   t.equal(await reasonOf(rig.put('k')), 'NoSuchBucket');
 });
 

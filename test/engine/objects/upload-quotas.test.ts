@@ -30,7 +30,11 @@ async function start(rig: BucketRig, key: string, count: number): Promise<Starte
 const complete = ({ store, bucket }: BucketRig, { upload, parts }: Started): Promise<string> =>
   codeOf(() => store.uploads.complete(bucket, upload, parts, { owner, etag: `${'0'.repeat(32)}-${parts.length}` }));
 
-async function limit({ pool: { namespace }, bucket }: BucketRig, limits: QuotaLimits, ino = bucket.directory): Promise<void> {
+async function limit(
+  { pool: { namespace }, bucket }: BucketRig,
+  limits: QuotaLimits,
+  ino = bucket.directory,
+): Promise<void> {
   await namespace.setQuota(ino, limits);
   await namespace.quotas.settled();
 }
@@ -39,7 +43,11 @@ const usage = ({ pool, bucket }: BucketRig, ino = bucket.directory): Usage =>
   usageOf(must(pool.namespace.metadataStore.quotas.get(ino), 'it has a quota'));
 
 async function restart(t: Test, { pool }: BucketRig, entries = pool.log.entries.length): Promise<BucketRig> {
-  const next = await BucketRig.open(t, { storage: pool.storage.copy(), entries: pool.log.entries.slice(0, entries), epoch: 2 });
+  const next = await BucketRig.open(t, {
+    storage: pool.storage.copy(),
+    entries: pool.log.entries.slice(0, entries),
+    epoch: 2,
+  });
   await next.pool.namespace.idle();
   await checkRows(next.pool.index);
   return next;
@@ -49,7 +57,7 @@ t.test('parts are no inodes, but the object and its directories are', async (t) 
   const rig = await BucketRig.open(t);
   await limit(rig, { inodesMax: 3 });
   const deep = await start(rig, 'a/b/c', 5);
-const flat = await start(rig, 'a/b', 5);
+  const flat = await start(rig, 'a/b', 5);
   t.strictSame(usage(rig), { bytes: 100_000, inodes: 1 });
   t.equal((await rig.pool.namespace.statfs(rig.bucket.directory)).filesFree, 2);
   t.strictSame([await complete(rig, deep), await complete(rig, flat)], ['EDQUOT', 'none']);
@@ -69,30 +77,37 @@ t.test('parts that are older than the quota count, and cannot be completed beyon
   const started = await start(rig, 'big', 3);
   await limit(rig, { bytesMax: 29_999 });
   t.strictSame([usage(rig), await complete(rig, started)], [{ bytes: 30_000, inodes: 1 }, 'EDQUOT']);
-  t.equal(await complete(rig, { ...started, parts: started.parts.slice(0, 2) }), 'none', 'the parts that are left out do not count');
+  t.equal(
+    await complete(rig, { ...started, parts: started.parts.slice(0, 2) }),
+    'none',
+    'the parts that are left out do not count',
+  );
   t.strictSame(usage(rig), { bytes: 20_000, inodes: 2 });
 });
 
-t.test('no byte counts twice while completed parts are being removed, and a crash leaves the right usage', async (t) => {
-  const rig = await BucketRig.open(t);
-  await limit(rig, { bytesMax: 70_000 });
-  const uploads = [await start(rig, 'a', 3), await start(rig, 'b', 3)];
-  const { log } = rig.pool;
-  const before = log.entries.length;
-  // The parts are removed only when the completion is durable.
-  log.flushAtOnce = false;
-  const outcomes = Promise.all(uploads.map((each) => complete(rig, each)));
-  for (let turn = 0; turn < 1000 && (await rig.list()).length < 2; turn++) await systemClock.yield();
-  t.strictSame([await rig.list(), usage(rig)], [['a', 'b'], { bytes: 60_000, inodes: 3 }]);
-  log.flushAtOnce = true;
-  log.flush();
-  t.strictSame([await outcomes, usage(rig)], [['none', 'none'], { bytes: 60_000, inodes: 3 }]);
-  t.equal(rig.pool.namespace.metadataStore.quotas.joinedParts.size, 0);
-  for (let count = before; count <= log.entries.length; count++) {
-    const next = await restart(t, rig, count);
-    t.strictSame(usage(next), { bytes: 60_000, inodes: 1 + (await next.list()).length });
-  }
-});
+t.test(
+  'no byte counts twice while completed parts are being removed, and a crash leaves the right usage',
+  async (t) => {
+    const rig = await BucketRig.open(t);
+    await limit(rig, { bytesMax: 70_000 });
+    const uploads = [await start(rig, 'a', 3), await start(rig, 'b', 3)];
+    const { log } = rig.pool;
+    const before = log.entries.length;
+    // The parts are removed only when the completion is durable.
+    log.flushAtOnce = false;
+    const outcomes = Promise.all(uploads.map((each) => complete(rig, each)));
+    for (let turn = 0; turn < 1000 && (await rig.list()).length < 2; turn++) await systemClock.yield();
+    t.strictSame([await rig.list(), usage(rig)], [['a', 'b'], { bytes: 60_000, inodes: 3 }]);
+    log.flushAtOnce = true;
+    log.flush();
+    t.strictSame([await outcomes, usage(rig)], [['none', 'none'], { bytes: 60_000, inodes: 3 }]);
+    t.equal(rig.pool.namespace.metadataStore.quotas.joinedParts.size, 0);
+    for (let count = before; count <= log.entries.length; count++) {
+      const next = await restart(t, rig, count);
+      t.strictSame(usage(next), { bytes: 60_000, inodes: 1 + (await next.list()).length });
+    }
+  },
+);
 
 t.test('the rows that earlier releases stored give the right usage', async (t) => {
   const rig = await BucketRig.open(t);
@@ -115,7 +130,7 @@ t.test('the totals follow each change, and are not counted again without one', a
   const totals = async (): Promise<unknown> => (await rig.store.uploads.totals()).get(rig.bucket.directory);
   t.equal(await totals(), undefined);
   const first = await start(rig, 'b', 2);
-const second = await start(rig, 'a', 1);
+  const second = await start(rig, 'a', 1);
   t.strictSame(await totals(), { count: 2, bytes: 30_000, oldestMs: toMs(first.upload.created) });
   const scanned = countScanned(rig.pool.working);
   await totals();

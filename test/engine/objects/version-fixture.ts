@@ -1,4 +1,6 @@
-/** Provides a versioned bucket in an in-memory pool, and the calls that programs make on its files through the mount. */
+/**
+ * Provides a versioned bucket in an in-memory pool, and the calls that programs make on its files through the mount.
+ */
 import { must } from '../../../src/base/assert.js';
 import { S_IFDIR } from '../../../src/engine/namespace/api/modes.js';
 import type { ListedVersion, ListOptions, VersioningChange } from '../../../src/engine/namespace/api/object-store.js';
@@ -18,7 +20,11 @@ export class VersionRig {
     this.namespace = s3.pool.namespace;
   }
 
-  static async open(t: Test, versioning: VersioningChange = { state: 'enabled' }, settings: PoolSettings = {}): Promise<VersionRig> {
+  static async open(
+    t: Test,
+    versioning: VersioningChange = { state: 'enabled' },
+    settings: PoolSettings = {},
+  ): Promise<VersionRig> {
     const rig = new VersionRig(await BucketRig.open(t, settings));
     await rig.store.buckets.setVersioning(rig.bucket, versioning);
     return rig;
@@ -40,8 +46,11 @@ export class VersionRig {
   async place(path: string): Promise<[number, string]> {
     const names = path.split('/');
     let parent = this.bucket.directory;
-    for (const name of names.slice(0, -1))
-      parent = ((await this.namespace.lookup(parent, name)) ?? (await this.namespace.mkdir(parent, name, S_IFDIR | 0o755, root))).ino;
+    for (const name of names.slice(0, -1)) {
+      parent = (
+        (await this.namespace.lookup(parent, name)) ?? (await this.namespace.mkdir(parent, name, S_IFDIR | 0o755, root))
+      ).ino;
+    }
     return [parent, must(names.at(-1), 'a path has a name')];
   }
 
@@ -95,7 +104,9 @@ export class VersionRig {
   /** Returns the contents of a key's versions, the newest first. */
   async history(key: string): Promise<(string | undefined)[]> {
     const found = [];
-    for (const { isMarker, version } of await this.versions(key)) found.push(isMarker ? MARKER : await this.read(key, version));
+    for (const { isMarker, version } of await this.versions(key)) {
+      found.push(isMarker ? MARKER : await this.read(key, version));
+    }
     return found;
   }
 
@@ -105,9 +116,18 @@ export class VersionRig {
     onPage?: (versions: readonly ListedVersion[]) => Promise<void>,
   ): Promise<{ versions: ListedVersion[]; prefixes: string[] }> {
     const all = { versions: [] as ListedVersion[], prefixes: [] as string[] };
-    for (let next: { key: string; version: number | undefined } | undefined = { key: '', version: undefined }; next !== undefined;) {
+    for (
+      let next: { key: string; version: number | undefined } | undefined = { key: '', version: undefined };
+      next !== undefined;
+    ) {
       const at: { after: string; afterVersion: number | undefined } = { after: next.key, afterVersion: next.version };
-      const page = await this.store.versions.list(this.bucket, { prefix: '', delimiter: '', limit: 1000, ...options, ...at });
+      const page = await this.store.versions.list(this.bucket, {
+        prefix: '',
+        delimiter: '',
+        limit: 1000,
+        ...options,
+        ...at,
+      });
       all.versions.push(...page.versions);
       all.prefixes.push(...page.prefixes);
       await onPage?.(page.versions);
@@ -119,7 +139,9 @@ export class VersionRig {
   /** Deletes every version as a client does: page by page, while it lists. */
   async empty(limit = 1000): Promise<void> {
     await this.list({ limit }, async (versions) => {
-      for (const { key, version } of versions) await this.store.delete(this.bucket, key, { version, bypassGovernance: true });
+      for (const { key, version } of versions) {
+        await this.store.delete(this.bucket, key, { version, bypassGovernance: true });
+      }
     });
   }
 }

@@ -1,4 +1,7 @@
-/** Runs random operations of S3 and of the mount on a versioned bucket, and compares all versions with a plain model after each. */
+/**
+ * Runs random operations of S3 and of the mount on a versioned bucket, and compares all versions with a plain model
+ * after each.
+ */
 import { deepStrictEqual } from 'node:assert';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -77,18 +80,21 @@ class Run {
       }),
     () =>
       this.withVersion(async (key, { id = 0, content }) => {
-        deepStrictEqual((await this.rig.store.versions.restore(this.rig.bucket, key, id)) === undefined, content === MARKER);
+        deepStrictEqual(
+          (await this.rig.store.versions.restore(this.rig.bucket, key, id)) === undefined,
+          content === MARKER,
+        );
         if (content !== MARKER) this.model.add(key, content);
       }),
     async () => {
       const path = this.pick(PATHS);
-const content = this.content();
+      const content = this.content();
       await this.rig.write(path, content);
       this.model.add(path, content);
     },
     async () => {
       const path = this.pick(PATHS);
-const content = this.content();
+      const content = this.content();
       await this.rig.write('.temporary', content);
       await this.rig.rename('.temporary', path);
       this.model.add(path, content);
@@ -141,7 +147,9 @@ const content = this.content();
 
   async compare(readsAll: boolean): Promise<void> {
     const { versions } = await this.rig.list({ limit: this.pick([1, 3, 1000]) });
-    const wanted = [...KEYS].sort(byBytes).flatMap((key) => this.model.of(key).map((version, at) => ({ key, version, at })));
+    const wanted = [...KEYS]
+      .sort(byBytes)
+      .flatMap((key) => this.model.of(key).map((version, at) => ({ key, version, at })));
     deepStrictEqual(
       versions.map(({ key, isLatest, isMarker, version }) => [key, isLatest, isMarker, version === 0]),
       wanted.map(({ key, version, at }) => [key, at === 0, version.content === MARKER, version.isNull]),
@@ -150,14 +158,17 @@ const content = this.content();
       const isNew = version.id === undefined;
       const id = versions[index]?.version;
       version.id ??= id ?? 0;
-deepStrictEqual(id, version.id);
+      deepStrictEqual(id, version.id);
       if (isNew || readsAll) deepStrictEqual((await this.rig.read(key, id)) ?? MARKER, version.content);
     }
-    deepStrictEqual(await this.rig.s3.list(), KEYS.filter((key) => this.model.current(key) !== undefined).sort(byBytes));
+    deepStrictEqual(
+      await this.rig.s3.list(),
+      KEYS.filter((key) => this.model.current(key) !== undefined).sort(byBytes),
+    );
   }
 }
 
-for (const seed of byTier([2], [1, 2, 3, 4, 5, 6, 7, 8]))
+for (const seed of byTier([2], [1, 2, 3, 4, 5, 6, 7, 8])) {
   t.test(`random history ${seed}`, async (t) => {
     const random = seededRandom(seed);
     const settings: PoolSettings = seed % 2 === 0 ? { wrap: (index) => lateIndex(index) } : {};
@@ -189,3 +200,4 @@ for (const seed of byTier([2], [1, 2, 3, 4, 5, 6, 7, 8]))
       'all space returns',
     );
   });
+}

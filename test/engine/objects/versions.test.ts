@@ -42,7 +42,9 @@ t.test('each version has its own tags', async (t) => {
   for (const content of ['one', 'two']) await rig.s3.put('k', content);
   const ids = await rig.ids('k');
   await rig.store.updateMetadata(rig.bucket, 'k', new Map([['tags', 'a=b']]), ids[1]);
-  const tags = await Promise.all(ids.map(async (id) => (await rig.store.head(rig.bucket, 'k', id))?.metadata.get('tags')));
+  const tags = await Promise.all(
+    ids.map(async (id) => (await rig.store.head(rig.bucket, 'k', id))?.metadata.get('tags')),
+  );
   t.same(tags, [undefined, 'a=b']);
 });
 
@@ -86,7 +88,10 @@ t.test('a restored version has the old attributes and shares its blobs', async (
   t.same(await rig.history('d/f'), [content, MARKER, 'new', content]);
   const restored = await rig.s3.existing('d/f');
   t.match(await namespace.getattr(restored), { ...attributes, links: 1 });
-  t.same([(await namespace.listxattr(restored)).length, await namespace.getxattr(restored, 'user.9')], [20, pattern(60_000, 9)]);
+  t.same(
+    [(await namespace.listxattr(restored)).length, await namespace.getxattr(restored, 'user.9')],
+    [20, pattern(60_000, 9)],
+  );
   t.equal(rig.s3.pool.storage.blobs.size, blobs);
   await checkRows(rig.s3.pool.index);
 });
@@ -123,8 +128,11 @@ t.test('versioning begins with the files that a bucket has', async (t) => {
   await namespace.unlink(ROOT, 'link');
   // The rows of format version 1 have no hints.
   await namespace.metadataStore.change(async (change) => {
-    for (const ino of inos)
-      change.putInode(changedInode(must(await change.inode(ino), 'it exists'), { cookie: 0, ...(ino === inos[1] && { parent: 0 }) }));
+    for (const ino of inos) {
+      change.putInode(
+        changedInode(must(await change.inode(ino), 'it exists'), { cookie: 0, ...(ino === inos[1] && { parent: 0 }) }),
+      );
+    }
   });
   await store.buckets.setVersioning(bucket, { state: 'enabled' });
   await rig.write('d/old', 'two');
@@ -137,15 +145,26 @@ t.test('the states of a bucket follow the rules of S3', async (t) => {
   const defaultRetention = { mode: 'governance', count: 1, unit: 'years' } as const;
   t.equal(await reasonOf(rig.s3.put('k', '', { lock: { retention: undefined, legalHold: true } })), 'NoObjectLock');
   t.equal(await reasonOf(buckets.setVersioning(rig.bucket, { objectLock: true })), 'InvalidBucketState');
-  t.equal(await reasonOf(buckets.setVersioning(rig.bucket, { state: 'enabled', defaultRetention })), 'InvalidBucketState');
-  const made = await buckets.create({ name: 'vault', owner: 'main', creator: owner, versioning: { ...LOCKED, defaultRetention } });
+  t.equal(
+    await reasonOf(buckets.setVersioning(rig.bucket, { state: 'enabled', defaultRetention })),
+    'InvalidBucketState',
+  );
+  const made = await buckets.create({
+    name: 'vault',
+    owner: 'main',
+    creator: owner,
+    versioning: { ...LOCKED, defaultRetention },
+  });
   t.equal(await reasonOf(buckets.setVersioning(made, { state: 'suspended' })), 'InvalidBucketState');
-  t.equal(await codeOf(() => buckets.setVersioning(made, { defaultRetention: { ...defaultRetention, count: 0 } })), 'EINVAL');
+  t.equal(
+    await codeOf(() => buckets.setVersioning(made, { defaultRetention: { ...defaultRetention, count: 0 } })),
+    'EINVAL',
+  );
   t.same((await rig.reopened(t)).store.buckets.get('vault'), made);
   t.match(made, { versioning: 'enabled', objectLock: true, defaultRetention });
 });
 
-for (const key of ['k', 'folder/'])
+for (const key of ['k', 'folder/']) {
   t.test(`a lock on "${key}" prevents only the permanent removal`, async (t) => {
     const rig = await VersionRig.open(t, LOCKED);
     const { store, bucket } = rig;
@@ -153,7 +172,8 @@ for (const key of ['k', 'folder/'])
     await rig.s3.put(key, '');
     const [version] = await rig.ids(key);
     await store.versions.lock(bucket, key, { retention, legalHold: true });
-    const remove = (bypassGovernance: boolean): Promise<string> => codeOf(() => store.delete(bucket, key, { version, bypassGovernance }));
+    const remove = (bypassGovernance: boolean): Promise<string> =>
+      codeOf(() => store.delete(bucket, key, { version, bypassGovernance }));
     t.equal(await remove(true), 'EPERM', 'the legal hold has no bypass');
     await rig.s3.put(key, 'two');
     await store.delete(bucket, key);
@@ -166,6 +186,7 @@ for (const key of ['k', 'folder/'])
     t.same(await rig.history(key), []);
     await checkRows(rig.s3.pool.index);
   });
+}
 
 t.test('a multipart upload keeps its lock, and the default applies to a PUT', async (t) => {
   const rig = await VersionRig.open(t, { ...LOCKED, defaultRetention: { mode: 'compliance', count: 2, unit: 'days' } });
@@ -183,8 +204,12 @@ t.test('a multipart upload keeps its lock, and the default applies to a PUT', as
   t.same((await store.head(bucket, 'k'))?.lock, lock);
   await rig.s3.put('k');
   const { lock: given, modified } = must(await store.head(bucket, 'k'), 'it exists');
-  t.same([given.retention?.mode, Math.floor((given.retention?.untilMs ?? 0) / 1000) - modified.seconds], ['compliance', 2 * 86_400]);
-  for (const change of [() => rig.unlink('k'), () => rig.write('k', 'x'), () => rig.rename('k', 'l')])
+  t.same(
+    [given.retention?.mode, Math.floor((given.retention?.untilMs ?? 0) / 1000) - modified.seconds],
+    ['compliance', 2 * 86_400],
+  );
+  for (const change of [() => rig.unlink('k'), () => rig.write('k', 'x'), () => rig.rename('k', 'l')]) {
     t.equal(await codeOf(change), 'EPERM');
+  }
   await checkRows(rig.s3.pool.index);
 });

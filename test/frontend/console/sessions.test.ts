@@ -1,22 +1,36 @@
 /** Tests the lifetimes and the limits of the console's links and sessions, and which clients count as local. */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
-import { LINK_SECONDS, LINKS_MAX, OWNER_SESSIONS_MAX, SESSION_SECONDS } from '../../../src/frontend/console/api/limits.js';
+import {
+  LINK_SECONDS,
+  LINKS_MAX,
+  OWNER_SESSIONS_MAX,
+  SESSION_SECONDS,
+} from '../../../src/frontend/console/api/limits.js';
 import { isFromThisMachine } from '../../../src/frontend/console/origins.js';
 import { Sessions } from '../../../src/frontend/console/sessions.js';
 
 function rig() {
   const time = { seconds: 1000, nanoseconds: 0 };
-  const accounts = { accessKey: (id: string) => ({ id, secret: 'secret', user: id }), user: (name: string) => ({ name }) };
+  const accounts = {
+    accessKey: (id: string) => ({ id, secret: 'secret', user: id }),
+    user: (name: string) => ({ name }),
+  };
   const sessions = new Sessions(accounts as never, { now: () => time }, seededRandom(1));
   const link = () => ({ link: sessions.createLink({ uid: 0 }).secret });
-  return { time, accounts, sessions, link, byKey: (id: string) => sessions.signIn({ access_key: id, secret_key: 'secret' })?.cookie ?? '' };
+  return {
+    time,
+    accounts,
+    sessions,
+    link,
+    byKey: (id: string) => sessions.signIn({ access_key: id, secret_key: 'secret' })?.cookie ?? '',
+  };
 }
 
 t.test('links and sessions expire', async (t) => {
   const { time, sessions, link } = rig();
   const early = link();
-const late = link();
+  const late = link();
   time.seconds += LINK_SECONDS - 1;
   const cookie = sessions.signIn(early)?.cookie ?? '';
   time.seconds++;

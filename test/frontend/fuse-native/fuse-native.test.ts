@@ -1,6 +1,6 @@
 /**
- * Tests the fuse-native binding: first its values and paths without the package, then real mounts of the in-memory namespace.
- * test/e2e/fuse-native.test.ts covers real pools, and test/posix covers POSIX conformance.
+ * Tests the fuse-native binding: first its values and paths without the package, then real mounts of the in-memory
+ * namespace. test/e2e/fuse-native.test.ts covers real pools, and test/posix covers POSIX conformance.
  */
 import { spawn } from 'node:child_process';
 import * as fs from 'node:fs/promises';
@@ -9,7 +9,14 @@ import t from 'tap';
 import { OpenFiles } from '../../../src/frontend/fuse-native/open-files.js';
 import { Paths } from '../../../src/frontend/fuse-native/paths.js';
 import { modifiedMs } from '../../../src/frontend/fuse-native/record.js';
-import { lengthOf, nameOf, statfsNumbers, statNumbers, textOf, timeOf } from '../../../src/frontend/fuse-native/values.js';
+import {
+  lengthOf,
+  nameOf,
+  statfsNumbers,
+  statNumbers,
+  textOf,
+  timeOf,
+} from '../../../src/frontend/fuse-native/values.js';
 import { isStaleMount } from '../../../src/frontend/fuse/stale-mount.js';
 import type { Namespace } from '../../../src/engine/namespace/api/namespace.js';
 import { until } from '../../support/pool.js';
@@ -25,7 +32,10 @@ const code = (promise: Promise<unknown>): Promise<string> =>
   );
 
 t.test('values', async (t) => {
-  const time = (seconds: number, nanoseconds = 0): { seconds: number; nanoseconds: number } => ({ seconds, nanoseconds });
+  const time = (seconds: number, nanoseconds = 0): { seconds: number; nanoseconds: number } => ({
+    seconds,
+    nanoseconds,
+  });
   t.same(timeOf(1500n), time(1, 500_000_000));
   t.same(timeOf(-1n), time(-1, 999_000_000), 'before 1970');
   const numbers = statNumbers({
@@ -72,7 +82,7 @@ t.test('the modification time is taken from the record, or nothing is set', asyn
 t.test('open files: numbers, and inodes in use', async (t) => {
   const files = new OpenFiles();
   const one = files.add({ ino: 5, handle: 50 });
-const two = files.add({ ino: 5, handle: 51 });
+  const two = files.add({ ino: 5, handle: 51 });
   t.not(one, 0, 'none, to the package');
   t.same(files.get(two), { ino: 5, handle: 51 });
   files.take(one);
@@ -94,8 +104,15 @@ t.test('paths follow renames, removals and links', async (t) => {
   };
   const rename = async (from: string, to: string): Promise<void> => {
     const source = await paths.place(from);
-const target = await paths.newPlace(to);
-    await namespace.rename(source.parent, source.name, target.parent, target.name, { noReplace: false, exchange: false }, caller);
+    const target = await paths.newPlace(to);
+    await namespace.rename(
+      source.parent,
+      source.name,
+      target.parent,
+      target.name,
+      { noReplace: false, exchange: false },
+      caller,
+    );
     paths.changed(source, target);
   };
   await make('/a', true);
@@ -115,7 +132,7 @@ const target = await paths.newPlace(to);
 
   const handle = await namespace.open(other, 0, caller);
   const from = await paths.place('/z/b/f');
-const to = await paths.place('/z/b/.fuse_hidden0000000500000001');
+  const to = await paths.place('/z/b/.fuse_hidden0000000500000001');
   t.ok(paths.hides(from, to));
   t.notOk(paths.hides(from, await paths.place('/.fuse_hidden0000000500000001')), 'libfuse stays in the folder');
   await paths.hide(from, to);
@@ -257,13 +274,19 @@ t.test('many at once: more threads than libfuse keeps', { skip }, async (t) => {
 
 t.test('others may not enter unless they are let in', { skip }, async (t) => {
   const as = (path: string): Promise<string> =>
-    run('setpriv', ['--reuid=4001', '--regid=4001', '--clear-groups', 'ls', path], { mayFail: true }).then(({ stderr }) => stderr);
+    run('setpriv', ['--reuid=4001', '--regid=4001', '--clear-groups', 'ls', path], { mayFail: true }).then(
+      ({ stderr }) => stderr,
+    );
   const daemon = await MemoryDaemon.start(t, start);
   t.match(await as(daemon.mountpoint), /Permission denied/);
   const open = await MemoryDaemon.start(t, { ...start, allowOther: true });
   await fs.chmod(open.mountpoint, 0o1777);
   t.equal(await as(open.mountpoint), '');
-  await run('setpriv', ['--reuid=4001', '--regid=4001', '--clear-groups', 'cp', '-p', '/usr/bin/passwd', open.at('p')], { mayFail: true });
+  await run(
+    'setpriv',
+    ['--reuid=4001', '--regid=4001', '--clear-groups', 'cp', '-p', '/usr/bin/passwd', open.at('p')],
+    { mayFail: true },
+  );
   const { uid, mode } = await fs.stat(open.at('p'));
   t.equal(uid, 0, "the mount's user owns it");
   t.equal(mode & 0o6000, 0, 'and it does not run as that user');

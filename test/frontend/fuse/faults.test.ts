@@ -1,4 +1,7 @@
-/** Tests failures on real mounts. The caller must get an errno, no process may hang or be disturbed, and nothing may be left behind. */
+/**
+ * Tests failures on real mounts. The caller must get an errno, no process may hang or be disturbed, and nothing may be
+ * left behind.
+ */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import * as fs from 'node:fs/promises';
@@ -14,7 +17,10 @@ const skip = (await cannotMount()) ?? false;
 /** A program that hangs is what these tests look for. */
 const LIMIT_MS = 60_000;
 
-/** Reads, writes, renames, lists and removes in a folder of its own until something fails; prints the errno, or `enough` when its input ends. */
+/**
+ * Reads, writes, renames, lists and removes in a folder of its own until something fails; prints the errno, or `enough`
+ * when its input ends.
+ */
 const busy = `
 import errno, os, sys, threading
 folder = sys.argv[1]
@@ -69,7 +75,11 @@ class Busy {
 
   /** The last word; throws when there is none in time. */
   async end(): Promise<string> {
-    await until('the program ends', async () => this.#child.exitCode !== null || this.#child.signalCode !== null, LIMIT_MS);
+    await until(
+      'the program ends',
+      async () => this.#child.exitCode !== null || this.#child.signalCode !== null,
+      LIMIT_MS,
+    );
     await this.ended;
     return this.words.at(-1) ?? '';
   }
@@ -127,7 +137,7 @@ t.test('an exception in a handler is EIO and a line in the log, and all goes on'
 for (const [kind, name] of [
   [2, 'a failed assertion'],
   [3, 'a TypeError'],
-] as const)
+] as const) {
   t.test(`${name} is answered EIO, and then the process ends: going on would not be safe`, { skip }, async (t) => {
     const daemon = await MemoryDaemon.start(t);
     await daemon.ask(`bug ${kind}`);
@@ -136,6 +146,7 @@ for (const [kind, name] of [
     t.not(await daemon.exited, 0);
     t.ok(await isStaleMount(daemon.mountpoint));
   });
+}
 
 t.test('the kernel cuts the connection while requests are under way', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
@@ -171,7 +182,7 @@ t.test('the daemon is killed under load', { skip }, async (t) => {
 for (const [what, command] of [
   ['a notification', 'invalidate'],
   ['a probe', 'probe'],
-] as const)
+] as const) {
   t.test(`killed while ${what} of its own waits for it`, { skip }, async (t) => {
     const daemon = await MemoryDaemon.start(t);
     const file = await fs.open(daemon.at('f'), 'w');
@@ -192,10 +203,11 @@ for (const [what, command] of [
     );
     await file.close().catch(() => undefined);
   });
+}
 
 /**
- * On command, this program writes a page, writes another, and prints the result of fsync. It is a separate process because a program hangs
- * too if it is started while its parent has such a file open.
+ * On command, this program writes a page, writes another, and prints the result of fsync. It is a separate process
+ * because a program hangs too if it is started while its parent has such a file open.
  */
 const writer = `
 import errno, os, sys
@@ -209,36 +221,45 @@ try: os.fsync(fd)
 except OSError as error: print(errno.errorcode[error.errno], flush=True)
 `;
 
-t.test('killed together with what waits for it: the mount hangs, which is recognised, and is taken away', { skip }, async (t) => {
-  const daemon = await MemoryDaemon.start(t);
-  // No process may be left hanging, even if the test fails.
-  t.teardown(() => run('umount', ['-f', daemon.mountpoint], { mayFail: true, limitMs: 10_000 }));
-  await fs.writeFile(daemon.at('f'), '');
-  const { ino } = await fs.stat(daemon.at('f'));
-  await daemon.ask(`invalidate ${ino}`);
-  const number = (await mountsAt(daemon.mountpoint)).map(mountNumber).at(-1) ?? 0;
-  const waiters = (await run('pgrep', ['-f', `ostraka-waiter notify ${number}$`])).stdout.trim().split('\n').map(Number);
-  const child = spawn('/usr/bin/python3', ['-I', '-c', writer, daemon.at('f')], { stdio: ['pipe', 'pipe', 'inherit'] });
-  const words = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-  child.stdin.write('\n');
-  await words.next();
-  await daemon.ask('holdAll');
-  daemon.child.stdin?.write(`invalidate ${ino}\n`);
-  await until('it waits', async () => ((await daemon.ask('stats')).underWay as number) >= 1);
-  t.notOk(await isStaleMount(daemon.mountpoint), 'a daemon that hangs is not dead');
-  // When the daemon exits, the kernel abandons the requests that it had read, and continues with this page.
-  child.stdin.write('\n');
-  await words.next();
-  daemon.child.kill('SIGSTOP');
-  for (const pid of waiters) process.kill(pid, 'SIGKILL');
-  t.notOk(await isStaleMount(daemon.mountpoint), 'nor is one that was stopped, and is all that is left');
-  daemon.child.kill('SIGKILL');
-  await daemon.exited;
-  child.stdin.write('\n');
-  t.ok(await isStaleMount(daemon.mountpoint));
-  t.equal(await cleanStaleMount(daemon.mountpoint), 1);
-  t.match((await words.next()).value, connectionLost);
-});
+t.test(
+  'killed together with what waits for it: the mount hangs, which is recognised, and is taken away',
+  { skip },
+  async (t) => {
+    const daemon = await MemoryDaemon.start(t);
+    // No process may be left hanging, even if the test fails.
+    t.teardown(() => run('umount', ['-f', daemon.mountpoint], { mayFail: true, limitMs: 10_000 }));
+    await fs.writeFile(daemon.at('f'), '');
+    const { ino } = await fs.stat(daemon.at('f'));
+    await daemon.ask(`invalidate ${ino}`);
+    const number = (await mountsAt(daemon.mountpoint)).map(mountNumber).at(-1) ?? 0;
+    const waiters = (await run('pgrep', ['-f', `ostraka-waiter notify ${number}$`])).stdout
+      .trim()
+      .split('\n')
+      .map(Number);
+    const child = spawn('/usr/bin/python3', ['-I', '-c', writer, daemon.at('f')], {
+      stdio: ['pipe', 'pipe', 'inherit'],
+    });
+    const words = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+    child.stdin.write('\n');
+    await words.next();
+    await daemon.ask('holdAll');
+    daemon.child.stdin?.write(`invalidate ${ino}\n`);
+    await until('it waits', async () => ((await daemon.ask('stats')).underWay as number) >= 1);
+    t.notOk(await isStaleMount(daemon.mountpoint), 'a daemon that hangs is not dead');
+    // When the daemon exits, the kernel abandons the requests that it had read, and continues with this page.
+    child.stdin.write('\n');
+    await words.next();
+    daemon.child.kill('SIGSTOP');
+    for (const pid of waiters) process.kill(pid, 'SIGKILL');
+    t.notOk(await isStaleMount(daemon.mountpoint), 'nor is one that was stopped, and is all that is left');
+    daemon.child.kill('SIGKILL');
+    await daemon.exited;
+    child.stdin.write('\n');
+    t.ok(await isStaleMount(daemon.mountpoint));
+    t.equal(await cleanStaleMount(daemon.mountpoint), 1);
+    t.match((await words.next()).value, connectionLost);
+  },
+);
 
 t.test('unmounting under load: refused while in use, lazily served to the end', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
@@ -249,7 +270,9 @@ t.test('unmounting under load: refused while in use, lazily served to the end', 
   const before = programs.map(({ words }) => words.length);
   t.same(before, [1, 1, 1], 'nobody was disturbed');
   const asked = daemon.ask('unmount 1');
-  for (const program of programs) t.match(await program.end(), /^(ENOENT|ENOTCONN)$/, 'the path is gone, not the data under a write');
+  for (const program of programs) {
+    t.match(await program.end(), /^(ENOENT|ENOTCONN)$/, 'the path is gone, not the data under a write');
+  }
   await folder.close();
   t.equal((await asked).code, 'done');
   t.match(await daemon.event('closed'), { handles: 0, underWay: 0, replyErrors: 0 });

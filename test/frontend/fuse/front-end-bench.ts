@@ -11,7 +11,7 @@ export function message(opcode: number, ino: number, body: Buffer = Buffer.alloc
   header.writeUInt32LE(40 + body.length, 0);
   header.writeUInt32LE(opcode, 4);
   unique += 2;
-header.writeUInt32LE(unique, 8);
+  header.writeUInt32LE(unique, 8);
   header.writeUInt32LE(ino, 16);
   return Buffer.concat([header, body]);
 }

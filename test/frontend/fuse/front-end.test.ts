@@ -1,4 +1,7 @@
-/** Tests the FUSE front end without a kernel, including error mapping, malformed requests, interrupts, writes and flow control. */
+/**
+ * Tests the FUSE front end without a kernel, including error mapping, malformed requests, interrupts, writes and flow
+ * control.
+ */
 import t from 'tap';
 import type { Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
@@ -59,57 +62,65 @@ t.test('what is malformed is EINVAL, what is unknown ENOSYS, and what is no requ
   t.ok(logs.some((line) => line.includes('malformed FORGET')));
 });
 
-t.test('an interrupt answers what waits and changes nothing, and only that, and only when the caller dies', async (t) => {
-  const namespace = new MemoryNamespace();
-  const timers: (() => void)[] = [];
-  const clock: Clock = { ...standingClock, after: (_, action) => (timers.push(action), () => undefined) };
-  let dying = false;
-  const { send, frontEnd, channel } = bench(namespace, { clock, isDying: async () => dying });
-  const made = await namespace.create(1, 'f', 0o644, 0, { uid: 0, gid: 0, pid: 0 });
-  let open: () => void = () => undefined;
-  namespace.gate = new Promise((resolve) => (open = resolve));
-  const lookup = message(Opcode.LOOKUP, 1, name('f'));
-  t.same(await send(lookup), [], 'waits');
-  const interrupt = (of: Buffer): Buffer => message(Opcode.INTERRUPT, 0, words(of.readUInt32LE(8), 0));
-  t.same(await send(interrupt(lookup)), [], 'a signal that the caller survives is none of our business');
-  timers.pop()?.();
-  await settled();
-  t.equal(channel.replies.length, 0);
-  dying = true;
-  timers.pop()?.();
-  await settled();
-  const { replies } = channel;
-  t.same(replies.map(errno), [4], 'EINTR when one comes that kills it, of which the kernel says nothing more');
-  t.equal(replies[0]?.readUInt32LE(8), lookup.readUInt32LE(8));
-  t.same(await send(interrupt(lookup)), [], 'a second one changes nothing');
-  t.equal(timers.length, 0);
-  open();
-  await settled();
-  t.equal(frontEnd.stats.underWay, 0);
-  namespace.gate = undefined;
-  await namespace.release(made.attributes.ino, made.handle);
-  await namespace.unlink(1, 'f');
-  namespace.forget(made.attributes.ino, 1);
-  t.equal(namespace.inodes, 1, 'the lookup that nobody got to know was taken back');
+t.test(
+  'an interrupt answers what waits and changes nothing, and only that, and only when the caller dies',
+  async (t) => {
+    const namespace = new MemoryNamespace();
+    const timers: (() => void)[] = [];
+    const clock: Clock = { ...standingClock, after: (_, action) => (timers.push(action), () => undefined) };
+    let dying = false;
+    const { send, frontEnd, channel } = bench(namespace, { clock, isDying: async () => dying });
+    const made = await namespace.create(1, 'f', 0o644, 0, { uid: 0, gid: 0, pid: 0 });
+    let open: () => void = () => undefined;
+    namespace.gate = new Promise((resolve) => (open = resolve));
+    const lookup = message(Opcode.LOOKUP, 1, name('f'));
+    t.same(await send(lookup), [], 'waits');
+    const interrupt = (of: Buffer): Buffer => message(Opcode.INTERRUPT, 0, words(of.readUInt32LE(8), 0));
+    t.same(await send(interrupt(lookup)), [], 'a signal that the caller survives is none of our business');
+    timers.pop()?.();
+    await settled();
+    t.equal(channel.replies.length, 0);
+    dying = true;
+    timers.pop()?.();
+    await settled();
+    const { replies } = channel;
+    t.same(replies.map(errno), [4], 'EINTR when one comes that kills it, of which the kernel says nothing more');
+    t.equal(replies[0]?.readUInt32LE(8), lookup.readUInt32LE(8));
+    t.same(await send(interrupt(lookup)), [], 'a second one changes nothing');
+    t.equal(timers.length, 0);
+    open();
+    await settled();
+    t.equal(frontEnd.stats.underWay, 0);
+    namespace.gate = undefined;
+    await namespace.release(made.attributes.ino, made.handle);
+    await namespace.unlink(1, 'f');
+    namespace.forget(made.attributes.ino, 1);
+    t.equal(namespace.inodes, 1, 'the lookup that nobody got to know was taken back');
 
-  namespace.gate = new Promise((resolve) => (open = resolve));
-  const other = message(Opcode.LOOKUP, 1, name('missing'));
-  t.same((await send(other, interrupt(other))).map(errno), [4], 'at once when it is dying already');
-  open();
-  namespace.gate = undefined;
-  const write = message(Opcode.MKDIR, 1, Buffer.concat([words(0o755, 0), name('d')]));
-  const both = await send(write, interrupt(write));
-  t.same(both.map(errno), [0], 'a change is not interrupted');
-});
+    namespace.gate = new Promise((resolve) => (open = resolve));
+    const other = message(Opcode.LOOKUP, 1, name('missing'));
+    t.same((await send(other, interrupt(other))).map(errno), [4], 'at once when it is dying already');
+    open();
+    namespace.gate = undefined;
+    const write = message(Opcode.MKDIR, 1, Buffer.concat([words(0o755, 0), name('d')]));
+    const both = await send(write, interrupt(write));
+    t.same(both.map(errno), [0], 'a change is not interrupted');
+  },
+);
 
 t.test('a write is copied before the batch ends and answered when it is done', async (t) => {
   const namespace = new MemoryNamespace();
   const { send } = bench(namespace);
   const { attributes, handle } = await namespace.create(1, 'f', 0o644, 0, { uid: 0, gid: 0, pid: 0 });
   const write = (flags: number): Buffer =>
-    message(Opcode.WRITE, attributes.ino, Buffer.concat([words(handle, 0, 0, 0, 5, flags, 0, 0, 0, 0), Buffer.from('hello')]));
+    message(
+      Opcode.WRITE,
+      attributes.ino,
+      Buffer.concat([words(handle, 0, 0, 0, 5, flags, 0, 0, 0, 0), Buffer.from('hello')]),
+    );
   t.equal((await send(write(0)))[0]?.readUInt32LE(16), 5);
-  const content = async (): Promise<string> => Buffer.concat((await namespace.read(attributes.ino, handle, 0, 10)).pieces).toString();
+  const content = async (): Promise<string> =>
+    Buffer.concat((await namespace.read(attributes.ino, handle, 0, 10)).pieces).toString();
   t.equal(await content(), 'hello');
   await namespace.setattr(attributes.ino, { mode: 0o6775 });
   t.equal((await send(write(4)))[0]?.readUInt32LE(16), 5);
@@ -131,7 +142,11 @@ t.test('set-id bits go with a new owner and with a truncation, directories keep 
   t.match(await namespace.getattr(attributes.ino), { mode: 0o100775, uid: 5 });
   await namespace.setattr(attributes.ino, { mode: 0o2745 });
   await send(setattr(attributes.ino, (1 << 3) | (1 << 11)));
-  t.match(await namespace.getattr(attributes.ino), { mode: 0o102745 }, 'set-gid without group execution means something else');
+  t.match(
+    await namespace.getattr(attributes.ino),
+    { mode: 0o102745 },
+    'set-gid without group execution means something else',
+  );
   const directory = await namespace.mkdir(1, 'd', 0o2755, { uid: 0, gid: 0, pid: 0 });
   await send(setattr(directory.ino, 1 << 1));
   t.match(await namespace.getattr(directory.ino), { mode: 0o042755, uid: 5 });
@@ -143,7 +158,11 @@ t.test('write-back that fails: errno, and cached pages must go', async (t) => {
   const { attributes, handle } = await namespace.create(1, 'f', 0o644, 0, { uid: 0, gid: 0, pid: 0 });
   namespace.failWrites = attributes.ino;
   const write = (flags: number): Buffer =>
-    message(Opcode.WRITE, attributes.ino, Buffer.concat([words(handle, 0, 0, 0, 1, flags, 0, 0, 0, 0), Buffer.from('x')]));
+    message(
+      Opcode.WRITE,
+      attributes.ino,
+      Buffer.concat([words(handle, 0, 0, 0, 1, flags, 0, 0, 0, 0), Buffer.from('x')]),
+    );
   t.equal(errno((await send(write(0)))[0]), 5);
   t.same(invalidated, [], 'a direct writer gets the error');
   t.equal(errno((await send(write(1)))[0]), 5);
@@ -155,7 +174,9 @@ t.test('too much under way pauses the channel; the end of it resumes', async (t)
   const { send, channel, frontEnd } = bench(namespace);
   let open: () => void = () => undefined;
   namespace.gate = new Promise((resolve) => (open = resolve));
-  for (let i = 0; i < FUSE_REQUESTS_MAX; i += 16) await send(...Array.from({ length: 16 }, () => message(Opcode.LOOKUP, 1, name('x'))));
+  for (let i = 0; i < FUSE_REQUESTS_MAX; i += 16) {
+    await send(...Array.from({ length: 16 }, () => message(Opcode.LOOKUP, 1, name('x'))));
+  }
   t.equal(frontEnd.stats.underWay, FUSE_REQUESTS_MAX);
   t.ok(channel.paused);
   open();
@@ -189,24 +210,29 @@ t.test('the channel is notified when a few small reads and syncs are all that is
   t.notOk(await answer(BRIEF_REQUESTS_MAX), 'nor with none');
 });
 
-t.test('more seeks than may be under way, each of which the kernel answers only when its write was taken', async (t) => {
-  class Writing extends MemoryNamespace {
-    override openForWriting(): boolean {
-      return true;
+t.test(
+  'more seeks than may be under way, each of which the kernel answers only when its write was taken',
+  async (t) => {
+    class Writing extends MemoryNamespace {
+      override openForWriting(): boolean {
+        return true;
+      }
     }
-  }
-  const writtenBack: (() => void)[] = [];
-  const dropPages = (): Promise<void> => new Promise((resolve) => writtenBack.push(resolve));
-  const { send, channel, frontEnd } = bench(new Writing(), { dropPages });
-  const SEEK_DATA = 3;
-  for (let ino = 2; ino < FUSE_REQUESTS_MAX + 100; ino++) await send(message(Opcode.LSEEK, ino, words(ino, 0, 0, 0, SEEK_DATA, 0)));
-  t.equal(writtenBack.length, frontEnd.stats.underWay);
-  t.notOk(channel.paused, 'the writes can come');
-  for (const resolve of writtenBack) resolve();
-  await settled();
-  t.equal(channel.replies.length, writtenBack.length);
-  t.equal(frontEnd.stats.underWay, 0);
-});
+    const writtenBack: (() => void)[] = [];
+    const dropPages = (): Promise<void> => new Promise((resolve) => writtenBack.push(resolve));
+    const { send, channel, frontEnd } = bench(new Writing(), { dropPages });
+    const SEEK_DATA = 3;
+    for (let ino = 2; ino < FUSE_REQUESTS_MAX + 100; ino++) {
+      await send(message(Opcode.LSEEK, ino, words(ino, 0, 0, 0, SEEK_DATA, 0)));
+    }
+    t.equal(writtenBack.length, frontEnd.stats.underWay);
+    t.notOk(channel.paused, 'the writes can come');
+    for (const resolve of writtenBack) resolve();
+    await settled();
+    t.equal(channel.replies.length, writtenBack.length);
+    t.equal(frontEnd.stats.underWay, 0);
+  },
+);
 
 t.test('answers that come after the connection was cut go nowhere, however many', async (t) => {
   const namespace = new MemoryNamespace();
@@ -233,7 +259,11 @@ t.test('bytes of writes under way are bounded', async (t) => {
   const { send, channel, frontEnd } = bench(namespace);
   const { attributes, handle } = await namespace.create(1, 'f', 0o644, 0, { uid: 0, gid: 0, pid: 0 });
   const bytes = 1 << 20;
-  const write = message(Opcode.WRITE, attributes.ino, Buffer.concat([words(handle, 0, 0, 0, bytes, 0, 0, 0, 0, 0), Buffer.alloc(bytes)]));
+  const write = message(
+    Opcode.WRITE,
+    attributes.ino,
+    Buffer.concat([words(handle, 0, 0, 0, bytes, 0, 0, 0, 0, 0), Buffer.alloc(bytes)]),
+  );
   let sent = 0;
   for (; !channel.paused && sent < 100; sent++) await send(write);
   t.equal(sent, FUSE_WRITE_BYTES_MAX / bytes, 'no more is taken');
@@ -272,12 +302,18 @@ t.test('folders are not opened, and the kernel is told of those that have anothe
   const { send } = bench(namespace, { dropPages });
   const who = { uid: 0, gid: 0, pid: 0 };
   const a = await namespace.mkdir(1, 'a', 0o755, who);
-const b = await namespace.mkdir(1, 'b', 0o755, who);
+  const b = await namespace.mkdir(1, 'b', 0o755, who);
   const inA = await namespace.mkdir(a.ino, 'x', 0o755, who);
-const inB = await namespace.mkdir(b.ino, 'x', 0o755, who);
+  const inB = await namespace.mkdir(b.ino, 'x', 0o755, who);
   t.equal(errno((await send(message(Opcode.OPENDIR, 1, Buffer.alloc(8))))[0]), 38, 'ENOSYS');
   const rename = async (parent: number, from: string, newParent: number, to: string, flags = 0): Promise<number> =>
-    errno((await send(message(Opcode.RENAME2, parent, Buffer.concat([words(newParent, 0, flags, 0), name(from), name(to)]))))[0]);
+    errno(
+      (
+        await send(
+          message(Opcode.RENAME2, parent, Buffer.concat([words(newParent, 0, flags, 0), name(from), name(to)])),
+        )
+      )[0],
+    );
   t.equal(await rename(1, 'b', 1, 'c'), 0);
   t.equal(await rename(a.ino, 'nothing', b.ino, 'x'), 2, 'ENOENT');
   t.same(dropped, [], 'nothing is in another folder');
@@ -290,7 +326,7 @@ const inB = await namespace.mkdir(b.ino, 'x', 0o755, who);
 for (const [minor, kernel, told] of [
   [37, 'Linux 6.1, which unmounts what is mounted below a name that it is told of', false],
   [38, 'Linux 6.2', true],
-] as const)
+] as const) {
   t.test(`changes of names that failed, and were made or not: ${kernel}`, async (t) => {
     const namespace = new MemoryNamespace();
     const dropped: string[] = [];
@@ -316,6 +352,7 @@ for (const [minor, kernel, told] of [
       }
     }
   });
+}
 
 t.test('at the end open handles are released and what is under way is waited for', async (t) => {
   const namespace = new MemoryNamespace();

@@ -1,4 +1,7 @@
-/** Fuzzes the FUSE decoder and front end. The decoder may throw only DecodeError, and each well-framed request must get one reply. */
+/**
+ * Fuzzes the FUSE decoder and front end. The decoder may throw only DecodeError, and each well-framed request must get
+ * one reply.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -15,20 +18,25 @@ import { standingClock } from './session.js';
 
 const ROUNDS = 6000;
 
-const golden = (JSON.parse(readFileSync(join(packageRoot, 'test/golden/fuse-session.json'), 'utf8')) as { request: string }[]).map(
-  (entry) => Buffer.from(entry.request, 'hex'),
-);
+const golden = (
+  JSON.parse(readFileSync(join(packageRoot, 'test/golden/fuse-session.json'), 'utf8')) as { request: string }[]
+).map((entry) => Buffer.from(entry.request, 'hex'));
 
 /** A recorded message with something wrong: bits, whole words, its length, its operation. */
 function mutated(random: Random): Buffer {
   let bytes = Buffer.from(golden[random.below(golden.length)] ?? Buffer.alloc(40));
   if (random.below(4) === 0) bytes = Buffer.from(bytes.subarray(0, random.below(bytes.length + 1)));
   if (random.below(4) === 0) bytes = Buffer.concat([bytes, Buffer.from(random.bytes(random.below(200)))]);
-  if (random.below(4) === 0 && bytes.length >= 8) bytes.writeUInt32LE(describedOpcodes[random.below(describedOpcodes.length)] ?? 0, 4);
+  if (random.below(4) === 0 && bytes.length >= 8) {
+    bytes.writeUInt32LE(describedOpcodes[random.below(describedOpcodes.length)] ?? 0, 4);
+  }
   for (let i = random.below(4); i > 0 && bytes.length > 8; i--) {
     const at = 8 + random.below(bytes.length - 8);
-    if (random.below(2) === 0) bytes[at] = random.below(256);
-    else if (at + 4 <= bytes.length) bytes.writeUInt32LE([0, 1, 0x7fffffff, 0xffffffff, bytes.length][random.below(5)] ?? 0, at);
+    if (random.below(2) === 0) {
+      bytes[at] = random.below(256);
+    } else if (at + 4 <= bytes.length) {
+      bytes.writeUInt32LE([0, 1, 0x7fffffff, 0xffffffff, bytes.length][random.below(5)] ?? 0, at);
+    }
   }
   // Mostly with the length that was read, as only the device can give it.
   if (bytes.length >= 4 && random.below(8) !== 0) bytes.writeUInt32LE(bytes.length, 0);
@@ -97,7 +105,12 @@ t.test('the front end answers each well-framed request once, whatever is in it',
     const due = framed && !unanswered.has(bytes.readUInt32LE(4)) ? 1 : 0;
     const right = replies.every((reply) => {
       const error = reply.readInt32LE(4);
-      return reply.readUInt32LE(0) === reply.length && reply.readUInt32LE(8) === bytes.readUInt32LE(8) && error <= 0 && error > -512;
+      return (
+        reply.readUInt32LE(0) === reply.length &&
+        reply.readUInt32LE(8) === bytes.readUInt32LE(8) &&
+        error <= 0 &&
+        error > -512
+      );
     });
     if (replies.length !== due || !right) {
       t.fail(`${replies.length} replies where ${due} due: ${bytes.toString('hex')}`);

@@ -1,4 +1,7 @@
-/** Tests that the event loop keeps polling for short requests, and sleeps again when none arrive. An idle FIFO stands in for the kernel. */
+/**
+ * Tests that the event loop keeps polling for short requests, and sleeps again when none arrive. An idle FIFO stands in
+ * for the kernel.
+ */
 import { openSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -8,8 +11,8 @@ import { FuseChannel } from '../../../src/base/native/native-fuse.js';
 import { run } from '../../support/run.js';
 
 /**
- * Prints the first state, R or S, in which its parent's main thread stays for twenty samples in a row. Its first line causes an event-loop
- * tick, because the tick before it had new pipes to watch.
+ * Prints the first state, R or S, in which its parent's main thread stays for twenty samples in a row. Its first line
+ * causes an event-loop tick, because the tick before it had new pipes to watch.
  */
 const WATCH = `
 sleep 0.1

@@ -1,4 +1,7 @@
-/** Tests the parsing of the mount table, and real mounts: mounting, unmounting, dead mounts, interrupts and write-back errors. */
+/**
+ * Tests the parsing of the mount table, and real mounts: mounting, unmounting, dead mounts, interrupts and write-back
+ * errors.
+ */
 import { once } from 'node:events';
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
@@ -183,7 +186,9 @@ t.test('write-back that fails is told by fsync, and the cache is emptied', { ski
   t.equal(await code(file.sync()), 'EIO');
   await file.close().catch(() => undefined);
   await daemon.ask('failWrites 0');
-  for (let i = 0; i < 100 && (await fs.readFile(daemon.at('f'), 'utf8')) !== 'committed'; i++) await new Promise((r) => setTimeout(r, 20));
+  for (let i = 0; i < 100 && (await fs.readFile(daemon.at('f'), 'utf8')) !== 'committed'; i++) {
+    await new Promise((r) => setTimeout(r, 20));
+  }
   t.equal(await fs.readFile(daemon.at('f'), 'utf8'), 'committed');
 });
 
@@ -199,7 +204,7 @@ for (const [kernel, options] of [
     await fs.writeFile(daemon.at('full/file'), 'in it');
     const there = async (name: string): Promise<boolean> => (await code(fs.stat(daemon.at(name)))) === 'done';
     const before = ['gone', 'old', 'empty', 'full/file'];
-const after = ['new', 'file', 'folder', 'moved/file'];
+    const after = ['new', 'file', 'folder', 'moved/file'];
     for (const name of before) t.ok(await there(name), name);
     for (const name of after) t.notOk(await there(name), name);
     await daemon.ask('refuseNames');
@@ -260,8 +265,8 @@ t.test('through fusermount3: mounted, used, busy, unmounted', { skip }, async (t
   t.equal((await daemon.ask('unmount 0')).code, 'done');
   t.equal(await daemon.exited, 0);
   const folder = t.testdir({ file: 'x' });
-  const failed = await MemoryDaemon.start(t, { byHelper: true, mountpoint: folder, source: 'a,b' }).catch((thrown: unknown) =>
-    String(thrown),
+  const failed = await MemoryDaemon.start(t, { byHelper: true, mountpoint: folder, source: 'a,b' }).catch(
+    (thrown: unknown) => String(thrown),
   );
   t.match(failed, /EINVAL/, 'a source that would become an option');
 });

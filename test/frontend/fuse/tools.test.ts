@@ -41,7 +41,17 @@ t.test('cp -a, tar, rsync', { skip: longOnly || skip }, async (t) => {
 t.test('git', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
   const git = (...args: string[]): Promise<unknown> =>
-    run('git', ['-C', daemon.at('repo'), '-c', 'user.name=a', '-c', 'user.email=a@b', '-c', 'safe.directory=*', ...args]);
+    run('git', [
+      '-C',
+      daemon.at('repo'),
+      '-c',
+      'user.name=a',
+      '-c',
+      'user.email=a@b',
+      '-c',
+      'safe.directory=*',
+      ...args,
+    ]);
   await run('cp', ['-a', tree, daemon.at('repo')]);
   await git('init', '-q');
   await git('add', '-A');
@@ -52,7 +62,9 @@ t.test('git', { skip }, async (t) => {
   await git('checkout', '-q', 'HEAD~1');
   await coldCaches(daemon);
   await git('fsck', '--full');
-  t.match(await run('git', ['-C', daemon.at('repo'), '-c', 'safe.directory=*', 'status', '--porcelain']), { stdout: '' });
+  t.match(await run('git', ['-C', daemon.at('repo'), '-c', 'safe.directory=*', 'status', '--porcelain']), {
+    stdout: '',
+  });
 });
 
 t.test('large content, by several writers, read by read(2) and mmap', { skip }, async (t) => {
@@ -63,7 +75,14 @@ t.test('large content, by several writers, read by read(2) and mmap', { skip }, 
   t.equal(await sha256(daemon.at('big')), digest, 'from the cache');
   await coldCaches(daemon);
   t.equal(await sha256(daemon.at('big')), digest, 'from the namespace');
-  await run('dd', [`if=${daemon.at('big')}`, `of=${daemon.at('direct')}`, 'bs=1M', 'iflag=direct', 'oflag=direct', 'status=none']);
+  await run('dd', [
+    `if=${daemon.at('big')}`,
+    `of=${daemon.at('direct')}`,
+    'bs=1M',
+    'iflag=direct',
+    'oflag=direct',
+    'status=none',
+  ]);
   t.equal(await sha256(daemon.at('direct')), digest, 'O_DIRECT');
   await coldCaches(daemon);
   const mapped =
@@ -76,7 +95,9 @@ t.test('large content, by several writers, read by read(2) and mmap', { skip }, 
       await created.close();
       return fs.open(daemon.at('shared'), 'r+');
     });
-    for (let at = from; at < from + half; at += 100_000) await file.write(content, at, Math.min(100_000, from + half - at), at);
+    for (let at = from; at < from + half; at += 100_000) {
+      await file.write(content, at, Math.min(100_000, from + half - at), at);
+    }
     await file.close();
   };
   await Promise.all([writer(0), writer(half)]);
@@ -112,8 +133,8 @@ t.test('sparse files, truncation, appending, mmap writes', { skip }, async (t) =
 t.test('names: renames over what is there, hard links, symbolic links, unlinked open files', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
   const a = daemon.at('a');
-const b = daemon.at('b');
-const c = daemon.at('c');
+  const b = daemon.at('b');
+  const c = daemon.at('c');
   await fs.writeFile(a, 'a');
   await fs.writeFile(b, 'b');
   const open = await fs.open(b, 'r');
@@ -142,15 +163,20 @@ const c = daemon.at('c');
   await run('mkfifo', [daemon.at('fifo')]);
   t.ok((await fs.lstat(daemon.at('fifo'))).isFIFO());
   const umask = 'umask 027; touch u; mkdir v; stat -c %a u v';
-  t.equal((await run('sh', ['-c', umask], { cwd: daemon.mountpoint })).stdout, '640\n750\n', 'the umask is applied once');
+  t.equal(
+    (await run('sh', ['-c', umask], { cwd: daemon.mountpoint })).stdout,
+    '640\n750\n',
+    'the umask is applied once',
+  );
 });
 
 t.test('5,000 entries listed while they go', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
   const names = Array.from({ length: 5000 }, (_, i) => `entry-${i}`);
   await fs.mkdir(daemon.at('many'));
-  for (let i = 0; i < names.length; i += 100)
+  for (let i = 0; i < names.length; i += 100) {
     await Promise.all(names.slice(i, i + 100).map((name) => fs.writeFile(daemon.at('many', name), '')));
+  }
   t.same((await fs.readdir(daemon.at('many'))).sort(), [...names].sort());
   await coldCaches(daemon);
   const seen = new Set<string>();
@@ -175,7 +201,10 @@ t.test('permissions and credentials', { skip }, async (t) => {
   await fs.chmod(daemon.mountpoint, 0o1777);
   await fs.writeFile(daemon.at('secret'), 'x', { mode: 0o600 });
   const nobody = (script: string): Promise<{ stdout: string; code: number | null }> =>
-    run('setpriv', ['--reuid=65534', '--regid=65534', '--clear-groups', 'sh', '-c', script], { cwd: daemon.mountpoint, mayFail: true });
+    run('setpriv', ['--reuid=65534', '--regid=65534', '--clear-groups', 'sh', '-c', script], {
+      cwd: daemon.mountpoint,
+      mayFail: true,
+    });
   t.not((await nobody('cat secret')).code, 0);
   t.equal((await nobody('echo mine > own && stat -c %u:%g own')).stdout, '65534:65534\n');
   t.not((await nobody('rm -f secret')).code, 0, 'sticky');

@@ -1,4 +1,6 @@
-/** Provides an S3 server over an in-memory pool, with a clock that the test moves, and clients that can send any bytes. */
+/**
+ * Provides an S3 server over an in-memory pool, with a clock that the test moves, and clients that can send any bytes.
+ */
 import { createHash, createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
@@ -46,11 +48,31 @@ export async function until(condition: () => boolean | Promise<boolean>): Promis
   while (!(await condition())) await sleep(5);
 }
 
-/** Returns `data` with one random change: a byte replaced, bytes inserted, a range removed or repeated, or the end cut off. */
+/**
+ * Returns `data` with one random change: a byte replaced, bytes inserted, a range removed or repeated, or the end cut
+ * off.
+ */
 export function mutate(random: Random, data: Buffer): Buffer {
   const at = random.below(data.length + 1);
   const end = at + 1 + random.below(12);
-  const tokens = ['\r\n', '%', '%ff', '/', ',', ';', '=', ':', '-', '"', ' ', '9'.repeat(30), '\xff', '\0', '<', '&#0;'];
+  const tokens = [
+    '\r\n',
+    '%',
+    '%ff',
+    '/',
+    ',',
+    ';',
+    '=',
+    ':',
+    '-',
+    '"',
+    ' ',
+    '9'.repeat(30),
+    '\xff',
+    '\0',
+    '<',
+    '&#0;',
+  ];
   const middles = [
     random.bytes(1),
     Buffer.from(tokens[random.below(tokens.length)] ?? '', 'latin1'),
@@ -58,7 +80,11 @@ export function mutate(random: Random, data: Buffer): Buffer {
     data.subarray(at, end),
   ];
   const kind = random.below(5);
-  return Buffer.concat([data.subarray(0, at), middles[kind] ?? Buffer.alloc(0), data.subarray([at + 1, at, end, at, data.length][kind])]);
+  return Buffer.concat([
+    data.subarray(0, at),
+    middles[kind] ?? Buffer.alloc(0),
+    data.subarray([at + 1, at, end, at, data.length][kind]),
+  ]);
 }
 
 /** Returns a source that delivers `data` in pieces of random sizes. */
@@ -115,7 +141,13 @@ export class ServerRig {
     };
     const server = await (handler === undefined ? startS3Server(options) : listen(options, new Hasher(clock), handler));
     const credentials = { accessKeyId: KEY.id, secretAccessKey: KEY.secret };
-    const client = new S3Client({ endpoint: server.url, region: options.region, forcePathStyle: true, credentials, maxAttempts: 1 });
+    const client = new S3Client({
+      endpoint: server.url,
+      region: options.region,
+      forcePathStyle: true,
+      credentials,
+      maxAttempts: 1,
+    });
     t.teardown(async () => {
       client.destroy();
       await Promise.all([server.close(), clock.advance(60_000)]);
@@ -130,7 +162,12 @@ export class ServerRig {
   /** Returns the headers with a Signature Version 4. The query must be in canonical form. */
   sign(method: string, url: string, given: Headers = {}, secret = KEY.secret): Headers {
     const time = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
-    const headers: Headers = { host: `127.0.0.1:${this.port}`, 'x-amz-date': time, 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD', ...given };
+    const headers: Headers = {
+      host: `127.0.0.1:${this.port}`,
+      'x-amz-date': time,
+      'x-amz-content-sha256': 'UNSIGNED-PAYLOAD',
+      ...given,
+    };
     const names = Object.keys(headers).sort();
     const [path, query = ''] = url.split('?');
     const lines = [
@@ -143,7 +180,9 @@ export class ServerRig {
       headers['x-amz-content-sha256'],
     ];
     const scope = [time.slice(0, 8), 'us-east-1', 's3', 'aws4_request'];
-    const toSign = ['AWS4-HMAC-SHA256', time, scope.join('/'), sha256(Buffer.from(lines.join('\n'), 'latin1'))].join('\n');
+    const toSign = ['AWS4-HMAC-SHA256', time, scope.join('/'), sha256(Buffer.from(lines.join('\n'), 'latin1'))].join(
+      '\n',
+    );
     const signature = [...scope, toSign].reduce(
       (key, text) => createHmac('sha256', key).update(text).digest(),
       Buffer.from(`AWS4${secret}`),
@@ -154,13 +193,22 @@ export class ServerRig {
 
   /** Returns the request line and the signed headers. */
   head(method: string, url: string, headers: Headers = {}, secret?: string): Buffer {
-    const lines = Object.entries(this.sign(method, url, headers, secret)).map(([name, value]) => `${name}: ${value}\r\n`);
+    const lines = Object.entries(this.sign(method, url, headers, secret)).map(
+      ([name, value]) => `${name}: ${value}\r\n`,
+    );
     return Buffer.from(`${method} ${url} HTTP/1.1\r\n${lines.join('')}\r\n`, 'latin1');
   }
 
   /** Sends exactly these headers, on a new connection. */
   async send(method: string, url: string, headers: Headers = {}, body?: string | Buffer): Promise<Reply> {
-    const outgoing = request({ host: '127.0.0.1', port: this.port, method, path: url.replace(this.server.url, ''), headers, agent: false });
+    const outgoing = request({
+      host: '127.0.0.1',
+      port: this.port,
+      method,
+      path: url.replace(this.server.url, ''),
+      headers,
+      agent: false,
+    });
     const [response] = (await once(outgoing.end(body && Buffer.from(body)), 'response')) as [IncomingMessage];
     const text = Buffer.concat((await response.toArray()) as Buffer[]).toString();
     const status = response.statusCode ?? 0;

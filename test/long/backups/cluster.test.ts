@@ -28,10 +28,21 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
     (await TestSshd.start(t, environmentIn(b.folder))).admit(vault.env);
     await vault.mount();
     await randomFile(vault.at('own', 'large'), FILE_BYTES);
-    const add = ['backup', 'add', 'tank', 'near', '--replace', '--path', 'own', '--to', `ssh://${TestSshd.HOST}/${CLUSTER}/received`];
+    const add = [
+      'backup',
+      'add',
+      'tank',
+      'near',
+      '--replace',
+      '--path',
+      'own',
+      '--to',
+      `ssh://${TestSshd.HOST}/${CLUSTER}/received`,
+    ];
     await vault.ostraka([...add, '--limit', '2M']);
     const running = vault.ostraka(['backup', 'run', 'tank', 'near'], { mayFail: true });
-    const isFar = async (): Promise<boolean> => ((await copiesOf(vault)).backups[0]?.running?.done_bytes ?? 0) > 12 * MiB;
+    const isFar = async (): Promise<boolean> =>
+      ((await copiesOf(vault)).backups[0]?.running?.done_bytes ?? 0) > 12 * MiB;
     t.ok(await reaches(running, isFar), 'the session reaches the leader through another node');
     await b.lead();
     t.comment((await running).stderr);
@@ -39,12 +50,16 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
     const { sent_bytes: sent } = (await vault.json(['backup', 'run', 'tank', 'near'])) as { sent_bytes: number };
     t.ok(sent < FILE_BYTES - 4 * MiB, `the next run sends only ${sent} bytes`);
     const wanted = await describeTree(vault.at('own'));
-    for (const { mountpoint } of nodes) t.same(differences(wanted, await describeTree(join(mountpoint, 'received'))), []);
+    for (const { mountpoint } of nodes) {
+      t.same(differences(wanted, await describeTree(join(mountpoint, 'received'))), []);
+    }
     await t.rejects(writeFile(join(b.mountpoint, 'received', 'new'), ''), { code: 'EROFS' });
     await randomFile(vault.at('own', 'large'), 1000);
     await vault.json(['backup', 'run', 'tank', 'near']);
     const changed = await describeTree(vault.at('own'));
-    for (const { mountpoint } of nodes) t.same(differences(changed, await describeTree(join(mountpoint, 'received'))), []);
+    for (const { mountpoint } of nodes) {
+      t.same(differences(changed, await describeTree(join(mountpoint, 'received'))), []);
+    }
   });
 
   await t.test('the schedule of a source follows a failover', async (t) => {
@@ -60,9 +75,15 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
     await writeFile(join(a.mountpoint, 'sent', 'later'), 'later');
     await a.json('backup', 'run', CLUSTER, 'vault');
     t.same(differences(await describeTree(join(a.mountpoint, 'sent')), await describeTree(vault.at('copy'))), []);
-    t.match(await a.json<CopiesReport>('backup', 'list', CLUSTER), { backups: [{ last_failure: null, last_good: { is_full: false } }] });
+    t.match(await a.json<CopiesReport>('backup', 'list', CLUSTER), {
+      backups: [{ last_failure: null, last_good: { is_full: false } }],
+    });
     await a.json('backup', 'remove', CLUSTER, 'vault');
-    t.notMatch(JSON.stringify(await a.json('snapshot', 'list', CLUSTER)), /backup-vault|receiving/, 'no snapshot is left behind');
+    t.notMatch(
+      JSON.stringify(await a.json('snapshot', 'list', CLUSTER)),
+      /backup-vault|receiving/,
+      'no snapshot is left behind',
+    );
   });
   t.match(await a.ostraka(['check', CLUSTER], true), { code: 0 });
   t.notMatch((await snapshotsOf(vault)).join(), /receiving/);

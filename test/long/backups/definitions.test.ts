@@ -1,4 +1,7 @@
-/** Restores a whole pool with the real commands into one with fewer disks, and looks for what it had defined outside its tree. */
+/**
+ * Restores a whole pool with the real commands into one with fewer disks, and looks for what it had defined outside its
+ * tree.
+ */
 import { readdir, rm, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import type { TestPool } from '../../support/pool.js';
@@ -21,8 +24,9 @@ t.test('a full restore brings back quotas, classes and rules', { skip }, async (
     'lifecycle set POOL docs old --expire 30d',
     'target add POOL hook --webhook http://127.0.0.1:1/hook',
     'notification add POOL docs hook --prefix none/',
-  ])
+  ]) {
     await run(source, command);
+  }
   await writeFile(source.at('docs', 'thesis'), 'draft');
   await randomFile(source.at('docs', 'thesis'), 1 << 20);
   await pair.run();
@@ -39,8 +43,9 @@ t.test('a full restore brings back quotas, classes and rules', { skip }, async (
     'status POOL': /rules of 1 bucket are held/,
     'lifecycle list POOL': /are held/,
     'lifecycle confirm POOL --all': /in effect now/,
-  }))
+  })) {
     t.match(await run(other, command), wanted, command);
+  }
   t.notMatch(await run(other, 'status POOL'), /are held/);
 
   t.match(await pair.restore('drill'), { code: 0, stderr: /Older versions/ });

@@ -21,7 +21,10 @@ async function moveDisks(pool: TestPool, numbers: readonly number[], from: strin
 
 /** Returns the files with the marker on a pool's disks, in its folders, and in its shared memory. */
 async function withMarker({ root, name }: TestPool): Promise<string> {
-  const { poolId } = await readDefinition({ config: join(root, 'config'), state: join(root, 'state'), run: join(root, 'run') }, name);
+  const { poolId } = await readDefinition(
+    { config: join(root, 'config'), state: join(root, 'state'), run: join(root, 'run') },
+    name,
+  );
   const memory = '/dev/shm/ostraka-0';
   const shared = (await readdir(memory)).filter((file) => file.endsWith(poolId)).map((file) => join(memory, file));
   return (await run('grep', ['-rlaF', '--exclude-dir=mnt', MARKER, root, ...shared], { mayFail: true })).stdout;
@@ -31,7 +34,7 @@ for (const [kind, title, options] of [
   ['ssh', 'from a plain pool to an encrypted one', { source: PLAIN, other: ENCRYPTED }],
   ['ssh', 'from an encrypted pool to a plain one', { source: ENCRYPTED, other: PLAIN }],
   ['store', 'from a plain pool through a store to an encrypted one', { source: PLAIN, other: ENCRYPTED }],
-] as const)
+] as const) {
   void t.test(title, { skip }, async (t) => {
     const pair = await Pair.create(t, kind, options);
     const { source, other, restorer } = pair;
@@ -44,7 +47,9 @@ for (const [kind, title, options] of [
     if (kind === 'ssh') {
       await pair.define('--limit', '6M');
       const running = pair.attempt();
-      t.ok(await reaches(running, async () => ((await copiesOf(source)).backups[0]?.running?.done_bytes ?? 0) > 20 * MiB));
+      t.ok(
+        await reaches(running, async () => ((await copiesOf(source)).backups[0]?.running?.done_bytes ?? 0) > 20 * MiB),
+      );
       await other.kill9();
       await running;
       t.equal(await withMarker(encrypted), '', 'an interrupted transfer leaves no plaintext');
@@ -61,7 +66,9 @@ for (const [kind, title, options] of [
     t.same(differences(wanted, await describeTree(restorer.at('again'))), [], 'a restore works without the disks too');
     t.equal(await withMarker(encrypted), '');
     t.not(await withMarker(plain), '', 'the search finds plaintext');
-    if (kind === 'store') t.equal((await run('grep', ['-rlaF', MARKER, pair.store.folder], { mayFail: true })).stdout, '');
+    if (kind === 'store') {
+      t.equal((await run('grep', ['-rlaF', MARKER, pair.store.folder], { mayFail: true })).stdout, '');
+    }
 
     const heal = async (pool: TestPool, numbers: readonly number[]): Promise<void> => {
       await moveDisks(pool, numbers, '.away', '');
@@ -73,3 +80,4 @@ for (const [kind, title, options] of [
     await heal(other, [0, 3]);
     await pair.leavesNothing(t);
   });
+}

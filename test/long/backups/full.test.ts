@@ -1,4 +1,7 @@
-/** Runs out of room at the target and at the source. The error names the cause, the old copy stays, and room is all that the next run needs. */
+/**
+ * Runs out of room at the target and at the source. The error names the cause, the old copy stays, and room is all that
+ * the next run needs.
+ */
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -13,12 +16,14 @@ const SMALL = { loopBytes: 160 * MiB };
 /** Writes files until the pool refuses even a small one. */
 async function fill(pool: TestPool): Promise<void> {
   await mkdir(pool.at('ballast'));
-  for (const bytes of [8 * MiB, MiB / 4])
-    for (let file = 0, hasRoom = true; hasRoom && file < 100; file++)
+  for (const bytes of [8 * MiB, MiB / 4]) {
+    for (let file = 0, hasRoom = true; hasRoom && file < 100; file++) {
       hasRoom = await randomFile(pool.at('ballast', `${bytes}-${file}`), bytes).then(
         () => true,
         () => false,
       );
+    }
+  }
 }
 
 /** The pool frees space in the background. */
@@ -48,17 +53,20 @@ void t.test('a receiver without room', { skip }, async (t) => {
   for (const [limit, value] of [
     ['--bytes', '12M'],
     ['--inodes', '50'],
-  ] as const)
+  ] as const) {
     await t.test(`a quota: ${limit}`, async (t) => {
       const old = await describeTree(source.mountpoint);
       await other.ostraka(['quota', 'set', other.name, `/${COPY}`, limit, value]);
-      await (limit === '--bytes' ? randomFile(source.at('second'), 20 * MiB) : writeMany(source.at('many'), 100, 'text'));
+      await (limit === '--bytes'
+        ? randomFile(source.at('second'), 20 * MiB)
+        : writeMany(source.at('many'), 100, 'text'));
       await fails(t, pair, 'EDQUOT', /does not fit into \/copy: the quota/);
       await pair.hasCopy(t, old);
       await other.ostraka(['quota', 'set', other.name, `/${COPY}`, limit, 'none']);
       t.match(await pair.run(), { is_full: false });
       await pair.hasCopy(t);
     });
+  }
 
   await t.test('a full pool', async (t) => {
     const old = await describeTree(source.mountpoint);
@@ -123,7 +131,7 @@ void t.test('a store without room', { skip }, async (t) => {
   await pair.leavesNothing(t);
 });
 
-for (const kind of KINDS)
+for (const kind of KINDS) {
   void t.test(`a full source still makes its copy: ${kind}`, { skip }, async (t) => {
     const pair = await Pair.create(t, kind, { source: { loopBytes: 96 * MiB } });
     const { source } = pair;
@@ -135,6 +143,11 @@ for (const kind of KINDS)
     await pair.hasCopy(t);
     await rm(source.at('ballast'), { recursive: true });
     await runsAgain(t, pair);
-    await until('the next base has freed the space', () => randomFile(source.at('more'), 8 * MiB).then(() => true), 120_000);
+    await until(
+      'the next base has freed the space',
+      () => randomFile(source.at('more'), 8 * MiB).then(() => true),
+      120_000,
+    );
     await pair.leavesNothing(t);
   });
+}

@@ -12,82 +12,99 @@ import { lacksS3Program } from '../../support/s3-programs.js';
 import { readSource } from '../../support/sources.js';
 import { digests, randomFile } from '../../support/tree.js';
 
-t.test('the guide leads from a first backup to a restore on a new machine', { skip: lacksSshd || lacksS3Program('minio') }, async (t) => {
-  const copying = await readSource('docs/guides/backups.md');
-const restoring = await readSource('docs/guides/restore.md');
-  const text = copying.text.replace('## To another pool', () => restoring.text);
-  const blocks = [...text.matchAll(/^```sh\n# On (.*)\n([^]*?)^```/gm)];
-  t.equal(blocks.length, text.match(/^```sh/gm)?.length, 'each block names its machine');
-  const store = await TestStore.create(t, { kind: 'minio' });
-  const nas = await TestPool.create(t, { name: 'photos' });
-  const vault = await TestPool.create(t, { name: 'tank', disks: 3, encrypt: true });
-  const fresh = await TestPool.create(t, { name: 'photos', disks: 3, raw: true });
-  const vaultSshd = await TestSshd.start(t, vault.env);
-const nasSshd = await TestSshd.start(t, nas.env);
-  vaultSshd.admit(nas.env);
-  nasSshd.admit(vault.env);
-  await Promise.all([nas.mount(), vault.mount()]);
-  await mkdir(nas.at('2024'));
-  await randomFile(nas.at('2024', 'a.jpg'), 5 << 20);
-  await writeFile(nas.at('2024', 'bé.txt'), 'b');
-  await nas.ostraka(['key', 'create', 'photos', 'alice']);
-  const original = await digests(nas.mountpoint);
+t.test(
+  'the guide leads from a first backup to a restore on a new machine',
+  { skip: lacksSshd || lacksS3Program('minio') },
+  async (t) => {
+    const copying = await readSource('docs/guides/backups.md');
+    const restoring = await readSource('docs/guides/restore.md');
+    const text = copying.text.replace('## To another pool', () => restoring.text);
+    const blocks = [...text.matchAll(/^```sh\n# On (.*)\n([^]*?)^```/gm)];
+    t.equal(blocks.length, text.match(/^```sh/gm)?.length, 'each block names its machine');
+    const store = await TestStore.create(t, { kind: 'minio' });
+    const nas = await TestPool.create(t, { name: 'photos' });
+    const vault = await TestPool.create(t, { name: 'tank', disks: 3, encrypt: true });
+    const fresh = await TestPool.create(t, { name: 'photos', disks: 3, raw: true });
+    const vaultSshd = await TestSshd.start(t, vault.env);
+    const nasSshd = await TestSshd.start(t, nas.env);
+    vaultSshd.admit(nas.env);
+    nasSshd.admit(vault.env);
+    await Promise.all([nas.mount(), vault.mount()]);
+    await mkdir(nas.at('2024'));
+    await randomFile(nas.at('2024', 'a.jpg'), 5 << 20);
+    await writeFile(nas.at('2024', 'bé.txt'), 'b');
+    await nas.ostraka(['key', 'create', 'photos', 'alice']);
+    const original = await digests(nas.mountpoint);
 
-  const replacements = Object.entries({
-    'https://s3.example.com': store.endpoint,
-    's3://backups/': `s3://${BUCKET}/`,
-    YOUR_KEY: store.credentials.accessKeyId,
-    YOUR_SECRET: store.credentials.secretAccessKey,
-    '/root/backup.key': join(store.folder, 'backup.key'),
-    '/mnt/a /mnt/b /mnt/c': fresh.disks.join(' '),
-    '/srv/photos': fresh.mountpoint,
-    '/srv/tank': vault.mountpoint,
-  });
-  const machines: Record<string, TestPool> = { nas, vault, 'a new machine': fresh };
-  let printed = '';
-  for (const [, name = '', commands = ''] of blocks) {
-    const { env } = must(machines[name], name);
-    const script = replacements.reduce((all, [from, to]) => all.replaceAll(from, to), commands);
-    const path = `${join(vaultSshd.folder, 'server')}:${env.PATH ?? ''}`;
-    const { stdout, stderr } = await shell(`set -o pipefail\n${script}`, [], {
-      env: { ...env, NODE_OPTIONS: '', PATH: path },
-      limitMs: 300_000,
+    const replacements = Object.entries({
+      'https://s3.example.com': store.endpoint,
+      's3://backups/': `s3://${BUCKET}/`,
+      YOUR_KEY: store.credentials.accessKeyId,
+      YOUR_SECRET: store.credentials.secretAccessKey,
+      '/root/backup.key': join(store.folder, 'backup.key'),
+      '/mnt/a /mnt/b /mnt/c': fresh.disks.join(' '),
+      '/srv/photos': fresh.mountpoint,
+      '/srv/tank': vault.mountpoint,
     });
-    t.comment(stdout + stderr);
-    printed += stdout + stderr;
-  }
+    const machines: Record<string, TestPool> = { nas, vault, 'a new machine': fresh };
+    let printed = '';
+    for (const [, name = '', commands = ''] of blocks) {
+      const { env } = must(machines[name], name);
+      const script = replacements.reduce((all, [from, to]) => all.replaceAll(from, to), commands);
+      const path = `${join(vaultSshd.folder, 'server')}:${env.PATH ?? ''}`;
+      const { stdout, stderr } = await shell(`set -o pipefail\n${script}`, [], {
+        env: { ...env, NODE_OPTIONS: '', PATH: path },
+        limitMs: 300_000,
+      });
+      t.comment(stdout + stderr);
+      printed += stdout + stderr;
+    }
 
-  t.same(await digests(fresh.mountpoint), original, 'the new machine has the files');
-  t.match((await fresh.ostraka(['user', 'list', 'photos'])).stdout, /alice/, 'and the accounts');
-  t.same([...(await digests(nas.at('restored'))).values()], [original.get('2024/a.jpg')], 'one file was restored');
-  t.equal(await readFile(nas.at('notes.txt'), 'utf8'), 'new\n', 'the change on vault has come back');
-  t.same(await digests(vault.at('archive')), await digests(nas.at('2024')));
-  await t.rejects(writeFile(vault.at('photos', 'x'), ''), { code: 'EROFS' }, 'vault has the mirror again');
-  t.equal(
-    printed.match(/a full copy/g)?.length ?? 0,
-    printed.match(/"(cloud|vault)".*a full copy/g)?.length ?? 0,
-    'only changes were sent back',
-  );
+    t.same(await digests(fresh.mountpoint), original, 'the new machine has the files');
+    t.match((await fresh.ostraka(['user', 'list', 'photos'])).stdout, /alice/, 'and the accounts');
+    t.same([...(await digests(nas.at('restored'))).values()], [original.get('2024/a.jpg')], 'one file was restored');
+    t.equal(await readFile(nas.at('notes.txt'), 'utf8'), 'new\n', 'the change on vault has come back');
+    t.same(await digests(vault.at('archive')), await digests(nas.at('2024')));
+    await t.rejects(writeFile(vault.at('photos', 'x'), ''), { code: 'EROFS' }, 'vault has the mirror again');
+    t.equal(
+      printed.match(/a full copy/g)?.length ?? 0,
+      printed.match(/"(cloud|vault)".*a full copy/g)?.length ?? 0,
+      'only changes were sent back',
+    );
 
-  const [, forced = ''] = /^restrict,command="(.*)"/m.exec(text) ?? [];
-  await vaultSshd.authorise(forced);
-  await writeFile(nas.at('later'), 'later');
-  t.match(await nas.json(['backup', 'run', 'photos', 'vault']), { is_full: false }, 'the forced command takes a run');
-  t.same(await digests(vault.at('photos')), await digests(nas.mountpoint));
-  t.match(await nas.json(['backup', 'check', 'photos', 'vault']), { points: 1, problems: { length: 0 } });
-  t.match(await nas.ostraka(['backup', 'run', 'photos', 'vault', '--force'], { mayFail: true }), { code: 6, stderr: /forced command/ });
-  await nas.ostraka(['backup', 'restore', 'photos', '--from', 'ssh://vault/tank/photos', '--path', '2024', '--into', 'again']);
-  t.same(await digests(nas.at('again')), await digests(nas.at('2024')), 'a restore over ssh');
+    const [, forced = ''] = /^restrict,command="(.*)"/m.exec(text) ?? [];
+    await vaultSshd.authorise(forced);
+    await writeFile(nas.at('later'), 'later');
+    t.match(await nas.json(['backup', 'run', 'photos', 'vault']), { is_full: false }, 'the forced command takes a run');
+    t.same(await digests(vault.at('photos')), await digests(nas.mountpoint));
+    t.match(await nas.json(['backup', 'check', 'photos', 'vault']), { points: 1, problems: { length: 0 } });
+    t.match(await nas.ostraka(['backup', 'run', 'photos', 'vault', '--force'], { mayFail: true }), {
+      code: 6,
+      stderr: /forced command/,
+    });
+    await nas.ostraka([
+      'backup',
+      'restore',
+      'photos',
+      '--from',
+      'ssh://vault/tank/photos',
+      '--path',
+      '2024',
+      '--into',
+      'again',
+    ]);
+    t.same(await digests(nas.at('again')), await digests(nas.at('2024')), 'a restore over ssh');
 
-  const { backups } = (await nas.json(['backup', 'list', 'photos'])) as CopiesReport;
-  t.match(backups, [{ name: 'cloud', last_failure: null, overdue: false }, { name: 'vault' }]);
-  const shown = [
-    printed,
-    JSON.stringify(backups),
-    ...(await nas.daemonLog()),
-    (await nas.ostraka(['audit', 'photos', '--json'])).stdout,
-  ].join();
-  t.match(shown, 'backup-add');
-  t.notMatch(shown, store.credentials.secretAccessKey);
-  t.notMatch(shown, 'master');
-});
+    const { backups } = (await nas.json(['backup', 'list', 'photos'])) as CopiesReport;
+    t.match(backups, [{ name: 'cloud', last_failure: null, overdue: false }, { name: 'vault' }]);
+    const shown = [
+      printed,
+      JSON.stringify(backups),
+      ...(await nas.daemonLog()),
+      (await nas.ostraka(['audit', 'photos', '--json'])).stdout,
+    ].join();
+    t.match(shown, 'backup-add');
+    t.notMatch(shown, store.credentials.secretAccessKey);
+    t.notMatch(shown, 'master');
+  },
+);

@@ -18,7 +18,9 @@ t.test('the move keeps versions, locks and users', async (t) => {
   await writeFile(plain.at('deed'), 'locked');
   await plain.ostraka(['lock', plain.at('deed'), '--legal-hold', 'on']);
 
-  const script = commands.replaceAll('/root/move.key', plain.scratch('move.key')).replaceAll('/mnt/usb', plain.scratch('usb'));
+  const script = commands
+    .replaceAll('/root/move.key', plain.scratch('move.key'))
+    .replaceAll('/mnt/usb', plain.scratch('usb'));
   for (const line of script.split('\n')) {
     const [program, ...words] = line.replace(/ +#.*/, '').split(' ');
     if (program === 'ostraka') await (words.includes('private') ? encrypted : plain).ostraka(words);

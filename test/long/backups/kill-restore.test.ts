@@ -9,7 +9,7 @@ const FILE_BYTES = 96 * MiB;
 /** A test that has missed the publication tries again in another directory. */
 const ATTEMPTS_MAX = 8;
 
-for (const kind of KINDS)
+for (const kind of KINDS) {
   void t.test(`a restore survives kill -9: ${kind}`, { skip }, async (t) => {
     const pair = await Pair.create(t, kind);
     const { source, other, restorer } = pair;
@@ -31,7 +31,10 @@ for (const kind of KINDS)
       await target.kill();
       await target.start();
       const reached = await usedBytes();
-      t.ok(await reaches(first, async () => (await usedBytes()) >= reached + 16 * MiB), 'the restore outlasts the restart of its target');
+      t.ok(
+        await reaches(first, async () => (await usedBytes()) >= reached + 16 * MiB),
+        'the restore outlasts the restart of its target',
+      );
       await daemon.kill();
       const { code, stderr } = await first;
       t.comment(stderr);
@@ -43,7 +46,10 @@ for (const kind of KINDS)
       const kept = (await usedBytes()) - before;
       t.ok(kept >= 8 * MiB, `${kept} bytes are kept`);
       const running = pair.restore('first');
-      t.notOk(await reaches(running, async () => (await usedBytes()) < before + kept), 'the restore does not discard them');
+      t.notOk(
+        await reaches(running, async () => (await usedBytes()) < before + kept),
+        'the restore does not discard them',
+      );
       t.match(await running, { code: 0 });
       t.same(differences(original, await describeTree(restorer.at('first'))), []);
     });
@@ -61,10 +67,18 @@ for (const kind of KINDS)
         await running;
       }
       await daemon.start();
-      t.match(await pair.restore(into ?? '', ...options), { code: 4, stderr: /an earlier restore of this point is complete/ });
-      t.match((await restorer.ostraka(['user', 'list', restorer.name])).stdout, /alice/, 'and has brought the accounts');
+      t.match(await pair.restore(into ?? '', ...options), {
+        code: 4,
+        stderr: /an earlier restore of this point is complete/,
+      });
+      t.match(
+        (await restorer.ostraka(['user', 'list', restorer.name])).stdout,
+        /alice/,
+        'and has brought the accounts',
+      );
       t.same(differences(await describeTree(source.at('many')), await describeTree(restorer.at(into ?? ''))), []);
       await t.resolves(writeFile(restorer.at(into ?? '', 'new'), ''), 'the directory is writable');
     });
     await pair.leavesNothing(t, kind === 'ssh' ? exact : 0);
   });
+}

@@ -1,4 +1,7 @@
-/** Kills each process of a backup over ssh, while the data travels and while the receiver publishes it, and cuts the receiver's power. */
+/**
+ * Kills each process of a backup over ssh, while the data travels and while the receiver publishes it, and cuts the
+ * receiver's power.
+ */
 import { spawn } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -37,11 +40,18 @@ function victimsOf({ source, other, sshd }: Pair): Record<string, () => Promise<
   };
 }
 
-/** Reads the files in a scattered order. All files of a state hold its number, so in a mixture a number would follow a higher one. */
+/**
+ * Reads the files in a scattered order. All files of a state hold its number, so in a mixture a number would follow a
+ * higher one.
+ */
 function watch(directory: string): () => Promise<{ reads: number; faults: string[] }> {
   const state = { isRunning: true, reads: 0, faults: [] as string[] };
   const reading = (async () => {
-    for (let newest = 0, file = 0; state.isRunning && state.faults.length < 10; file = (file + 641) % FILES, await sleep(2)) {
+    for (
+      let newest = 0, file = 0;
+      state.isRunning && state.faults.length < 10;
+      file = (file + 641) % FILES, await sleep(2)
+    ) {
       // The mount is away while the daemon is dead.
       const text = await readFile(join(directory, String(file)), 'utf8').catch(() => undefined);
       if (text === undefined) continue;
@@ -60,7 +70,11 @@ function watch(directory: string): () => Promise<{ reads: number; faults: string
 /** The receiver learns a moment later that its session has ended. */
 async function isIdle({ source, other, sshd }: Pair): Promise<void> {
   await until('the run has ended', async () => (await copiesOf(source)).backups[0]?.running === null, 120_000);
-  await until('the session has ended', async () => (await processesOf([sshd.folder], /backup serve/)).length === 0, 120_000);
+  await until(
+    'the session has ended',
+    async () => (await processesOf([sshd.folder], /backup serve/)).length === 0,
+    120_000,
+  );
   await until('the publication has ended', async () => !(await isApplying(other)), 120_000);
 }
 
@@ -70,7 +84,8 @@ async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>,
   await randomFile(source.at('large'), FILE_BYTES);
   await pair.define('--limit', '8M');
   const running = pair.attempt();
-  const isFar = async (): Promise<boolean> => ((await copiesOf(source)).backups[0]?.running?.done_bytes ?? 0) >= 0.6 * FILE_BYTES;
+  const isFar = async (): Promise<boolean> =>
+    ((await copiesOf(source)).backups[0]?.running?.done_bytes ?? 0) >= 0.6 * FILE_BYTES;
   t.ok(await reaches(running, isFar));
   await strike();
   const { code, stdout, stderr } = await running;
@@ -102,8 +117,9 @@ void t.test('a backup over ssh survives kill -9', { skip }, async (t) => {
   const victims = Object.entries(victimsOf(pair));
   await source.ostraka(['sync', source.name]);
   await pair.run();
-  for (const [name, strike] of victims)
+  for (const [name, strike] of victims) {
     await t.test(`${name}, while the data travels`, (t) => whileSending(t, pair, strike, !/source|command/.test(name)));
+  }
 
   await randomFile(source.at('large'), 1);
   let state = 1;
@@ -111,7 +127,7 @@ void t.test('a backup over ssh survives kill -9', { skip }, async (t) => {
   await pair.run();
   const stop = watch(other.at(COPY, 'many'));
   t.teardown(async () => void (await stop()));
-  for (const [name, strike] of victims.filter(([name]) => /(source|receiver|ssh)$/.test(name)))
+  for (const [name, strike] of victims.filter(([name]) => /(source|receiver|ssh)$/.test(name))) {
     await t.test(`${name}, while the receiver publishes`, async (t) => {
       let isHit = false;
       for (let attempt = 0; !isHit && attempt < ATTEMPTS_MAX; attempt++) {
@@ -127,6 +143,7 @@ void t.test('a backup over ssh survives kill -9', { skip }, async (t) => {
       t.ok(!isFull && (name.includes('power') || sent < 10_000), `the next run sends only ${sent} bytes`);
       await pair.hasCopy(t);
     });
+  }
   const { reads, faults } = await stop();
   t.ok(reads > 0);
   t.same(faults, [], `none of ${reads} reads has seen a mixture`);

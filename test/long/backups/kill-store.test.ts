@@ -42,7 +42,7 @@ void t.test('a backup to a store survives kill -9', { skip }, async (t) => {
     await randomFile(source.at('later'), FILE_BYTES);
     await pair.define('--limit', '12M');
     const wanted = (await lastRecord()) + 2;
-const running = pair.attempt();
+    const running = pair.attempt();
     t.ok(await reaches(running, async () => (await lastRecord()) >= wanted));
     await store.kill();
     t.ok(await reaches(running, async () => (await copiesOf(source)).backups[0]?.running?.retrying !== undefined));

@@ -1,4 +1,6 @@
-/** Two pools and a backup for the fault tests. The second pool is the target over ssh, or gets the restores from MinIO. */
+/**
+ * Two pools and a backup for the fault tests. The second pool is the target over ssh, or gets the restores from MinIO.
+ */
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -41,11 +43,17 @@ export async function copiesOf(pool: TestPool): Promise<CopiesReport> {
 }
 
 /** Polls while a command runs. Returns false if the command has ended before the condition held. */
-export async function reaches(command: Promise<unknown>, condition: () => Promise<boolean>, everyMs = 50): Promise<boolean> {
+export async function reaches(
+  command: Promise<unknown>,
+  condition: () => Promise<boolean>,
+  everyMs = 50,
+): Promise<boolean> {
   const state = { hasEnded: false };
   const end = (): boolean => (state.hasEnded = true);
   void command.then(end, end);
-  for (; !state.hasEnded; await sleep(everyMs)) if (await condition()) return true;
+  for (; !state.hasEnded; await sleep(everyMs)) {
+    if (await condition()) return true;
+  }
   return false;
 }
 
@@ -61,8 +69,11 @@ export async function snapshotsOf(pool: TestPool): Promise<string[]> {
 /** Returns the processes of these folders whose command line matches. */
 export async function processesOf(folders: readonly string[], pattern: RegExp): Promise<number[]> {
   const found: number[] = [];
-  for (const pid of await pidsOf(folders))
-    if (pattern.test((await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).replaceAll('\0', ' '))) found.push(pid);
+  for (const pid of await pidsOf(folders)) {
+    if (pattern.test((await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).replaceAll('\0', ' '))) {
+      found.push(pid);
+    }
+  }
   return found;
 }
 
@@ -136,12 +147,24 @@ export class Pair {
 
   /** Defines the backup again, with these options. */
   async define(...options: readonly string[]): Promise<void> {
-    await this.source.ostraka(['backup', 'add', this.source.name, COPY, '--replace', '--to', ...this.access, ...options]);
+    await this.source.ostraka([
+      'backup',
+      'add',
+      this.source.name,
+      COPY,
+      '--replace',
+      '--to',
+      ...this.access,
+      ...options,
+    ]);
   }
 
   /** Runs the backup, which may fail. */
   attempt(): Promise<RunResult> {
-    return this.source.ostraka(['backup', 'run', this.source.name, COPY, '--json'], { mayFail: true, limitMs: LIMIT_MS });
+    return this.source.ostraka(['backup', 'run', this.source.name, COPY, '--json'], {
+      mayFail: true,
+      limitMs: LIMIT_MS,
+    });
   }
 
   async run(): Promise<Ran> {
@@ -179,7 +202,11 @@ export class Pair {
   /** Follows a successful run, and empties both pools. @param exact the restores into the source with --exact */
   async leavesNothing(t: Test, exact = 0): Promise<void> {
     const { source, other, target } = this;
-    t.match(await source.json(['backup', 'check', source.name, COPY]), { problems: { length: 0 } }, 'the backup restores');
+    t.match(
+      await source.json(['backup', 'check', source.name, COPY]),
+      { problems: { length: 0 } },
+      'the backup restores',
+    );
     t.match((await copiesOf(source)).backups, [{ last_failure: null, running: null }]);
     t.equal((await snapshotsOf(source)).length, 1 + exact, 'the source keeps only the base');
     t.notMatch((await snapshotsOf(other)).join(), /receiv/, 'no snapshot of a publication is left');

@@ -34,10 +34,13 @@ async function distantHost(t: Test): Promise<NetworkHost & { carriedBytes(): Pro
 }
 
 t.jobs = KINDS.length;
-for (const kind of KINDS)
+for (const kind of KINDS) {
   void t.test(`a link of 10 Mbit/s: ${kind}`, { skip: skip || lacksOwnNetwork }, async (t) => {
     const host = await distantHost(t);
-    const pair = await Pair.create(t, kind, { sshd: host, store: { listen: `${host.address}:9000`, prefix: host.prefix } });
+    const pair = await Pair.create(t, kind, {
+      sshd: host,
+      store: { listen: `${host.address}:9000`, prefix: host.prefix },
+    });
     const { source, restorer } = pair;
     await randomFile(source.at('large'), FILE_BYTES);
     await writeMany(source.at('many'), 100, 'text');
@@ -51,3 +54,4 @@ for (const kind of KINDS)
     t.same(differences(wanted, await describeTree(restorer.at('again'))), []);
     await pair.leavesNothing(t);
   });
+}

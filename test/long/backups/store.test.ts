@@ -33,7 +33,7 @@ class Backup {
 
   static async add(pool: TestPool, bucket: string, prefix: string, ...more: readonly string[]): Promise<Backup> {
     const address = store().address(prefix).replace(BUCKET, bucket);
-const keyFile = join(pool.root, 'backup.key');
+    const keyFile = join(pool.root, 'backup.key');
     await writeFile(keyFile, randomBytes(64), { mode: 0o600 });
     const key = more.includes('--unencrypted') ? [] : ['--backup-key-file', keyFile];
     await pool.ostraka(['backup', 'add', pool.name, 'cloud', '--to', address, ...key, ...more]);
@@ -45,7 +45,10 @@ const keyFile = join(pool.root, 'backup.key');
   }
 
   check(...more: readonly string[]) {
-    return this.pool.ostraka(['backup', 'check', this.pool.name, 'cloud', ...more], { mayFail: true, limitMs: 400_000 });
+    return this.pool.ostraka(['backup', 'check', this.pool.name, 'cloud', ...more], {
+      mayFail: true,
+      limitMs: 400_000,
+    });
   }
 
   async points() {
@@ -64,31 +67,40 @@ async function mountedPool(test: Parameters<typeof TestPool.create>[0], name: st
   return pool;
 }
 
-const versionsIn = (Bucket: string) => store().withClient((client) => client.send(new s3.ListObjectVersionsCommand({ Bucket })));
+const versionsIn = (Bucket: string) =>
+  store().withClient((client) => client.send(new s3.ListObjectVersionsCommand({ Bucket })));
 
 t.test('a real tree restores equal, and the store shows nothing of it', { skip }, async (t) => {
   const nas = await mountedPool(t, 'nas');
-const fresh = await mountedPool(t, 'fresh');
-  const trees = { include: '/usr/include/linux', typescript: join(packageRoot, 'node_modules/typescript'), node: process.execPath };
+  const fresh = await mountedPool(t, 'fresh');
+  const trees = {
+    include: '/usr/include/linux',
+    typescript: join(packageRoot, 'node_modules/typescript'),
+    node: process.execPath,
+  };
   for (const [name, path] of Object.entries(trees)) await run('cp', ['-aH', path, nas.at(name)], { limitMs: 400_000 });
   const backup = await Backup.add(nas, BUCKET, 'real');
   await backup.run();
   t.match(await backup.check(), { code: 0 });
   await backup.restore(fresh, 'copy');
-  for (const [name, path] of Object.entries({ ...trees, include: nas.at('include') }))
+  for (const [name, path] of Object.entries({ ...trees, include: nas.at('include') })) {
     t.match(
       await run('diff', ['-r', '--no-dereference', await realpath(path), fresh.at('copy', name)], { limitMs: 400_000 }),
       { code: 0 },
       name,
     );
+  }
   t.same(differences(await describeTree(nas.mountpoint), await describeTree(fresh.at('copy'))), []);
   const objects = await store().objects('real/');
   t.ok(objects.size < 30, `${objects.size} objects hold it`);
-  const found = await run('grep', ['-rlaE', 'stdio\\.h|#include <|Microsoft Corp', join(store().folder, 'disk')], { mayFail: true });
+  const found = await run('grep', ['-rlaE', 'stdio\\.h|#include <|Microsoft Corp', join(store().folder, 'disk')], {
+    mayFail: true,
+  });
   t.match(found, { code: 1, stdout: /^$/ });
 
   await writeFile(join(fresh.root, 'other.key'), randomBytes(64), { mode: 0o600 });
-  const list = (...key: string[]) => fresh.ostraka(['backup', 'list', ...backup.from.slice(0, 2), ...key], { mayFail: true });
+  const list = (...key: string[]) =>
+    fresh.ostraka(['backup', 'list', ...backup.from.slice(0, 2), ...key], { mayFail: true });
   t.match((await list('--backup-key-file', join(fresh.root, 'other.key'))).stderr, 'wrong key for this backup');
   t.match((await list()).stderr, 'the backup is encrypted');
 
@@ -111,7 +123,9 @@ t.test('a bucket with versions and no key: --at chooses a point, and expiry leav
     await client.send(new s3.PutBucketVersioningCommand({ Bucket, VersioningConfiguration: { Status: 'Enabled' } }));
   });
   const nas = await mountedPool(t, 'nas');
-  const keyless = await nas.ostraka(['backup', 'add', 'nas', 'cloud', '--to', store().address('keyless')], { mayFail: true });
+  const keyless = await nas.ostraka(['backup', 'add', 'nas', 'cloud', '--to', store().address('keyless')], {
+    mayFail: true,
+  });
   t.match(keyless.stderr, '--unencrypted', 'a key is required unless it is declined');
   const backup = await Backup.add(nas, Bucket, 'nas', '--unencrypted');
   const contents: string[] = [];
@@ -144,11 +158,14 @@ t.test('Object Lock keeps every point when all objects are overwritten and delet
     await client.send(new s3.CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
     const Rule = { DefaultRetention: { Mode: 'COMPLIANCE', Days: 1 } } as const;
     await client.send(
-      new s3.PutObjectLockConfigurationCommand({ Bucket, ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule } }),
+      new s3.PutObjectLockConfigurationCommand({
+        Bucket,
+        ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule },
+      }),
     );
   });
   const nas = await mountedPool(t, 'nas');
-const fresh = await mountedPool(t, 'fresh');
+  const fresh = await mountedPool(t, 'fresh');
   const backup = await Backup.add(nas, Bucket, 'nas', '--keep', 'yearly=1');
   const states: Map<string, string>[] = [];
   let notes: readonly string[] = [];
@@ -187,7 +204,10 @@ const fresh = await mountedPool(t, 'fresh');
 });
 
 /** Returns all that S3 shows of a bucket. */
-async function describeBucket(client: s3.S3Client, Bucket: string): Promise<{ versions: unknown[]; settings: unknown[] }> {
+async function describeBucket(
+  client: s3.S3Client,
+  Bucket: string,
+): Promise<{ versions: unknown[]; settings: unknown[] }> {
   const plain = <T extends { $metadata: unknown }>(answer: T): unknown => ({ ...answer, $metadata: null, Body: null });
   const { Versions = [], DeleteMarkers = [] } = await client.send(new s3.ListObjectVersionsCommand({ Bucket }));
   const versions: unknown[] = [...DeleteMarkers];
@@ -197,8 +217,16 @@ async function describeBucket(client: s3.S3Client, Bucket: string): Promise<{ ve
     const content = createHash('sha256')
       .update(await must(got.Body, 'the body').transformToByteArray())
       .digest('hex');
-    const attributes = await client.send(new s3.GetObjectAttributesCommand({ ...object, ObjectAttributes: ['Checksum', 'ObjectParts'] }));
-    versions.push([listed, content, plain(got), plain(attributes), plain(await client.send(new s3.GetObjectTaggingCommand(object)))]);
+    const attributes = await client.send(
+      new s3.GetObjectAttributesCommand({ ...object, ObjectAttributes: ['Checksum', 'ObjectParts'] }),
+    );
+    versions.push([
+      listed,
+      content,
+      plain(got),
+      plain(attributes),
+      plain(await client.send(new s3.GetObjectTaggingCommand(object))),
+    ]);
   }
   const settings = [
     await client.send(new s3.GetBucketVersioningCommand({ Bucket })),
@@ -210,15 +238,23 @@ async function describeBucket(client: s3.S3Client, Bucket: string): Promise<{ ve
 
 t.test('a bucket restores with its versions, ETags, checksums and locks', { skip }, async (t) => {
   const nas = await S3Pool.create(t, { name: 'nas', disks: 3 });
-const fresh = await TestPool.create(t, { name: 'fresh', disks: 4 });
+  const fresh = await TestPool.create(t, { name: 'fresh', disks: 4 });
   const { client } = nas;
-const Bucket = 'papers';
+  const Bucket = 'papers';
   await client.send(new s3.CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
   await client.send(new s3.PutBucketTaggingCommand({ Bucket, Tagging: { TagSet: [{ Key: 'team', Value: 'law' }] } }));
   const put = (Key: string, more: Partial<s3.PutObjectCommandInput> = {}) =>
     client.send(new s3.PutObjectCommand({ Bucket, Key, Body: randomBytes(70_000), ...more }));
-  const retention = { ObjectLockMode: 'COMPLIANCE', ObjectLockRetainUntilDate: new Date(Date.now() + 86_400_000) } as const;
-  const locked = await put('a/report', { ...retention, ChecksumAlgorithm: 'SHA256', Metadata: { author: 'me' }, Tagging: 'kind=draft' });
+  const retention = {
+    ObjectLockMode: 'COMPLIANCE',
+    ObjectLockRetainUntilDate: new Date(Date.now() + 86_400_000),
+  } as const;
+  const locked = await put('a/report', {
+    ...retention,
+    ChecksumAlgorithm: 'SHA256',
+    Metadata: { author: 'me' },
+    Tagging: 'kind=draft',
+  });
   await put('held', { ObjectLockLegalHoldStatus: 'ON', ContentType: 'text/plain' });
   await put('déleted');
   const backup = await Backup.add(nas.pool, BUCKET, 'buckets', '--accounts');

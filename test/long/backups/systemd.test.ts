@@ -1,4 +1,7 @@
-/** Tests that the schedule reaches another machine over ssh from within the sandbox of the pool's unit, under a real systemd. */
+/**
+ * Tests that the schedule reaches another machine over ssh from within the sandbox of the pool's unit, under a real
+ * systemd.
+ */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -15,8 +18,9 @@ t.test("the service runs a backup with root's ~/.ssh", { skip: lacksSshd || (awa
   const sshd = await TestSshd.start(t, vault.env);
   await vault.mount();
   // The container has no ssh of its own, and the same release of Debian as the host.
-  for (const path of ['/usr/bin/ssh', ...((await run('ldd', ['/usr/bin/ssh'])).stdout.match(/(?<==> )\/\S+/g) ?? [])])
+  for (const path of ['/usr/bin/ssh', ...((await run('ldd', ['/usr/bin/ssh'])).stdout.match(/(?<==> )\/\S+/g) ?? [])]) {
     if (!(await exists(container.file(path)))) await run('cp', ['-L', path, container.file(path)]);
+  }
   await container.write('/root/.ssh/config', `Host vault\nHostName 127.0.0.1\nPort ${sshd.port}\n`);
   await run('cp', [join(sshd.folder, 'known_hosts'), container.file('/root/.ssh')]);
   await run('cp', [join(sshd.folder, 'user'), container.file('/root/.ssh/id_ed25519')]);
@@ -25,7 +29,11 @@ t.test("the service runs a backup with root's ~/.ssh", { skip: lacksSshd || (awa
   const ostraka = (...words: string[]): Promise<unknown> => container.run([process.execPath, mainProgram, ...words]);
   const arrives = async (name: string): Promise<void> => {
     await container.run(['sh', '-c', `echo ${name} > /srv/photos/${name}`]);
-    await until(`${name} is copied`, async () => (await readFile(vault.at('photos', name), 'utf8')) === `${name}\n`, 180_000);
+    await until(
+      `${name} is copied`,
+      async () => (await readFile(vault.at('photos', name), 'utf8')) === `${name}\n`,
+      180_000,
+    );
   };
   await container.run(['mkdir', ...DISKS, '/srv/photos']);
   await ostraka('init', 'photos', '--disk', ...DISKS);

@@ -1,4 +1,7 @@
-/** Uses storage classes through the command and a mount, kills the daemon during a conversion, and recovers the index from an export. */
+/**
+ * Uses storage classes through the command and a mount, kills the daemon during a conversion, and recovers the index
+ * from an export.
+ */
 import t from 'tap';
 import { mkdir, readFile, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -29,18 +32,25 @@ t.test('a tree moves to another class while the pool is in use', async (t) => {
   await pool.ostraka(['snapshot', 'create', name, 'before']);
   const file = pool.at('old/deep/f3');
   const want = await digests(pool.at('old'));
-const { ctimeMs } = await stat(file);
+  const { ctimeMs } = await stat(file);
 
   await pool.ostraka(['class', 'define', name, 'STANDARD', '--code', '3+1', '--watch']);
   t.match(await pool.json(['where', file]), { class: 'STANDARD', blobs: [{ code: '3+1' }] });
-  t.match(await text('class', 'set', pool.at('old'), 'archive'), /has the class ARCHIVE: code 4\+1, compression zstd:9/);
+  t.match(
+    await text('class', 'set', pool.at('old'), 'archive'),
+    /has the class ARCHIVE: code 4\+1, compression zstd:9/,
+  );
   t.match(await pool.json(['class', 'show', file]), { class: { name: 'ARCHIVE', group: 'hdd' } });
   await pool.kill9();
   await pool.mount();
   await until('the conversion ends by itself', async () => (await status()).awaiting_conversion?.files === 0, 120_000);
   t.match(await pool.json(['where', file]), { class: 'ARCHIVE', blobs: [{ code: '4+1', class: 'ARCHIVE' }] });
   t.same([differences(want, await digests(pool.at('old'))), (await stat(file)).ctimeMs], [[], ctimeMs]);
-  t.not((await statfs(pool.at('old'))).blocks, (await statfs(pool.mountpoint)).blocks, 'df shows the capacity of the class');
+  t.not(
+    (await statfs(pool.at('old'))).blocks,
+    (await statfs(pool.mountpoint)).blocks,
+    'df shows the capacity of the class',
+  );
   t.match(await text('status', name), /index: 1 lost disk[^]*\nARCHIVE +4\+1 +zstd:9 +hdd \(5\)/);
 
   await pool.ostraka(['class', 'convert', name, '--cancel']);

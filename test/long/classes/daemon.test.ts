@@ -1,4 +1,7 @@
-/** Tests storage classes in an open pool on real directories: placement in groups, the requests, the conversion job and the status. */
+/**
+ * Tests storage classes in an open pool on real directories: placement in groups, the requests, the conversion job and
+ * the status.
+ */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
@@ -25,7 +28,14 @@ const log = (): void => undefined;
 const content = Buffer.concat([randomBytes(100_000), Buffer.alloc(400_000)]);
 
 for (let number = 1; number <= 8; number++) await mkdir(disk(number));
-await createPool({ folders, name: 'p', disks: [1, 2, 3, 4, 5, 6, 7].map(disk), code: { k: 2, m: 1 }, witnesses: [], zones: [] });
+await createPool({
+  folders,
+  name: 'p',
+  disks: [1, 2, 3, 4, 5, 6, 7].map(disk),
+  code: { k: 2, m: 1 },
+  witnesses: [],
+  zones: [],
+});
 const definition = await readDefinition(folders, 'p');
 const pool = await openPool({
   environment: nativeEnvironment(folders, definition, log),
@@ -64,8 +74,14 @@ const ino = await writeFile(pool, 'a', content);
 
 await t.test('a definition that the disks cannot hold is refused', async (t) => {
   t.match(await status(), { classes: [{ name: 'STANDARD', survives: 1, survives_now: 1 }], index: { survives: 1 } });
-  await t.rejects(ask({ verb: 'class-define', name: 'wide', code: '6+2' }), /code 6\+2 needs 8 disks, and the pool has 7/);
-  await t.rejects(ask({ verb: 'class-define', name: 'cold', disks: 'hdd' }), /needs 3 disks, and the group "hdd" has 0/);
+  await t.rejects(
+    ask({ verb: 'class-define', name: 'wide', code: '6+2' }),
+    /code 6\+2 needs 8 disks, and the pool has 7/,
+  );
+  await t.rejects(
+    ask({ verb: 'class-define', name: 'cold', disks: 'hdd' }),
+    /needs 3 disks, and the group "hdd" has 0/,
+  );
   await t.rejects(ask({ verb: 'class-define', name: '<a>' }), /not a valid name/);
   await t.rejects(ask({ verb: 'class-set', ino, name: 'cold' }), /no storage class "COLD"/);
   t.notOk(pool.namespace.metadataStore.features.has('classes'));
@@ -74,7 +90,11 @@ await t.test('a definition that the disks cannot hold is refused', async (t) => 
 await t.test('a file is converted to the code, the compression and the disks of its class', async (t) => {
   await ask({ verb: 'class-group', group: 'hdd', disks: ['4', '5', '6', disk(7)] });
   const change = await ask({ verb: 'class-define', name: 'cold', code: '2+2', compression: 9, disks: 'hdd' });
-  t.match(change, { name: 'COLD', created: true, converting: false, warnings: { length: 0 } }, 'the index has gained voters');
+  t.match(
+    change,
+    { name: 'COLD', created: true, converting: false, warnings: { length: 0 } },
+    'the index has gained voters',
+  );
   await ask({ verb: 'class-set', ino: 1, name: 'cold' });
   t.match(await ended('convert'), { state: 'done', result: { files: 1, bytes: content.length, left: 0 } });
   for (const file of [ino, await writeFile(pool, 'b', content)]) t.same(await blobsOf(file), ['COLD 2+2 on 4,5,6,7']);
@@ -107,13 +127,23 @@ await t.test('each class is judged by its own code, and heal and conversion wait
   t.match(await ended('heal'), { state: 'failed', message: /add a disk to their group/ });
   t.same(await blobsOf(degraded), ['COLD 2+2 on 4,5,,']);
   const report = await status();
-  t.match(report, { health: 'endangered', classes: [{ survives_now: 1 }, { survives_now: 0 }] }, 'two lost disks are not too many');
+  t.match(
+    report,
+    { health: 'endangered', classes: [{ survives_now: 1 }, { survives_now: 0 }] },
+    'two lost disks are not too many',
+  );
   await ask({ verb: 'class-set', ino, name: 'COLD' });
-  t.match(await ended('convert'), { state: 'failed', message: /1 file cannot be converted now: class "COLD": too few of its disks/ });
+  t.match(await ended('convert'), {
+    state: 'failed',
+    message: /1 file cannot be converted now: class "COLD": too few of its disks/,
+  });
   t.match(await status(), { awaiting_conversion: { files: 1, bytes: content.length } });
   await unplug(6, true);
   await ask({ verb: 'disk-replace', disk: '7', directory: disk(8), force: false });
-  await until('heal and conversion', async () => (await status()).endangered_blobs === 0 && !(await pool.namespace.classes.hasWork()));
+  await until(
+    'heal and conversion',
+    async () => (await status()).endangered_blobs === 0 && !(await pool.namespace.classes.hasWork()),
+  );
   for (const file of [ino, degraded]) t.same(await blobsOf(file), ['COLD 2+2 on 4,5,6,8']);
   t.ok((await readFile(pool, 'c')).equals(content));
 });

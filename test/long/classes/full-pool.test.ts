@@ -1,4 +1,7 @@
-/** Tests that data which is kept for an index backup blocks neither a conversion nor a write on a pool without room for it (I14). */
+/**
+ * Tests that data which is kept for an index backup blocks neither a conversion nor a write on a pool without room for
+ * it (I14).
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,7 +16,10 @@ t.test('most of a pool is converted, the pool is filled, and its index is lost',
   await pool.mount();
   await mkdir(pool.at('data'));
   const content = randomBytes(8 * MiB);
-  const names = Array.from({ length: Math.floor(((await pool.status()).usable_bytes * 0.7) / content.length) }, (_, at) => `data/${at}`);
+  const names = Array.from(
+    { length: Math.floor(((await pool.status()).usable_bytes * 0.7) / content.length) },
+    (_, at) => `data/${at}`,
+  );
   for (const name of names) await writeFile(pool.at(name), content, { flush: true });
   await pool.ostraka(['class', 'define', pool.name, 'OTHER', '--code', '2+1']);
   await pool.ostraka(['index', 'snapshot', pool.name]);
@@ -28,10 +34,15 @@ t.test('most of a pool is converted, the pool is filled, and its index is lost',
   await pool.unmount();
 
   for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true });
-  t.match((await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes'])).stdout, 'No file has lost data.');
+  t.match(
+    (await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes'])).stdout,
+    'No file has lost data.',
+  );
   await pool.ostraka(['recover', pool.name, '--discard-unknown', '--yes']);
   await pool.mount();
   const wrong: string[] = [];
-  for (const name of names) if (!(await readFile(pool.at(name))).equals(content)) wrong.push(name);
+  for (const name of names) {
+    if (!(await readFile(pool.at(name))).equals(content)) wrong.push(name);
+  }
   t.same(wrong, []);
 });

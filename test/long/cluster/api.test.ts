@@ -12,7 +12,9 @@ import { CONTROL_CONNECTIONS_MAX } from '../../../src/admin/limits.js';
 
 t.test('the admin API of a cluster', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);
-  const consoles = NODES.map((node) => cluster.json<ConsoleReport>(node, 'console', 'enable', NAME, '--listen', '127.0.0.1:0'));
+  const consoles = NODES.map((node) =>
+    cluster.json<ConsoleReport>(node, 'console', 'enable', NAME, '--listen', '127.0.0.1:0'),
+  );
   const [one = '', two = ''] = (await Promise.all(consoles)).map(({ url }) => url ?? '');
   const { token } = await cluster.json<{ token: string }>(
     'two',
@@ -23,7 +25,8 @@ t.test('the admin API of a cluster', { skip: lacksEtcd() }, async (t) => {
     '--scope',
     '*,token-create,token-delete,stop',
   );
-  const through = (endpoint: string, pool?: string, secret = token): AdminClient => new AdminClient({ endpoint, token: secret, pool });
+  const through = (endpoint: string, pool?: string, secret = token): AdminClient =>
+    new AdminClient({ endpoint, token: secret, pool });
   const second = `${NAME}.1`;
 
   await t.test('each node serves the buckets of all partitions', async (t) => {
@@ -39,7 +42,9 @@ t.test('the admin API of a cluster', { skip: lacksEtcd() }, async (t) => {
   });
 
   await t.test('more requests at once than a node has control connections', async (t) => {
-    const pages = await Promise.all(Array.from({ length: 3 * CONTROL_CONNECTIONS_MAX }, () => through(two).call('bucket-list', {})));
+    const pages = await Promise.all(
+      Array.from({ length: 3 * CONTROL_CONNECTIONS_MAX }, () => through(two).call('bucket-list', {})),
+    );
     t.same(new Set(pages.map(({ items }) => items.length)), new Set([2]));
   });
 
@@ -64,7 +69,10 @@ t.test('the admin API of a cluster', { skip: lacksEtcd() }, async (t) => {
     await t.resolves(through(one, NAME, revoked).call('status', {}));
     await through(two).call('token-delete', { name: 'revoked' });
     await cluster.move('two');
-    await until('the new leader serves the API', async () => (await through(one).call('status', {})).cluster?.leader === 'two');
+    await until(
+      'the new leader serves the API',
+      async () => (await through(one).call('status', {})).cluster?.leader === 'two',
+    );
     for (const endpoint of [one, two]) {
       t.match((await through(endpoint).call('token-list', {})).items, { length: 1, 0: { name: 'all' } });
       await t.rejects(through(endpoint, NAME, revoked).call('status', {}), { code: 'EACCES' });

@@ -1,7 +1,15 @@
-/** What an operator does with a running cluster: ordinary commands on any node, stores, settings, restarts, and nodes that come and go. */
+/**
+ * What an operator does with a running cluster: ordinary commands on any node, stores, settings, restarts, and nodes
+ * that come and go.
+ */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { CreateMultipartUploadCommand, GetBucketLocationCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import {
+  CreateMultipartUploadCommand,
+  GetBucketLocationCommand,
+  GetObjectCommand,
+  PutObjectCommand,
+} from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
@@ -20,14 +28,21 @@ const { etcd, nodes } = await loopbackCluster(t, 2, ['--partitions', '2']);
 const [one, two] = nodes as [LoopbackNode, LoopbackNode];
 const leaders = async (node = one): Promise<(string | null)[]> =>
   (await node.report()).partitions.map(({ leader, ready }) => (ready ? leader : null));
-const spread = (): Promise<void> => until('each node leads one', async () => (await leaders()).sort().join() === 'node1,node2', WAIT_MS);
+const spread = (): Promise<void> =>
+  until('each node leads one', async () => (await leaders()).sort().join() === 'node1,node2', WAIT_MS);
 await spread();
 const key = await two.json<NewKeyReport>('key', 'create', CLUSTER, 'admin', '--admin');
-const clientOf = (node: LoopbackNode) => s3ClientOf(node.endpoint, { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
+const clientOf = (node: LoopbackNode) =>
+  s3ClientOf(node.endpoint, { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
 
 async function readsAll(node: LoopbackNode): Promise<boolean> {
-  for (const Bucket of BUCKETS)
-    if ((await (await clientOf(node).send(new GetObjectCommand({ Bucket, Key: 'a' }))).Body?.transformToString()) !== BODY) return false;
+  for (const Bucket of BUCKETS) {
+    if (
+      (await (await clientOf(node).send(new GetObjectCommand({ Bucket, Key: 'a' }))).Body?.transformToString()) !== BODY
+    ) {
+      return false;
+    }
+  }
   return true;
 }
 
@@ -36,19 +51,30 @@ t.test('ordinary commands work on every node', async (t) => {
     await one.ostraka(['bucket', 'create', CLUSTER, Bucket]);
     await clientOf(two).send(new PutObjectCommand({ Bucket, Key: 'a', Body: BODY }));
   }
-  for (const Bucket of BUCKETS) await clientOf(one).send(new CreateMultipartUploadCommand({ Bucket, Key: 'unfinished' }));
+  for (const Bucket of BUCKETS) {
+    await clientOf(one).send(new CreateMultipartUploadCommand({ Bucket, Key: 'unfinished' }));
+  }
   const ofBoth = BUCKETS.map((bucket) => ({ bucket, key: 'unfinished' }));
   t.match(await two.json('upload', 'list', CLUSTER), ofBoth);
-  t.match(await two.json('lifecycle', 'run', CLUSTER, '--dry-run', '--at', '9d'), ofBoth, 'each new partition expires uploads');
+  t.match(
+    await two.json('lifecycle', 'run', CLUSTER, '--dry-run', '--at', '9d'),
+    ofBoth,
+    'each new partition expires uploads',
+  );
   for (const bucket of BUCKETS) t.match(await one.json('upload', 'abort', CLUSTER, bucket, '--all'), [{ bucket }]);
   for (const pool of POOLS) {
     await one.ostraka(['snapshot', 'create', pool, 'kept']);
     t.match((await two.ostraka(['snapshot', 'list', pool])).stdout, /kept/);
     t.match(await two.ostraka(['check', pool, '--data'], true), { code: 0 });
-    const scrubs = await Promise.all(nodes.map((node) => node.json<{ job: unknown }>('scrub', pool, '--watch', '--if-leader')));
+    const scrubs = await Promise.all(
+      nodes.map((node) => node.json<{ job: unknown }>('scrub', pool, '--watch', '--if-leader')),
+    );
     t.equal(scrubs.filter(({ job }) => job !== null).length, 1, 'only the leader scrubs');
   }
-  t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), { code: 0, stdout: /near\.1 +node\d.* good/ });
+  t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), {
+    code: 0,
+    stdout: /near\.1 +node\d.* good/,
+  });
   t.match(
     (await one.ostraka(['systemd', 'install', CLUSTER, '--serve', '--print'])).stdout,
     /serve near --foreground[^]*scrub near\.1 --watch --if-leader/,
@@ -59,9 +85,12 @@ t.test('ordinary commands work on every node', async (t) => {
 
 t.test('one node deduplicates both partitions', async (t) => {
   for (const Bucket of BUCKETS) await clientOf(two).send(new PutObjectCommand({ Bucket, Key: 'again', Body: BODY }));
-  for (const pool of POOLS)
+  for (const pool of POOLS) {
     t.match(await one.json('dedup', pool, '--path', '/', '--watch'), { job: { result: { freed_bytes: BODY.length } } });
-  t.match(await two.json('status', CLUSTER, '--all'), { partitions: POOLS.map(() => ({ dedup_saved_bytes: BODY.length })) });
+  }
+  t.match(await two.json('status', CLUSTER, '--all'), {
+    partitions: POOLS.map(() => ({ dedup_saved_bytes: BODY.length })),
+  });
   t.match((await two.ostraka(['status', CLUSTER, '--all'])).stdout, 'Shared data saves 586 KiB');
 });
 
@@ -70,8 +99,19 @@ t.test('a change of the stores reaches every partition', async (t) => {
     (await one.json<StatusReport>('status', pool)).disks.flatMap(({ role, path }) => (role === 'data' ? path : []));
   const [old = ''] = await paths(CLUSTER);
   t.match(await two.ostraka(['disk', 'add', CLUSTER, two.mountpoint], true), { code: 2, stderr: /must be S3 stores/ });
-  await two.ostraka(['disk', 'replace', CLUSTER, old.replace('/partition-0', ''), old.replace('a/partition-0', 'd'), '--watch']);
-  await until('every partition has drained it', async () => (await two.ostraka(['disk', 'remove', CLUSTER, '1'])).code === 0, WAIT_MS);
+  await two.ostraka([
+    'disk',
+    'replace',
+    CLUSTER,
+    old.replace('/partition-0', ''),
+    old.replace('a/partition-0', 'd'),
+    '--watch',
+  ]);
+  await until(
+    'every partition has drained it',
+    async () => (await two.ostraka(['disk', 'remove', CLUSTER, '1'])).code === 0,
+    WAIT_MS,
+  );
   for (const [partition, pool] of POOLS.entries()) {
     const prefixes = async () => (await paths(pool)).map((path) => new URL(path).pathname).join();
     const expected = ['b', 'c', 'd'].map((zone) => `/${zone}/partition-${partition}`).join();
@@ -82,9 +122,14 @@ t.test('a change of the stores reaches every partition', async (t) => {
 
 t.test('the region is the same on all nodes', async (t) => {
   await one.ostraka(['s3', 'enable', CLUSTER, '--listen', new URL(one.endpoint).host, '--region', 'north']);
-  await until('the other node follows', async () => (await two.json<StatusReport>('status', CLUSTER)).s3?.region === 'north', WAIT_MS);
+  await until(
+    'the other node follows',
+    async () => (await two.json<StatusReport>('status', CLUSTER)).s3?.region === 'north',
+    WAIT_MS,
+  );
   for (const Bucket of BUCKETS) {
-    const region = async () => (await clientOf(two).send(new GetBucketLocationCommand({ Bucket }))).LocationConstraint as string;
+    const region = async () =>
+      (await clientOf(two).send(new GetBucketLocationCommand({ Bucket }))).LocationConstraint as string;
     await until('every leader follows', async () => (await region()) === 'north', WAIT_MS);
   }
   await one.ostraka(['s3', 'enable', CLUSTER, '--listen', new URL(one.endpoint).host]);
@@ -95,7 +140,11 @@ t.test('the region is the same on all nodes', async (t) => {
 t.test('a daemon that hangs is replaced, although its node runs', async (t) => {
   const pid = (await one.report()).partitions[1]?.pid as number;
   process.kill(pid, 'SIGSTOP');
-  await until('another daemon serves', async () => ![pid, null].includes((await one.report()).partitions[1]?.pid ?? null), WAIT_MS);
+  await until(
+    'another daemon serves',
+    async () => ![pid, null].includes((await one.report()).partitions[1]?.pid ?? null),
+    WAIT_MS,
+  );
   t.throws(() => process.kill(pid, 0), { code: 'ESRCH' });
   t.ok(await readsAll(one));
 });
@@ -106,13 +155,18 @@ t.test('a restart and a stop hand the partitions over', async (t) => {
   await two.ostraka(['stop', CLUSTER]);
   t.ok(await readsAll(one));
   t.same(await leaders(two), ['node1', 'node1'], 'the status needs no running node');
-  t.match(await two.ostraka(['bucket', 'list', CLUSTER], true), { code: 3, stderr: /node is not running[^]*ostraka serve near/ });
+  t.match(await two.ostraka(['bucket', 'list', CLUSTER], true), {
+    code: 3,
+    stderr: /node is not running[^]*ostraka serve near/,
+  });
   t.match(
     await two.ostraka(['s3', 'enable', CLUSTER, '--block-public-access'], true),
     { code: 3 },
     'the other nodes would not learn of it',
   );
-  t.match(await one.ostraka(['cluster', 'move', CLUSTER, '--partition', '1', '--to', 'node2'], true), { stderr: /is not running/ });
+  t.match(await one.ostraka(['cluster', 'move', CLUSTER, '--partition', '1', '--to', 'node2'], true), {
+    stderr: /is not running/,
+  });
   t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), { code: 7 });
   await two.ostraka(['serve', CLUSTER]);
   await spread();
@@ -120,7 +174,9 @@ t.test('a restart and a stop hand the partitions over', async (t) => {
 
 t.test('without etcd requests are refused, and the cluster resumes when it returns', async (t) => {
   await etcd.members[0]?.kill();
-  await t.rejects(clientOf(one).send(new PutObjectCommand({ Bucket: 'first', Key: 'b', Body: 'b' })), { message: /etcd/ });
+  await t.rejects(clientOf(one).send(new PutObjectCommand({ Bucket: 'first', Key: 'b', Body: 'b' })), {
+    message: /etcd/,
+  });
   t.match(await one.ostraka(['cluster', 'status', CLUSTER], true), { stdout: /offline/, stderr: /etcd/ });
   etcd.members[0]?.start();
   await until('the objects can be read', () => readsAll(two), WAIT_MS);
@@ -132,7 +188,10 @@ t.test('a node that cannot use the stores gives its partitions up', async (t) =>
   await run(process.execPath, [mainProgram, 'serve', CLUSTER], { env, limitMs: WAIT_MS });
   await until(
     'it has tried and failed',
-    async () => /too few stores can be reached|no longer leads partition \d: [^"]*(store|disk|credentials)/.test(await two.logs()),
+    async () =>
+      /too few stores can be reached|no longer leads partition \d: [^"]*(store|disk|credentials)/.test(
+        await two.logs(),
+      ),
     WAIT_MS,
   );
   await until('the objects can be read', () => readsAll(two), WAIT_MS);
@@ -153,7 +212,9 @@ t.test('a removed node stops, and can join again', async (t) => {
   await two.ostraka(['cluster', 'leave', CLUSTER]);
   t.same(await readdir(join(two.folder, 'config')).then((names) => names.filter((name) => name.endsWith('.json'))), []);
   const addresses = ['--advertise', `127.0.0.1:${await freePort()}`, '--listen', new URL(two.endpoint).host];
-  t.match(await two.ostraka(['cluster', 'join', CLUSTER, ...etcd.arguments, ...addresses, '--node', 'node1'], true), { code: 4 });
+  t.match(await two.ostraka(['cluster', 'join', CLUSTER, ...etcd.arguments, ...addresses, '--node', 'node1'], true), {
+    code: 4,
+  });
   await two.ostraka(['cluster', 'join', CLUSTER, ...etcd.arguments, ...addresses, '--node', 'node2']);
   await spread();
   await one.ostraka(['cluster', 'leave', CLUSTER]);

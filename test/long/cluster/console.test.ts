@@ -46,7 +46,11 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
       [TOKEN_HEADER]: ((await answer.json()) as SignInAnswer).token,
     };
     const s3 = (method: string, target: string, body?: Buffer): Promise<Response> =>
-      fetch(`${follower}/api/s3?target=${encodeURIComponent(target)}`, { method, headers: { ...headers, 'x-amz-meta-a': 'b  c' }, body });
+      fetch(`${follower}/api/s3?target=${encodeURIComponent(target)}`, {
+        method,
+        headers: { ...headers, 'x-amz-meta-a': 'b  c' },
+        body,
+      });
     for (const bucket of ['first', 'second']) {
       t.equal((await s3('PUT', `/${bucket}`)).status, 200);
       t.equal((await s3('PUT', `/${bucket}/a%20%C3%A4+(b).html`, bytesOf(300_000))).status, 200);
@@ -61,7 +65,10 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
       t.equal((await s3('PUT', `/${bucket}/a`, bytesOf(10))).status, 403);
     }
     t.match(await (await s3('GET', '/')).text(), /first.*second/);
-    t.same((await cluster.json<BucketReport[]>('two', 'bucket', 'list', NAME)).map(({ partition }) => partition).sort(), [0, 0, 1, 1]);
+    t.same(
+      (await cluster.json<BucketReport[]>('two', 'bucket', 'list', NAME)).map(({ partition }) => partition).sort(),
+      [0, 0, 1, 1],
+    );
   });
 
   await t.test('the operator sees the cluster', needsChromium, async (t) => {
@@ -97,20 +104,30 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
     await page.getByText('a ä+(b).html').waitFor();
     t.equal(await page.getByLabel('Shown partition').inputValue(), '1');
     const buffer = bytesOf(5_000_000);
-    await page.locator('input[type=file]').setInputFiles({ name: 'sent.bin', mimeType: 'application/octet-stream', buffer });
+    await page
+      .locator('input[type=file]')
+      .setInputFiles({ name: 'sent.bin', mimeType: 'application/octet-stream', buffer });
     const row = page.getByRole('row').filter({ hasText: 'sent.bin' });
     await row.waitFor();
     await screenshots(page, 'cluster-files');
     const headers = { [TOKEN_HEADER]: await page.evaluate<string>("localStorage.getItem('ostraka-token')") };
     const content = (partition: string, sent = {}) =>
       page.request.get(`${follower}/api/files/content?path=second/sent.bin&partition=${partition}`, { headers: sent });
-    const removal = await page.request.post(`${follower}/api/control?partition=1`, { headers, data: { verb: 'disk-remove', disk: '1' } });
+    const removal = await page.request.post(`${follower}/api/control?partition=1`, {
+      headers,
+      data: { verb: 'disk-remove', disk: '1' },
+    });
     t.match(await removal.text(), /the stores belong to the whole cluster/);
     const download = await content('1', headers);
     t.ok((await download.body()).equals(buffer));
     t.match(download.headers(), { 'content-security-policy': /^sandbox/, 'x-content-type-options': /^nosniff$/ });
     t.same(await (await content('1', { ...headers, range: 'bytes=7-9' })).body(), buffer.subarray(7, 10));
-    const refused = await Promise.all([content('1'), content('0', headers), content('2', headers), content('x', headers)]);
+    const refused = await Promise.all([
+      content('1'),
+      content('0', headers),
+      content('2', headers),
+      content('x', headers),
+    ]);
     t.same(
       refused.map((each) => each.status()),
       [401, 404, 404, 400],
@@ -130,7 +147,17 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
   });
 
   await t.test("the cluster's receivers are sealed in etcd", async (t) => {
-    await cluster.json('two', 'alert', 'add', NAME, '--all', '--webhook', `${leader}/secret-topic`, '--level', 'critical');
+    await cluster.json(
+      'two',
+      'alert',
+      'add',
+      NAME,
+      '--all',
+      '--webhook',
+      `${leader}/secret-topic`,
+      '--level',
+      'critical',
+    );
     t.match(await cluster.json('one', 'alert', 'list', NAME, '--all'), [{ id: 1, receiver: `${leader}/…` }]);
     const stored = JSON.stringify(await cluster.etcd.etcdctl(['get', '--prefix', `/ostraka/${NAME}/registry/`]));
     t.match(stored, /settings\/alerts/);
@@ -139,7 +166,9 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
 
   await t.test('a node without etcd is not healthy', async (t) => {
     await cluster.etcd.members[0]?.kill();
-    await t.resolves(until('the health check fails', async () => (await fetch(`${follower}/healthz`)).status === 503, 120_000));
+    await t.resolves(
+      until('the health check fails', async () => (await fetch(`${follower}/healthz`)).status === 503, 120_000),
+    );
     t.match(await (await fetch(`${follower}/metrics`)).text(), /^ostraka_cluster_etcd_reachable\{.* 0$/m);
   });
 });

@@ -1,4 +1,6 @@
-/** The cluster demo starts, survives the loss of a host as it tells its user, stops completely, and keeps its objects. */
+/**
+ * The cluster demo starts, survives the loss of a host as it tells its user, stops completely, and keeps its objects.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -37,7 +39,9 @@ t.test('the demo', async (t) => {
     child.stdout.on('data', (piece: Buffer) => (text += piece.toString()));
     await until('the demo runs', () => Promise.resolve(text.endsWith('}\n') || child.exitCode !== null), 600_000);
     const demo = JSON.parse(text) as Demo;
-    const clients = demo.endpoints.map((url) => s3ClientOf(url, { accessKeyId: demo.access_key, secretAccessKey: demo.secret_key }));
+    const clients = demo.endpoints.map((url) =>
+      s3ClientOf(url, { accessKeyId: demo.access_key, secretAccessKey: demo.secret_key }),
+    );
     const stop = async (): Promise<void> => {
       child.kill('SIGINT');
       t.same(await once(child, 'exit'), [0, null]);
@@ -46,15 +50,23 @@ t.test('the demo', async (t) => {
     return { demo, clients, stop };
   };
   const object = { Bucket: 'demo', Key: 'kept' };
-const Body = 'x'.repeat(200_000);
+  const Body = 'x'.repeat(200_000);
   const first = await start();
   await first.clients[0]?.send(new PutObjectCommand({ ...object, Body }));
   t.equal((await fetch(new URL('/healthz', first.demo.console))).status, 200);
   const [node = ''] = first.demo.commands;
   await run(node, ['cluster', 'stop', 'demo'], { limitMs: 200_000 });
-  t.equal(await (await first.clients[2]?.send(new GetObjectCommand(object)))?.Body?.transformToString(), Body, 'without a host');
+  t.equal(
+    await (await first.clients[2]?.send(new GetObjectCommand(object)))?.Body?.transformToString(),
+    Body,
+    'without a host',
+  );
   await first.stop();
   const second = await start();
-  t.equal(await (await second.clients[1]?.send(new GetObjectCommand(object)))?.Body?.transformToString(), Body, 'after a restart');
+  t.equal(
+    await (await second.clients[1]?.send(new GetObjectCommand(object)))?.Body?.transformToString(),
+    Body,
+    'after a restart',
+  );
   await second.stop();
 });

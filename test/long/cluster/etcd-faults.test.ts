@@ -38,7 +38,9 @@ async function clientOf(t: Teardown, node: LoopbackNode): Promise<Client> {
 
 async function checkCodes(node: LoopbackNode): Promise<(number | null)[]> {
   const commands = [['status'], ['cluster', 'status']];
-  return Promise.all(commands.map(async (command) => (await node.ostraka([...command, CLUSTER, '--check'], true)).code));
+  return Promise.all(
+    commands.map(async (command) => (await node.ostraka([...command, CLUSTER, '--check'], true)).code),
+  );
 }
 
 void t.test('etcd is restored under running nodes, across a change of the leader', options, async (t) => {
@@ -81,7 +83,9 @@ void t.test('etcd is restored under running nodes, across a change of the leader
 });
 
 void t.test('reads continue while etcd is full, and writes resume afterwards', options, async (t) => {
-  const { etcd, nodes } = await loopbackCluster(t, 2, ['--partitions', '2'], { flags: ['--quota-backend-bytes', '8000000'] });
+  const { etcd, nodes } = await loopbackCluster(t, 2, ['--partitions', '2'], {
+    flags: ['--quota-backend-bytes', '8000000'],
+  });
   const [first, second] = nodes as [LoopbackNode, LoopbackNode];
   await first.lead(0);
   await second.lead(1);
@@ -95,10 +99,15 @@ void t.test('reads continue while etcd is full, and writes resume afterwards', o
     t.ok(await s3.has(bucket, 'old'), 'a refused change is not visible');
     await t.rejects(s3.put(bucket, 'new'), { message: /quota \(NOSPACE\)/ });
   }
-  t.match(await first.json<StatusReport>('status', CLUSTER), { health: 'failing', problems: [{ code: 'read-only', message: /NOSPACE/ }] });
+  t.match(await first.json<StatusReport>('status', CLUSTER), {
+    health: 'failing',
+    problems: [{ code: 'read-only', message: /NOSPACE/ }],
+  });
   t.match(await first.report(), { problems: [/alarm disarm/], etcd: [{ alarms: ['NOSPACE'] }] });
   await etcd.relieve();
-  for (const bucket of buckets) await until('writes resume', () => s3.put(bucket, 'new').then(Boolean, () => false), 200_000);
+  for (const bucket of buckets) {
+    await until('writes resume', () => s3.put(bucket, 'new').then(Boolean, () => false), 200_000);
+  }
   for (const bucket of buckets) t.same([await s3.has(bucket, 'old'), await s3.has(bucket, 'new')], [true, true]);
   await until('the cluster is healthy', async () => (await checkCodes(first)).every((code) => code === 0), 200_000);
   await etcd.members[0]?.kill();

@@ -1,4 +1,7 @@
-/** Writes 200,000 objects through one partition, and watches the size of etcd. Its output has the costs for docs/guides/cluster.md. */
+/**
+ * Writes 200,000 objects through one partition, and watches the size of etcd. Its output has the costs for
+ * docs/guides/cluster.md.
+ */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -54,7 +57,7 @@ void t.test("etcd's size stays bounded", { skip: lacksEtcd(), timeout: 1_100_000
   const known = Buffer.from('known');
   await putObject(pool, 'first', known);
   const cpuBefore = cpuSeconds();
-const etcdBefore = await etcdCpuSeconds(etcd);
+  const etcdBefore = await etcdCpuSeconds(etcd);
   const sizes: number[] = [];
   for (let round = 0; round < 10; round++) {
     await write(pool, OBJECTS / 10, WRITERS, 16);
@@ -66,7 +69,7 @@ const etcdBefore = await etcdCpuSeconds(etcd);
     `for each object of 16 bytes: ${Math.round(logBytes / OBJECTS)} bytes of log, ${(transactions / OBJECTS).toFixed(3)} transactions`,
   );
   const own = cpuSeconds() - cpuBefore;
-const ofEtcd = (await etcdCpuSeconds(etcd)) - etcdBefore;
+  const ofEtcd = (await etcdCpuSeconds(etcd)) - etcdBefore;
   t.comment(
     `CPU time with ${WRITERS} writers: ${own.toFixed(1)} s in the leader, ${ofEtcd.toFixed(1)} s in etcd, for ${transactions} transactions`,
   );
@@ -84,14 +87,18 @@ const ofEtcd = (await etcdCpuSeconds(etcd)) - etcdBefore;
       .store(1)
       .keys('checkpoints/')
       .filter((key) => key.endsWith('manifest'));
-  await until('the replaced runs are deleted', async () => manifests().length === (await partition.checkpoint()).runs.length);
+  await until(
+    'the replaced runs are deleted',
+    async () => manifests().length === (await partition.checkpoint()).runs.length,
+  );
   await pool.close();
   t.comment(`the leader's replica: ${await replicaBytes(partition, 'a')} bytes`);
 
   startSeconds = cpuSeconds();
   const follower = await partition.follow('b');
-  for (let minutes = 0; minutes < 5 && !follower.caughtUp; minutes++)
+  for (let minutes = 0; minutes < 5 && !follower.caughtUp; minutes++) {
     await until('it has caught up', () => follower.caughtUp).catch(String);
+  }
   await follower.stop();
   t.comment(`restore: ${(cpuSeconds() - startSeconds).toFixed(2)} s of CPU time`);
   const next = await partition.lead('b');
@@ -99,23 +106,29 @@ const ofEtcd = (await etcdCpuSeconds(etcd)) - etcdBefore;
   t.ok(next.namespace.status().inodes > OBJECTS);
 });
 
-void t.test('an object with shards of its own takes one transaction', { skip: lacksEtcd(), timeout: 600_000 }, async (t) => {
-  const count = 500;
-const etcd = await TestEtcd.start(t);
-  const partition = await TestPartition.create(t, etcd);
-  let transactions = 0;
-  const pool = await partition.lead(
-    'a',
-    intercepted(partition.kv, (writes) => void (transactions += Number(writes))),
-  );
-  await putObject(pool, 'first', Buffer.alloc(1));
-  await write(pool, count, 1, 300 * KiB);
-  const { logBytes } = (await partition.state()).head;
-  await pool.log.external?.checkpoint();
-  const { bytes, rows } = must((await partition.checkpoint()).runs[0], 'it was taken');
-  await pool.close();
-  const each = (total: number): string => (total / count).toFixed(2);
-  t.comment(`for each object of 300 KiB: ${each(logBytes)} bytes of log, ${each(transactions)} transactions, ${each(rows)} rows`);
-  t.comment(`${each(bytes)} bytes of checkpoint, ${each(await replicaBytes(partition, 'a'))} bytes of replica`);
-  t.ok(transactions < 2 * count);
-});
+void t.test(
+  'an object with shards of its own takes one transaction',
+  { skip: lacksEtcd(), timeout: 600_000 },
+  async (t) => {
+    const count = 500;
+    const etcd = await TestEtcd.start(t);
+    const partition = await TestPartition.create(t, etcd);
+    let transactions = 0;
+    const pool = await partition.lead(
+      'a',
+      intercepted(partition.kv, (writes) => void (transactions += Number(writes))),
+    );
+    await putObject(pool, 'first', Buffer.alloc(1));
+    await write(pool, count, 1, 300 * KiB);
+    const { logBytes } = (await partition.state()).head;
+    await pool.log.external?.checkpoint();
+    const { bytes, rows } = must((await partition.checkpoint()).runs[0], 'it was taken');
+    await pool.close();
+    const each = (total: number): string => (total / count).toFixed(2);
+    t.comment(
+      `for each object of 300 KiB: ${each(logBytes)} bytes of log, ${each(transactions)} transactions, ${each(rows)} rows`,
+    );
+    t.comment(`${each(bytes)} bytes of checkpoint, ${each(await replicaBytes(partition, 'a'))} bytes of replica`);
+    t.ok(transactions < 2 * count);
+  },
+);

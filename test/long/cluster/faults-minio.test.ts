@@ -5,8 +5,12 @@ import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Trial } from '../../support/cluster/rig/faults.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 
-t.test('a cluster on MinIO survives every fault', { skip: lacksOwnNetwork || lacksEtcd() || lacksS3Program('minio') }, async (t) => {
-  const trial = await Trial.start(t, { stores: 'minio', initArguments: ['--partitions', '2'] });
-  await trial.sufferAll();
-  await trial.verify();
-});
+t.test(
+  'a cluster on MinIO survives every fault',
+  { skip: lacksOwnNetwork || lacksEtcd() || lacksS3Program('minio') },
+  async (t) => {
+    const trial = await Trial.start(t, { stores: 'minio', initArguments: ['--partitions', '2'] });
+    await trial.sufferAll();
+    await trial.verify();
+  },
+);

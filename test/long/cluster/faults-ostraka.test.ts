@@ -1,4 +1,6 @@
-/** Every fault under load, in an encrypted cluster with Ostraka pools as stores, and with TLS and a password for etcd. */
+/**
+ * Every fault under load, in an encrypted cluster with Ostraka pools as stores, and with TLS and a password for etcd.
+ */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
 import { lacksEtcd } from '../../support/cluster/etcd.js';

@@ -1,4 +1,7 @@
-/** Tests the features of S3 and the commands on a real cluster: through a follower, and again after its leaders have moved under load. */
+/**
+ * Tests the features of S3 and the commands on a real cluster: through a follower, and again after its leaders have
+ * moved under load.
+ */
 import { GetObjectCommand, PutObjectCommand, type S3 } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
@@ -19,21 +22,37 @@ async function get(s3: S3, Bucket: string, Key: string, more = {}): Promise<Buff
 }
 
 /** Uses each feature in a bucket. The result checks what was written, and may complete a multipart upload. */
-async function useFeatures(s3: S3, Bucket: string, endpoint: string): Promise<(t: Test, s3: S3, completes?: true) => Promise<void>> {
+async function useFeatures(
+  s3: S3,
+  Bucket: string,
+  endpoint: string,
+): Promise<(t: Test, s3: S3, completes?: true) => Promise<void>> {
   const { VersionId: first } = await s3.putObject({ Bucket, Key: 'versioned', Body: 'first' });
   await s3.putObject({ Bucket, Key: 'versioned', Body: 'second' });
   const lock = { ObjectLockMode: 'COMPLIANCE', ObjectLockRetainUntilDate: new Date(Date.now() + 86_400_000) } as const;
   const { VersionId: locked } = await s3.putObject({ Bucket, Key: 'locked', Body: 'locked', ...lock });
-  const statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${Bucket}/public` };
+  const statement = {
+    Effect: 'Allow',
+    Principal: '*',
+    Action: 's3:GetObject',
+    Resource: `arn:aws:s3:::${Bucket}/public`,
+  };
   await s3.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
-  await fetch(await getSignedUrl(s3, new PutObjectCommand({ Bucket, Key: 'public' })), { method: 'PUT', body: 'presigned' });
+  await fetch(await getSignedUrl(s3, new PutObjectCommand({ Bucket, Key: 'public' })), {
+    method: 'PUT',
+    body: 'presigned',
+  });
   const { url, fields } = await createPresignedPost(s3, { Bucket, Key: 'form' });
   const form = new FormData();
   for (const [name, value] of Object.entries(fields)) form.set(name, value);
   form.set('file', new Blob([bytesOf(300_000)]), 'form');
   await fetch(url, { method: 'POST', body: form });
   await s3.putObject({ Bucket, Key: 'sealed', Body: bytesOf(200_000), ServerSideEncryption: 'AES256' });
-  const upload = { Bucket, Key: 'parts', UploadId: (await s3.createMultipartUpload({ Bucket, Key: 'parts' })).UploadId };
+  const upload = {
+    Bucket,
+    Key: 'parts',
+    UploadId: (await s3.createMultipartUpload({ Bucket, Key: 'parts' })).UploadId,
+  };
   const { ETag } = await s3.uploadPart({ ...upload, PartNumber: 1, Body: PART });
   return async (t, s3, completes) => {
     t.same(
@@ -60,15 +79,21 @@ async function useFeatures(s3: S3, Bucket: string, endpoint: string): Promise<(t
 
 let loads = 0;
 
-/** Writes, copies between the partitions, reads and lists until `during` has ended. Returns the failures and the number of rounds. */
-async function underLoad(clients: readonly S3[], during: () => Promise<void>): Promise<{ failures: string[]; rounds: number }> {
+/**
+ * Writes, copies between the partitions, reads and lists until `during` has ended. Returns the failures and the number
+ * of rounds.
+ */
+async function underLoad(
+  clients: readonly S3[],
+  during: () => Promise<void>,
+): Promise<{ failures: string[]; rounds: number }> {
   const series = loads++;
   const state = { running: true, failures: [] as string[], rounds: 0 };
   const workers = [10, 10, 100_000, 1_500_000].map(async (size, worker) => {
     const s3 = clients[worker % 2] as S3;
-const Body = bytesOf(size);
+    const Body = bytesOf(size);
     const [from, into] = worker < 2 ? BUCKETS : [BUCKETS[1], BUCKETS[0]];
-    for (let round = 0; state.running && round < 2000; round++, state.rounds++)
+    for (let round = 0; state.running && round < 2000; round++, state.rounds++) {
       try {
         const Key = `load/${series}/${worker}/${round}`;
         await s3.putObject({ Bucket: from, Key, Body, IfNoneMatch: '*' });
@@ -78,6 +103,7 @@ const Body = bytesOf(size);
       } catch (error) {
         state.failures.push(String(error));
       }
+    }
   });
   await during().finally(() => (state.running = false));
   await Promise.all(workers);
@@ -88,7 +114,7 @@ t.test('the features of a pool work in a cluster', { skip: lacksEtcd() }, async 
   const cluster = await EncryptedCluster.start(t);
   const admin = await cluster.createKey('admin', '--admin');
   const leader = cluster.client('one', admin);
-const follower = cluster.client('two', admin);
+  const follower = cluster.client('two', admin);
   await follower.createBucket({ Bucket: BUCKETS[0], ObjectLockEnabledForBucket: true });
   await cluster.json('two', 'bucket', 'create', NAME, BUCKETS[1], '--object-lock', '--owner', 'admin');
   const listed = await cluster.json<BucketReport[]>('two', 'bucket', 'list', NAME);
@@ -102,16 +128,29 @@ const follower = cluster.client('two', admin);
   });
   t.same(failures, [], `no request of ${rounds} rounds has failed`);
   for (const check of checks) await check(t, leader, true);
-  for (const pool of [NAME, `${NAME}.1`])
+  for (const pool of [NAME, `${NAME}.1`]) {
     t.match(JSON.stringify(await cluster.json('one', 'snapshot', 'diff', pool, 'before')), /\/parts"/);
+  }
 
   await t.test('commands find the partition of a bucket', async (t) => {
     for (const bucket of BUCKETS) {
-      const { url } = await cluster.json<ShareReport>('one', 'share', '--pool', NAME, `s3://${bucket}/versioned`, '--user', 'admin');
+      const { url } = await cluster.json<ShareReport>(
+        'one',
+        'share',
+        '--pool',
+        NAME,
+        `s3://${bucket}/versioned`,
+        '--user',
+        'admin',
+      );
       t.equal(await (await fetch(url)).text(), 'second');
     }
     t.match(await cluster.json('one', 'user', 'show', NAME, 'admin'), { buckets: [...BUCKETS].sort() });
-    t.notMatch(await cluster.etcd.etcdctl(['get', '--prefix', '/']), /salaries|invoices/, 'etcd holds no name of a bucket');
+    t.notMatch(
+      await cluster.etcd.etcdctl(['get', '--prefix', '/']),
+      /salaries|invoices/,
+      'etcd holds no name of a bucket',
+    );
   });
 
   await t.test('temporary credentials work, and are revoked, in all partitions', async (t) => {
@@ -125,7 +164,9 @@ const follower = cluster.client('two', admin);
     );
     const clients = NODES.map((node) => cluster.client(node, session));
     const outcomes = async (): Promise<Set<string>> =>
-      new Set(await Promise.all(clients.flatMap((s3) => BUCKETS.map((bucket) => codeOf(get(s3, bucket, 'versioned'))))));
+      new Set(
+        await Promise.all(clients.flatMap((s3) => BUCKETS.map((bucket) => codeOf(get(s3, bucket, 'versioned'))))),
+      );
     t.same(await outcomes(), new Set(['none']));
     await cluster.json('one', 'key', 'disable', NAME, reader.accessKeyId);
     t.same(await outcomes(), new Set(['InvalidToken']));

@@ -17,20 +17,25 @@ const LIMIT_MS = 200_000;
 
 void t.test('a cluster grows from one partition to three', { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
   const { root } = await TestPool.create(t, { disks: 0, raw: true });
-const hook = await Hook.start(t);
+  const hook = await Hook.start(t);
   const key = ['--key-file', join(root, 'key')];
   await writeFile(join(root, 'key'), randomBytes(256), { mode: 0o600 });
   const { etcd, store, nodes } = await loopbackCluster(t, 2, ['--lease', '15', '--encrypt', ...key]);
   const one = must(nodes[0], 'it has joined');
-const two = must(nodes[1], 'it has joined');
-  const add = (...more: string[]): Promise<unknown> => two.json('cluster', 'partition', 'add', CLUSTER, ...key, ...more);
+  const two = must(nodes[1], 'it has joined');
+  const add = (...more: string[]): Promise<unknown> =>
+    two.json('cluster', 'partition', 'add', CLUSTER, ...key, ...more);
   const storesOf = async (pool: string): Promise<string[]> =>
     (await one.json<StatusReport>('status', pool)).disks.map(({ number, path, zone }) =>
       [number, path.replace(/partition-\d/, ''), zone].join(),
     );
   const writer = await Writer.create(t, two, ['first', 'second']);
   // The second command would be refused if the first had added the store.
-  t.match((await one.ostraka(['disk', 'add', CLUSTER, store.address('d'), '--dry-run'])).stdout, /in use, now/, 'a dry run');
+  t.match(
+    (await one.ostraka(['disk', 'add', CLUSTER, store.address('d'), '--dry-run'])).stdout,
+    /in use, now/,
+    'a dry run',
+  );
   await one.ostraka(['disk', 'add', CLUSTER, store.address('d'), '--zone', 'd']);
   await one.ostraka(['disk', 'replace', CLUSTER, '1', store.address('e'), '--watch']);
   await one.ostraka(['disk', 'remove', CLUSTER, '1'], true);
@@ -47,15 +52,22 @@ const two = must(nodes[1], 'it has joined');
     });
     t.same(failures, []);
     t.match(await add('--total', '2'), { partitions: 2, added: { length: 0 } });
-    t.match(await one.json<BucketReport[]>('bucket', 'list', CLUSTER), [{ partition: 0 }, { partition: 0 }, { partition: 1 }]);
-    for (let round = 0; round < 10; round++) t.equal((await writer.client.send(new ListBucketsCommand({}))).Buckets?.length, 3);
+    t.match(await one.json<BucketReport[]>('bucket', 'list', CLUSTER), [
+      { partition: 0 },
+      { partition: 0 },
+      { partition: 1 },
+    ]);
+    for (let round = 0; round < 10; round++) {
+      t.equal((await writer.client.send(new ListBucketsCommand({}))).Buckets?.length, 3);
+    }
     await t.rejects(one.ostraka(['bucket', 'create', `${CLUSTER}.1`, 'first']), /exists/);
     t.same(await storesOf(`${CLUSTER}.1`), await storesOf(CLUSTER));
     t.match((await one.ostraka(['settings', `${CLUSTER}.1`])).stdout, /zstd:7/);
     t.match((await one.ostraka(['class', 'list', `${CLUSTER}.1`])).stdout, /ARCHIVE/);
     await one.ostraka(['target', 'test', `${CLUSTER}.1`, 'hook']);
     await writer.client.send(new PutObjectCommand({ Bucket: 'third', Key: 'large', Body: randomBytes(400_000) }));
-    const copy = (Bucket: string, Key: string) => writer.client.send(new CopyObjectCommand({ Bucket, Key, CopySource: 'third/large' }));
+    const copy = (Bucket: string, Key: string) =>
+      writer.client.send(new CopyObjectCommand({ Bucket, Key, CopySource: 'third/large' }));
     await copy('first', 'copy');
     for (const [pool, bucket] of [
       [CLUSTER, 'first'],
@@ -76,7 +88,11 @@ const two = must(nodes[1], 'it has joined');
     for (const node of nodes) await node.ostraka(['stop', CLUSTER]);
     await etcd.restore(snapshot);
     for (const node of nodes) await node.ostraka(['serve', CLUSTER, ...key]);
-    await until('the nodes have halted', async () => (await one.report()).nodes.every(({ halted }) => halted), LIMIT_MS);
+    await until(
+      'the nodes have halted',
+      async () => (await one.report()).nodes.every(({ halted }) => halted),
+      LIMIT_MS,
+    );
     for (const node of nodes) await node.ostraka(['stop', CLUSTER]);
     t.match(await one.json('recover', CLUSTER, '--yes', ...key), { partitions: { length: 3 } });
     await one.ostraka(['serve', CLUSTER, ...key]);
@@ -88,7 +104,9 @@ const two = must(nodes[1], 'it has joined');
   await t.test('a new machine finds all partitions from one store', async (t) => {
     await etcd.wipe();
     const given = [...etcd.arguments, '--disk', store.address('e'), '--yes', ...key];
-    const partitions = [['first', 'second'], ['third'], ['fourth']].map((buckets) => ({ result: { lost_blob_count: 0, buckets } }));
+    const partitions = [['first', 'second'], ['third'], ['fourth']].map((buckets) => ({
+      result: { lost_blob_count: 0, buckets },
+    }));
     t.match(await new LoopbackNode(root, 'new').json('recover', CLUSTER, ...given), { partitions });
   });
 });

@@ -14,12 +14,14 @@ t.test('a key with a leading slash goes to the partition of the key without it',
   for (const Key of ['a', 'z']) await s3.putObject({ Bucket, Key, Body: Key, ACL: 'public-read' });
   await cluster.json('one', 'bucket', 'split', NAME, Bucket, '--at', 'm');
   await cluster.json('one', 's3', 'enable', NAME, '--listen', '127.0.0.1:0', '--compat', 'minio');
-  const grants = async (Key: string): Promise<number | undefined> => (await s3.getObjectAcl({ Bucket, Key })).Grants?.length;
-  for (const Key of ['/a', '/z'])
+  const grants = async (Key: string): Promise<number | undefined> =>
+    (await s3.getObjectAcl({ Bucket, Key })).Grants?.length;
+  for (const Key of ['/a', '/z']) {
     await until(
       'the setting has spread',
       async () => (await codeOf(s3.putObjectAcl({ Bucket, Key, ACL: 'public-read' }))) === 'NotImplemented',
     );
+  }
   await until('the router has it', async () => (await grants('/z').catch(() => 0)) === 2);
   t.match(await cluster.json('two', 'status', NAME), { s3: { compat: 'minio' } });
   await s3.putObject({ Bucket, Key: '/y', Body: bytesOf(3 << 20) });

@@ -1,4 +1,7 @@
-/** Runs a part of the POSIX conformance suite on the forwarding mount of a leader. With etcd, it would take many times as long. */
+/**
+ * Runs a part of the POSIX conformance suite on the forwarding mount of a leader. With etcd, it would take many times
+ * as long.
+ */
 import { chmod } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
@@ -20,7 +23,11 @@ void t.test('a forwarding mount', { skip: await cannotRun() }, async (t) => {
   const agent = await buildAgent(t);
   const pool = await TestPool.create(t);
   const { mountpoint } = pool;
-  const serving = run(process.execPath, [program, pool.name, mountpoint], { env: pool.env, limitMs: 1_800_000, mayFail: true });
+  const serving = run(process.execPath, [program, pool.name, mountpoint], {
+    env: pool.env,
+    limitMs: 1_800_000,
+    mayFail: true,
+  });
   const mounted = until('it is mounted', async () => (await mountsAt(mountpoint)).length > 0, 200_000);
   t.equal(await Promise.race([mounted, serving]), undefined);
   for (const folder of [pool.root, mountpoint]) await chmod(folder, 0o755);

@@ -17,7 +17,8 @@ import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
 const skip = lacksEtcd() || (await cannotRun());
 const at = ({ mountpoint }: LoopbackNode, path: string): string => join(mountpoint, path);
-const mount = (node: LoopbackNode, ...more: string[]): Promise<unknown> => node.json('mount', CLUSTER, node.mountpoint, ...more);
+const mount = (node: LoopbackNode, ...more: string[]): Promise<unknown> =>
+  node.json('mount', CLUSTER, node.mountpoint, ...more);
 const text = async (file: FileHandle): Promise<string> => {
   const { buffer, bytesRead } = await file.read(Buffer.alloc(100), 0, 100, 0);
   return buffer.toString('utf8', 0, bytesRead);
@@ -69,7 +70,10 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     }
     await b.ostraka(['snapshot', 'create', CLUSTER, 'before']);
     await writeFile(at(a, 'bucket/key'), 'mounted');
-    t.equal(await (await client.send(new GetObjectCommand({ Bucket: 'bucket', Key: 'key' }))).Body?.transformToString(), 'mounted');
+    t.equal(
+      await (await client.send(new GetObjectCommand({ Bucket: 'bucket', Key: 'key' }))).Body?.transformToString(),
+      'mounted',
+    );
     t.equal(await readFile(at(b, '.ostraka/snapshots/before/bucket/key'), 'utf8'), 'other');
     await b.ostraka(['snapshot', 'rollback', CLUSTER, 'before', '--path', at(b, 'bucket'), '--yes']);
     for (const node of nodes) t.equal(await readFile(at(node, 'bucket/key'), 'utf8'), 'other');
@@ -88,20 +92,23 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     for (const file of files) t.equal(await text(file).finally(() => file.close()), 'moved');
   });
 
-  await t.test('when the leader is killed, what it acknowledged is kept, and a writer learns of the rest', async (t) => {
-    const synced = await open(at(b, 'synced'), 'w');
-const unsynced = await open(at(b, 'unsynced'), 'w');
-    await synced.writeFile(large);
-    await synced.sync();
-    // Starting a command closes a copy of each descriptor, which would save the write.
-    const pid = must((await b.report()).partitions[0]?.pid, 'it leads');
-    await unsynced.write('in doubt');
-    kill(pid, 'SIGKILL');
-    t.ok((await readFile(at(a, 'synced'))).equals(large));
-    await t.rejects(unsynced.sync(), { code: 'EIO' });
-    await t.rejects(unsynced.close(), { code: 'EIO' });
-    await synced.close();
-  });
+  await t.test(
+    'when the leader is killed, what it acknowledged is kept, and a writer learns of the rest',
+    async (t) => {
+      const synced = await open(at(b, 'synced'), 'w');
+      const unsynced = await open(at(b, 'unsynced'), 'w');
+      await synced.writeFile(large);
+      await synced.sync();
+      // Starting a command closes a copy of each descriptor, which would save the write.
+      const pid = must((await b.report()).partitions[0]?.pid, 'it leads');
+      await unsynced.write('in doubt');
+      kill(pid, 'SIGKILL');
+      t.ok((await readFile(at(a, 'synced'))).equals(large));
+      await t.rejects(unsynced.sync(), { code: 'EIO' });
+      await t.rejects(unsynced.close(), { code: 'EIO' });
+      await synced.close();
+    },
+  );
 
   await t.test('without etcd, fsync fails', async (t) => {
     await a.lead();
@@ -121,10 +128,16 @@ const unsynced = await open(at(b, 'unsynced'), 'w');
   });
 
   await t.test('a mount returns after its process is killed, and outlives its node', async (t) => {
-    for (const pid of await pidsOf([b.folder]))
-      if ((await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).startsWith('ostraka mount')) kill(pid, 'SIGKILL');
+    for (const pid of await pidsOf([b.folder])) {
+      if ((await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).startsWith('ostraka mount')) {
+        kill(pid, 'SIGKILL');
+      }
+    }
     await until('it is mounted again', async () => (await readFile(at(b, 'kept'), 'utf8')) === 'moved', 200_000);
-    t.match((await b.ostraka(['mount', CLUSTER, a.folder, '-o', 'nonempty'], true)).stderr, /already mounted on this node/);
+    t.match(
+      (await b.ostraka(['mount', CLUSTER, a.folder, '-o', 'nonempty'], true)).stderr,
+      /already mounted on this node/,
+    );
     await b.ostraka(['stop', CLUSTER]);
     t.equal(await readFile(at(b, 'kept'), 'utf8'), 'moved');
     await b.ostraka(['serve', CLUSTER]);

@@ -12,14 +12,17 @@ const BUCKETS = ['salaries', 'invoices'] as const;
 t.test('quotas cover all partitions', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);
   const s3 = cluster.client('two', await cluster.createKey('ann', '--policy', 'read-write'));
-  const quota = <T>(verb: string, ...more: string[]): Promise<T> => cluster.json<T>('two', 'quota', verb, NAME, ...more);
-  const put = (Bucket: string, Key: string, bytes: number): Promise<string> => codeOf(s3.putObject({ Bucket, Key, Body: bytesOf(bytes) }));
+  const quota = <T>(verb: string, ...more: string[]): Promise<T> =>
+    cluster.json<T>('two', 'quota', verb, NAME, ...more);
+  const put = (Bucket: string, Key: string, bytes: number): Promise<string> =>
+    codeOf(s3.putObject({ Bucket, Key, Body: bytesOf(bytes) }));
   const known = async (bytes: number): Promise<void> => {
-    for (const pool of [NAME, `${NAME}.1`])
+    for (const pool of [NAME, `${NAME}.1`]) {
       await until(`${pool} knows the usage`, async () => {
         const { quotas } = await cluster.json<StatusReport>('one', 'status', pool);
         return quotas?.fullest.find(({ kind }) => kind === 'user')?.bytes_used === bytes;
       });
+    }
   };
   for (const bucket of BUCKETS) await cluster.json('two', 'bucket', 'create', NAME, bucket);
   for (const bucket of BUCKETS) await quota('set', '--bucket', bucket, '--bytes', '1M');
@@ -31,7 +34,11 @@ t.test('quotas cover all partitions', { skip: lacksEtcd() }, async (t) => {
     for (const bucket of BUCKETS) t.equal(await put(bucket, 'b', 2001), 'QuotaExceeded');
   }
   const listed = await quota<QuotaUsage[]>('list', '--all');
-  t.match(listed, [{ bytes_used: 4000 }, { kind: 'bucket', bytes_used: 4000 }, { name: 'ann', state: 'active', bytes_used: 8000 }]);
+  t.match(listed, [
+    { bytes_used: 4000 },
+    { kind: 'bucket', bytes_used: 4000 },
+    { name: 'ann', state: 'active', bytes_used: 8000 },
+  ]);
   await s3.deleteObject({ Bucket: BUCKETS[0], Key: 'a' });
   await known(4000);
   t.equal(await put(BUCKETS[1], 'b', 6000), 'none');

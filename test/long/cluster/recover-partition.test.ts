@@ -4,7 +4,11 @@ import { randomBytes } from 'node:crypto';
 import { must } from '../../../src/base/assert.js';
 import { findRegistry } from '../../../src/cluster/registry/registry.js';
 import type { CheckResult } from '../../../src/pool/jobs/check-job.js';
-import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/cluster/node/partition/recover-cluster.js';
+import {
+  planClusterRecovery,
+  recoverCluster,
+  type PartitionPlan,
+} from '../../../src/cluster/node/partition/recover-cluster.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../support/cluster/partition.js';
 
@@ -25,8 +29,10 @@ async function lose(partition: TestPartition): Promise<void> {
   await until('the first checkpoint is taken', async () => (await partition.checkpoint()).runs.length > 0);
   await pool.log.external?.checkpoint();
   // No later checkpoint may succeed, however slow the machine is.
-  for (const number of [1, 2, 3])
-    partition.store(number).fault = ({ kind, key }) => (kind === 'create' && key.startsWith('checkpoints/') ? 'EIO' : undefined);
+  for (const number of [1, 2, 3]) {
+    partition.store(number).fault = ({ kind, key }) =>
+      kind === 'create' && key.startsWith('checkpoints/') ? 'EIO' : undefined;
+  }
   const records = (): number => partition.store(1).keys('segments/').length;
   const before = records();
   await objects.delete(must(objects.buckets.get('photos'), 'it exists'), 'freed');
@@ -49,7 +55,9 @@ t.test('the newest checkpoint is restored with a store missing, and the losses a
   partition.store(1).fault = () => 'ENOTCONN';
   const plans = await plan(partition, 'b');
   t.match(plans, [{ source: { kind: 'checkpoint' }, recovery: { found: { missing: { length: 1 } } } }]);
-  t.match(await recoverCluster(plans), { partitions: [{ lostFiles: ['photos/freed'], unknownBlobs: 1, buckets: ['photos'] }] });
+  t.match(await recoverCluster(plans), {
+    partitions: [{ lostFiles: ['photos/freed'], unknownBlobs: 1, buckets: ['photos'] }],
+  });
   t.match((await findRegistry(partition.kv))?.config, { partitions: 1, leaseSeconds: 6, encrypted: false });
   partition.store(1).fault = () => undefined;
   const pool = await partition.lead('a');
@@ -68,8 +76,10 @@ t.test("a node's newer replica loses nothing, and an interrupted recovery is rep
   const follower = await partition.follow('a');
   await until('the follower has noticed', () => follower.failure?.includes('no log') === true);
   await follower.stop();
-  for (const number of [1, 2, 3])
-    partition.store(number).fault = ({ kind, key }) => (kind === 'create' && key.startsWith('checkpoints/') ? 'EIO' : undefined);
+  for (const number of [1, 2, 3]) {
+    partition.store(number).fault = ({ kind, key }) =>
+      kind === 'create' && key.startsWith('checkpoints/') ? 'EIO' : undefined;
+  }
   await t.rejects(recoverCluster(await plan(partition, 'a')), /checkpoint needs/);
   t.equal(await findRegistry(partition.kv), undefined);
   await t.rejects(partition.lead('c'), /interrupted/);
@@ -85,7 +95,10 @@ t.test("a node's newer replica loses nothing, and an interrupted recovery is rep
 t.test('a recovery refuses to make up an index', { skip }, async (t) => {
   const partition = await TestPartition.create(t, etcd);
   await lose(partition);
-  for (const store of partition.stores.all.values())
-    for (const key of store.keys('checkpoints/')) if (key.endsWith('/000000')) store.objects.get(key)?.fill(0, 200, 210);
+  for (const store of partition.stores.all.values()) {
+    for (const key of store.keys('checkpoints/')) {
+      if (key.endsWith('/000000')) store.objects.get(key)?.fill(0, 200, 210);
+    }
+  }
   await t.rejects(plan(partition, 'b'), /no usable checkpoint/);
 });

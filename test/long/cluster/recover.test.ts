@@ -1,4 +1,6 @@
-/** The maintenance commands on an encrypted cluster, and its recovery after the loss of etcd, through the command line. */
+/**
+ * The maintenance commands on an encrypted cluster, and its recovery after the loss of etcd, through the command line.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -18,10 +20,10 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
   leaveNothing(root);
   const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
   const first = new LoopbackNode(root, 'first');
-const second = new LoopbackNode(root, 'second');
+  const second = new LoopbackNode(root, 'second');
   const firstKey = join(root, 'first.key');
-const secondKey = join(root, 'second.key');
-const exported = join(first.folder, 'export');
+  const secondKey = join(root, 'second.key');
+  const exported = join(first.folder, 'export');
   for (const node of [first, second]) t.teardown(() => killAllIn(node.folder));
   for (const file of [firstKey, secondKey]) await writeFile(file, randomBytes(256), { mode: 0o600 });
   await mkdir(dirname(exported));
@@ -38,7 +40,18 @@ const exported = join(first.folder, 'export');
     for (const partition of [0, 1]) await node.leads(partition);
   };
   const disks = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(zone)]);
-  await first.ostraka(['cluster', 'init', CLUSTER, ...etcd.arguments, ...disks, '--partitions', '2', '--encrypt', '--key-file', firstKey]);
+  await first.ostraka([
+    'cluster',
+    'init',
+    CLUSTER,
+    ...etcd.arguments,
+    ...disks,
+    '--partitions',
+    '2',
+    '--encrypt',
+    '--key-file',
+    firstKey,
+  ]);
   await start(first, firstKey);
   const admin = await first.json<NewKeyReport>('key', 'create', CLUSTER, 'admin', '--admin');
   const credentials = { accessKeyId: admin.access_key, secretAccessKey: admin.secret_key };
@@ -65,7 +78,11 @@ const exported = join(first.folder, 'export');
     await first.ostraka(['disk', 'add', CLUSTER, store.address('d')]);
     await first.ostraka(['index', 'snapshot', `${CLUSTER}.1`]);
     await first.ostraka(['index', 'export', `${CLUSTER}.1`, exported]);
-    t.match(await first.json('check', `${CLUSTER}.1`, '--data'), { total: 0, health: 'good', metadata: { verified: { backup: 2 } } });
+    t.match(await first.json('check', `${CLUSTER}.1`, '--data'), {
+      total: 0,
+      health: 'good',
+      metadata: { verified: { backup: 2 } },
+    });
     t.match(await first.json<StatusReport>('status', CLUSTER), {
       health: 'good',
       disks_may_fail: 1,
@@ -73,7 +90,10 @@ const exported = join(first.folder, 'export');
     });
     t.match(await failure(first, 'disk', 'offline', CLUSTER, '1'), /Stop or start the store itself/);
     t.match(await failure(first, 'recover', CLUSTER, '--yes', ...key), /node is running/);
-    t.match(await failure(second, 'recover', CLUSTER, ...etcd.arguments, ...disks, '--yes', ...key), /needs no recovery/);
+    t.match(
+      await failure(second, 'recover', CLUSTER, ...etcd.arguments, ...disks, '--yes', ...key),
+      /needs no recovery/,
+    );
     const stores = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(`${zone}/partition-0`)]);
     t.match(await failure(second, 'import', ...stores, ...key), /cannot be imported/);
     t.match(await failure(second, 'destroy', CLUSTER, '--confirm', CLUSTER, ...stores), /belongs to cluster/);
@@ -93,7 +113,9 @@ const exported = join(first.folder, 'export');
   await t.test('a stopped cluster is repaired, and an index is imported', async (t) => {
     await first.ostraka(['stop', CLUSTER]);
     t.match(await first.json('check', `${CLUSTER}.1`, '--repair', ...key), { total: 0 });
-    t.match(await first.json('index', 'import', `${CLUSTER}.1`, exported, '--yes', ...key), { result: { lost_blob_count: 0 } });
+    t.match(await first.json('index', 'import', `${CLUSTER}.1`, exported, '--yes', ...key), {
+      result: { lost_blob_count: 0 },
+    });
     t.match(await first.json('recover', CLUSTER, '--discard-unknown', '--yes', ...key), { discarded: true });
   });
 
@@ -105,7 +127,11 @@ const exported = join(first.folder, 'export');
     t.match(await second.json('recover', CLUSTER, ...given), { partitions: [partition, partition] });
     await start(second);
     t.ok(await readsAll(second));
-    t.match(await second.json('check', CLUSTER, '--data'), { total: 0, health: 'degraded', problems: [{ code: 'undecided' }] });
+    t.match(await second.json('check', CLUSTER, '--data'), {
+      total: 0,
+      health: 'degraded',
+      problems: [{ code: 'undecided' }],
+    });
     await second.ostraka(['stop', CLUSTER]);
     const accepted = await second.json('recover', CLUSTER, '--discard-unknown', '--all', '--yes', ...key);
     t.match(accepted, { partitions: [{ discarded: true }, { discarded: true }] });

@@ -1,4 +1,6 @@
-/** The replicas of a cluster with more than three nodes: where they are, when they move, and what survives a power cut. */
+/**
+ * The replicas of a cluster with more than three nodes: where they are, when they move, and what survives a power cut.
+ */
 import { readdir, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -25,7 +27,9 @@ async function settled(nodes: readonly LoopbackNode[]): Promise<LoopbackNode[]> 
   const isSettled = async (): Promise<boolean> => {
     const { partitions } = await must(nodes[0], 'there is a node').report();
     names = partitions[0]?.holders.map(({ node }) => node) ?? [];
-    return partitions.every(({ ready, holders }) => ready && holders.map(({ state }) => state).join() === 'current,current,current');
+    return partitions.every(
+      ({ ready, holders }) => ready && holders.map(({ state }) => state).join() === 'current,current,current',
+    );
   };
   await until('the replicas have settled', isSettled, LIMIT_MS);
   return nodes.filter(({ name }) => names.includes(name));
@@ -42,7 +46,11 @@ t.test('three of four nodes hold a replica', { ...options }, async (t) => {
   t.ok((await readdir(fourth.mountpoint)).includes('photos'), 'a mount needs no replica');
   await fourth.ostraka(['unmount', CLUSTER]);
 
-  t.same(await writer.during(() => fourth.lead().then(() => settled(nodes))), [], 'a move to the fourth fails no request');
+  t.same(
+    await writer.during(() => fourth.lead().then(() => settled(nodes))),
+    [],
+    'a move to the fourth fails no request',
+  );
   await fourth.ostraka(['cluster', 'move', CLUSTER, '--auto']);
   const holders = await settled(nodes);
   const spare = must(
@@ -72,7 +80,7 @@ t.test('a leader keeps its replica through power cuts under load', { ...options 
   const disk = await TestPool.create(t, { disks: 1, loopBytes: 128 << 20, raw: true });
   const node = must((await loopbackCluster(t, 1)).nodes[0], 'there is one');
   const state = join(node.folder, 'state');
-const onDisk = join(must(disk.disks[0], 'there is one'), 'state');
+  const onDisk = join(must(disk.disks[0], 'there is one'), 'state');
   const writer = await Writer.create(t, node, ['photos']);
   await node.ostraka(['stop', CLUSTER]);
   await run('mv', [state, onDisk]);
@@ -94,27 +102,32 @@ const onDisk = join(must(disk.disks[0], 'there is one'), 'state');
   await node.ostraka(['stop', CLUSTER]);
 });
 
-t.test('a cluster of release 0.2.0 is upgraded one node at a time', { ...options, skip: options.skip || released.skip }, async (t) => {
-  const { nodes } = await loopbackCluster(t, 4, ['--partitions', '2'], {}, released.program);
-  const last = must(nodes[3], 'there are four');
-  const writer = await Writer.create(t, last, ['photos', 'videos']);
-  const upgrade = async (node: LoopbackNode): Promise<void> => {
-    node.program = mainProgram;
-    await node.ostraka(['restart', CLUSTER]);
-  };
-  const daemons = async (): Promise<string> => (await last.report()).partitions.map(({ pid }) => pid ?? Math.random()).join();
-  const failures = await writer.during(async () => {
-    for (const node of nodes.slice(0, 3)) await upgrade(node);
-  });
-  t.same(failures, []);
-  await until('the leaders stay', async () => (await daemons()) === (await sleep(8000).then(daemons)), LIMIT_MS);
-  const add = ['cluster', 'partition', 'add', CLUSTER];
-  t.match(await nodes[0]?.ostraka(add, true), { stderr: /earlier release.*: node4/ });
-  await upgrade(last);
-  await settled(nodes);
-  t.same((await Promise.all(nodes.map(replicasOn))).sort(), [1, 1, 2, 2]);
-  await last.ostraka(add);
-  await settled(nodes);
-  await writer.addBucket('music');
-  t.same(await writer.missingOn(last), []);
-});
+t.test(
+  'a cluster of release 0.2.0 is upgraded one node at a time',
+  { ...options, skip: options.skip || released.skip },
+  async (t) => {
+    const { nodes } = await loopbackCluster(t, 4, ['--partitions', '2'], {}, released.program);
+    const last = must(nodes[3], 'there are four');
+    const writer = await Writer.create(t, last, ['photos', 'videos']);
+    const upgrade = async (node: LoopbackNode): Promise<void> => {
+      node.program = mainProgram;
+      await node.ostraka(['restart', CLUSTER]);
+    };
+    const daemons = async (): Promise<string> =>
+      (await last.report()).partitions.map(({ pid }) => pid ?? Math.random()).join();
+    const failures = await writer.during(async () => {
+      for (const node of nodes.slice(0, 3)) await upgrade(node);
+    });
+    t.same(failures, []);
+    await until('the leaders stay', async () => (await daemons()) === (await sleep(8000).then(daemons)), LIMIT_MS);
+    const add = ['cluster', 'partition', 'add', CLUSTER];
+    t.match(await nodes[0]?.ostraka(add, true), { stderr: /earlier release.*: node4/ });
+    await upgrade(last);
+    await settled(nodes);
+    t.same((await Promise.all(nodes.map(replicasOn))).sort(), [1, 1, 2, 2]);
+    await last.ostraka(add);
+    await settled(nodes);
+    await writer.addBucket('music');
+    t.same(await writer.missingOn(last), []);
+  },
+);

@@ -24,7 +24,11 @@ void t.test('a cluster is set up', { skip: lacksEtcd(), timeout: 600_000 }, asyn
   await t.test('an etcd with lowered limits is refused', async (t) => {
     for (const flag of ['--max-request-bytes=500000', '--max-txn-ops=50']) {
       const small = await TestEtcd.start(t, { flags: [flag] });
-      t.match((await node.ostraka(['cluster', 'init', CLUSTER, ...small.arguments, ...disks], true)).stderr, /below their defaults/, flag);
+      t.match(
+        (await node.ostraka(['cluster', 'init', CLUSTER, ...small.arguments, ...disks], true)).stderr,
+        /below their defaults/,
+        flag,
+      );
     }
   });
 
@@ -32,16 +36,33 @@ void t.test('a cluster is set up', { skip: lacksEtcd(), timeout: 600_000 }, asyn
     const compact = (): Promise<void> => Promise.reject(new OperatingError('EACCES', 'permission denied'));
     const kv = { ...intercepted(await etcd.connect('other'), () => undefined), compact };
     const stores = ['x', 'y'].map((name) => ({ address: store.address(name), zone: undefined }));
-    const wanted = { name: 'other', partitions: 1, leaseSeconds: 6, code: { k: 1, m: 1 }, secrets: undefined, progress: () => undefined };
+    const wanted = {
+      name: 'other',
+      partitions: 1,
+      leaseSeconds: 6,
+      code: { k: 1, m: 1 },
+      secrets: undefined,
+      progress: () => undefined,
+    };
     t.match(await createCluster(kv, { ...wanted, disks: stores }), [/root role.*--auto-compaction-retention/]);
   });
 
   await t.test('the printed command joins, and a later one keeps what it does not give', async (t) => {
-    const { stdout } = await node.ostraka(['cluster', 'init', CLUSTER, ...etcd.arguments, '--etcd-timeout', '20s', ...disks]);
+    const { stdout } = await node.ostraka([
+      'cluster',
+      'init',
+      CLUSTER,
+      ...etcd.arguments,
+      '--etcd-timeout',
+      '20s',
+      ...disks,
+    ]);
     const [, printed = ''] = /run: ostraka (cluster join .*)/.exec(stdout) ?? [];
     t.match(printed, /--etcd-timeout 20s/);
     const joinWith = (more: string): Promise<unknown> =>
-      run('sh', ['-c', `"$0" "$1" ${printed} --no-start ${more}`, process.execPath, mainProgram], { env: environmentIn(node.folder) });
+      run('sh', ['-c', `"$0" "$1" ${printed} --no-start ${more}`, process.execPath, mainProgram], {
+        env: environmentIn(node.folder),
+      });
     await joinWith('');
     t.match((await node.report()).nodes, [{ address: 'https://127.0.0.1:9400', zone: null }]);
     await joinWith('--advertise 127.0.0.2:9500 --zone a');

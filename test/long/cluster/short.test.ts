@@ -1,4 +1,7 @@
-/** The short run of a cluster under load, which CI runs often: the leader is killed, and the next one is stopped and resumed. */
+/**
+ * The short run of a cluster under load, which CI runs often: the leader is killed, and the next one is stopped and
+ * resumed.
+ */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
 import { lacksEtcd } from '../../support/cluster/etcd.js';

@@ -1,4 +1,7 @@
-/** The pages Buckets and Access, in a browser. An S3 client checks what they did, and axe-core checks their accessibility. */
+/**
+ * The pages Buckets and Access, in a browser. An S3 client checks what they did, and axe-core checks their
+ * accessibility.
+ */
 import * as sdk from '@aws-sdk/client-s3';
 import type { Page } from 'playwright-core';
 import t, { type Test } from 'tap';
@@ -17,7 +20,8 @@ const TAGGED_RULE: sdk.LifecycleRule = {
 };
 
 const press = (page: Page, name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click();
-const fill = (page: Page, label: string, text: string): Promise<void> => page.getByLabel(label, { exact: true }).fill(text);
+const fill = (page: Page, label: string, text: string): Promise<void> =>
+  page.getByLabel(label, { exact: true }).fill(text);
 const see = (page: Page, text: string): Promise<void> => page.getByText(text).first().waitFor();
 
 /** Presses a button of the open dialog, and waits until that dialog has closed. */
@@ -103,15 +107,26 @@ async function userBuckets(t: Test, page: Page, { client }: S3Pool): Promise<voi
   await press(page, 'Suspend versioning');
   await submit(page, 'Suspend');
   await see(page, 'makes no new ones');
-  await client.send(new sdk.PutBucketLifecycleConfigurationCommand({ Bucket, LifecycleConfiguration: { Rules: [TAGGED_RULE] } }));
+  await client.send(
+    new sdk.PutBucketLifecycleConfigurationCommand({ Bucket, LifecycleConfiguration: { Rules: [TAGGED_RULE] } }),
+  );
   await press(page, 'Add a rule');
   await fill(page, 'Name', MARKUP);
   await fill(page, 'Number of old versions to keep', '3');
   await submit(page, 'Save the rule');
-  const added = { ID: MARKUP, Status: 'Enabled', Filter: { Prefix: '' }, NoncurrentVersionExpiration: { NewerNoncurrentVersions: 3 } };
+  const added = {
+    ID: MARKUP,
+    Status: 'Enabled',
+    Filter: { Prefix: '' },
+    NoncurrentVersionExpiration: { NewerNoncurrentVersions: 3 },
+  };
   t.strictSame(await rules(), [TAGGED_RULE, added]);
   await press(page, 'Actions for tagged');
-  t.equal(await page.getByRole('button', { name: 'Edit', exact: true }).count(), 0, 'the form would lose its conditions');
+  t.equal(
+    await page.getByRole('button', { name: 'Edit', exact: true }).count(),
+    0,
+    'the form would lose its conditions',
+  );
   await press(page, 'Delete');
   await submit(page, 'Delete');
   await see(page, 'The rule is deleted');
@@ -158,7 +173,9 @@ async function policies(t: Test, page: Page): Promise<void> {
 
 async function keysAndAudit(t: Test, page: Page, s3: S3Pool, ann: Credentials): Promise<void> {
   const client = s3.clientFor(ann);
-  await t.rejects(client.send(new sdk.PutObjectCommand({ Bucket: 'photos', Key: MARKUP, Body: '' })), { name: 'AccessDenied' });
+  await t.rejects(client.send(new sdk.PutObjectCommand({ Bucket: 'photos', Key: MARKUP, Body: '' })), {
+    name: 'AccessDenied',
+  });
   await visit(page, '#/access/keys');
   await press(page, `Actions for ${ann.accessKeyId}`);
   await press(page, 'Rotate');
@@ -228,7 +245,11 @@ await t.test('buckets and access', needsChromium, async (t) => {
   const page = await rig.operator(t);
   await t.test('the operator sets up a bucket', (t) => operatorBuckets(t, page, s3));
   const ann = await createAnn(t, page);
-  await t.test('a user manages her own bucket, and is told what is denied', async (t) => userBuckets(t, await rig.user(t, ann), s3));
+  await t.test('a user manages her own bucket, and is told what is denied', async (t) =>
+    userBuckets(t, await rig.user(t, ann), s3),
+  );
   await t.test('a policy reaches a user through a group', (t) => policies(t, page));
-  await t.test('keys are rotated and disabled, and the audit trail finds a denial', (t) => keysAndAudit(t, page, s3, ann));
+  await t.test('keys are rotated and disabled, and the audit trail finds a denial', (t) =>
+    keysAndAudit(t, page, s3, ann),
+  );
 });

@@ -25,7 +25,10 @@ t.test('the overview shows the state of each copy', { ...needsChromium, timeout:
     /^cloud.*3 h agoNone yetOverdue.*cannot read/,
     /^usb.*On requestNone yetNone yetRunning.*25%, 1.* of 4.*3 min left/,
   ]);
-  t.match(await page.getByRole('table', { name: 'Mirrors' }).textContent(), /office.*Complete.*lab.*FailedThe pool is full/);
+  t.match(
+    await page.getByRole('table', { name: 'Mirrors' }).textContent(),
+    /office.*Complete.*lab.*FailedThe pool is full/,
+  );
   await checkAccessibility(t, page, 'copies');
   await screenshots(page, 'copies');
 });

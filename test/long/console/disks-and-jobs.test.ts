@@ -1,4 +1,7 @@
-/** Uses every action of the console's page of disks and jobs on a real pool, and the parts of the shell that need waiting. */
+/**
+ * Uses every action of the console's page of disks and jobs on a real pool, and the parts of the shell that need
+ * waiting.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,7 +14,8 @@ import { TestPool } from '../../support/pool.js';
 
 const click = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click();
 const row = (page: Page, disk: number) => page.getByRole('row', { name: `Disk ${disk} ` });
-const job = (page: Page, name: string) => page.getByRole('listitem').filter({ has: page.getByRole('heading', { name }) });
+const job = (page: Page, name: string) =>
+  page.getByRole('listitem').filter({ has: page.getByRole('heading', { name }) });
 const statusOf = async (pool: TestPool) => (await pool.json(['status', pool.name])) as StatusReport;
 
 async function review(t: Test, page: Page, name: string): Promise<void> {
@@ -128,7 +132,10 @@ async function pausesWhenHidden(t: Test, rig: ConsoleRig): Promise<void> {
   }`);
   await page.clock.runFor(60_000);
   t.equal(await page.evaluate('sent'), 0);
-  t.ok(await page.evaluate(`delete document.hidden, document.dispatchEvent(new Event('visibilitychange')), sent > 0`), 'polling resumes');
+  t.ok(
+    await page.evaluate(`delete document.hidden, document.dispatchEvent(new Event('visibilitychange')), sent > 0`),
+    'polling resumes',
+  );
 }
 
 t.test('disks and jobs in the console', needsChromium, async (t) => {
@@ -140,8 +147,12 @@ t.test('disks and jobs in the console', needsChromium, async (t) => {
   const page = await rig.operator(t);
   await visit(page, '#/disks');
 
-  await t.test('a scrub shows its time left, and can be paused, resumed and cancelled', (t) => controlsScrub(t, pool, page));
-  await t.test('dedup is started and switched on, and the overview shows the saving', (t) => deduplicates(t, pool, page));
+  await t.test('a scrub shows its time left, and can be paused, resumed and cancelled', (t) =>
+    controlsScrub(t, pool, page),
+  );
+  await t.test('dedup is started and switched on, and the overview shows the saving', (t) =>
+    deduplicates(t, pool, page),
+  );
   await t.test('a disk is added, and another is drained and removed', (t) => addsAndRemoves(t, pool, page));
   await t.test('a disk is taken offline with the keyboard, and brought back', (t) => takesOffline(t, pool, page));
   await t.test('a hidden tab sends no requests', (t) => pausesWhenHidden(t, rig));

@@ -14,14 +14,16 @@ import { S3Pool } from '../../support/s3-pool.js';
 
 await t.test('everyday work', { ...needsChromium, timeout: 600_000 }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
-const vault = await TestPool.create(t, { disks: 3 });
+  const vault = await TestPool.create(t, { disks: 3 });
   if (lacksSshd === false) (await TestSshd.start(t, vault.env)).admit(pool.env);
   await pool.mount();
   for (const folder of ['inbox', 'archive/2031']) await mkdir(pool.at(folder), { recursive: true });
   await writeFile(pool.at('inbox/<b>.txt'), 'letter');
   const page = await (await ConsoleRig.create(t, pool)).operator(t);
   const fill = async (fields: Record<string, string>): Promise<void> => {
-    for (const [label, value] of Object.entries(fields)) await dialog(page).getByLabel(label, { exact: true }).fill(value);
+    for (const [label, value] of Object.entries(fields)) {
+      await dialog(page).getByLabel(label, { exact: true }).fill(value);
+    }
   };
 
   await t.test('a folder is renamed, moved and downloaded', async (t) => {
@@ -111,11 +113,22 @@ const vault = await TestPool.create(t, { disks: 3 });
 
   await t.test("another pool's backup takes its key, and its damage is never shown as a success", async (t) => {
     const old = await TestPool.create(t, { disks: 3 });
-const usb = join(pool.root, 'usb');
+    const usb = join(pool.root, 'usb');
     await old.mount();
     await writeFile(old.at('film'), randomBytes(3 * MiB));
     await writeFile(join(old.root, 'key'), 'correct horse\n', { mode: 0o600 });
-    await old.ostraka(['backup', 'add', old.name, 'usb', '--to', usb, '--backup-key-file', join(old.root, 'key'), '--parity', 'off']);
+    await old.ostraka([
+      'backup',
+      'add',
+      old.name,
+      'usb',
+      '--to',
+      usb,
+      '--backup-key-file',
+      join(old.root, 'key'),
+      '--parity',
+      'off',
+    ]);
     await old.ostraka(['backup', 'run', old.name, 'usb']);
     await run('find', [usb, '-type', 'f', '-size', '+1M', '-delete']);
     await visit(page, '#/backups?add');
@@ -147,7 +160,17 @@ const usb = join(pool.root, 'usb');
 
   await t.test('the browser asks before it leaves a run, which can be stopped', async (t) => {
     await writeFile(pool.at('large'), randomBytes(4 * MiB));
-    await pool.ostraka(['backup', 'add', pool.name, 'slow', '--to', join(pool.root, 'slow'), '--unencrypted', '--limit', '4K']);
+    await pool.ostraka([
+      'backup',
+      'add',
+      pool.name,
+      'slow',
+      '--to',
+      join(pool.root, 'slow'),
+      '--unencrypted',
+      '--limit',
+      '4K',
+    ]);
     await visit(page, '#/backups');
     await choose(page, 'slow', 'Run now');
     await page.getByText('Closing or reloading this tab stops it.').waitFor();

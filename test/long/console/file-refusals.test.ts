@@ -10,9 +10,20 @@ await pool.ostraka(['console', 'enable', pool.name, '--listen', '127.0.0.1:0']);
 await writeFile(pool.at('file'), 'content');
 
 await t.test("a user's session reaches no file route, although the user is an admin", async (t) => {
-  const user = await FilesClient.signIn(pool, { access_key: s3.credentials.accessKeyId, secret_key: s3.credentials.secretAccessKey });
+  const user = await FilesClient.signIn(pool, {
+    access_key: s3.credentials.accessKeyId,
+    secret_key: s3.credentials.secretAccessKey,
+  });
   const routes = ['GET list', 'GET tags', 'GET content', 'GET version', 'POST upload', 'PUT upload', 'DELETE upload'];
-  for (const route of [...routes, 'POST finish', 'POST directory', 'DELETE entry', 'POST rename', 'GET archive', 'GET archive-check']) {
+  for (const route of [
+    ...routes,
+    'POST finish',
+    'POST directory',
+    'DELETE entry',
+    'POST rename',
+    'GET archive',
+    'GET archive-check',
+  ]) {
     const [method = '', name = ''] = route.split(' ');
     await t.rejects(user.call(method, name, { path: 'file' }), { code: 'EACCES' }, route);
   }
@@ -21,7 +32,7 @@ await t.test("a user's session reaches no file route, although the user is an ad
 for (const options of [
   ['-o', 'ro'],
   ['--binding', 'fuse-native'],
-])
+]) {
   await t.test(`with ${options.join(' ')}, files can be read but not changed`, async (t) => {
     await pool.unmount();
     await pool.mount(...options);
@@ -33,3 +44,4 @@ for (const options of [
     await t.rejects(files.rename('file', 'new'), { code: 'EROFS' });
     t.same(await readdir(pool.mountpoint), ['file']);
   });
+}

@@ -1,4 +1,7 @@
-/** Uses the rarer parts of the Files page in Chromium, as the operator and as a user: pages, media, cancelled uploads, whole folders. */
+/**
+ * Uses the rarer parts of the Files page in Chromium, as the operator and as a user: pages, media, cancelled uploads,
+ * whole folders.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { CreateBucketCommand, ListMultipartUploadsCommand, PutObjectCommand } from '@aws-sdk/client-s3';
@@ -17,19 +20,25 @@ await t.test('the Files page', needsChromium, async (t) => {
   const { pool, client } = s3;
   const rig = await ConsoleRig.create(t, pool);
   const big = randomBytes(9 * MiB);
-const Bucket = 'docs';
+  const Bucket = 'docs';
   await client.send(new CreateBucketCommand({ Bucket }));
   await mkdir(pool.scratch(), { recursive: true });
   await writeFile(pool.scratch('big.bin'), big);
-  await writeFile(pool.at('docs/silence.wav'), Buffer.concat([Buffer.from(WAV_HEADER, 'hex'), Buffer.alloc(8000, 128)]));
+  await writeFile(
+    pool.at('docs/silence.wav'),
+    Buffer.concat([Buffer.from(WAV_HEADER, 'hex'), Buffer.alloc(8000, 128)]),
+  );
   const pages = { operator: await rig.operator(t), user: await rig.user(t, s3.credentials) };
 
-  for (const [role, page] of Object.entries(pages))
+  for (const [role, page] of Object.entries(pages)) {
     await t.test(`the ${role} pages, filters, plays, cancels an upload and deletes a folder`, async (t) => {
       await visit(page, '#/files');
       await entry(page, 'docs').click();
       await entry(page, 'silence.wav').click();
-      await until('the sound is loaded', async () => (await page.evaluate('document.querySelector("audio")?.duration')) === 1);
+      await until(
+        'the sound is loaded',
+        async () => (await page.evaluate('document.querySelector("audio")?.duration')) === 1,
+      );
       await button(page, 'Share a link').click();
       await button(page, 'Create the link').click();
       t.equal((await (await fetch(await page.locator('.copyable code').innerText())).arrayBuffer()).byteLength, 8044);
@@ -51,7 +60,9 @@ const Bucket = 'docs';
       await drop(page, [pool.scratch('big.bin')]);
       await page.getByText('Trying again').waitFor();
       await screenshots(page, `files-${role}-retrying`);
-      const aborted = page.waitForResponse((response) => response.request().method() === 'DELETE' && response.url().includes('upload'));
+      const aborted = page.waitForResponse(
+        (response) => response.request().method() === 'DELETE' && response.url().includes('upload'),
+      );
       await button(page, 'Cancel big.bin').click();
       t.ok((await aborted).ok());
       await page.unrouteAll();
@@ -65,6 +76,7 @@ const Bucket = 'docs';
       await page.getByText('"many" was deleted.').waitFor();
       t.same(await readdir(pool.at('docs')), ['silence.wav']);
     });
+  }
 
   await t.test('a user reaches a key that is no path', async (t) => {
     await client.send(new PutObjectCommand({ Bucket, Key: '..//a?#%', Body: 'odd' }));
@@ -73,26 +85,30 @@ const Bucket = 'docs';
     t.equal((await download(pages.user, pages.user.getByRole('link', { name: 'Download a?#%' }))).toString(), 'odd');
   });
 
-  await t.test('with two disks missing, a folder whose name is not UTF-8 is restored, and the details show the disks', async (t) => {
-    const raw = (rest: string): Buffer => Buffer.concat([Buffer.from(pool.at('a')), Buffer.of(0xe9), Buffer.from(rest)]);
-    await mkdir(raw(''));
-    await writeFile(raw('/big.bin'), big);
-    await pool.ostraka(['snapshot', 'create', pool.name, 'past']);
-    await rm(raw(''), { recursive: true });
-    await Promise.all(Object.values(pages).map((page) => page.close()));
-    await pool.unmount();
-    for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.gone`);
-    await pool.mount();
-    const page = await rig.operator(t);
-    await visit(page, '#/files?snapshot=past');
-    await button(page, 'Restore a\\xe9').click();
-    await screenshots(page, 'files-restore');
-    await button(dialog(page), 'Restore').click();
-    await page.getByText('was restored.').waitFor();
-    t.ok((await readFile(raw('/big.bin'))).equals(big));
-    await visit(page, '#/files/a%E9');
-    await choose(page, 'big.bin', 'Details');
-    await dialog(page).getByText('Offline').nth(1).waitFor();
-    await screenshots(page, 'files-degraded');
-  });
+  await t.test(
+    'with two disks missing, a folder whose name is not UTF-8 is restored, and the details show the disks',
+    async (t) => {
+      const raw = (rest: string): Buffer =>
+        Buffer.concat([Buffer.from(pool.at('a')), Buffer.of(0xe9), Buffer.from(rest)]);
+      await mkdir(raw(''));
+      await writeFile(raw('/big.bin'), big);
+      await pool.ostraka(['snapshot', 'create', pool.name, 'past']);
+      await rm(raw(''), { recursive: true });
+      await Promise.all(Object.values(pages).map((page) => page.close()));
+      await pool.unmount();
+      for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.gone`);
+      await pool.mount();
+      const page = await rig.operator(t);
+      await visit(page, '#/files?snapshot=past');
+      await button(page, 'Restore a\\xe9').click();
+      await screenshots(page, 'files-restore');
+      await button(dialog(page), 'Restore').click();
+      await page.getByText('was restored.').waitFor();
+      t.ok((await readFile(raw('/big.bin'))).equals(big));
+      await visit(page, '#/files/a%E9');
+      await choose(page, 'big.bin', 'Details');
+      await dialog(page).getByText('Offline').nth(1).waitFor();
+      await screenshots(page, 'files-degraded');
+    },
+  );
 });

@@ -1,7 +1,12 @@
 /** Uses the Files page in Chromium, as the operator and as a user, on a mounted pool. */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
-import { CreateBucketCommand, DeleteObjectCommand, PutBucketVersioningCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import {
+  CreateBucketCommand,
+  DeleteObjectCommand,
+  PutBucketVersioningCommand,
+  PutObjectCommand,
+} from '@aws-sdk/client-s3';
 import type { Page } from 'playwright-core';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
@@ -42,36 +47,39 @@ await t.test('the Files page', needsChromium, async (t) => {
   const rig = await ConsoleRig.create(t, pool);
   const page = await rig.operator(t);
   const big = randomBytes(9 * MiB);
-const Bucket = 'docs';
+  const Bucket = 'docs';
   const text = (path: string): Promise<string> => readFile(pool.at(path), 'utf8');
   await client.send(new CreateBucketCommand({ Bucket }));
   await client.send(new PutBucketVersioningCommand({ Bucket, VersioningConfiguration: { Status: 'Enabled' } }));
   await mkdir(pool.scratch('album/empty'), { recursive: true });
   await Promise.all([writeFile(pool.scratch('big.bin'), big), writeFile(pool.scratch('album/note.txt'), 'a note')]);
 
-  await t.test('a drop uploads files and folders in parts, a lost part is repeated, and the download is the same', async (t) => {
-    await visit(page, '#/files');
-    await button(page, 'New folder').click();
-    await dialog(page).getByLabel('Name').fill('home');
-    await page.keyboard.press('Enter');
-    await entry(page, 'home').click();
-    await page.getByText('This folder is empty').waitFor();
-    await screenshots(page, 'files-empty');
-    let lost = 0;
-    await page.route(/offset=4194304/, (route) => route.abort().then(() => lost++), { times: 1 });
-    await drop(page, [pool.scratch('big.bin'), pool.scratch('album')]);
-    await page.getByText('3 of 3 uploaded').waitFor();
-    t.same([lost, await text('home/album/note.txt'), await exists(pool.at('home/album/empty'))], [1, 'a note', true]);
-    t.ok((await download(page, page.getByRole('link', { name: 'Download big.bin' }))).equals(big));
-    await choose(page, 'big.bin', 'Details');
-    await page
-      .getByRole('list', { name: 'Disks that hold the file' })
-      .getByText(pool.disks[5] ?? '')
-      .waitFor();
-    await checkAccessibility(t, page, 'the details');
-    await screenshots(page, 'files-details');
-    await page.keyboard.press('Escape');
-  });
+  await t.test(
+    'a drop uploads files and folders in parts, a lost part is repeated, and the download is the same',
+    async (t) => {
+      await visit(page, '#/files');
+      await button(page, 'New folder').click();
+      await dialog(page).getByLabel('Name').fill('home');
+      await page.keyboard.press('Enter');
+      await entry(page, 'home').click();
+      await page.getByText('This folder is empty').waitFor();
+      await screenshots(page, 'files-empty');
+      let lost = 0;
+      await page.route(/offset=4194304/, (route) => route.abort().then(() => lost++), { times: 1 });
+      await drop(page, [pool.scratch('big.bin'), pool.scratch('album')]);
+      await page.getByText('3 of 3 uploaded').waitFor();
+      t.same([lost, await text('home/album/note.txt'), await exists(pool.at('home/album/empty'))], [1, 'a note', true]);
+      t.ok((await download(page, page.getByRole('link', { name: 'Download big.bin' }))).equals(big));
+      await choose(page, 'big.bin', 'Details');
+      await page
+        .getByRole('list', { name: 'Disks that hold the file' })
+        .getByText(pool.disks[5] ?? '')
+        .waitFor();
+      await checkAccessibility(t, page, 'the details');
+      await screenshots(page, 'files-details');
+      await page.keyboard.press('Escape');
+    },
+  );
 
   await t.test('a file is replaced or deleted only after a question, and a snapshot brings it back', async (t) => {
     await entry(page, 'album').click();
@@ -134,8 +142,21 @@ const Bucket = 'docs';
       writeFile(inFolder('a.svg'), SVG),
       symlink(HOSTILE_NAME, inFolder('link')),
     ]);
-    await client.send(new PutObjectCommand({ Bucket, Key: 'tagged', Body: 'x', Tagging: `link=javascript:${encodeURIComponent(SCRIPT)}` }));
-    await run('setfattr', ['-n', 'user.s3.tags', '-v', `ok=yes&bad=${encodeURIComponent(HOSTILE_NAME)}`, pool.at('docs/plan.txt')]);
+    await client.send(
+      new PutObjectCommand({
+        Bucket,
+        Key: 'tagged',
+        Body: 'x',
+        Tagging: `link=javascript:${encodeURIComponent(SCRIPT)}`,
+      }),
+    );
+    await run('setfattr', [
+      '-n',
+      'user.s3.tags',
+      '-v',
+      `ok=yes&bad=${encodeURIComponent(HOSTILE_NAME)}`,
+      pool.at('docs/plan.txt'),
+    ]);
     await button(page, 'Refresh').click();
     for (const [name, tags] of Object.entries({ tagged: `link = javascript:${SCRIPT}`, 'plan.txt': 'ok = yes' })) {
       await choose(page, name, 'Details');
@@ -152,24 +173,37 @@ const Bucket = 'docs';
     await entry(page, 'a.svg').click();
     const svgUrl = await dialog(page).getByRole('img').getAttribute('src');
     t.equal(
-      await page.evaluate(`(async (image) => (await image.decode(), image.naturalWidth))(document.querySelector('dialog img'))`),
+      await page.evaluate(
+        `(async (image) => (await image.decode(), image.naturalWidth))(document.querySelector('dialog img'))`,
+      ),
       200,
     );
     await screenshots(page, 'files-image');
     // The rig fails a page whose policy blocks something, so a context of its own opens the URLs with the same cookie.
-    const other = await rig.browser.newContext({ storageState: await page.context().storageState(), baseURL: new URL(page.url()).origin });
+    const other = await rig.browser.newContext({
+      storageState: await page.context().storageState(),
+      baseURL: new URL(page.url()).origin,
+    });
     t.teardown(() => other.close());
     const tab = await other.newPage();
     await tab.goto(svgUrl ?? '');
     t.equal(await tab.locator('circle').count(), 1, 'the SVG is shown');
-    await Promise.all([tab.waitForEvent('download'), t.rejects(tab.goto(`${htmlUrl ?? ''}&x-inline=`), 'the HTML is downloaded')]);
+    await Promise.all([
+      tab.waitForEvent('download'),
+      t.rejects(tab.goto(`${htmlUrl ?? ''}&x-inline=`), 'the HTML is downloaded'),
+    ]);
     await tab.goto('/healthz');
     t.notMatch(JSON.stringify([await other.storageState(), await page.context().storageState()]), /"ran"/);
   });
 
   await t.test('a user sees and changes only what the policy allows', async (t) => {
     const Statement = [
-      { Effect: 'Allow', Action: 's3:ListBucket*', Resource: 'arn:aws:s3:::docs', Condition: { StringLike: { 's3:prefix': 'ann/*' } } },
+      {
+        Effect: 'Allow',
+        Action: 's3:ListBucket*',
+        Resource: 'arn:aws:s3:::docs',
+        Condition: { StringLike: { 's3:prefix': 'ann/*' } },
+      },
       { Effect: 'Allow', Action: ['s3:GetObject*', 's3:PutObject'], Resource: 'arn:aws:s3:::docs/ann/*' },
     ];
     await writeFile(pool.scratch('policy.json'), JSON.stringify({ Version: '2012-10-17', Statement }));
@@ -192,7 +226,12 @@ const Bucket = 'docs';
     await drop(ann, [pool.scratch('big.bin')]);
     t.ok((await download(ann, ann.getByRole('link', { name: 'Download big.bin' }))).equals(big));
     await restoreDeleted(ann, 'a+b ü.txt');
-    await replace(ann, 'a+b ü.txt', Buffer.from('changed'), async () => void t.equal(await text('docs/ann/a+b ü.txt'), 'hers'));
+    await replace(
+      ann,
+      'a+b ü.txt',
+      Buffer.from('changed'),
+      async () => void t.equal(await text('docs/ann/a+b ü.txt'), 'hers'),
+    );
     await entry(ann, 'a+b ü.txt').click();
     t.equal(await ann.getByRole('region', { name: 'Content' }).innerText(), 'changed');
     await ann.keyboard.press('Escape');

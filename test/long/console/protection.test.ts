@@ -1,4 +1,7 @@
-/** Protects a new pool in Chromium, at the widths of a desktop and a phone, and gets a deleted folder back from its backup. */
+/**
+ * Protects a new pool in Chromium, at the widths of a desktop and a phone, and gets a deleted folder back from its
+ * backup.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -15,7 +18,8 @@ const UNCOVERABLE = ['rebuild', 'redundancy', 'intruder', 'off-site', 'backup-ke
 const PASSWORD = 'the password of the mailbox';
 
 const link = (parent: Page | Locator, name: string): Locator => parent.getByRole('link', { name, exact: true });
-const go = (page: Page, name: string): Promise<void> => link(page.getByRole('navigation', { name: 'Pages' }), name).click();
+const go = (page: Page, name: string): Promise<void> =>
+  link(page.getByRole('navigation', { name: 'Pages' }), name).click();
 const openPoints = (page: Page): Locator => page.getByRole('list', { name: 'The open points' });
 const point = (parent: Page | Locator, id: string): Locator => parent.locator(`[data-point="${id}"]`);
 
@@ -49,8 +53,16 @@ async function addReceiver(t: Test, page: Page): Promise<void> {
   const server = await startMailServer(t, { account: ['nas', PASSWORD] });
   await follow(page, 'alerts', 'Add a receiver');
   for (const address of ['nobody@example.org', 'ops@example.org']) {
-    const fields = { 'Mail address': address, Server: '127.0.0.1', Port: String(server.port), User: 'nas', Password: PASSWORD };
-    for (const [label, value] of Object.entries(fields)) await dialog(page).getByLabel(label, { exact: true }).fill(value);
+    const fields = {
+      'Mail address': address,
+      Server: '127.0.0.1',
+      Port: String(server.port),
+      User: 'nas',
+      Password: PASSWORD,
+    };
+    for (const [label, value] of Object.entries(fields)) {
+      await dialog(page).getByLabel(label, { exact: true }).fill(value);
+    }
     await dialog(page).getByLabel('Encryption').selectOption('None');
     if (address.startsWith('ops')) await look(t, page, 'alert-add');
     await button(page, 'Add and send a test').click();
@@ -79,7 +91,10 @@ async function addBackup(t: Test, page: Page, directory: string): Promise<Buffer
   await page.getByLabel('I have saved the key').check();
   await look(t, page, 'backup-key');
   await button(page, 'Add the backup').click();
-  t.match((await download(page, button(page, 'Download the sheet'))).toString(), `ostraka backup test-key --from ${directory}`);
+  t.match(
+    (await download(page, button(page, 'Download the sheet'))).toString(),
+    `ostraka backup test-key --from ${directory}`,
+  );
   await look(t, page, 'backup-sheet');
   await button(page, 'Done').click();
   await choose(page, 'usb', 'Run now');
@@ -104,50 +119,69 @@ async function dismissTheRest(t: Test, page: Page): Promise<void> {
   await page.getByText('No point is open.').waitFor();
 }
 
-for (const [device, viewport] of Object.entries(VIEWPORTS))
-  await t.test(`on a ${device}`, { skip: needsChromium.skip || (await lacksMailServer()), timeout: 600_000 }, async (t) => {
-    const pool = await TestPool.create(t, { disks: 3 });
-const photo = randomBytes(300_000);
-    await pool.mount();
-    await mkdir(pool.at('photos/summer'), { recursive: true });
-    await writeFile(pool.at('photos/summer/beach.jpg'), photo);
-    const page = await (await ConsoleRig.create(t, pool)).operator(t, { viewport });
-    await openPoints(page).waitFor();
-    t.equal(await page.getByText('nothing to do').count(), 0);
-    await look(t, page, 'doctor-new');
-    await schedule(t, page);
-    await addReceiver(t, page);
-    const usb = join(pool.root, 'usb');
-    const key = await addBackup(t, page, usb);
-    await dismissTheRest(t, page);
+for (const [device, viewport] of Object.entries(VIEWPORTS)) {
+  await t.test(
+    `on a ${device}`,
+    { skip: needsChromium.skip || (await lacksMailServer()), timeout: 600_000 },
+    async (t) => {
+      const pool = await TestPool.create(t, { disks: 3 });
+      const photo = randomBytes(300_000);
+      await pool.mount();
+      await mkdir(pool.at('photos/summer'), { recursive: true });
+      await writeFile(pool.at('photos/summer/beach.jpg'), photo);
+      const page = await (await ConsoleRig.create(t, pool)).operator(t, { viewport });
+      await openPoints(page).waitFor();
+      t.equal(await page.getByText('nothing to do').count(), 0);
+      await look(t, page, 'doctor-new');
+      await schedule(t, page);
+      await addReceiver(t, page);
+      const usb = join(pool.root, 'usb');
+      const key = await addBackup(t, page, usb);
+      await dismissTheRest(t, page);
 
-    await go(page, 'Files');
-    await entry(page, 'photos').click();
-    await choose(page, 'summer', 'Delete');
-    await button(dialog(page), 'Delete').click();
-    await until('the folder is gone', async () => !(await exists(pool.at('photos/summer'))));
-    await go(page, 'Backups');
-    await link(page, 'Restore from usb').click();
-    await page
-      .getByRole('button', { name: /^Restore point/ })
-      .first()
-      .click();
-    await page.getByLabel('Folder or file to restore').fill('/photos/summer');
-    await page.getByLabel('Restore into').fill('/photos/summer');
-    await look(t, page, 'backup-restore');
-    await button(dialog(page), 'Restore').click();
-    await page.getByText('was restored into /photos/summer.').waitFor();
-    await look(t, page, 'backup-points');
-    await link(page, 'Open the folder').click();
-    t.ok((await download(page, link(page, 'Download beach.jpg'))).equals(photo));
+      await go(page, 'Files');
+      await entry(page, 'photos').click();
+      await choose(page, 'summer', 'Delete');
+      await button(dialog(page), 'Delete').click();
+      await until('the folder is gone', async () => !(await exists(pool.at('photos/summer'))));
+      await go(page, 'Backups');
+      await link(page, 'Restore from usb').click();
+      await page
+        .getByRole('button', { name: /^Restore point/ })
+        .first()
+        .click();
+      await page.getByLabel('Folder or file to restore').fill('/photos/summer');
+      await page.getByLabel('Restore into').fill('/photos/summer');
+      await look(t, page, 'backup-restore');
+      await button(dialog(page), 'Restore').click();
+      await page.getByText('was restored into /photos/summer.').waitFor();
+      await look(t, page, 'backup-points');
+      await link(page, 'Open the folder').click();
+      t.ok((await download(page, link(page, 'Download beach.jpg'))).equals(photo));
 
-    const records = (await pool.ostraka(['audit', pool.name, '--admin', '--json'])).stdout + (await pool.daemonLog()).join();
-    t.match(records, 'backup-add');
-    for (const secret of [key.toString().trim(), PASSWORD]) t.notMatch(records, secret);
+      const records =
+        (await pool.ostraka(['audit', pool.name, '--admin', '--json'])).stdout + (await pool.daemonLog()).join();
+      t.match(records, 'backup-add');
+      for (const secret of [key.toString().trim(), PASSWORD]) t.notMatch(records, secret);
 
-    const fresh = await TestPool.create(t, { disks: 3 });
-    await writeFile(join(fresh.root, 'key'), key, { mode: 0o600 });
-    await fresh.ostraka(['backup', 'restore', fresh.name, '--from', usb, '--backup-key-file', join(fresh.root, 'key'), '--into', '/']);
-    await fresh.mount();
-    t.ok((await readFile(fresh.at('photos/summer/beach.jpg'))).equals(photo), 'the downloaded key restores on a new machine');
-  });
+      const fresh = await TestPool.create(t, { disks: 3 });
+      await writeFile(join(fresh.root, 'key'), key, { mode: 0o600 });
+      await fresh.ostraka([
+        'backup',
+        'restore',
+        fresh.name,
+        '--from',
+        usb,
+        '--backup-key-file',
+        join(fresh.root, 'key'),
+        '--into',
+        '/',
+      ]);
+      await fresh.mount();
+      t.ok(
+        (await readFile(fresh.at('photos/summer/beach.jpg'))).equals(photo),
+        'the downloaded key restores on a new machine',
+      );
+    },
+  );
+}

@@ -39,14 +39,19 @@ await t.test('the mount sees a rename and a move at once, and nothing is replace
   await files.rename('a/in', 'b/moved');
   await writer.write('later');
   await writer.close();
-  t.same([await readdir(pool.at('a')), await exists(pool.at('a/in/one')), await text('b/moved/log')], [[], false, 'later']);
+  t.same(
+    [await readdir(pool.at('a')), await exists(pool.at('a/in/one')), await text('b/moved/log')],
+    [[], false, 'later'],
+  );
   await t.rejects(files.rename('b/two', 'b/moved/one'), { code: 'EEXIST' });
   await t.rejects(files.rename('b', 'empty'), { code: 'EEXIST' });
   await t.rejects(files.rename('b', 'b/moved/b'), { code: 'EINVAL' });
   await t.rejects(files.rename('b/two', 'missing/two'), { code: 'ENOENT' });
   await symlink('a', pool.at('link'));
   await t.rejects(files.rename('b/two', 'link/two'), { code: 'ENOTDIR' });
-  for (const to of ['', '..', '.ostraka', 'a%2fb']) await t.rejects(files.rename('b/two', to), { code: 'EINVAL' }, JSON.stringify(to));
+  for (const to of ['', '..', '.ostraka', 'a%2fb']) {
+    await t.rejects(files.rename('b/two', to), { code: 'EINVAL' }, JSON.stringify(to));
+  }
   await t.rejects(files.call('POST', 'rename', { path: 'b/two', to: 'x', ino: 1 }), { code: 'ESTALE' });
   t.same([await text('b/two'), await text('b/moved/one')], ['2', '1']);
   t.match((await pool.ostraka(['audit', pool.name, '--admin'])).stdout, /file-rename.*\/a\/in.*\/b\/moved/);
@@ -73,18 +78,25 @@ await t.test('locks, quotas and buckets apply to a rename', async (t) => {
 });
 
 await t.test('an archive has the files, the empty folders and the links, also in a snapshot', async (t) => {
-  for (const path of ['tree/deep/big', 'tree/ü%ff', 'tree/..\\evil', 'tree/C:x'])
+  for (const path of ['tree/deep/big', 'tree/ü%ff', 'tree/..\\evil', 'tree/C:x']) {
     await files.upload(path, path.endsWith('big') ? big : 'x');
+  }
   await files.upload('tree/nothing', '');
   await files.call('POST', 'directory', { path: 'tree/empty' });
   await chmod(pool.at('tree/deep/big'), 0o4700);
   await symlink('../b', pool.at('tree/link'));
   await run('mkfifo', [pool.at('tree/pipe')]);
   const folder = `40755 ${digest('')}`;
-const small = `100644 ${digest('x')}`;
+  const small = `100644 ${digest('x')}`;
   const expected = {
-    'deep/': folder, 'empty/': folder, 'deep/big': `100700 ${digest(big)}`, nothing: `100644 ${digest('')}`,
-    'ü%FF': small, '..%5Cevil': small, 'C%3Ax': small, link: `120777 ${digest('../b')}`,
+    'deep/': folder,
+    'empty/': folder,
+    'deep/big': `100700 ${digest(big)}`,
+    nothing: `100644 ${digest('')}`,
+    'ü%FF': small,
+    '..%5Cevil': small,
+    'C%3Ax': small,
+    link: `120777 ${digest('../b')}`,
   };
   t.same(await members(await files.archive('tree', {}, { range: 'bytes=5-' })), expected);
   await files.control({ verb: 'snapshot-create', name: 'before' });
@@ -116,7 +128,7 @@ await t.test('a file above 4 GiB needs little memory, and abandoned downloads fr
   const { body } = await begin();
   // The copy keeps the holes, so that the test needs no space for them.
   const copy = await open(pool.scratch('huge.zip'), 'w');
-const zeros = Buffer.alloc(MiB);
+  const zeros = Buffer.alloc(MiB);
   let at = 0;
   for await (const piece of body as AsyncIterable<Uint8Array>) {
     if (!zeros.subarray(0, piece.length).equals(piece)) await copy.write(piece, 0, piece.length, at);
@@ -131,7 +143,9 @@ const zeros = Buffer.alloc(MiB);
 await t.test('a file that cannot be read breaks the download', async (t) => {
   await files.upload('lost/b', big);
   await pool.unmount();
-  for (const disk of pool.disks) await run('sh', ['-c', 'find segments -type f -size +1M -exec truncate -s 4096 {} +'], { cwd: disk });
+  for (const disk of pool.disks) {
+    await run('sh', ['-c', 'find segments -type f -size +1M -exec truncate -s 4096 {} +'], { cwd: disk });
+  }
   await pool.mount();
   files = await FilesClient.signIn(pool);
   await t.rejects(readFile(pool.at('lost/b')), { code: 'EIO' });

@@ -1,4 +1,7 @@
-/** Single sign-on as it is deployed: behind a proxy that ends TLS, after a recovery, and while strangers wait for a provider that hangs. */
+/**
+ * Single sign-on as it is deployed: behind a proxy that ends TLS, after a recovery, and while strangers wait for a
+ * provider that hangs.
+ */
 import { once } from 'node:events';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { request } from 'node:http';
@@ -26,8 +29,20 @@ async function exchange({ endpoint }: S3Pool, token: string): Promise<StsReply> 
 /** Returns the proxy's origin. */
 async function startProxy(t: Test, folder: string, upstream: URL): Promise<string> {
   const key = join(folder, 'proxy-key');
-const cert = join(folder, 'proxy-cert');
-  await run('openssl', ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=proxy', '-keyout', key, '-out', cert]);
+  const cert = join(folder, 'proxy-cert');
+  await run('openssl', [
+    'req',
+    '-x509',
+    '-newkey',
+    'rsa:2048',
+    '-nodes',
+    '-subj',
+    '/CN=proxy',
+    '-keyout',
+    key,
+    '-out',
+    cert,
+  ]);
   const server = createServer({ key: await readFile(key), cert: await readFile(cert) }, (incoming, response) => {
     const headers = { ...incoming.headers, 'x-forwarded-proto': 'https', 'x-forwarded-for': '127.0.0.1' };
     const outgoing = request(upstream, { path: incoming.url, method: incoming.method, headers }, (answer) =>
@@ -42,33 +57,41 @@ const cert = join(folder, 'proxy-cert');
   return `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-t.test('a person signs in through a proxy, and the credentials survive a recovery on a new machine', needsChromium, async (t) => {
-  const s3 = await S3Pool.create(t, { mounted: false });
-  const { pool } = s3;
-  const { name, disks, root } = pool;
-  await mkdir(pool.scratch(), { recursive: true });
-  const { url } = (await pool.json(['console', 'enable', name, '--listen', '127.0.0.1:0'])) as ConsoleReport;
-  const origin = await startProxy(t, pool.scratch(), new URL(url ?? ''));
-  const idp = await RealProvider.start(t, { consoles: [origin], groupsInToken: true });
-  await pool.ostraka(['group', 'create', name, 'staff', '--policy', 'read-only']);
-  await pool.ostraka(['sso', 'add', name, 'corp', ...idp.arguments]);
-  const page = await openBrowser(t, { ignoreHTTPSErrors: true });
-  await page.goto(origin);
-  await signInAs(page, 'alice');
-  await page.getByText('sso:corp:alice').waitFor();
-  t.equal(new URL(page.url()).origin, origin);
+t.test(
+  'a person signs in through a proxy, and the credentials survive a recovery on a new machine',
+  needsChromium,
+  async (t) => {
+    const s3 = await S3Pool.create(t, { mounted: false });
+    const { pool } = s3;
+    const { name, disks, root } = pool;
+    await mkdir(pool.scratch(), { recursive: true });
+    const { url } = (await pool.json(['console', 'enable', name, '--listen', '127.0.0.1:0'])) as ConsoleReport;
+    const origin = await startProxy(t, pool.scratch(), new URL(url ?? ''));
+    const idp = await RealProvider.start(t, { consoles: [origin], groupsInToken: true });
+    await pool.ostraka(['group', 'create', name, 'staff', '--policy', 'read-only']);
+    await pool.ostraka(['sso', 'add', name, 'corp', ...idp.arguments]);
+    const page = await openBrowser(t, { ignoreHTTPSErrors: true });
+    await page.goto(origin);
+    await signInAs(page, 'alice');
+    await page.getByText('sso:corp:alice').waitFor();
+    t.equal(new URL(page.url()).origin, origin);
 
-  const client = s3.clientFor((await exchange(s3, idp.idToken)).credentials);
-  await pool.ostraka(['index', 'export', name, pool.scratch('export')]);
-  await pool.unmount();
-  for (const path of [join(root, 'config'), join(root, 'state'), ...disks.map((disk) => join(disk, 'quorum'))])
-    await rm(path, { recursive: true, force: true });
-  await pool.ostraka(['import', '--disk', ...disks]);
-  await pool.ostraka(['recover', name, '--from-index-backup', pool.scratch('export'), '--yes']);
-  await pool.ostraka(['s3', 'enable', name, '--listen', '127.0.0.1:0']);
-  await s3.start();
-  t.same([(await client.send(new ListBucketsCommand({}))).Buckets, (await exchange(s3, idp.idToken)).outcome], [[], 'ok']);
-});
+    const client = s3.clientFor((await exchange(s3, idp.idToken)).credentials);
+    await pool.ostraka(['index', 'export', name, pool.scratch('export')]);
+    await pool.unmount();
+    for (const path of [join(root, 'config'), join(root, 'state'), ...disks.map((disk) => join(disk, 'quorum'))]) {
+      await rm(path, { recursive: true, force: true });
+    }
+    await pool.ostraka(['import', '--disk', ...disks]);
+    await pool.ostraka(['recover', name, '--from-index-backup', pool.scratch('export'), '--yes']);
+    await pool.ostraka(['s3', 'enable', name, '--listen', '127.0.0.1:0']);
+    await s3.start();
+    t.same(
+      [(await client.send(new ListBucketsCommand({}))).Buckets, (await exchange(s3, idp.idToken)).outcome],
+      [[], 'ok'],
+    );
+  },
+);
 
 t.test('requests that wait for a provider do not shut out those with a key', async (t) => {
   const [s3, idp] = await Promise.all([S3Pool.create(t, { mounted: false }), FakeProvider.start(t)]);

@@ -34,7 +34,13 @@ async function addInConsole(t: Test, { rig, idp, ostraka }: Scene): Promise<void
   const page = await rig.operator(t);
   await visit(page, '#/access/sso');
   await press(page, 'Add a provider');
-  const fields = { Name: 'corp', Issuer: idp.issuer, 'Client id': CLIENT_ID, 'Client secret': CLIENT_SECRET, Scopes: SCOPES };
+  const fields = {
+    Name: 'corp',
+    Issuer: idp.issuer,
+    'Client id': CLIENT_ID,
+    'Client secret': CLIENT_SECRET,
+    Scopes: SCOPES,
+  };
   for (const [label, text] of Object.entries(fields)) await page.getByLabel(label, { exact: true }).fill(text);
   await checkAccessibility(t, page, 'the form');
   await screenshots(page, 'sso-add');
@@ -51,15 +57,18 @@ async function addInConsole(t: Test, { rig, idp, ostraka }: Scene): Promise<void
   await press(page, 'Close');
   await screenshots(page, 'sso-providers');
   await ostraka('sso', 'set', 'corp', '--admin-group', 'storage-admins');
-  for (const verb of ['sso-set', 'sso-edit'])
+  for (const verb of ['sso-set', 'sso-edit']) {
     t.equal((await call(page, '/api/control', { verb, name: 'corp', clientId: 'a' })).status, 403, verb);
+  }
 }
 
 /** Sends a request as the application would. */
 function call(page: Page, path: string, json: object): Promise<{ status: number; url?: string }> {
   const headers = "{ 'content-type': 'application/json', 'x-console-token': localStorage.getItem('ostraka-token') }";
   const request = `fetch('${path}', { method: 'POST', headers: ${headers}, body: ${JSON.stringify(JSON.stringify(json))} })`;
-  return page.evaluate(`${request}.then(async (response) => ({ ...(await response.json()), status: response.status }))`);
+  return page.evaluate(
+    `${request}.then(async (response) => ({ ...(await response.json()), status: response.status }))`,
+  );
 }
 
 async function asUser(t: Test, { open }: Scene): Promise<void> {
@@ -88,7 +97,7 @@ async function refusals(t: Test, { open, idp, ostraka }: Scene): Promise<void> {
   await see(stranger, 'no group and no policy');
   // The first browser forgets its flow, so its code stays unused.
   const first = await open(t);
-const second = await open(t);
+  const second = await open(t);
   await first.addInitScript("localStorage.removeItem('ostraka-flow')");
   const [callback] = await Promise.all([first.waitForRequest(/\/sso\/callback\?code=/), signInAs(first, 'olga')]);
   await see(first, 'not begun in this browser');
@@ -117,8 +126,8 @@ const second = await open(t);
 async function tokenFiles(t: Test, { s3, idp, ostraka }: Scene): Promise<void> {
   await mkdir(s3.pool.scratch(), { recursive: true });
   const tokenFile = s3.pool.scratch('token');
-const trustFile = s3.pool.scratch('trust');
-const configFile = s3.pool.scratch('config');
+  const trustFile = s3.pool.scratch('trust');
+  const configFile = s3.pool.scratch('config');
   const { arn } = JSON.parse(await ostraka('sso', 'set', 'corp', '--label', 'corp', '--json')) as ProviderReport;
   const Condition = { StringEquals: { [`${new URL(idp.issuer).host}:sub`]: 'id-of-alice' } };
   await writeFile(
@@ -130,16 +139,24 @@ const configFile = s3.pool.scratch('config');
   t.match(await ostraka('sso', 'test', 'corp', '--token-file', tokenFile), /sso:corp:id-of-alice/);
   await writeFile(configFile, `[default]\nrole_arn = ${ROLE}\nweb_identity_token_file = ${tokenFile}\n`);
   const files = { configFilepath: configFile, filepath: configFile, profile: 'default' };
-  // For a token file, the SDK takes the endpoint only from the environment. The agent makes sure that it cannot fall back on AWS's.
+  // For a token file, the SDK takes the endpoint only from the environment. The agent makes sure that it cannot fall
+  // back on AWS's.
   process.env.AWS_ENDPOINT_URL_STS = s3.endpoint;
   const httpsAgent = new Agent({ lookup: (name, _, done) => done(new Error(`the SDK has asked for ${name}`), '') });
-  const credentials = await fromIni({ ...files, parentClientConfig: { region: 'us-east-1', requestHandler: { httpsAgent } } })();
+  const credentials = await fromIni({
+    ...files,
+    parentClientConfig: { region: 'us-east-1', requestHandler: { httpsAgent } },
+  })();
   await s3.pool.remount();
   await s3.findEndpoint();
   const { Body } = await s3.clientFor(credentials).send(new GetObjectCommand({ Bucket: 'photos', Key: 'a.txt' }));
   t.equal(await Body?.transformToString(), 'content', "the SDK's credentials outlast the daemon");
   await t.test('the AWS CLI', { skip: lacksS3Program('aws') }, async (t) => {
-    const places = { AWS_ENDPOINT_URL: s3.endpoint, AWS_ENDPOINT_URL_STS: s3.endpoint, AWS_EC2_METADATA_DISABLED: 'true' };
+    const places = {
+      AWS_ENDPOINT_URL: s3.endpoint,
+      AWS_ENDPOINT_URL_STS: s3.endpoint,
+      AWS_EC2_METADATA_DISABLED: 'true',
+    };
     const identity = { AWS_DEFAULT_REGION: 'us-east-1', AWS_ROLE_ARN: ROLE, AWS_WEB_IDENTITY_TOKEN_FILE: tokenFile };
     const env = { PATH: process.env.PATH, HOME: s3.pool.scratch(), ...places, ...identity };
     const { stdout } = await run(s3Program('aws'), ['s3', 'cp', 's3://photos/a.txt', '-'], { env, limitMs: 300_000 });
@@ -153,7 +170,8 @@ t.test('single sign-on', needsChromium, async (t) => {
   const rig = await ConsoleRig.create(t, pool);
   const { origin } = new URL(await rig.link());
   const idp = await RealProvider.start(t, { consoles: [origin], groupsInToken: false });
-  const ostraka = async (...words: string[]): Promise<string> => (await pool.ostraka(words.toSpliced(2, 0, pool.name))).stdout;
+  const ostraka = async (...words: string[]): Promise<string> =>
+    (await pool.ostraka(words.toSpliced(2, 0, pool.name))).stdout;
   const open: Scene['open'] = async (t, fragment = '') => {
     const page = await rig.newPage(t, { ignoreHTTPSErrors: true });
     await page.goto(`${origin}/${fragment}`);
@@ -185,17 +203,26 @@ t.test('single sign-on', needsChromium, async (t) => {
     await asUser(t, scene);
   });
   await t.test('the audit log names the persons, and nothing shows the secret', async (t) => {
-    const audit = async (): Promise<string> => (await pool.ostraka(['audit', pool.name, '--json', '--last', '1000'])).stdout;
+    const audit = async (): Promise<string> =>
+      (await pool.ostraka(['audit', pool.name, '--json', '--last', '1000'])).stdout;
     await until('the sign-in is recorded', async () => (await audit()).includes('sso:corp:alice'));
     const lines = await audit();
     t.match(lines, /sso:corp:olga[^}]*sso-remove/);
     t.match(lines, /sso:corp:mallory[^}]*ConsoleSignIn[^}]*denied/);
-    t.notOk([lines, await ostraka('sso', 'list', '--json'), ...(await pool.daemonLog())].some((text) => text.includes(CLIENT_SECRET)));
+    t.notOk(
+      [lines, await ostraka('sso', 'list', '--json'), ...(await pool.daemonLog())].some((text) =>
+        text.includes(CLIENT_SECRET),
+      ),
+    );
   });
   await t.test("AWS's clients use a token file", (t) => tokenFiles(t, scene));
   await pool.ostraka(['check', pool.name]);
   await pool.unmount();
   const isStored = async (text: string): Promise<boolean> =>
     (await run('grep', ['-rlaF', text, ...pool.disks], { mayFail: true })).stdout !== '';
-  t.same([await isStored(idp.issuer), await isStored(CLIENT_SECRET)], [true, false], 'the disks have the client secret only sealed');
+  t.same(
+    [await isStored(idp.issuer), await isStored(CLIENT_SECRET)],
+    [true, false],
+    'the disks have the client secret only sealed',
+  );
 });

@@ -20,7 +20,8 @@ t.test('a container with a directory of the pool', { skip: await lacksEngine() }
     'ostraka restart': `"${process.execPath}" "${mainProgram}" restart`,
   });
   const [start = '', restart = ''] = script.split(/^(?=.* restart photos)/m);
-  const sh = (commands: string): Promise<unknown> => engine.shell(commands, [], { env: { ...pool.env, ...engine.env, NODE_OPTIONS: '' } });
+  const sh = (commands: string): Promise<unknown> =>
+    engine.shell(commands, [], { env: { ...pool.env, ...engine.env, NODE_OPTIONS: '' } });
   const lines = async (): Promise<string[]> => (await readFile(pool.at('app', 'log'), 'utf8')).split('\n').slice(0, -1);
   const goesOn = async (): Promise<void> => {
     const count = (await lines().catch(() => [])).length;
@@ -36,7 +37,11 @@ t.test('a container with a directory of the pool', { skip: await lacksEngine() }
     await t.resolves(goesOn());
   });
 
-  t.match((await pool.ostraka(['unmount', 'photos'], { mayFail: true })).code, /^[1-9]/, 'the container keeps the pool mounted');
+  t.match(
+    (await pool.ostraka(['unmount', 'photos'], { mayFail: true })).code,
+    /^[1-9]/,
+    'the container keeps the pool mounted',
+  );
   await writeFile(pool.at('app', 'stop'), '');
   t.equal((await engine.podman(['wait', 'app'])).stdout, '0\n', 'it has seen no error');
   const written = await lines();

@@ -1,4 +1,7 @@
-/** Builds all stages of the Containerfile with the guide's command. The host's Node stands in for the official image of Node. */
+/**
+ * Builds all stages of the Containerfile with the guide's command. The host's Node stands in for the official image of
+ * Node.
+ */
 import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -9,7 +12,9 @@ import { run } from '../../support/run.js';
 import { ADDED_BYTES_MAX, BASE, BUILD_LIMIT_MS, Engine, IMAGE, lacksEngine } from './engine.js';
 
 const prefix = dirname(dirname(process.execPath));
-const licence = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) => join(prefix, path)).find(existsSync);
+const licence = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright']
+  .map((path) => join(prefix, path))
+  .find(existsSync);
 
 /** Lays Node out as in the official image. The stage reaches npm's registry as the host does. */
 const NODE_TREE = `mkdir -p "$1"/{bin,include,lib/node_modules} && cd "$1"
@@ -28,15 +33,30 @@ t.test('the image is built from the sources', { skip: await lacksEngine() }, asy
   const commit = (await run('sh', ['native/commit.sh'], { cwd: packageRoot })).stdout.trim();
   const [command = ''] = await codeBlocks('docs/start/container.md', 'Building the image', 'sh');
   const options = `--format docker --pull=never --network host --build-arg BASE_IMAGE=${BASE} --build-arg NODE_IMAGE=localhost/node`;
-  await engine.shell(command.replace('docker build', `$& ${options}`), [], { cwd: packageRoot, limitMs: BUILD_LIMIT_MS });
+  await engine.shell(command.replace('docker build', `$& ${options}`), [], {
+    cwd: packageRoot,
+    limitMs: BUILD_LIMIT_MS,
+  });
 
   const addedBytes = await engine.addedBytes();
-  t.ok(addedBytes < ADDED_BYTES_MAX, `with Node ${process.version} it adds ${(addedBytes / 1e6).toFixed(1)} MB to its base`);
+  t.ok(
+    addedBytes < ADDED_BYTES_MAX,
+    `with Node ${process.version} it adds ${(addedBytes / 1e6).toFixed(1)} MB to its base`,
+  );
   const { stdout } = await engine.podman(['run', '--rm', '--pull=never', '--network=none', IMAGE, '--version']);
   t.match(stdout, existsSync(join(packageRoot, '.git/HEAD')) ? `+${commit}` : /^\d+\.\d+/, 'it knows its version');
 
   const root = ['--env=OSTRAKA_ROOT_USER=admin', '--env=OSTRAKA_ROOT_PASSWORD=a password for tests'];
-  await engine.podman(['run', '-d', '--pull=never', '--network=none', '--name=built', '--volume=data:/data', ...root, IMAGE]);
+  await engine.podman([
+    'run',
+    '-d',
+    '--pull=never',
+    '--network=none',
+    '--name=built',
+    '--volume=data:/data',
+    ...root,
+    IMAGE,
+  ]);
   const wait = 'for _ in $(seq 120); do podman healthcheck run built && exit; sleep 1; done; podman logs built; false';
   await t.resolves(engine.shell(wait, [], { limitMs: BUILD_LIMIT_MS }), 'without arguments it serves /data');
 });

@@ -1,6 +1,7 @@
 /**
- * Provides Podman with its own storage and configuration, and images that stand in for the official ones. Nothing is pulled from a
- * registry: the base comes from debootstrap. All containers, volumes and images are removed after the test.
+ * Provides Podman with its own storage and configuration, and images that stand in for the official ones. Nothing is
+ * pulled from a registry: the base comes from debootstrap. All containers, volumes and images are removed after the
+ * test.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -55,7 +56,10 @@ export class Engine {
     await shell('mkdir -p "$1"/etc/dpkg/dpkg.cfg.d "$1"/etc/apt/apt.conf.d', [extra]);
     await writeFile(join(extra, 'etc/dpkg/dpkg.cfg.d/slim'), SLIM);
     // The container reaches Debian's mirror as the host does.
-    await writeFile(join(extra, 'etc/apt/apt.conf.d/host'), (await run('apt-config', ['dump', '--no-empty', 'Acquire'])).stdout);
+    await writeFile(
+      join(extra, 'etc/apt/apt.conf.d/host'),
+      (await run('apt-config', ['dump', '--no-empty', 'Acquire'])).stdout,
+    );
     const script =
       'set -o pipefail; tar -c --exclude="./var/lib/apt/lists/*" -C "$1" . -C "$2" etc/{dpkg/dpkg.cfg.d/slim,apt/apt.conf.d/host} | podman import -q - "$3"';
     await engine.shell(script, [tree, extra, BASE], { limitMs: BUILD_LIMIT_MS });
@@ -66,13 +70,19 @@ export class Engine {
     // Podman's own defaults may exceed the host's limits, which it is not always allowed to raise.
     const limits = await readFile('/proc/self/limits', 'utf8');
     const ulimits = Object.entries({ nofile: 'open files', nproc: 'processes' }).map(([name, label]) => {
-      const hard = Math.min(16_384, Number(new RegExp(`^Max ${label} +\\S+ +(\\d+)`, 'm').exec(limits)?.[1] ?? Infinity));
+      const hard = Math.min(
+        16_384,
+        Number(new RegExp(`^Max ${label} +\\S+ +(\\d+)`, 'm').exec(limits)?.[1] ?? Infinity),
+      );
       return `${name}=${hard}:${hard}`;
     });
     const engine = `runtime = "runc"\ncgroup_manager = "cgroupfs"\nevents_logger = "none"\npull_policy = "never"\ntmp_dir = "${this.at('tmp')}"`;
     const containers = `default_ulimits = ${JSON.stringify(ulimits)}\nlog_driver = "k8s-file"`;
     const network = `network_config_dir = "${this.at('networks')}"`;
-    await writeFile(this.at('containers.conf'), `[containers]\n${containers}\n[engine]\n${engine}\n[network]\n${network}\n`);
+    await writeFile(
+      this.at('containers.conf'),
+      `[containers]\n${containers}\n[engine]\n${engine}\n[network]\n${network}\n`,
+    );
     await writeFile(
       this.at('storage.conf'),
       `[storage]\ndriver = "overlay"\ngraphroot = "${this.at('graph')}"\nrunroot = "${this.at('run')}"\n`,
@@ -88,7 +98,10 @@ export class Engine {
     return join(this.root, ...parts);
   }
 
-  /** Moves all later commands into a new network namespace, which then has the engine's bridge, its rules and the published ports. */
+  /**
+   * Moves all later commands into a new network namespace, which then has the engine's bridge, its rules and the
+   * published ports.
+   */
   async isolate(): Promise<void> {
     const holder = spawn('unshare', ['--net', 'sh', '-c', 'ip link set lo up && echo && exec cat'], { env: this.env });
     this.#leave = (): void => void holder.stdin.end();
@@ -101,22 +114,37 @@ export class Engine {
   }
 
   shell(script: string, args: readonly string[] = [], options: RunOptions = {}): Promise<RunResult> {
-    return run('env', [...this.#enter, 'bash', '-euc', script, 'bash', ...args], { ...options, env: { ...this.env, ...options.env } });
+    return run('env', [...this.#enter, 'bash', '-euc', script, 'bash', ...args], {
+      ...options,
+      env: { ...this.env, ...options.env },
+    });
   }
 
-  /** Builds IMAGE from the Containerfile, with a package of the compiled checkout in place of the stage that compiles. */
+  /**
+   * Builds IMAGE from the Containerfile, with a package of the compiled checkout in place of the stage that compiles.
+   */
   async buildFromCheckout(): Promise<void> {
     const env = { ...process.env, NODE_OPTIONS: '', DPKG_DEB_COMPRESSOR_TYPE: 'none' };
     const limitMs = BUILD_LIMIT_MS;
-    await run(process.execPath, [join(packageRoot, 'dist/src/packaging/main.js'), '--out', this.at('package')], { env, limitMs });
-    const options = ['--pull=never', '--network=host', '--format=docker', `--build-context=package=${this.at('package')}`];
+    await run(process.execPath, [join(packageRoot, 'dist/src/packaging/main.js'), '--out', this.at('package')], {
+      env,
+      limitMs,
+    });
+    const options = [
+      '--pull=never',
+      '--network=host',
+      '--format=docker',
+      `--build-context=package=${this.at('package')}`,
+    ];
     const bases = ['BASE_IMAGE', 'NODE_IMAGE'].map((name) => `--build-arg=${name}=${BASE}`);
     await this.podman(['build', ...options, ...bases, '-t', IMAGE, packageRoot], { limitMs });
   }
 
   /** Returns what IMAGE adds to BASE, uncompressed. */
   async addedBytes(): Promise<number> {
-    const [image, base] = (await this.podman(['image', 'inspect', '--format={{.Size}}', IMAGE, BASE])).stdout.split('\n');
+    const [image, base] = (await this.podman(['image', 'inspect', '--format={{.Size}}', IMAGE, BASE])).stdout.split(
+      '\n',
+    );
     return Number(image) - Number(base);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Runs the image with all that a strict host takes away: no capabilities, no writable root, no /tmp, no /dev/fuse and 64 MB of shared
- * memory. A container is killed under load, and the next one gets nothing of it but the volumes.
+ * Runs the image with all that a strict host takes away: no capabilities, no writable root, no /tmp, no /dev/fuse and
+ * 64 MB of shared memory. A container is killed under load, and the next one gets nothing of it but the volumes.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { mkdir, readdir } from 'node:fs/promises';
@@ -18,7 +18,13 @@ process.env.AWS_EC2_METADATA_DISABLED = 'true';
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
 
 const ROOT = { accessKeyId: 'admin', secretAccessKey: 'a password for tests' };
-const STRICT = ['--read-only', '--read-only-tmpfs=false', '--cap-drop=all', '--security-opt=no-new-privileges', '--shm-size=64m'];
+const STRICT = [
+  '--read-only',
+  '--read-only-tmpfs=false',
+  '--cap-drop=all',
+  '--security-opt=no-new-privileges',
+  '--shm-size=64m',
+];
 const LIMIT_MS = 180_000;
 /** Objects of these sizes lie in the index, in one blob and in several. */
 const SIZES = [100, 5000, 300_000, 70, 2000, 9_000_000, 40_000];
@@ -61,16 +67,31 @@ class Server {
       OSTRAKA_CONSOLE: '127.0.0.1:0',
     };
     await this.engine.podman([
-      'run', '-d', '--pull=never', '--network=host', '--passwd=false', `--name=${this.name}`, `--hostname=${this.name}`,
-      ...strict, ...this.options, ...Object.entries(env).map(([name, value]) => `--env=${name}=${value}`),
-      ...Object.entries(this.volumes).flatMap(([at, from]) => (forgotten.includes(at) ? [] : [`--volume=${from}:${at}`])),
-      IMAGE, 'server', ...Object.keys(this.volumes), '--bucket', 'load',
+      'run',
+      '-d',
+      '--pull=never',
+      '--network=host',
+      '--passwd=false',
+      `--name=${this.name}`,
+      `--hostname=${this.name}`,
+      ...strict,
+      ...this.options,
+      ...Object.entries(env).map(([name, value]) => `--env=${name}=${value}`),
+      ...Object.entries(this.volumes).flatMap(([at, from]) =>
+        forgotten.includes(at) ? [] : [`--volume=${from}:${at}`],
+      ),
+      IMAGE,
+      'server',
+      ...Object.keys(this.volumes),
+      '--bucket',
+      'load',
     ]);
   }
 
   async start(forgotten: readonly string[] = [], strict = STRICT): Promise<void> {
     await this.run(forgotten, strict);
-    const isOver = async (): Promise<boolean> => /^S3: /m.test(await this.log()) || (await this.state('Running')) === 'false';
+    const isOver = async (): Promise<boolean> =>
+      /^S3: /m.test(await this.log()) || (await this.state('Running')) === 'false';
     await until('the server has started', isOver, LIMIT_MS);
     if ((await this.state('Running')) === 'false') throw new Error(`the server has exited:\n${await this.log()}`);
   }
@@ -105,7 +126,9 @@ class Server {
   }
 
   async status(): Promise<StatusReport> {
-    const { stdout } = await this.engine.podman(['exec', this.name, 'ostraka', 'status', 'main', '--json'], { mayFail: true });
+    const { stdout } = await this.engine.podman(['exec', this.name, 'ostraka', 'status', 'main', '--json'], {
+      mayFail: true,
+    });
     return JSON.parse(stdout) as StatusReport;
   }
 
@@ -134,15 +157,15 @@ type Acknowledged = Map<string, string>;
 /** Writes and deletes through eight connections, and kills the container while they go on. */
 async function killUnderLoad(server: Server, acknowledged: Acknowledged): Promise<number> {
   const client = server.client();
-const enough = acknowledged.size + 150;
+  const enough = acknowledged.size + 150;
   let next = 0;
   let killed: Promise<number> | undefined;
   const write = async (): Promise<void> => {
     while (next < 100_000) {
       const at = next++;
-const Bucket = 'load';
+      const Bucket = 'load';
       const Key = `${server.name}/${at}`;
-const Body = randomBytes(SIZES[at % SIZES.length] ?? 0);
+      const Body = randomBytes(SIZES[at % SIZES.length] ?? 0);
       await client.send(new PutObjectCommand({ Bucket, Key, Body }));
       if (at % 10 === 9) await client.send(new DeleteObjectCommand({ Bucket, Key }));
       acknowledged.set(Key, at % 10 === 9 ? 'NoSuchKey' : md5(Body));
@@ -170,9 +193,14 @@ async function differences(client: S3Client, acknowledged: Acknowledged): Promis
   return wrong;
 }
 
-/** Changes a user, a setting of the pool, a receiver of alerts and an option of S3, which the server stores in different places. */
+/**
+ * Changes a user, a setting of the pool, a receiver of alerts and an option of S3, which the server stores in different
+ * places.
+ */
 async function administer(server: Server): Promise<Credentials> {
-  const key = JSON.parse((await server.exec('ostraka', 'key', 'create', 'main', 'alice', '--admin', '--json')).stdout) as NewKeyReport;
+  const key = JSON.parse(
+    (await server.exec('ostraka', 'key', 'create', 'main', 'alice', '--admin', '--json')).stdout,
+  ) as NewKeyReport;
   await server.exec('ostraka', 'settings', 'main', 'compression=zstd:2');
   await server.exec('ostraka', 'alert', 'add', 'main', '--command', '/usr/bin/true');
   server.region = 'eu-north-1';
@@ -184,7 +212,11 @@ async function administer(server: Server): Promise<Credentials> {
 type Checks = Pick<typeof t, 'same' | 'match'>;
 
 async function hasEverything(t: Checks, server: Server, alice: Credentials, acknowledged: Acknowledged): Promise<void> {
-  t.same(await differences(server.client(alice), acknowledged), [], `alice finds all ${acknowledged.size} keys as they were acknowledged`);
+  t.same(
+    await differences(server.client(alice), acknowledged),
+    [],
+    `alice finds all ${acknowledged.size} keys as they were acknowledged`,
+  );
   t.match((await server.exec('ostraka', 'settings', 'main', 'compression')).stdout, /zstd:2/, 'the setting');
   t.match((await server.exec('ostraka', 'alert', 'list', 'main')).stdout, '/usr/bin/true', 'the receiver');
   t.match((await server.status()).s3, { region: 'eu-north-1' }, 'the region');
@@ -202,11 +234,31 @@ t.test('the image', { skip: await lacksEngine() }, async (t) => {
     t.ok(addedBytes < ADDED_BYTES_MAX, `it adds ${(addedBytes / 1e6).toFixed(1)} MB to its base`);
     const script =
       'id -u; for name in cc gcc g++ make python3 npm; do command -v $name; done; grep -c BEGIN /etc/ssl/certs/ca-certificates.crt';
-    const { stdout } = await engine.podman(['run', '--rm', '--pull=never', '--network=none', '--entrypoint=sh', IMAGE, '-c', script]);
+    const { stdout } = await engine.podman([
+      'run',
+      '--rm',
+      '--pull=never',
+      '--network=none',
+      '--entrypoint=sh',
+      IMAGE,
+      '-c',
+      script,
+    ]);
     t.match(stdout, /^1000\n\d{3}\n$/, 'a user other than root, no compiler, and certificate authorities');
     const load = `cd /usr/lib/ostraka/current && ./node -e 'for (const name of process.argv.slice(1)) import(name)' "$@"`;
     const late = ['@aws-sdk/client-s3', '@aws-sdk/credential-provider-ini', 'nodemailer'];
-    const loaded = engine.podman(['run', '--rm', '--pull=never', '--network=none', '--entrypoint=sh', IMAGE, '-c', load, 'sh', ...late]);
+    const loaded = engine.podman([
+      'run',
+      '--rm',
+      '--pull=never',
+      '--network=none',
+      '--entrypoint=sh',
+      IMAGE,
+      '-c',
+      load,
+      'sh',
+      ...late,
+    ]);
     await t.resolves(loaded, 'the libraries that are loaded only on demand are complete');
   });
 
@@ -216,13 +268,13 @@ t.test('the image', { skip: await lacksEngine() }, async (t) => {
     ['one directory of the host', 'single', { '/data': engine.at('single') }, []],
     ['four named volumes, and a uid without a name', 'four', named('four', 4), ['--user=54321:54321']],
     ['six named volumes, and root without capabilities', 'six', named('six', 6), ['--user=0']],
-  ] as const)
+  ] as const) {
     await t.test(`a killed container is replaced: ${what}`, async (t) => {
       const server = new Server(t, engine, label, volumes, options);
-const acknowledged = new Map<string, string>();
+      const acknowledged = new Map<string, string>();
       await server.start();
       const { pool_id } = await server.status();
-const alice = await administer(server);
+      const alice = await administer(server);
       for (let round = 0; round < 2; round++) {
         t.equal(await killUnderLoad(server, acknowledged), 137);
         await server.start();
@@ -232,14 +284,16 @@ const alice = await administer(server);
       t.match(await server.status(), { pool_id });
       t.equal(await server.end('TERM'), 0, 'SIGTERM stops it cleanly');
     });
+  }
 
   await t.test('three volumes', async (t) => {
     const server = new Server(t, engine, 'three', named('three', 3));
-const acknowledged = new Map<string, string>();
+    const acknowledged = new Map<string, string>();
     await server.start();
     const { pool_id } = await server.status();
-const alice = await administer(server);
-    const limits = 'grep -h CapEff /proc/1/status; cat /proc/1/comm; df --output=size /dev/shm; ls /dev/fuse; touch /tmp/a /run/a /data4/a';
+    const alice = await administer(server);
+    const limits =
+      'grep -h CapEff /proc/1/status; cat /proc/1/comm; df --output=size /dev/shm; ls /dev/fuse; touch /tmp/a /run/a /data4/a';
     const { stdout } = await server.exec('sh', '-c', `exec 2>&1; ${limits}; true`);
     t.match(
       stdout,
@@ -256,7 +310,8 @@ const alice = await administer(server);
       await until('another daemon serves', () => server.isHealthy(), LIMIT_MS);
       await server.exec('ostraka', 'restart', 'main');
       await until('the restarted daemon serves', () => server.isHealthy(), LIMIT_MS);
-      const zombies = async (): Promise<string> => (await server.exec('sh', '-c', 'grep -l "^State:.Z" /proc/*/status; true')).stdout;
+      const zombies = async (): Promise<string> =>
+        (await server.exec('sh', '-c', 'grep -l "^State:.Z" /proc/*/status; true')).stdout;
       await t.resolves(until('no zombie is left', async () => (await zombies()) === ''));
     });
     await t.test('a second container cannot take the volumes', async (t) => {
@@ -270,24 +325,28 @@ const alice = await administer(server);
     for (const [directory, strict] of [
       ['/data1', STRICT],
       ['/data3', []],
-    ] as const)
-      await t.test(`${directory} is forgotten, with a ${strict.length > 0 ? 'read-only' : 'writable'} root`, async (t) => {
-        await server.start([directory], [...strict]);
-        const { disks, ...status } = await server.status();
-        t.match(status, { pool_id, health: 'degraded' });
-        t.same(
-          disks.filter(({ state }) => state !== 'online').map(({ path }) => path),
-          [directory],
-        );
-        t.ok(await server.isHealthy(), 'the container serves');
-        t.equal((await server.exec('ls', '-A', directory)).stdout, '', 'nothing is written in place of the volume');
-        await hasEverything(t, server, alice, acknowledged);
-        await killUnderLoad(server, acknowledged);
-        await server.start();
-        await hasEverything(t, server, alice, acknowledged);
-        await until('the disk has caught up', async () => (await server.status()).health === 'good', LIMIT_MS);
-        t.equal(await server.end('TERM'), 0);
-      });
+    ] as const) {
+      await t.test(
+        `${directory} is forgotten, with a ${strict.length > 0 ? 'read-only' : 'writable'} root`,
+        async (t) => {
+          await server.start([directory], [...strict]);
+          const { disks, ...status } = await server.status();
+          t.match(status, { pool_id, health: 'degraded' });
+          t.same(
+            disks.filter(({ state }) => state !== 'online').map(({ path }) => path),
+            [directory],
+          );
+          t.ok(await server.isHealthy(), 'the container serves');
+          t.equal((await server.exec('ls', '-A', directory)).stdout, '', 'nothing is written in place of the volume');
+          await hasEverything(t, server, alice, acknowledged);
+          await killUnderLoad(server, acknowledged);
+          await server.start();
+          await hasEverything(t, server, alice, acknowledged);
+          await until('the disk has caught up', async () => (await server.status()).health === 'good', LIMIT_MS);
+          t.equal(await server.end('TERM'), 0);
+        },
+      );
+    }
 
     await t.test('all are forgotten', async (t) => {
       for (const strict of [STRICT, []]) {

@@ -1,6 +1,6 @@
 /**
- * Kills the daemon and cuts the power several times during one run of deduplication. The run must resume by itself, change no file and no
- * snapshot, and free the space of the duplicates on the disks (I4, I10).
+ * Kills the daemon and cuts the power several times during one run of deduplication. The run must resume by itself,
+ * change no file and no snapshot, and free the space of the duplicates on the disks (I4, I10).
  */
 import { mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -18,7 +18,10 @@ import { partlyCompressible } from './mixed-pool.js';
 
 const COPIES = 8;
 const CRASHES = 4;
-/** At this rate the job examines one blob after each start and then waits, so it cannot end while the test does something else. */
+/**
+ * At this rate the job examines one blob after each start and then waits, so it cannot end while the test does
+ * something else.
+ */
 const WAITING_RATE = 1;
 const WORKING_RATE = 4 * MiB;
 
@@ -31,8 +34,11 @@ async function dedup({ root, name }: TestPool, action: JobAction, options: JobOp
 async function segmentBytes(pool: TestPool): Promise<number> {
   await pool.unmount();
   let bytes = 0;
-  for (const folder of pool.disks.map((disk) => join(disk, SEGMENT_DIRECTORY)))
-    for (const name of await readdir(folder, { recursive: true })) bytes += (await stat(join(folder, name))).blocks * 512;
+  for (const folder of pool.disks.map((disk) => join(disk, SEGMENT_DIRECTORY))) {
+    for (const name of await readdir(folder, { recursive: true })) {
+      bytes += (await stat(join(folder, name))).blocks * 512;
+    }
+  }
   await pool.mount();
   return bytes;
 }
@@ -44,8 +50,9 @@ async function writeCopies(pool: TestPool): Promise<number> {
   for (let copy = 0; copy < COPIES; copy++) {
     const folder = pool.at('tree', String(copy));
     await mkdir(folder, { recursive: true });
-    for (const [at, data] of files.entries())
+    for (const [at, data] of files.entries()) {
       await writeFile(join(folder, String(at)), at % 10 === 1 ? Buffer.concat([data, partlyCompressible(5000)]) : data);
+    }
   }
   return sizes.reduce((sum, size) => sum + size);
 }

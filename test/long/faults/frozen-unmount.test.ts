@@ -1,6 +1,6 @@
 /**
- * Tests that `unmount` returns while a disk is frozen, reports that disk and loses nothing. The freeze outlasts the command, so the daemon
- * can stop only by giving up on the disk.
+ * Tests that `unmount` returns while a disk is frozen, reports that disk and loses nothing. The freeze outlasts the
+ * command, so the daemon can stop only by giving up on the disk.
  */
 import { mkdir, readdir, readFile, rename } from 'node:fs/promises';
 import t from 'tap';
@@ -45,7 +45,7 @@ void t.test('without the frozen disk there is no majority: unmount does not call
   test.same(await readdir(pool.mountpoint), ['last']);
 });
 
-for (const [name, prepare] of Object.entries(cases))
+for (const [name, prepare] of Object.entries(cases)) {
   void t.test(`the stop meets the frozen disk ${name}`, async (test) => {
     const pool = await TestPool.create(test, { loopBytes: [300 * MiB] });
     await pool.mount();
@@ -71,3 +71,4 @@ for (const [name, prepare] of Object.entries(cases))
     test.equal(await sha256(pool.at('file')), digest);
     await until('the pool is healthy', async () => (await pool.status()).health === 'good', 120_000, 500);
   });
+}

@@ -18,7 +18,9 @@ t.test('a voter hangs for long while much is written, and is online soon after',
   const waiting = until('the voter is online', async () => (await voter()) === 'online', 180_000, 500).then(() => {
     caughtUp = true;
   });
-  for (let round = 0; !caughtUp && performance.now() < end + 200_000; round++) await writeSmall(pool, `later${round}`, 200, want);
+  for (let round = 0; !caughtUp && performance.now() < end + 200_000; round++) {
+    await writeSmall(pool, `later${round}`, 200, want);
+  }
   await waiting;
   await pool.ostraka(['sync', pool.name]);
   await wholeAgain(t, pool, await digests(pool.mountpoint));

@@ -14,7 +14,9 @@ const ROUND_MS = 5000;
 
 t.test('idle disks', { skip }, async (t) => {
   const pool = await TestPool.create(t, { raw: true });
-  for (const [i, type] of (['ext4', 'ext4', 'ext4', 'xfs', 'btrfs', 'ext4'] as const).entries()) await pool.attach(i, 320 * MiB, type);
+  for (const [i, type] of (['ext4', 'ext4', 'ext4', 'xfs', 'btrfs', 'ext4'] as const).entries()) {
+    await pool.attach(i, 320 * MiB, type);
+  }
   await pool.init(['--code', '2+4']);
   await pool.mount();
   const data = randomBytes(5 * MiB);
@@ -26,7 +28,7 @@ t.test('idle disks', { skip }, async (t) => {
   };
   // The pool and the file systems finish their work first.
   let last = '';
-let quiet = 0;
+  let quiet = 0;
   for (let round = 0; round < 6 * QUIET_ROUNDS && quiet < QUIET_ROUNDS; round++) {
     await writeFile('/proc/sys/vm/drop_caches', '3');
     await pool.status();
@@ -43,11 +45,15 @@ let quiet = 0;
 const FAULTS = [
   ['ext4', 'a shutdown', 'xfs_io -x -c shutdown "$1"'],
   ['xfs', 'a shutdown', 'xfs_io -x -c shutdown "$1"'],
-  ['ext4', 'errors=remount-ro', 'mount -o remount,errors=remount-ro "$1"; echo test >"/sys/fs/ext4/${2##*/}/trigger_fs_error"'],
+  [
+    'ext4',
+    'errors=remount-ro',
+    'mount -o remount,errors=remount-ro "$1"; echo test >"/sys/fs/ext4/${2##*/}/trigger_fs_error"',
+  ],
   ['ext4', 'a vanished device', 'sync -f "$1"; truncate -s 0 "$3"; losetup -c "$2"'],
 ] as const;
 
-for (const [type, name, script] of FAULTS)
+for (const [type, name, script] of FAULTS) {
   t.test(`${name} on ${type} is noticed without a write or a status`, { skip }, async (t) => {
     // The last disk has no vote, so nothing writes to it.
     const pool = await TestPool.create(t, { raw: true });
@@ -59,10 +65,15 @@ for (const [type, name, script] of FAULTS)
       script,
       [pool.disks, pool.loops, pool.images].map((each) => each[5] ?? ''),
     );
-    await until('the disk is offline', async () => (await pool.daemonLog()).some((line) => line.includes('disk 6 is offline')), 60_000);
+    await until(
+      'the disk is offline',
+      async () => (await pool.daemonLog()).some((line) => line.includes('disk 6 is offline')),
+      60_000,
+    );
     await sleep(ROUND_MS);
     t.notMatch((await pool.daemonLog()).join(), /disk 6 is online/);
     t.equal((await pool.status()).health, 'degraded');
     await pool.unmount();
     t.equal((await pool.status()).health, 'degraded', 'also while the pool is closed');
   });
+}

@@ -18,7 +18,8 @@ await t.test('after kill -9 during a change of keys, either the old or the new k
   const other = join(pool.root, 'other-key');
   await writeFile(other, randomBytes(256), { mode: 0o600 });
   const superblock = (disk: string): Promise<string> => readFile(join(disk, SUPERBLOCK_FILE), 'latin1');
-  const slots = async (): Promise<number> => ((await pool.json(['encryption', 'status', pool.name])) as { slots: unknown[] }).slots.length;
+  const slots = async (): Promise<number> =>
+    ((await pool.json(['encryption', 'status', pool.name])) as { slots: unknown[] }).slots.length;
 
   /** Runs a command, and stops the process that writes the superblocks at its first write. */
   const interrupt = async (args: readonly string[], isMounted: boolean): Promise<void> => {
@@ -41,7 +42,9 @@ await t.test('after kill -9 during a change of keys, either the old or the new k
     const isMounted = round % 3 < 2;
     if (isMounted) await mixed.convert();
     else await pool.unmount();
-    const change = hasOther ? ['remove-key', pool.name, '--key-file', other] : ['add-key', pool.name, '--new-key-file', other];
+    const change = hasOther
+      ? ['remove-key', pool.name, '--key-file', other]
+      : ['add-key', pool.name, '--new-key-file', other];
     const before = await Promise.all(pool.disks.map(superblock));
     await interrupt(change, isMounted);
     const changed = (await Promise.all(pool.disks.map(superblock))).filter((now, i) => now !== before[i]).length;
@@ -50,7 +53,11 @@ await t.test('after kill -9 during a change of keys, either the old or the new k
     hasOther = (await slots()) === 3;
     await pool.unmount();
     const { code } = await pool.ostraka(['mount', pool.name, pool.mountpoint, '--key-file', other], { mayFail: true });
-    t.equal(code, hasOther ? 0 : exitCodes.permission.code, `round ${round}: the other key works exactly if it is listed`);
+    t.equal(
+      code,
+      hasOther ? 0 : exitCodes.permission.code,
+      `round ${round}: the other key works exactly if it is listed`,
+    );
     if (code !== 0) await pool.mount();
     t.same(await mixed.verify(), []);
   }

@@ -1,13 +1,14 @@
 /**
- * This is the writer process of kill.test.ts. It creates, appends to, overwrites, replaces, renames and unlinks small and large files in
- * its own directory until the mount dies, and tracks every byte that an fsync, O_SYNC write, close, rename or unlink acknowledged. It
- * outlives the daemon, and verifies its directory when the pool is mounted again.
+ * This is the writer process of kill.test.ts. It creates, appends to, overwrites, replaces, renames and unlinks small
+ * and large files in its own directory until the mount dies, and tracks every byte that an fsync, O_SYNC write, close,
+ * rename or unlink acknowledged. It outlives the daemon, and verifies its directory when the pool is mounted again.
  *
- * It reads the commands `go`, `stop`, `verify` and `verify all` from stdin, one on each line, and answers each in JSON. It answers `go`
- * when it is stopped or the mount dies. `verify` reads the files touched since the last verification and a sample of the rest.
+ * It reads the commands `go`, `stop`, `verify` and `verify all` from stdin, one on each line, and answers each in JSON.
+ * It answers `go` when it is stopped or the mount dies. `verify` reads the files touched since the last verification
+ * and a sample of the rest.
  *
- * The one operation in doubt may have either outcome, and an open, unsynced file may be in any of its intermediate states (`Way`). Anything
- * else is a failure. The state that is found then counts as acknowledged.
+ * The one operation in doubt may have either outcome, and an open, unsynced file may be in any of its intermediate
+ * states (`Way`). Anything else is a failure. The state that is found then counts as acknowledged.
  */
 import {
   closeSync,
@@ -64,7 +65,13 @@ type Way =
 
 /** What was begun and has not returned. */
 type Doubt =
-  | { readonly kind: 'write'; readonly name: string; readonly way: Way; readonly old: Buffer | undefined; readonly next: Buffer }
+  | {
+      readonly kind: 'write';
+      readonly name: string;
+      readonly way: Way;
+      readonly old: Buffer | undefined;
+      readonly next: Buffer;
+    }
   | { readonly kind: 'unlink'; readonly name: string }
   | { readonly kind: 'rename'; readonly name: string; readonly to: string };
 
@@ -85,7 +92,9 @@ function mayBe(found: Buffer | undefined, old: Buffer | undefined, next: Buffer,
       if (found.length !== next.length) return false;
       for (let at = 0; at < found.length; at += PAGE_BYTES) {
         const page = found.subarray(at, at + PAGE_BYTES);
-        if (!page.equals(next.subarray(at, at + PAGE_BYTES)) && !page.equals(old.subarray(at, at + PAGE_BYTES))) return false;
+        if (!page.equals(next.subarray(at, at + PAGE_BYTES)) && !page.equals(old.subarray(at, at + PAGE_BYTES))) {
+          return false;
+        }
       }
       return true;
   }
@@ -131,8 +140,9 @@ class Writer {
     if (this.#bytes > FOLDER_BYTES_MAX) {
       const biggest = [...this.#files].sort((a, b) => b[1].length - a[1].length)[0];
       if (biggest) this.#unlink(biggest[0]);
-    } else if (content === undefined) this.#create(name);
-    else {
+    } else if (content === undefined) {
+      this.#create(name);
+    } else {
       const kind = random.below(20);
       if (kind < 3) this.#unlink(name);
       else if (kind < 8) this.#append(name, content);
@@ -160,7 +170,11 @@ class Writer {
 
   #someBytes(): number {
     const kind = this.#random.below(20);
-    return kind === 0 ? this.#random.below(BIG_BYTES_MAX) : kind < 4 ? this.#random.below(600_000) : this.#random.below(SMALL_BYTES_MAX);
+    return kind === 0
+      ? this.#random.below(BIG_BYTES_MAX)
+      : kind < 4
+        ? this.#random.below(600_000)
+        : this.#random.below(SMALL_BYTES_MAX);
   }
 
   #doubting(doubt: Doubt): void {
@@ -196,7 +210,9 @@ class Writer {
   /** Writes `content` from `at` to the end in a few steps; a fifth of all files is synced before it is closed. */
   #pour(fd: number, content: Buffer, from = 0): void {
     const step = 1 + this.#random.below(300_000);
-    for (let at = from; at < content.length; at += step) writeSync(fd, content, at, Math.min(step, content.length - at), at);
+    for (let at = from; at < content.length; at += step) {
+      writeSync(fd, content, at, Math.min(step, content.length - at), at);
+    }
     if (this.#random.below(5) === 0) fsyncSync(fd);
   }
 
@@ -297,7 +313,9 @@ class Writer {
 
   verify(all: boolean): Verified {
     const there = new Set<string>();
-    for (let i = 0; i < FOLDERS; i++) for (const file of readdirSync(join(this.#folder, `d${i}`))) there.add(`d${i}/${file}`);
+    for (let i = 0; i < FOLDERS; i++) {
+      for (const file of readdirSync(join(this.#folder, `d${i}`))) there.add(`d${i}/${file}`);
+    }
     const names = new Set([...there, ...this.#files.keys(), ...this.#touched]);
     const found = new Map<string, Buffer>();
     const wrong: string[] = [];
@@ -316,8 +334,11 @@ class Writer {
       const got = found.get(name);
       if (want === undefined) {
         if (there.has(name)) wrong.push(`${name}: is there and should not be`);
-      } else if (!there.has(name)) wrong.push(`${name}: ${want.length} acknowledged bytes are gone`);
-      else if (got !== undefined && !got.equals(want)) wrong.push(`${name}: ${describe(got, want)}`);
+      } else if (!there.has(name)) {
+        wrong.push(`${name}: ${want.length} acknowledged bytes are gone`);
+      } else if (got !== undefined && !got.equals(want)) {
+        wrong.push(`${name}: ${describe(got, want)}`);
+      }
     }
     this.#touched.clear();
     return { wrong, files, bytes };
@@ -329,13 +350,16 @@ class Writer {
     this.#doubt = undefined;
     if (doubt?.kind === 'write') {
       const content = found.get(doubt.name);
-      if (mayBe(content, doubt.old, doubt.next, doubt.way)) this.#acknowledged(doubt.name, content);
-      else
+      if (mayBe(content, doubt.old, doubt.next, doubt.way)) {
+        this.#acknowledged(doubt.name, content);
+      } else {
         wrong.push(
           `${doubt.name}: in doubt, and neither old nor new: ${describe(content, doubt.next)}, old ${describe(content, doubt.old)}`,
         );
-    } else if (doubt?.kind === 'unlink' && !there.has(doubt.name)) this.#acknowledged(doubt.name, undefined);
-    else if (doubt?.kind === 'rename' && !there.has(doubt.name)) {
+      }
+    } else if (doubt?.kind === 'unlink' && !there.has(doubt.name)) {
+      this.#acknowledged(doubt.name, undefined);
+    } else if (doubt?.kind === 'rename' && !there.has(doubt.name)) {
       const content = this.#files.get(doubt.name);
       this.#acknowledged(doubt.name, undefined);
       this.#acknowledged(doubt.to, content);
@@ -345,7 +369,9 @@ class Writer {
 
 /** Where found and wanted content begin to differ. */
 function describe(got: Buffer | undefined, want: Buffer | undefined): string {
-  if (got === undefined || want === undefined) return `${got?.length ?? 'no'} bytes instead of ${want?.length ?? 'none'}`;
+  if (got === undefined || want === undefined) {
+    return `${got?.length ?? 'no'} bytes instead of ${want?.length ?? 'none'}`;
+  }
   let at = 0;
   while (at < got.length && got[at] === want[at]) at++;
   return `${got.length} bytes instead of ${want.length}, different from byte ${at} on`;
@@ -355,10 +381,13 @@ const writer = new Writer(argv[2] ?? '.', Number(argv[3]));
 let running: Promise<void> | undefined;
 const answer = (value: Stopped | Verified): void => void writeSync(1, JSON.stringify(value) + '\n');
 createInterface({ input: stdin }).on('line', (line) => {
-  if (line === 'go') running = writer.run().then(answer);
-  else if (line === 'stop') writer.stopping = true;
-  else
+  if (line === 'go') {
+    running = writer.run().then(answer);
+  } else if (line === 'stop') {
+    writer.stopping = true;
+  } else {
     void (running ?? Promise.resolve()).then(() => {
       answer(writer.verify(line === 'verify all'));
     });
+  }
 });

@@ -1,10 +1,11 @@
 /**
- * Kills the daemon 200 times (OSTRAKA_KILLS) at random moments of a mixed load, and every fourth time also during the recovery (I3, I4,
- * I10). `kill-writer.ts` verifies that no acknowledged byte is lost or torn, and does so again after a clean stop. Finally all files are
- * deleted, and their space must be freed.
+ * Kills the daemon 200 times (OSTRAKA_KILLS) at random moments of a mixed load, and every fourth time also during the
+ * recovery (I3, I4, I10). `kill-writer.ts` verifies that no acknowledged byte is lost or torn, and does so again after
+ * a clean stop. Finally all files are deleted, and their space must be freed.
  *
- * Two pools on loop devices run at a time, each with two writers and an occasional `cp` of a tree. One is a `MixedPool`, which is converting
- * the writers' files at each kill. OSTRAKA_SEED repeats a run's moments and contents, as far as timing allows.
+ * Two pools on loop devices run at a time, each with two writers and an occasional `cp` of a tree. One is a
+ * `MixedPool`, which is converting the writers' files at each kill. OSTRAKA_SEED repeats a run's moments and contents,
+ * as far as timing allows.
  */
 import t from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -36,7 +37,9 @@ class Writer {
   readonly #waiting: ((answer: unknown) => void)[] = [];
 
   constructor(t: Teardown, folder: string, seed: number) {
-    const child = spawn(process.execPath, [writerProgram, folder, String(seed)], { stdio: ['pipe', 'pipe', 'inherit'] });
+    const child = spawn(process.execPath, [writerProgram, folder, String(seed)], {
+      stdio: ['pipe', 'pipe', 'inherit'],
+    });
     t.teardown(() => void child.kill('SIGKILL'));
     createInterface({ input: child.stdout }).on('line', (line) => this.#waiting.shift()?.(JSON.parse(line)));
     this.#child = child;
@@ -78,7 +81,13 @@ interface Rig {
   readonly writers: readonly Writer[];
 }
 
-async function oneRound(t: Checks, { pool, mixed, writers }: Rig, random: Random, round: number, sum: Sum): Promise<void> {
+async function oneRound(
+  t: Checks,
+  { pool, mixed, writers }: Rig,
+  random: Random,
+  round: number,
+  sum: Sum,
+): Promise<void> {
   const going = writers.map((writer) => writer.go());
   const copied = round % 8 === 0;
   if (copied) await run('cp', ['-a', smallTree, pool.at('tree')]);
@@ -87,7 +96,9 @@ async function oneRound(t: Checks, { pool, mixed, writers }: Rig, random: Random
   await pool.kill9();
   sum.kills++;
   const stopped = await Promise.all(going);
-  for (const { code } of stopped) t.ok(MOUNT_DIED.has(String(code)), `round ${round}: a writer stopped because of ${code ?? 'nothing'}`);
+  for (const { code } of stopped) {
+    t.ok(MOUNT_DIED.has(String(code)), `round ${round}: a writer stopped because of ${code ?? 'nothing'}`);
+  }
   if (round % 4 === 3) {
     await pool.killAtMount(random.below(1200));
     sum.kills++;
@@ -97,12 +108,17 @@ async function oneRound(t: Checks, { pool, mixed, writers }: Rig, random: Random
     sum.verifiedBytes += bytes;
     t.same(wrong, [], `round ${round}: what was acknowledged is there`);
   }
-  if (mixed !== undefined && round % 4 === 0)
+  if (mixed !== undefined && round % 4 === 0) {
     t.same(await mixed.verify(), [], `round ${round}: the other files and the snapshot are intact`);
+  }
   sum.operations = stopped.reduce((total, { operations }) => total + operations, 0);
   sum.acknowledgedBytes = stopped.reduce((total, { acknowledgedBytes }) => total + acknowledgedBytes, 0);
   if (!copied) return;
-  t.same(differences(await describeTree(smallTree), await describeTree(pool.at('tree'))), [], `round ${round}: the copied tree is whole`);
+  t.same(
+    differences(await describeTree(smallTree), await describeTree(pool.at('tree'))),
+    [],
+    `round ${round}: the copied tree is whole`,
+  );
   await rm(pool.at('tree'), { recursive: true });
 }
 

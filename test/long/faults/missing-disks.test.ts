@@ -7,7 +7,9 @@ import { run } from '../../support/run.js';
 import { differences, digests, randomFile, sha256, smallTree } from '../../support/tree.js';
 
 const pairs: [number, number][] = [];
-for (let a = 0; a < 6; a++) for (let b = a + 1; b < 6; b++) pairs.push([a, b]);
+for (let a = 0; a < 6; a++) {
+  for (let b = a + 1; b < 6; b++) pairs.push([a, b]);
+}
 
 async function fill(pool: TestPool): Promise<Map<string, string>> {
   await run('cp', ['-a', smallTree, pool.at('tree')]);

@@ -1,4 +1,6 @@
-/** Fills an encrypted, compressed pool, first with files and then with a conversion to a class that needs more space. */
+/**
+ * Fills an encrypted, compressed pool, first with files and then with a conversion to a class that needs more space.
+ */
 import { readdir, readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -17,7 +19,7 @@ await t.test('a full pool refuses writes and postpones a conversion, and loses n
       const write = async (): Promise<void> => {
         for (let i = 0; i < 1000; i++) {
           const path = join(mixed.work, `${prefix}-${bytes}-${i}`);
-const content = partlyCompressible(bytes);
+          const content = partlyCompressible(bytes);
           await writeFile(path, content, { flush: true });
           written.set(path, content);
         }
@@ -27,7 +29,9 @@ const content = partlyCompressible(bytes);
   };
   const intact = async (when: string): Promise<void> => {
     const wrong = await mixed.verify();
-    for (const [path, content] of written) if (!content.equals(await readFile(path))) wrong.push(path);
+    for (const [path, content] of written) {
+      if (!content.equals(await readFile(path))) wrong.push(path);
+    }
     t.same(wrong, [], when);
   };
   const { bavail, bsize } = await statfs(pool.mountpoint);
@@ -54,8 +58,9 @@ const content = partlyCompressible(bytes);
   await pool.mount();
   await intact('after a power cut');
 
-  for (const name of await readdir(mixed.work))
+  for (const name of await readdir(mixed.work)) {
     if (name !== 'own' && !written.has(join(mixed.work, name))) await rm(join(mixed.work, name));
+  }
   await free(0.75);
   await pool.ostraka(['class', 'convert', pool.name, '--watch'], slow);
   await mixed.converted();

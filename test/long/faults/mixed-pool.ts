@@ -1,6 +1,7 @@
 /**
- * Sets up a mounted pool that is encrypted and compressed, and has three storage classes and a snapshot. Its own files lie in all classes,
- * and some exist only in the snapshot. A test works in `work`, whose class changes back and forth so that a conversion is under way.
+ * Sets up a mounted pool that is encrypted and compressed, and has three storage classes and a snapshot. Its own files
+ * lie in all classes, and some exist only in the snapshot. A test works in `work`, whose class changes back and forth
+ * so that a conversion is under way.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, rm, stat, writeFile } from 'node:fs/promises';
@@ -26,8 +27,9 @@ const OWN = { standard: 'STANDARD', archive: 'ARCHIVE', raw: 'RAW', 'work/own': 
 export function partlyCompressible(bytes: number): Buffer {
   const content = randomBytes(bytes);
   const runBytes = 100_000;
-  for (let at = 0; at < bytes; at += runBytes)
+  for (let at = 0; at < bytes; at += runBytes) {
     if ((at / runBytes) % 3 !== 2) content.write(content.toString('hex', at, at + runBytes / 2), at, 'latin1');
+  }
   return content;
 }
 
@@ -92,7 +94,8 @@ export class MixedPool {
   }
 
   /**
-   * Resolves at a moment when the conversion job is running and has data left. If no data awaits it, `work` gets another class first.
+   * Resolves at a moment when the conversion job is running and has data left. If no data awaits it, `work` gets
+   * another class first.
    * @param others paths that get that class too
    */
   async convert(...others: readonly string[]): Promise<void> {
@@ -121,13 +124,18 @@ export class MixedPool {
   /** Compares the pool's own files and its snapshot with what was written, and returns the differences. */
   async verify(): Promise<string[]> {
     const wrong: string[] = [];
-    for (const [path, want] of this.#trees) wrong.push(...differences(want, await describeTree(path)).map((line) => `${path}/${line}`));
+    for (const [path, want] of this.#trees) {
+      wrong.push(...differences(want, await describeTree(path)).map((line) => `${path}/${line}`));
+    }
     return wrong;
   }
 
   /** Runs `ostraka check --data`, and returns its output if it fails. */
   async check(): Promise<string[]> {
-    const { code, stdout, stderr } = await this.pool.ostraka(['check', this.pool.name, '--data'], { mayFail: true, limitMs: 600_000 });
+    const { code, stdout, stderr } = await this.pool.ostraka(['check', this.pool.name, '--data'], {
+      mayFail: true,
+      limitMs: 600_000,
+    });
     return code === 0 ? [] : [stdout, stderr];
   }
 

@@ -1,4 +1,7 @@
-/** Takes an encrypted, compressed pool with mixed classes and a snapshot through every repair, and compares all contents after each. */
+/**
+ * Takes an encrypted, compressed pool with mixed classes and a snapshot through every repair, and compares all contents
+ * after each.
+ */
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -15,7 +18,15 @@ const slow = { limitMs: 600_000 };
 await t.test('heal, drain, scrub, recover and import', async (t) => {
   const pool = await TestPool.create(t, { disks: 7, loopBytes: 300 * MiB, raw: true, encrypt: true });
   const { name } = pool;
-  const created = await pool.init(['--code', '4+2', '--encrypt', '--key-file', pool.keyFile, '--remember-key-file', '--json']);
+  const created = await pool.init([
+    '--code',
+    '4+2',
+    '--encrypt',
+    '--key-file',
+    pool.keyFile,
+    '--remember-key-file',
+    '--json',
+  ]);
   const { recovery_key: recoveryKey } = JSON.parse(created.stdout) as { recovery_key: string };
   await pool.mount();
   const mixed = await MixedPool.around(pool);
@@ -23,9 +34,14 @@ await t.test('heal, drain, scrub, recover and import', async (t) => {
   await run('cp', ['-aL', '/usr/include/asm-generic', tree], slow);
   const want = await describeTree(tree);
   const intact = async (t: Test): Promise<void> => {
-    t.same([await mixed.verify(), differences(want, await describeTree(tree))], [[], []], 'the files and the snapshot are intact');
+    t.same(
+      [await mixed.verify(), differences(want, await describeTree(tree))],
+      [[], []],
+      'the files and the snapshot are intact',
+    );
   };
-  const healthy = (): Promise<void> => until('the pool is healthy', async () => (await mixed.status()).health === 'good', 300_000);
+  const healthy = (): Promise<void> =>
+    until('the pool is healthy', async () => (await mixed.status()).health === 'good', 300_000);
   const replace = async (old: string): Promise<void> => {
     const index = pool.disks.push(join(pool.root, `disk${pool.disks.length}`)) - 1;
     await mkdir(must(pool.disks[index], 'just added'));
@@ -34,7 +50,8 @@ await t.test('heal, drain, scrub, recover and import', async (t) => {
   };
   const disks = async (): Promise<string[]> =>
     (await pool.status()).disks.filter(({ state }) => state === 'online').map(({ path }) => path);
-  const step = (what: string, action: (t: Test) => Promise<void>): Promise<unknown> => t.test(what, { bail: true }, action);
+  const step = (what: string, action: (t: Test) => Promise<void>): Promise<unknown> =>
+    t.test(what, { bail: true }, action);
 
   await step('the pool is encrypted and compressed, and has data in three classes', async (t) => {
     await pool.ostraka(['sync', name]);
@@ -43,7 +60,11 @@ await t.test('heal, drain, scrub, recover and import', async (t) => {
     t.match(await where('archive'), { blobs: [{ code: '3+2', compressed: true }] });
     t.match(await where('raw'), { blobs: [{ code: '2+2', compressed: false }] });
     const stored = (await readFile(pool.at('raw/large'))).toString('latin1', 0, 32);
-    t.equal((await run('grep', ['-rlF', stored, ...pool.disks], { mayFail: true })).code, 1, 'no disk shows the content');
+    t.equal(
+      (await run('grep', ['-rlF', stored, ...pool.disks], { mayFail: true })).code,
+      1,
+      'no disk shows the content',
+    );
   });
 
   await step('two disks are lost during a conversion', async (t) => {
@@ -76,7 +97,9 @@ await t.test('heal, drain, scrub, recover and import', async (t) => {
   });
 
   await step('scrub and check find nothing', async (t) => {
-    t.match(await pool.json(['scrub', name, '--watch']), { job: { state: 'done', result: { badRecords: 0, missingRecords: 0 } } });
+    t.match(await pool.json(['scrub', name, '--watch']), {
+      job: { state: 'done', result: { badRecords: 0, missingRecords: 0 } },
+    });
     t.same(await mixed.check(), []);
   });
 

@@ -1,6 +1,6 @@
 /**
- * Tests a system disk that is full or has become read-only after an error. The pool stays readable, refuses writes in time, shows the
- * reason in `status` and recovers automatically (I8).
+ * Tests a system disk that is full or has become read-only after an error. The pool stays readable, refuses writes in
+ * time, shows the reason in `status` and recovers automatically (I8).
  */
 import { mkdir, readdir, rm, statfs, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
@@ -62,9 +62,13 @@ t.test('it is full', async (t) => {
   const { pool, folder } = own;
   const want = await digests(pool.at('tree'));
   const { bavail, bsize } = await statfs(folder);
-  await run('dd', ['if=/dev/zero', `of=${join(folder, 'filler')}`, 'bs=4k', `count=${Math.ceil((bavail * bsize) / 4096) + 1000}`], {
-    mayFail: true,
-  });
+  await run(
+    'dd',
+    ['if=/dev/zero', `of=${join(folder, 'filler')}`, 'bs=4k', `count=${Math.ceil((bavail * bsize) / 4096) + 1000}`],
+    {
+      mayFail: true,
+    },
+  );
   const count = await writeAll(own, 'ENOSPC');
   t.ok(count > 0, `${count} more files were written`);
   t.match(await says(own), /the system disk is full/);

@@ -1,7 +1,8 @@
 /**
- * Cuts the power under load (`TestPool.cutPower`), and after each cut damages two of five voters, one of them below its synced mark (I4,
- * I7). Every synced file must be intact. A file that was not synced may be missing or a prefix of itself. The damaged voters must be found
- * and repaired, which the test proves by then removing two of the others. Half of the cuts hit a `MixedPool` while it converts the files.
+ * Cuts the power under load (`TestPool.cutPower`), and after each cut damages two of five voters, one of them below its
+ * synced mark (I4, I7). Every synced file must be intact. A file that was not synced may be missing or a prefix of
+ * itself. The damaged voters must be found and repaired, which the test proves by then removing two of the others. Half
+ * of the cuts hit a `MixedPool` while it converts the files.
  */
 import t, { type Test } from 'tap';
 import { open, readdir, readFile, rm, stat, unlink } from 'node:fs/promises';
@@ -91,8 +92,12 @@ class Load {
   async verify(): Promise<string[]> {
     const wrong: string[] = [];
     const names = new Set((await readdir(this.#directory)).filter((name) => name.startsWith(`r${this.#round}-`)));
-    for (const name of this.durable) if (!names.has(name)) wrong.push(`${name} was synced and is gone`);
-    for (const name of this.gone) if (names.has(name)) wrong.push(`${name} was removed durably and is back`);
+    for (const name of this.durable) {
+      if (!names.has(name)) wrong.push(`${name} was synced and is gone`);
+    }
+    for (const name of this.gone) {
+      if (names.has(name)) wrong.push(`${name} was removed durably and is back`);
+    }
     for (const name of names) {
       const want = contentOf(name);
       const got = await readFile(join(this.#directory, name));
@@ -112,8 +117,9 @@ async function voterFolders(pool: TestPool): Promise<string[]> {
 }
 
 /**
- * Damages a log entry that the voter has marked as synced. The voter's folder may also hold spare and trimmed log files, in which damage is
- * harmless, and a second copy of an entry that was written again. The entry is therefore found through the mark, and damaged in every file.
+ * Damages a log entry that the voter has marked as synced. The voter's folder may also hold spare and trimmed log
+ * files, in which damage is harmless, and a second copy of an entry that was written again. The entry is therefore
+ * found through the mark, and damaged in every file.
  */
 async function rotBelowMark(folder: string): Promise<void> {
   const directory = await openNativeDirectory(dirname(folder));
@@ -123,8 +129,13 @@ async function rotBelowMark(folder: string): Promise<void> {
     assert(broken === undefined && mark !== undefined, `a power cut does not break a voter: ${broken}`);
     // A log without synced entries still needs the header of its first file.
     let place = { file: mark.first, offset: 0, bytes: 64 };
-    if (mark.point.position > table.base.position) place = table.place(Math.ceil((table.base.position + mark.point.position) / 2));
-    const needed = (await readFile(join(folder, logName(place.file)))).subarray(place.offset, place.offset + place.bytes);
+    if (mark.point.position > table.base.position) {
+      place = table.place(Math.ceil((table.base.position + mark.point.position) / 2));
+    }
+    const needed = (await readFile(join(folder, logName(place.file)))).subarray(
+      place.offset,
+      place.offset + place.bytes,
+    );
     for (const name of (await readdir(folder)).filter((found) => found.startsWith('log-'))) {
       const at = (await readFile(join(folder, name))).indexOf(needed);
       if (at < 0) continue;
@@ -150,7 +161,11 @@ async function rotAll(folder: string): Promise<void> {
 }
 
 const allFollow = (pool: TestPool): Promise<void> =>
-  until('all voters are online', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
+  until(
+    'all voters are online',
+    async () => (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    60_000,
+  );
 
 async function cutPower(t: Test, cuts: number, isMixed: boolean): Promise<void> {
   const pool = await TestPool.create(t, { loopBytes: 400 * MiB, encrypt: isMixed });
@@ -166,8 +181,9 @@ async function cutPower(t: Test, cuts: number, isMixed: boolean): Promise<void> 
     await sleep(1500 + random.below(2500));
     await mixed?.convert();
     await pool.cutPower();
-    for (const code of await Promise.all(lanes))
+    for (const code of await Promise.all(lanes)) {
       t.match(code, /^(ENOTCONN|ECONNABORTED|EIO)$/, `round ${round}: a writer ended with the mount`);
+    }
     t.ok(
       load.durable.size > 0,
       `round ${round}: ${load.durable.size} files were synced, ${load.closed.size} only closed, ${load.doubt.size} in doubt`,
@@ -195,7 +211,9 @@ async function cutPower(t: Test, cuts: number, isMixed: boolean): Promise<void> 
     if (mixed !== undefined) t.same(await mixed.verify(), [], `round ${round}: the other files and the snapshot`);
     await allFollow(pool);
     // What was verified is the beginning of the next round: nothing is in doubt any more.
-    for (const name of [...load.doubt]) if (await exists(join(directory, name))) await unlink(join(directory, name));
+    for (const name of [...load.doubt]) {
+      if (await exists(join(directory, name))) await unlink(join(directory, name));
+    }
     await pool.ostraka(['sync', pool.name]);
     for (const name of load.doubt) load.gone.add(name);
     load.doubt.clear();

@@ -1,6 +1,6 @@
 /**
- * Tests disks whose file systems are mounted read-only: all of them, as on a rescue system, or enough that no quorum remains. The pool
- * serves reads and writes nothing. A read-only disk among enough writable ones stays offline.
+ * Tests disks whose file systems are mounted read-only: all of them, as on a rescue system, or enough that no quorum
+ * remains. The pool serves reads and writes nothing. A read-only disk among enough writable ones stays offline.
  */
 import { randomBytes } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -19,7 +19,8 @@ t.test('read-only disks', async (t) => {
   const remount = async (mode: 'ro' | 'rw', disks: readonly number[]): Promise<void> => {
     for (const disk of disks) await run('mount', ['-o', `remount,${mode}`, must(pool.disks[disk], 'a disk')]);
   };
-  const out = async (): Promise<number> => (await pool.status()).disks.filter(({ state }) => state === 'offline').length;
+  const out = async (): Promise<number> =>
+    (await pool.status()).disks.filter(({ state }) => state === 'offline').length;
   await pool.mount();
   await run('cp', ['-a', smallTree, pool.at('tree')]);
   const want = await digests(pool.at('tree'));
@@ -62,7 +63,8 @@ t.test('disks that turn read-only while the pool is in use', async (t) => {
   const offline = async (): Promise<string[]> =>
     (await pool.status()).disks.filter(({ state }) => state === 'offline').map(({ path }) => path);
   await pool.mount();
-  // Too little for a pack, which would be written some time after the sync: with unsynced records lost it is `pool/lost-unsynced.test.ts`.
+  // Too little for a pack, which would be written some time after the sync: with unsynced records lost it is
+  // `pool/lost-unsynced.test.ts`.
   await writeFile(pool.at('small'), randomBytes(1000));
   for (let number = 0; number < 20; number++) await writeFile(pool.at(`medium${number}`), randomBytes(MiB / 4));
   await writeFile(pool.at('big'), randomBytes(9 * MiB));
@@ -86,7 +88,9 @@ t.test('disks that turn read-only while the pool is in use', async (t) => {
   for (const disk of all) await run('umount', ['-l', must(pool.disks[disk], 'a disk')]);
   await until('the disks are let go', async () => (await offline()).length === all.length);
   // Until then a mount gets the file system that failed.
-  for (const loop of pool.loops) await until('its file system has ended', async () => !(await exists(`/sys/fs/ext4/${basename(loop)}`)));
+  for (const loop of pool.loops) {
+    await until('its file system has ended', async () => !(await exists(`/sys/fs/ext4/${basename(loop)}`)));
+  }
   for (const disk of all) await pool.mountDisk(disk);
   await until('it can be written', () => writeFile(pool.at('new'), 'written', { flush: true }).then(() => true));
   await until('all disks are in', async () => (await offline()).length === 0);

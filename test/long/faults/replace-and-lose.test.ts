@@ -1,8 +1,10 @@
 /**
- * Copies a real tree and a large file into a pool, replaces a disk, scrubs, removes two other disks and compares every byte. The last step
- * reads the shards that the replacement rebuilt. A `MixedPool` gets a part of the data, and loses its disk during a conversion.
+ * Copies a real tree and a large file into a pool, replaces a disk, scrubs, removes two other disks and compares every
+ * byte. The last step reads the shards that the replacement rebuilt. A `MixedPool` gets a part of the data, and loses
+ * its disk during a conversion.
  *
- * OSTRAKA_LARGE_FILE_MIB sets the size of the large file. OSTRAKA_ISAL_DIR names a folder with another build of libisal.so.2 for the daemon.
+ * OSTRAKA_LARGE_FILE_MIB sets the size of the large file. OSTRAKA_ISAL_DIR names a folder with another build of
+ * libisal.so.2 for the daemon.
  */
 import { mkdir, readFile, realpath, rename } from 'node:fs/promises';
 import { basename, join } from 'node:path';
@@ -23,7 +25,10 @@ async function replaceAndLose(t: Test, isMixed: boolean): Promise<void> {
   if (LIBRARY !== undefined) pool.env.LD_LIBRARY_PATH = LIBRARY;
   const disk = (index: number): string => must(pool.disks[index], 'one of six disks');
   await pool.mount();
-  const library = must(/\/\S*libisal\.so\S*/.exec(await readFile(`/proc/${await pool.pid()}/maps`, 'utf8')), 'ISA-L is loaded')[0];
+  const library = must(
+    /\/\S*libisal\.so\S*/.exec(await readFile(`/proc/${await pool.pid()}/maps`, 'utf8')),
+    'ISA-L is loaded',
+  )[0];
   t.comment(`the daemon uses ${library}`);
   if (LIBRARY !== undefined) t.equal(library, await realpath(join(LIBRARY, 'libisal.so.2')));
 
@@ -39,16 +44,26 @@ async function replaceAndLose(t: Test, isMixed: boolean): Promise<void> {
   await mixed?.convert();
 
   await rename(disk(0), `${disk(0)}.dead`);
-  await until('the disk is offline', async () => (await pool.status()).disks.some(({ state }) => state === 'offline'), 60_000);
+  await until(
+    'the disk is offline',
+    async () => (await pool.status()).disks.some(({ state }) => state === 'offline'),
+    60_000,
+  );
   const fresh = join(pool.root, 'fresh');
   await mkdir(fresh);
   await pool.ostraka(['disk', 'replace', pool.name, disk(0), fresh, '--watch'], slow);
   await pool.ostraka(['heal', pool.name, '--watch'], slow);
   await mixed?.converted();
-  const { job } = (await pool.json(['scrub', pool.name, '--watch'])) as { job: { state: string; result: Record<string, number> } };
+  const { job } = (await pool.json(['scrub', pool.name, '--watch'])) as {
+    job: { state: string; result: Record<string, number> };
+  };
   t.match(job, { state: 'done', result: { disks: 6, badRecords: 0, missingRecords: 0, compared_blobs: 0 } });
   t.ok((job.result.bytes ?? 0) > 1.5 * largeBytes, 'the scrub read data and parity');
-  await until('all voters follow', async () => (await pool.status()).voters.every(({ state }) => state === 'online'), 120_000);
+  await until(
+    'all voters follow',
+    async () => (await pool.status()).voters.every(({ state }) => state === 'online'),
+    120_000,
+  );
   await pool.unmount();
 
   // Shard numbers rotate over the disks, so each pair makes the reads depend on other rebuilt shards.
@@ -60,10 +75,14 @@ async function replaceAndLose(t: Test, isMixed: boolean): Promise<void> {
     await pool.mount('-o', 'ro');
     t.equal((await pool.status()).disks.filter(({ state }) => state === 'offline').length, 2);
     for (const source of sources) {
-      const { code, stdout, stderr } = await run('diff', ['-rq', '--no-dereference', source, join(directory, basename(source))], {
-        ...slow,
-        mayFail: true,
-      });
+      const { code, stdout, stderr } = await run(
+        'diff',
+        ['-rq', '--no-dereference', source, join(directory, basename(source))],
+        {
+          ...slow,
+          mayFail: true,
+        },
+      );
       t.same(
         { code, stdout, stderr },
         { code: 0, stdout: '', stderr: '' },

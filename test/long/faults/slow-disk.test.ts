@@ -1,11 +1,20 @@
 /**
- * Tests a disk that really hangs and one that is only slow (bindfs with a rate limit). The pool must continue without the disk, report it,
- * take it back automatically and end up healthy (I2, I4, I7, I8).
+ * Tests a disk that really hangs and one that is only slow (bindfs with a rate limit). The pool must continue without
+ * the disk, report it, take it back automatically and end up healthy (I2, I4, I7, I8).
  */
 import t, { type Test } from 'tap';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { filled, freeze, HUNG, MiB, stateOf, wholeAgain, writeDurably, writeSmall } from '../../support/hanging-disk.js';
+import {
+  filled,
+  freeze,
+  HUNG,
+  MiB,
+  stateOf,
+  wholeAgain,
+  writeDurably,
+  writeSmall,
+} from '../../support/hanging-disk.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { differences, digests } from '../../support/tree.js';
@@ -37,7 +46,11 @@ t.test('one of seven disks hangs: nothing lacks a shard', async (t) => {
   const thaw = await freeze(t, pool, HUNG);
   for (let n = 0; n < 20; n++) await writeDurably(pool, `during-${n}`, want);
   t.not(await stateOf(pool, HUNG), 'online');
-  await until('all that was written has its shards on other disks', async () => (await pool.status()).endangered_blobs === 0, 60_000);
+  await until(
+    'all that was written has its shards on other disks',
+    async () => (await pool.status()).endangered_blobs === 0,
+    60_000,
+  );
   await TestPool.dropCaches();
   t.same(differences(want, await digests(pool.mountpoint)), []);
   await thaw();
@@ -58,7 +71,10 @@ t.test('one of seven disks is slow: the others do not wait for it', async (t) =>
     await run('umount', ['-l', slow], { mayFail: true });
     pool.disks[SLOW] = directory;
     // bindfs lets go of the disk a moment after its mount is gone.
-    await until('bindfs has ended', async () => (await run('pgrep', ['-f', `bindfs.*${slow}`], { mayFail: true })).code !== 0);
+    await until(
+      'bindfs has ended',
+      async () => (await run('pgrep', ['-f', `bindfs.*${slow}`], { mayFail: true })).code !== 0,
+    );
   }
 });
 

@@ -1,6 +1,6 @@
 /**
- * Tests disks that are separate file systems: one that is not mounted at the start and must not be taken for a new disk, full ones, and the
- * same cases after an import.
+ * Tests disks that are separate file systems: one that is not mounted at the start and must not be taken for a new
+ * disk, full ones, and the same cases after an import.
  */
 import t from 'tap';
 import { readdir, rm } from 'node:fs/promises';
@@ -26,8 +26,16 @@ t.test('a disk whose file system is not mounted at start', async (t) => {
   await pool.ostraka(['sync', pool.name]);
   t.same(await readdir(pool.disks[2] ?? ''), [], 'nothing is written below the mount point');
   await pool.mountDisk(2);
-  await until('it is back by itself', async () => (await pool.status()).disks.every((disk) => disk.state === 'online'), 60_000);
-  await until('all voters are online', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
+  await until(
+    'it is back by itself',
+    async () => (await pool.status()).disks.every((disk) => disk.state === 'online'),
+    60_000,
+  );
+  await until(
+    'all voters are online',
+    async () => (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    60_000,
+  );
   t.same(differences(want, await digests(pool.mountpoint)), []);
   await pool.remount();
   await TestPool.dropCaches();
@@ -55,13 +63,20 @@ t.test('a full pool answers ENOSPC, loses nothing, and works again after deletin
   await pool.mount();
   await run('cp', ['-a', smallTree, pool.at('tree')]);
   const want = await digests(pool.mountpoint);
-  const full = await run('dd', ['if=/dev/urandom', `of=${pool.at('fill')}`, 'bs=1M', 'count=2000', 'conv=fsync', 'status=none'], {
-    mayFail: true,
-    limitMs: 240_000,
-  });
+  const full = await run(
+    'dd',
+    ['if=/dev/urandom', `of=${pool.at('fill')}`, 'bs=1M', 'count=2000', 'conv=fsync', 'status=none'],
+    {
+      mayFail: true,
+      limitMs: 240_000,
+    },
+  );
   t.match(full.stderr, /No space left/);
   t.same(
-    differences(want, await digests(pool.at('tree')).then((all) => new Map([...all].map(([path, digest]) => [`tree/${path}`, digest])))),
+    differences(
+      want,
+      await digests(pool.at('tree')).then((all) => new Map([...all].map(([path, digest]) => [`tree/${path}`, digest]))),
+    ),
     [],
   );
   await rm(pool.at('fill'));

@@ -6,8 +6,9 @@ import { exists, TestPool, until } from '../../support/pool.js';
 const skip = process.geteuid?.() !== 0 && 'needs root';
 
 async function move(pool: TestPool, indices: readonly number[], away: boolean): Promise<void> {
-  for (const disk of indices.map((index) => pool.disks[index] ?? ''))
+  for (const disk of indices.map((index) => pool.disks[index] ?? '')) {
     await (away ? rename(disk, `${disk}.away`) : rename(`${disk}.away`, disk));
+  }
 }
 
 /** Does not write through the mount point: between two mounts that would reach the directory below. */
@@ -56,7 +57,11 @@ t.test('changes that only the returning voters hold are not hidden by the cache 
   await move(pool, [2], false);
   await move(pool, [0, 1], true);
   await pool.mount();
-  t.same([await readFile(pool.at('old'), 'utf8'), await exists(pool.at('later'))], ['old', false], 'the only voter is behind');
+  t.same(
+    [await readFile(pool.at('old'), 'utf8'), await exists(pool.at('later'))],
+    ['old', false],
+    'the only voter is behind',
+  );
   await move(pool, [0, 1], false);
   await writable(pool);
   t.same([await readFile(pool.at('old'), 'utf8'), await exists(pool.at('later'))], ['changed and longer', true]);

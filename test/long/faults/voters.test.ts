@@ -1,4 +1,6 @@
-/** Tests lost voters. Two of five are rebuilt; losing three leaves a readable pool that reports the remedy (I4, I7, I8). */
+/**
+ * Tests lost voters. Two of five are rebuilt; losing three leaves a readable pool that reports the remedy (I4, I7, I8).
+ */
 import t from 'tap';
 import { open, readdir, rename, rm, stat, writeFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -32,7 +34,7 @@ async function filled(pool: TestPool): Promise<Map<string, string>> {
   return digests(pool.mountpoint);
 }
 
-for (const how of ['removed', 'corrupted'] as const)
+for (const how of ['removed', 'corrupted'] as const) {
   t.test(`two of five ${how}, and the working replica`, async (t) => {
     const pool = await TestPool.create(t);
     const want = await filled(pool);
@@ -40,21 +42,27 @@ for (const how of ['removed', 'corrupted'] as const)
     await pool.unmount();
     const folders = await voterFolders(pool);
     t.equal(folders.length, 5);
-    for (const folder of folders.slice(1, 3)) await (how === 'removed' ? rm(folder, { recursive: true }) : corrupt(folder));
+    for (const folder of folders.slice(1, 3)) {
+      await (how === 'removed' ? rm(folder, { recursive: true }) : corrupt(folder));
+    }
     await forgetWorking(pool);
     await pool.mount();
     t.same(differences(want, await digests(pool.mountpoint)), []);
-    await until('all voters are online', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'));
+    await until('all voters are online', async () =>
+      (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    );
     await writeFile(pool.at('after'), 'after');
     want.set('after', (await digests(pool.mountpoint)).get('after') ?? '');
     await pool.unmount();
-    // The rebuilt ones are worth as much as the others: without two of the three that were never touched it still works.
+    // The rebuilt ones are worth as much as the others: without two of the three that were never touched it still
+    // works.
     for (const folder of [folders[0], folders[3]]) await rm(folder ?? '', { recursive: true });
     await forgetWorking(pool);
     await pool.mount();
     t.same(differences(want, await digests(pool.mountpoint)), []);
     await pool.unmount();
   });
+}
 
 t.test('three of five: read-only, and says what to do', async (t) => {
   const pool = await TestPool.create(t);
@@ -70,11 +78,12 @@ t.test('three of five: read-only, and says what to do', async (t) => {
   t.match(status.stdout, /read-only/);
   t.equal((await pool.status()).state, 'read-only');
   await pool.unmount();
-  for (const disk of pool.disks)
+  for (const disk of pool.disks) {
     if (await exists(join(disk, 'quorum.away'))) {
       await rm(join(disk, 'quorum'), { recursive: true, force: true });
       await rename(join(disk, 'quorum.away'), join(disk, 'quorum'));
     }
+  }
   await pool.mount();
   await writeFile(pool.at('yes'), 'yes');
   t.equal(await readFile(pool.at('yes'), 'utf8'), 'yes', 'with the voters back it can be written');

@@ -1,4 +1,7 @@
-/** Copies a moved and a split bucket of an encrypted cluster through the command line, and restores them after the cluster has stopped. */
+/**
+ * Copies a moved and a split bucket of an encrypted cluster through the command line, and restores them after the
+ * cluster has stopped.
+ */
 import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,23 +24,38 @@ const LARGE = randomBytes(9_000_000);
 void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
   const { root } = await TestPool.create(t, { disks: 0, raw: true });
   const keyFile = join(root, 'key');
-const stream = join(root, 'stream');
+  const stream = join(root, 'stream');
   await writeFile(keyFile, randomBytes(256), { mode: 0o600 });
   const key = ['--key-file', keyFile];
-const backupKey = ['--backup-key-file', keyFile];
-  const { etcd, store, nodes } = await loopbackCluster(t, 1, ['--lease', '15', '--partitions', '2', '--encrypt', ...key]);
+  const backupKey = ['--backup-key-file', keyFile];
+  const { etcd, store, nodes } = await loopbackCluster(t, 1, [
+    '--lease',
+    '15',
+    '--partitions',
+    '2',
+    '--encrypt',
+    ...key,
+  ]);
   const node = must(nodes[0], 'it has joined');
   const at = ({ folder }: { folder: string }, ...words: string[]) =>
     run(process.execPath, [mainProgram, ...words], { env: environmentIn(folder) });
   const redirected = ({ folder }: { folder: string }, way: '<' | '>', ...words: string[]) =>
-    run('sh', ['-c', `"$@" ${way} "$0"`, stream, process.execPath, mainProgram, ...words], { env: environmentIn(folder) });
+    run('sh', ['-c', `"$@" ${way} "$0"`, stream, process.execPath, mainProgram, ...words], {
+      env: environmentIn(folder),
+    });
   await node.leads(1);
   const { client } = await Writer.create(t, node, [...BUCKETS, 'forced']);
   const fill = async (round: number): Promise<void> => {
     const keys = ['a-large', 'z-large', ...Array.from({ length: 40 }, (_, each) => `many/${each}`)];
     for (const Bucket of BUCKETS) {
       await inParallel([...keys.entries()], 8, async ([each, Key]) => {
-        await client.send(new s3.PutObjectCommand({ Bucket, Key, Body: LARGE.subarray(50 * round + each, each < 2 ? undefined : 30_000) }));
+        await client.send(
+          new s3.PutObjectCommand({
+            Bucket,
+            Key,
+            Body: LARGE.subarray(50 * round + each, each < 2 ? undefined : 30_000),
+          }),
+        );
       });
       await client.send(new s3.DeleteObjectCommand({ Bucket, Key: `many/3${round}` }));
     }
@@ -64,7 +82,7 @@ const backupKey = ['--backup-key-file', keyFile];
   t.match((await at(node, 'where', POOLS[1], '/moved/a-large')).stdout, /stored by partition 0/);
   await fill(1);
   const moved = await contents(client, 'moved');
-const split = await contents(client, 'split');
+  const split = await contents(client, 'split');
   for (const pool of POOLS) {
     t.match(await node.json('backup', 'run', pool, 'far'), { is_full: false });
     await at(node, 'backup', 'check', pool, 'far');
@@ -90,18 +108,41 @@ const split = await contents(client, 'split');
 
   await t.test('other pools restore them, and a migration joins the ranges', async (t) => {
     const first = await TestStore.create(t);
-const second = await TestStore.create(t);
+    const second = await TestStore.create(t);
     const found = (place: TestStore, bucket: string) => place.withClient((other) => contents(other, bucket));
     for (const [place, pool] of [
       [first, POOLS[0]],
       [second, POOLS[1]],
-    ] as const)
-      await at(place, 'backup', 'restore', 'store', '--from', store.address(pool), ...backupKey, '--into', 'restored', '--exact');
+    ] as const) {
+      await at(
+        place,
+        'backup',
+        'restore',
+        'store',
+        '--from',
+        store.address(pool),
+        ...backupKey,
+        '--into',
+        'restored',
+        '--exact',
+      );
+    }
     t.same(await found(second, 'moved'), moved);
     t.same({ ...(await found(first, 'split')), ...(await found(second, 'split')) }, split);
     await redirected(first, '<', 'receive', 'store', '--into', 'received');
     t.same(await found(first, 'moved'), moved);
-    await at(first, 'migrate', 'store', '--from', second.endpoint, '--profile', second.profile, '--bucket', 'split', '--watch');
+    await at(
+      first,
+      'migrate',
+      'store',
+      '--from',
+      second.endpoint,
+      '--profile',
+      second.profile,
+      '--bucket',
+      'split',
+      '--watch',
+    );
     t.same(await found(first, 'split'), split);
   });
 
@@ -110,7 +151,16 @@ const second = await TestStore.create(t);
       await at(node, 'index', 'import', pool, join(root, pool), '--yes', ...key);
       await at(node, 'recover', pool, '--discard-unknown', '--yes', ...key);
     }
-    await at(node, 'cluster', 'join', CLUSTER, ...etcd.arguments, ...key, '--advertise', `https://127.0.0.1:${await freePort()}`);
+    await at(
+      node,
+      'cluster',
+      'join',
+      CLUSTER,
+      ...etcd.arguments,
+      ...key,
+      '--advertise',
+      `https://127.0.0.1:${await freePort()}`,
+    );
     for (const partition of [0, 1]) await node.leads(partition);
     await at(node, 'bucket', 'move', CLUSTER, 'split', '--to', '0');
     const [kept = ''] = /moved-keys-[\d-]+/.exec((await at(node, 'snapshot', 'list', CLUSTER)).stdout) ?? [];

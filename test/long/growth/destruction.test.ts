@@ -1,4 +1,7 @@
-/** Reads how many stores a cluster says may fail, cuts off that many in every combination, and reads all objects on a node without state. */
+/**
+ * Reads how many stores a cluster says may fail, cuts off that many in every combination, and reads all objects on a
+ * node without state.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -18,91 +21,110 @@ import { contents, LIMIT_MS } from '../targets/rig.js';
 const Bucket = 'box';
 const SECOND = `${CLUSTER}.1`;
 
-void t.test('a cluster survives every loss of stores that its status allows', { skip: lacksEtcd(), timeout: 1_500_000 }, async (t) => {
-  const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
-  const node = new LoopbackNode(store.folder, 'node');
-  const ostraka = (...words: string[]) => node.ostraka(words);
-  // Each store has a server of its own.
-  const proxies = await Promise.all(Array.from({ length: 5 }, () => FaultyProxy.start(t, store.endpoint)));
-  const [spare = '', ...first] = proxies.map(({ endpoint }, at) => store.address(`s${at}`, endpoint));
-  await mkdir(node.folder);
-  await ostraka(
-    'cluster',
-    'init',
-    CLUSTER,
-    ...etcd.arguments,
-    ...first.flatMap((each) => ['--disk', each]),
-    '--code',
-    '2+1',
-    '--lease',
-    '15',
-    '--partitions',
-    '2',
-  );
-  const listen = `127.0.0.1:${await freePort()}`;
-const peer = `https://127.0.0.1:${await freePort()}`;
-  await ostraka('cluster', 'join', CLUSTER, ...etcd.arguments, '--advertise', peer, '--listen', listen, '--node', node.name);
-  node.endpoint = `http://${listen}`;
-  await node.leads(1);
-  const { client } = await Writer.create(t, node, [Bucket]);
-  await ostraka('bucket', 'move', CLUSTER, Bucket, '--to', '0');
-  for (let at = 0; at < 12; at++) await client.send(new PutObjectCommand({ Bucket, Key: `${at}`, Body: randomBytes(300_000) }));
-  const expected = await contents(client, Bucket);
-
-  const claims = async (): Promise<string> => {
-    const { stdout } = await node.ostraka(['status', CLUSTER, '--all', '--json'], true);
-    return (JSON.parse(stdout) as ClusterStatus).partitions.map((each) => each.disks_may_fail).join();
-  };
-  const claimsBecome = (wanted: string) => until(`the claims are ${wanted}`, async () => (await claims()) === wanted, LIMIT_MS, 1000);
-  const destroy = async (servers: readonly FaultyProxy[], claim: string): Promise<void> => {
-    for (const lost of combinations(servers, Math.min(...claim.split(',').map(Number)))) {
-      await claimsBecome(claim);
-      await ostraka('stop', CLUSTER);
-      for (const proxy of lost) proxy.always = () => s3Error(404, 'NoSuchBucket');
-      // The index must come from the stores too.
-      const state = join(node.folder, 'state');
-      const replicas = (await readdir(state, { recursive: true })).filter((path) => path.includes('.sqlite'));
-      for (const path of replicas) await rm(join(state, path));
-      await ostraka('serve', CLUSTER);
-      for (const partition of [0, 1]) await node.leads(partition);
-      t.same(
-        [replicas.length > 0, await contents(client, Bucket)],
-        [true, expected],
-        `without ${lost.map((each) => proxies.indexOf(each)).join()}`,
-      );
-      for (const proxy of lost) proxy.always = ({ forward }) => forward();
+void t.test(
+  'a cluster survives every loss of stores that its status allows',
+  { skip: lacksEtcd(), timeout: 1_500_000 },
+  async (t) => {
+    const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
+    const node = new LoopbackNode(store.folder, 'node');
+    const ostraka = (...words: string[]) => node.ostraka(words);
+    // Each store has a server of its own.
+    const proxies = await Promise.all(Array.from({ length: 5 }, () => FaultyProxy.start(t, store.endpoint)));
+    const [spare = '', ...first] = proxies.map(({ endpoint }, at) => store.address(`s${at}`, endpoint));
+    await mkdir(node.folder);
+    await ostraka(
+      'cluster',
+      'init',
+      CLUSTER,
+      ...etcd.arguments,
+      ...first.flatMap((each) => ['--disk', each]),
+      '--code',
+      '2+1',
+      '--lease',
+      '15',
+      '--partitions',
+      '2',
+    );
+    const listen = `127.0.0.1:${await freePort()}`;
+    const peer = `https://127.0.0.1:${await freePort()}`;
+    await ostraka(
+      'cluster',
+      'join',
+      CLUSTER,
+      ...etcd.arguments,
+      '--advertise',
+      peer,
+      '--listen',
+      listen,
+      '--node',
+      node.name,
+    );
+    node.endpoint = `http://${listen}`;
+    await node.leads(1);
+    const { client } = await Writer.create(t, node, [Bucket]);
+    await ostraka('bucket', 'move', CLUSTER, Bucket, '--to', '0');
+    for (let at = 0; at < 12; at++) {
+      await client.send(new PutObjectCommand({ Bucket, Key: `${at}`, Body: randomBytes(300_000) }));
     }
-    await claimsBecome(claim);
-  };
+    const expected = await contents(client, Bucket);
 
-  await ostraka('class', 'define', SECOND, 'STANDARD', '--code', '2+2', '--watch');
-  await claimsBecome('1,2');
-  await until(
-    'partition 0 follows',
-    async () => (await node.json<StatusReport>('status', CLUSTER)).index?.survives_now === 2,
-    LIMIT_MS,
-    1000,
-  );
-  // The conversion that the move starts cannot write.
-  for (const proxy of proxies)
-    proxy.always = ({ method, url, forward }) =>
-      method === 'PUT' && /partition-1.*segments/.test(url) ? s3Error(507, 'XMinioStorageFull') : forward();
-  await ostraka('bucket', 'move', CLUSTER, Bucket, '--to', '1');
-  t.match(await claims(), /^1,[01]$/, 'borrowed data counts with its own code');
-  t.match((await node.ostraka(['status', SECOND], true)).stdout, 'Some data is not converted to code 2+2 yet');
-  for (const proxy of proxies) proxy.always = ({ forward }) => forward();
-  await until(
-    'the conversion ends',
-    async () => (await node.ostraka(['class', 'convert', SECOND, '--watch'], true)).code === 0,
-    LIMIT_MS,
-    3000,
-  );
-  await destroy(proxies.slice(1), '1,2');
+    const claims = async (): Promise<string> => {
+      const { stdout } = await node.ostraka(['status', CLUSTER, '--all', '--json'], true);
+      return (JSON.parse(stdout) as ClusterStatus).partitions.map((each) => each.disks_may_fail).join();
+    };
+    const claimsBecome = (wanted: string) =>
+      until(`the claims are ${wanted}`, async () => (await claims()) === wanted, LIMIT_MS, 1000);
+    const destroy = async (servers: readonly FaultyProxy[], claim: string): Promise<void> => {
+      for (const lost of combinations(servers, Math.min(...claim.split(',').map(Number)))) {
+        await claimsBecome(claim);
+        await ostraka('stop', CLUSTER);
+        for (const proxy of lost) proxy.always = () => s3Error(404, 'NoSuchBucket');
+        // The index must come from the stores too.
+        const state = join(node.folder, 'state');
+        const replicas = (await readdir(state, { recursive: true })).filter((path) => path.includes('.sqlite'));
+        for (const path of replicas) await rm(join(state, path));
+        await ostraka('serve', CLUSTER);
+        for (const partition of [0, 1]) await node.leads(partition);
+        t.same(
+          [replicas.length > 0, await contents(client, Bucket)],
+          [true, expected],
+          `without ${lost.map((each) => proxies.indexOf(each)).join()}`,
+        );
+        for (const proxy of lost) proxy.always = ({ forward }) => forward();
+      }
+      await claimsBecome(claim);
+    };
 
-  await ostraka('class', 'define', CLUSTER, 'STANDARD', '--code', '2+2', '--watch');
-  const { stdout } = await ostraka('disk', 'replace', SECOND, '4', spare, '--watch');
-  t.match(stdout, /Disk 4 .* is empty/);
-  t.match(await node.json('disk', 'remove', CLUSTER, '4'), { gone: true }, 'no partition has a shard left on it');
-  for (const proxy of proxies.slice(4)) proxy.always = () => s3Error(404, 'NoSuchBucket');
-  await destroy(proxies.slice(0, 4), '2,2');
-});
+    await ostraka('class', 'define', SECOND, 'STANDARD', '--code', '2+2', '--watch');
+    await claimsBecome('1,2');
+    await until(
+      'partition 0 follows',
+      async () => (await node.json<StatusReport>('status', CLUSTER)).index?.survives_now === 2,
+      LIMIT_MS,
+      1000,
+    );
+    // The conversion that the move starts cannot write.
+    for (const proxy of proxies) {
+      proxy.always = ({ method, url, forward }) =>
+        method === 'PUT' && /partition-1.*segments/.test(url) ? s3Error(507, 'XMinioStorageFull') : forward();
+    }
+    await ostraka('bucket', 'move', CLUSTER, Bucket, '--to', '1');
+    t.match(await claims(), /^1,[01]$/, 'borrowed data counts with its own code');
+    t.match((await node.ostraka(['status', SECOND], true)).stdout, 'Some data is not converted to code 2+2 yet');
+    for (const proxy of proxies) proxy.always = ({ forward }) => forward();
+    await until(
+      'the conversion ends',
+      async () => (await node.ostraka(['class', 'convert', SECOND, '--watch'], true)).code === 0,
+      LIMIT_MS,
+      3000,
+    );
+    await destroy(proxies.slice(1), '1,2');
+
+    await ostraka('class', 'define', CLUSTER, 'STANDARD', '--code', '2+2', '--watch');
+    const { stdout } = await ostraka('disk', 'replace', SECOND, '4', spare, '--watch');
+    t.match(stdout, /Disk 4 .* is empty/);
+    t.match(await node.json('disk', 'remove', CLUSTER, '4'), { gone: true }, 'no partition has a shard left on it');
+    for (const proxy of proxies.slice(4)) proxy.always = () => s3Error(404, 'NoSuchBucket');
+    await destroy(proxies.slice(0, 4), '2,2');
+  },
+);

@@ -24,20 +24,50 @@ const CASES = [
   { name: "the target's fail", answer: BROKEN, fails: /partition-1/, words: moveTo(1), cause: /held up/ },
   { name: 'one fails', answer: BROKEN, fails: /a\/partition-/, words: moveTo(0) },
   { name: 'one is full', answer: FULL, fails: /^PUT.*b\/partition-/, words: SPLIT },
-  { name: "two of the source's fail", answer: BROKEN, fails: /[bc]\/partition-0/, words: moveTo(1), cause: /held up/, isReadable: false },
+  {
+    name: "two of the source's fail",
+    answer: BROKEN,
+    fails: /[bc]\/partition-0/,
+    words: moveTo(1),
+    cause: /held up/,
+    isReadable: false,
+  },
 ];
 
 void t.test('moves with stores that fail', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
   const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
   const proxy = await FaultyProxy.start(t, store.endpoint);
-const node = new LoopbackNode(store.folder, 'node');
+  const node = new LoopbackNode(store.folder, 'node');
   const ostraka = (...words: string[]) => node.ostraka(words);
   const disks = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(zone, proxy.endpoint), '--zone', zone]);
   await mkdir(node.folder);
-  await ostraka('cluster', 'init', CLUSTER, ...etcd.arguments, ...disks, '--code', '2+1', '--lease', '15', '--partitions', '2');
+  await ostraka(
+    'cluster',
+    'init',
+    CLUSTER,
+    ...etcd.arguments,
+    ...disks,
+    '--code',
+    '2+1',
+    '--lease',
+    '15',
+    '--partitions',
+    '2',
+  );
   const listen = `127.0.0.1:${await freePort()}`;
-const peer = `https://127.0.0.1:${await freePort()}`;
-  await ostraka('cluster', 'join', CLUSTER, ...etcd.arguments, '--advertise', peer, '--listen', listen, '--node', node.name);
+  const peer = `https://127.0.0.1:${await freePort()}`;
+  await ostraka(
+    'cluster',
+    'join',
+    CLUSTER,
+    ...etcd.arguments,
+    '--advertise',
+    peer,
+    '--listen',
+    listen,
+    '--node',
+    node.name,
+  );
   node.endpoint = `http://${listen}`;
   await node.leads(1);
   const { client } = await Writer.create(t, node, [Bucket]);
@@ -47,12 +77,15 @@ const peer = `https://127.0.0.1:${await freePort()}`;
   });
   const expected = await contents(client, Bucket);
   const report = (): Promise<RangesReport> => node.json('bucket', 'show', CLUSTER, Bucket);
-  for (const { name, answer, fails, words, cause, isReadable = true } of CASES)
+  for (const { name, answer, fails, words, cause, isReadable = true } of CASES) {
     await t.test(name, async (t) => {
-      proxy.always = ({ method, url, forward }) => (fails.test(`${method} ${decodeURIComponent(url)}`) ? answer : forward());
+      proxy.always = ({ method, url, forward }) =>
+        fails.test(`${method} ${decodeURIComponent(url)}`) ? answer : forward();
       const result = await node.ostraka(['bucket', ...words], true);
       t.match(result, cause === undefined ? { code: 0 } : { code: 5, stderr: cause });
-      if (cause !== undefined) t.match(await node.ostraka(['status', CLUSTER, '--all'], true), { stdout: /the move of a bucket/ });
+      if (cause !== undefined) {
+        t.match(await node.ostraka(['status', CLUSTER, '--all'], true), { stdout: /the move of a bucket/ });
+      }
       if (isReadable) t.same(await contents(client, Bucket), expected);
       proxy.always = ({ forward }) => forward();
       await until('the move ends', async () => (await report()).move === null, LIMIT_MS, 1000);
@@ -65,6 +98,7 @@ const peer = `https://127.0.0.1:${await freePort()}`;
       t.equal(String((await report()).ranges.at(-1)?.partition), words.at(-1));
       t.same(await contents(client, Bucket), expected);
     });
+  }
   for (const pool of [CLUSTER, `${CLUSTER}.1`]) await ostraka('check', pool, '--data');
   t.notMatch(await node.logs(), /internal error/);
 });

@@ -1,4 +1,6 @@
-/** A node whose system disk is full gives up its partitions and its replicas. A node can also leave a halted cluster. */
+/**
+ * A node whose system disk is full gives up its partitions and its replicas. A node can also leave a halted cluster.
+ */
 import { readdir, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -27,15 +29,24 @@ t.test('nodes that can no longer hold a replica', { skip: lacksEtcd(), timeout: 
     const writer = await Writer.create(t, last, ['photos']);
     const isReplaced = async (): Promise<boolean> => {
       const { leader, ready, holders } = must((await last.report()).partitions[0], 'there is one');
-      return ready && leader !== first.name && holders.filter(({ node, state }) => node !== first.name && state === 'current').length === 3;
+      return (
+        ready &&
+        leader !== first.name &&
+        holders.filter(({ node, state }) => node !== first.name && state === 'current').length === 3
+      );
     };
     await writer.during(async () => {
-      await run('dd', ['if=/dev/zero', `of=${join(first.mountpoint, 'filler')}`, 'bs=1M', 'count=80'], { mayFail: true });
+      await run('dd', ['if=/dev/zero', `of=${join(first.mountpoint, 'filler')}`, 'bs=1M', 'count=80'], {
+        mayFail: true,
+      });
       await until('the other nodes have taken over', isReplaced, LIMIT_MS, 1000);
       await writer.progress(5);
     });
     t.match((await last.report()).problems, [/system disk of node "node1" is full/]);
-    t.match(await last.ostraka(['status', CLUSTER, '--all', '--check'], true), { code: 7, stdout: /node "node1" is full/ });
+    t.match(await last.ostraka(['status', CLUSTER, '--all', '--check'], true), {
+      code: 7,
+      stdout: /node "node1" is full/,
+    });
     t.same(await writer.missingOn(first), [], 'it still forwards requests');
   });
 

@@ -23,7 +23,10 @@ t.test(
     const node = must(nodes[0], 'it has joined');
     const ostraka = async (...words: string[]): Promise<string> => (await node.ostraka(words)).stdout;
     const lentBytes = async (): Promise<number> =>
-      [...(await store.objects())].reduce((sum, [name, bytes]) => sum + (name.includes('partition-1/segments') ? bytes : 0), 0);
+      [...(await store.objects())].reduce(
+        (sum, [name, bytes]) => sum + (name.includes('partition-1/segments') ? bytes : 0),
+        0,
+      );
     const exported = join(node.folder, 'export');
     await node.leads(1);
     await ostraka('index', 'export', LENDER, exported);
@@ -37,7 +40,14 @@ t.test(
     await ostraka('index', 'import', LENDER, exported, '--yes');
     await ostraka('recover', LENDER, '--discard-unknown', '--yes');
     await ostraka('check', CLUSTER, '--repair');
-    await ostraka('cluster', 'join', CLUSTER, ...etcd.arguments, '--advertise', `https://127.0.0.1:${await freePort()}`);
+    await ostraka(
+      'cluster',
+      'join',
+      CLUSTER,
+      ...etcd.arguments,
+      '--advertise',
+      `https://127.0.0.1:${await freePort()}`,
+    );
     for (const partition of [0, 1]) await node.leads(partition);
     await until('the object that nobody knows is freed', async () => (await lentBytes()) < 1.6 * DATA.length, LIMIT_MS);
     for (const pool of [CLUSTER, LENDER]) await ostraka('check', pool, '--data');

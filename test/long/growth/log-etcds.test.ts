@@ -22,7 +22,9 @@ async function start() {
   const set = (url = member.url) => one.ostraka(['cluster', 'etcd', 'set', CLUSTER, 'further', '--members', url]);
   const newClient = async (name: string, through: readonly LoopbackNode[]) => {
     const key = await one.json<NewKeyReport>('key', 'create', CLUSTER, name, '--admin');
-    const clients = through.map(({ endpoint }) => s3ClientOf(endpoint, { accessKeyId: key.access_key, secretAccessKey: key.secret_key }));
+    const clients = through.map(({ endpoint }) =>
+      s3ClientOf(endpoint, { accessKeyId: key.access_key, secretAccessKey: key.secret_key }),
+    );
     t.teardown(() => clients.forEach((each) => each.destroy()));
     return { id: key.access_key, clients, client: must(clients[0], 'a node was given') };
   };
@@ -34,13 +36,15 @@ async function start() {
   return { etcd, further, member, one, two, set, newClient, client, clients, kv: await etcd.connect(CLUSTER) };
 }
 
-if (lacksEtcd() !== false) t.plan(0, String(lacksEtcd()));
-else {
+if (lacksEtcd() !== false) {
+  t.plan(0, String(lacksEtcd()));
+} else {
   t.setTimeout(1_100_000);
   const { etcd, further, member, one, two, set, newClient, client, clients, kv } = await start();
   const history = new History();
   const write = (path: string) => history.insist(() => history.write(client, path, history.newValue(150_000)));
-  const verify = async (): Promise<unknown> => history.readAll([client]).then(() => [history.violations(), history.unexpected]);
+  const verify = async (): Promise<unknown> =>
+    history.readAll([client]).then(() => [history.violations(), history.unexpected]);
   const recover = async (): Promise<void> => {
     await until('the node has halted', async () => (await readClusterReport(kv)).nodes[0]?.halted === true, LIMIT_MS);
     for (const words of [['stop'], ['recover', '--yes'], ['serve']]) await one.ostraka([...words, CLUSTER]);

@@ -1,6 +1,6 @@
 /**
- * Runs one seeded history of S3 requests and commands on a single pool, and on a cluster whose buckets move and split meanwhile. Their
- * contents, versions and restores must agree. OSTRAKA_SEED chooses another history.
+ * Runs one seeded history of S3 requests and commands on a single pool, and on a cluster whose buckets move and split
+ * meanwhile. Their contents, versions and restores must agree. OSTRAKA_SEED chooses another history.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
@@ -46,7 +46,8 @@ interface Place {
   readonly folder: string;
 }
 
-const at = ({ folder }: Place, ...words: string[]) => run(process.execPath, [mainProgram, ...words], { env: environmentIn(folder) });
+const at = ({ folder }: Place, ...words: string[]) =>
+  run(process.execPath, [mainProgram, ...words], { env: environmentIn(folder) });
 
 /** Describes the versions and delete markers of each key, the newest first. */
 async function histories(client: s3.S3Client, Bucket: string): Promise<Record<string, string[]>> {
@@ -61,16 +62,17 @@ async function histories(client: s3.S3Client, Bucket: string): Promise<Record<st
   return found;
 }
 
-const everything = async (client: s3.S3Client, suffix = '') => Promise.all(BUCKETS.map((bucket) => histories(client, bucket + suffix)));
+const everything = async (client: s3.S3Client, suffix = '') =>
+  Promise.all(BUCKETS.map((bucket) => histories(client, bucket + suffix)));
 
 void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 1_500_000 }, async (t) => {
   const random = seededRandom(SEED);
   const pick = <T>(items: readonly T[]): T => items[random.below(items.length)] as T;
   const { store, nodes } = await loopbackCluster(t, 1, ['--lease', '30', '--partitions', '2']);
   const node = must(nodes[0], 'it has joined');
-const alone = await TestStore.create(t);
+  const alone = await TestStore.create(t);
   const cluster = { pool: CLUSTER, folder: node.folder };
-const single = { pool: 'store', folder: alone.folder };
+  const single = { pool: 'store', folder: alone.folder };
   const both = async (words: (pool: string) => string[]): Promise<void> =>
     void (await Promise.all([cluster, single].map((each) => at(each, ...words(each.pool)))));
   const key = ['--backup-key-file', join(node.folder, 'backup-key')];
@@ -79,8 +81,12 @@ const single = { pool: 'store', folder: alone.folder };
   await at(cluster, 'cluster', 'scope', CLUSTER, 'all');
   const { client } = await Writer.create(t, node, []);
   const send = async (command: () => object): Promise<void> =>
-    void (await Promise.all([client.send(command() as never), alone.withClient((other) => other.send(command() as never))]));
-  const agree = async (what: string): Promise<unknown> => t.same(await everything(client), await alone.withClient(everything), what);
+    void (await Promise.all([
+      client.send(command() as never),
+      alone.withClient((other) => other.send(command() as never)),
+    ]));
+  const agree = async (what: string): Promise<unknown> =>
+    t.same(await everything(client), await alone.withClient(everything), what);
 
   for (const Bucket of BUCKETS) await send(() => new s3.CreateBucketCommand({ Bucket }));
   await both((pool) => ['bucket', 'set', pool, 'versioned', '--versioning']);
@@ -91,11 +97,14 @@ const single = { pool: 'store', folder: alone.folder };
   let serial = 0;
   const request = (): (() => object) => {
     const Bucket = pick(BUCKETS);
-const Key = pick(KEYS);
-const kind = random.below(10);
+    const Key = pick(KEYS);
+    const kind = random.below(10);
     if (kind < 2) return () => new s3.DeleteObjectCommand({ Bucket, Key });
     const Body = Buffer.from(random.bytes(Key.endsWith('/') ? 0 : pick([0, 100, 70_000, 1_500_000])));
-    const more = { Metadata: { serial: String(++serial) }, ...(kind === 2 && Body.length > 0 && { StorageClass: 'PACKED' as never }) };
+    const more = {
+      Metadata: { serial: String(++serial) },
+      ...(kind === 2 && Body.length > 0 && { StorageClass: 'PACKED' as never }),
+    };
     return () => new s3.PutObjectCommand({ Bucket, Key, Body, ...more });
   };
   const requests = async (all: (() => object)[]): Promise<void> => {
@@ -137,8 +146,9 @@ const kind = random.below(10);
     ['versioned', '2101'],
   ] as const) {
     await at(cluster, 'bucket', 'move', CLUSTER, bucket, '--to', order[0] ?? '');
-    for (const [place, boundary] of ['a.', 'a/b/', 'd/e/g'].entries())
+    for (const [place, boundary] of ['a.', 'a/b/', 'd/e/g'].entries()) {
       await at(cluster, 'bucket', 'split', CLUSTER, bucket, '--at', boundary, '--to', order[place + 1] ?? '');
+    }
   }
   await both((pool) => ['backup', 'run', pool, 'far']);
   await at(cluster, 'backup', 'check', CLUSTER, 'far');
@@ -151,7 +161,7 @@ const kind = random.below(10);
   async function restoresAgree(what: string): Promise<void> {
     const fresh = await TestStore.create(t);
     const place = { pool: 'store', folder: fresh.folder };
-const from = ['--from', store.address(`backup-${CLUSTER}`), ...key];
+    const from = ['--from', store.address(`backup-${CLUSTER}`), ...key];
     await at(place, 'backup', 'restore', 'store', ...from, '--into', 'all', '--exact');
     t.same(await fresh.withClient(everything), await alone.withClient(everything), `a single pool restores ${what}`);
     await at(place, 'check', 'store', '--data');

@@ -1,4 +1,7 @@
-/** Splits and moves a bucket of an encrypted cluster through the command line, with the features that meet it, and then recovers the cluster. */
+/**
+ * Splits and moves a bucket of an encrypted cluster through the command line, with the features that meet it, and then
+ * recovers the cluster.
+ */
 import { randomBytes } from 'node:crypto';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -20,26 +23,50 @@ const LARGE = randomBytes(9_000_000);
 
 void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
   const { root } = await TestPool.create(t, { disks: 0, raw: true });
-const hook = await Hook.start(t);
+  const hook = await Hook.start(t);
   const key = ['--key-file', join(root, 'key')];
   await writeFile(join(root, 'key'), randomBytes(256), { mode: 0o600 });
-  const { etcd, store, nodes } = await loopbackCluster(t, 1, ['--lease', '15', '--partitions', '2', '--encrypt', ...key]);
+  const { etcd, store, nodes } = await loopbackCluster(t, 1, [
+    '--lease',
+    '15',
+    '--partitions',
+    '2',
+    '--encrypt',
+    ...key,
+  ]);
   const node = must(nodes[0], 'it has joined');
   const ostraka = async (...words: string[]): Promise<string> => (await node.ostraka(words)).stdout;
   const writer = await Writer.create(t, node, [Bucket]);
   const { client } = writer;
   const put = (Key: string, Body: Buffer | string = Key) => client.send(new s3.PutObjectCommand({ Bucket, Key, Body }));
   const isWhole = async (Key: string): Promise<boolean> =>
-    LARGE.equals(await must((await client.send(new s3.GetObjectCommand({ Bucket, Key }))).Body, 'a body').transformToByteArray());
+    LARGE.equals(
+      await must((await client.send(new s3.GetObjectCommand({ Bucket, Key }))).Body, 'a body').transformToByteArray(),
+    );
   await ostraka('bucket', 'move', CLUSTER, Bucket, '--to', '0');
   await ostraka('bucket', 'set', CLUSTER, Bucket, '--versioning');
-  await inParallel([...Array(600).keys()], 16, async (at) => void (await put(`many/${at}`, LARGE.subarray(at, at + 3000))));
+  await inParallel(
+    [...Array(600).keys()],
+    16,
+    async (at) => void (await put(`many/${at}`, LARGE.subarray(at, at + 3000))),
+  );
   for (const Key of ['a-large', 'z-large']) await put(Key, LARGE);
   const { UploadId } = await client.send(new s3.CreateMultipartUploadCommand({ Bucket, Key: 'z-parts' }));
-  const { ETag } = await client.send(new s3.UploadPartCommand({ Bucket, Key: 'z-parts', UploadId, PartNumber: 1, Body: LARGE }));
+  const { ETag } = await client.send(
+    new s3.UploadPartCommand({ Bucket, Key: 'z-parts', UploadId, PartNumber: 1, Body: LARGE }),
+  );
   await ostraka('snapshot', 'create', CLUSTER, 'before', '--all');
   await store.withClient((other) => other.send(new s3.CreateBucketCommand({ Bucket: 'copy' })));
-  await ostraka('target', 'add', CLUSTER, 'far', '--s3', store.address('').replace(/\/\/[^?]*/, '//copy'), '--bucket', Bucket);
+  await ostraka(
+    'target',
+    'add',
+    CLUSTER,
+    'far',
+    '--s3',
+    store.address('').replace(/\/\/[^?]*/, '//copy'),
+    '--bucket',
+    Bucket,
+  );
   await ostraka('target', 'add', CLUSTER, 'hook', '--webhook', hook.url);
   await ostraka('notification', 'add', CLUSTER, Bucket, 'hook');
   await ostraka('replication', 'add', CLUSTER, Bucket, 'far');
@@ -47,10 +74,17 @@ const hook = await Hook.start(t);
   await t.test('a split under load, while replication catches up', async (t) => {
     await t.rejects(ostraka('bucket', 'move', CLUSTER, Bucket, '--to', '7'), /no partition 7/);
     const split = async (): Promise<unknown> =>
-      t.match(await ostraka('bucket', 'split', CLUSTER, Bucket, '--at', 'key-3'), /Partition 1 has the keys from "key-3"\./);
+      t.match(
+        await ostraka('bucket', 'split', CLUSTER, Bucket, '--at', 'key-3'),
+        /Partition 1 has the keys from "key-3"\./,
+      );
     t.same(await writer.during(split), []);
     t.match(await node.json('bucket', 'list', CLUSTER), { length: 1 });
-    t.match(await node.json('bucket', 'show', POOLS[1], Bucket), { ranges: { length: 2 }, move: null, uploads: { count: 1 } });
+    t.match(await node.json('bucket', 'show', POOLS[1], Bucket), {
+      ranges: { length: 2 },
+      move: null,
+      uploads: { count: 1 },
+    });
     t.match(await ostraka('upload', 'list', CLUSTER, Bucket), /z-parts/);
     const MultipartUpload = { Parts: [{ ETag, PartNumber: 1 }] };
     await client.send(new s3.CompleteMultipartUploadCommand({ Bucket, Key: 'z-parts', UploadId, MultipartUpload }));
@@ -74,7 +108,7 @@ const hook = await Hook.start(t);
 
   await t.test('commands, mounts and snapshots', async (t) => {
     await ostraka('quota', 'set', CLUSTER, '--bucket', Bucket, '--bytes', '30M');
-    for (const Key of ['a-more', 'z-more'])
+    for (const Key of ['a-more', 'z-more']) {
       await until(
         'the quota holds',
         () =>
@@ -84,6 +118,7 @@ const hook = await Hook.start(t);
           ),
         LIMIT_MS,
       );
+    }
     await ostraka('quota', 'clear', CLUSTER, '--bucket', Bucket);
     await ostraka('lifecycle', 'set', CLUSTER, Bucket, 'old', '--expire', '30d');
     t.match(await ostraka('lifecycle', 'run', CLUSTER, Bucket, '--dry-run', '--at', '90d'), /a-large[^]*z-large/);
@@ -108,7 +143,15 @@ const hook = await Hook.start(t);
     await etcd.wipe();
     await ostraka('recover', CLUSTER, '--yes', ...key);
     for (const pool of POOLS) await ostraka('recover', pool, '--discard-unknown', '--yes', ...key);
-    await ostraka('cluster', 'join', CLUSTER, ...etcd.arguments, ...key, '--advertise', `https://127.0.0.1:${await freePort()}`);
+    await ostraka(
+      'cluster',
+      'join',
+      CLUSTER,
+      ...etcd.arguments,
+      ...key,
+      '--advertise',
+      `https://127.0.0.1:${await freePort()}`,
+    );
     for (const partition of [0, 1]) await node.leads(partition);
     t.same(await listing(client, Bucket), before);
     const { ranges } = await node.json<RangesReport>('bucket', 'move', CLUSTER, Bucket, '--to', POOLS[1]);

@@ -1,8 +1,11 @@
 /**
- * Tests that clusters of releases open intact. Each archive holds a snapshot of etcd, the objects of the stores, and the keys and ids that
- * clients were given. The leaders were killed, so the last changes are only in etcd. Never regenerate an archive with a later version.
- * - Commit 89bcf40b wrote `golden/clusters-0.2.0.tar.xz`. It has two clusters, in each of which a second node was stopped.
- * - Commit 7e19a934 wrote `golden/cluster-ranges.tar.xz`. It moved one bucket to partition 0, and the keys of another from "m" on to 1.
+ * Tests that clusters of releases open intact. Each archive holds a snapshot of etcd, the objects of the stores, and
+ * the keys and ids that clients were given. The leaders were killed, so the last changes are only in etcd. Never
+ * regenerate an archive with a later version.
+ * - Commit 89bcf40b wrote `golden/clusters-0.2.0.tar.xz`. It has two clusters, in each of which a second node was
+ *   stopped.
+ * - Commit 7e19a934 wrote `golden/cluster-ranges.tar.xz`. It moved one bucket to partition 0, and the keys of another
+ *   from "m" on to 1.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -38,8 +41,10 @@ interface Answers {
   readonly buckets: readonly OldBucket[];
 }
 
-const filled = (what: string, bucket: string, bytes = 150_000): string => Buffer.alloc(bytes, `${what} in ${bucket}\n`).toString();
-const read = async (s3: S3, input: GetObjectCommandInput): Promise<unknown> => (await s3.getObject(input)).Body?.transformToString();
+const filled = (what: string, bucket: string, bytes = 150_000): string =>
+  Buffer.alloc(bytes, `${what} in ${bucket}\n`).toString();
+const read = async (s3: S3, input: GetObjectCommandInput): Promise<unknown> =>
+  (await s3.getObject(input)).Body?.transformToString();
 
 function clientOf(t: Test, credentials: Credentials): S3 {
   const settings = { region: 'us-east-1', forcePathStyle: true, requestChecksumCalculation: 'WHEN_REQUIRED' } as const;
@@ -63,9 +68,12 @@ async function expectOldObjects(t: Test, admin: S3, alice: S3, { Bucket, version
   const report = { Bucket, Key: 'report' };
   const { Versions = [], DeleteMarkers = [] } = await admin.listObjectVersions({ Bucket, Prefix: 'report' });
   t.same([...DeleteMarkers, ...Versions].map(({ VersionId }) => VersionId).reverse(), [...versions, marker]);
-  for (const [at, VersionId] of versions.entries())
+  for (const [at, VersionId] of versions.entries()) {
     t.ok((await read(admin, { ...report, VersionId })) === filled(`version ${at + 1}`, Bucket));
-  for (const VersionId of versions.slice(0, 2)) await t.rejects(admin.deleteObject({ ...report, VersionId }), { name: 'AccessDenied' });
+  }
+  for (const VersionId of versions.slice(0, 2)) {
+    await t.rejects(admin.deleteObject({ ...report, VersionId }), { name: 'AccessDenied' });
+  }
   const small = { Bucket, Key: 'a/small' };
   t.match(await admin.headObject(small), { ContentType: 'text/plain', Metadata: { colour: 'blue' } });
   t.same((await admin.getObjectTagging(small)).TagSet, [{ Key: 'kind', Value: 'test' }]);
@@ -76,7 +84,7 @@ async function expectOldObjects(t: Test, admin: S3, alice: S3, { Bucket, version
 /** Returns the content of the object. */
 async function finishUpload(s3: S3, { Bucket, UploadId }: OldBucket): Promise<string> {
   const upload = { Bucket, Key: 'unfinished', UploadId };
-const Body = filled('part 1', Bucket, 5 * 2 ** 20);
+  const Body = filled('part 1', Bucket, 5 * 2 ** 20);
   await s3.uploadPart({ ...upload, PartNumber: 1, Body });
   const Parts = (await s3.listParts(upload)).Parts?.map(({ PartNumber, ETag }) => ({ PartNumber, ETag }));
   await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } });
@@ -87,8 +95,8 @@ const Body = filled('part 1', Bucket, 5 * 2 ** 20);
 async function open(t: Test, root: string, etcd: TestEtcd, name: string) {
   const { buckets, ...keys } = JSON.parse(await readFile(join(root, `${name}.json`), 'utf8')) as Answers;
   const admin = clientOf(t, keys.admin);
-const alice = clientOf(t, keys.alice);
-const node = new LoopbackNode(join(root, name), 'node1');
+  const alice = clientOf(t, keys.alice);
+  const node = new LoopbackNode(join(root, name), 'node1');
   t.teardown(() => killAllIn(node.folder));
   const key = name === 'encrypted' ? ['--key-file', join(root, 'key')] : [];
   const start = async (): Promise<void> => {
@@ -113,8 +121,17 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
   const kv = await etcd.connect(name);
   t.notOk((await readCheckpoint({ kv, partition: 0 })).incremental, 'the other node could still return');
   const newAddress = `s3://${BUCKET}/${name}/d?endpoint=http://${STORE_ADDRESS}&profile=store1&timeout=30s`;
-  for (const line of [`quota set ${name} --uid 1234 --bytes 1G`, `cluster partition add ${name}`, `disk add ${name} ${newAddress}`])
-    t.match((await node.ostraka([...line.split(' '), ...key], true)).stderr, /earlier release.*node2 \(stopped\)/, line);
+  for (const line of [
+    `quota set ${name} --uid 1234 --bytes 1G`,
+    `cluster partition add ${name}`,
+    `disk add ${name} ${newAddress}`,
+  ]) {
+    t.match(
+      (await node.ostraka([...line.split(' '), ...key], true)).stderr,
+      /earlier release.*node2 \(stopped\)/,
+      line,
+    );
+  }
 
   await node.ostraka(['cluster', 'leave', name, '--node', 'node2']);
   for (const [partition, { Bucket, pool }] of buckets.entries()) {
@@ -126,14 +143,23 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
     await until('increments have begun', increments, LIMIT_MS, 500);
   }
   await node.ostraka(['cluster', 'partition', 'add', name, ...key]);
-  t.match((await node.ostraka(['settings', `${name}.2`, 'upload-expiry'])).stdout, /\boff\b/, 'uploads last as in partition 0');
+  t.match(
+    (await node.ostraka(['settings', `${name}.2`, 'upload-expiry'])).stdout,
+    /\boff\b/,
+    'uploads last as in partition 0',
+  );
   await node.ostraka(['stop', name]);
   await start();
   for (const bucket of buckets) {
     const { Bucket, pool } = bucket;
     await expectOldObjects(t, admin, alice, bucket);
-    for (const [Key, content] of Object.entries({ deleted: filled('deleted', Bucket), unfinished: written.get(Bucket), new: 'new' }))
+    for (const [Key, content] of Object.entries({
+      deleted: filled('deleted', Bucket),
+      unfinished: written.get(Bucket),
+      new: 'new',
+    })) {
       t.ok((await read(admin, { Bucket, Key })) === content, Key);
+    }
     t.match(await node.json('check', pool, '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
   }
 }
@@ -142,7 +168,9 @@ async function continueRanges(t: Test, store: TestStore): Promise<void> {
   const name = 'ranges';
   const { root, etcd } = await unpack(t, store, 'cluster-ranges');
   const kv = await etcd.connect(name);
-  for (const partition of [0, 1]) t.ok((await readCheckpoint({ kv, partition })).runs.length > 1, 'the checkpoint has increments');
+  for (const partition of [0, 1]) {
+    t.ok((await readCheckpoint({ kv, partition })).runs.length > 1, 'the checkpoint has increments');
+  }
   const { buckets, admin, alice, node, start } = await open(t, root, etcd, name);
   t.match(await node.json('where', name, '/moved/z/large'), { blobs: [{ lender: 1 }] });
   t.match(await node.json('where', `${name}.1`, '/split/z/large'), { blobs: [{ lender: 0 }] });
@@ -159,7 +187,9 @@ async function continueRanges(t: Test, store: TestStore): Promise<void> {
         unfinished: written.get(Bucket),
         'z/large': filled('large', Bucket, 5 * 2 ** 20),
       };
-      for (const [Key, content] of Object.entries(contents)) t.ok((await read(admin, { Bucket, Key })) === content, Key);
+      for (const [Key, content] of Object.entries(contents)) {
+        t.ok((await read(admin, { Bucket, Key })) === content, Key);
+      }
       t.match(await node.json('check', pool, '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
     }
   };
@@ -171,10 +201,14 @@ async function continueRanges(t: Test, store: TestStore): Promise<void> {
   await expectAll();
 }
 
-t.test('the clusters of releases open and go on', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 900_000 }, async (t) => {
-  await run('ip', ['link', 'set', 'lo', 'up']);
-  const store = await TestStore.create(t, { listen: STORE_ADDRESS });
-  await t.test('a split and a moved bucket', (t) => continueRanges(t, store));
-  const { root, etcd } = await unpack(t, store, 'clusters-0.2.0');
-  for (const name of ['plain', 'encrypted']) await t.test(name, (t) => upgrade(t, root, etcd, name));
-});
+t.test(
+  'the clusters of releases open and go on',
+  { skip: lacksOwnNetwork || lacksEtcd(), timeout: 900_000 },
+  async (t) => {
+    await run('ip', ['link', 'set', 'lo', 'up']);
+    const store = await TestStore.create(t, { listen: STORE_ADDRESS });
+    await t.test('a split and a moved bucket', (t) => continueRanges(t, store));
+    const { root, etcd } = await unpack(t, store, 'clusters-0.2.0');
+    for (const name of ['plain', 'encrypted']) await t.test(name, (t) => upgrade(t, root, etcd, name));
+  },
+);

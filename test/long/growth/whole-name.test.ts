@@ -1,4 +1,7 @@
-/** Tests what the name of a cluster stands for in commands, before and after its operator has switched to all partitions. */
+/**
+ * Tests what the name of a cluster stands for in commands, before and after its operator has switched to all
+ * partitions.
+ */
 import { join } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
@@ -20,7 +23,9 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
   await node.leads(1);
   const { client } = await Writer.create(t, node, ['box']);
   await ostraka('bucket', 'move', CLUSTER, 'box', '--to', '0');
-  for (const Key of ['a', 'dir/a', 'dir/z', 'z']) await client.send(new s3.PutObjectCommand({ Bucket: 'box', Key, Body: Key }));
+  for (const Key of ['a', 'dir/a', 'dir/z', 'z']) {
+    await client.send(new s3.PutObjectCommand({ Bucket: 'box', Key, Body: Key }));
+  }
 
   await t.test('means partition 0 at first, and says so', async (t) => {
     t.match((await ostraka('class', 'define', CLUSTER, 'FIRST')).stderr, /only partition 0 of 2/);
@@ -37,7 +42,10 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     await ostraka('bucket', 'split', CLUSTER, 'box', '--at', 'dir/m', '--to', '1');
     await ostraka('backup', 'add', CLUSTER, 'part', '--to', store.address('part'), '--unencrypted');
     await ostraka('backup', 'run', CLUSTER, 'part');
-    t.match(await node.json('status', CLUSTER, '--all'), { health: 'degraded', partitions: [{}, { problems: [{ code: 'no-backup' }] }] });
+    t.match(await node.json('status', CLUSTER, '--all'), {
+      health: 'degraded',
+      partitions: [{}, { problems: [{ code: 'no-backup' }] }],
+    });
     t.match(
       (await ostraka('backup', 'restore', CLUSTER, '--from', 'part', '--into', 'half')).stderr,
       /"box" was split.*lacks the keys from "dir\/m" on/,
@@ -79,9 +87,22 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     t.match(await node.json('where', CLUSTER, '/box/z'), { partitions: [{ pool: `${CLUSTER}.1` }] });
     await t.rejects(ostraka('where', CLUSTER, '/box/none'), /exist|no such/i);
     await ostraka('backup', 'restore', CLUSTER, '--from', 'far', '--path', 'box/dir', '--into', 'dir');
-    await ostraka('backup', 'restore', CLUSTER, '--from', join(node.folder, 'backup'), '--path', 'box/z', '--into', 'file');
+    await ostraka(
+      'backup',
+      'restore',
+      CLUSTER,
+      '--from',
+      join(node.folder, 'backup'),
+      '--path',
+      'box/z',
+      '--into',
+      'file',
+    );
     for (const path of ['/dir/a', '/dir/z', '/file/z']) await t.resolves(ostraka('where', `${CLUSTER}.0`, path));
-    await t.rejects(ostraka('backup', 'restore', `${CLUSTER}.2`, '--from', 'far', '--path', 'box', '--into', 'box'), /S3 would not show/);
+    await t.rejects(
+      ostraka('backup', 'restore', `${CLUSTER}.2`, '--from', 'far', '--path', 'box', '--into', 'box'),
+      /S3 would not show/,
+    );
   });
 
   await t.test('a snapshot that a partition lacks does not pass for a whole one', async (t) => {
@@ -93,11 +114,14 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
 
   await t.test('scheduled snapshots go together, although their names differ', async (t) => {
     const scheduled = async (pool: string): Promise<string | undefined> =>
-      (await node.json<{ name: string; scheduled: boolean }[]>('snapshot', 'list', pool)).find((each) => each.scheduled)?.name;
+      (await node.json<{ name: string; scheduled: boolean }[]>('snapshot', 'list', pool)).find((each) => each.scheduled)
+        ?.name;
     const first = await scheduled(`${CLUSTER}.0`);
-const last = await scheduled(`${CLUSTER}.2`);
+    const last = await scheduled(`${CLUSTER}.2`);
     t.not(first, last);
-    await client.send(new s3.DeleteObjectsCommand({ Bucket: 'box', Delete: { Objects: [{ Key: 'a' }, { Key: 'z' }] } }));
+    await client.send(
+      new s3.DeleteObjectsCommand({ Bucket: 'box', Delete: { Objects: [{ Key: 'a' }, { Key: 'z' }] } }),
+    );
     // Partition 2 is newer than that snapshot.
     await ostraka('snapshot', 'restore', CLUSTER, must(first, 'the schedule has run'), '/box');
     for (const Key of ['a', 'z']) await t.resolves(client.send(new s3.HeadObjectCommand({ Bucket: 'box', Key })));
@@ -119,8 +143,13 @@ const last = await scheduled(`${CLUSTER}.2`);
     t.same(await keysOf('rescue'), keys);
     await ostraka('quota', 'set', CLUSTER, '/gone/dir', '--bytes', '1K');
     for (const key of keys) await t.rejects(put(key, 5000), { name: 'QuotaExceeded' });
-    await client.send(new s3.DeleteObjectsCommand({ Bucket: 'gone', Delete: { Objects: keys.map((Key) => ({ Key })) } }));
-    t.match(await node.ostraka(['snapshot', 'rollback', CLUSTER, 'split', '--yes'], true), { code: 1, stderr: /gone.*not rolled back/ });
+    await client.send(
+      new s3.DeleteObjectsCommand({ Bucket: 'gone', Delete: { Objects: keys.map((Key) => ({ Key })) } }),
+    );
+    t.match(await node.ostraka(['snapshot', 'rollback', CLUSTER, 'split', '--yes'], true), {
+      code: 1,
+      stderr: /gone.*not rolled back/,
+    });
     await client.send(new s3.DeleteBucketCommand({ Bucket: 'gone' }));
     await ostraka('snapshot', 'restore', CLUSTER, 'split', '/gone');
     t.same(await keysOf('gone'), keys);
@@ -129,8 +158,13 @@ const last = await scheduled(`${CLUSTER}.2`);
   await t.test('keys that moved between the points of two partitions come from an earlier one', async (t) => {
     await ostraka('bucket', 'move', CLUSTER, 'box', '--to', '2');
     for (const pool of [`${CLUSTER}.0`, `${CLUSTER}.1`]) await ostraka('backup', 'run', pool, 'far');
-    t.match((await ostraka('backup', 'restore', CLUSTER, '--from', 'far', '--into', 'gap')).stderr, /"box" moved during the backup/);
-    for (const key of ['a', 'dir/a', 'dir/z', 'z']) await t.resolves(ostraka('where', `${CLUSTER}.0`, `/gap/box/${key}`));
+    t.match(
+      (await ostraka('backup', 'restore', CLUSTER, '--from', 'far', '--into', 'gap')).stderr,
+      /"box" moved during the backup/,
+    );
+    for (const key of ['a', 'dir/a', 'dir/z', 'z']) {
+      await t.resolves(ostraka('where', `${CLUSTER}.0`, `/gap/box/${key}`));
+    }
   });
 
   await t.test('a restore gives its definitions to all partitions', async (t) => {
@@ -149,7 +183,10 @@ const last = await scheduled(`${CLUSTER}.2`);
       code: 7,
       stdout: /near\.1: This partition has no backup at/,
     });
-    t.match(JSON.parse(stdout), { partitions: [{ partition: 0 }, { partition: 2 }], failed: [{ pool: `${CLUSTER}.1` }] });
+    t.match(JSON.parse(stdout), {
+      partitions: [{ partition: 0 }, { partition: 2 }],
+      failed: [{ pool: `${CLUSTER}.1` }],
+    });
     await ostraka('backup', 'remove', CLUSTER, 'far');
     t.notMatch((await ostraka('backup', 'list', CLUSTER)).stdout, /far/);
   });

@@ -11,7 +11,8 @@ import { Machines } from '../../support/cluster/rig/machines.js';
 import { until } from '../../support/pool.js';
 
 const own = (host: string): string => `--advertise ${host} --listen :9000 --disk /mnt/a`;
-const joining = (host: string): string => `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`;
+const joining = (host: string): string =>
+  `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`;
 const WAIT_MS = 300_000;
 
 t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000, bail: true }, async (t) => {
@@ -20,23 +21,31 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
   for (const host of ['h2', 'h3']) await machines.run(host, joining(host));
   t.match(await machines.json('h1', 'ostraka cluster status big'), { lease_seconds: 12 });
   const key = await machines.json<{ access_key: string; secret_key: string }>('h1', 'ostraka key create big alice');
-  const client = new BenchClient(9000, { accessKeyId: key.access_key, secretAccessKey: key.secret_key }, machines.place('h1').address);
+  const client = new BenchClient(
+    9000,
+    { accessKeyId: key.access_key, secretAccessKey: key.secret_key },
+    machines.place('h1').address,
+  );
   t.teardown(() => client.close());
   const buckets = ['one', 'two'];
-const sample = { key: 'key', number: 1, bytes: 2 ** 21 };
+  const sample = { key: 'key', number: 1, bytes: 2 ** 21 };
   for (const bucket of buckets) await client.createBucket(bucket).then(() => client.put(bucket, sample));
   const readAll = (): Promise<void> =>
     until('all is read', () => Promise.all(buckets.map((each) => client.get(each, sample))).then(Boolean), WAIT_MS);
   const status = (): Promise<ClusterStatus> => machines.json('h1', 'ostraka status big');
-  const healthy = (): Promise<void> => until('the cluster is healthy', async () => (await status()).health === 'good', WAIT_MS);
+  const healthy = (): Promise<void> =>
+    until('the cluster is healthy', async () => (await status()).health === 'good', WAIT_MS);
   /** Damages the shards of the objects, and nothing else. Only they have a long stretch without zeros. */
   const damage = async (host: string): Promise<void> => {
     const folder = join(machines.folder(host), 'mnt/a/segments');
     for (const name of await readdir(folder)) {
       const content = await readFile(join(folder, name));
-const file = await open(join(folder, name), 'r+');
-      for (let at = 0; at + 2 ** 18 <= content.length; at += 2 ** 18)
-        if (!content.subarray(at, at + 2 ** 18).includes(Buffer.alloc(8))) await file.write(randomBytes(64), 0, 64, at + 2 ** 17);
+      const file = await open(join(folder, name), 'r+');
+      for (let at = 0; at + 2 ** 18 <= content.length; at += 2 ** 18) {
+        if (!content.subarray(at, at + 2 ** 18).includes(Buffer.alloc(8))) {
+          await file.write(randomBytes(64), 0, 64, at + 2 ** 17);
+        }
+      }
       await file.close();
     }
   };
@@ -63,7 +72,8 @@ const file = await open(join(folder, name), 'r+');
     const found = await status();
     t.match(found, { health: 'endangered', partitions: [{ disks_may_fail: 0 }, { disks_may_fail: 0 }] });
     t.match(JSON.stringify(found.host_problems), /"h4","message":"[^"]*too few intact shards/);
-    const printed = async (command: string): Promise<string> => (await machines.run('h1', `ostraka ${command} big --json`, true)).stdout;
+    const printed = async (command: string): Promise<string> =>
+      (await machines.run('h1', `ostraka ${command} big --json`, true)).stdout;
     await until('doctor knows it', async () => (await printed('doctor')).includes('Host \\"h4\\"'), WAIT_MS);
     await until('it is an event', async () => (await printed('events')).includes('host-problem'), WAIT_MS);
     await machines.run('h1', 'ostraka scrub big --cancel');

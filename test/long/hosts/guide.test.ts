@@ -1,4 +1,6 @@
-/** Runs the commands of the cluster's guide as they are printed, and loses, replaces, adds and retires hosts under load. */
+/**
+ * Runs the commands of the cluster's guide as they are printed, and loses, replaces, adds and retires hosts under load.
+ */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { cp, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -16,7 +18,8 @@ type Line = readonly [host: string, command: string];
 
 async function guideBlocks(): Promise<Line[][]> {
   const guide = await readFile(join(packageRoot, 'docs/guides/cluster.md'), 'utf8');
-  const linesOf = (block: string): Line[] => [...block.matchAll(/^(h\d)\$ (.*)$/gm)].map(([, host = '', command = '']) => [host, command]);
+  const linesOf = (block: string): Line[] =>
+    [...block.matchAll(/^(h\d)\$ (.*)$/gm)].map(([, host = '', command = '']) => [host, command]);
   return [...guide.matchAll(/```console\n(.*?)```/gs)].map(([block]) => linesOf(block));
 }
 
@@ -41,18 +44,25 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
   t.notMatch(JSON.stringify([setUp, start, growth, replacement]), /etcdctl/);
   const printed = await type(setUp);
   t.match(printed, /1 TB of data takes 2\.25 TB.*Any 1 of the 3 hosts may fail\. So may 1 disk/s);
-  t.ok(printed.includes(setUp[1]?.[1].replace('h2', 'HOST').replace('/mnt/{a,b,c}', '/mnt/a /mnt/b /mnt/c') ?? '?'), 'the next line');
+  t.ok(
+    printed.includes(setUp[1]?.[1].replace('h2', 'HOST').replace('/mnt/{a,b,c}', '/mnt/a /mnt/b /mnt/c') ?? '?'),
+    'the next line',
+  );
   const [accessKeyId = '', secretAccessKey = ''] = [/access.key\W+(\w{16,})/i, /secret(?:.key)?\W+(\S{30,})/i].map(
     (each) => each.exec(printed)?.[1],
   );
-  const client = (host: string): S3Client => s3ClientOf(`http://${machines.place(host).address}:9000`, { accessKeyId, secretAccessKey });
+  const client = (host: string): S3Client =>
+    s3ClientOf(`http://${machines.place(host).address}:9000`, { accessKeyId, secretAccessKey });
   const history = new History();
-const second = client('h2');
-const third = client('h3');
+  const second = client('h2');
+  const third = client('h3');
   t.ok(await history.write(client('h1'), 'photos/first', history.newValue(400_000)), 'the first PUT');
   t.match(
     (await status('h2')).hosts,
-    ['h1', 'h2', 'h3'].map((name) => ({ name, disks: [...'abc'].map((disk) => ({ path: `/mnt/${disk}`, state: 'online' })) })),
+    ['h1', 'h2', 'h3'].map((name) => ({
+      name,
+      disks: [...'abc'].map((disk) => ({ path: `/mnt/${disk}`, state: 'online' })),
+    })),
   );
 
   t.match(await machines.json('h3', 'ostraka cluster scope big'), { scope: 'all' });
@@ -71,7 +81,10 @@ const third = client('h3');
   for (const pool of ['big.1', 'big.2']) {
     const { disks, endangered_blobs: endangered } = await machines.json<StatusReport>('h2', `ostraka status ${pool}`);
     t.same(
-      [endangered, disks.flatMap(({ role, path, state }) => (role === 'data' ? `${/\/\/(h\d)/.exec(path)?.[1]} ${state}` : []))],
+      [
+        endangered,
+        disks.flatMap(({ role, path, state }) => (role === 'data' ? `${/\/\/(h\d)/.exec(path)?.[1]} ${state}` : [])),
+      ],
       [0, ['h2 online', 'h3 online', 'h4 online']],
       pool,
     );
@@ -83,10 +96,15 @@ const third = client('h3');
     t.not((await machines.run('h1', 'ostraka cluster status big', true)).code, 0, 'of etcd');
     t.match(await machines.logs('h2'), /revoked/);
     const idOf = async (host: string): Promise<string> =>
-      (JSON.parse(await readFile(join(machines.folder(host), 'config/big.host/host.json'), 'utf8')) as { id: string }).id;
+      (JSON.parse(await readFile(join(machines.folder(host), 'config/big.host/host.json'), 'utf8')) as { id: string })
+        .id;
     for (const host of ['h2', 'h3', 'h4']) {
       const keys = await machines.json<{ access_key: string }[]>(host, 'ostraka key list big-store');
-      t.same(keys.map((key) => key.access_key).sort(), (await Promise.all(['h2', 'h3', 'h4'].map(idOf))).sort(), `of the store of ${host}`);
+      t.same(
+        keys.map((key) => key.access_key).sort(),
+        (await Promise.all(['h2', 'h3', 'h4'].map(idOf))).sort(),
+        `of the store of ${host}`,
+      );
     }
   });
 
@@ -107,7 +125,11 @@ const third = client('h3');
   await load.stop();
   t.same(await membersOn('h3'), ['h3', 'h4', 'h5']);
   await until('the cluster is healthy', () => isHealthy('h3'), 200_000);
-  await until('the retired host knows it', async () => (await machines.run('h2', 'ostraka cluster leave big', true)).code === 0, 200_000);
+  await until(
+    'the retired host knows it',
+    async () => (await machines.run('h2', 'ostraka cluster leave big', true)).code === 0,
+    200_000,
+  );
 
   // Only the hosts that came later remain, so every read needs shards that were rebuilt or moved.
   await machines.destroy('h2');

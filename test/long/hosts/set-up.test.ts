@@ -1,4 +1,6 @@
-/** The commands that set hosts up name what is wrong, change nothing then, and can be killed at any step and repeated. */
+/**
+ * The commands that set hosts up name what is wrong, change nothing then, and can be killed at any step and repeated.
+ */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { once } from 'node:events';
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -25,14 +27,22 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
     return code === 0 ? 'it succeeded' : stderr;
   };
   /** Kills the command as soon as each of these holds, and finally lets it finish. */
-  const interrupt = async (host: string, line: string, marks: readonly (string | (() => Promise<boolean>))[]): Promise<void> => {
+  const interrupt = async (
+    host: string,
+    line: string,
+    marks: readonly (string | (() => Promise<boolean>))[],
+  ): Promise<void> => {
     for (const mark of marks) {
       const child = machines.start(host, line);
       const ended = once(child, 'exit');
-      const isDue = async (): Promise<boolean> => child.exitCode !== null || (typeof mark === 'string' ? exists(file(host, mark)) : mark());
+      const isDue = async (): Promise<boolean> =>
+        child.exitCode !== null || (typeof mark === 'string' ? exists(file(host, mark)) : mark());
       await until('the command has got that far', isDue, WAIT_MS, 5);
       if (child.exitCode === null) kill(-(child.pid ?? NaN), 'SIGKILL');
-      t.ok([0, null].includes((await ended)[0] as number | null), `${host} does not fail before ${String(mark).slice(0, 40)}`);
+      t.ok(
+        [0, null].includes((await ended)[0] as number | null),
+        `${host} does not fail before ${String(mark).slice(0, 40)}`,
+      );
     }
     await machines.run(host, line);
   };
@@ -45,7 +55,11 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
   ];
   const report = (host: string): Promise<ClusterReport> => machines.json(host, 'ostraka cluster status big');
   const healthy = (host: string): Promise<void> =>
-    until('the cluster is healthy', () => machines.run(host, 'ostraka cluster status big --check').then(Boolean), WAIT_MS);
+    until(
+      'the cluster is healthy',
+      () => machines.run(host, 'ostraka cluster status big --check').then(Boolean),
+      WAIT_MS,
+    );
 
   await interrupt('h1', CREATE, steps);
   await machines.run('h1', `${CREATE}; cp config/big.host/invitation ..`);
@@ -60,17 +74,28 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
       await writeFile(file('h2', 'other'), text);
       return refusal('h2', joining('h2', 'other'));
     };
-    const changed = (change: object): string => `${prefix}.${Buffer.from(JSON.stringify({ ...fields, ...change })).toString('base64url')}`;
+    const changed = (change: object): string =>
+      `${prefix}.${Buffer.from(JSON.stringify({ ...fields, ...change })).toString('base64url')}`;
     t.match(await withText(good.slice(0, -40)), /invitation is wrong: this is none, or only a part/);
     t.match(await withText(changed({ cluster: 'small' })), /invitation is wrong: it is for cluster "small"/);
-    t.match(await withText(changed({ expires: fields.expires + 1 })), /invitation is wrong: cluster "big" has not issued it/);
-    await machines.run('h2', 'openssl req -x509 -newkey ed25519 -nodes -keyout other.key -subj /CN=other -out other.crt');
+    t.match(
+      await withText(changed({ expires: fields.expires + 1 })),
+      /invitation is wrong: cluster "big" has not issued it/,
+    );
+    await machines.run(
+      'h2',
+      'openssl req -x509 -newkey ed25519 -nodes -keyout other.key -subj /CN=other -out other.crt',
+    );
     t.match(
       await withText(changed({ authority: await readFile(file('h2', 'other.crt'), 'utf8') })),
       /invitation is wrong: h1 is no host of the cluster/,
     );
-    const skewed = (seconds: number, line: string): string => `SKEW_SECONDS=${seconds} NODE_WORDS=--import=${SKEWED} ${line}`;
-    t.match(await withText((await machines.run('h1', skewed(-7200, 'ostraka cluster invite big'))).stdout), /invitation expired at/);
+    const skewed = (seconds: number, line: string): string =>
+      `SKEW_SECONDS=${seconds} NODE_WORDS=--import=${SKEWED} ${line}`;
+    t.match(
+      await withText((await machines.run('h1', skewed(-7200, 'ostraka cluster invite big'))).stdout),
+      /invitation expired at/,
+    );
     t.match(await refusal('h2', skewed(7200, joining('h2'))), /clock is .* ahead of that of "h1"/);
     t.match(await refusal('h2', skewed(-600, joining('h2'))), /clock is .* behind that of "h1"/);
     t.match(await refusal('h2', joining(machines.place('h3').address)), /this machine has no such address/);
@@ -79,8 +104,13 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
       ['h2', 9404],
       ['h1', 9402],
     ] as const) {
-      if (port === 9402)
-        t.same([await exists(file('h2', 'config/big.host')), await readdir(file('h2', 'mnt/a'))], [false, []], 'nothing was changed');
+      if (port === 9402) {
+        t.same(
+          [await exists(file('h2', 'config/big.host')), await readdir(file('h2', 'mnt/a'))],
+          [false, []],
+          'nothing was changed',
+        );
+      }
       await machines.run(
         host,
         `nft 'table ip wall { chain in { type filter hook input priority 0; iifname eth0 tcp dport ${port} drop; }; }'`,
@@ -115,7 +145,8 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
   });
 
   await t.test('a host restarts what crashes, and replaces a member of etcd that has lost its data', async (t) => {
-    const pidOf = async (kind: string): Promise<number> => Number(await readFile(file('h1', `run/big.${kind}-pid`), 'utf8'));
+    const pidOf = async (kind: string): Promise<number> =>
+      Number(await readFile(file('h1', `run/big.${kind}-pid`), 'utf8'));
     for (const kind of ['host', 'etcd']) {
       const pid = await pidOf(kind);
       kill(pid, 'SIGKILL');
@@ -125,14 +156,19 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
     await machines.run('h1', 'ostraka cluster stop big');
     await rm(file('h1', 'state/big.etcd'), { recursive: true });
     await machines.run('h1', 'ostraka cluster start big');
-    await until('etcd has three members', async () => (await report('h1')).etcd.filter(({ online }) => online).length === 3, WAIT_MS);
+    await until(
+      'etcd has three members',
+      async () => (await report('h1')).etcd.filter(({ online }) => online).length === 3,
+      WAIT_MS,
+    );
     t.ok(await hasLogged('h1', 'so the member is replaced'));
   });
 
   await t.test('a dead host is retired', async (t) => {
     await machines.run('h4', joining('h4'));
     await machines.cutPower('h3');
-    const isOffline = async (): Promise<boolean> => (await report('h4')).hosts?.find(({ name }) => name === 'h3')?.online === false;
+    const isOffline = async (): Promise<boolean> =>
+      (await report('h4')).hosts?.find(({ name }) => name === 'h3')?.online === false;
     await until('the host is offline', isOffline, WAIT_MS);
     t.match(await refusal('h4', 'ostraka cluster retire big --host h3'), /add --dead/);
     await interrupt('h4', 'ostraka cluster retire big --host h3 --dead', ['run/big.etcd-pid']);
@@ -162,5 +198,7 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
     'PRIVATE KEY',
     'ostraka-invitation',
   ];
-  for (const host of ['h1', 'h2']) for (const secret of secrets) t.notOk(await hasLogged(host, secret), 'the logs hold no secret');
+  for (const host of ['h1', 'h2']) {
+    for (const secret of secrets) t.notOk(await hasLogged(host, secret), 'the logs hold no secret');
+  }
 });

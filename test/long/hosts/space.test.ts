@@ -26,24 +26,45 @@ t.test('a cluster that is nearly full', { skip: lacksOwnNetwork || lacksEtcd(), 
     await mkdir(join(disks, 'a'));
   }
   await machines.run('h1', `ostraka cluster create big ${own('h1')} --partitions 2`);
-  for (const host of HOSTS.slice(1))
-    await machines.run(host, `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`);
+  for (const host of HOSTS.slice(1)) {
+    await machines.run(
+      host,
+      `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`,
+    );
+  }
   const key = await machines.json<{ access_key: string; secret_key: string }>('h1', 'ostraka key create big alice');
   const credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
   const endpoint = `http://${machines.place('h1').address}:9000`;
-  const client = new s3.S3Client({ endpoint, region: 'us-east-1', forcePathStyle: true, credentials, defaultsMode: 'legacy' });
+  const client = new s3.S3Client({
+    endpoint,
+    region: 'us-east-1',
+    forcePathStyle: true,
+    credentials,
+    defaultsMode: 'legacy',
+  });
   t.teardown(() => client.destroy());
-  for (const [partition, bucket] of ['sparse', 'whole'].entries())
+  for (const [partition, bucket] of ['sparse', 'whole'].entries()) {
     await machines.run('h1', `ostraka bucket create big.${partition} ${bucket} --owner alice`);
+  }
   const { usable_bytes: usableBytes } = await machines.json<StatusReport>('h1', 'ostraka status big.0');
-  t.ok(usableBytes > 200 * MiB && usableBytes < 384 * MiB, `the partition knows the size of the stores: ${usableBytes}`);
+  t.ok(
+    usableBytes > 200 * MiB && usableBytes < 384 * MiB,
+    `the partition knows the size of the stores: ${usableBytes}`,
+  );
 
   /** Leaves a blob of which an object uses five eighths. */
   const putSparse = async (Key: string): Promise<void> => {
     const Bucket = 'sparse';
     await client.send(new s3.PutObjectCommand({ Bucket, Key: 'source', Body: CONTENT }));
     const { UploadId } = await client.send(new s3.CreateMultipartUploadCommand({ Bucket, Key }));
-    const part = { Bucket, Key, UploadId, PartNumber: 1, CopySource: `${Bucket}/source`, CopySourceRange: `bytes=0-${KEPT_BYTES - 1}` };
+    const part = {
+      Bucket,
+      Key,
+      UploadId,
+      PartNumber: 1,
+      CopySource: `${Bucket}/source`,
+      CopySourceRange: `bytes=0-${KEPT_BYTES - 1}`,
+    };
     const { CopyPartResult } = await client.send(new s3.UploadPartCopyCommand(part));
     const MultipartUpload = { Parts: [{ PartNumber: 1, ETag: CopyPartResult?.ETag }] };
     await client.send(new s3.CompleteMultipartUploadCommand({ Bucket, Key, UploadId, MultipartUpload }));

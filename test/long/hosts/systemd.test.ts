@@ -1,4 +1,6 @@
-/** A host as a service of a real systemd. The other two hosts run in the same container, with directories of their own. */
+/**
+ * A host as a service of a real systemd. The other two hosts run in the same container, with directories of their own.
+ */
 import { readFile } from 'node:fs/promises';
 import t from 'tap';
 import { exists } from '../../../src/base/owned-files.js';
@@ -20,7 +22,10 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   await container.boot(binds);
   const run = (...words: string[]) => container.run(words, { limitMs: LIMIT_MS });
   const ostraka = (host: number, ...words: string[]) => {
-    const own = ['CONFIG', 'STATE', 'RUN'].map((name): [string, string] => [`OSTRAKA_${name}_DIR`, `/srv/h${host}/${name}`]);
+    const own = ['CONFIG', 'STATE', 'RUN'].map((name): [string, string] => [
+      `OSTRAKA_${name}_DIR`,
+      `/srv/h${host}/${name}`,
+    ]);
     return container.run([process.execPath, mainProgram, 'cluster', ...words], {
       limitMs: LIMIT_MS,
       env: host === 1 ? {} : Object.fromEntries(own),
@@ -28,7 +33,16 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   };
   const options = (host: number): string[] => {
     const port = 31_000 + (process.pid % 50) * 30 + (host - 1) * 10;
-    return ['--node', `h${host}`, '--advertise', `127.0.0.1:${port}`, '--listen', `127.0.0.1:${port + 5}`, '--disk', `/srv/disk${host}`];
+    return [
+      '--node',
+      `h${host}`,
+      '--advertise',
+      `127.0.0.1:${port}`,
+      '--listen',
+      `127.0.0.1:${port + 5}`,
+      '--disk',
+      `/srv/disk${host}`,
+    ];
   };
   const healthy = (): Promise<void> =>
     until('the cluster is healthy', () => ostraka(1, 'status', 'big', '--check').then(Boolean), LIMIT_MS, 1000);
@@ -38,9 +52,13 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   await run('mkdir', '/srv/disk1', '/srv/disk2', '/srv/disk3');
 
   t.match((await ostraka(1, 'create', 'big', '--partitions', '1', ...options(1))).stdout, /starts at every boot/);
-  for (const host of [2, 3]) await ostraka(host, 'join', 'big', '--invite-file', '/etc/ostraka/big.host/invitation', ...options(host));
+  for (const host of [2, 3]) {
+    await ostraka(host, 'join', 'big', '--invite-file', '/etc/ostraka/big.host/invitation', ...options(host));
+  }
   await healthy();
-  for (const service of [/bin\/etcd --name=h1/, /main\.js big-store /, /main\.js big /]) t.match(await processes(), service);
+  for (const service of [/bin\/etcd --name=h1/, /main\.js big-store /, /main\.js big /]) {
+    t.match(await processes(), service);
+  }
   t.same((await run('systemd-analyze', 'verify', UNIT)).stderr, '');
 
   const etcd = await etcdPid();
@@ -62,8 +80,10 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   t.equal(await container.show(UNIT, 'SubState'), 'running', 'the host has started at boot');
 
   await ostraka(1, 'leave', 'big', '--force');
-  t.same(await Promise.all([`/etc/systemd/system/${UNIT}`, '/etc/ostraka/big.host'].map((path) => exists(container.file(path)))), [
-    false,
-    false,
-  ]);
+  t.same(
+    await Promise.all(
+      [`/etc/systemd/system/${UNIT}`, '/etc/ostraka/big.host'].map((path) => exists(container.file(path))),
+    ),
+    [false, false],
+  );
 });

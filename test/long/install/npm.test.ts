@@ -1,6 +1,6 @@
 /**
- * Installs the package with npm outside the checkout, from a tarball and from a git URL, and uses the installed command. It uses the Node
- * and npm on the PATH, so running it with each supported version of Node tests that version.
+ * Installs the package with npm outside the checkout, from a tarball and from a git URL, and uses the installed
+ * command. It uses the Node and npm on the PATH, so running it with each supported version of Node tests that version.
  */
 import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -18,7 +18,8 @@ const scratch = await mkdtemp(join(tmpdir(), 'ostraka-npm-'));
 t.teardown(() => rm(scratch, { recursive: true, force: true }));
 
 /** `npm test` passes its own settings in variables, and a user's shell has none of those. */
-const inherited = /^(npm_(package|lifecycle|command|execpath|config_(local_prefix|prefix|global_prefix))|NODE_OPTIONS|TAP)/;
+const inherited =
+  /^(npm_(package|lifecycle|command|execpath|config_(local_prefix|prefix|global_prefix))|NODE_OPTIONS|TAP)/;
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !inherited.test(name)));
 
 const sources = {
@@ -39,11 +40,11 @@ const sources = {
 };
 
 t.jobs = 2;
-for (const [name, make] of Object.entries(sources))
+for (const [name, make] of Object.entries(sources)) {
   t.test(`npm install -g from a ${name} gives a command that works`, { skip, buffered: true }, async (t) => {
     const home = await mkdtemp(join(scratch, 'user-'));
     const source = join(home, 'source');
-const prefix = join(home, 'prefix');
+    const prefix = join(home, 'prefix');
     await mkdir(source);
     const from = await make(source);
     // node-gyp would download the headers for better-sqlite3, and the test must work without a network.
@@ -83,3 +84,4 @@ const prefix = join(home, 'prefix');
     const plain = await shell('grep -rl "SQLite format 3" "$@" || true', pool.disks);
     t.equal(plain.stdout === '', encrypt, 'only a plain pool has a readable index');
   });
+}

@@ -1,4 +1,7 @@
-/** Runs the ageing test (../../support/ageing/lifetime.ts) on a real mount. The code is 3+2, because no scrub is due within the test. */
+/**
+ * Runs the ageing test (../../support/ageing/lifetime.ts) on a real mount. The code is 3+2, because no scrub is due
+ * within the test.
+ */
 import t from 'tap';
 import { open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -56,7 +59,9 @@ t.test('a pool that is nearly full and never idle', async (t) => {
       async indexSize() {
         // The next reads must come from the disks.
         await TestPool.dropCaches();
-        const { rows } = (await pool.json(['index', 'export', pool.name, join(pool.root, 'index')])) as { rows: number };
+        const { rows } = (await pool.json(['index', 'export', pool.name, join(pool.root, 'index')])) as {
+          rows: number;
+        };
         return rows;
       },
       killDisk: (disk) => pool.pullDisk(disk),

@@ -28,13 +28,14 @@ const group = join(parent, 'daemon');
 const limit = join(parent, v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes');
 await mkdir(group, { recursive: true }).catch(() => undefined);
 t.teardown(async () => {
-  for (const path of [group, parent])
+  for (const path of [group, parent]) {
     await until('the cgroup is removed', () =>
       rmdir(path).then(
         () => true,
         async () => !(await exists(path)),
       ),
     );
+  }
 });
 
 t.test('512 MB', { skip: !(await exists(limit)) && 'no memory cgroup can be created here' }, async (t) => {
@@ -42,13 +43,23 @@ t.test('512 MB', { skip: !(await exists(limit)) && 'no memory cgroup can be crea
   const pool = await TestPool.create(t);
   await pool.ostraka(['settings', pool.name, 'upload-memory=16G', 'commit-interval=60s']);
   const mount = [process.execPath, join(packageRoot, 'bin/ostraka.js'), 'mount', pool.name, pool.mountpoint];
-  await shell('echo $$ >"$1/cgroup.procs"; shift; exec "$@"', [group, ...mount], { env: { ...pool.env, NODE_OPTIONS: '' } });
+  await shell('echo $$ >"$1/cgroup.procs"; shift; exec "$@"', [group, ...mount], {
+    env: { ...pool.env, NODE_OPTIONS: '' },
+  });
   await pool.ostraka(['restart', pool.name]);
   t.match((await pool.ostraka(['settings', pool.name, 'read-cache=16G'])).stderr, /read-cache is 16384MiB.* 48MiB/);
   t.match((await pool.ostraka(['status', pool.name])).stdout, /upload-memory is 16384MiB.* 24MiB/);
   const pid = await pool.pid();
   await shell(WORK, [pool.mountpoint], { limitMs: 400_000 });
-  t.equal(await pool.pid(), pid, `the daemon has survived, with a peak of ${(await pool.memory()).peakBytes >> 20} MiB`);
-  t.equal((await pool.ostraka(['settings', pool.name, 'read-cache=default', 'read-cache'])).stdout, '32MiB\n', "the daemon's default");
+  t.equal(
+    await pool.pid(),
+    pid,
+    `the daemon has survived, with a peak of ${(await pool.memory()).peakBytes >> 20} MiB`,
+  );
+  t.equal(
+    (await pool.ostraka(['settings', pool.name, 'read-cache=default', 'read-cache'])).stdout,
+    '32MiB\n',
+    "the daemon's default",
+  );
   await pool.unmount();
 });

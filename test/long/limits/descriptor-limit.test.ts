@@ -1,4 +1,7 @@
-/** A low limit of open files makes a pool slower. It causes no error and no crash, and a limit that is too low is refused at the start. */
+/**
+ * A low limit of open files makes a pool slower. It causes no error and no crash, and a limit that is too low is
+ * refused at the start.
+ */
 import { randomBytes } from 'node:crypto';
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -16,7 +19,10 @@ const files = new Map<string, Buffer>();
 
 function mountWith(limit: number): Promise<RunResult> {
   const command = [process.execPath, mainProgram, 'mount', pool.name, pool.mountpoint];
-  return run('prlimit', [`--nofile=${limit}:${limit}`, ...command], { env: { ...pool.env, NODE_OPTIONS: '' }, mayFail: true });
+  return run('prlimit', [`--nofile=${limit}:${limit}`, ...command], {
+    env: { ...pool.env, NODE_OPTIONS: '' },
+    mayFail: true,
+  });
 }
 
 async function write(name: string, bytes = MiB): Promise<void> {
@@ -62,28 +68,37 @@ t.test('a limit that is too low is refused, with the limit that is needed', asyn
   await rm(join(pool.root, 'state', `${pool.name}.log`));
 });
 
-for (const limit of [minimum, 256])
+for (const limit of [minimum, 256]) {
   t.test(`reads, writes, scrub, heal and unmount work with ${limit} descriptors`, async (t) => {
     // The scrub finds the shards of this segment missing, and they are rebuilt.
     const segments = join(pool.disks[limit % DISKS] ?? '', 'segments');
     await rm(join(segments, (await readdir(segments))[0] ?? ''));
     t.equal((await mountWith(limit)).code, 0);
     const reading = wrongFiles();
-    await Promise.all([write(`new${limit}`, 20 * MiB), pool.ostraka(['scrub', pool.name], { mayFail: true, limitMs: 300_000 })]);
+    await Promise.all([
+      write(`new${limit}`, 20 * MiB),
+      pool.ostraka(['scrub', pool.name], { mayFail: true, limitMs: 300_000 }),
+    ]);
     t.same(await reading, []);
     await pool.ostraka(['heal', pool.name], { limitMs: 300_000 });
     await rm(pool.at(`new${limit}`));
     files.delete(`new${limit}`);
     await unmountCleanly(t);
   });
+}
 
 t.test('calls wait while no descriptor is available at all', async (t) => {
   await pool.mount();
   const pid = String(await pool.pid());
   await writeFile(pool.at('small'), 'for the replicas', { flush: true });
-  // One shell lowers the limit and raises it again: starting a process would wait for the open file to be flushed. The replicas are written
-  // every five seconds, and must meet the shortage too.
-  const shortage = run('sh', ['-c', 'prlimit --pid $1 --nofile=3: && sleep 7 && prlimit --pid $1 --nofile=1024:', 'sh', pid]);
+  // One shell lowers the limit and raises it again: starting a process would wait for the open file to be flushed. The
+  // replicas are written every five seconds, and must meet the shortage too.
+  const shortage = run('sh', [
+    '-c',
+    'prlimit --pid $1 --nofile=3: && sleep 7 && prlimit --pid $1 --nofile=1024:',
+    'sh',
+    pid,
+  ]);
   await until('the limit is low', async () => /open files +3 /.test(await readFile(`/proc/${pid}/limits`, 'latin1')));
   const [wrong] = await Promise.all([wrongFiles(), write('during'), shortage]);
   t.same(wrong, []);

@@ -1,10 +1,12 @@
 /**
- * Tests that space is freed (I10) on ext4 and xfs, after files of all sizes are written, overwritten, truncated, appended to and deleted,
- * with a `kill -9` in between. The collector and the compactor alone must shrink each disk's `segments/` to the size of the remaining
- * files, and to its initial size once those are deleted too. `df` of the mount must follow, with no requirement on speed.
+ * Tests that space is freed (I10) on ext4 and xfs, after files of all sizes are written, overwritten, truncated,
+ * appended to and deleted, with a `kill -9` in between. The collector and the compactor alone must shrink each disk's
+ * `segments/` to the size of the remaining files, and to its initial size once those are deleted too. `df` of the mount
+ * must follow, with no requirement on speed.
  *
  * The remaining small files are adjacent, because packs with scattered holes are repacked only every five minutes
- * (test/engine/namespace/packing/repack.test.ts). The index and its log in `quorum/` shrink by their own rules and are counted separately.
+ * (test/engine/namespace/packing/repack.test.ts). The index and its log in `quorum/` shrink by their own rules and are
+ * counted separately.
  */
 import t from 'tap';
 import { mkdir, open, readdir, readFile, rm, stat, statfs, truncate, writeFile } from 'node:fs/promises';
@@ -18,7 +20,10 @@ const MiB = 1024 ** 2;
 /** mkfs.xfs makes nothing smaller than 300 MiB. */
 const DISK_BYTES = 320 * MiB;
 const DISKS = 6;
-/** What a disk's `segments/` may keep when nothing is stored: the room ahead of the segment that takes records, which `df` counts as free, and directories. */
+/**
+ * What a disk's `segments/` may keep when nothing is stored: the room ahead of the segment that takes records, which
+ * `df` counts as free, and directories.
+ */
 const KEPT_BYTES = DISK_BYTES / 64 + 1 * MiB;
 /** What `df` of the mount may be short of: block maps and directories, of four disks. */
 const DF_SLACK_BYTES = 4 * MiB;
@@ -62,7 +67,9 @@ async function churn(pool: TestPool, folder: string, random: Random): Promise<vo
   for (let i = 0; i < 60; i++) await writeFile(at(`middle${i}`), random.bytes(random.below(1 * MiB)));
   for (let i = 0; i < 6; i++) {
     const file = await open(at(`big${i}`), 'r+');
-    for (let n = 0; n < 20; n++) await file.write(random.bytes(1 + random.below(300_000)), 0, undefined, random.below(12 * MiB));
+    for (let n = 0; n < 20; n++) {
+      await file.write(random.bytes(1 + random.below(300_000)), 0, undefined, random.below(12 * MiB));
+    }
     if (i % 2 === 0) await file.sync();
     await file.close();
   }
@@ -75,9 +82,14 @@ async function churn(pool: TestPool, folder: string, random: Random): Promise<vo
   await truncate(at('big1'), 9 * MiB);
 }
 
-for (const fileSystem of ['ext4', 'xfs'] as const)
+for (const fileSystem of ['ext4', 'xfs'] as const) {
   t.test(fileSystem, async (t) => {
-    const pool = await TestPool.create(t, { disks: DISKS, loopBytes: DISK_BYTES, fileSystem, name: `df${process.pid}` });
+    const pool = await TestPool.create(t, {
+      disks: DISKS,
+      loopBytes: DISK_BYTES,
+      fileSystem,
+      name: `df${process.pid}`,
+    });
     const random = seededRandom(fileSystem.length);
     await pool.mount();
     // Each disk gets one some time after it is in.
@@ -108,11 +120,15 @@ for (const fileSystem of ['ext4', 'xfs'] as const)
     t.ok(sum(await diskUse(pool, 'segments')) > 200 * MiB, 'much was stored');
 
     const left = new Map<string, Buffer>();
-    for (const folder of ['a', 'b'])
+    for (const folder of ['a', 'b']) {
       for (const name of await readdir(pool.at(folder))) {
-        if (/^(small1[0-9]|middle\d+7)$/.test(name)) left.set(join(folder, name), await readFile(pool.at(folder, name)));
-        else await rm(pool.at(folder, name));
+        if (/^(small1[0-9]|middle\d+7)$/.test(name)) {
+          left.set(join(folder, name), await readFile(pool.at(folder, name)));
+        } else {
+          await rm(pool.at(folder, name));
+        }
       }
+    }
     await rm(pool.at('torn'), { force: true });
     t.equal(left.size, 30, 'a few files stay');
     const leftBytes = sum([...left.values()].map(({ length }) => length));
@@ -163,3 +179,4 @@ for (const fileSystem of ['ext4', 'xfs'] as const)
     t.comment(`bytes more than before: ${more.join(', ')}; segments: ${files.join(', ')}`);
     await pool.unmount();
   });
+}

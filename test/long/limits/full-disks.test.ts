@@ -1,7 +1,8 @@
 /**
- * Fills disks to the last block, both through the pool and from another program that also takes the reserves (I4, I8, I10). ENOSPC must
- * come from `open`, `write`, `fsync` or `close`: every file that closed successfully is verified, also after kills and remounts of the full
- * pool. After deletion the pool must accept writes again, and `df` must return to its initial value.
+ * Fills disks to the last block, both through the pool and from another program that also takes the reserves (I4, I8,
+ * I10). ENOSPC must come from `open`, `write`, `fsync` or `close`: every file that closed successfully is verified,
+ * also after kills and remounts of the full pool. After deletion the pool must accept writes again, and `df` must
+ * return to its initial value.
  */
 import t from 'tap';
 import { createHash } from 'node:crypto';
@@ -17,8 +18,8 @@ const DISK_BYTES = 200 * MiB;
 const OTHER_DISK_BYTES = 320 * MiB;
 const FULL = new Set(['ENOSPC', 'EDQUOT']);
 /**
- * How far `df` may differ from an empty pool, apart from the index files, which keep their size. This covers block maps, rounding, and
- * btrfs's trees and their reserve.
+ * How far `df` may differ from an empty pool, apart from the index files, which keep their size. This covers block
+ * maps, rounding, and btrfs's trees and their reserve.
  */
 const DF_SLACK_BYTES = { ext4: 4 * MiB, xfs: 4 * MiB, btrfs: 20 * MiB };
 
@@ -35,7 +36,9 @@ async function write(path: string, content: Buffer, sync: boolean): Promise<stri
     const file = await open(path, 'wx');
     try {
       step = 'write';
-      for (let at = 0; at < content.length; at += 1 * MiB) await file.write(content, at, Math.min(1 * MiB, content.length - at), at);
+      for (let at = 0; at < content.length; at += 1 * MiB) {
+        await file.write(content, at, Math.min(1 * MiB, content.length - at), at);
+      }
       step = 'fsync';
       if (sync) await file.sync();
       step = 'close';
@@ -61,8 +64,9 @@ async function fill(t: Checks, folder: string, files: Files, random: Random): Pr
     const bytes = Buffer.concat(Array.from({ length: 64 }, () => content));
     const name = `f${files.size}-${number++}`;
     const step = await write(join(folder, name), bytes, number % 3 === 0);
-    if (step === undefined) files.set(name, createHash('sha256').update(bytes).digest('hex'));
-    else {
+    if (step === undefined) {
+      files.set(name, createHash('sha256').update(bytes).digest('hex'));
+    } else {
       refused.set(step, (refused.get(step) ?? 0) + 1);
       sizes = sizes.filter((size) => size < most);
       // A program would remove a file that was refused, and that must work.
@@ -80,19 +84,23 @@ async function whole(t: Checks, folder: string, files: Files, when: string): Pro
   const wrong: string[] = [];
   for (const [name, digest] of files) {
     const content = await readFile(join(folder, name)).catch((error: NodeJS.ErrnoException) => error.code ?? 'no code');
-    if (typeof content === 'string') wrong.push(`${name}: ${content}`);
-    else if (createHash('sha256').update(content).digest('hex') !== digest) wrong.push(`${name}: ${content.length} bytes that are others`);
+    if (typeof content === 'string') {
+      wrong.push(`${name}: ${content}`);
+    } else if (createHash('sha256').update(content).digest('hex') !== digest) {
+      wrong.push(`${name}: ${content.length} bytes that are others`);
+    }
   }
   t.same(wrong.slice(0, 20), [], `${when}: ${files.size} acknowledged files are whole`);
 }
 
 /** Removes all files but every `keep`th. */
 async function remove(folder: string, files: Files, keep: number): Promise<void> {
-  for (const [i, name] of [...files.keys()].entries())
+  for (const [i, name] of [...files.keys()].entries()) {
     if (i % keep !== 0) {
       await unlink(join(folder, name));
       files.delete(name);
     }
+  }
 }
 
 const worksAgain = (pool: TestPool, name: string): Promise<void> =>
@@ -128,7 +136,10 @@ async function diskUse(pool: TestPool, folder: string): Promise<number> {
 /** Takes every block of a disk's file system, as another program that runs as root could. */
 async function stuff(pool: TestPool, disk: number): Promise<void> {
   const path = join(pool.disks[disk] ?? '', 'stuffing');
-  const said = await run('dd', ['if=/dev/zero', `of=${path}`, 'bs=64k', 'conv=fsync', 'status=none'], { mayFail: true, limitMs: 300_000 });
+  const said = await run('dd', ['if=/dev/zero', `of=${path}`, 'bs=64k', 'conv=fsync', 'status=none'], {
+    mayFail: true,
+    limitMs: 300_000,
+  });
   if (!said.stderr.includes('No space left')) throw new Error(`${path} did not fill the disk: ${said.stderr}`);
   // The last blocks, one by one.
   await run('dd', ['if=/dev/zero', `of=${path}.last`, 'bs=1k', 'conv=fsync', 'status=none'], { mayFail: true });
@@ -138,7 +149,7 @@ async function unstuff(pool: TestPool, disk: number): Promise<void> {
   for (const name of ['stuffing', 'stuffing.last']) await rm(join(pool.disks[disk] ?? '', name), { force: true });
 }
 
-for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const)
+for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const) {
   t.test(`filled by files until nothing goes in: ${fileSystem}`, async (t) => {
     const diskBytes = fileSystem === 'ext4' ? DISK_BYTES : OTHER_DISK_BYTES;
     const pool = await TestPool.create(t, { loopBytes: diskBytes, fileSystem });
@@ -165,7 +176,8 @@ for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const)
     for (const name of await readdir(pool.mountpoint)) await unlink(pool.at(name));
     await pool.ostraka(['sync', pool.name]);
     await until('no record is left', async () => (await diskUse(pool, 'segments')) < aheadBytes(diskBytes), 90_000);
-    // Four of six blocks are data, and the fullest disk determines the free space. The voters' logs end in separate files.
+    // Four of six blocks are data, and the fullest disk determines the free space. The voters' logs end in separate
+    // files.
     const index = async (): Promise<number> =>
       4 * Math.max(...(await diskUses(pool, 'quorum')).map((bytes, disk) => bytes - (indexBefore[disk] ?? 0)));
     await until(
@@ -178,6 +190,7 @@ for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const)
     );
     await pool.unmount();
   });
+}
 
 t.test('what is deleted makes room at once', async (t) => {
   const pool = await TestPool.create(t, { loopBytes: DISK_BYTES });
@@ -217,9 +230,11 @@ t.test('filled from outside, the reserves too', async (t) => {
     let refused = 0;
     for (let i = 0; i < 300 && refused < 3; i++) {
       const content = Buffer.from(random.bytes(200_000));
-      if ((await write(pool.at(`${name}${i}`), content, i % 2 === 0)) === undefined)
+      if ((await write(pool.at(`${name}${i}`), content, i % 2 === 0)) === undefined) {
         files.set(`${name}${i}`, createHash('sha256').update(content).digest('hex'));
-      else refused++;
+      } else {
+        refused++;
+      }
     }
     t.equal(refused, 3, 'the pool says ENOSPC');
   };
@@ -229,7 +244,11 @@ t.test('filled from outside, the reserves too', async (t) => {
   await writeUntilRefused('late');
   await unstuffAll();
   await worksAgain(pool, 'again');
-  await until('all voters follow', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
+  await until(
+    'all voters follow',
+    async () => (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    60_000,
+  );
   await whole(t, pool.mountpoint, files, 'with room again, without a new mount');
 
   await stuffAll();
@@ -237,13 +256,19 @@ t.test('filled from outside, the reserves too', async (t) => {
   await pool.kill9();
   // Recovery writes a promise to each voter. If even that does not fit, the pool is read-only and reports why.
   const said = await pool.mount();
-  if ((await pool.status()).state === 'read-only') t.match(said.stderr, /full|[Nn]o space|ENOSPC/, 'it says why it can only be read');
+  if ((await pool.status()).state === 'read-only') {
+    t.match(said.stderr, /full|[Nn]o space|ENOSPC/, 'it says why it can only be read');
+  }
   await whole(t, pool.mountpoint, files, 'killed with disks without a block');
   await pool.unmount();
   await unstuffAll();
   await pool.mount();
   await worksAgain(pool, 'again');
-  await until('all voters follow', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
+  await until(
+    'all voters follow',
+    async () => (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    60_000,
+  );
   await pool.remount();
   await whole(t, pool.mountpoint, files, 'after all');
   t.equal((await pool.status()).endangered_blobs, 0);
@@ -268,7 +293,11 @@ t.test('one full disk among emptier ones does not stop the pool', async (t) => {
   await whole(t, pool.mountpoint, files, 'killed');
   await unstuff(pool, 0);
   await pool.remount();
-  await until('all voters follow', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
+  await until(
+    'all voters follow',
+    async () => (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    60_000,
+  );
   await writeFile(pool.at('after'), 'after');
   await pool.unmount();
 });

@@ -1,22 +1,37 @@
 /** On a full pool every operation that frees space works, whether file data or the index filled the disks. */
-import { link, mkdir, open, readdir, readFile, rename, rm, stat, statfs, truncate, unlink, writeFile } from 'node:fs/promises';
+import {
+  link,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  statfs,
+  truncate,
+  unlink,
+  writeFile,
+} from 'node:fs/promises';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
-const sh = (script: string, ...args: string[]) => run('sh', ['-c', script, 'sh', ...args], { mayFail: true, limitMs: 600_000 });
+const sh = (script: string, ...args: string[]) =>
+  run('sh', ['-c', script, 'sh', ...args], { mayFail: true, limitMs: 600_000 });
 const sizeOf = async (path: string): Promise<number> => (await stat(path)).size;
 
 /** Repeats `step` until it fails with ENOSPC, and returns how often it succeeded. */
 async function untilFull(step: (count: number) => Promise<unknown>): Promise<number> {
-  for (let count = 0; ; count++)
+  for (let count = 0; ; count++) {
     try {
       await step(count);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOSPC') return count;
       throw error;
     }
+  }
 }
 
 async function mounted(t: Test, diskBytes: number): Promise<TestPool> {
@@ -43,13 +58,18 @@ t.test('file data filled the disks', async (t) => {
   let fills = 0;
   /** Each step frees space, so the pool is filled again before the next one. */
   const fill = async (): Promise<void> => {
-    for (const bytes of [4 * MiB, 256 * 1024, 40_000])
+    for (const bytes of [4 * MiB, 256 * 1024, 40_000]) {
       await untilFull(() => writeFile(pool.at(`fill${fills++}`), Buffer.alloc(bytes, 'fill'), { flush: true }));
+    }
     await untilFull(() => writeFile(pool.at(`fill${fills++}`), Buffer.alloc(3000, 'fill')));
   };
   await fill();
   t.not((await sh('echo more >>"$1"', pool.at('kept'))).code, 0, 'a shell learns that its output was refused');
-  await t.rejects(writeFile(pool.at('kept'), Buffer.alloc(MiB)), { code: 'ENOSPC' }, 'a rewrite that does not fit fails');
+  await t.rejects(
+    writeFile(pool.at('kept'), Buffer.alloc(MiB)),
+    { code: 'ENOSPC' },
+    'a rewrite that does not fit fails',
+  );
   const steps: Record<string, () => Promise<unknown>> = {
     ': > file': () => run('sh', ['-c', ': >"$1"', 'sh', pool.at('redirected')]),
     ftruncate: () => run('truncate', ['-s', '1000', pool.at('truncated')]),
@@ -62,7 +82,8 @@ t.test('file data filled the disks', async (t) => {
       );
     },
     'O_TRUNC and a short write': () => writeFile(pool.at('rewritten'), 'short'),
-    'punching a hole': () => run('fallocate', ['--punch-hole', '-o', '0', '-l', String(old.length), pool.at('punched')]),
+    'punching a hole': () =>
+      run('fallocate', ['--punch-hole', '-o', '0', '-l', String(old.length), pool.at('punched')]),
     'a rename over a file': () => rename(pool.at('other'), pool.at('replaced')),
     removexattr: () => run('setfattr', ['-x', 'user.a', pool.at('kept')]),
     unlink: () => unlink(pool.at('removed')),
@@ -79,7 +100,10 @@ t.test('file data filled the disks', async (t) => {
   await noVoterRanOut(t, pool);
 });
 
-/** Each adds files to a directory until that is refused, and returns their number. Names of different rounds do not collide. */
+/**
+ * Each adds files to a directory until that is refused, and returns their number. Names of different rounds do not
+ * collide.
+ */
 const growths: Record<string, (directory: string, round: number) => Promise<number>> = {
   async 'extended attributes'(directory, round) {
     const value = 'v'.repeat(60_000);
@@ -95,17 +119,20 @@ const growths: Record<string, (directory: string, round: number) => Promise<numb
   async names(directory, round) {
     const long = 'n'.repeat(240);
     const nameOf = (count: number): string => `${directory}/${(count * 7919) % 1_000_003}-${round}${long}`;
-    return untilFull((count) => (count % 100 === 0 ? writeFile(nameOf(count), '') : link(nameOf(count - (count % 100)), nameOf(count))));
+    return untilFull((count) =>
+      count % 100 === 0 ? writeFile(nameOf(count), '') : link(nameOf(count - (count % 100)), nameOf(count)),
+    );
   },
 };
 
-for (const [what, grow] of Object.entries(growths))
+for (const [what, grow] of Object.entries(growths)) {
   t.test(`${what} filled the disks`, async (t) => {
     const pool = await mounted(t, 64 * MiB);
     await writeFile(pool.at('file'), Buffer.alloc(MiB, 'file'));
     await mkdir(pool.at('tree'));
     t.ok((await grow(pool.at('tree'), 0)) > 3, 'the index grew until it was refused');
-    // Some seconds after the last change the voters free their logs, and there is room again. A report of room must then be true.
+    // Some seconds after the last change the voters free their logs, and there is room again. A report of room must
+    // then be true.
     const look = async () => ({ blocks: (await statfs(pool.mountpoint)).bavail, status: await pool.status() });
     let seen = await look();
     for (let round = 1; round < 10 && (seen.blocks > 0 || seen.status.health !== 'failing'); round++) {
@@ -119,9 +146,14 @@ for (const [what, grow] of Object.entries(growths))
     await truncate(pool.at('file'), 0);
     t.match(await sh('rm -r "$1"', pool.at('tree')), { code: 0, stderr: /^$/ });
     await pool.ostraka(['sync', pool.name]);
-    await until('there is room again', () => writeFile(pool.at('again'), Buffer.alloc(MiB), { flush: true }).then(() => true), 120_000);
+    await until(
+      'there is room again',
+      () => writeFile(pool.at('again'), Buffer.alloc(MiB), { flush: true }).then(() => true),
+      120_000,
+    );
     await rm(pool.at('again'));
     t.same(await readdir(pool.mountpoint), ['file']);
     await noVoterRanOut(t, pool);
     await pool.unmount();
   });
+}

@@ -29,10 +29,15 @@ async function usedBytes(folder: string): Promise<number> {
 t.test('a replica shrinks on a disk that has no room for the journal of a full step', async (test) => {
   const pool = await TestPool.create(test, { disks: 2, loopBytes: [200 * MiB], raw: true });
   const [full = '', other = ''] = pool.disks;
-  const replica = await new SqliteReplicaStore({ clock: systemClock, log: silent }).open(new FolderDisk(full), DIRECTORY);
+  const replica = await new SqliteReplicaStore({ clock: systemClock, log: silent }).open(
+    new FolderDisk(full),
+    DIRECTORY,
+  );
   test.teardown(() => replica.close());
   const apply = (rows: readonly number[], value: Buffer | undefined): Promise<void> =>
-    applyFrom(new FolderDisk(other), replica, [data(must(replica.point, 'it stands'), ...rows.map((row) => ({ key: key(row), value })))]);
+    applyFrom(new FolderDisk(other), replica, [
+      data(must(replica.point, 'it stands'), ...rows.map((row) => ({ key: key(row), value }))),
+    ]);
   const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, at) => from + at);
   for (let row = 0; row < 1500; row += 15) await apply(range(row, 15), Buffer.alloc(60_000, row));
   // The rows at the end of the file stay, so each page that is freed has to be moved.

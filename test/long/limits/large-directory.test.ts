@@ -1,6 +1,6 @@
 /**
- * Creates, lists with cold caches, looks up, renames and removes the entries of a very large directory (OSTRAKA_ENTRIES, default 100,000).
- * Every name must appear once. The rates are printed but not asserted.
+ * Creates, lists with cold caches, looks up, renames and removes the entries of a very large directory
+ * (OSTRAKA_ENTRIES, default 100,000). Every name must appear once. The rates are printed but not asserted.
  */
 import t from 'tap';
 import { mkdir, readdir } from 'node:fs/promises';
@@ -44,17 +44,28 @@ t.test(`${entries} entries in one directory`, { skip: await lacking('python3') }
   const place = await Place.create(t);
   await mkdir(place.at('large'));
   const work = async (what: string): Promise<string[]> => {
-    const { stdout, stderr } = await run('python3', ['-I', '-c', WORK, what, place.at('large'), String(entries)], { limitMs: LIMIT_MS });
+    const { stdout, stderr } = await run('python3', ['-I', '-c', WORK, what, place.at('large'), String(entries)], {
+      limitMs: LIMIT_MS,
+    });
     t.comment(stderr.trim().replaceAll('\n', ', '));
     return stdout.trim().split('\n');
   };
   await work('make');
   await place.fresh();
   const moved = Math.ceil(entries / 10);
-  t.same(await work('use'), [`${entries} True`, 'True', `${entries} ${moved}`], 'each name is there once, from the disks, too');
+  t.same(
+    await work('use'),
+    [`${entries} True`, 'True', `${entries} ${moved}`],
+    'each name is there once, from the disks, too',
+  );
   t.same(await readdir(place.at('large')), []);
   await place.fresh();
   t.same(await readdir(place.at('large')), [], 'and in another mount');
-  if (place.pool !== undefined)
-    t.equal((await place.pool.ostraka(['check', place.pool.name], { limitMs: LIMIT_MS, mayFail: true })).code, 0, 'it checks');
+  if (place.pool !== undefined) {
+    t.equal(
+      (await place.pool.ostraka(['check', place.pool.name], { limitMs: LIMIT_MS, mayFail: true })).code,
+      0,
+      'it checks',
+    );
+  }
 });

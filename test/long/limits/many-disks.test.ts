@@ -1,6 +1,6 @@
 /**
- * Tests a pool of 64 disks with a 16+4 code: writing to all disks, reading without four, healing after a replacement, and adding a 65th.
- * The daemon must stay below its memory limit.
+ * Tests a pool of 64 disks with a 16+4 code: writing to all disks, reading without four, healing after a replacement,
+ * and adding a 65th. The daemon must stay below its memory limit.
  */
 import t from 'tap';
 import { readdir } from 'node:fs/promises';
@@ -29,12 +29,18 @@ t.test('64 disks', async (t) => {
   await pool.mount();
   const before = await pool.status();
   t.equal(before.code, '16+4');
-  t.same([before.disks.length, before.voters.length], [DISKS, 9], 'nine of them vote: as many losses as the code allows leave a majority');
+  t.same(
+    [before.disks.length, before.voters.length],
+    [DISKS, 9],
+    'nine of them vote: as many losses as the code allows leave a majority',
+  );
   await run('cp', ['-a', smallTree, pool.at('tree')], { limitMs: 120_000 });
   for (let i = 0; i < 16; i++) await randomFile(pool.at(`f${i}`), 16 * MiB);
   await pool.ostraka(['sync', pool.name]);
   const want = await digests(pool.mountpoint);
-  for (const disk of pool.disks.slice(0, DISKS)) t.not((await readdir(join(disk, 'segments'))).length, 0, `something is on ${disk}`);
+  for (const disk of pool.disks.slice(0, DISKS)) {
+    t.not((await readdir(join(disk, 'segments'))).length, 0, `something is on ${disk}`);
+  }
   await pool.unmount();
 
   const gone = [3, 17, 40, 63];
@@ -43,9 +49,15 @@ t.test('64 disks', async (t) => {
   await TestPool.dropCaches();
   t.same(differences(want, await digests(pool.mountpoint)), [], 'without four of them');
   want.set('meanwhile', await randomFile(pool.at('meanwhile'), 5 * MiB));
-  await pool.ostraka(['disk', 'replace', pool.name, must(pool.disks[3], 'disks'), must(spare[0], 'a spare')], { limitMs: 120_000 });
+  await pool.ostraka(['disk', 'replace', pool.name, must(pool.disks[3], 'disks'), must(spare[0], 'a spare')], {
+    limitMs: 120_000,
+  });
   for (const i of gone.slice(1)) await pool.mountDisk(i);
-  await until('they are taken back', async () => (await pool.status()).disks.every(({ state }) => state === 'online'), 120_000);
+  await until(
+    'they are taken back',
+    async () => (await pool.status()).disks.every(({ state }) => state === 'online'),
+    120_000,
+  );
   await pool.ostraka(['heal', pool.name, '--watch'], { limitMs: 400_000 });
   await pool.ostraka(['disk', 'add', pool.name, must(spare[1], 'two spares')]);
   const after = await pool.status();

@@ -1,7 +1,7 @@
 /**
- * Tests that the daemon stays below 300 MiB resident while 2 GiB are written and read, 50,000 small files are created and read cold, pages
- * of the large file are overwritten at random, and everything is deleted. All phases share one mount, so memory that one phase retains
- * counts in the next.
+ * Tests that the daemon stays below 300 MiB resident while 2 GiB are written and read, 50,000 small files are created
+ * and read cold, pages of the large file are overwritten at random, and everything is deleted. All phases share one
+ * mount, so memory that one phase retains counts in the next.
  */
 import t from 'tap';
 import { TestPool } from '../../support/pool.js';
@@ -39,7 +39,9 @@ os.fsync(fd)
 t.test('memory', async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
-  await run('dd', ['if=/dev/urandom', `of=${pool.at('big')}`, 'bs=1M', 'count=2048', 'status=none'], { limitMs: 240_000 });
+  await run('dd', ['if=/dev/urandom', `of=${pool.at('big')}`, 'bs=1M', 'count=2048', 'status=none'], {
+    limitMs: 240_000,
+  });
   await TestPool.dropCaches();
   await run('dd', [`if=${pool.at('big')}`, 'of=/dev/null', 'bs=1M', 'status=none'], { limitMs: 240_000 });
   const big = await pool.memory();

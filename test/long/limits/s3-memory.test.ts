@@ -1,4 +1,7 @@
-/** Tests that all processes of a server together stay below 600 MiB during a PUT and a GET of 5 GiB, and during 64 parallel uploads. */
+/**
+ * Tests that all processes of a server together stay below 600 MiB during a PUT and a GET of 5 GiB, and during 64
+ * parallel uploads.
+ */
 import { createHash, randomBytes } from 'node:crypto';
 import { Readable } from 'node:stream';
 import * as s3 from '@aws-sdk/client-s3';
@@ -42,7 +45,8 @@ async function staysSmall<T>(t: Test, what: string, act: () => Promise<T>): Prom
   return result;
 }
 
-const upload = (Key: string, mebibytes: number) => client.send(new s3.PutObjectCommand({ Bucket, Key, ...streamOf(mebibytes) }));
+const upload = (Key: string, mebibytes: number) =>
+  client.send(new s3.PutObjectCommand({ Bucket, Key, ...streamOf(mebibytes) }));
 
 t.test('one large object', async (t) => {
   const { ETag } = await staysSmall(t, 'a PUT of 5 GiB', () => upload('large', 5 * 1024));

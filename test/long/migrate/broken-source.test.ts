@@ -1,4 +1,7 @@
-/** Migrates from a server that has one kind of broken answer for each bucket. None may end the daemon, or pass for a success. */
+/**
+ * Migrates from a server that has one kind of broken answer for each bucket. None may end the daemon, or pass for a
+ * success.
+ */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -22,12 +25,19 @@ interface Quirk {
 const xml = (name: string, ...children: readonly string[]): string => `<${name}>${children.join('')}</${name}>`;
 const fields = (given: object): string[] => Object.entries(given).map(([name, value]) => xml(name, String(value)));
 const locking = (rule: object): Record<string, string> => ({
-  'object-lock': xml('ObjectLockConfiguration', xml('ObjectLockEnabled', 'Enabled'), xml('Rule', xml('DefaultRetention', ...fields(rule)))),
+  'object-lock': xml(
+    'ObjectLockConfiguration',
+    xml('ObjectLockEnabled', 'Enabled'),
+    xml('Rule', xml('DefaultRetention', ...fields(rule))),
+  ),
 });
 const lifecycle = (rule: string): Quirk => ({
   documents: { lifecycle: xml('LifecycleConfiguration', xml('Rule', xml('Status', 'Enabled'), xml('Filter'), rule)) },
 });
-const retained = (until: string) => ({ 'x-amz-object-lock-mode': 'COMPLIANCE', 'x-amz-object-lock-retain-until-date': until });
+const retained = (until: string) => ({
+  'x-amz-object-lock-mode': 'COMPLIANCE',
+  'x-amz-object-lock-retain-until-date': until,
+});
 const policy = (text: string): Quirk => ({ documents: { policy: text } });
 const grant = xml('Grant', xml('Grantee', xml('URI', 'http://acs.amazonaws.com/groups/global/AllUsers')));
 
@@ -93,7 +103,11 @@ const server = createServer({ maxHeaderSize: 2 ** 20 }, (request, response) => {
   const all: Record<string, string> = {
     versioning: xml('VersioningConfiguration', xml('Status', 'Enabled')),
     versions: xml('ListVersionsResult', xml('EncodingType', 'url'), xml('Version', ...fields({ ...ENTRY, ...entry }))),
-    'list-type': xml('ListBucketResult', xml('EncodingType', 'url'), xml('Contents', ...fields({ ...ENTRY, ...entry }))),
+    'list-type': xml(
+      'ListBucketResult',
+      xml('EncodingType', 'url'),
+      xml('Contents', ...fields({ ...ENTRY, ...entry })),
+    ),
     ...documents,
   };
   const asked = [...query.keys()].filter((each) => each !== 'versionId' && each !== 'partNumber');
@@ -109,10 +123,17 @@ t.teardown(() => server.close().closeAllConnections());
 const from = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const { pool } = await S3Pool.create(t, { mounted: false, disks: 3 });
 
-for (const round of ['a first run', 'a second run, from a MinIO'])
+for (const round of ['a first run', 'a second run, from a MinIO']) {
   await t.test(round, async (t) => {
     const keys = { accessKeyId: 'dummy', secretAccessKey: 'dummy' };
-    const { buckets, problems, refused } = await migrate(pool, from, keys, '--delete', '--bucket', Object.keys(QUIRKS).join(','));
+    const { buckets, problems, refused } = await migrate(
+      pool,
+      from,
+      keys,
+      '--delete',
+      '--bucket',
+      Object.keys(QUIRKS).join(','),
+    );
     t.strictSame(refused, []);
     t.strictSame(
       Object.keys(QUIRKS).filter((name) => buckets[name]?.state === 'complete'),
@@ -122,3 +143,4 @@ for (const round of ['a first run', 'a second run, from a MinIO'])
     isMinio = true;
     await pool.ostraka(['check', pool.name]);
   });
+}

@@ -1,4 +1,7 @@
-/** Migrates buckets into an encrypted cluster with two partitions, through a node that leads neither, and across a change of leader. */
+/**
+ * Migrates buckets into an encrypted cluster with two partitions, through a node that leads neither, and across a
+ * change of leader.
+ */
 import {
   CopyObjectCommand,
   CreateBucketCommand,
@@ -24,12 +27,15 @@ t.test('a migration into a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
   await old.withClient(async (client) => {
     for (const Bucket of BUCKETS) {
       await client.send(new CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
-      for (const Key of ['a', 'a', 'slow']) await client.send(new PutObjectCommand({ Bucket, Key, Body: `${Bucket} ${Key}` }));
+      for (const Key of ['a', 'a', 'slow']) {
+        await client.send(new PutObjectCommand({ Bucket, Key, Body: `${Bucket} ${Key}` }));
+      }
     }
   });
   const proxy = await FaultyProxy.before(t, old.endpoint);
   const source = ['--from', proxy.endpoint, '--profile', old.profile, '--bucket', BUCKETS.join(',')];
-  const migrate = async (...more: string[]) => (await cluster.json<{ buckets: Migration[] }>('two', 'migrate', NAME, ...more)).buckets;
+  const migrate = async (...more: string[]) =>
+    (await cluster.json<{ buckets: Migration[] }>('two', 'migrate', NAME, ...more)).buckets;
 
   t.match(await migrate(...source, '--dry-run'), [{ copied_versions: 3 }, { copied_versions: 3 }]);
   proxy.fault = ({ url = '' }) => (url.includes('/slow?versionId') ? 'hold' : undefined);
@@ -47,7 +53,9 @@ t.test('a migration into a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     await migrate(...source, '--watch'),
     BUCKETS.map((bucket) => ({ bucket, state: 'complete', copied_versions: 1 })),
   );
-  const shown = await Promise.all(BUCKETS.map((bucket) => cluster.json<BucketReport>('one', 'bucket', 'show', NAME, bucket)));
+  const shown = await Promise.all(
+    BUCKETS.map((bucket) => cluster.json<BucketReport>('one', 'bucket', 'show', NAME, bucket)),
+  );
   t.strictSame(
     shown.map(({ partition, owner }) => [partition, owner]),
     [
@@ -56,22 +64,35 @@ t.test('a migration into a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     ],
   );
   const client = cluster.client('one', await cluster.createKey('admin', '--admin'));
-  for (const bucket of BUCKETS)
+  for (const bucket of BUCKETS) {
     t.strictSame(await historiesOf(client, bucket), await old.withClient((theirs) => historiesOf(theirs, bucket)));
+  }
 
-  await old.withClient((theirs) => theirs.send(new CreateMultipartUploadCommand({ Bucket: 'second', Key: 'unfinished' })));
-  await t.rejects(migrate(...source, '--watch'), /unfinished multipart uploads/, 'the other partition lists what it has left out');
+  await old.withClient((theirs) =>
+    theirs.send(new CreateMultipartUploadCommand({ Bucket: 'second', Key: 'unfinished' })),
+  );
+  await t.rejects(
+    migrate(...source, '--watch'),
+    /unfinished multipart uploads/,
+    'the other partition lists what it has left out',
+  );
 
   const other = await ModelSource.start(t);
-const Bucket = 'ids';
+  const Bucket = 'ids';
   const Objects = ['a', 'z'].map((Key) => ({ Key, VersionId: other.put(Bucket, Key, 'old') }));
   for (const { Key } of Objects) other.put(Bucket, Key, 'newer');
   await migrate('--from', other.endpoint, '--profile', old.profile, '--bucket', Bucket, '--watch');
   await cluster.json('one', 'bucket', 'split', NAME, Bucket, '--at', 'm');
   for (const { Key, VersionId } of Objects) {
-    t.match(await client.send(new HeadObjectCommand({ Bucket, Key, VersionId })), { VersionId, ContentLength: 3 }, 'the old id works');
+    t.match(
+      await client.send(new HeadObjectCommand({ Bucket, Key, VersionId })),
+      { VersionId, ContentLength: 3 },
+      'the old id works',
+    );
     for (const to of BUCKETS) {
-      await client.send(new CopyObjectCommand({ Bucket: to, Key, CopySource: `${Bucket}/${Key}?versionId=${VersionId}` }));
+      await client.send(
+        new CopyObjectCommand({ Bucket: to, Key, CopySource: `${Bucket}/${Key}?versionId=${VersionId}` }),
+      );
       t.match(await client.send(new HeadObjectCommand({ Bucket: to, Key })), { ContentLength: 3 });
     }
   }

@@ -8,7 +8,7 @@ import { S3Pool } from '../../support/s3-pool.js';
 
 t.test('the console shows the migrations', { ...needsChromium, timeout: 400_000 }, async (t) => {
   const old = await S3Pool.create(t, { mounted: false, disks: 3 });
-const pool = await TestPool.create(t);
+  const pool = await TestPool.create(t);
   for (const Bucket of ['archive', 'logs', 'photos']) {
     await old.client.send(new CreateBucketCommand({ Bucket }));
     await old.client.send(new PutObjectCommand({ Bucket, Key: 'a', Body: Buffer.alloc(100_000) }));
@@ -18,11 +18,17 @@ const pool = await TestPool.create(t);
   proxy.fault = ({ url }) => (url === '/photos/a' ? 'hold' : undefined);
   await pool.mount();
   const page = await (await ConsoleRig.create(t, pool)).operator(t);
-  await pool.ostraka(['migrate', pool.name, '--from', proxy.endpoint], { env: keysIn(pool, old.credentials), mayFail: true });
+  await pool.ostraka(['migrate', pool.name, '--from', proxy.endpoint], {
+    env: keysIn(pool, old.credentials),
+    mayFail: true,
+  });
 
   await visit(page, '#/buckets');
-  const row = (pattern: RegExp) => page.getByRole('table', { name: 'Migrations' }).getByRole('row').filter({ hasText: pattern });
-  for (const pattern of [/archive.*1 version.*Complete/, /logs.*Items left out/, /photos.*Copying/]) await row(pattern).waitFor();
+  const row = (pattern: RegExp) =>
+    page.getByRole('table', { name: 'Migrations' }).getByRole('row').filter({ hasText: pattern });
+  for (const pattern of [/archive.*1 version.*Complete/, /logs.*Items left out/, /photos.*Copying/]) {
+    await row(pattern).waitFor();
+  }
   await checkAccessibility(t, page, 'migrations');
   await screenshots(page, 'migrations');
   await row(/photos/)
@@ -33,5 +39,8 @@ const pool = await TestPool.create(t);
   await page.getByRole('dialog').getByText('The unfinished multipart uploads').waitFor();
   await checkAccessibility(t, page, 'migration-items');
   await screenshots(page, 'migration-items');
-  t.match(await pool.ostraka(['migrate', pool.name], { mayFail: true }), { code: 1, stdout: /photos +interrupted[^]*Left out: logs/ });
+  t.match(await pool.ostraka(['migrate', pool.name], { mayFail: true }), {
+    code: 1,
+    stdout: /photos +interrupted[^]*Left out: logs/,
+  });
 });

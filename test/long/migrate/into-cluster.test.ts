@@ -19,7 +19,7 @@ process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
 const BUCKETS = ['holidays', 'work'];
 const blocks = [...(await readSource('docs/guides/cluster.md')).text.matchAll(/^```sh\n# On (nas|h1)\n([^]*?)^```/gm)];
 
-for (const [way, steps] of Object.entries({ backup: blocks.slice(0, 1), migrate: blocks.slice(1) }))
+for (const [way, steps] of Object.entries({ backup: blocks.slice(0, 1), migrate: blocks.slice(1) })) {
   t.test(`a pool becomes a cluster with ${way}`, { skip: lacksEtcd() || lacksSshd, timeout: 900_000 }, async (t) => {
     const [node] = (await loopbackCluster(t, 1, ['--partitions', '2', '--lease', '30'])).nodes as [LoopbackNode];
     await Promise.all([node.leads(0), node.leads(1)]);
@@ -31,7 +31,10 @@ for (const [way, steps] of Object.entries({ backup: blocks.slice(0, 1), migrate:
     await nas.mount();
     const alice = (await nas.json(['key', 'create', 'photos', 'alice'])) as NewKeyReport;
     const admin = (await nas.json(['key', 'create', 'photos', 'admin', '--admin'])) as NewKeyReport;
-    await appendFile(credentialsFile, `[${way}]\naws_access_key_id=${admin.access_key}\naws_secret_access_key=${admin.secret_key}\n`);
+    await appendFile(
+      credentialsFile,
+      `[${way}]\naws_access_key_id=${admin.access_key}\naws_secret_access_key=${admin.secret_key}\n`,
+    );
     const client = (endpoint: string, key: NewKeyReport): S3 => {
       const credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
       const s3 = new S3({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true, defaultsMode: 'legacy' });
@@ -62,11 +65,19 @@ for (const [way, steps] of Object.entries({ backup: blocks.slice(0, 1), migrate:
     }
 
     t.strictSame(await histories(client(node.endpoint, admin)), wanted);
-    await t.resolves(client(node.endpoint, alice).putObject({ Bucket: 'holidays', Key: 'new', Body: 'new' }), 'the owner keeps her key');
+    await t.resolves(
+      client(node.endpoint, alice).putObject({ Bucket: 'holidays', Key: 'new', Body: 'new' }),
+      'the owner keeps her key',
+    );
     const buckets = await node.json<BucketReport[]>('bucket', 'list', CLUSTER);
     t.same(buckets.map(({ partition }) => partition).sort(), way === 'backup' ? [0, 0] : [0, 1]);
-    t.match(await node.ostraka(['bucket', 'create', `${CLUSTER}.1`, 'holidays'], true), { code: 4 }, 'the name is taken everywhere');
+    t.match(
+      await node.ostraka(['bucket', 'create', `${CLUSTER}.1`, 'holidays'], true),
+      { code: 4 },
+      'the name is taken everywhere',
+    );
     if (way !== 'backup') return;
     await node.json('mount', CLUSTER, node.mountpoint);
     t.equal(await readFile(join(node.mountpoint, 'outside'), 'utf8'), 'of any bucket');
   });
+}

@@ -1,4 +1,6 @@
-/** Continues the migrations that release 0.3.0 has begun. OSTRAKA_RELEASE_0_3 can name a directory with a build of it. */
+/**
+ * Continues the migrations that release 0.3.0 has begun. OSTRAKA_RELEASE_0_3 can name a directory with a build of it.
+ */
 import { DeleteObjectCommand, GetObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { ModelSource, refusal } from '../../copies/migration/model-source.js';
@@ -25,7 +27,10 @@ t.test('a run continues where the release has stopped', { skip, timeout: 600_000
   old.quirk = ({ pathname, searchParams }) =>
     pathname === '/half/missing' && searchParams.size === 1 ? refusal(403, 'AccessDenied') : undefined;
   await pool.unmount();
-  t.match(await released('migrate', '--from', old.endpoint, '--bucket', 'half,plain'), { code: 1, stdout: /half\/missing/ });
+  t.match(await released('migrate', '--from', old.endpoint, '--bucket', 'half,plain'), {
+    code: 1,
+    stdout: /half\/missing/,
+  });
   old.quirk = () => undefined;
 
   await served.start();
@@ -34,8 +39,16 @@ t.test('a run continues where the release has stopped', { skip, timeout: 600_000
   await client.send(new DeleteObjectCommand({ Bucket: 'plain', Key: 'deleted' }));
   for (const copied of [2, 0]) {
     const outcome = await migrate(pool, old.endpoint, old.credentials, '--bucket', 'half,plain', '--delete');
-    t.match(outcome, { code: 10, copied, buckets: { half: { state: 'complete' } }, problems: [/^plain\/deleted: a client/] });
-    t.strictSame([await read('half', 'reversed'), await read('half', 'missing'), await byOldIds()], ['three', 'x', bodies]);
+    t.match(outcome, {
+      code: 10,
+      copied,
+      buckets: { half: { state: 'complete' } },
+      problems: [/^plain\/deleted: a client/],
+    });
+    t.strictSame(
+      [await read('half', 'reversed'), await read('half', 'missing'), await byOldIds()],
+      ['three', 'x', bodies],
+    );
   }
   await t.rejects(read('half', 'marker', marker), { name: 'MethodNotAllowed' });
   await pool.unmount();

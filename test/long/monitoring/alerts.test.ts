@@ -1,4 +1,7 @@
-/** Tests the alerts of real faults: a damaged shard, and a device that returns only errors while the pool is being written. */
+/**
+ * Tests the alerts of real faults: a damaged shard, and a device that returns only errors while the pool is being
+ * written.
+ */
 import t from 'tap';
 import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,7 +14,8 @@ const MiB = 1024 ** 2;
 t.test('damage and a dying device are reported, and so is the end of each', async (t) => {
   const pool = await TestPool.create(t, { loopBytes: 256 * MiB });
   const hook = await startWebhook(t);
-  const reaches = (kind: string): Promise<void> => until(kind, async () => kindsOf(hook.events()).includes(kind), 60_000);
+  const reaches = (kind: string): Promise<void> =>
+    until(kind, async () => kindsOf(hook.events()).includes(kind), 60_000);
   await pool.ostraka(['alert', 'add', pool.name, '--webhook', hook.url]);
   await pool.mount();
   await randomFile(pool.at('file'), 8 * MiB);

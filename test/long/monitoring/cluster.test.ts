@@ -28,18 +28,27 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
   await writeFile(`${script}.out`, '');
   const alerts = async (kind: string): Promise<string[]> =>
     (await readFile(`${script}.out`, 'utf8')).split('\n').filter((line) => line.endsWith(kind));
-  const alerted = (kind: string, count: number): Promise<void> => until(kind, async () => (await alerts(kind)).length >= count, WAIT_MS);
+  const alerted = (kind: string, count: number): Promise<void> =>
+    until(kind, async () => (await alerts(kind)).length >= count, WAIT_MS);
 
   await t.test('only --all reaches beyond the named partition', async (t) => {
     const names = async (): Promise<string[][]> => {
-      const { partitions } = await b.json<{ partitions: { snapshots: { name: string }[] }[] }>('snapshot', 'list', CLUSTER, '--all');
+      const { partitions } = await b.json<{ partitions: { snapshots: { name: string }[] }[] }>(
+        'snapshot',
+        'list',
+        CLUSTER,
+        '--all',
+      );
       return partitions.map(({ snapshots }) => snapshots.map(({ name }) => name));
     };
     t.match(await all('snapshot', 'create', CLUSTER, 'monday'), { code: 0 });
     t.match(await all('snapshot', 'delete', SECOND, 'monday'), { code: 2, stderr: /only one partition/ });
     await a.json('snapshot', 'delete', CLUSTER, 'monday');
     t.same(await names(), [[], ['monday']]);
-    t.match(await all('snapshot', 'delete', CLUSTER, 'monday'), { code: 0, stdout: /"near" does not exist.*"near.1" is deleted/s });
+    t.match(await all('snapshot', 'delete', CLUSTER, 'monday'), {
+      code: 0,
+      stdout: /"near" does not exist.*"near.1" is deleted/s,
+    });
     t.match(await all('snapshot', 'delete', CLUSTER, 'monday'), { code: 3 });
     await all('snapshot', 'create', CLUSTER, 'held');
     await all('snapshot', 'hold', CLUSTER, 'held', '--until', '1d');
@@ -59,7 +68,9 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
       await b.json('alert', 'test', CLUSTER, '--all'),
       nodes.map(({ name }) => ({ node: name, error: null })),
     );
-    const following = spawn(process.execPath, [mainProgram, 'events', CLUSTER, '--all', '--follow'], { env: environmentIn(b.folder) });
+    const following = spawn(process.execPath, [mainProgram, 'events', CLUSTER, '--all', '--follow'], {
+      env: environmentIn(b.folder),
+    });
     t.teardown(() => void following.kill());
     let followed = '';
     following.stdout.on('data', (text: Buffer) => (followed += String(text)));
@@ -79,7 +90,14 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     const scrubs = (): number => followed.split('The scrub finished').length - 1;
     await until('--follow has printed them', async () => scrubs() >= 3, WAIT_MS);
     t.equal(scrubs(), 3);
-    const lines = await b.json<ClusterAudit['items']>('audit', CLUSTER, '--partition', '1', '--operation', 'snapshot-create');
+    const lines = await b.json<ClusterAudit['items']>(
+      'audit',
+      CLUSTER,
+      '--partition',
+      '1',
+      '--operation',
+      'snapshot-create',
+    );
     t.same(
       lines.map(({ node }) => node),
       ['node2', 'node2', 'node1'],
@@ -91,7 +109,9 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     const { token } = await b.json<{ token: string }>('token', 'create', CLUSTER, 'remote', '--scope', '*');
     const env = { ...environmentIn(b.mountpoint), OSTRAKA_TOKEN: token };
     const remote = async (...words: string[]): Promise<unknown> =>
-      JSON.parse((await run(process.execPath, [mainProgram, ...words, '--all', '--json', '--endpoint', url], { env })).stdout);
+      JSON.parse(
+        (await run(process.execPath, [mainProgram, ...words, '--all', '--json', '--endpoint', url], { env })).stdout,
+      );
     await remote('snapshot', 'create', CLUSTER, 'remote');
     t.match(await remote('status', CLUSTER), { partitions: [{ pool: CLUSTER }, { pool: SECOND }] });
     t.match(JSON.stringify(await remote('snapshot', 'list', CLUSTER)), /"remote".*"near\.1".*"remote"/);
@@ -102,8 +122,9 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
 
   await t.test('a stopped node and a partition without a leader each give one alert', async (t) => {
     await b.ostraka(['stop', CLUSTER]);
-    for (const verb of ['audit', 'events'])
+    for (const verb of ['audit', 'events']) {
       t.match(await all(verb, CLUSTER), { code: 1, stdout: /node1/, stderr: /"node2" gave no answer/ });
+    }
     t.match(await all('status', CLUSTER, '--check'), { code: 7, stdout: /"node2" is offline.*degraded/s });
     // A command that holds the partition keeps every node from leading it.
     const kv = await etcd.connect(CLUSTER);
@@ -123,7 +144,9 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
   await t.test("a new partition gets the cluster's schedule and receivers", async (t) => {
     await a.json('cluster', 'partition', 'add', CLUSTER);
     await a.lead(2);
-    t.match(await b.json('snapshot', 'schedule', CLUSTER, '--all'), { partitions: [{ yearly: 1 }, { yearly: 3 }, { yearly: 3 }] });
+    t.match(await b.json('snapshot', 'schedule', CLUSTER, '--all'), {
+      partitions: [{ yearly: 1 }, { yearly: 3 }, { yearly: 3 }],
+    });
     await b.ostraka(['scrub', `${CLUSTER}.2`]);
     await alerted(`${CLUSTER}.2 job-finished`, 1);
     await b.json('alert', 'remove', CLUSTER, '1', '--all');
@@ -142,10 +165,19 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     t.same(await finished(), ['scrub', 'scrub', 'check'], "a leader that returns does not report another's job again");
     // The daemon would resign when its node dies, and the node would do so for the daemon.
     const report = await a.report();
-    for (const each of [report.nodes[1], report.partitions[1]]) process.kill(must(each?.pid ?? undefined, 'it runs'), 'SIGSTOP');
+    for (const each of [report.nodes[1], report.partitions[1]]) {
+      process.kill(must(each?.pid ?? undefined, 'it runs'), 'SIGSTOP');
+    }
     await killAllIn(b.folder);
-    t.match(await all('status', CLUSTER), { code: 1, stdout: /near\.1 +node2 .* unknown.*near\.1 gave no answer.*failing/s });
+    t.match(await all('status', CLUSTER), {
+      code: 1,
+      stdout: /near\.1 +node2 .* unknown.*near\.1 gave no answer.*failing/s,
+    });
     t.match(await all('audit', CLUSTER), { code: 1, stderr: /"node2" gave no answer/ });
-    t.match(await all('snapshot', 'create', CLUSTER), { code: 1, stdout: /of pool "near"\./, stderr: /failed for pool "near\.1"/ });
+    t.match(await all('snapshot', 'create', CLUSTER), {
+      code: 1,
+      stdout: /of pool "near"\./,
+      stderr: /failed for pool "near\.1"/,
+    });
   });
 });

@@ -1,4 +1,6 @@
-/** Puts odd values into each field of valid requests. The daemon may refuse them, but must not meet a programmer error. */
+/**
+ * Puts odd values into each field of valid requests. The daemon may refuse them, but must not meet a programmer error.
+ */
 import t from 'tap';
 import { onBug } from '../../../src/base/bugs.js';
 import { ACCESS } from '../../../src/admin/api/operation.js';
@@ -23,10 +25,15 @@ function variants(value: unknown): unknown[] {
   if (typeof value === 'string') return [...TEXTS, `${value}/${'é'.repeat(2000)}`];
   if (typeof value === 'number') return NUMBERS;
   if (typeof value !== 'object' || value === null) return [];
-  if (!Array.isArray(value))
+  if (!Array.isArray(value)) {
     return Object.entries(value).flatMap(([name, each]) => variants(each).map((odd) => ({ ...value, [name]: odd })));
+  }
   const items: readonly unknown[] = value;
-  return [[], Array(20_000).fill(items[0]), ...items.flatMap((each, at) => variants(each).map((odd) => items.with(at, odd)))];
+  return [
+    [],
+    Array(20_000).fill(items[0]),
+    ...items.flatMap((each, at) => variants(each).map((odd) => items.with(at, odd))),
+  ];
 }
 
 t.test('odd input is no programmer error', async (t) => {
@@ -53,18 +60,23 @@ t.test('odd input is no programmer error', async (t) => {
   });
   t.teardown(() => onBug(undefined));
   let sent = 0;
-  for (const [verb, fields] of new Map(requests.map((request) => [JSON.stringify(request), request])).values())
+  for (const [verb, fields] of new Map(requests.map((request) => [JSON.stringify(request), request])).values()) {
     for (const odd of variants(fields)) {
       // The request is not answered after a programmer error.
-      const bug = await Promise.race([new Promise<Error>((resolve) => onBug(resolve)), rig.send(verb, token, odd).then(() => undefined)]);
-      if (bug !== undefined)
+      const bug = await Promise.race([
+        new Promise<Error>((resolve) => onBug(resolve)),
+        rig.send(verb, token, odd).then(() => undefined),
+      ]);
+      if (bug !== undefined) {
         t.fail(
           `${verb} ${JSON.stringify(odd)
             .replace(/(.{1,9}?)\1{20,}/g, '$1…')
             .slice(0, 300)}: ${bug.stack ?? ''}`,
         );
+      }
       sent++;
     }
+  }
   t.ok(sent > 2000, `${sent} requests`);
   await client.call('job', { kind: 'scrub', action: 'cancel' });
   await runJob(client.call.bind(client), 'check');

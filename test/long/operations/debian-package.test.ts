@@ -1,6 +1,6 @@
 /**
- * Builds the Debian package, and installs, uses, upgrades and removes it in a container with real systemd. The container has no compiler
- * and no Node, and cannot see the checkout.
+ * Builds the Debian package, and installs, uses, upgrades and removes it in a container with real systemd. The
+ * container has no compiler and no Node, and cannot see the checkout.
  */
 import t from 'tap';
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
@@ -21,7 +21,8 @@ const POOLS = ['byhand', 'service', 'template', 'fstab', 'alice'] as const;
 type Pool = (typeof POOLS)[number];
 
 /** This program keeps a file open, appends each line that it reads, and confirms it. */
-const WRITER = 'exec 3>>"$1/log" && echo ready && while read -r line; do echo "$line" >&3 && sync "$1/log" && echo "$line"; done';
+const WRITER =
+  'exec 3>>"$1/log" && echo ready && while read -r line; do echo "$line" >&3 && sync "$1/log" && echo "$line"; done';
 
 /** The next version's daemons name themselves, so that the test can tell which code a process runs. */
 const MARK_DAEMON = "\n(await import('node:fs')).writeFileSync(`/tmp/upgraded-${process.pid}`, '');\n";
@@ -29,7 +30,11 @@ const MARK_DAEMON = "\n(await import('node:fs')).writeFileSync(`/tmp/upgraded-${
 /** Builds the package as revision 1, and derives revision 2 from it. */
 async function buildPackages(place: Place): Promise<void> {
   const options = { env: { ...process.env, DPKG_DEB_COMPRESSOR_TYPE: 'none' }, limitMs: LIMIT_MS };
-  const built = await run(process.execPath, [join(packageRoot, 'dist/src/packaging/main.js'), '--out', place.root], options);
+  const built = await run(
+    process.execPath,
+    [join(packageRoot, 'dist/src/packaging/main.js'), '--out', place.root],
+    options,
+  );
   await run('mv', [built.stdout.trim(), place.at('first.deb')]);
   await run('dpkg-deb', ['--raw-extract', place.at('first.deb'), place.at('next')]);
   await run('sed', [
@@ -70,7 +75,10 @@ class Machine {
     return (await this.sh(`ls /tmp/upgraded-${await this.daemonPid(pool)} || true`)).startsWith('/tmp/');
   }
 
-  /** Opens a file on the pool. Returns a function that appends a line to it and returns the confirmation, or else closes it. */
+  /**
+   * Opens a file on the pool. Returns a function that appends a line to it and returns the confirmation, or else closes
+   * it.
+   */
   async openFile(pool: Pool): Promise<(line?: string) => Promise<unknown>> {
     const user = pool === 'alice' ? ['runuser', '-u', 'alice', '--'] : [];
     const writer = this.container.start([...user, 'sh', '-c', WRITER, 'sh', `/srv/${pool}`]);
@@ -96,23 +104,40 @@ t.test('the Debian package', { skip }, async (t) => {
   const countCopies = async (): Promise<number> => Number(await machine.sh('ls /usr/lib/ostraka/copies | wc -l'));
 
   await t.test('it installs without a compiler, and a pool works', async (t) => {
-    t.equal(await machine.sh(`for name in node cc g++ make python3; do command -v $name || true; done; test ! -e ${packageRoot}/src`), '');
+    t.equal(
+      await machine.sh(
+        `for name in node cc g++ make python3; do command -v $name || true; done; test ! -e ${packageRoot}/src`,
+      ),
+      '',
+    );
     await machine.sh('dpkg -i /packages/first.deb');
     const files = (await machine.sh('dpkg -L ostraka')).split('\n');
     t.same(
       files.filter((path) => /\.(o|a|ts|map|cc|h|gyp|mk)$|\/(typescript|tap|packaging|obj\.target)$/.test(path)),
       [],
     );
-    for (const name of ['man1/ostraka-mount.1.gz', 'man8/umount.ostraka.8.gz', 'completions/ostraka', '_ostraka', 'ostraka.fish'])
+    for (const name of [
+      'man1/ostraka-mount.1.gz',
+      'man8/umount.ostraka.8.gz',
+      'completions/ostraka',
+      '_ostraka',
+      'ostraka.fish',
+    ]) {
       t.ok(
         files.some((path) => path.endsWith(`/${name}`)),
         name,
       );
+    }
     t.equal((await machine.sh('ostraka --version')).trim(), await packageVersion());
     t.equal(await machine.sh(`grep -rlF ${packageRoot}/dist /usr/lib/ostraka /usr/bin/ostraka || true`), '');
-    t.match(await machine.sh('cat /usr/share/doc/ostraka/copyright'), /Copyright Node\.js contributors[^]*better-sqlite3 \d/);
+    t.match(
+      await machine.sh('cat /usr/share/doc/ostraka/copyright'),
+      /Copyright Node\.js contributors[^]*better-sqlite3 \d/,
+    );
     await machine.init('byhand');
-    await machine.sh('ostraka mount byhand /srv/byhand; cp -a /usr/share/doc /srv/byhand; ostraka scrub byhand --watch');
+    await machine.sh(
+      'ostraka mount byhand /srv/byhand; cp -a /usr/share/doc /srv/byhand; ostraka scrub byhand --watch',
+    );
     await machine.sh('ostraka unmount byhand; ostraka check byhand; ostraka mount byhand /srv/byhand');
     t.equal(await machine.sh('diff -r --no-dereference /usr/share/doc /srv/byhand/doc'), '');
   });
@@ -121,13 +146,23 @@ t.test('the Debian package', { skip }, async (t) => {
     for (const pool of POOLS.slice(1)) await machine.init(pool);
     await machine.sh('systemctl enable ostraka@service; ostraka systemd install service /srv/service --enable');
     t.equal(await container.show('ostraka@service', 'FragmentPath'), '/etc/systemd/system/ostraka@service.service');
-    t.match(await machine.sh('cat /etc/systemd/system/ostraka@service.service'), /^ExecStart=\/usr\/bin\/ostraka mount /m);
+    t.match(
+      await machine.sh('cat /etc/systemd/system/ostraka@service.service'),
+      /^ExecStart=\/usr\/bin\/ostraka mount /m,
+    );
     await machine.sh('ostraka install-helper; ostraka install-helper --remove');
     t.equal(await machine.sh('dpkg --verify ostraka'), '', "the package's helpers are unchanged");
     await machine.sh('systemctl enable --now ostraka@template ostraka-scrub@template.timer');
-    t.equal(await machine.sh('systemd-analyze verify --man=no ostraka@template.service ostraka-scrub@template.timer'), '');
+    t.equal(
+      await machine.sh('systemd-analyze verify --man=no ostraka@template.service ostraka-scrub@template.timer'),
+      '',
+    );
     await machine.sh('systemctl start ostraka-scrub@fstab');
-    t.match(await container.journal('-u', 'ostraka-scrub@fstab'), /skipped/i, 'the template does not scrub an unmounted pool');
+    t.match(
+      await container.journal('-u', 'ostraka-scrub@fstab'),
+      /skipped/i,
+      'the template does not scrub an unmounted pool',
+    );
     await appendFile(container.file('/etc/fstab'), `${await machine.sh('ostraka systemd fstab fstab /srv/fstab')}\n`);
     await machine.sh('systemctl daemon-reload; systemctl start srv-fstab.mount ostraka-scrub@template');
     t.match(await machine.sh('ostraka status template --json'), /"kind": "scrub"/);
@@ -162,8 +197,16 @@ t.test('the Debian package', { skip }, async (t) => {
     t.match(notices, /pool "readonly" was not switched/);
     t.ok(await machine.runsNextVersion('served'), 'a pool without a mount');
     t.match(await machine.sh('ostraka status served'), /s3 +http:/);
-    t.match(await machine.sh('ostraka console enable served --listen 0'), /console at http:/, 'the package has its files');
-    t.match(await machine.sh('ostraka cluster status absent --etcd 127.0.0.1:1 2>&1 || true'), /127.0.0.1:1 +offline/, 'and those of gRPC');
+    t.match(
+      await machine.sh('ostraka console enable served --listen 0'),
+      /console at http:/,
+      'the package has its files',
+    );
+    t.match(
+      await machine.sh('ostraka cluster status absent --etcd 127.0.0.1:1 2>&1 || true'),
+      /127.0.0.1:1 +offline/,
+      'and those of gRPC',
+    );
     await machine.sh('ostraka stop served');
     await machine.sh('cmp /usr/bin/perl /srv/readonly/perl; ostraka unmount readonly');
     for (const pool of POOLS) t.equal(await machine.runsNextVersion(pool), pool !== 'alice', pool);
@@ -175,16 +218,25 @@ t.test('the Debian package', { skip }, async (t) => {
     t.ok(await machine.runsNextVersion('alice'));
     await machine.sh('dpkg -i /packages/next.deb');
     t.equal(await countCopies(), 2, 'the first copy is deleted');
-    if (cannotResend() === false)
+    if (cannotResend() === false) {
       for (const pool of ['byhand', 'service', 'fstab'] as const) {
         const pid = await machine.daemonPid(pool);
         await machine.sh(`kill -KILL ${pid}; touch /srv/${pool}/after-crash`);
-        await until('a new daemon answers', async () => ![pid, null].includes(await machine.daemonPid(pool).catch(() => null)), LIMIT_MS);
+        await until(
+          'a new daemon answers',
+          async () => ![pid, null].includes(await machine.daemonPid(pool).catch(() => null)),
+          LIMIT_MS,
+        );
         t.ok(await machine.runsNextVersion(pool), `${pool}: a crash starts the installed version`);
       }
+    }
     await write('crashed');
 
-    t.match(await machine.sh('dpkg -i /packages/first.deb'), /pool "service" was not switched/, 'a downgrade restarts nothing');
+    t.match(
+      await machine.sh('dpkg -i /packages/first.deb'),
+      /pool "service" was not switched/,
+      'a downgrade restarts nothing',
+    );
     await write('downgraded');
     for (const close of writers) await close();
   });
@@ -205,7 +257,9 @@ t.test('the Debian package', { skip }, async (t) => {
       const log = await machine.sh(`cmp /usr/bin/perl /srv/${pool}/perl; cat /srv/${pool}/log`);
       t.equal(log, 'before\nunpacked\nupgraded\ncrashed\ndowngraded', pool);
     };
-    for (const pool of POOLS) if (pool !== 'alice') await verify(pool);
+    for (const pool of POOLS) {
+      if (pool !== 'alice') await verify(pool);
+    }
     await machine.sh('ostraka unmount byhand; systemctl stop ostraka@service ostraka@template srv-fstab.mount');
     const running = "find /proc -maxdepth 2 -name exe -lname '/usr/lib/ostraka/*' 2>/dev/null || true";
     await until('the keepers have exited', async () => (await machine.sh(running)) === '');

@@ -1,4 +1,7 @@
-/** Runs docs/guides/full-disks.md on loop devices, compares the status with its table, and then takes away each disk in turn. */
+/**
+ * Runs docs/guides/full-disks.md on loop devices, compares the status with its table, and then takes away each disk in
+ * turn.
+ */
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
@@ -20,15 +23,22 @@ t.test('three full disks and an empty one become a pool with parity', { timeout:
   for (const [at, [name, [, used]]] of DISKS.entries()) {
     const disk = pool.disks[at] ?? '';
     await shell('ln -s "$1" "$2"', [disk, join(pool.root, name)]);
-    for (let file = 0; file < (used * TERABYTE) / FILE_BYTES; file++) await randomFile(join(disk, `film ${file}`), FILE_BYTES - file);
+    for (let file = 0; file < (used * TERABYTE) / FILE_BYTES; file++) {
+      await randomFile(join(disk, `film ${file}`), FILE_BYTES - file);
+    }
     for (const [path, digest] of await digests(disk)) original.set(`${name}/${path}`, digest);
   }
   const survived: unknown[] = [];
   let printed = '';
-  for (const [, commands = ''] of (await readSource('docs/guides/full-disks.md')).text.matchAll(/^```sh\n([^]*?)^```/gm)) {
+  for (const [, commands = ''] of (await readSource('docs/guides/full-disks.md')).text.matchAll(
+    /^```sh\n([^]*?)^```/gm,
+  )) {
     const script = commands.replaceAll('/mnt/', `${pool.root}/`).replaceAll('/srv/media', pool.mountpoint);
     const command = `ostraka() { '${process.execPath}' '${mainProgram}' "$@"; }`;
-    ({ stdout: printed } = await shell(`${command}\n${script}`, [], { env: { ...pool.env, NODE_OPTIONS: '' }, limitMs: 600_000 }));
+    ({ stdout: printed } = await shell(`${command}\n${script}`, [], {
+      env: { ...pool.env, NODE_OPTIONS: '' },
+      limitMs: 600_000,
+    }));
     t.comment(printed);
     survived.push((await pool.status()).disks_may_fail);
   }

@@ -1,6 +1,6 @@
 /**
- * Grows a pool from six disks to seven with a disk of another size, rebalances it, and then drains and removes an old disk. The daemon is
- * killed during the drain, and the pool is mounted and in use throughout (I2, I7, I10).
+ * Grows a pool from six disks to seven with a disk of another size, rebalances it, and then drains and removes an old
+ * disk. The daemon is killed during the drain, and the pool is mounted and in use throughout (I2, I7, I10).
  */
 import t from 'tap';
 import { readdir } from 'node:fs/promises';
@@ -13,7 +13,8 @@ import { differences, digests, randomFile, smallTree } from '../../support/tree.
 const MiB = 1024 ** 2;
 
 /** How full a disk is, of 1. */
-const level = (disk: StatusDisk | undefined): number => (disk === undefined ? 0 : disk.used_bytes / (disk.used_bytes + disk.free_bytes));
+const level = (disk: StatusDisk | undefined): number =>
+  disk === undefined ? 0 : disk.used_bytes / (disk.used_bytes + disk.free_bytes);
 
 /** Bytes of records on a disk. */
 async function recordBytes(disk: string): Promise<number> {
@@ -21,7 +22,11 @@ async function recordBytes(disk: string): Promise<number> {
 }
 
 t.test('grown to 7 disks, rebalanced, one drained and removed', async (t) => {
-  const pool = await TestPool.create(t, { disks: 7, loopBytes: [...Array<number>(6).fill(300 * MiB), 500 * MiB], raw: true });
+  const pool = await TestPool.create(t, {
+    disks: 7,
+    loopBytes: [...Array<number>(6).fill(300 * MiB), 500 * MiB],
+    raw: true,
+  });
   const [seventh] = pool.disks.splice(6, 1);
   await run(
     'rmdir',
@@ -41,8 +46,8 @@ t.test('grown to 7 disks, rebalanced, one drained and removed', async (t) => {
   t.equal((await pool.status()).disks.length, 7);
   t.ok(level(await disk('disk6')) < 0.1, 'the new disk is empty');
   await pool.ostraka(['rebalance', pool.name, '--watch'], { limitMs: 400_000 });
-  // A disk holds at most one shard of a blob, so the larger disk has one of every blob and the others five sixths. The space of moved
-  // shards is freed a little later.
+  // A disk holds at most one shard of a blob, so the larger disk has one of every blob and the others five sixths. The
+  // space of moved shards is freed a little later.
   await until(
     'the larger disk holds more than each of the others',
     async () => {

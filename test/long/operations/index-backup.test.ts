@@ -1,6 +1,7 @@
 /**
- * Tests index backups and recovery on real mounts. After losing all voters, the pool continues from a backup, finds its data (including
- * moved shards) by scanning records, and reports what is lost. After losing a majority, it continues from the surviving voter.
+ * Tests index backups and recovery on real mounts. After losing all voters, the pool continues from a backup, finds its
+ * data (including moved shards) by scanning records, and reports what is lost. After losing a majority, it continues
+ * from the surviving voter.
  */
 import t from 'tap';
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
@@ -14,12 +15,16 @@ const LOOP_BYTES = 256 * 1024 * 1024;
 
 /** The witness, and `quorum/` of every disk. */
 async function loseVoters(pool: TestPool, disks: readonly number[]): Promise<void> {
-  for (const disk of disks) await rm(join(must(pool.disks[disk], 'a disk'), 'quorum'), { recursive: true, force: true });
+  for (const disk of disks) {
+    await rm(join(must(pool.disks[disk], 'a disk'), 'quorum'), { recursive: true, force: true });
+  }
 }
 
 async function voting(pool: TestPool): Promise<number[]> {
   const found: number[] = [];
-  for (const [index, disk] of pool.disks.entries()) if (await exists(join(disk, 'quorum'))) found.push(index);
+  for (const [index, disk] of pool.disks.entries()) {
+    if (await exists(join(disk, 'quorum'))) found.push(index);
+  }
   return found;
 }
 
@@ -53,8 +58,9 @@ t.test('(f) an index backup restored after all voters were lost', async (t) => {
   const segments = join(must(pool.disks[0], 'a disk'), 'segments');
   await rm(segments, { recursive: true });
   await pool.mount();
-  for (const [index, content] of big.entries())
+  for (const [index, content] of big.entries()) {
     t.ok(content.equals(await readFile(pool.at('kept', `big${index}`))), 'read around what is gone');
+  }
   await pool.ostraka(['heal', pool.name], { limitMs: 300_000 });
   await until('all is healed', async () => (await pool.status()).endangered_blobs === 0, 60_000);
   await pool.ostraka(['sync', pool.name]);
@@ -70,7 +76,9 @@ t.test('(f) an index backup restored after all voters were lost', async (t) => {
   t.match(asked.stdout, /The index comes from the index backup INDEX-.*\n(.*\n)*What may be lost:/);
   t.match(asked.stderr, /Nothing was changed/);
   t.same(await voting(pool), [], 'nothing was changed');
-  const done = await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes'], { limitMs: 300_000 });
+  const done = await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes'], {
+    limitMs: 300_000,
+  });
   t.match(done.stdout, /can be mounted again/);
   t.match(done.stdout, /1 file has lost data \((1 blob|[2-9] blobs)\); reading it fails with EIO:\n {2}\/doomed\n/);
   t.match(done.stdout, /newer than that index belongs to no file: about (1 blob|[2-9] blobs) \(/);

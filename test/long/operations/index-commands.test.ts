@@ -1,4 +1,7 @@
-/** Tests `ostraka index`: exporting a pool that is in use and one that is not, importing an export, index backups, and refusals. */
+/**
+ * Tests `ostraka index`: exporting a pool that is in use and one that is not, importing an export, index backups, and
+ * refusals.
+ */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -21,7 +24,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   const pool = await TestPool.create(t, { disks: 3 });
   await pool.mount();
   const big = pattern(3_000_000, 1);
-const small = 'small file';
+  const small = 'small file';
   await writeFile(pool.at('big'), big);
   await writeFile(pool.at('small'), small);
   const path = join(pool.root, 'photos.ostraka');
@@ -29,7 +32,9 @@ const small = 'small file';
   t.match(exported.stdout, /Exported \d+ rows, as of log position \d+, to .*photos\.ostraka/);
   t.equal((await stat(path)).mode & 0o777, 0o600, 'names stand in it: for its owner alone');
 
-  const nowhere = await pool.ostraka(['index', 'export', pool.name, join(pool.root, 'nowhere', 'photos')], { mayFail: true });
+  const nowhere = await pool.ostraka(['index', 'export', pool.name, join(pool.root, 'nowhere', 'photos')], {
+    mayFail: true,
+  });
   t.equal(nowhere.code, 5);
   t.match(nowhere.stderr, /^ostraka: export failed: ENOENT/);
   // As a device would be, which root could replace.
@@ -89,7 +94,10 @@ t.test('to standard output, and only of this pool', async (t) => {
   await pool.ostraka(['index', 'export', pool.name, path]);
   const piped = await pool.ostraka(['index', 'export', pool.name]);
   t.match(piped.stdout, /^OSTRAIDX/);
-  t.same(await readdir(join(pool.root, 'state')).then((names) => names.filter((name) => name.startsWith('export-'))), []);
+  t.same(
+    await readdir(join(pool.root, 'state')).then((names) => names.filter((name) => name.startsWith('export-'))),
+    [],
+  );
   const foreign = await other.ostraka(['index', 'import', other.name, path, '--yes'], { mayFail: true });
   t.equal(foreign.code, 2);
   t.match(foreign.stderr, /the index of another pool/);
@@ -100,7 +108,8 @@ t.test('to standard output: interrupted, or not read to its end', async (t) => {
   await pool.mount();
   // More than a pipe holds, compressed.
   for (let i = 0; i < 100; i++) await symlink(pattern(3000, i).toString('base64url'), pool.at(`link${i}`));
-  const exports = async (): Promise<string[]> => (await readdir(join(pool.root, 'state'))).filter((name) => name.startsWith('export-'));
+  const exports = async (): Promise<string[]> =>
+    (await readdir(join(pool.root, 'state'))).filter((name) => name.startsWith('export-'));
   const command = [process.execPath, mainProgram, 'index', 'export', pool.name] as const;
 
   const child = spawn('env', command, { env: pool.env, stdio: ['ignore', 'ignore', 'inherit'] });

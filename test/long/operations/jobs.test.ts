@@ -1,6 +1,6 @@
 /**
- * Tests long jobs on a real pool. Scrub must find and heal exactly the damaged records, mounted or not, and resume after `kill -9`. The
- * tests also add one disk and drain another.
+ * Tests long jobs on a real pool. Scrub must find and heal exactly the damaged records, mounted or not, and resume
+ * after `kill -9`. The tests also add one disk and drain another.
  */
 import t from 'tap';
 import { open, readdir, readFile } from 'node:fs/promises';
@@ -53,8 +53,15 @@ t.test('rot on two disks is found by count, and healed, on a pool that is not mo
   const flipped = (await rot(pool.disks[1] ?? '', 2)) + (await rot(pool.disks[4] ?? '', 3));
   t.ok(flipped > 5, `${flipped} records`);
   const { job } = await json(pool, 'scrub');
-  t.match(job, { state: 'done', result: { badRecords: flipped, missingRecords: 0, repairedRecords: flipped, skippedDisks: [] } });
-  t.equal((await readdir(join(pool.disks[1] ?? '', 'damaged'))).length > 0, true, 'damaged records are kept for inspection');
+  t.match(job, {
+    state: 'done',
+    result: { badRecords: flipped, missingRecords: 0, repairedRecords: flipped, skippedDisks: [] },
+  });
+  t.equal(
+    (await readdir(join(pool.disks[1] ?? '', 'damaged'))).length > 0,
+    true,
+    'damaged records are kept for inspection',
+  );
   const again = await json(pool, 'scrub');
   t.match(again, {
     job: { state: 'done', result: { badRecords: 0, missingRecords: 0 } },

@@ -1,6 +1,6 @@
 /**
- * Changes a pool's disks with `ostraka disk` and kills the daemon during the change. Repeating the command must finish it without loss.
- * What the command reports about a departing disk must be true whether or not the pool is mounted.
+ * Changes a pool's disks with `ostraka disk` and kills the daemon during the change. Repeating the command must finish
+ * it without loss. What the command reports about a departing disk must be true whether or not the pool is mounted.
  */
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -84,7 +84,7 @@ const moments = [
   ['the new voter gets its files', 'disk5/quorum'],
 ] as const;
 
-for (const [what, sign] of moments)
+for (const [what, sign] of moments) {
   t.test(`a dead disk is replaced; killed when ${what}`, async (t) => {
     const pool = await mounted(t);
     const [dead = ''] = pool.disks;
@@ -115,27 +115,32 @@ for (const [what, sign] of moments)
     t.equal((await disks(pool)).length, 6);
     for (const disk of pool.disks.slice(1, 3)) await rename(`${disk}.away`, disk);
   });
+}
 
-for (const use of ['mounted', 'not mounted'])
-  t.test(`a disk that still works is replaced, ${use}: once that has been watched to its end, the old one can go`, async (t) => {
-    const pool = await TestPool.create(t, { disks: 1 });
-    await pool.mount();
-    await writeFile(pool.at('file'), content);
-    await pool.unmount();
-    if (use === 'mounted') await pool.mount();
-    const [old = ''] = pool.disks;
-    const added = join(pool.root, 'disk1');
-    await mkdir(added);
-    // Without a mount it is watched in any case.
-    const watch = use === 'mounted' ? ['--watch'] : [];
-    const { stdout } = await pool.ostraka(['disk', 'replace', pool.name, old, added, ...watch], { limitMs: 120_000 });
-    t.match(stdout, `Disk 1 (${old}) is empty. Remove it with: ostraka disk remove ${pool.name} 1`);
-    await pool.ostraka(['disk', 'remove', pool.name, '1']);
-    await rename(old, `${old}.gone`);
-    if (use === 'mounted') await pool.unmount();
-    await pool.mount();
-    t.ok((await readFile(pool.at('file'))).equals(content));
-  });
+for (const use of ['mounted', 'not mounted']) {
+  t.test(
+    `a disk that still works is replaced, ${use}: once that has been watched to its end, the old one can go`,
+    async (t) => {
+      const pool = await TestPool.create(t, { disks: 1 });
+      await pool.mount();
+      await writeFile(pool.at('file'), content);
+      await pool.unmount();
+      if (use === 'mounted') await pool.mount();
+      const [old = ''] = pool.disks;
+      const added = join(pool.root, 'disk1');
+      await mkdir(added);
+      // Without a mount it is watched in any case.
+      const watch = use === 'mounted' ? ['--watch'] : [];
+      const { stdout } = await pool.ostraka(['disk', 'replace', pool.name, old, added, ...watch], { limitMs: 120_000 });
+      t.match(stdout, `Disk 1 (${old}) is empty. Remove it with: ostraka disk remove ${pool.name} 1`);
+      await pool.ostraka(['disk', 'remove', pool.name, '1']);
+      await rename(old, `${old}.gone`);
+      if (use === 'mounted') await pool.unmount();
+      await pool.mount();
+      t.ok((await readFile(pool.at('file'))).equals(content));
+    },
+  );
+}
 
 t.test('a disk that still works is replaced, and nobody watches: it must stay', async (t) => {
   const pool = await mounted(t);
@@ -145,21 +150,24 @@ t.test('a disk that still works is replaced, and nobody watches: it must stay', 
   t.match(stdout, /Leave disk 1 .* connected until it is empty/);
 });
 
-t.test('a dead disk of a pool that is not mounted is removed: what it held is rebuilt when the command returns', async (t) => {
-  const pool = await TestPool.create(t, { disks: 7 });
-  await pool.mount();
-  await writeFile(pool.at('file'), content);
-  await pool.unmount();
-  const [dead = ''] = pool.disks;
-  await rename(dead, `${dead}.gone`);
-  const { stdout } = await pool.ostraka(['disk', 'remove', pool.name, dead, '--force'], { limitMs: 120_000 });
-  t.match(stdout, `Disk 1 (${dead}) is no longer a disk of pool`);
-  t.equal((await disks(pool)).length, 6);
-  // Any two others may be lost.
-  for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.away`);
-  await pool.mount();
-  t.ok((await readFile(pool.at('file'))).equals(content));
-});
+t.test(
+  'a dead disk of a pool that is not mounted is removed: what it held is rebuilt when the command returns',
+  async (t) => {
+    const pool = await TestPool.create(t, { disks: 7 });
+    await pool.mount();
+    await writeFile(pool.at('file'), content);
+    await pool.unmount();
+    const [dead = ''] = pool.disks;
+    await rename(dead, `${dead}.gone`);
+    const { stdout } = await pool.ostraka(['disk', 'remove', pool.name, dead, '--force'], { limitMs: 120_000 });
+    t.match(stdout, `Disk 1 (${dead}) is no longer a disk of pool`);
+    t.equal((await disks(pool)).length, 6);
+    // Any two others may be lost.
+    for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.away`);
+    await pool.mount();
+    t.ok((await readFile(pool.at('file'))).equals(content));
+  },
+);
 
 t.test('a witness is drained: it holds no data, and the drain of a disk is not waited for', async (t) => {
   const pool = await TestPool.create(t, { disks: 2 });

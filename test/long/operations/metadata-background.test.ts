@@ -16,19 +16,30 @@ t.test('a start does not read the replicas; the background verification repairs 
   test.ok(await scene.reboot());
 });
 
-t.test('an idle pool trims its logs, and then starts from the working replica when no durable one can be opened', async (test) => {
-  const scene = await Scene.create(test);
-  await scene.open();
-  await scene.fill('more', 100);
-  await scene.pool.index.durable();
-  const logBytes = (): number =>
-    Math.max(...scene.voters.map((voter) => filesIn(join(voter, 'quorum'), 'log-').reduce((sum, path) => sum + statSync(path).size, 0)));
-  test.ok(logBytes() > 5 * MiB);
-  await until('the logs are small', () => Promise.resolve(logBytes() < 2 * MiB), LIMIT_MS);
-  await scene.rig.close(scene.pool);
-  for (const path of scene.replicas) flipBit(path, 0);
-  await scene.open();
-  test.ok(scene.pool.log.writable);
-  await until('all are online', () => Promise.resolve(scene.pool.log.voters().every(({ state }) => state === 'online')), LIMIT_MS);
-  test.ok(await scene.reboot());
-});
+t.test(
+  'an idle pool trims its logs, and then starts from the working replica when no durable one can be opened',
+  async (test) => {
+    const scene = await Scene.create(test);
+    await scene.open();
+    await scene.fill('more', 100);
+    await scene.pool.index.durable();
+    const logBytes = (): number =>
+      Math.max(
+        ...scene.voters.map((voter) =>
+          filesIn(join(voter, 'quorum'), 'log-').reduce((sum, path) => sum + statSync(path).size, 0),
+        ),
+      );
+    test.ok(logBytes() > 5 * MiB);
+    await until('the logs are small', () => Promise.resolve(logBytes() < 2 * MiB), LIMIT_MS);
+    await scene.rig.close(scene.pool);
+    for (const path of scene.replicas) flipBit(path, 0);
+    await scene.open();
+    test.ok(scene.pool.log.writable);
+    await until(
+      'all are online',
+      () => Promise.resolve(scene.pool.log.voters().every(({ state }) => state === 'online')),
+      LIMIT_MS,
+    );
+    test.ok(await scene.reboot());
+  },
+);

@@ -16,7 +16,8 @@ async function filled(test: Test): Promise<TestPool> {
   for (let at = 0; at < NAMES; at++) await mkdir(pool.at(`${PREFIX}${at}`));
   await pool.remount();
   const pid = await pool.pid();
-  const verified = (line: string): boolean => line.includes(`"pid":${pid},`) && line.includes('the replicas of the index were verified');
+  const verified = (line: string): boolean =>
+    line.includes(`"pid":${pid},`) && line.includes('the replicas of the index were verified');
   await until('the replicas are verified', async () => (await pool.daemonLog()).some(verified), 60_000);
   return pool;
 }
@@ -30,7 +31,10 @@ t.test('all five replicas are damaged', async (test) => {
   test.match(check.stdout, /error metadata: the index replica on disk 5 is damaged/);
   test.not((await pool.status()).health, 'good');
   const scrub = await pool.ostraka(['scrub', pool.name, '--watch'], { limitMs: 120_000 });
-  test.match(scrub.stdout, /Metadata verified: 5 index replicas, 1 working replica, 5 logs, 6 superblocks, 6 lineage records/);
+  test.match(
+    scrub.stdout,
+    /Metadata verified: 5 index replicas, 1 working replica, 5 logs, 6 superblocks, 6 lineage records/,
+  );
   test.match(scrub.stdout, /The index replica on disk 1 was damaged and is repaired/);
   test.match(await pool.json(['scrub', pool.name, '--status']), {
     health: 'good',
@@ -47,8 +51,9 @@ t.test('a damaged working replica is replaced under the mount, and the scrub con
   const pool = await filled(test);
   const folder = join(pool.root, 'state', 'working');
   const pid = await pool.pid();
-  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' }))
+  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
     if (name.endsWith('.sqlite')) rot(join(folder, name), PREFIX);
+  }
   const scrub = await pool.ostraka(['scrub', pool.name, '--watch'], { limitMs: 120_000 });
   test.match(scrub.stdout, /The working replica was damaged and is repaired/);
   test.not(await pool.pid(), pid);

@@ -1,4 +1,7 @@
-/** Runs the commands on real pools, and checks their JSON, what they send to a terminal, and that following their hints works. */
+/**
+ * Runs the commands on real pools, and checks their JSON, what they send to a terminal, and that following their hints
+ * works.
+ */
 import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -27,10 +30,15 @@ function faultsOf(value: unknown): string[] {
   ]);
 }
 
-/** Runs the command on a terminal of 80 columns, and returns what it showed, without the sequences that redraw a bar. */
+/**
+ * Runs the command on a terminal of 80 columns, and returns what it showed, without the sequences that redraw a bar.
+ */
 async function onTerminal(pool: TestPool, args: readonly string[]): Promise<string> {
   const command = `stty cols 80; ${[process.execPath, mainProgram, ...args].map(shellWord).join(' ')}`;
-  const { stdout } = await run('script', ['-qec', command, '/dev/null'], { env: { ...pool.env, SHELL: '/bin/bash' }, mayFail: true });
+  const { stdout } = await run('script', ['-qec', command, '/dev/null'], {
+    env: { ...pool.env, SHELL: '/bin/bash' },
+    mayFail: true,
+  });
   // eslint-disable-next-line no-control-regex -- escape sequences are what it matches
   return stdout.replace(/\x1b(\[1G|[78])/g, '\n').replace(/\x1b\[[02]K|\r/g, '');
 }
@@ -39,9 +47,9 @@ t.test('every command prints one JSON document', async (t) => {
   const pool = await TestPool.create(t, { disks: 5, raw: true });
   const { name, mountpoint } = pool;
   const first = pool.disks.slice(0, 4);
-const spare = must(pool.disks[4], 'a spare disk');
+  const spare = must(pool.disks[4], 'a spare disk');
   const units = pool.scratch('units');
-const exported = join(pool.root, 'export');
+  const exported = join(pool.root, 'export');
   const json = async (args: readonly string[], wanted: unknown, code = 0): Promise<void> => {
     const result = await pool.ostraka([...args, '--json'], { mayFail: true });
     t.equal(result.code, code, `${args.join(' ')}: ${result.stderr}`);
@@ -50,7 +58,12 @@ const exported = join(pool.root, 'export');
     t.match(document, wanted, args.join(' '));
     t.same(faultsOf(document), []);
   };
-  await json(['init', name, '--code', '2+1', '--disk', ...first], { pool: name, code: '2+1', voters: 3, disks: [{ number: 1 }] });
+  await json(['init', name, '--code', '2+1', '--disk', ...first], {
+    pool: name,
+    code: '2+1',
+    voters: 3,
+    disks: [{ number: 1 }],
+  });
   await json(['mount', name, mountpoint], { mountpoint, read_only: false });
   await randomFile(pool.at('file'), MiB);
   await json(['sync', name], { durable: true });
@@ -60,13 +73,21 @@ const exported = join(pool.root, 'export');
   await json(['quota', 'list'], [{ state: 'active' }]);
   await json(['quota', 'clear', mountpoint], { pool: name, path: mountpoint });
   await json(['lock', pool.at('file')], { locked: false, retention: null });
-  await json(['settings', name, 'upload-memory=32M'], { 'upload-memory': '32MiB', upload_memory_bytes: 32 * MiB, snapshot_keep: 7 });
+  await json(['settings', name, 'upload-memory=32M'], {
+    'upload-memory': '32MiB',
+    upload_memory_bytes: 32 * MiB,
+    snapshot_keep: 7,
+  });
   await json(['disk', 'add', name, spare], { disk: { number: 5 } });
   await json(['disk', 'drain', name, '5', '--watch'], { disk: { state: 'draining' } });
   await json(['disk', 'remove', name, '5'], { gone: true });
   await json(['disk', 'list', name], [{ number: 1 }]);
-  for (const job of ['scrub', 'heal', 'rebalance'])
-    await json([job, name, '--watch'], { job: { state: 'done' }, history: [{ started_at: Number, startedAt: Number }] });
+  for (const job of ['scrub', 'heal', 'rebalance']) {
+    await json([job, name, '--watch'], {
+      job: { state: 'done' },
+      history: [{ started_at: Number, startedAt: Number }],
+    });
+  }
   await json(['check', name], { records: { damaged_blobs: 0, damagedBlobs: 0 } });
   await json(['status', name], { health: 'good' });
   await json(['iostat', name], Object);
@@ -130,8 +151,11 @@ t.test('names on a terminal', async (t) => {
   t.match(log, '\\u009b\\u202e');
   t.notMatch(log, UNSAFE);
   await rename(`${gone}.gone`, gone);
-  for (const disk of others)
-    for (const file of await readdir(join(disk, 'segments'))) await rm(join(disk, 'segments', file), { recursive: true });
+  for (const disk of others) {
+    for (const file of await readdir(join(disk, 'segments'))) {
+      await rm(join(disk, 'segments', file), { recursive: true });
+    }
+  }
   t.match(await shown('check', pool.name), '/a\\x1b[8m\\nFORGED');
 });
 
@@ -142,7 +166,8 @@ t.test('the hints are true', async (t) => {
     const { stdout, stderr } = await pool.ostraka(args, { mayFail: true });
     return stdout + stderr;
   };
-  const disks = async (): Promise<StatusReport['disks']> => ((await pool.json(['status', pool.name])) as StatusReport).disks;
+  const disks = async (): Promise<StatusReport['disks']> =>
+    ((await pool.json(['status', pool.name])) as StatusReport).disks;
   await ostraka('init', pool.name, '--code', '2+1', '--disk', d1, d2, d3, d4);
   await pool.mount();
   await randomFile(pool.at('file'), 40 * MiB);
@@ -163,7 +188,10 @@ t.test('the hints are true', async (t) => {
 
   const file = await open(pool.at('open'), 'w');
   t.teardown(() => file.close().catch(() => undefined));
-  t.match(await ostraka('unmount', pool.name), /"ostraka unmount --lazy" gives them ten seconds, and then their open files fail/);
+  t.match(
+    await ostraka('unmount', pool.name),
+    /"ostraka unmount --lazy" gives them ten seconds, and then their open files fail/,
+  );
   await ostraka('unmount', pool.name, '--lazy');
   await t.rejects(file.write('x').then(() => file.sync()));
 });

@@ -37,14 +37,20 @@ t.test('planned work on two disks', { skip: await lacking('mkfs.ext4', 'script')
 
   await pool.kill9();
   await pool.mount();
-  t.match(await report(), { disks: [{ present: true }, { present: false, taken_offline: true }] }, 'disk 2 stays offline after kill -9');
+  t.match(
+    await report(),
+    { disks: [{ present: true }, { present: false, taken_offline: true }] },
+    'disk 2 stays offline after kill -9',
+  );
   t.match(await verb('check', name), { code: 7, stdout: /Disk 2 .* taken offline/ });
   t.match(await verb('disk', 'online', name, '2', '--watch'), { code: 0, stdout: /Heal has finished/ });
   await until('the pool is healthy', async () => (await report()).health === 'good');
   await pool.unmount();
   for (const disk of ['3', '4']) await pool.ostraka(['disk', 'offline', name, disk]);
   await pool.mount();
-  for (let i = 0; i < 20; i++) t.ok((await readFile(pool.at(String(i)))).equals(content), 'disks 1 and 2 have caught up');
+  for (let i = 0; i < 20; i++) {
+    t.ok((await readFile(pool.at(String(i)))).equals(content), 'disks 1 and 2 have caught up');
+  }
   await pool.unmount();
   for (const disk of ['3', '4']) await pool.ostraka(['disk', 'online', name, disk]);
 
@@ -56,10 +62,14 @@ t.test('planned work on two disks', { skip: await lacking('mkfs.ext4', 'script')
   t.match(await verb('mount', name, pool.mountpoint), { code: 5, stderr: /partly destroyed/ });
   if (await exists(stuck)) await run('chattr', ['-i', stuck]);
   const typed = (text: string): Promise<RunResult> =>
-    run('sh', ['-c', 'echo "$1" | script -qec "$2 $3 destroy $4" /dev/null', 'sh', text, process.execPath, mainProgram, name], {
-      env: pool.env,
-      mayFail: true,
-    });
+    run(
+      'sh',
+      ['-c', 'echo "$1" | script -qec "$2 $3 destroy $4" /dev/null', 'sh', text, process.execPath, mainProgram, name],
+      {
+        env: pool.env,
+        mayFail: true,
+      },
+    );
   t.match(await typed('yes'), { code: 2, stdout: /Type the pool's name[^]*nothing was removed/ });
   t.match(await typed(name), { code: 0, stdout: /was interrupted[^]*was destroyed/ });
   for (const disk of pool.disks) t.same(await readdir(disk), ['lost+found']);

@@ -38,12 +38,17 @@ export async function releasedProgram(
   t.teardown(() => rm(folder, { recursive: true, force: true }));
   await shell('git -C "$1" archive "$2" -- . ":!test" | tar -x -C "$3"', [packageRoot, commit, folder]);
   await symlink(join(packageRoot, 'node_modules'), join(folder, 'node_modules'));
-  await shell('cd "$1" && sh native/build.sh && node_modules/.bin/tsc -p . --noCheck', [folder], { limitMs: BUILD_LIMIT_MS });
+  await shell('cd "$1" && sh native/build.sh && node_modules/.bin/tsc -p . --noCheck', [folder], {
+    limitMs: BUILD_LIMIT_MS,
+  });
   await shell(ADD_PACKAGES, [folder, ...packages], { limitMs: BUILD_LIMIT_MS });
   return { skip, program: programIn(folder) };
 }
 
-/** Builds release 0.2.0, unless OSTRAKA_RELEASE_0_2 names a directory with a build. Its lock file has these versions of the packages. */
+/**
+ * Builds release 0.2.0, unless OSTRAKA_RELEASE_0_2 names a directory with a build. Its lock file has these versions of
+ * the packages.
+ */
 export function release020(t: Teardown): ReturnType<typeof releasedProgram> {
   const dropped = ['etcd3@1.1.2', '@grpc/proto-loader@0.7.15', 'bignumber.js@9.3.1', 'cockatiel@3.2.1'];
   return releasedProgram(t, '89bcf40b', process.env.OSTRAKA_RELEASE_0_2, dropped);

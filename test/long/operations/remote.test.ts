@@ -1,4 +1,7 @@
-/** Runs the commands that take several requests with `--endpoint`, and the commands on paths on a mounted and on a stopped pool. */
+/**
+ * Runs the commands that take several requests with `--endpoint`, and the commands on paths on a mounted and on a
+ * stopped pool.
+ */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
@@ -18,12 +21,15 @@ const tokenWith = async (label: string, scope: string): Promise<string> =>
 const all = await tokenWith('all', '*');
 
 async function remote(line: string, token = all): Promise<unknown> {
-  const { code, stdout, stderr } = await place.ostraka(['--endpoint', url, ...line.split(' '), '--json'], { OSTRAKA_TOKEN: token });
+  const { code, stdout, stderr } = await place.ostraka(['--endpoint', url, ...line.split(' '), '--json'], {
+    OSTRAKA_TOKEN: token,
+  });
   t.equal(code, 0, `${line}: ${stderr}`);
   t.notMatch(stderr, token);
   return JSON.parse(stdout);
 }
-const local = async (...words: string[]): Promise<unknown> => JSON.parse((await pool.ostraka([...words, '--json'])).stdout) as unknown;
+const local = async (...words: string[]): Promise<unknown> =>
+  JSON.parse((await pool.ostraka([...words, '--json'])).stdout) as unknown;
 
 t.test('files', async (t) => {
   await remote(`key create ${name} alice`);
@@ -43,7 +49,10 @@ t.test('files', async (t) => {
 });
 
 t.test('jobs and reports', async (t) => {
-  t.match(await remote(`scrub ${name} --watch`, await tokenWith('jobs', 'job')), { job: { state: 'done' }, health: 'unknown' });
+  t.match(await remote(`scrub ${name} --watch`, await tokenWith('jobs', 'job')), {
+    job: { state: 'done' },
+    health: 'unknown',
+  });
   t.match(await remote(`check ${name}`), { total: 0, health: 'good' });
   t.match(await remote('iostat'), { pools: [{ pool: name }] });
   t.match(await remote(`lifecycle run ${name} --dry-run`), []);

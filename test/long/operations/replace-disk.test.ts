@@ -1,6 +1,6 @@
 /**
- * Pulls a disk while programs write (its device returns errors and then disappears), and replaces it with an empty one. No program may get
- * an error, and the pool must heal and then survive the loss of two other disks (I2, I6, I7).
+ * Pulls a disk while programs write (its device returns errors and then disappears), and replaces it with an empty one.
+ * No program may get an error, and the pool must heal and then survive the loss of two other disks (I2, I6, I7).
  */
 import t from 'tap';
 import { open } from 'node:fs/promises';
@@ -40,8 +40,9 @@ t.test('a disk pulled during writes, replaced by an empty one', async (t) => {
   stop = true;
   const counts = await Promise.all(writing);
   t.ok(Math.min(...counts) > 3, `${counts.join(' and ')} files were written and synced meanwhile, without an error`);
-  for (const [lane, count] of counts.entries())
+  for (const [lane, count] of counts.entries()) {
     for (let i = 0; i < count; i++) want.set(`w${lane}-${i}`, await sha256(pool.at(`w${lane}-${i}`)));
+  }
   await TestPool.dropCaches();
   t.same(differences(want, await digests(pool.mountpoint)), [], 'without it all files read right');
 
@@ -50,11 +51,20 @@ t.test('a disk pulled during writes, replaced by an empty one', async (t) => {
   // At the place of the old one, as one does.
   await pool.attach(1, DISK_BYTES);
   await run('rmdir', [`${pool.disks[1] ?? ''}/lost+found`]);
-  await pool.ostraka(['disk', 'replace', pool.name, String(pulled?.number), pool.disks[1] ?? '', '--watch'], { limitMs: 400_000 });
-  t.match((await pool.ostraka(['heal', pool.name, '--watch'], { limitMs: 400_000 })).stdout, /All \d+ blobs are intact/);
+  await pool.ostraka(['disk', 'replace', pool.name, String(pulled?.number), pool.disks[1] ?? '', '--watch'], {
+    limitMs: 400_000,
+  });
+  t.match(
+    (await pool.ostraka(['heal', pool.name, '--watch'], { limitMs: 400_000 })).stdout,
+    /All \d+ blobs are intact/,
+  );
   const status = await pool.status();
   t.equal(status.endangered_blobs, 0);
-  await until('all voters follow', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
+  await until(
+    'all voters follow',
+    async () => (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    60_000,
+  );
   t.same(differences(want, await digests(pool.mountpoint)), [], 'healed');
   await pool.unmount();
 

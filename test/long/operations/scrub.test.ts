@@ -1,6 +1,7 @@
 /**
- * Corrupts 1% of the frames on two of six disks at random. A scrub of the unmounted pool must find and repair exactly the affected records,
- * and a second scrub must find nothing. The pool must then survive the loss of two other disks (I6, I7, I8).
+ * Corrupts 1% of the frames on two of six disks at random. A scrub of the unmounted pool must find and repair exactly
+ * the affected records, and a second scrub must find nothing. The pool must then survive the loss of two other disks
+ * (I6, I7, I8).
  */
 import t from 'tap';
 import { open, readdir } from 'node:fs/promises';
@@ -86,8 +87,12 @@ t.test('1 % of the frames on two disks', async (t) => {
   const again = await scrub(pool);
   t.equal(again.badRecords, 0, 'a second scrub finds nothing');
   t.equal(again.missingRecords, 0);
-  for (const i of [1, 4])
-    t.ok((await readdir(join(pool.disks[i] ?? '', 'damaged'))).length > 0, `what was damaged on disk${i} is kept for a look`);
+  for (const i of [1, 4]) {
+    t.ok(
+      (await readdir(join(pool.disks[i] ?? '', 'damaged'))).length > 0,
+      `what was damaged on disk${i} is kept for a look`,
+    );
+  }
 
   for (const i of [0, 5]) await pool.unmountDisk(i);
   await pool.mount();

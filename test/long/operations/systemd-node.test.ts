@@ -1,4 +1,7 @@
-/** Tests a node of an encrypted cluster as a service of a real systemd in a container. etcd and the stores run outside it. */
+/**
+ * Tests a node of an encrypted cluster as a service of a real systemd in a container. etcd and the stores run outside
+ * it.
+ */
 import { randomBytes } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
@@ -30,9 +33,21 @@ async function installNode(t: Teardown) {
   const ostraka = async <T>(...args: string[]): Promise<T> =>
     JSON.parse((await container.run([process.execPath, mainProgram, ...args, '--json'], options)).stdout) as T;
   const key = ['--key-file', '/root/key'];
-const listen = `127.0.0.1:${await freePort()}`;
+  const listen = `127.0.0.1:${await freePort()}`;
   const disks = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(zone), '--zone', zone]);
-  await ostraka('cluster', 'init', 'big', ...etcd.arguments, ...disks, '--code', '2+1', '--partitions', '2', '--encrypt', ...key);
+  await ostraka(
+    'cluster',
+    'init',
+    'big',
+    ...etcd.arguments,
+    ...disks,
+    '--code',
+    '2+1',
+    '--partitions',
+    '2',
+    '--encrypt',
+    ...key,
+  );
   const addresses = ['--advertise', `https://127.0.0.1:${await freePort()}`, '--listen', listen];
   await ostraka('cluster', 'join', 'big', ...etcd.arguments, ...addresses, '--node', 'h1', '--no-start');
   await ostraka('systemd', 'install', 'big', '--serve', '--enable', ...key);
@@ -49,17 +64,27 @@ const listen = `127.0.0.1:${await freePort()}`;
 
 t.test('a node as a service', { skip, timeout: 1_100_000 }, async (t) => {
   const { etcd, container, ostraka, report, leads, client } = await installNode(t);
-  const systemctl = (...args: string[]): Promise<unknown> => container.run(['systemctl', ...args], { limitMs: LIMIT_MS });
+  const systemctl = (...args: string[]): Promise<unknown> =>
+    container.run(['systemctl', ...args], { limitMs: LIMIT_MS });
   const shows = (unit: string, property: string, wanted: RegExp): Promise<void> =>
-    until(`${property} of ${unit} is ${wanted.source}`, async () => wanted.test(await container.show(unit, property)), LIMIT_MS, 250);
+    until(
+      `${property} of ${unit} is ${wanted.source}`,
+      async () => wanted.test(await container.show(unit, property)),
+      LIMIT_MS,
+      250,
+    );
   const written = new Map<string, string>();
   const serves = async (when: string): Promise<void> => {
     await leads();
     written.set(when, randomBytes(100_000).toString('hex'));
     for (const Bucket of BUCKETS) {
       await client.send(new PutObjectCommand({ Bucket, Key: when, Body: written.get(when) ?? '' }));
-      for (const [Key, content] of written)
-        t.ok((await (await client.send(new GetObjectCommand({ Bucket, Key }))).Body?.transformToString()) === content, when);
+      for (const [Key, content] of written) {
+        t.ok(
+          (await (await client.send(new GetObjectCommand({ Bucket, Key }))).Body?.transformToString()) === content,
+          when,
+        );
+      }
     }
   };
   t.equal((await container.run(['systemd-analyze', 'verify', SERVICE, TIMER])).stderr, '');
@@ -78,21 +103,33 @@ t.test('a node as a service', { skip, timeout: 1_100_000 }, async (t) => {
   await systemctl('restart', SERVICE);
   await serves('after a restart');
 
-  await container.write(`/etc/systemd/system/${TIMER}.d/test.conf`, '[Timer]\nOnActiveSec=1s\nRandomizedDelaySec=0\nAccuracySec=100ms\n');
+  await container.write(
+    `/etc/systemd/system/${TIMER}.d/test.conf`,
+    '[Timer]\nOnActiveSec=1s\nRandomizedDelaySec=0\nAccuracySec=100ms\n',
+  );
   // At idle priority, the scrub's command would not start on a busy machine.
   await container.write(`/etc/systemd/system/${SCRUB}.d/test.conf`, '[Service]\nNice=0\nCPUSchedulingPolicy=other\n');
   await systemctl('daemon-reload');
   await systemctl('restart', TIMER);
   await shows(SCRUB, 'InactiveEnterTimestampMonotonic', /^[1-9]/);
-  for (const pool of ['big', 'big.1'])
-    t.equal((await ostraka<StatusReport>('status', pool)).jobs.find(({ kind }) => kind === 'scrub')?.state, 'done', pool);
+  for (const pool of ['big', 'big.1']) {
+    t.equal(
+      (await ostraka<StatusReport>('status', pool)).jobs.find(({ kind }) => kind === 'scrub')?.state,
+      'done',
+      pool,
+    );
+  }
 
   await container.write(`/etc/systemd/system/${TIMER}.d/test.conf`, '');
   await systemctl('daemon-reload');
   await systemctl('stop', SERVICE);
   t.equal(await container.show(SERVICE, 'Result'), 'success');
   t.notMatch(await etcd.etcdctl(['get', '--prefix', '--keys-only', '/ostraka/big/registry/']), /alive|leaders/);
-  t.notMatch((await container.run(['sh', '-c', 'cat /proc/[0-9]*/comm'], { mayFail: true })).stdout, /ostraka/, 'no daemon is left');
+  t.notMatch(
+    (await container.run(['sh', '-c', 'cat /proc/[0-9]*/comm'], { mayFail: true })).stdout,
+    /ostraka/,
+    'no daemon is left',
+  );
   await etcd.members[0]?.kill();
   await systemctl('start', '--no-block', SERVICE);
   await shows(SERVICE, 'StatusText', /Waiting for etcd/);

@@ -1,6 +1,7 @@
 /**
- * Tests a pool as a service of a real systemd in a container: start, crash, watchdog, external unmount, scheduled scrub, shutdown, boot
- * with a missing disk, mount(8), umount(8) and fstab. Each disk is an ext4 loop device that the container mounts from its own fstab.
+ * Tests a pool as a service of a real systemd in a container: start, crash, watchdog, external unmount, scheduled
+ * scrub, shutdown, boot with a missing disk, mount(8), umount(8) and fstab. Each disk is an ext4 loop device that the
+ * container mounts from its own fstab.
  */
 import t from 'tap';
 import { once } from 'node:events';
@@ -45,10 +46,13 @@ class Machine {
       container,
       disks.map((from, i) => ({ from, to: `/media/${i}` })),
     );
-    // In a container systemd leaves devices alone, so the disks come as file systems, each of which is mounted once more where it belongs.
+    // In a container systemd leaves devices alone, so the disks come as file systems, each of which is mounted once
+    // more where it belongs.
     const lines = disks.map((_, i) => `/media/${i} ${diskPath(i)} none bind,nofail 0 0\n`);
     await container.write('/etc/fstab', lines.join(''));
-    for (const path of [MOUNTPOINT, ...disks.map((_, i) => diskPath(i))]) await mkdir(container.file(path), { recursive: true });
+    for (const path of [MOUNTPOINT, ...disks.map((_, i) => diskPath(i))]) {
+      await mkdir(container.file(path), { recursive: true });
+    }
     return machine;
   }
 
@@ -85,7 +89,13 @@ class Machine {
 
   /** SHA-256 of each file, read from the disks. */
   async digests(): Promise<string> {
-    return (await this.container.run(['sh', '-c', `cd ${MOUNTPOINT} && find . -type f -print0 | sort -z | xargs -0 sha256sum`])).stdout;
+    return (
+      await this.container.run([
+        'sh',
+        '-c',
+        `cd ${MOUNTPOINT} && find . -type f -print0 | sort -z | xargs -0 sha256sum`,
+      ])
+    ).stdout;
   }
 
   async mainPid(): Promise<number> {
@@ -112,7 +122,10 @@ class Machine {
 
   async isAlive(pid: number | null): Promise<boolean> {
     // A process that has ended is a zombie until its parent gets to run.
-    return (await this.container.run(['grep', '-q', '^State:.[^ZX]', `/proc/${pid ?? 0}/status`], { mayFail: true })).code === 0;
+    return (
+      (await this.container.run(['grep', '-q', '^State:.[^ZX]', `/proc/${pid ?? 0}/status`], { mayFail: true }))
+        .code === 0
+    );
   }
 
   isMounted(): Promise<boolean> {
@@ -225,7 +238,10 @@ t.test('a pool as a service', { skip }, async (t) => {
   t.equal((await container.run(['cat', join(MOUNTPOINT, 'held')])).stdout, 'content\n');
   await container.run(['rm', join(MOUNTPOINT, 'held')]);
 
-  await machine.dropIn('ostraka-scrub@photos.timer', '[Timer]\nOnActiveSec=1s\nRandomizedDelaySec=0\nAccuracySec=100ms\n');
+  await machine.dropIn(
+    'ostraka-scrub@photos.timer',
+    '[Timer]\nOnActiveSec=1s\nRandomizedDelaySec=0\nAccuracySec=100ms\n',
+  );
   await machine.systemctl('restart', 'ostraka-scrub@photos.timer');
   await until('the timer has run the scrub', () => machine.hasScrubbed(), 120_000);
   t.equal(await container.show('ostraka-scrub@photos.service', 'Result'), 'success');
@@ -303,7 +319,10 @@ t.test('an encrypted pool as a service', { skip }, async (t) => {
   await sh('umask 077; head -c 256 /dev/urandom >/root/key');
   const disks = Array.from({ length: DISKS }, (_, i) => diskPath(i));
   await machine.ostraka('init', 'photos', '--encrypt', '--key-file', '/root/key', '--disk', ...disks);
-  t.match((await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT)).stderr, /cannot start at boot without a key/);
+  t.match(
+    (await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT)).stderr,
+    /cannot start at boot without a key/,
+  );
   t.equal((await container.run(['systemd-analyze', 'verify', SERVICE, 'ostraka-scrub@photos.timer'])).stderr, '');
   const failsAtOnce = async (what: string): Promise<void> => {
     t.not((await container.run(['systemctl', 'start', SERVICE], { mayFail: true })).code, 0, what);
@@ -312,7 +331,9 @@ t.test('an encrypted pool as a service', { skip }, async (t) => {
     await machine.systemctl('reset-failed', SERVICE);
   };
   await failsAtOnce('without a key');
-  await until('the cause is logged', async () => (await container.journal('-u', SERVICE)).includes('is encrypted, and no key was given'));
+  await until('the cause is logged', async () =>
+    (await container.journal('-u', SERVICE)).includes('is encrypted, and no key was given'),
+  );
 
   await machine.dropIn(SERVICE, '[Service]\nLoadCredential=ostraka-photos:/root/key\n');
   await machine.systemctl('start', SERVICE);
@@ -335,7 +356,11 @@ t.test('an encrypted pool as a service', { skip }, async (t) => {
   await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT, '--credential', '/root/key.cred', '--enable');
   await machine.powerOff();
   await machine.boot([1, 4]);
-  await until('it is mounted at boot', async () => (await container.show(SERVICE, 'ActiveState')) === 'active', 120_000);
+  await until(
+    'it is mounted at boot',
+    async () => (await container.show(SERVICE, 'ActiveState')) === 'active',
+    120_000,
+  );
   t.equal(await machine.digests(), want, 'from an encrypted credential, without two disks');
   await machine.powerOff();
 });
@@ -372,7 +397,10 @@ t.test('mount(8), umount(8) and fstab', { skip }, async (t) => {
   t.equal(await machine.digests(), more);
   const { daemon_pid: last } = await machine.status();
   await container.run(['systemctl', 'stop', 'srv-photos.mount']);
-  t.notOk(await machine.isAlive(last), 'when the mount unit has stopped, the daemon has made everything durable and ended');
+  t.notOk(
+    await machine.isAlive(last),
+    'when the mount unit has stopped, the daemon has made everything durable and ended',
+  );
   t.equal((await machine.status()).state, 'unmounted');
   await machine.powerOff();
 });

@@ -11,7 +11,7 @@ const FIRST_PASS_MS = 70_000;
 t.test('an object that is due stays until the import is accepted', { skip }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
   const clockFile = join(pool.root, 'clock');
-const exported = join(pool.root, 'export');
+  const exported = join(pool.root, 'export');
   await pool.mount();
   await pool.ostraka(['key', 'create', pool.name, 'admin', '--admin']);
   await pool.ostraka(['bucket', 'create', pool.name, 'logs', '--owner', 'admin']);

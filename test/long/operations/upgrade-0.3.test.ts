@@ -9,7 +9,8 @@ const { skip, program } = await releasedProgram(t, '7e19a934', process.env.OSTRA
 
 t.test('restart keeps an open file and a lock, and starts the tasks', { skip }, async (t) => {
   const pool = await TestPool.create(t, { raw: true });
-  const released = (...args: string[]) => run('env', ['NODE_OPTIONS=', process.execPath, program, ...args], { env: pool.env });
+  const released = (...args: string[]) =>
+    run('env', ['NODE_OPTIONS=', process.execPath, program, ...args], { env: pool.env });
   await released('init', pool.name, '--disk', ...pool.disks);
   await released('mount', pool.name, pool.mountpoint);
   await writeFile(pool.at('locked'), 'text');

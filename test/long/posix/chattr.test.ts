@@ -1,4 +1,7 @@
-/** Makes the same calls on immutable and append-only inodes on ext4 and on a pool. docs/guides/versions.md lists the differences. */
+/**
+ * Makes the same calls on immutable and append-only inodes on ext4 and on a pool. docs/guides/versions.md lists the
+ * differences.
+ */
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -61,7 +64,7 @@ t.test('chattr +i and +a refuse what they refuse on ext4, and also the rename of
   const outcomes = async (directory: string): Promise<string[]> =>
     (await run('python3', ['-c', SCRIPT, join(directory, 'trees')], { limitMs: 300_000 })).stdout.trim().split('\n');
   const ext4 = await outcomes(must(pool.disks[0], 'a disk'));
-const ours = await outcomes(pool.mountpoint);
+  const ours = await outcomes(pool.mountpoint);
   t.same([ext4.length, ours.length], [100, 100]);
   t.same(
     ours.filter((line) => !ext4.includes(line)),

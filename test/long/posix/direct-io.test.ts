@@ -1,6 +1,6 @@
 /**
- * Tests that large files bypass the disks' page cache and small files use it, while both share segments and become durable by the same sync
- * (I4). Scrub must read the disks and not the kernel's cache (I6).
+ * Tests that large files bypass the disks' page cache and small files use it, while both share segments and become
+ * durable by the same sync (I4). Scrub must read the disks and not the kernel's cache (I6).
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
@@ -32,7 +32,9 @@ sys.stdin.read()
 
 async function segmentsOf(disks: readonly string[]): Promise<string[]> {
   const folders = disks.map((disk) => join(disk, 'segments'));
-  return (await Promise.all(folders.map(async (folder) => (await readdir(folder)).map((name) => join(folder, name))))).flat();
+  return (
+    await Promise.all(folders.map(async (folder) => (await readdir(folder)).map((name) => join(folder, name))))
+  ).flat();
 }
 
 async function cachedBytes(disks: readonly string[]): Promise<number> {
@@ -48,15 +50,20 @@ async function placesOf(pool: TestPool, bytes: Buffer): Promise<{ image: string;
     const file = await open(image);
     for (let from = 0; from < DISKS.loopBytes; from += piece.length) {
       await file.read(piece, 0, piece.length, from);
-      for (let at = 0; at < piece.length; at += 512)
-        if (piece[at] === bytes[0] && bytes.compare(piece, at, at + bytes.length) === 0) places.push({ image, at: from + at });
+      for (let at = 0; at < piece.length; at += 512) {
+        if (piece[at] === bytes[0] && bytes.compare(piece, at, at + bytes.length) === 0) {
+          places.push({ image, at: from + at });
+        }
+      }
     }
     await file.close();
   }
   return places;
 }
 
-/** Corrupts data below the file system, so that its page cache does not notice. Returns the number of places changed. */
+/**
+ * Corrupts data below the file system, so that its page cache does not notice. Returns the number of places changed.
+ */
 async function rot(pool: TestPool, bytes: Buffer): Promise<number> {
   const places = await placesOf(pool, bytes);
   for (const { image, at } of places) {
@@ -89,7 +96,9 @@ for (const fileSystem of ['ext4', 'xfs'] satisfies FileSystem[]) {
     t.ok((await readFile(pool.at('long'))).equals(long), 'the long one is whole');
     const read = await cachedBytes(pool.disks);
     t.ok(read < long.length / 2, `after it was read ${read} are`);
-    for (const [number, content] of short.entries()) t.ok((await readFile(pool.at(`short${number}`))).equals(content), `short ${number}`);
+    for (const [number, content] of short.entries()) {
+      t.ok((await readFile(pool.at(`short${number}`))).equals(content), `short ${number}`);
+    }
     t.same(
       (await pool.status()).disks.filter(({ errors }) => errors > 0),
       [],
@@ -113,17 +122,24 @@ for (const fileSystem of ['ext4', 'xfs'] satisfies FileSystem[]) {
   });
 }
 
-t.test('large objects bypass the cache from their start, and survive a power cut once they are acknowledged', async (t) => {
-  const { pool, client } = await S3Pool.create(t, DISKS);
-  const contents = [8 * MiB, 5 * MiB, 16 * MiB + 300_001, 100_000].map((bytes) => randomBytes(bytes));
-  await client.send(new CreateBucketCommand({ Bucket: 'objects' }));
-  await Promise.all(contents.map((Body, number) => client.send(new PutObjectCommand({ Bucket: 'objects', Key: `${number}`, Body }))));
-  const cached = await cachedBytes(pool.disks);
-  await pool.cutPower();
-  t.ok(cached < 4 * MiB, `${cached} bytes of shards were cached`);
-  await pool.mount();
-  for (const [number, content] of contents.entries()) t.ok((await readFile(pool.at('objects', `${number}`))).equals(content));
-});
+t.test(
+  'large objects bypass the cache from their start, and survive a power cut once they are acknowledged',
+  async (t) => {
+    const { pool, client } = await S3Pool.create(t, DISKS);
+    const contents = [8 * MiB, 5 * MiB, 16 * MiB + 300_001, 100_000].map((bytes) => randomBytes(bytes));
+    await client.send(new CreateBucketCommand({ Bucket: 'objects' }));
+    await Promise.all(
+      contents.map((Body, number) => client.send(new PutObjectCommand({ Bucket: 'objects', Key: `${number}`, Body }))),
+    );
+    const cached = await cachedBytes(pool.disks);
+    await pool.cutPower();
+    t.ok(cached < 4 * MiB, `${cached} bytes of shards were cached`);
+    await pool.mount();
+    for (const [number, content] of contents.entries()) {
+      t.ok((await readFile(pool.at('objects', `${number}`))).equals(content));
+    }
+  },
+);
 
 for (const fileSystem of ['ext4', 'xfs', 'btrfs'] satisfies FileSystem[]) {
   t.test(`${fileSystem}: scrub finds and repairs what has rotted below the page cache`, async (t) => {
@@ -131,7 +147,9 @@ for (const fileSystem of ['ext4', 'xfs', 'btrfs'] satisfies FileSystem[]) {
     await pool.mount();
     // Small records are read many at a time, large ones each by itself.
     const contents = [randomBytes(100_000), randomBytes(6 * MiB)];
-    for (const [number, content] of contents.entries()) await writeFile(pool.at(`file${number}`), content, { flush: true });
+    for (const [number, content] of contents.entries()) {
+      await writeFile(pool.at(`file${number}`), content, { flush: true });
+    }
     const heads = contents.map((content) => content.subarray(0, 64));
     for (const head of heads) t.equal(await rot(pool, head), 1, 'it was on one disk');
     await pool.ostraka(['scrub', pool.name, '--watch'], { mayFail: true });
@@ -151,7 +169,10 @@ t.test('a cold file that is read here and there comes into the page cache record
   const file = await open(pool.at('image'), constants.O_RDONLY | constants.O_DIRECT);
   const page = Buffer.alloc(4096);
   // Read backwards and far apart, so that the reads do not look sequential.
-  const places = Array.from({ length: 16 }, (_, number) => (15 - number) * 256 * KiB).flatMap((at) => [at + 4 * MiB, at]);
+  const places = Array.from({ length: 16 }, (_, number) => (15 - number) * 256 * KiB).flatMap((at) => [
+    at + 4 * MiB,
+    at,
+  ]);
   // Other tests drop the kernel's caches at any time.
   let cached = 0;
   let right = 0;
@@ -178,16 +199,27 @@ t.test('what the disks have lost is read from the page cache, as long as that ha
   await io.store(geometry, data, records);
   await file.sync();
   // Other tests drop the kernel's caches at any time, and so does a machine that is short of memory.
-  const holder = spawn('python3', ['-c', HOLD_PAGES, join(directory, 'segment')], { stdio: ['pipe', 'pipe', 'inherit'] });
+  const holder = spawn('python3', ['-c', HOLD_PAGES, join(directory, 'segment')], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  });
   t.teardown(() => void holder.kill());
   await once(holder.stdout, 'data');
   t.equal(await rot(pool, data.subarray(0, 64)), 1);
   t.match(await io.verify(geometry, records), [{ error: { code: 'EBADMSG' } }], 'the disk has it no more');
   const out = Buffer.alloc(data.length);
-  t.match(await io.fetch(geometry, records, 0, out), [{ shard: 0, error: { code: 'EBADMSG' } }], 'which a read says, too');
+  t.match(
+    await io.fetch(geometry, records, 0, out),
+    [{ shard: 0, error: { code: 'EBADMSG' } }],
+    'which a read says, too',
+  );
   t.ok(out.equals(data));
-  const errorsOf = async (bytes: number): Promise<number> => (await io.fetch(geometry, records, 0, out.subarray(0, bytes))).length;
-  t.same([await errorsOf(MiB), await errorsOf(MiB / 2)], [1, 0], 'a full request asks the disk, a smaller one the cache');
+  const errorsOf = async (bytes: number): Promise<number> =>
+    (await io.fetch(geometry, records, 0, out.subarray(0, bytes))).length;
+  t.same(
+    [await errorsOf(MiB), await errorsOf(MiB / 2)],
+    [1, 0],
+    'a full request asks the disk, a smaller one the cache',
+  );
   const copies = records.map((record) => ({ ...record, offset: 2 * data.length }));
   const parity = copies.map((record) => ({ ...record, shard: 1 }));
   t.match(
@@ -195,6 +227,10 @@ t.test('what the disks have lost is read from the page cache, as long as that ha
     { sources: [{ shard: 0 }] },
     'remaking other shards from it reports the damage',
   );
-  t.same(await io.remake(geometry, records, copies), { sources: [], targets: [], enough: true }, 'heal copies it from there');
+  t.same(
+    await io.remake(geometry, records, copies),
+    { sources: [], targets: [], enough: true },
+    'heal copies it from there',
+  );
   t.same(await io.verify(geometry, copies), []);
 });

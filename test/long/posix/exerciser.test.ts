@@ -1,7 +1,7 @@
 /**
- * Runs random operations on one file after another and compares each with a shadow copy, first on ext4 to validate the exerciser.
- * OSTRAKA_EXERCISE_SECONDS sets the duration (default 25) and OSTRAKA_SEED the first seed. A failure prints its seed and the preceding
- * operations.
+ * Runs random operations on one file after another and compares each with a shadow copy, first on ext4 to validate the
+ * exerciser. OSTRAKA_EXERCISE_SECONDS sets the duration (default 25) and OSTRAKA_SEED the first seed. A failure prints
+ * its seed and the preceding operations.
  */
 import { writeFile } from 'node:fs/promises';
 import t, { type Test } from 'tap';
@@ -65,7 +65,11 @@ t.test('Ostraka, encrypted and compressed, with snapshots and conversions', { sk
     if (calls++ % 8 === 6) await pool.ostraka(['snapshot', 'delete', pool.name, 'recent']);
     await mixed.convert();
   };
-  await exercise(t, { directory: mixed.work, agent, dropCaches, remount: () => pool.remount(), compressible: true, disturb }, seconds);
+  await exercise(
+    t,
+    { directory: mixed.work, agent, dropCaches, remount: () => pool.remount(), compressible: true, disturb },
+    seconds,
+  );
   await mixed.converted();
   t.same(await mixed.verify(), [], 'the other files and the first snapshot are intact');
   t.same(await mixed.check(), []);

@@ -1,6 +1,6 @@
 /**
- * Tests what programs expect of a local file system besides reads and writes: locks, direct I/O, NFS handles, listings of changing
- * directories, and common tools.
+ * Tests what programs expect of a local file system besides reads and writes: locks, direct I/O, NFS handles, listings
+ * of changing directories, and common tools.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -73,7 +73,8 @@ t.test('a folder is listed from what the kernel has kept, until it changes', asy
     await run('rm', ['-r', pool.at('kept')]);
     return requests;
   };
-  // Each of 41 folders takes one request for its entries and one for its end. Later only the folder that has changed does.
+  // Each of 41 folders takes one request for its entries and one for its end. Later only the folder that has changed
+  // does.
   const expected = [82, 0, 2];
   let requests = await measure();
   // Other tests drop the caches of the whole machine.
@@ -98,16 +99,22 @@ t.test('file handles outlive caches and mounts', async (t) => {
 });
 
 t.test('times: the kernel makes some of them, we others, and they are in order and stay', async (t) => {
-  for (const place of [local, pool.mountpoint])
+  for (const place of [local, pool.mountpoint]) {
     t.same(await python('times.py', 'order', join(place, 'order')), ['older than an earlier one: none'], place);
+  }
   const state = join(local, 'times.json');
   t.same(await python('times.py', 'take', pool.at('times'), state), ['29 changes']);
   await pool.remount();
-  t.same(await python('times.py', 'same', pool.at('times'), state), ['compared 97'], 'nothing looks changed in another mount');
+  t.same(
+    await python('times.py', 'same', pool.at('times'), state),
+    ['compared 97'],
+    'nothing looks changed in another mount',
+  );
 });
 
 t.test('the time of birth stays what it was', async (t) => {
-  const birth = async (name: string): Promise<number> => Number((await run('stat', ['-c', '%W', pool.at(name)])).stdout);
+  const birth = async (name: string): Promise<number> =>
+    Number((await run('stat', ['-c', '%W', pool.at(name)])).stdout);
   const before = Math.floor(Date.now() / 1000);
   await writeFile(pool.at('born'), 'x');
   const born = await birth('born');
@@ -182,8 +189,16 @@ for command, data in [(0x401c5820, b'\\x80' + bytes(27)), (0x5411, bytes(4))]:
         print(errno.errorcode[error.errno])
 `;
   const { stdout } = await run('/usr/bin/python3', ['-I', '-c', ioctl, pool.at('f')]);
-  t.same(stdout.trim().split('\n'), ['4096', 'True', 'ENOTSUP', 'ENOTTY'], 'FIGETBSZ, FSGETXATTR, FSSETXATTR, TIOCOUTQ');
-  t.match(await failure('cp', '--reflink=always', pool.at('f'), pool.at('g')), /Operation not supported/, 'FICLONE never reaches us');
+  t.same(
+    stdout.trim().split('\n'),
+    ['4096', 'True', 'ENOTSUP', 'ENOTTY'],
+    'FIGETBSZ, FSGETXATTR, FSSETXATTR, TIOCOUTQ',
+  );
+  t.match(
+    await failure('cp', '--reflink=always', pool.at('f'), pool.at('g')),
+    /Operation not supported/,
+    'FICLONE never reaches us',
+  );
   t.equal(await failure('cp', '--reflink=auto', '--sparse=always', pool.at('f'), pool.at('g')), 'done');
   t.equal(await readFile(pool.at('f'), 'utf8'), 'x');
 });

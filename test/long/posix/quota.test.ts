@@ -1,5 +1,6 @@
 /**
- * Tests quotas on a real mount with ordinary programs: the errors that they get, what df shows, and that the totals are right after a kill.
+ * Tests quotas on a real mount with ordinary programs: the errors that they get, what df shows, and that the totals are
+ * right after a kill.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -14,7 +15,8 @@ const DENIED = /Disk quota exceeded/;
 const pool = await TestPool.create(t, { disks: 3, initArguments: ['--code', '2+1'] });
 await pool.mount();
 
-const program = (name: string, ...args: string[]): Promise<RunResult> => run(name, args, { mayFail: true, limitMs: 60_000 });
+const program = (name: string, ...args: string[]): Promise<RunResult> =>
+  run(name, args, { mayFail: true, limitMs: 60_000 });
 const list = async (...args: string[]): Promise<QuotaReport[]> =>
   JSON.parse((await pool.ostraka(['quota', ...args, '--json'])).stdout) as QuotaReport[];
 const shown = (path: string): Promise<QuotaReport[]> => list('show', path);
@@ -30,7 +32,14 @@ t.test('bytes: df shows the limit, programs are told, what fits is intact', asyn
   const dir = pool.at('bytes');
   await mkdir(dir);
   const set = (await pool.json(['quota', 'set', dir, '--bytes', '20M'])) as QuotaReport;
-  t.match(set, { path: dir, state: 'active', bytes_used: 0, bytes_limit: 20 * MiB, inodes_used: 1, inodes_limit: null });
+  t.match(set, {
+    path: dir,
+    state: 'active',
+    bytes_used: 0,
+    bytes_limit: 20 * MiB,
+    inodes_used: 1,
+    inodes_limit: null,
+  });
   const content = randomBytes(15 * MiB);
   await writeFile(pool.at('source'), content);
   t.equal((await program('cp', pool.at('source'), `${dir}/copy`)).code, 0);
@@ -53,11 +62,24 @@ t.test('bytes: df shows the limit, programs are told, what fits is intact', asyn
   t.match(direct.stderr, DENIED);
   t.match((await program('fallocate', '-l', '30M', `${dir}/allocated`)).stderr, DENIED);
   t.equal((await program('truncate', '-s', '1G', `${dir}/sparse`)).code, 0, 'holes take nothing');
-  await program('rm', '-f', `${dir}/second`, `${dir}/zeros`, `${dir}/closed`, `${dir}/direct`, `${dir}/allocated`, `${dir}/sparse`);
+  await program(
+    'rm',
+    '-f',
+    `${dir}/second`,
+    `${dir}/zeros`,
+    `${dir}/closed`,
+    `${dir}/direct`,
+    `${dir}/allocated`,
+    `${dir}/sparse`,
+  );
   t.ok((await readFile(`${dir}/copy`)).equals(content), 'what was there is as it was');
   t.match(await shown(dir), [{ bytes_used: 15 * MiB, inodes_used: 2 }]);
 
-  t.equal((await program('dd', `if=${pool.at('other')}`, `of=${dir}/copy`, 'bs=1M', 'conv=notrunc')).code, 0, 'overwriting needs no room');
+  t.equal(
+    (await program('dd', `if=${pool.at('other')}`, `of=${dir}/copy`, 'bs=1M', 'conv=notrunc')).code,
+    0,
+    'overwriting needs no room',
+  );
   t.equal((await program('cp', pool.at('source'), `${dir}/copy`)).code, 0, 'nor does rewriting');
   t.ok((await readFile(`${dir}/copy`)).equals(content));
   await run('sync', [`${dir}/copy`]);
@@ -104,8 +126,9 @@ t.test('inodes: every way to make one', async (t) => {
     ['mkfifo', `${dir}/c`],
     ['cp', `${dir}/a`, `${dir}/c`],
     ['mv', pool.at('other'), `${dir}/c`],
-  ] as [string, ...string[]][])
+  ] as [string, ...string[]][]) {
     t.match((await program(name, ...args)).stderr, DENIED, name);
+  }
   t.equal((await program('ln', `${dir}/a`, `${dir}/c`)).code, 0, 'another name is no inode');
   t.equal((await program('mv', `${dir}/a`, pool.at('moved'))).code, 0, 'mv copies one of two names');
   t.same(await readFile(`${dir}/c`, 'utf8'), await readFile(pool.at('moved'), 'utf8'));
@@ -116,7 +139,7 @@ t.test('inodes: every way to make one', async (t) => {
 
 t.test('trees: what is there is counted, moved and copied', async (t) => {
   const from = pool.at('from');
-const to = pool.at('to');
+  const to = pool.at('to');
   await mkdir(`${from}/deep/er`, { recursive: true });
   await mkdir(to);
   await run('sh', ['-c', `cd ${from} && for i in $(seq 400); do echo $i > deep/er/f$i; done`]);
@@ -191,7 +214,10 @@ t.test('after a kill the numbers are right, and the limits hold', async (t) => {
   await pool.kill9();
   await pool.mount();
   t.same(await list('list', pool.name), before);
-  t.match((await program('dd', 'if=/dev/zero', `of=${pool.at('bytes/more')}`, 'bs=1M', 'count=6', 'conv=fsync')).stderr, DENIED);
+  t.match(
+    (await program('dd', 'if=/dev/zero', `of=${pool.at('bytes/more')}`, 'bs=1M', 'count=6', 'conv=fsync')).stderr,
+    DENIED,
+  );
   await rm(pool.at('bytes/more'), { force: true });
   const checked = await pool.ostraka(['check', pool.name]);
   t.equal(checked.code, 0, checked.stdout);

@@ -21,7 +21,9 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
     await mkdir(at('cp'));
     await run('cp', ['-a', ...realTrees, at('cp')], { limitMs: 240_000 });
     for (const [name, want] of originals) t.same(differences(want, await describeTree(at('cp', name))), [], name);
-    for (const tree of realTrees) t.equal((await run('diff', ['-r', '--no-dereference', tree, at('cp', basename(tree))])).stdout, '');
+    for (const tree of realTrees) {
+      t.equal((await run('diff', ['-r', '--no-dereference', tree, at('cp', basename(tree))])).stdout, '');
+    }
   });
 
   await t.test('tar out and in', async (t) => {
@@ -63,7 +65,9 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
 
   await t.test('odd names, sizes and links', async (t) => {
     await mkdir(at('odd'));
-    for (const size of [0, 1, 511, 512, 513, 4095, 4096, 16383, 16384, 65535, 65536, 65537, 262144, 8388607, 8388608, 8388609])
+    for (const size of [
+      0, 1, 511, 512, 513, 4095, 4096, 16383, 16384, 65535, 65536, 65537, 262144, 8388607, 8388608, 8388609,
+    ]) {
       await run('dd', [
         'if=/dev/urandom',
         `of=${pool.scratch('odd' + size)}`,
@@ -72,16 +76,26 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
         `count=${size}`,
         'status=none',
       ]);
+    }
     await run('sh', ['-c', `cp ${pool.scratch('odd')}* "${at('odd')}"`]);
-    for (const size of [0, 1, 511, 65536, 65537, 8388607, 8388609])
+    for (const size of [0, 1, 511, 65536, 65537, 8388607, 8388609]) {
       t.equal(await sha256(at('odd', 'odd' + size)), await sha256(pool.scratch('odd' + size)));
+    }
     const name = 'ä'.repeat(127) + 'x';
     await writeFile(at('odd', name), 'long');
     await run('ln', [at('odd', name), at('odd', 'hard')]);
     await run('ln', ['-s', 'hard', at('odd', 'soft')]);
     t.equal((await run('cat', [at('odd', 'soft')])).stdout, 'long');
     await run('truncate', ['-s', '100M', at('odd', 'sparse')]);
-    await run('dd', ['if=/dev/zero', `of=${at('odd', 'sparse')}`, 'bs=4096', 'count=1', 'seek=5000', 'conv=notrunc', 'status=none']);
+    await run('dd', [
+      'if=/dev/zero',
+      `of=${at('odd', 'sparse')}`,
+      'bs=4096',
+      'count=1',
+      'seek=5000',
+      'conv=notrunc',
+      'status=none',
+    ]);
     t.equal(await sha256(at('odd', 'sparse')), '20492a4d0d84f8beb1767f6616229f85d44c2827b64bdbfb260ee12fa1109e0e');
   });
 

@@ -1,6 +1,6 @@
 /**
- * Writes 4 KiB blocks at random offsets of a sparse 100 GiB file, with write(2) and through a mapping, and reads them after a remount and
- * without two disks. Holes must take no space and must be skipped by a seek for data.
+ * Writes 4 KiB blocks at random offsets of a sparse 100 GiB file, with write(2) and through a mapping, and reads them
+ * after a remount and without two disks. Holes must take no space and must be skipped by a seek for data.
  */
 import t from 'tap';
 import { stat } from 'node:fs/promises';
@@ -11,7 +11,10 @@ const GiB = 1024 ** 3;
 const BLOCK = 4096;
 const WRITES = 4000;
 
-/** Writes, or compares, the same blocks at the same places; the last write to a place counts. Prints how many places there are, and bytes of data by SEEK_DATA. */
+/**
+ * Writes, or compares, the same blocks at the same places; the last write to a place counts. Prints how many places
+ * there are, and bytes of data by SEEK_DATA.
+ */
 const WORK = `
 import mmap, os, random, sys
 what, path, size, count = sys.argv[1], sys.argv[2], int(sys.argv[3]), int(sys.argv[4])
@@ -46,7 +49,9 @@ t.test('a sparse file of 100 GiB', async (t) => {
   await pool.mount();
   const work = async (what: string): Promise<string> =>
     (
-      await run('python3', ['-I', '-c', WORK, what, pool.at('sparse'), String(100 * GiB), String(WRITES)], { limitMs: 400_000 })
+      await run('python3', ['-I', '-c', WORK, what, pool.at('sparse'), String(100 * GiB), String(WRITES)], {
+        limitMs: 400_000,
+      })
     ).stdout.trim();
   await work('write');
   const { size, blocks } = await stat(pool.at('sparse'));

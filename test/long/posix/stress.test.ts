@@ -2,13 +2,13 @@
  * Runs random operations of every kind on one tree as several users (`../posix/stress.cc`, similar to fsstress).
  *
  * - With one process, each result and the final tree must match ext4.
- * - With several processes, no errno may occur that a local file system would not return. The tree and its times must survive a remount,
- *   and `ostraka check` must find nothing.
+ * - With several processes, no errno may occur that a local file system would not return. The tree and its times must
+ *   survive a remount, and `ostraka check` must find nothing.
  * - After a `kill -9` of the daemon, the tree must match ext4 after the answered operations, and must pass the check.
  * - During repeated `ostraka restart`, all results must match ext4.
  *
- * OSTRAKA_STRESS_SECONDS sets the duration of each (default 15), OSTRAKA_STRESS_PROCESSES the number of processes (default 4), and
- * OSTRAKA_SEED the first seed.
+ * OSTRAKA_STRESS_SECONDS sets the duration of each (default 15), OSTRAKA_STRESS_PROCESSES the number of processes
+ * (default 4), and OSTRAKA_SEED the first seed.
  */
 import t, { type Test } from 'tap';
 import { spawn } from 'node:child_process';
@@ -29,7 +29,10 @@ const random = seededRandom(firstSeed);
 /** Of one history that is compared with ext4. */
 const OPERATIONS = 3000;
 const EXT4_BYTES = 2 * 1024 ** 3;
-/** After this time the tree is compared and recreated. In a longer round, renames would nest directories beyond the path limit. */
+/**
+ * After this time the tree is compared and recreated. In a longer round, renames would nest directories beyond the path
+ * limit.
+ */
 const ROUND_SECONDS = 30;
 /** What the processes leave behind grows by some 2 MiB a second and disk. */
 const DISK_BYTES = Math.max(1024 ** 3, seconds * 6 * 1024 ** 2);
@@ -60,7 +63,9 @@ function start(t: Test, program: string, args: readonly (string | number)[]): Ru
   const child = spawn(program, args.map(String), { stdio: ['ignore', 'pipe', 'pipe'] });
   t.teardown(() => void child.kill('SIGKILL'));
   const text = { stdout: '', stderr: '' };
-  for (const name of ['stdout', 'stderr'] as const) child[name].setEncoding('latin1').on('data', (more: string) => (text[name] += more));
+  for (const name of ['stdout', 'stderr'] as const) {
+    child[name].setEncoding('latin1').on('data', (more: string) => (text[name] += more));
+  }
   const ended = once(child, 'close').then(() => ({
     code: child.exitCode,
     lines: text.stdout.split('\n').slice(0, -1),
@@ -113,22 +118,30 @@ t.test('one process: every result is that of ext4', { skip }, async (t) => {
   const end = performance.now() + seconds * 1000;
   for (let seed = firstSeed; seed === firstSeed || performance.now() < end; seed++) {
     const folders = await Promise.all([reference, pool.mountpoint].map((parent) => workFolder(parent, String(seed))));
-    const [want, got] = await Promise.all(folders.map((folder) => start(t, program, [folder, seed, OPERATIONS, 'lh']).ended));
+    const [want, got] = await Promise.all(
+      folders.map((folder) => start(t, program, [folder, seed, OPERATIONS, 'lh']).ended),
+    );
     const at = want?.lines.findIndex((line, i) => got?.lines[i] !== line) ?? 0;
     if (at >= 0 || got?.code !== 0) {
       const before = want?.lines.slice(Math.max(0, at - SHOWN), at).join('\n');
-      t.fail(`OSTRAKA_SEED=${seed}: ext4: ${want?.lines[at]}, Ostraka: ${got?.lines[at]} ${got?.stderr}; before it:\n${before}`);
+      t.fail(
+        `OSTRAKA_SEED=${seed}: ext4: ${want?.lines[at]}, Ostraka: ${got?.lines[at]} ${got?.stderr}; before it:\n${before}`,
+      );
       return;
     }
     const [wanted, found] = await Promise.all(folders.map(withoutTimes));
-    t.same(differences(wanted ?? new Map<string, string>(), found ?? new Map<string, string>()), [], `seed ${seed}: ${wanted?.size} files`);
+    t.same(
+      differences(wanted ?? new Map<string, string>(), found ?? new Map<string, string>()),
+      [],
+      `seed ${seed}: ${wanted?.size} files`,
+    );
     await rm(folders[0] ?? '', { recursive: true });
   }
   await sameInTheNextMount(t, pool);
   await checks(t, pool);
 });
 
-for (const pressed of [false, true])
+for (const pressed of [false, true]) {
   t.test(
     `${processes} processes at once${pressed ? ', while the kernel writes back and forgets all the time' : ''}`,
     { skip },
@@ -137,8 +150,12 @@ for (const pressed of [false, true])
       const end = performance.now() + seconds * 1000;
       for (let seed = firstSeed; seed === firstSeed || performance.now() < end; seed++) {
         const folder = await workFolder(pool.mountpoint, 'shared');
-        const pressure = pressed ? [start(t, 'sh', ['-c', WRITE_BACK, 'sh', folder]), start(t, 'sh', ['-c', FORGET])] : [];
-        const running = Array.from({ length: processes }, (_, i) => start(t, program, [folder, seed * 100 + i, 0, 'h']));
+        const pressure = pressed
+          ? [start(t, 'sh', ['-c', WRITE_BACK, 'sh', folder]), start(t, 'sh', ['-c', FORGET])]
+          : [];
+        const running = Array.from({ length: processes }, (_, i) =>
+          start(t, program, [folder, seed * 100 + i, 0, 'h']),
+        );
         await sleep(Math.min(ROUND_SECONDS, seconds) * 1000);
         for (const each of running) each.stop();
         let operations = 0;
@@ -155,6 +172,7 @@ for (const pressed of [false, true])
       await checks(t, pool);
     },
   );
+}
 
 /** Does only what the operation that was under way names differ? A name that goes through a link may be any. */
 function isOf(operation: string, differing: readonly string[], found: ReadonlyMap<string, string>): boolean {
@@ -221,12 +239,21 @@ t.test('the daemon is replaced all the time', { skip }, async (t) => {
     }
     const got = await ended;
     const at = want.lines.findIndex((line, i) => got.lines[i] !== line);
-    t.equal(got.lines[at], want.lines[at], `OSTRAKA_SEED=${seed}: each result of ${want.lines.length} is that of ext4 ${got.stderr}`);
+    t.equal(
+      got.lines[at],
+      want.lines[at],
+      `OSTRAKA_SEED=${seed}: each result of ${want.lines.length} is that of ext4 ${got.stderr}`,
+    );
     for (const other of others) other.stop();
-    for (const { code, stderr } of await Promise.all(others.map(({ ended: gone }) => gone)))
+    for (const { code, stderr } of await Promise.all(others.map(({ ended: gone }) => gone))) {
       t.equal(code, 0, `OSTRAKA_SEED=${seed}: ${stderr}`);
+    }
     const [wanted, found] = await Promise.all(folders.map(withoutTimes));
-    t.same(differences(wanted ?? new Map<string, string>(), found ?? new Map<string, string>()), [], `seed ${seed}: ${wanted?.size} files`);
+    t.same(
+      differences(wanted ?? new Map<string, string>(), found ?? new Map<string, string>()),
+      [],
+      `seed ${seed}: ${wanted?.size} files`,
+    );
     await sameInTheNextMount(t, pool);
     for (const each of [shared, ...folders]) await rm(each, { recursive: true });
   }

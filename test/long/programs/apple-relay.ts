@@ -1,4 +1,7 @@
-/** Asks an SMB server what a Mac asks before it backs up. smbclient cannot, so a relay adds Apple's question to its CREATE requests. */
+/**
+ * Asks an SMB server what a Mac asks before it backs up. smbclient cannot, so a relay adds Apple's question to its
+ * CREATE requests.
+ */
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
 
@@ -16,7 +19,7 @@ function withQuestion(frame: Buffer): Buffer {
   const offset = Math.ceil((frame.length - 4) / 8) * 8;
   const changed = Buffer.concat([frame], 4 + offset + 48);
   const message = changed.subarray(4);
-const context = changed.subarray(4 + offset);
+  const context = changed.subarray(4 + offset);
   changed.writeUInt32BE(message.length);
   message.writeUInt32LE(offset, CONTEXTS_AT);
   message.writeUInt32LE(context.length, CONTEXTS_AT + 4);
@@ -32,18 +35,28 @@ const context = changed.subarray(4 + offset);
  * Returns whether the share offers full sync, or undefined if it ignores the question.
  * @param open opens a file or directory through the given port, without signing
  */
-export async function offersFullSync(port: number, open: (port: number) => Promise<unknown>): Promise<boolean | undefined> {
+export async function offersFullSync(
+  port: number,
+  open: (port: number) => Promise<unknown>,
+): Promise<boolean | undefined> {
   const answers: Buffer[] = [];
   const relay = createServer((client) => {
     const server = connect(port, '127.0.0.1');
     let pending = Buffer.alloc(0);
     client.on('data', (data: Buffer) => {
       pending = Buffer.concat([pending, data]);
-      for (let end; pending.length >= 4 && pending.length >= (end = 4 + pending.readUInt32BE()); pending = pending.subarray(end))
+      for (
+        let end;
+        pending.length >= 4 && pending.length >= (end = 4 + pending.readUInt32BE());
+        pending = pending.subarray(end)
+      ) {
         server.write(withQuestion(pending.subarray(0, end)));
+      }
     });
     server.on('data', (data: Buffer) => answers.push(data)).pipe(client);
-    for (const socket of [client, server]) socket.on('error', () => undefined).on('close', () => [client.destroy(), server.destroy()]);
+    for (const socket of [client, server]) {
+      socket.on('error', () => undefined).on('close', () => [client.destroy(), server.destroy()]);
+    }
   }).listen(0, '127.0.0.1');
   await once(relay, 'listening');
   await open((relay.address() as AddressInfo).port).finally(() => relay.close());

@@ -1,6 +1,6 @@
 /**
- * Runs restic and borg with both the source tree and the repository on the mount: two backups, a full check, a prune and a restore. The
- * restored tree must match, also after the daemon is killed during a backup.
+ * Runs restic and borg with both the source tree and the repository on the mount: two backups, a full check, a prune
+ * and a restore. The restored tree must match, also after the daemon is killed during a backup.
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
@@ -35,7 +35,11 @@ interface Program {
 
 const restic: Program = {
   command: 'restic',
-  environment: (place) => ({ RESTIC_PASSWORD: 'secret', RESTIC_CACHE_DIR: place.beside('restic-cache'), RESTIC_PROGRESS_FPS: '0' }),
+  environment: (place) => ({
+    RESTIC_PASSWORD: 'secret',
+    RESTIC_CACHE_DIR: place.beside('restic-cache'),
+    RESTIC_PROGRESS_FPS: '0',
+  }),
   init: (repository) => ['-r', repository, 'init'],
   backup: (repository, name) => ['-r', repository, 'backup', '--quiet', '--tag', name, '.'],
   restore: (repository, name) => ['-r', repository, 'restore', 'latest', '--tag', name, '--target', '.'],
@@ -74,7 +78,8 @@ function suite(program: Program): void {
     const place = await Place.create(t);
     const repository = place.at('repository');
     const env = { ...process.env, ...program.environment(place) };
-    const call = (args: readonly string[], cwd = place.root): Promise<RunResult> => run(program.command, args, { cwd, env });
+    const call = (args: readonly string[], cwd = place.root): Promise<RunResult> =>
+      run(program.command, args, { cwd, env });
     const restored = async (name: string, folder: string): Promise<ReadonlyMap<string, string>> => {
       await mkdir(folder);
       await call(program.restore(repository, name), folder);
@@ -83,9 +88,10 @@ function suite(program: Program): void {
     const source = place.at('source');
     await mkdir(source);
     await run('cp', ['-a', smallTree, join(source, 'real')]);
-    await shell('cd "$1"; ln real/package.json hard-link; setfattr -n user.first -v 1 real; chmod 750 .; chown -R 1234:4321 real/v4', [
-      source,
-    ]);
+    await shell(
+      'cd "$1"; ln real/package.json hard-link; setfattr -n user.first -v 1 real; chmod 750 .; chown -R 1234:4321 real/v4',
+      [source],
+    );
     await randomFile(join(source, 'large'), 24 * MiB + 321);
     const first = await describeFully(source);
     await call(program.init(repository));
@@ -132,7 +138,11 @@ function suite(program: Program): void {
 
     for (const args of program.prune(repository)) await call(args);
     await call(program.check(repository));
-    const { snapshots, archives } = { snapshots: [], archives: [], ...parsed((await call(program.list(repository))).stdout) };
+    const { snapshots, archives } = {
+      snapshots: [],
+      archives: [],
+      ...parsed((await call(program.list(repository))).stdout),
+    };
     t.equal(snapshots.length + archives.length, 1, 'one is left');
     const last = place.cannotCrash === false ? 'third' : 'second';
     t.same(
@@ -161,6 +171,8 @@ function parsed(text: string): { snapshots?: unknown[]; archives?: unknown[] } {
 }
 
 const missing = new Map<string, string | false>();
-for (const program of [restic, borg]) missing.set(program.command, await lacking(program.command, 'setfacl', 'setfattr'));
+for (const program of [restic, borg]) {
+  missing.set(program.command, await lacking(program.command, 'setfacl', 'setfattr'));
+}
 suite(restic);
 suite(borg);

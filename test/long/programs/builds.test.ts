@@ -1,6 +1,6 @@
 /**
- * Runs developer tools on and off the mount and compares the results: git (several work trees, concurrent clones, pushes and gc), `npm ci`
- * from tarballs, and `make -j`, which relies on timestamps to decide what to rebuild.
+ * Runs developer tools on and off the mount and compares the results: git (several work trees, concurrent clones,
+ * pushes and gc), `npm ci` from tarballs, and `make -j`, which relies on timestamps to decide what to rebuild.
  */
 import t from 'tap';
 import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises';
@@ -60,7 +60,9 @@ interface Locked {
 
 /** eslint with all that it needs, as tarballs and a lock file that names no other place. */
 async function makeProject(folder: string): Promise<number> {
-  const { packages } = JSON.parse(await readFile(join(packageRoot, 'package-lock.json'), 'utf8')) as { packages: Record<string, Locked> };
+  const { packages } = JSON.parse(await readFile(join(packageRoot, 'package-lock.json'), 'utf8')) as {
+    packages: Record<string, Locked>;
+  };
   const wanted = ['node_modules/eslint'];
   const locked: Record<string, unknown> = {};
   await mkdir(join(folder, 'tarballs'), { recursive: true });
@@ -79,10 +81,15 @@ async function makeProject(folder: string): Promise<number> {
       '.',
     ]);
     locked[path] = { ...found, dev: undefined, integrity: undefined, resolved: `file:${tarball}` };
-    for (const name of Object.keys(found.dependencies ?? {}))
+    for (const name of Object.keys(found.dependencies ?? {})) {
       wanted.push(`${path}/node_modules/${name}` in packages ? `${path}/node_modules/${name}` : `node_modules/${name}`);
+    }
   }
-  const project = { name: 'project', version: '1.0.0', dependencies: { eslint: packages['node_modules/eslint']?.version } };
+  const project = {
+    name: 'project',
+    version: '1.0.0',
+    dependencies: { eslint: packages['node_modules/eslint']?.version },
+  };
   await writeFile(join(folder, 'package.json'), JSON.stringify(project));
   await writeFile(
     join(folder, 'package-lock.json'),
@@ -112,7 +119,11 @@ t.test('git, npm, make', { skip }, async (t) => {
         [...(found ?? [])].filter(([path]) => !path.startsWith('.git')).sort();
       t.same(files(got), files(want), folder);
     }
-    t.equal((await run('git', ['-C', join(both.ours, 'bare.git'), 'fsck', '--strict', '--full'])).code, 0, 'in another mount');
+    t.equal(
+      (await run('git', ['-C', join(both.ours, 'bare.git'), 'fsck', '--strict', '--full'])).code,
+      0,
+      'in another mount',
+    );
     await run('git', ['-C', join(both.ours, 'one'), 'diff', '--exit-code', 'HEAD']);
   });
 
@@ -124,7 +135,11 @@ t.test('git, npm, make', { skip }, async (t) => {
     const both = await runTwice(t, place, 'make', MAKE, input);
     await place.fresh();
     await sameTrees(t, both);
-    t.equal((await run('make', ['-C', both.ours, '-q'], { mayFail: true })).code, 0, 'nothing is to be made again in another mount');
+    t.equal(
+      (await run('make', ['-C', both.ours, '-q'], { mayFail: true })).code,
+      0,
+      'nothing is to be made again in another mount',
+    );
   });
 
   await t.test('npm ci', async (t) => {

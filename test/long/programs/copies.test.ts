@@ -1,6 +1,6 @@
 /**
- * Copies trees with all their metadata and holes, using `rsync -aHAXS`, GNU tar and cp. A tree from ext4 is compared on the mount and again
- * after it is copied back, using everything that lstat, getfattr and getfacl report.
+ * Copies trees with all their metadata and holes, using `rsync -aHAXS`, GNU tar and cp. A tree from ext4 is compared on
+ * the mount and again after it is copied back, using everything that lstat, getfattr and getfacl report.
  */
 import t from 'tap';
 import { mkdir, open, readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';
@@ -76,7 +76,10 @@ async function sparseIsSparse(t: Checks, folder: string): Promise<void> {
     bytes >= SPARSE_DATA_BYTES && bytes <= SPARSE_DATA_BYTES + SPARSE_SLACK_BYTES,
     `${bytes} bytes are allocated of ${SPARSE_BYTES} with ${SPARSE_DATA_BYTES} of data`,
   );
-  t.ok((await allocatedBytes(join(folder, 'sparse', 'all-hole'))) <= ROW_BYTES, 'a file that is one hole takes nothing');
+  t.ok(
+    (await allocatedBytes(join(folder, 'sparse', 'all-hole'))) <= ROW_BYTES,
+    'a file that is one hole takes nothing',
+  );
 }
 
 const skip = await lacking('rsync', 'tar', 'setfacl', 'setfattr', 'python3');
@@ -131,7 +134,10 @@ t.test('rsync -aHAXS, tar --acls --xattrs --sparse, cp', { skip }, async (t) => 
     t.same(differences(withoutSockets(want), await describeFully(place.at('tar'))), [], 'unpacked on the mount');
     await sparseIsSparse(t, place.at('tar'));
     await run('tar', [...kept, '-C', place.at('tar'), '-cf', place.at('again.tar'), '.']);
-    t.ok((await stat(place.at('again.tar'))).size < (await stat(place.at('from.tar'))).size + MiB, 'holes are found by the reader, too');
+    t.ok(
+      (await stat(place.at('again.tar'))).size < (await stat(place.at('from.tar'))).size + MiB,
+      'holes are found by the reader, too',
+    );
     await run('tar', [...kept, '-C', place.at('tar'), '--compare', '-f', place.at('from.tar')]);
     await mkdir(back);
     await run('tar', [...kept, '-C', back, '-xpf', place.at('again.tar')]);
@@ -155,27 +161,31 @@ t.test('rsync -aHAXS, tar --acls --xattrs --sparse, cp', { skip }, async (t) => 
     t.equal(await sha256(place.at('holes')), await sha256(place.at('zeros')));
   });
 
-  await t.test('cp within the mount shares what it copies', { skip: place.pool === undefined && 'an ext4 shares nothing' }, async (t) => {
-    const { pool } = place;
-    if (pool === undefined) return;
-    const freeBytes = async (): Promise<number> => {
-      const { bavail, bsize } = await statfs(place.root);
-      return bavail * bsize;
-    };
-    await run('dd', ['if=/dev/urandom', `of=${place.at('large')}`, 'bs=1M', 'count=128', 'status=none']);
-    await pool.ostraka(['sync', pool.name]);
-    const before = await freeBytes();
-    await run('cp', ['--reflink=auto', place.at('large'), place.at('large-copy')]);
-    t.ok((await freeBytes()) > before - 16 * MiB, 'no second copy of the data');
-    const want = await sha256(place.at('large'));
-    const file = await open(place.at('large-copy'), 'r+');
-    await file.write('changed', 60 * MiB);
-    await file.close();
-    t.equal(await sha256(place.at('large')), want, 'a change of the copy is one of the copy');
-    await rm(place.at('large'));
-    await place.fresh();
-    const got = await readFile(place.at('large-copy'));
-    t.equal(got.toString('latin1', 60 * MiB, 60 * MiB + 7), 'changed');
-    t.not(await sha256(place.at('large-copy')), want);
-  });
+  await t.test(
+    'cp within the mount shares what it copies',
+    { skip: place.pool === undefined && 'an ext4 shares nothing' },
+    async (t) => {
+      const { pool } = place;
+      if (pool === undefined) return;
+      const freeBytes = async (): Promise<number> => {
+        const { bavail, bsize } = await statfs(place.root);
+        return bavail * bsize;
+      };
+      await run('dd', ['if=/dev/urandom', `of=${place.at('large')}`, 'bs=1M', 'count=128', 'status=none']);
+      await pool.ostraka(['sync', pool.name]);
+      const before = await freeBytes();
+      await run('cp', ['--reflink=auto', place.at('large'), place.at('large-copy')]);
+      t.ok((await freeBytes()) > before - 16 * MiB, 'no second copy of the data');
+      const want = await sha256(place.at('large'));
+      const file = await open(place.at('large-copy'), 'r+');
+      await file.write('changed', 60 * MiB);
+      await file.close();
+      t.equal(await sha256(place.at('large')), want, 'a change of the copy is one of the copy');
+      await rm(place.at('large'));
+      await place.fresh();
+      const got = await readFile(place.at('large-copy'));
+      t.equal(got.toString('latin1', 60 * MiB, 60 * MiB + 7), 'changed');
+      t.not(await sha256(place.at('large-copy')), want);
+    },
+  );
 });

@@ -1,6 +1,6 @@
 /**
- * Saves files as editors and tools do: vim with each backup method, `sed -i`, patch, and the equivalent system calls. Hard links, symbolic
- * links, modes, owners, ACLs and attributes must end up the same as on the local file system.
+ * Saves files as editors and tools do: vim with each backup method, `sed -i`, patch, and the equivalent system calls.
+ * Hard links, symbolic links, modes, owners, ACLs and attributes must end up the same as on the local file system.
  */
 import t from 'tap';
 import { Place, lacking } from '../../support/place.js';
@@ -86,11 +86,12 @@ t.test('editors and tools that save', { skip }, async (t) => {
     ['vim', VIM, 'vim'],
     ['tools', TOOLS, 'sed'],
     ['calls', CALLS, 'ln'],
-  ] as const)
+  ] as const) {
     await t.test(name, { skip: await lacking(needs) }, async (t) => {
       const both = await runTwice(t, place, name, script, '');
       await sameTrees(t, both);
       await place.fresh();
       await sameTrees(t, both);
     });
+  }
 });

@@ -1,7 +1,7 @@
 /**
- * Tests a Maildir on the mount. Several programs deliver concurrently (by rename, by link and unlink, and with Python's module) while two
- * readers move, flag and verify messages. Each message must be present once and intact, and one that was reported durable must survive a
- * `kill -9` of the daemon.
+ * Tests a Maildir on the mount. Several programs deliver concurrently (by rename, by link and unlink, and with Python's
+ * module) while two readers move, flag and verify messages. Each message must be present once and intact, and one that
+ * was reported durable must survive a `kill -9` of the daemon.
  */
 import t, { type Test } from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -30,7 +30,9 @@ function start(t: Test, directory: string, ...args: readonly string[]): Started 
   // One that died of the kill reads no more.
   child.stdin.on('error', () => undefined);
   const text = { stdout: '', stderr: '' };
-  for (const name of ['stdout', 'stderr'] as const) child[name].setEncoding('utf8').on('data', (more: string) => (text[name] += more));
+  for (const name of ['stdout', 'stderr'] as const) {
+    child[name].setEncoding('utf8').on('data', (more: string) => (text[name] += more));
+  }
   const ended = once(child, 'close').then(() => ({
     code: child.exitCode,
     lines: text.stdout.split('\n').slice(0, -1),
@@ -54,7 +56,8 @@ const skip = await lacking('python3');
 
 t.test('a Maildir in use', { skip }, async (t) => {
   const place = await Place.create(t);
-  const make = (directory: string): Promise<unknown> => run('mkdir', ['-p', ...['tmp', 'new', 'cur'].map((name) => join(directory, name))]);
+  const make = (directory: string): Promise<unknown> =>
+    run('mkdir', ['-p', ...['tmp', 'new', 'cur'].map((name) => join(directory, name))]);
 
   await t.test('each message is delivered once, and intact', async (t) => {
     const directory = place.at('mail');
@@ -70,7 +73,9 @@ t.test('a Maildir in use', { skip }, async (t) => {
       t.same({ code, stderr }, { code: 0, stderr: '' });
       t.ok(Number(lines[0]) > 0, `${lines[0]} messages were moved`);
     }
-    const want = new Map(HOW.flatMap((how) => Array.from({ length: COUNT }, (_, i): [string, number] => [`${how}-${i}`, 1])).sort());
+    const want = new Map(
+      HOW.flatMap((how) => Array.from({ length: COUNT }, (_, i): [string, number] => [`${how}-${i}`, 1])).sort(),
+    );
     t.same(new Map([...(await found(directory))].sort()), want);
     t.same(await readdir(join(directory, 'tmp')), []);
     await place.fresh();

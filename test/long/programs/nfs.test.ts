@@ -1,6 +1,6 @@
 /**
- * Exports the mount with NFS-Ganesha as docs/guides/sharing.md says, in a network namespace of its own. The client is libnfs, which needs
- * no NFS in the kernel.
+ * Exports the mount with NFS-Ganesha as docs/guides/sharing.md says, in a network namespace of its own. The client is
+ * libnfs, which needs no NFS in the kernel.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -22,14 +22,18 @@ const PROGRAM = join(GANESHA, 'usr/bin/ganesha.nfsd');
 const ADDRESS = '192.168.1.1';
 const UID = 1234;
 
-const skip = (await lacking('nfs-cp', 'ip')) || (!existsSync(PROGRAM) && 'there is no ganesha.nfsd: run "sh native/setup.sh nfs"');
+const skip =
+  (await lacking('nfs-cp', 'ip')) || (!existsSync(PROGRAM) && 'there is no ganesha.nfsd: run "sh native/setup.sh nfs"');
 
 t.test('an export of the mount', { skip }, async (t) => {
   const place = await Place.create(t);
   await shell('install -d -o "$1" "$2"', [String(UID), place.at('family')]);
   const libraries = (await shell('echo "$1"/usr/lib/*-linux-*', [GANESHA])).stdout.trim();
   const [example = ''] = await codeBlocks('docs/guides/sharing.md', 'NFS', 'text');
-  const own = { '/srv/photos': place.root, 'NFS_CORE_PARAM {': `NFS_CORE_PARAM { Plugins_Dir = "${libraries}/ganesha";` };
+  const own = {
+    '/srv/photos': place.root,
+    'NFS_CORE_PARAM {': `NFS_CORE_PARAM { Plugins_Dir = "${libraries}/ganesha";`,
+  };
   await mkdir(place.beside('recovery'));
   const state = `NFSv4 { Graceless = true; UseGetpwnam = true; RecoveryRoot = "${place.beside('recovery')}"; }\nNFS_KRB5 { Active_krb5 = false; }\n`;
   await writeFile(place.beside('ganesha.conf'), adapted(example, own) + state);
@@ -51,20 +55,31 @@ t.test('an export of the mount', { skip }, async (t) => {
   });
   await Promise.race([once(server.stdout, 'data'), ended]);
 
-  const url = (path: string, uid = UID, host = ADDRESS): string => `nfs://${host}/family/${path}?version=4&uid=${uid}&gid=${uid}`;
+  const url = (path: string, uid = UID, host = ADDRESS): string =>
+    `nfs://${host}/family/${path}?version=4&uid=${uid}&gid=${uid}`;
   const client = (...command: readonly string[]): Promise<RunResult> =>
     run('nsenter', [`--net=/proc/${server.pid ?? 0}/ns/net`, ...command], { cwd: place.scratch });
-  await until('the server answers', async () => (await client('nfs-ls', url(''))).code === 0, 60_000).catch(async (error: unknown) => {
-    throw new Error(`${String(error)}\n${await readFile(place.beside('log'), 'utf8').catch(() => 'no log')}`);
-  });
+  await until('the server answers', async () => (await client('nfs-ls', url(''))).code === 0, 60_000).catch(
+    async (error: unknown) => {
+      throw new Error(`${String(error)}\n${await readFile(place.beside('log'), 'utf8').catch(() => 'no log')}`);
+    },
+  );
 
   // Over NFS 4, Debian's libnfs fails to write a large file, even to ext4.
   const sums = await Promise.all([0, 1, 2, 3].map((at) => randomFile(place.beside(`file${at}`), 3000 + at)));
   await Promise.all(sums.map((_, at) => client('nfs-cp', `file${at}`, url(`file${at}`))));
-  t.same(await Promise.all(sums.map((_, at) => sha256(place.at('family', `file${at}`)))), sums, 'four clients write at a time');
+  t.same(
+    await Promise.all(sums.map((_, at) => sha256(place.at('family', `file${at}`)))),
+    sums,
+    'four clients write at a time',
+  );
   t.equal((await stat(place.at('family', 'file0'))).uid, UID, 'as the user that they state');
   await t.rejects(client('nfs-cp', 'file0', url('of-root', 0)), /ACCESS/, 'except for root');
-  await t.rejects(client('nfs-cp', url('file0', UID, '127.0.0.1'), 'refused'), /NOENT|ACCESS/, 'another network has no access');
+  await t.rejects(
+    client('nfs-cp', url('file0', UID, '127.0.0.1'), 'refused'),
+    /NOENT|ACCESS/,
+    'another network has no access',
+  );
 
   await writeFile(place.at('family', 'note'), 'first');
   t.equal((await client('nfs-cat', url('note'))).stdout, 'first');

@@ -18,9 +18,9 @@ t.test('pgBackRest', { skip: await lacking('pgbackrest', 'openssl'), timeout: 60
   const pool = await TestPool.create(t);
   const home = pool.scratch('postgres');
   const data = join(home, 'data');
-const cert = join(home, 'cert');
-const key = pool.scratch('key');
-const config = join(home, 'pgbackrest.conf');
+  const cert = join(home, 'cert');
+  const key = pool.scratch('key');
+  const config = join(home, 'pgbackrest.conf');
   await mkdir(home, { recursive: true });
   for (const folder of [join(home, '..'), join(home, '../..')]) await chmod(folder, 0o711);
   const subject = ['-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1,DNS:127.0.0.1'];
@@ -32,11 +32,27 @@ const config = join(home, 'pgbackrest.conf');
   await pool.ostraka(['bucket', 'create', pool.name, 'database', '--owner', 'backup']);
 
   const repository = {
-    type: 's3', path: '/repo', 'retention-full': 1, 's3-bucket': 'database', 's3-region': 'us-east-1', 's3-uri-style': 'path',
-    's3-endpoint': '127.0.0.1', 'storage-port': new URL(s3.endpoint).port, 'storage-ca-file': cert,
-    's3-key': accessKeyId, 's3-key-secret': secretAccessKey, 'storage-upload-chunk-size': '5MiB',
+    type: 's3',
+    path: '/repo',
+    'retention-full': 1,
+    's3-bucket': 'database',
+    's3-region': 'us-east-1',
+    's3-uri-style': 'path',
+    's3-endpoint': '127.0.0.1',
+    'storage-port': new URL(s3.endpoint).port,
+    'storage-ca-file': cert,
+    's3-key': accessKeyId,
+    's3-key-secret': secretAccessKey,
+    'storage-upload-chunk-size': '5MiB',
   };
-  const general = [`lock-path=${home}`, `spool-path=${home}`, 'log-level-file=off', 'start-fast=y', 'process-max=4', 'compress-type=none'];
+  const general = [
+    `lock-path=${home}`,
+    `spool-path=${home}`,
+    'log-level-file=off',
+    'start-fast=y',
+    'process-max=4',
+    'compress-type=none',
+  ];
   const stanza = ['[main]', `pg1-path=${data}`, `pg1-socket-path=${home}`];
   const options = Object.entries(repository).map(([name, value]) => `repo1-${name}=${value}`);
   await writeFile(config, ['[global]', ...general, ...options, ...stanza, ''].join('\n'));
@@ -65,7 +81,12 @@ const config = join(home, 'pgbackrest.conf');
     const exited = once(server, 'exit');
     const stop = (): Promise<unknown> => (server.kill('SIGQUIT'), exited);
     t.teardown(stop);
-    await until('PostgreSQL accepts writes', async () => (await sql('select pg_is_in_recovery()').catch(String)) === 'f\n', 120_000, 200);
+    await until(
+      'PostgreSQL accepts writes',
+      async () => (await sql('select pg_is_in_recovery()').catch(String)) === 'f\n',
+      120_000,
+      200,
+    );
     return stop;
   };
 

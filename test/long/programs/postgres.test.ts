@@ -1,6 +1,7 @@
 /**
- * Runs PostgreSQL with its cluster on the mount: initdb, pgbench with several clients, and `kill -9` of the server and of the daemon.
- * Committed transactions must survive, pgbench's balances must add up, and amcheck and pg_dump must find no errors.
+ * Runs PostgreSQL with its cluster on the mount: initdb, pgbench with several clients, and `kill -9` of the server and
+ * of the daemon. Committed transactions must survive, pgbench's balances must add up, and amcheck and pg_dump must find
+ * no errors.
  */
 import t from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -49,7 +50,17 @@ class Cluster {
       await chown(folder, Number(stdout), Number((await run('id', ['-g', USER])).stdout));
       await chmod(folder, 0o700);
     }
-    await cluster.run('initdb', ['-D', cluster.data, '--data-checksums', '-A', 'trust', '--no-instructions', '-E', 'UTF8', '--locale=C']);
+    await cluster.run('initdb', [
+      '-D',
+      cluster.data,
+      '--data-checksums',
+      '-A',
+      'trust',
+      '--no-instructions',
+      '-E',
+      'UTF8',
+      '--locale=C',
+    ]);
     return cluster;
   }
 
@@ -59,7 +70,11 @@ class Cluster {
 
   run(program: string, args: readonly string[], options: { mayFail?: boolean; cwd?: string } = {}): Promise<RunResult> {
     const [command, all] = this.#command(program, args);
-    return run(command, all, { cwd: '/', ...options, env: { ...process.env, PGHOST: this.sockets, PGUSER: USER, PGDATABASE: USER } });
+    return run(command, all, {
+      cwd: '/',
+      ...options,
+      env: { ...process.env, PGHOST: this.sockets, PGUSER: USER, PGDATABASE: USER },
+    });
   }
 
   async start(): Promise<void> {
@@ -105,14 +120,21 @@ class Cluster {
     return (await this.run('psql', ['-XAtq', '-v', 'ON_ERROR_STOP=1', '-c', sql])).stdout.trim();
   }
 
-  /** A load that logs each transaction that was committed; resolves when it ended, or the server did, with their number. */
+  /**
+   * A load that logs each transaction that was committed; resolves when it ended, or the server did, with their number.
+   */
   async load(name: string, seconds: number): Promise<number> {
     const folder = this.place.beside('logs', name);
     await mkdir(folder);
     await chmod(folder, 0o777);
-    await this.run('pgbench', ['-n', '-c', String(CLIENTS), '-j', '1', '-T', String(seconds), '-l'], { mayFail: true, cwd: folder });
+    await this.run('pgbench', ['-n', '-c', String(CLIENTS), '-j', '1', '-T', String(seconds), '-l'], {
+      mayFail: true,
+      cwd: folder,
+    });
     let committed = 0;
-    for (const file of await readdir(folder)) committed += (await readFile(join(folder, file), 'utf8')).split('\n').length - 1;
+    for (const file of await readdir(folder)) {
+      committed += (await readFile(join(folder, file), 'utf8')).split('\n').length - 1;
+    }
     return committed;
   }
 }
@@ -126,7 +148,11 @@ async function isWell(t: Checks, cluster: Cluster, committed: number): Promise<v
   const rows = Number(await cluster.query('select count(*) from pgbench_history'));
   t.ok(rows >= committed, `of ${committed} transactions that were acknowledged, none is missing: ${rows} rows`);
   t.ok(rows <= committed + 4 * CLIENTS, `and few others are there: ${rows} rows`);
-  t.equal((await cluster.run('pg_amcheck', ['--heapallindexed', '--install-missing', USER])).stdout, '', 'amcheck finds nothing');
+  t.equal(
+    (await cluster.run('pg_amcheck', ['--heapallindexed', '--install-missing', USER])).stdout,
+    '',
+    'amcheck finds nothing',
+  );
   const dump = cluster.place.beside('logs', 'dump.sql');
   await cluster.run('pg_dump', ['--data-only', '-f', dump]);
   const dumped = (await readFile(dump, 'utf8')).split('\n').filter((line) => /^\d+\t/.test(line)).length;
@@ -134,7 +160,8 @@ async function isWell(t: Checks, cluster: Cluster, committed: number): Promise<v
 }
 
 const programs = await programFolder();
-const skip = (await lacking('setpriv')) || (programs === undefined && 'there is no PostgreSQL: run "sh native/setup.sh long"');
+const skip =
+  (await lacking('setpriv')) || (programs === undefined && 'there is no PostgreSQL: run "sh native/setup.sh long"');
 
 t.test('initdb, pgbench, kill -9 of the server and of the daemon', { skip }, async (t) => {
   const cluster = await Cluster.create(t, programs ?? '');

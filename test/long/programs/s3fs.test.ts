@@ -1,4 +1,7 @@
-/** s3fs-fuse mounts a bucket. A tree that is copied into it must come back after a remount, and appear in the pool's own mount. */
+/**
+ * s3fs-fuse mounts a bucket. A tree that is copied into it must come back after a remount, and appear in the pool's own
+ * mount.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFile, chmod, mkdir, open, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises';
@@ -28,12 +31,15 @@ t.test('s3fs', { skip: await lacking('s3fs', 'rsync'), timeout: 600_000 }, async
   const s3 = await S3Pool.create(t);
   const { pool, credentials } = s3;
   const source = pool.scratch('source');
-const mounted = pool.scratch('s3fs');
-const restored = pool.scratch('restored');
-const keys = pool.scratch('keys');
-  for (const folder of [mounted, ...['docs/deep', 'empty', 'gone/below'].map((name) => join(source, name))])
+  const mounted = pool.scratch('s3fs');
+  const restored = pool.scratch('restored');
+  const keys = pool.scratch('keys');
+  for (const folder of [mounted, ...['docs/deep', 'empty', 'gone/below'].map((name) => join(source, name))]) {
     await mkdir(folder, { recursive: true });
-  for (const name of ['notes', 'docs/a b&c+d%ü.txt', 'docs/deep/leaf', 'gone/below/file']) await writeFile(join(source, name), `${name}\n`);
+  }
+  for (const name of ['notes', 'docs/a b&c+d%ü.txt', 'docs/deep/leaf', 'gone/below/file']) {
+    await writeFile(join(source, name), `${name}\n`);
+  }
   await writeFile(join(source, 'nothing'), '');
   await symlink('notes', join(source, 'link'));
   await randomFile(join(source, 'large'), 64 * MiB + 1);
@@ -43,10 +49,15 @@ const keys = pool.scratch('keys');
 
   const withMount = async (use: () => Promise<unknown>): Promise<void> => {
     const options = `url=${s3.endpoint},use_path_request_style,passwd_file=${keys},singlepart_copy_limit=32,multipart_copy_size=16`;
-    const s3fs = spawn('s3fs', ['files', mounted, '-f', '-o', options], { env: { PATH: process.env.PATH, HOME: source }, stdio: 'ignore' });
+    const s3fs = spawn('s3fs', ['files', mounted, '-f', '-o', options], {
+      env: { PATH: process.env.PATH, HOME: source },
+      stdio: 'ignore',
+    });
     const exited = once(s3fs, 'exit');
     try {
-      await until('s3fs has mounted', async () => (await readFile('/proc/self/mounts', 'utf8')).includes(` ${mounted} `));
+      await until('s3fs has mounted', async () =>
+        (await readFile('/proc/self/mounts', 'utf8')).includes(` ${mounted} `),
+      );
       await use();
     } finally {
       await run('umount', ['--lazy', mounted], { mayFail: true });

@@ -1,6 +1,7 @@
 /**
- * Exports the mount with a private smbd on an unprivileged loopback port, and uses it with smbclient. Samba stores streams and DOS
- * attributes in extended attributes, so those are tested too. The server also has the shares of docs/guides/sharing.md.
+ * Exports the mount with a private smbd on an unprivileged loopback port, and uses it with smbclient. Samba stores
+ * streams and DOS attributes in extended attributes, so those are tested too. The server also has the shares of
+ * docs/guides/sharing.md.
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
@@ -18,7 +19,15 @@ const GUIDE = 'docs/guides/sharing.md';
 /** This user of every Debian system stands in for the guide's. */
 const USER = 'daemon';
 /** Settings with a folder of its own each. */
-const FOLDERS = ['private dir', 'lock directory', 'state directory', 'cache directory', 'pid directory', 'ncalrpc dir', 'binddns dir'];
+const FOLDERS = [
+  'private dir',
+  'lock directory',
+  'state directory',
+  'cache directory',
+  'pid directory',
+  'ncalrpc dir',
+  'binddns dir',
+];
 
 async function freePort(): Promise<number> {
   const server = createServer().listen(0, '127.0.0.1');
@@ -28,7 +37,9 @@ async function freePort(): Promise<number> {
   return typeof address === 'object' && address !== null ? address.port : 0;
 }
 
-/** Names are as on Windows: upper and lower case are the same, a file that another one has open with a lock is refused. */
+/**
+ * Names are as on Windows: upper and lower case are the same, a file that another one has open with a lock is refused.
+ */
 function configuration(place: Place, port: number): string {
   return `[global]
     smb ports = ${port}
@@ -65,7 +76,9 @@ class Share {
   static async create(t: Teardown): Promise<Share> {
     const place = await Place.create(t);
     const share = new Share(place, await freePort(), place.beside('samba', 'smb.conf'));
-    for (const name of FOLDERS) await mkdir(place.beside('samba', name.replace(' ', '-')), { recursive: true, mode: 0o755 });
+    for (const name of FOLDERS) {
+      await mkdir(place.beside('samba', name.replace(' ', '-')), { recursive: true, mode: 0o755 });
+    }
     await mkdir(place.at('share'));
     const [example = ''] = await codeBlocks(GUIDE, 'Samba', 'ini');
     const guide = adapted(example, { '/srv/photos': place.root, '= ann': `= ${USER}`, '500G': '100M' });
@@ -79,14 +92,19 @@ class Share {
       return code === 0;
     };
     await until('smbd answers', answers, 60_000).catch(async (error: unknown) => {
-      throw new Error(`${String(error)}\n${said}\n${await readFile(place.beside('samba', 'log'), 'utf8').catch(() => 'no log')}`);
+      throw new Error(
+        `${String(error)}\n${said}\n${await readFile(place.beside('samba', 'log'), 'utf8').catch(() => 'no log')}`,
+      );
     });
     return share;
   }
 
   /** smbd has a process for each connection; they end with their group. */
   #start(t: Teardown): void {
-    const server = spawn('smbd', ['-F', '--no-process-group', '-s', this.settings], { stdio: 'ignore', detached: true });
+    const server = spawn('smbd', ['-F', '--no-process-group', '-s', this.settings], {
+      stdio: 'ignore',
+      detached: true,
+    });
     t.teardown(() => {
       try {
         process.kill(-(server.pid ?? 0), 'SIGKILL');
@@ -98,13 +116,33 @@ class Share {
 
   /** Runs commands of smbclient. */
   client(...commands: readonly string[]): Promise<RunResult> {
-    const args = ['-s', this.settings, '-p', String(this.port), '-U', 'root%secret', '//127.0.0.1/share', '-c', commands.join('; ')];
+    const args = [
+      '-s',
+      this.settings,
+      '-p',
+      String(this.port),
+      '-U',
+      'root%secret',
+      '//127.0.0.1/share',
+      '-c',
+      commands.join('; '),
+    ];
     return run('smbclient', args, { mayFail: true, cwd: this.place.scratch });
   }
 
   /** Runs commands of smbclient on a share of the guide, as its user. */
   guideClient(name: string, commands: readonly string[], port = this.port): Promise<RunResult> {
-    const args = ['-s', this.settings, '-p', String(port), '-U', `${USER}%secret`, '-m', 'SMB2_10', `//127.0.0.1/${name}`];
+    const args = [
+      '-s',
+      this.settings,
+      '-p',
+      String(port),
+      '-U',
+      `${USER}%secret`,
+      '-m',
+      'SMB2_10',
+      `//127.0.0.1/${name}`,
+    ];
     return run('smbclient', [...args, '-c', commands.join('; ')], { mayFail: true, cwd: this.place.scratch });
   }
 
@@ -155,22 +193,42 @@ t.test('a share on the mount', { skip }, async (t) => {
   });
 
   await t.test('mkdir, rename, delete, links', async (t) => {
-    went(t, await share.client('mkdir d', 'mkdir d\\e', 'cd d', 'put a one', 'rename one e\\two', 'hardlink e\\two three'));
+    went(
+      t,
+      await share.client('mkdir d', 'mkdir d\\e', 'cd d', 'put a one', 'rename one e\\two', 'hardlink e\\two three'),
+    );
     t.same([await readdir(share.at('d')), await readdir(share.at('d', 'e'))], [['e', 'three'], ['two']]);
     t.equal((await stat(share.at('d', 'three'))).ino, (await stat(share.at('d', 'e', 'two'))).ino);
     t.match((await share.client('rmdir d')).stdout, /NT_STATUS_DIRECTORY_NOT_EMPTY/);
-    went(t, await share.client('put a d\\four', 'rename d\\four d\\three -f', 'del d\\three', 'del d\\e\\two', 'rmdir d\\e', 'rmdir d'));
+    went(
+      t,
+      await share.client(
+        'put a d\\four',
+        'rename d\\four d\\three -f',
+        'del d\\three',
+        'del d\\e\\two',
+        'rmdir d\\e',
+        'rmdir d',
+      ),
+    );
     await t.rejects(lstat(share.at('d')), { code: 'ENOENT' });
     // smbd takes the other name for the file that it has just opened, and refuses; on an ext4 just so.
     went(t, await share.client('put a five', 'hardlink five six'));
-    t.match((await share.client('rename five six -f')).stdout, /NT_STATUS_ACCESS_DENIED/, 'one link over another of the same file');
+    t.match(
+      (await share.client('rename five six -f')).stdout,
+      /NT_STATUS_ACCESS_DENIED/,
+      'one link over another of the same file',
+    );
     went(t, await share.client('del five', 'del six', 'deltree tree'));
     await t.rejects(lstat(share.at('tree')), { code: 'ENOENT' });
   });
 
   await t.test('attributes, streams, times', async (t) => {
     went(t, await share.client('put a attributes', 'put a attributes:stream', 'setmode attributes +rhs'));
-    t.match((await share.client('allinfo attributes')).stdout, /attributes: RHSA \(27\)[\s\S]*stream: \[:stream:\$DATA\], 1 bytes/);
+    t.match(
+      (await share.client('allinfo attributes')).stdout,
+      /attributes: RHSA \(27\)[\s\S]*stream: \[:stream:\$DATA\], 1 bytes/,
+    );
     const names = (await run('getfattr', ['-m', '-', share.at('attributes')])).stdout;
     for (const name of ['user.DOSATTRIB', 'user.DosStream.stream:$DATA']) t.ok(names.includes(name), name);
     went(t, await share.client('get attributes:stream stream'));
@@ -213,7 +271,9 @@ t.test('the shares of the guide', { skip }, async (t) => {
     smbpasswd: 'printf "secret\\nsecret\\n" | smbpasswd -L -c "$1" -s',
     'ostraka snapshot schedule photos': pool === undefined ? ':' : `"$2" "$3" snapshot schedule ${pool.name}`,
   });
-  await shell(script, [share.settings, process.execPath, mainProgram], { env: { ...(pool?.env ?? process.env), NODE_OPTIONS: '' } });
+  await shell(script, [share.settings, process.execPath, mainProgram], {
+    env: { ...(pool?.env ?? process.env), NODE_OPTIONS: '' },
+  });
   const family = (...commands: readonly string[]): Promise<RunResult> => share.guideClient('family', commands);
   const local = (name: string): Promise<string> => readFile(place.beside(name), 'utf8');
   const tokenOf = (name: string): string => name.replace(/(.*)-(.*)-(.*)T(.*)-(.*)-(.*)Z/, '@GMT-$1.$2.$3-$4.$5.$6');
@@ -236,12 +296,16 @@ t.test('the shares of the guide', { skip }, async (t) => {
     const listed: string[] = (await family('allinfo letters')).stdout.match(/@GMT-[\d.-]+/g) ?? [];
     t.same([listed.includes(token), listed.includes(tokenOf(scheduled))], [true, true]);
     t.ok(listed.length < (await names()).length, 'a snapshot with another name is not listed');
-    t.match((await family(`ls ${token}\\letters\\*`)).stdout, /\btwo\b/, 'the folder of that time has the deleted file');
+    t.match(
+      (await family(`ls ${token}\\letters\\*`)).stdout,
+      /\btwo\b/,
+      'the folder of that time has the deleted file',
+    );
     went(t, await family(`get ${token}\\letters\\one one`, `get ${token}\\letters\\two two`, 'get letters\\one now'));
     t.same(await Promise.all(['one', 'two', 'now'].map(local)), ['first draft', 'first draft', 'second']);
     // Otherwise Windows could not restore a version without shadow:fixinodes.
     const old = await stat(place.at('.ostraka/snapshots', name, 'family/letters/one'));
-const present = await stat(place.at('family/letters/one'));
+    const present = await stat(place.at('family/letters/one'));
     t.not(old.ino, present.ino, 'a version has its own inode number');
   });
 
@@ -252,12 +316,21 @@ const present = await stat(place.at('family/letters/one'));
     info.write('TEXTttxt', 16);
     await writeFile(place.beside('info'), info);
     const fork = await randomFile(place.beside('fork'), MiB + 1);
-const other = await randomFile(place.beside('other'), pool ? 60_000 : 999);
+    const other = await randomFile(place.beside('other'), pool ? 60_000 : 999);
     went(
       t,
-      await family('put draft mac', 'put info mac:AFP_AfpInfo', 'put fork mac:AFP_Resource', 'put other mac:tags', 'rename mac moved'),
+      await family(
+        'put draft mac',
+        'put info mac:AFP_AfpInfo',
+        'put fork mac:AFP_Resource',
+        'put other mac:tags',
+        'rename mac moved',
+      ),
     );
-    went(t, await family('get moved:AFP_AfpInfo info-back', 'get moved:AFP_Resource fork-back', 'get moved:tags other-back'));
+    went(
+      t,
+      await family('get moved:AFP_AfpInfo info-back', 'get moved:AFP_Resource fork-back', 'get moved:tags other-back'),
+    );
     t.match(await local('info-back'), 'TEXTttxt');
     t.same([await sha256(place.beside('fork-back')), await sha256(place.beside('other-back'))], [fork, other]);
     t.ok((await stat(place.at('family', '._moved'))).size > MiB, 'the resource fork is a file');
@@ -268,13 +341,24 @@ const other = await randomFile(place.beside('other'), pool ? 60_000 : 999);
       offersFullSync(share.port, (port) => share.guideClient(name, ['ls'], port));
     t.same([await offers('macs'), await offers('family')], [true, false], 'only its share has the capability');
     const spaceMiB = async (): Promise<number[]> => {
-      const [, all, size, free] = /(\d+) blocks of size (\d+)\. (\d+) blocks/.exec((await share.guideClient('macs', ['ls'])).stdout) ?? [];
+      const [, all, size, free] =
+        /(\d+) blocks of size (\d+)\. (\d+) blocks/.exec((await share.guideClient('macs', ['ls'])).stdout) ?? [];
       return [all, free].map((blocks) => (Number(blocks) * Number(size)) / MiB);
     };
     t.same(await spaceMiB(), [100, 100], 'the disk has the size of the limit');
-    await writeFile(place.beside('Info.plist'), `<dict>\n<key>band-size</key>\n<integer>${8 * MiB}</integer>\n</dict>\n`);
+    await writeFile(
+      place.beside('Info.plist'),
+      `<dict>\n<key>band-size</key>\n<integer>${8 * MiB}</integer>\n</dict>\n`,
+    );
     const band = await randomFile(place.beside('band'), 8 * MiB);
-    const bundle = ['mkdir a.sparsebundle', 'cd a.sparsebundle', 'put Info.plist', 'mkdir bands', 'put band bands\\0', 'put band bands\\1'];
+    const bundle = [
+      'mkdir a.sparsebundle',
+      'cd a.sparsebundle',
+      'put Info.plist',
+      'mkdir bands',
+      'put band bands\\0',
+      'put band bands\\1',
+    ];
     went(t, await share.guideClient('macs', bundle));
     t.equal(await sha256(place.at('macs/a.sparsebundle/bands/1')), band);
     t.same(await spaceMiB(), [100, 84], 'the bands count');

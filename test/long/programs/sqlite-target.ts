@@ -1,6 +1,7 @@
 /**
- * `sqlite-target.js FILE MODE WRITER COUNT` is a writer for sqlite.test.ts that prints each transaction after committing it to a shared
- * database. MODE is `wal` or `delete`. It uses synchronous=FULL, so every printed transaction must survive any kill.
+ * `sqlite-target.js FILE MODE WRITER COUNT` is a writer for sqlite.test.ts that prints each transaction after
+ * committing it to a shared database. MODE is `wal` or `delete`. It uses synchronous=FULL, so every printed transaction
+ * must survive any kill.
  */
 import Database from 'better-sqlite3';
 import { writeSync } from 'node:fs';

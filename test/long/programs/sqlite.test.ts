@@ -1,6 +1,6 @@
 /**
- * Tests SQLite on the mount in WAL and rollback mode, with several concurrent writers that share locks and memory. After a writer or the
- * daemon is killed, committed transactions must be present and integrity_check must pass.
+ * Tests SQLite on the mount in WAL and rollback mode, with several concurrent writers that share locks and memory.
+ * After a writer or the daemon is killed, committed transactions must be present and integrity_check must pass.
  */
 import t from 'tap';
 import Database from 'better-sqlite3';
@@ -34,7 +34,9 @@ class Writer {
     readonly name: number,
     count: number,
   ) {
-    const child = spawn(process.execPath, [target, file, mode, String(name), String(count)], { stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(process.execPath, [target, file, mode, String(name), String(count)], {
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     t.teardown(() => void child.kill('SIGKILL'));
     createInterface({ input: child.stdout }).on('line', (line) => this.committed.push(Number(line)));
     child.stderr.setEncoding('utf8').on('data', (text: string) => (this.errors += text));
@@ -78,14 +80,24 @@ function isWell(t: Checks, file: string, writers: readonly Writer[]): number {
   const rows = database.prepare<[], Row>('SELECT writer, sequence, content FROM log ORDER BY writer, sequence').all();
   const found = new Map<string, number>();
   for (const { writer, sequence, content } of rows) {
-    if (sequence !== (found.get(writer) ?? 0) + 1) t.equal(sequence, (found.get(writer) ?? 0) + 1, `no gap in what ${writer} wrote`);
-    if (content !== `${writer}-${sequence} `.repeat(1 + ((sequence * 37) % 300))) t.equal(content, '', `${writer} ${sequence}`);
+    if (sequence !== (found.get(writer) ?? 0) + 1) {
+      t.equal(sequence, (found.get(writer) ?? 0) + 1, `no gap in what ${writer} wrote`);
+    }
+    if (content !== `${writer}-${sequence} `.repeat(1 + ((sequence * 37) % 300))) {
+      t.equal(content, '', `${writer} ${sequence}`);
+    }
     found.set(writer, sequence);
   }
-  const missing = writers.flatMap(({ name, committed }) => committed.filter((sequence) => sequence > (found.get(String(name)) ?? 0)));
+  const missing = writers.flatMap(({ name, committed }) =>
+    committed.filter((sequence) => sequence > (found.get(String(name)) ?? 0)),
+  );
   t.same(missing, [], 'nothing that was committed is missing');
   const bytes = rows.reduce((sum, { content }) => sum + content.length, 0);
-  t.same(database.prepare('SELECT count, bytes FROM total').get(), { count: rows.length, bytes }, 'transactions are whole');
+  t.same(
+    database.prepare('SELECT count, bytes FROM total').get(),
+    { count: rows.length, bytes },
+    'transactions are whole',
+  );
   t.same(database.prepare('SELECT sum(balance) AS sum FROM accounts').get(), { sum: 0 });
   database.close();
   return rows.length;
@@ -93,12 +105,13 @@ function isWell(t: Checks, file: string, writers: readonly Writer[]): number {
 
 const skip = await lacking();
 
-for (const mode of ['wal', 'delete'])
+for (const mode of ['wal', 'delete']) {
   t.test(`journal_mode=${mode}`, { skip }, async (t) => {
     const place = await Place.create(t, 256 * 1024 ** 2);
     const file = place.at('database');
     create(file, mode);
-    const start = (count: number): Writer[] => Array.from({ length: WRITERS }, (_, i) => new Writer(t, file, mode, i, count));
+    const start = (count: number): Writer[] =>
+      Array.from({ length: WRITERS }, (_, i) => new Writer(t, file, mode, i, count));
     const all: Writer[] = [];
 
     await t.test('writers at a time', async (t) => {
@@ -121,7 +134,12 @@ for (const mode of ['wal', 'delete'])
       for (let round = 0; round < KILLS; round++) {
         const writers = start(1_000_000);
         all.push(...writers);
-        await until('all of them write', async () => writers.every(({ committed }) => committed.length >= 5), 60_000, 10);
+        await until(
+          'all of them write',
+          async () => writers.every(({ committed }) => committed.length >= 5),
+          60_000,
+          10,
+        );
         await sleep(200 + 100 * round);
         await place.crash(async () => {
           for (const writer of writers) {
@@ -145,3 +163,4 @@ for (const mode of ['wal', 'delete'])
       );
     });
   });
+}

@@ -1,4 +1,7 @@
-/** Runs the commands for users, groups, roles, policies and keys on a real pool, through kill -9, the loss of two disks, and recovery. */
+/**
+ * Runs the commands for users, groups, roles, policies and keys on a real pool, through kill -9, the loss of two disks,
+ * and recovery.
+ */
 import { rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
@@ -97,9 +100,9 @@ await t.test('revocations survive kill -9 with two disks missing', async (t) => 
   await s3.start();
   const create = (user: string): Promise<NewKeyReport> => json(`key create ${user} --expires 90d`);
   const deleted = await create('ann');
-const disabled = await create('ann');
-const rotated = await create('ann');
-const ofDisabled = await create('ben');
+  const disabled = await create('ann');
+  const rotated = await create('ann');
+  const ofDisabled = await create('ben');
   const keys = [deleted, disabled, rotated, ofDisabled];
   t.same(await Promise.all(keys.map(signIn)), ['ok', 'ok', 'ok', 'ok']);
   t.ok(Math.abs((deleted.expires_at ?? 0) - deleted.created_at - 90 * 86_400) < 600);

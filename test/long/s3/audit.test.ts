@@ -23,7 +23,8 @@ async function audit(...options: string[]): Promise<AuditLine[]> {
 }
 
 const put = (Key: string): Promise<unknown> => s3.client.send(new PutObjectCommand({ Bucket, Key, Body: 'hello' }));
-const untilRecorded = (key: string): Promise<void> => until(`${key} is recorded`, async () => (await audit('--prefix', key)).length > 0);
+const untilRecorded = (key: string): Promise<void> =>
+  until(`${key} is recorded`, async () => (await audit('--prefix', key)).length > 0);
 
 await s3.client.send(new CreateBucketCommand({ Bucket }));
 
@@ -47,10 +48,16 @@ t.test('kill -9 loses no administrative action, and the log continues', async (t
   const { accessKeyId, secretAccessKey } = await s3.createKey('alice');
   const alice = s3.clientFor({ accessKeyId, secretAccessKey });
   const swapped = s3.clientFor({ accessKeyId: secretAccessKey.replaceAll('/', ''), secretAccessKey: accessKeyId });
-  for (const client of [alice, swapped]) await t.rejects(client.send(new GetObjectCommand({ Bucket, Key: 'followed' })));
+  for (const client of [alice, swapped]) {
+    await t.rejects(client.send(new GetObjectCommand({ Bucket, Key: 'followed' })));
+  }
   const url = await getSignedUrl(s3.client, new GetObjectCommand({ Bucket, Key: 'followed' }));
   t.equal(await (await fetch(url)).text(), 'hello');
-  secrets.push(secretAccessKey, secretAccessKey.replaceAll('/', ''), String(new URL(url).searchParams.get('X-Amz-Signature')));
+  secrets.push(
+    secretAccessKey,
+    secretAccessKey.replaceAll('/', ''),
+    String(new URL(url).searchParams.get('X-Amz-Signature')),
+  );
   await pool.ostraka(['key', 'delete', pool.name, '--', secretAccessKey], { mayFail: true });
   await put('before');
   await untilRecorded('before');
@@ -71,7 +78,9 @@ t.test('kill -9 loses no administrative action, and the log continues', async (t
   await put('after');
   await pool.unmount();
   t.match(await audit('--last', '1', '--user', 'admin'), [{ key: 'after' }], 'a stop writes the last requests');
-  const life = (await audit('--admin')).map(({ operation }) => operation).filter((name) => /^(init|s3-|daemon-|stop)/.test(name ?? ''));
+  const life = (await audit('--admin'))
+    .map(({ operation }) => operation)
+    .filter((name) => /^(init|s3-|daemon-|stop)/.test(name ?? ''));
   t.same(life, ['init', 's3-enable', 'daemon-start', 'daemon-start', 'stop', 'daemon-exit']);
 });
 
@@ -89,7 +98,9 @@ t.test('work on the closed pool is recorded', async (t) => {
 t.test('no file holds a secret', async (t) => {
   const files = await readAll(folder);
   t.equal(files.size, 3);
-  for (const [name, text] of files) for (const secret of [...secrets, 'Signature=']) t.notOk(text.includes(secret), name);
+  for (const [name, text] of files) {
+    for (const secret of [...secrets, 'Signature=']) t.notOk(text.includes(secret), name);
+  }
 });
 
 t.test('requests succeed while the log has no space, and the loss is reported', async (t) => {

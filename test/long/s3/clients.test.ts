@@ -1,6 +1,7 @@
 /**
- * Runs current S3 clients against one pool, with their default settings. Each stores a tree, which must then be the same in the mount, and
- * reads back a tree that the mount has changed. The AWS CLI, boto3 and restic use HTTPS, where clients choose other forms of request.
+ * Runs current S3 clients against one pool, with their default settings. Each stores a tree, which must then be the
+ * same in the mount, and reads back a tree that the mount has changed. The AWS CLI, boto3 and restic use HTTPS, where
+ * clients choose other forms of request.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { appendFile, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -25,13 +26,35 @@ const [source, home, cert, key] = ['source', 'home', 'cert.pem', 'key.pem'].map(
 
 for (const directory of [home, join(source, 'a/b'), join(source, 'many')]) await mkdir(directory, { recursive: true });
 await randomFile(join(source, 'big'), 40 * MiB + 1);
-for (const name of ['a-b', 'a.txt', 'a/b/c', 'a/space and+plus', 'a/größe 100%', 'a/x=y&z']) await randomFile(join(source, name), 5000);
+for (const name of ['a-b', 'a.txt', 'a/b/c', 'a/space and+plus', 'a/größe 100%', 'a/x=y&z']) {
+  await randomFile(join(source, name), 5000);
+}
 for (let i = 0; i < 30; i++) await writeFile(join(source, 'many', String(i)), 'x'.repeat(i));
 const subject = ['-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1'];
-await run('openssl', ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', ...subject, '-keyout', key, '-out', cert]);
+await run('openssl', [
+  'req',
+  '-x509',
+  '-newkey',
+  'rsa:2048',
+  '-nodes',
+  '-days',
+  '2',
+  ...subject,
+  '-keyout',
+  key,
+  '-out',
+  cert,
+]);
 
 async function listen(scheme: 'http' | 'https'): Promise<void> {
-  await pool.ostraka(['s3', 'enable', pool.name, '--listen', '0', ...(scheme === 'https' ? ['--cert', cert, '--key', key] : [])]);
+  await pool.ostraka([
+    's3',
+    'enable',
+    pool.name,
+    '--listen',
+    '0',
+    ...(scheme === 'https' ? ['--cert', cert, '--key', key] : []),
+  ]);
   await s3.findEndpoint();
 }
 
@@ -85,11 +108,11 @@ async function roundTrip(t: Test, bucket: string, steps: Steps): Promise<void> {
   t.notOk(await exists(pool.at(bucket)), 'the bucket is gone');
 }
 
-for (const scheme of ['http', 'https'] as const)
+for (const scheme of ['http', 'https'] as const) {
   t.test(`AWS CLI over ${scheme}`, { skip: lacksS3Program('aws') }, async (t) => {
     await listen(scheme);
     const aws = client('aws', 's3');
-const bucket = `aws-${scheme}`;
+    const bucket = `aws-${scheme}`;
     await roundTrip(t, bucket, {
       store: async () => {
         await aws('mb', `s3://${bucket}`);
@@ -101,12 +124,16 @@ const bucket = `aws-${scheme}`;
       remove: () => aws('rb', '--force', `s3://${bucket}`),
     });
   });
+}
 
 t.test('boto3', { skip: lacksS3Program('python') }, async (t) => {
   await listen('https');
   const big = pool.scratch('big');
   await randomFile(big, 20 * MiB);
-  t.equal(await client('python')(join(packageRoot, 'test/long/s3/boto3-client.py'), big, pool.at('boto')), 'finished\n');
+  t.equal(
+    await client('python')(join(packageRoot, 'test/long/s3/boto3-client.py'), big, pool.at('boto')),
+    'finished\n',
+  );
 });
 
 t.test('restic', { skip: lacksS3Program('restic') }, async (t) => {
@@ -186,7 +213,7 @@ t.test('AWS CLI with versions and locks', { skip: lacksS3Program('aws') }, async
   await listen('http');
   const api = client('aws', 's3api', '--output', 'text');
   const bucket = ['--bucket', 'aws-locked'];
-const later = new Date(Date.now() + 86_400_000).toISOString();
+  const later = new Date(Date.now() + 86_400_000).toISOString();
   const object = [...bucket, '--key', 'file'];
   await api('create-bucket', ...bucket, '--object-lock-enabled-for-bucket');
   const id = (await api('put-object', ...object, '--body', 'a.txt', '--query', 'VersionId')).trim();
@@ -196,7 +223,10 @@ const later = new Date(Date.now() + 86_400_000).toISOString();
   await api('copy-object', ...object, '--copy-source', `aws-locked/file?versionId=${id}`);
   t.same(await readFile(pool.at('aws-locked/file')), await readFile(join(source, 'a.txt')));
   await api('delete-object', ...object, '--version-id', id, '--bypass-governance-retention');
-  t.equal(await api('list-object-versions', ...bucket, '--page-size', '1', '--query', 'Versions[].Size'), `5000\n${40 * MiB + 1}\n`);
+  t.equal(
+    await api('list-object-versions', ...bucket, '--page-size', '1', '--query', 'Versions[].Size'),
+    `5000\n${40 * MiB + 1}\n`,
+  );
 });
 
 /** Returns a time between all earlier and all later changes. The clock of files may lag by a tick of the kernel. */
@@ -216,7 +246,13 @@ t.test('rclone reads a versioned bucket as it was', { skip: lacksS3Program('rclo
   await writeFile(pool.at('rclone-versions/a.txt'), 'encrypted');
   await rm(pool.at('rclone-versions/many'), { recursive: true });
   await rclone('delete', 'pool:rclone-versions/a');
-  await rclone('copy', '--s3-version-at', new Date(before).toISOString(), 'pool:rclone-versions', pool.scratch('as-it-was'));
+  await rclone(
+    'copy',
+    '--s3-version-at',
+    new Date(before).toISOString(),
+    'pool:rclone-versions',
+    pool.scratch('as-it-was'),
+  );
   t.same(await digests(pool.scratch('as-it-was')), await digests(source));
   t.match(await rclone('lsf', '--s3-versions', 'pool:rclone-versions'), /^a-v[\d-]+\.txt$/m);
   await rclone('purge', 'pool:rclone-versions');
@@ -226,7 +262,7 @@ t.test('rclone reads a versioned bucket as it was', { skip: lacksS3Program('rclo
 t.test('mc with versions and locks', { skip: lacksS3Program('mc') }, async (t) => {
   await listen('http');
   const mc = client('mc', '--quiet');
-const file = 'pool/mc-locked/file';
+  const file = 'pool/mc-locked/file';
   await mc('mb', '--with-lock', 'pool/mc-locked');
   await mc('retention', 'set', '--default', 'governance', '1d', 'pool/mc-locked');
   await mc('cp', '--legal-hold', 'on', 'big', file);
@@ -260,7 +296,13 @@ t.test(
     await until('a later second has begun', async () => Date.now() > before + 1100);
     await client('rclone')('delete', 'pool:vault');
     await t.rejects(client('rclone', '--retries', '1')('purge', 'pool:vault'), /AccessDenied/);
-    await client('rclone')('copy', '--s3-version-at', new Date(before).toISOString(), 'pool:vault/repo', pool.scratch('repo'));
+    await client('rclone')(
+      'copy',
+      '--s3-version-at',
+      new Date(before).toISOString(),
+      'pool:vault/repo',
+      pool.scratch('repo'),
+    );
     // The purge has removed the delete markers, so the old lock files are back.
     await restic('--repo', pool.scratch('repo'), '--no-lock', 'restore', 'latest', '--target', pool.scratch('rescued'));
     t.same(await digests(pool.scratch('rescued')), await digests(source));
@@ -276,30 +318,37 @@ function findHttpfs(): string | undefined {
 
 const httpfs = findHttpfs();
 
-t.test('DuckDB', { skip: lacksS3Program('duckdb') || (httpfs === undefined && 'duckdb-extension-httpfs is not installed') }, async (t) => {
-  await listen('http');
-  await pool.ostraka(['bucket', 'create', pool.name, 'duck']);
-  const { accessKeyId, secretAccessKey } = s3.credentials;
-  const setUp = `SET autoinstall_known_extensions = false; LOAD '${httpfs ?? ''}';
+t.test(
+  'DuckDB',
+  { skip: lacksS3Program('duckdb') || (httpfs === undefined && 'duckdb-extension-httpfs is not installed') },
+  async (t) => {
+    await listen('http');
+    await pool.ostraka(['bucket', 'create', pool.name, 'duck']);
+    const { accessKeyId, secretAccessKey } = s3.credentials;
+    const setUp = `SET autoinstall_known_extensions = false; LOAD '${httpfs ?? ''}';
     CREATE SECRET (TYPE s3, KEY_ID '${accessKeyId}', SECRET '${secretAccessKey}', ENDPOINT '${new URL(s3.endpoint).host}',
       URL_STYLE 'path', USE_SSL false);`;
-  const query = async (sql: string): Promise<string | undefined> => {
-    const script = pool.scratch('query.sql');
-    await writeFile(script, `${setUp}\n${sql};\n`);
-    return (await client('duckdb')('-unsigned', '-bail', '-csv', '-noheader', '-f', script)).trim().split('\n').at(-1);
-  };
-  const rows = 'SELECT i, i % 4 AS part, md5(i::text) AS text FROM range(400000) AS numbers(i)';
-  const summary = 'SELECT count(*), sum(i), bit_xor(hash(text)) FROM';
-  const want = await query(`${summary} (${rows})`);
-  t.match(want, /^400000,79999800000,\d+$/);
-  await query(`COPY (${rows}) TO 's3://duck/table' (FORMAT parquet, PARTITION_BY (part))`);
-  t.equal(await query(`${summary} 's3://duck/table/*/*.parquet'`), want);
-  t.equal(await query(`${summary} '${pool.at('duck/table')}/*/*.parquet'`), want, 'through the mount');
-  await query(`COPY (${rows}) TO '${pool.at('duck/mounted.parquet')}'`);
-  t.equal(await query(`${summary} 's3://duck/mounted.parquet'`), want, 'written through the mount');
-  await query(`COPY (SELECT 42 AS answer) TO 's3://duck/answer.csv'`);
-  t.equal(await readFile(pool.at('duck/answer.csv'), 'utf8'), 'answer\n42\n');
-});
+    const query = async (sql: string): Promise<string | undefined> => {
+      const script = pool.scratch('query.sql');
+      await writeFile(script, `${setUp}\n${sql};\n`);
+      return (await client('duckdb')('-unsigned', '-bail', '-csv', '-noheader', '-f', script))
+        .trim()
+        .split('\n')
+        .at(-1);
+    };
+    const rows = 'SELECT i, i % 4 AS part, md5(i::text) AS text FROM range(400000) AS numbers(i)';
+    const summary = 'SELECT count(*), sum(i), bit_xor(hash(text)) FROM';
+    const want = await query(`${summary} (${rows})`);
+    t.match(want, /^400000,79999800000,\d+$/);
+    await query(`COPY (${rows}) TO 's3://duck/table' (FORMAT parquet, PARTITION_BY (part))`);
+    t.equal(await query(`${summary} 's3://duck/table/*/*.parquet'`), want);
+    t.equal(await query(`${summary} '${pool.at('duck/table')}/*/*.parquet'`), want, 'through the mount');
+    await query(`COPY (${rows}) TO '${pool.at('duck/mounted.parquet')}'`);
+    t.equal(await query(`${summary} 's3://duck/mounted.parquet'`), want, 'written through the mount');
+    await query(`COPY (SELECT 42 AS answer) TO 's3://duck/answer.csv'`);
+    t.equal(await readFile(pool.at('duck/answer.csv'), 'utf8'), 'answer\n42\n');
+  },
+);
 
 t.test('the pool is consistent afterwards', async (t) => {
   await pool.unmount();

@@ -24,7 +24,9 @@ async function goTo(day: number): Promise<void> {
   await rename(`${clockFile}.new`, clockFile);
 }
 
-/** Each request needs a new client, because a client adjusts its offset to the `Date` header, which Node does not shift. */
+/**
+ * Each request needs a new client, because a client adjusts its offset to the `Date` header, which Node does not shift.
+ */
 const client = (): sdk.S3Client => s3.clientFor({ ...s3.credentials }, { systemClockOffset: shiftSeconds * 1000 });
 
 /** Splits a command at its spaces, and puts the pool after the verbs. */
@@ -39,7 +41,9 @@ async function start(Bucket: string, Key: string): Promise<() => Promise<unknown
   const { UploadId } = await client().send(new sdk.CreateMultipartUploadCommand({ Bucket, Key }));
   let PartNumber = 0;
   const send = (): Promise<unknown> =>
-    client().send(new sdk.UploadPartCommand({ Bucket, Key, UploadId, PartNumber: ++PartNumber, Body: Buffer.alloc(200_000) }));
+    client().send(
+      new sdk.UploadPartCommand({ Bucket, Key, UploadId, PartNumber: ++PartNumber, Body: Buffer.alloc(200_000) }),
+    );
   await send();
   return send;
 }
@@ -74,8 +78,13 @@ await t.test('uploads are shown, listed and aborted', async (t) => {
   t.match(await pool.json(words('bucket show logs')), { uploads: { count: 0 } });
   t.match((await pool.ostraka(['status', pool.name])).stdout, /uploads\W+4 unfinished/);
   t.match(await text('upload list plain --prefix c'), /^OBJECT.*\nplain\/c .* 1 +admin .*\n$/);
-  for (const [command, message] of Object.entries({ plain: /give either/, 'plain 17': /no upload "17"/, 'plain --idle soon': /--idle/ }))
+  for (const [command, message] of Object.entries({
+    plain: /give either/,
+    'plain 17': /no upload "17"/,
+    'plain --idle soon': /--idle/,
+  })) {
     t.match(await pool.ostraka(words(`upload abort ${command}`), { mayFail: true }), { stderr: message }, command);
+  }
   t.strictSame(await uploads('upload abort plain --idle 1h'), []);
   t.strictSame(keysOf(await uploads(`upload abort plain ${first?.id ?? ''}`)), ['a']);
   t.match(await text('upload abort plain --prefix b/ --all'), '2 uploads aborted');
@@ -90,8 +99,9 @@ await t.test('objects, versions and uploads expire on their days', async (t) => 
   await text('lifecycle set logs old --prefix old --expire 3d');
   await text('lifecycle set logs parts --prefix ruled --abort-uploads 2d');
   await text('lifecycle set history older --expire-noncurrent 5d');
-  for (const [Bucket, Key] of ['logs/kept', 'logs/old', 'history/doc', 'history/doc'].map((path) => path.split('/')))
+  for (const [Bucket, Key] of ['logs/kept', 'logs/old', 'history/doc', 'history/doc'].map((path) => path.split('/'))) {
     await client().send(new sdk.PutObjectCommand({ Bucket, Key, Body: 'text' }));
+  }
   await start('logs', 'ruled');
   await start('plain', 'idle');
   const sendPart = await start('plain', 'busy');

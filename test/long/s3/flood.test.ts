@@ -1,4 +1,7 @@
-/** Tests that a client and the mount keep working while 5,000 idle or slow connections and bad signatures flood the S3 server. */
+/**
+ * Tests that a client and the mount keep working while 5,000 idle or slow connections and bad signatures flood the S3
+ * server.
+ */
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import type { Load } from '../../../src/frontend/s3/api/load.js';
@@ -10,7 +13,11 @@ import { S3Pool } from '../../support/s3-pool.js';
 const ROUNDS_AT_A_TIME = 8;
 
 const cases = [
-  { name: 'with the default limits', s3Arguments: [], enough: ({ refusals }: Load) => refusals.timeout + refusals.connections >= 1000 },
+  {
+    name: 'with the default limits',
+    s3Arguments: [],
+    enough: ({ refusals }: Load) => refusals.timeout + refusals.connections >= 1000,
+  },
   {
     name: 'with fewer connections than the flood wants',
     s3Arguments: ['--limit', 'connections=2000'],
@@ -18,7 +25,7 @@ const cases = [
   },
 ];
 
-for (const { name, s3Arguments, enough } of cases)
+for (const { name, s3Arguments, enough } of cases) {
   t.test(name, async (t) => {
     const s3 = await S3Pool.create(t, { s3Arguments });
     const legitimate = await Legitimate.create(s3);
@@ -26,10 +33,16 @@ for (const { name, s3Arguments, enough } of cases)
     const flood = await Flood.start(t, s3);
     // The work continues until the server has closed many of the flood's connections, which it then opens again.
     for (let done = false; !done;) {
-      for (let round = 0; round < ROUNDS_AT_A_TIME; round++) await legitimate.round(noTimings(), round === 0 ? 3 * MiB : undefined);
+      for (let round = 0; round < ROUNDS_AT_A_TIME; round++) {
+        await legitimate.round(noTimings(), round === 0 ? 3 * MiB : undefined);
+      }
       const load = (await s3.status()).s3?.load;
       const { answers } = await flood.counts();
-      done = !load || (enough(load) && load.refusals.address_failures + load.refusals.failures > 0 && 'SignatureDoesNotMatch' in answers);
+      done =
+        !load ||
+        (enough(load) &&
+          load.refusals.address_failures + load.refusals.failures > 0 &&
+          'SignatureDoesNotMatch' in answers);
     }
     const { opened, answers } = await flood.counts();
     const status = await s3.status();
@@ -38,6 +51,11 @@ for (const { name, s3Arguments, enough } of cases)
     t.match(status, { health: 'good', daemon_pid: pid });
     t.match((await s3.pool.ostraka(['status', s3.pool.name])).stdout, /s3 refused .*failures \d+/s);
     await flood.stop();
-    await until('the connections are closed', async () => ((await s3.status()).s3?.load?.connections ?? Infinity) < 10, 120_000);
+    await until(
+      'the connections are closed',
+      async () => ((await s3.status()).s3?.load?.connections ?? Infinity) < 10,
+      120_000,
+    );
     await legitimate.round(noTimings());
   });
+}

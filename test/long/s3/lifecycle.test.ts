@@ -33,7 +33,9 @@ await t.test('a dry run, then the rule', async (t) => {
     /logs \(disabled\): prefix "b"\n +delete from 2020-01-01 on/,
   );
   t.equal(await text('lifecycle run --json'), '[]\n');
-  const Rules = [{ ID: 'logs', Status: 'Enabled', Filter: { Prefix: 'b' }, Expiration: { Date: '2020-01-01T00:00:00+00:00' } }];
+  const Rules = [
+    { ID: 'logs', Status: 'Enabled', Filter: { Prefix: 'b' }, Expiration: { Date: '2020-01-01T00:00:00+00:00' } },
+  ];
   await writeFile(pool.scratch('rules.json'), JSON.stringify({ Rules }));
   t.notMatch(await text(`lifecycle set photos --file ${pool.scratch('rules.json')} -n`), '\u001b');
   t.equal((await files()).length, 3);
@@ -53,8 +55,9 @@ await t.test('bad input changes nothing', async (t) => {
     'remove photos absent': /no rule "absent"/,
     'remove photos': /--all/,
   };
-  for (const [command, message] of Object.entries(refusals))
+  for (const [command, message] of Object.entries(refusals)) {
     t.match(await pool.ostraka(words(`lifecycle ${command}`), { mayFail: true }), { stderr: message }, command);
+  }
   t.match(((await pool.json(words('lifecycle show'))) as { buckets: LifecycleReport[] }).buckets, [
     { rules: { length: 1, 0: { ID: 'logs' } } },
   ]);
@@ -74,27 +77,42 @@ await t.test('the daemon applies a rule by itself after a restart, and audits it
 
 await t.test('a transition, whose class then cannot be removed', async (t) => {
   await text('lifecycle set photos cold --transition 2020-01-01:cold');
-  t.match(await pool.ostraka(words('class remove COLD'), { mayFail: true }), { stderr: /a lifecycle rule of bucket "photos"/ });
+  t.match(await pool.ostraka(words('class remove COLD'), { mayFail: true }), {
+    stderr: /a lifecycle rule of bucket "photos"/,
+  });
   await text('lifecycle run');
   t.match(await client.send(new GetObjectCommand({ Bucket: 'photos', Key: 'keep' })), { StorageClass: 'COLD' });
 });
 
 await t.test('SSE-S3, and ENOKEY for a customer key', async (t) => {
-  t.match(await client.send(new GetObjectCommand({ Bucket: 'photos', Key: 'keep' })), { ServerSideEncryption: 'AES256' });
+  t.match(await client.send(new GetObjectCommand({ Bucket: 'photos', Key: 'keep' })), {
+    ServerSideEncryption: 'AES256',
+  });
   const key = Buffer.alloc(32, 7);
   const command = new PutObjectCommand({
-    Bucket: 'photos', Key: 'secret', Body: 'text', SSECustomerAlgorithm: 'AES256', SSECustomerKey: key.toString('base64'),
+    Bucket: 'photos',
+    Key: 'secret',
+    Body: 'text',
+    SSECustomerAlgorithm: 'AES256',
+    SSECustomerKey: key.toString('base64'),
     SSECustomerKeyMD5: createHash('md5').update(key).digest('base64'),
   });
   command.middlewareStack.add(
     (next) => (call) => {
-      Object.assign((call.request as { headers: object }).headers, { 'x-forwarded-for': '127.0.0.2', 'x-forwarded-proto': 'https' });
+      Object.assign((call.request as { headers: object }).headers, {
+        'x-forwarded-for': '127.0.0.2',
+        'x-forwarded-proto': 'https',
+      });
       return next(call);
     },
     { step: 'build' },
   );
   await client.send(command);
   await text('snapshot create now');
-  for (const path of [pool.at('photos', 'secret'), pool.at('.ostraka', 'snapshots', 'now', 'photos', 'secret')])
-    t.match(await run('cat', [path], { mayFail: true, env: { LC_ALL: 'C' } }), { stdout: /^$/, stderr: 'Required key not available' });
+  for (const path of [pool.at('photos', 'secret'), pool.at('.ostraka', 'snapshots', 'now', 'photos', 'secret')]) {
+    t.match(await run('cat', [path], { mayFail: true, env: { LC_ALL: 'C' } }), {
+      stdout: /^$/,
+      stderr: 'Required key not available',
+    });
+  }
 });

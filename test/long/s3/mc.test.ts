@@ -1,4 +1,7 @@
-/** Runs each command of MinIO's client that needs no admin API. clients.test.ts has those for locks, and large transfers. */
+/**
+ * Runs each command of MinIO's client that needs no admin API. clients.test.ts has those for locks, and large
+ * transfers.
+ */
 import { chmod, mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateMultipartUploadCommand } from '@aws-sdk/client-s3';
@@ -62,8 +65,13 @@ t.test('mc', { skip: lacksS3Program('mc') }, async (t) => {
   const s3 = await S3Pool.create(t);
   const home = s3.pool.scratch('home');
   await mkdir(join(home, 'tree/d'), { recursive: true });
-  for (const [name, text] of Object.entries({ 'tree/a.txt': 'one\n', 'tree/d/b.csv': 'one\ntwo\n', 'cors.xml': CORS }))
+  for (const [name, text] of Object.entries({
+    'tree/a.txt': 'one\n',
+    'tree/d/b.csv': 'one\ntwo\n',
+    'cors.xml': CORS,
+  })) {
     await writeFile(join(home, name), text);
+  }
   await chmod(join(home, 'tree/a.txt'), 0o600);
   const env = { PATH: process.env.PATH, HOME: home, MC_UPDATE: 'off' };
   const mc = (command: string, mayFail = false): ReturnType<typeof run> =>
@@ -73,7 +81,9 @@ t.test('mc', { skip: lacksS3Program('mc') }, async (t) => {
   await mc('mb pool/box');
   await mc('mirror --preserve tree pool/box/tree');
   await mc('mirror --preserve pool/box/tree back');
-  for (const copy of [s3.pool.at('box/tree'), join(home, 'back')]) t.same(await digests(copy), await digests(join(home, 'tree')));
+  for (const copy of [s3.pool.at('box/tree'), join(home, 'back')]) {
+    t.same(await digests(copy), await digests(join(home, 'tree')));
+  }
   t.equal((await stat(join(home, 'back/a.txt'))).mode & 0o777, 0o600);
 
   for (const [command, printed] of COMMANDS) t.match((await mc(command)).stdout, printed, command);
@@ -99,5 +109,7 @@ t.test('mc', { skip: lacksS3Program('mc') }, async (t) => {
   t.not((await mc('rb --force pool/held', true)).code, 0);
   t.equal((await mc('cat pool/held/a')).stdout, 'one\n');
 
-  for (const command of REFUSED) t.match((await mc(command, true)).stderr, /not implemented|not supported|lacks/, command);
+  for (const command of REFUSED) {
+    t.match((await mc(command, true)).stderr, /not implemented|not supported|lacks/, command);
+  }
 });

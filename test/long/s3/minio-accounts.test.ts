@@ -1,4 +1,7 @@
-/** Gives a real MinIO users, groups, policies and service accounts, imports them, and sends the same requests to both servers. */
+/**
+ * Gives a real MinIO users, groups, policies and service accounts, imports them, and sends the same requests to both
+ * servers.
+ */
 import { writeFile } from 'node:fs/promises';
 import { Agent } from 'node:http';
 import { join } from 'node:path';
@@ -17,7 +20,12 @@ const arns = (paths: string): string[] => paths.split(' ').map((path) => `arn:aw
 const actions = (names: string): string[] => names.split(' ').map((name) => (name.includes(':') ? name : `s3:${name}`));
 const statement =
   (Effect: string) =>
-  (names: string, paths: string, Condition?: object): object => ({ Effect, Action: actions(names), Resource: arns(paths), Condition });
+  (names: string, paths: string, Condition?: object): object => ({
+    Effect,
+    Action: actions(names),
+    Resource: arns(paths),
+    Condition,
+  });
 const allow = statement('Allow');
 const deny = statement('Deny');
 const documentOf = (Statement: readonly object[]): string => JSON.stringify({ Version: '2012-10-17', Statement });
@@ -27,9 +35,16 @@ const POLICIES: Record<string, readonly object[]> = {
   'objects-only': [allow('*', 'one/*')],
   'bucket-only': [allow('*', 'one')],
   suffix: [allow('*', '*ne')],
-  home: [allow('ListBucket', 'one', { StringLike: { 's3:prefix': ['${aws:username}/*'] } }), allow('*', 'one/${aws:username}/*')],
+  home: [
+    allow('ListBucket', 'one', { StringLike: { 's3:prefix': ['${aws:username}/*'] } }),
+    allow('*', 'one/${aws:username}/*'),
+  ],
   'ldap-name': [allow('*', 'one/${ldap:username}/*')],
-  claims: [allow('*', 'one/${jwt:preferred_username}/*'), allow('GetObject', '*'), deny('*', '*', { StringEquals: { 'jwt:sub': ['x'] } })],
+  claims: [
+    allow('*', 'one/${jwt:preferred_username}/*'),
+    allow('GetObject', '*'),
+    deny('*', '*', { StringEquals: { 'jwt:sub': ['x'] } }),
+  ],
   'no-read': [allow('*', '*'), deny('GetObject', 'one/*')],
   'no-delete': [allow('*', '*'), deny('DeleteObject PutObjectTagging', '*')],
   'no-versions': [allow('*', '*'), deny('DeleteObjectVersion GetObjectVersion', 'one/*')],
@@ -39,8 +54,17 @@ const POLICIES: Record<string, readonly object[]> = {
   plain: [allow('GetObject PutObject DeleteObject ListBucket GetObjectTagging', 'one one/*')],
   copier: [allow('GetObject PutObject', 'one/*')],
   maker: [allow('CreateBucket', 'new-*')],
-  own: [allow('ForceDeleteBucket ListenBucketNotification ResetBucketReplicationState PutObjectFanOut GetBucketLocation', 'two')],
-  mixed: [{ Effect: 'Deny', Action: ['admin:*'] }, { Effect: 'Allow', Action: ['kms:Status'] }, allow('GetObject', 'two/*')],
+  own: [
+    allow(
+      'ForceDeleteBucket ListenBucketNotification ResetBucketReplicationState PutObjectFanOut GetBucketLocation',
+      'two',
+    ),
+  ],
+  mixed: [
+    { Effect: 'Deny', Action: ['admin:*'] },
+    { Effect: 'Allow', Action: ['kms:Status'] },
+    allow('GetObject', 'two/*'),
+  ],
   network: [allow('*', '*'), deny('PutObject', '*', { NotIpAddress: { 'aws:SourceIp': ['10.0.0.0/8'] } })],
   numbers: [allow('ListBucket', '*', { NumericNotEquals: { 's3:max-keys': ['7'] } })],
   referer: [allow('*', '*'), deny('GetObject', '*', { StringLike: { 'aws:Referer': ['*'] } })],
@@ -70,7 +94,10 @@ const SERVICE_ACCOUNTS = {
   'of-root-narrowed': 'minio-user --policy plain.json',
 };
 
-/** The differences that the manual names. MinIO lets two requests pass a Deny, and hides an absence that a listing would show. */
+/**
+ * The differences that the manual names. MinIO lets two requests pass a Deny, and hides an absence that a listing would
+ * show.
+ */
 const KNOWN: Record<string, RegExp> = {
   'no-read': /^GetAttributes .*: allowed in MinIO, 403 here$/,
   referer: /^GetAttributes .*: allowed in MinIO, 403 here$/,
@@ -82,12 +109,15 @@ async function fillMinio(minio: TestStore): Promise<string> {
   const { accessKeyId, secretAccessKey } = minio.credentials;
   const alias = minio.endpoint.replace('//', `//${accessKeyId}:${secretAccessKey}@`);
   const env = { PATH: process.env.PATH, HOME: minio.folder, MC_UPDATE: 'off', MC_HOST_old: alias };
-  const admin = (command: string): Promise<unknown> => run(s3Program('mc'), ['admin', ...command.split(' ')], { env, cwd: minio.folder });
+  const admin = (command: string): Promise<unknown> =>
+    run(s3Program('mc'), ['admin', ...command.split(' ')], { env, cwd: minio.folder });
   for (const [name, statements] of Object.entries(POLICIES)) {
     await writeFile(join(minio.folder, `${name}.json`), documentOf(statements));
     await admin(`policy create old ${name} ${name}.json`);
   }
-  for (const name of [...Object.keys(POLICIES), ...CANNED, ...OTHERS, 'a/b']) await admin(`user add old ${name} ${SECRET}`);
+  for (const name of [...Object.keys(POLICIES), ...CANNED, ...OTHERS, 'a/b']) {
+    await admin(`user add old ${name} ${SECRET}`);
+  }
   for (const name of [...Object.keys(POLICIES), ...CANNED]) await admin(`policy attach old ${name} --user ${name}`);
   for (const command of [
     'policy attach old readonly writeonly home --user ann@example.com',
@@ -98,13 +128,16 @@ async function fillMinio(minio: TestStore): Promise<string> {
     'policy attach old no-delete --group staff',
     'group add old former stopped',
     'policy attach old no-read --group former',
-    ...Object.entries(SERVICE_ACCOUNTS).map(([id, rest]) => `user svcacct add old ${rest} --access-key ${id} --secret-key ${SECRET}`),
+    ...Object.entries(SERVICE_ACCOUNTS).map(
+      ([id, rest]) => `user svcacct add old ${rest} --access-key ${id} --secret-key ${SECRET}`,
+    ),
     'user svcacct disable old switched-off',
     'group disable old former',
     'user disable old off',
     'cluster iam export old',
-  ])
+  ]) {
     await admin(command);
+  }
   return join(minio.folder, 'old-iam-info.zip');
 }
 
@@ -114,7 +147,8 @@ async function outcomes(root: s3.S3Client, client: s3.S3Client, name: string): P
   const ask = async (label: string, request: Promise<unknown>): Promise<void> => {
     found[label] = await request.then(
       (answer) => (typeof answer === 'string' ? answer : 'allowed'),
-      (error: unknown) => (error instanceof s3.S3ServiceException ? String(error.$metadata.httpStatusCode) : String(error)),
+      (error: unknown) =>
+        error instanceof s3.S3ServiceException ? String(error.$metadata.httpStatusCode) : String(error),
     );
   };
   const names = ({ Buckets = [] }: s3.ListBucketsOutput): string => Buckets.map(({ Name }) => Name).join() || '403';
@@ -126,12 +160,12 @@ async function outcomes(root: s3.S3Client, client: s3.S3Client, name: string): P
     ['two', 'other'],
   ] as const) {
     const Key = `${folder}/${name}`;
-const Body = 'x';
-const Tagging = { TagSet: [{ Key: 'a', Value: 'b' }] };
+    const Body = 'x';
+    const Tagging = { TagSet: [{ Key: 'a', Value: 'b' }] };
     const { VersionId } = await root.send(new s3.PutObjectCommand({ Bucket, Key, Body, Tagging: 'a=b' }));
     const { UploadId } = await root.send(new s3.CreateMultipartUploadCommand({ Bucket, Key }));
     const object = { Bucket, Key };
-const version = { Bucket, Key, VersionId };
+    const version = { Bucket, Key, VersionId };
     const read = (input: s3.GetObjectRequest): Promise<unknown> =>
       client.send(new s3.GetObjectCommand(input)).then(({ Body: body }) => body?.transformToByteArray());
     const requests: Record<string, () => Promise<unknown>> = {
@@ -157,7 +191,8 @@ const version = { Bucket, Key, VersionId };
       PutVersionTagging: () => client.send(new s3.PutObjectTaggingCommand({ ...version, Tagging })),
       GetObjectAcl: () => client.send(new s3.GetObjectAclCommand(object)),
       PutObjectAcl: () => client.send(new s3.PutObjectAclCommand({ ...object, ACL: 'private' })),
-      CopyObject: () => client.send(new s3.CopyObjectCommand({ Bucket, Key: `${Key}.copy`, CopySource: `${Bucket}/${Key}` })),
+      CopyObject: () =>
+        client.send(new s3.CopyObjectCommand({ Bucket, Key: `${Key}.copy`, CopySource: `${Bucket}/${Key}` })),
       PutObject: () => client.send(new s3.PutObjectCommand({ ...object, Body })),
       PutWithTags: () => client.send(new s3.PutObjectCommand({ ...object, Body, Tagging: 'c=d' })),
       UploadPart: () => client.send(new s3.UploadPartCommand({ ...object, UploadId, PartNumber: 1, Body })),
@@ -179,7 +214,10 @@ const version = { Bucket, Key, VersionId };
 }
 
 t.test('the keys of MinIO keep their access', { skip: lacksS3Program('minio') || lacksS3Program('mc') }, async (t) => {
-  const [minio, ours] = await Promise.all([TestStore.create(t, { kind: 'minio' }), S3Pool.create(t, { mounted: false })]);
+  const [minio, ours] = await Promise.all([
+    TestStore.create(t, { kind: 'minio' }),
+    S3Pool.create(t, { mounted: false }),
+  ]);
   const { pool } = ours;
   const archive = await fillMinio(minio);
   const imported = async (...more: string[]) => {
@@ -189,16 +227,17 @@ t.test('the keys of MinIO keep their access', { skip: lacksS3Program('minio') ||
     return v.parse(importReportSchema, JSON.parse(stdout));
   };
   const tried = await imported('--dry-run');
-const report = await imported();
-const repeated = await imported();
+  const report = await imported();
+  const repeated = await imported();
   t.same({ ...tried, dry_run: false }, report);
   t.match(report.skipped, [/user "a\/b": an access key here has/]);
   t.equal(report.skipped.length, 1);
-  for (const action of ['admin:*', 'kms:*', 's3:PutObjectFanOut'])
+  for (const action of ['admin:*', 'kms:*', 's3:PutObjectFanOut']) {
     t.ok(
       report.warnings.some((text) => text.includes(`"${action}"`)),
       action,
     );
+  }
   t.same(
     repeated.counts,
     report.counts.map((counts) => ({ ...counts, created: 0, unchanged: counts.created })),
@@ -221,7 +260,9 @@ const repeated = await imported();
       await root.send(new s3.CreateBucketCommand({ Bucket }));
       await root.send(new s3.PutBucketVersioningCommand({ Bucket, VersioningConfiguration: { Status: 'Enabled' } }));
     }
-    await root.send(new s3.PutBucketPolicyCommand({ Bucket: 'two', Policy: i === 0 ? BUCKET_POLICY : asMinioPolicy(BUCKET_POLICY) }));
+    await root.send(
+      new s3.PutBucketPolicyCommand({ Bucket: 'two', Policy: i === 0 ? BUCKET_POLICY : asMinioPolicy(BUCKET_POLICY) }),
+    );
   }
   const seen = new Set<string>();
   for (const name of [...Object.keys(POLICIES), ...CANNED, ...OTHERS, ...Object.keys(SERVICE_ACCOUNTS), 'anonymous']) {

@@ -1,4 +1,7 @@
-/** Follows the usage of an S3 user and a uid through the operations on a whole pool, and tries the ways around a quota in the mount. */
+/**
+ * Follows the usage of an S3 user and a uid through the operations on a whole pool, and tries the ways around a quota
+ * in the mount.
+ */
 import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
@@ -12,24 +15,29 @@ const MiB = 1 << 20;
 const s3 = await S3Pool.create(t, { disks: 3 });
 const { pool } = s3;
 /** Splits a command at its spaces, and puts the pool after the verbs. */
-const text = async (command: string): Promise<string> => (await pool.ostraka(command.split(' ').toSpliced(2, 0, pool.name))).stdout;
+const text = async (command: string): Promise<string> =>
+  (await pool.ostraka(command.split(' ').toSpliced(2, 0, pool.name))).stdout;
 const used = async (holder: string): Promise<number | undefined> =>
   (JSON.parse(await text(`quota show ${holder} --json`)) as QuotaUsage[])[0]?.bytes_used;
 const ann = s3.clientFor(await s3.createKey('ann', '--policy', 'read-write'));
-const put = (Bucket: string, Key: string, bytes: number) => ann.send(new PutObjectCommand({ Bucket, Key, Body: Buffer.alloc(bytes, 1) }));
+const put = (Bucket: string, Key: string, bytes: number) =>
+  ann.send(new PutObjectCommand({ Bucket, Key, Body: Buffer.alloc(bytes, 1) }));
 const check = () => pool.ostraka(['check', pool.name]);
 
-await t.test('a first quota counts what its user already stores, also if that is locked or in a snapshot', async (t) => {
-  await text('bucket create own --owner ann');
-  await text('bucket create vault --owner ann --object-lock --retention 30d');
-  await put('own', 'a/b', 3000);
-  for (const bytes of [100, 200]) await put('vault', 'c', bytes);
-  await text('snapshot create early');
-  await text('quota set --user ann --bytes 5000');
-  t.equal(await used('--user ann'), 3300);
-  await t.rejects(put('own', 'more', 2000), { name: 'QuotaExceeded' });
-  await check();
-});
+await t.test(
+  'a first quota counts what its user already stores, also if that is locked or in a snapshot',
+  async (t) => {
+    await text('bucket create own --owner ann');
+    await text('bucket create vault --owner ann --object-lock --retention 30d');
+    await put('own', 'a/b', 3000);
+    for (const bytes of [100, 200]) await put('vault', 'c', bytes);
+    await text('snapshot create early');
+    await text('quota set --user ann --bytes 5000');
+    t.equal(await used('--user ann'), 3300);
+    await t.rejects(put('own', 'more', 2000), { name: 'QuotaExceeded' });
+    await check();
+  },
+);
 
 await t.test('a rollback works in a full quota, and its files count again', async (t) => {
   await text('snapshot create late');
@@ -38,7 +46,9 @@ await t.test('a rollback works in a full quota, and its files count again', asyn
     await put('own', '0', 4700);
     await text(`snapshot rollback ${snapshot} --yes`);
     // The earlier snapshot has no writers.
-    if (snapshot === 'early') for (const command of ['clear --user ann', 'set --user ann --bytes 5000']) await text(`quota ${command}`);
+    if (snapshot === 'early') {
+      for (const command of ['clear --user ann', 'set --user ann --bytes 5000']) await text(`quota ${command}`);
+    }
     t.equal(await used('--user ann'), 3300, snapshot);
     await check();
   }

@@ -1,4 +1,7 @@
-/** Tests the quotas of buckets, S3 users, uids and gids on a real pool: through the command, the mount, S3, the metrics and the console. */
+/**
+ * Tests the quotas of buckets, S3 users, uids and gids on a real pool: through the command, the mount, S3, the metrics
+ * and the console.
+ */
 import { chmod, chown, mkdir, writeFile } from 'node:fs/promises';
 import { CopyObjectCommand, DeleteObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
@@ -26,11 +29,18 @@ const ann = s3.clientFor(await s3.createKey('ann', '--policy', 'read-write'));
 for (const bucket of ['photos', 'scans']) await text(`bucket create ${bucket} --owner admin`);
 
 await t.test('a bucket and an S3 user', async (t) => {
-  t.match(await pool.json(words('quota set --bucket photos --bytes 3M')), { kind: 'bucket', state: 'active', bytes_limit: 3 * MiB });
+  t.match(await pool.json(words('quota set --bucket photos --bytes 3M')), {
+    kind: 'bucket',
+    state: 'active',
+    bytes_limit: 3 * MiB,
+  });
   await text('quota set --user ann --bytes 2M');
   t.equal(await put(ann, 'photos', 'a', 2 * MiB - 1000), 'stored');
   t.match(await put(ann, 'scans', 'b', MiB), /QuotaExceeded.*user "ann" allows 2097152 bytes/);
-  t.match(await outcome(ann.send(new CopyObjectCommand({ Bucket: 'scans', Key: 'c', CopySource: 'photos/a' }))), /user "ann"/);
+  t.match(
+    await outcome(ann.send(new CopyObjectCommand({ Bucket: 'scans', Key: 'c', CopySource: 'photos/a' }))),
+    /user "ann"/,
+  );
   t.match(await put(s3.client, 'photos', 'b', 2 * MiB), /QuotaExceeded.*bucket "photos"/);
   const { url, fields } = await createPresignedPost(ann, { Bucket: 'scans', Key: 'form' });
   const form = new FormData();
@@ -51,7 +61,12 @@ await t.test('a uid and a gid, also after a kill', async (t) => {
   await chmod(pool.at('shared'), 0o777);
   await writeFile(pool.at('shared', 'old'), Buffer.alloc(MiB, 1));
   await chown(pool.at('shared', 'old'), 1, 1);
-  t.match(await pool.json(words('quota set --uid daemon --bytes 2M')), { kind: 'uid', name: '1', state: 'active', bytes_used: MiB });
+  t.match(await pool.json(words('quota set --uid daemon --bytes 2M')), {
+    kind: 'uid',
+    name: '1',
+    state: 'active',
+    bytes_used: MiB,
+  });
   await text('quota set --gid daemon --inodes 10');
   const append = ['if=/dev/zero', `of=${pool.at('shared', 'old')}`, 'bs=1M', 'count=2', 'oflag=append', 'conv=notrunc'];
   t.match((await run('dd', append, { mayFail: true })).stderr, /Disk quota exceeded/);
@@ -74,7 +89,9 @@ await t.test('mistakes', async (t) => {
     ['clear --uid 77', /uid 77 has no quota/],
     ['clear --bucket scans', /"scans" has no quota/],
   ];
-  for (const [command, error] of mistakes) t.match((await pool.ostraka(words(`quota ${command}`), { mayFail: true })).stderr, error);
+  for (const [command, error] of mistakes) {
+    t.match((await pool.ostraka(words(`quota ${command}`), { mayFail: true })).stderr, error);
+  }
 });
 
 await t.test('the console and the metrics', needsChromium, async (t) => {

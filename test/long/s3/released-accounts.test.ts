@@ -1,6 +1,6 @@
 /**
- * Upgrades pools that have access keys from release 0.2.0, with that release's own program. OSTRAKA_RELEASE_0_2 can name a directory with
- * an existing build.
+ * Upgrades pools that have access keys from release 0.2.0, with that release's own program. OSTRAKA_RELEASE_0_2 can
+ * name a directory with an existing build.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { ListBucketsCommand, S3 } from '@aws-sdk/client-s3';
@@ -17,7 +17,10 @@ import { release020 } from '../operations/release.js';
 const { skip, program } = await release020(t);
 const PROVIDER = ['corp', '--issuer', 'http://127.0.0.1:1', '--client-id', 'ostraka'];
 
-const credentialsOf = (key: NewKeyReport): Credentials => ({ accessKeyId: key.access_key, secretAccessKey: key.secret_key });
+const credentialsOf = (key: NewKeyReport): Credentials => ({
+  accessKeyId: key.access_key,
+  secretAccessKey: key.secret_key,
+});
 
 function released(pool: TestPool, args: readonly string[], mayFail = false): Promise<RunResult> {
   return run('env', ['NODE_OPTIONS=', process.execPath, program, ...args], { env: pool.env, mayFail });
@@ -68,26 +71,38 @@ t.test('a rolling upgrade seals the secrets after the last node', { skip: skip |
   const [first, second] = nodes as readonly [LoopbackNode, LoopbackNode];
   const keys = [await first.json<NewKeyReport>('key', 'create', CLUSTER, 'ann', '--admin')];
   const send = async (node: LoopbackNode, key: NewKeyReport, work: (client: S3) => Promise<unknown>): Promise<void> => {
-    const client = new S3({ endpoint: node.endpoint, region: 'us-east-1', forcePathStyle: true, credentials: credentialsOf(key) });
+    const client = new S3({
+      endpoint: node.endpoint,
+      region: 'us-east-1',
+      forcePathStyle: true,
+      credentials: credentialsOf(key),
+    });
     await work(client).finally(() => client.destroy());
   };
   const buckets = ['first', 'second'];
-  for (const key of keys) for (const Bucket of buckets) await send(first, key, (client) => client.createBucket({ Bucket }));
+  for (const key of keys) {
+    for (const Bucket of buckets) await send(first, key, (client) => client.createBucket({ Bucket }));
+  }
   const expectKeys = async (when: string): Promise<void> => {
-    for (const node of nodes)
-      for (const key of keys)
-        for (const Bucket of buckets)
+    for (const node of nodes) {
+      for (const key of keys) {
+        for (const Bucket of buckets) {
           await t.resolves(
             send(node, key, (client) => client.putObject({ Bucket, Key: 'a', Body: 'a' })),
             when,
           );
+        }
+      }
+    }
   };
   const upgrade = async (node: LoopbackNode): Promise<void> => {
     node.program = mainProgram;
     await node.ostraka(['restart', CLUSTER]);
   };
   const isWaiting = async (): Promise<boolean> =>
-    (await first.json<StatusReport>('status', CLUSTER)).messages.some((message) => message.includes('all nodes have been upgraded'));
+    (await first.json<StatusReport>('status', CLUSTER)).messages.some((message) =>
+      message.includes('all nodes have been upgraded'),
+    );
 
   await upgrade(first);
   await Promise.all([first.lead(0), second.lead(1)]);
@@ -107,7 +122,12 @@ t.test('a rolling upgrade seals the secrets after the last node', { skip: skip |
 
   await upgrade(second);
   await first.lead(0);
-  await until('the secrets are sealed', async () => /sealed the secrets/.test((await first.logs()) + (await second.logs())), 120_000, 500);
+  await until(
+    'the secrets are sealed',
+    async () => /sealed the secrets/.test((await first.logs()) + (await second.logs())),
+    120_000,
+    500,
+  );
   await second.lead(0);
   await expectKeys('after the upgrade');
   await first.ostraka(['sso', 'add', CLUSTER, ...PROVIDER]);
@@ -116,7 +136,7 @@ t.test('a rolling upgrade seals the secrets after the last node', { skip: skip |
 t.test('a restart back into the release leaves it the port', { skip }, async (t) => {
   const pool = await TestPool.create(t, { raw: true });
   const { name, disks } = pool;
-const s3 = S3Pool.around(t, pool, false);
+  const s3 = S3Pool.around(t, pool, false);
   await released(pool, ['init', name, '--disk', ...disks]);
   await released(pool, ['s3', 'enable', name, '--listen', '127.0.0.1:0']);
   await released(pool, ['serve', name]);

@@ -26,10 +26,19 @@ t.test('a key keeps working, and no file has its secret', async (t) => {
   };
   await serve();
   const file = join(root, 'secret');
-const exported = join(root, 'export');
-const added = join(root, 'added');
+  const exported = join(root, 'export');
+  const added = join(root, 'added');
   await writeFile(file, `${credentials.secretAccessKey}\r\n`);
-  const { stdout } = await pool.ostraka(['key', 'create', name, 'ann', '--access-key', credentials.accessKeyId, '--secret-file', file]);
+  const { stdout } = await pool.ostraka([
+    'key',
+    'create',
+    name,
+    'ann',
+    '--access-key',
+    credentials.accessKeyId,
+    '--secret-file',
+    file,
+  ]);
   t.notMatch(stdout, credentials.secretAccessKey);
   await rm(file);
   const killed = await pool.pid();
@@ -54,7 +63,9 @@ const added = join(root, 'added');
 
   // Only the first disk and the new one still have their shares.
   const left = [...disks.slice(0, 3), added];
-  for (const path of [join(root, 'config'), join(root, 'state'), ...disks.slice(3, 5)]) await rm(path, { recursive: true });
+  for (const path of [join(root, 'config'), join(root, 'state'), ...disks.slice(3, 5)]) {
+    await rm(path, { recursive: true });
+  }
   for (const disk of disks.slice(1, 3)) await rm(join(disk, 'ostraka.share'));
   for (const disk of left) await rm(join(disk, 'quorum'), { recursive: true, force: true });
   await pool.ostraka(['import', '--disk', ...left]);

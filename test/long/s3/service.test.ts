@@ -14,7 +14,8 @@ const put = (client: S3Client, Bucket: string, Key: string, Body: string): Promi
   client.send(new PutObjectCommand({ Bucket, Key, Body }));
 const get = async (client: S3Client, Bucket: string, Key: string): Promise<string | undefined> =>
   (await client.send(new GetObjectCommand({ Bucket, Key }))).Body?.transformToString();
-const refused = (pool: TestPool, ...args: readonly string[]): Promise<RunResult> => pool.ostraka(args, { mayFail: true });
+const refused = (pool: TestPool, ...args: readonly string[]): Promise<RunResult> =>
+  pool.ostraka(args, { mayFail: true });
 
 /** Holds a free port of the loopback address until `release` is called. */
 async function takePort(t: Teardown): Promise<{ listen: string; release: () => void }> {
@@ -77,7 +78,10 @@ t.test('a served pool', async (t) => {
   await pool.ostraka(['bucket', 'create', pool.name, 'data']);
   await put(client, 'data', 'key', 'value');
   t.match(await s3.status(), { state: 'served', health: 'good', mountpoint: null, work: null });
-  t.match(await refused(pool, 'mount', pool.name, pool.mountpoint), { code: 4, stderr: /already served.*\n.*ostraka stop/ });
+  t.match(await refused(pool, 'mount', pool.name, pool.mountpoint), {
+    code: 4,
+    stderr: /already served.*\n.*ostraka stop/,
+  });
   await pool.killPid(await pool.pid());
   await until('the next daemon serves', async () => (await s3.findEndpoint()) !== '', 60_000);
   t.equal(await get(client, 'data', 'key'), 'value', 'after a crash');
@@ -106,7 +110,9 @@ t.test('a port that is taken at the start', async (t) => {
     region: 'eu',
   });
   const notPem = pool.at('file');
-  t.match(await refused(pool, 's3', 'enable', pool.name, '--listen', listen, '--cert', notPem, '--key', notPem), { code: 2 });
+  t.match(await refused(pool, 's3', 'enable', pool.name, '--listen', listen, '--cert', notPem, '--key', notPem), {
+    code: 2,
+  });
   t.match((await status()).s3, { endpoint: `http://${listen}`, region: 'eu' });
   await pool.ostraka(['s3', 'disable', pool.name]);
   const again = createServer().listen(Number(listen.split(':')[1]), '127.0.0.1');
@@ -124,9 +130,18 @@ t.test('keys and buckets of a closed pool', async (t) => {
   await writeFile(pool.at('c/file'), 'kept');
   await pool.unmount();
   await pool.ostraka(['key', 'create', name, 'bob', '--admin', '--uid', '7']);
-  t.match(await pool.json(['key', 'create', name, 'bob', '--gid', '8']), { admin: true, uid: 7, gid: 8, secret_key: /^\w{40}$/ });
+  t.match(await pool.json(['key', 'create', name, 'bob', '--gid', '8']), {
+    admin: true,
+    uid: 7,
+    gid: 8,
+    secret_key: /^\w{40}$/,
+  });
   t.match(await pool.json(['key', 'create', name, 'bob', '--no-admin']), { admin: false, uid: 7, gid: 8 });
-  t.match(await pool.json(['bucket', 'create', name, 'one', '--path', '/a/b', '--uid', '9']), { path: '/a/b', uid: 9, published: true });
+  t.match(await pool.json(['bucket', 'create', name, 'one', '--path', '/a/b', '--uid', '9']), {
+    path: '/a/b',
+    uid: 9,
+    published: true,
+  });
   t.match(await pool.json(['bucket', 'create', name, 'two', '--path', pool.at('c')]), { path: '/c' });
   const faults: [number, ...string[]][] = [
     [2, 'Upper'],
@@ -139,7 +154,9 @@ t.test('keys and buckets of a closed pool', async (t) => {
     [3, 'unowned', '--owner', 'carol'],
     [2, 'negative', '--uid', '-1'],
   ];
-  for (const [code, ...args] of faults) t.equal((await refused(pool, 'bucket', 'create', name, ...args)).code, code, args.join(' '));
+  for (const [code, ...args] of faults) {
+    t.equal((await refused(pool, 'bucket', 'create', name, ...args)).code, code, args.join(' '));
+  }
   t.match(await pool.json(['bucket', 'delete', name, 'two']), { files_kept: true });
   await pool.ostraka(['bucket', 'create', name, 'made']);
   await pool.mount();
@@ -148,7 +165,10 @@ t.test('keys and buckets of a closed pool', async (t) => {
   t.match(await refused(pool, 'bucket', 'delete', name, 'made'), { code: 4, stderr: /--keep-files/ });
   await pool.ostraka(['bucket', 'delete', name, 'made', '--keep-files']);
   t.same(await readdir(pool.at('made')), ['file']);
-  t.match(JSON.parse((await pool.ostraka(['bucket', 'list', name, '--json'])).stdout), { length: 1, 0: { bucket: 'one', owner: null } });
+  t.match(JSON.parse((await pool.ostraka(['bucket', 'list', name, '--json'])).stdout), {
+    length: 1,
+    0: { bucket: 'one', owner: null },
+  });
   await pool.unmount();
 });
 
@@ -165,7 +185,9 @@ t.test('serve needs neither root nor FUSE', async (t) => {
   await asUser('init', pool.name, '--disk', ...pool.disks);
   await asUser('s3', 'enable', pool.name, '--listen', '0');
   s3.endpoint = (JSON.parse((await asUser('serve', pool.name, '--json')).stdout) as { endpoint: string }).endpoint;
-  const { stdout: files } = await run('setpriv', [...drop, 'ls', '-l', `/proc/${await pool.pid()}/fd`], { mayFail: true });
+  const { stdout: files } = await run('setpriv', [...drop, 'ls', '-l', `/proc/${await pool.pid()}/fd`], {
+    mayFail: true,
+  });
   t.match(files, /ostraka\.lock/);
   t.notMatch(files, '/dev/fuse');
   const key = JSON.parse((await asUser('key', 'create', pool.name, 'me', '--json')).stdout) as NewKeyReport;

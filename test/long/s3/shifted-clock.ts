@@ -1,6 +1,6 @@
 /**
- * Shifts the time of day in a process that preloads this module. The file that SHIFTED_CLOCK_FILE names holds the seconds to add, and a
- * test may replace it at any time. Intervals are not affected.
+ * Shifts the time of day in a process that preloads this module. The file that SHIFTED_CLOCK_FILE names holds the
+ * seconds to add, and a test may replace it at any time. Intervals are not affected.
  */
 import { readFileSync } from 'node:fs';
 import { must } from '../../../src/base/assert.js';

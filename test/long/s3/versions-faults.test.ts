@@ -1,4 +1,7 @@
-/** Kills the daemon amid versioned writes, with and without two disks. Every acknowledged version keeps its content and its lock (I7, I12). */
+/**
+ * Kills the daemon amid versioned writes, with and without two disks. Every acknowledged version keeps its content and
+ * its lock (I7, I12).
+ */
 import { randomBytes } from 'node:crypto';
 import { rename } from 'node:fs/promises';
 import { DeleteObjectCommand, GetObjectCommand, ListObjectVersionsCommand, PutObjectCommand } from '@aws-sdk/client-s3';
@@ -35,8 +38,12 @@ t.test('versions and locks survive kill -9 and the loss of two disks', async (t)
     const faults: string[] = [];
     for (const { Key, VersionId, Body } of versions) {
       const removal = client.send(new DeleteObjectCommand({ Bucket, Key, VersionId, BypassGovernanceRetention: true }));
-      if ((await removal.catch((error: unknown) => (error as Error).name)) !== 'AccessDenied') faults.push(`${VersionId} is not locked`);
-      const read = await (await client.send(new GetObjectCommand({ Bucket, Key, VersionId }))).Body?.transformToByteArray();
+      if ((await removal.catch((error: unknown) => (error as Error).name)) !== 'AccessDenied') {
+        faults.push(`${VersionId} is not locked`);
+      }
+      const read = await (
+        await client.send(new GetObjectCommand({ Bucket, Key, VersionId }))
+      ).Body?.transformToByteArray();
       if (read === undefined || !Body.equals(read)) faults.push(`${VersionId} differs`);
     }
     const listed = new Set<string | undefined>();
@@ -44,9 +51,13 @@ t.test('versions and locks survive kill -9 and the loss of two disks', async (t)
       const page = await client.send(new ListObjectVersionsCommand({ Bucket, ...from }));
       for (const { VersionId } of page.DeleteMarkers ?? []) listed.add(VersionId);
       from = { KeyMarker: page.NextKeyMarker, VersionIdMarker: page.NextVersionIdMarker };
-more = page.IsTruncated === true;
+      more = page.IsTruncated === true;
     }
-    t.same([...faults, ...markers.filter((id) => !listed.has(id))], [], `${versions.length} versions and ${markers.length} markers`);
+    t.same(
+      [...faults, ...markers.filter((id) => !listed.has(id))],
+      [],
+      `${versions.length} versions and ${markers.length} markers`,
+    );
   }
 
   for (let round = 0; round < 3; round++) {
@@ -54,8 +65,12 @@ more = page.IsTruncated === true;
     const writers = Promise.all(['a', 'b/c', 'b/c', 'd//e'].map(write));
     await until('versions are written', async () => versions.length >= goal, 120_000);
     await pool.kill9();
-    for (const error of await writers) t.notOk((error as { Code?: string } | undefined)?.Code, 'the server refused no write');
-    if (round === 0) for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.away`);
+    for (const error of await writers) {
+      t.notOk((error as { Code?: string } | undefined)?.Code, 'the server refused no write');
+    }
+    if (round === 0) {
+      for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.away`);
+    }
     await s3.start();
     await verify();
   }

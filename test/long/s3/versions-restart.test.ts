@@ -1,4 +1,6 @@
-/** Deletes versions while the daemon is being replaced. The mount must show every deletion that was acknowledged (I11). */
+/**
+ * Deletes versions while the daemon is being replaced. The mount must show every deletion that was acknowledged (I11).
+ */
 import { existsSync } from 'node:fs';
 import { mkdir, stat, writeFile } from 'node:fs/promises';
 import t from 'tap';
@@ -18,7 +20,9 @@ t.test('a version that is deleted during a restart leaves the mount', async (t) 
   // The command would start too slowly to meet the moment in which the mount is away.
   const deleted = async ({ key, id }: VersionReport): Promise<boolean> => {
     const client = await reachDaemon(folders, definition);
-    await client?.request({ verb: 'version-delete', bucket: 'docs', key, id, bypassGovernance: false }).finally(() => client.close());
+    await client
+      ?.request({ verb: 'version-delete', bucket: 'docs', key, id, bypassGovernance: false })
+      .finally(() => client.close());
     return client !== undefined;
   };
   const keys: string[] = [];
@@ -31,8 +35,11 @@ t.test('a version that is deleted during a restart leaves the mount', async (t) 
     const restart = { isDone: false };
     const restarting = pool.ostraka(['restart', pool.name]).finally(() => (restart.isDone = true));
     while (!restart.isDone && versions.length > 0) {
-      if (await deleted(must(versions.at(-1), 'a version')).catch(() => false)) keys.push(must(versions.pop(), 'a version').key);
-      else await sleep(1);
+      if (await deleted(must(versions.at(-1), 'a version')).catch(() => false)) {
+        keys.push(must(versions.pop(), 'a version').key);
+      } else {
+        await sleep(1);
+      }
     }
     await restarting;
   }

@@ -11,7 +11,9 @@ import { S3Pool } from '../../support/s3-pool.js';
 
 const ANY_PORT = ['--listen', '127.0.0.1:0'];
 const publicPolicy = (bucket: string): string =>
-  JSON.stringify({ Statement: { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${bucket}/*` } });
+  JSON.stringify({
+    Statement: { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${bucket}/*` },
+  });
 
 t.test('a daemon serves the files of its mount, and follows the settings of S3 and the console', async (t) => {
   const s3 = await S3Pool.create(t);
@@ -22,12 +24,16 @@ t.test('a daemon serves the files of its mount, and follows the settings of S3 a
   await mkdir(pool.scratch(''), { recursive: true });
   await writeFile(pool.scratch('policy.json'), publicPolicy('blog.test'));
   await ostraka('bucket', 'create', 'blog.test');
-  t.match(await ostraka('website', 'set', 'blog.test', '--error', '404.html'), { stdout: /index.html[^]*404.html[^]*is private/ });
+  t.match(await ostraka('website', 'set', 'blog.test', '--error', '404.html'), {
+    stdout: /index.html[^]*404.html[^]*is private/,
+  });
   await ostraka('bucket', 'set', 'blog.test', '--policy', pool.scratch('policy.json'));
   await mkdir(pool.at('blog.test/posts'));
   await writeFile(pool.at('blog.test/posts/index.html'), 'posts');
   await writeFile(pool.at('blog.test/404.html'), 'lost');
-  t.match(await ostraka('website', 'enable', ...ANY_PORT, '--domain', 'sites.test'), { stdout: 'http://BUCKET.sites.test:' });
+  t.match(await ostraka('website', 'enable', ...ANY_PORT, '--domain', 'sites.test'), {
+    stdout: 'http://BUCKET.sites.test:',
+  });
   t.match(await get('/posts/'), { status: 200, body: 'posts', headers: { 'content-type': 'text/html' } });
   t.match(await get('/posts'), { status: 302 });
   t.match(await get('/absent'), { status: 403, body: 'lost' });
@@ -51,30 +57,39 @@ t.test('a daemon serves the files of its mount, and follows the settings of S3 a
   t.equal(await address(), '');
 });
 
-t.test("a cluster's node serves the websites of all partitions, and MinIO's health checks", { skip: lacksEtcd() }, async (t) => {
-  const cluster = await EncryptedCluster.start(t);
-  const s3 = cluster.client('two', await cluster.createKey('ann', '--admin'));
-  const url = (await cluster.json<WebsiteServerReport>('two', 'website', 'enable', NAME, ...ANY_PORT)).url ?? '';
-  const buckets = ['blog', 'shop', 'minio'];
-  for (const Bucket of buckets) {
-    await s3.createBucket({ Bucket });
-    await s3.putObject({ Bucket, Key: 'a/index.html', Body: Bucket, ACL: 'public-read' });
-    await cluster.json('one', 'website', 'set', NAME, Bucket);
-  }
-  for (const node of ['one', 'two'] as const) {
-    await cluster.move(node);
-    for (const bucket of buckets) t.match(await visitSite(url, `${bucket}.localhost`, '/a/'), { status: 200, body: bucket });
-  }
-  const page = { 'content-type': 'text/html' };
-  t.match(await visitSite(url, 'shop.localhost', '/a?b'), { status: 302, headers: { location: '/a/?b' } });
-  t.match(await visitSite(url, 'shop.localhost', '/b'), { status: 403, headers: page, body: 'Code: AccessDenied' });
-  t.match(await visitSite(url, 'none.localhost', '/'), { status: 404, headers: page, body: 'Code: NoSuchBucket' });
-  t.match(await visitSite(url, 'localhost', '/shop/a/index.html'), { status: 400, headers: page });
-  t.match(await visitSite(url, 'shop.localhost', '/a/', {}, 'DELETE'), { status: 405, headers: page });
-  const endpoint = (await cluster.json<StatusReport>('two', 'status', NAME)).s3?.endpoint ?? '';
-  for (const method of ['GET', 'HEAD'])
-    for (const check of ['live', 'ready', 'cluster']) t.equal((await fetch(`${endpoint}/minio/health/${check}`, { method })).status, 200);
-});
+t.test(
+  "a cluster's node serves the websites of all partitions, and MinIO's health checks",
+  { skip: lacksEtcd() },
+  async (t) => {
+    const cluster = await EncryptedCluster.start(t);
+    const s3 = cluster.client('two', await cluster.createKey('ann', '--admin'));
+    const url = (await cluster.json<WebsiteServerReport>('two', 'website', 'enable', NAME, ...ANY_PORT)).url ?? '';
+    const buckets = ['blog', 'shop', 'minio'];
+    for (const Bucket of buckets) {
+      await s3.createBucket({ Bucket });
+      await s3.putObject({ Bucket, Key: 'a/index.html', Body: Bucket, ACL: 'public-read' });
+      await cluster.json('one', 'website', 'set', NAME, Bucket);
+    }
+    for (const node of ['one', 'two'] as const) {
+      await cluster.move(node);
+      for (const bucket of buckets) {
+        t.match(await visitSite(url, `${bucket}.localhost`, '/a/'), { status: 200, body: bucket });
+      }
+    }
+    const page = { 'content-type': 'text/html' };
+    t.match(await visitSite(url, 'shop.localhost', '/a?b'), { status: 302, headers: { location: '/a/?b' } });
+    t.match(await visitSite(url, 'shop.localhost', '/b'), { status: 403, headers: page, body: 'Code: AccessDenied' });
+    t.match(await visitSite(url, 'none.localhost', '/'), { status: 404, headers: page, body: 'Code: NoSuchBucket' });
+    t.match(await visitSite(url, 'localhost', '/shop/a/index.html'), { status: 400, headers: page });
+    t.match(await visitSite(url, 'shop.localhost', '/a/', {}, 'DELETE'), { status: 405, headers: page });
+    const endpoint = (await cluster.json<StatusReport>('two', 'status', NAME)).s3?.endpoint ?? '';
+    for (const method of ['GET', 'HEAD']) {
+      for (const check of ['live', 'ready', 'cluster']) {
+        t.equal((await fetch(`${endpoint}/minio/health/${check}`, { method })).status, 200);
+      }
+    }
+  },
+);
 
 t.test('the console sets up a website', { ...needsChromium, timeout: 400_000 }, async (t) => {
   const { pool } = await S3Pool.create(t);
@@ -93,5 +108,7 @@ t.test('the console sets up a website', { ...needsChromium, timeout: 400_000 }, 
   await page.getByRole('button', { name: 'Save the website' }).click();
   await page.getByRole('link', { name: /^http:\/\/blog.localhost:\d+$/ }).waitFor();
   await screenshots(page, 'website');
-  t.match(await pool.json(['website', 'show', pool.name]), { buckets: [{ website: { ErrorDocument: { Key: '404.html' } } }] });
+  t.match(await pool.json(['website', 'show', pool.name]), {
+    buckets: [{ website: { ErrorDocument: { Key: '404.html' } } }],
+  });
 });

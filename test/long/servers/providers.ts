@@ -1,4 +1,7 @@
-/** A mock of the hosted providers: a proxy in front of MinIO that adds the quirks of one profile. Each quirk names its source. */
+/**
+ * A mock of the hosted providers: a proxy in front of MinIO that adds the quirks of one profile. Each quirk names its
+ * source.
+ */
 import { once } from 'node:events';
 import { createServer, request, type IncomingHttpHeaders, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -33,7 +36,8 @@ interface Profile extends Traits {
 }
 
 const message = (text: string): string => `<Message>${text}</Message>`;
-const headerLike = ({ headers }: Exchange, pattern: RegExp): string | undefined => Object.keys(headers).find((name) => pattern.test(name));
+const headerLike = ({ headers }: Exchange, pattern: RegExp): string | undefined =>
+  Object.keys(headers).find((name) => pattern.test(name));
 
 function refusesHeaders(pattern: RegExp, answer: (name: string) => Answer): NonNullable<Quirk['before']> {
   return (exchange) => {
@@ -44,9 +48,11 @@ function refusesHeaders(pattern: RegExp, answer: (name: string) => Answer): NonN
 
 const unsupported = (name: string): Answer =>
   refusal(400, 'InvalidArgument', message(`Unsupported header '${name}' received for this API call.`));
-const unimplemented = (name: string): Answer => refusal(501, 'NotImplemented', message(`Header '${name}' not implemented`));
+const unimplemented = (name: string): Answer =>
+  refusal(501, 'NotImplemented', message(`Header '${name}' not implemented`));
 const R2_API = 'https://github.com/cloudflare/cloudflare-docs/blob/production/src/content/docs/r2/api/s3/api.mdx';
-const R2_LACKS = 'acl logging notification object-lock ownershipControls policy publicAccessBlock replication tagging versioning website';
+const R2_LACKS =
+  'acl logging notification object-lock ownershipControls policy publicAccessBlock replication tagging versioning website';
 
 export const PROFILES: Readonly<Record<string, Profile>> = {
   'Amazon S3': {
@@ -71,8 +77,14 @@ export const PROFILES: Readonly<Record<string, Profile>> = {
     region: 'eu-central-003',
     lacks: ['tags'],
     quirks: [
-      { source: 'https://github.com/velero-io/velero-plugin-for-aws/pull/304', before: refusesHeaders(/^x-amz-tagging$/, unsupported) },
-      { source: 'https://github.com/root-gg/plik/issues/508', before: refusesHeaders(/^x-amz-checksum-algorithm$/, unsupported) },
+      {
+        source: 'https://github.com/velero-io/velero-plugin-for-aws/pull/304',
+        before: refusesHeaders(/^x-amz-tagging$/, unsupported),
+      },
+      {
+        source: 'https://github.com/root-gg/plik/issues/508',
+        before: refusesHeaders(/^x-amz-checksum-algorithm$/, unsupported),
+      },
       {
         source: 'https://github.com/stv0g/gose/issues/42',
         before: ({ method, query, isObject }) =>
@@ -86,9 +98,15 @@ export const PROFILES: Readonly<Record<string, Profile>> = {
     region: 'auto',
     lacks: ['locks', 'tags', 'versions'],
     quirks: [
-      { source: 'https://github.com/jhaals/yopass/issues/3657', before: refusesHeaders(/^x-amz-tagging$/, unimplemented) },
+      {
+        source: 'https://github.com/jhaals/yopass/issues/3657',
+        before: refusesHeaders(/^x-amz-tagging$/, unimplemented),
+      },
       { source: R2_API, before: refusesHeaders(/^x-amz-object-lock-/, unimplemented) },
-      { source: R2_API, before: ({ query }) => R2_LACKS.split(' ').some((name) => query.has(name)) && refusal(501, 'NotImplemented') },
+      {
+        source: R2_API,
+        before: ({ query }) => R2_LACKS.split(' ').some((name) => query.has(name)) && refusal(501, 'NotImplemented'),
+      },
     ],
   },
   'Google Cloud Storage': {
@@ -97,7 +115,8 @@ export const PROFILES: Readonly<Record<string, Profile>> = {
     quirks: [
       {
         source: 'https://github.com/benbjohnson/litestream/issues/1386',
-        before: ({ headers }) => headers.authorization?.includes('accept-encoding') === true && refusal(403, 'SignatureDoesNotMatch'),
+        before: ({ headers }) =>
+          headers.authorization?.includes('accept-encoding') === true && refusal(403, 'SignatureDoesNotMatch'),
       },
       {
         source: 'https://github.com/nextcloud/server/issues/53658',
@@ -115,9 +134,15 @@ export const PROFILES: Readonly<Record<string, Profile>> = {
 };
 
 /** The signature stays valid, because the Host header does not change. */
-async function passOn(to: string, { method, url: path, headers }: IncomingMessage, body: Buffer): Promise<Required<Answer>> {
+async function passOn(
+  to: string,
+  { method, url: path, headers }: IncomingMessage,
+  body: Buffer,
+): Promise<Required<Answer>> {
   const [answer] = (await once(request(to, { method, path, headers }).end(body), 'response')) as [IncomingMessage];
-  const kept = Object.entries(answer.headers).filter(([name]) => !/^(server|connection|transfer-encoding|x-minio-.*)$/.test(name));
+  const kept = Object.entries(answer.headers).filter(
+    ([name]) => !/^(server|connection|transfer-encoding|x-minio-.*)$/.test(name),
+  );
   return { status: answer.statusCode ?? 500, headers: Object.fromEntries(kept), body: await buffer(answer) };
 }
 
@@ -134,8 +159,14 @@ export async function startProvider(t: Teardown, { region, quirks }: Profile): P
       if (bucket === '') return { ...answer, body: String(answer.body).replace('>minio<', '>owner<') };
       return quirks.map(({ after }) => after?.(exchange, answer)).find(Boolean) || answer;
     };
-    const { status = 200, body = '', ...answer } = quirks.map(({ before }) => before?.(exchange)).find(Boolean) || (await passed());
-    response.writeHead(status, { ...answer.headers, ...(method !== 'HEAD' && { 'content-length': Buffer.byteLength(body) }) }).end(body);
+    const {
+      status = 200,
+      body = '',
+      ...answer
+    } = quirks.map(({ before }) => before?.(exchange)).find(Boolean) || (await passed());
+    response
+      .writeHead(status, { ...answer.headers, ...(method !== 'HEAD' && { 'content-length': Buffer.byteLength(body) }) })
+      .end(body);
   };
   const listen = async (): Promise<string> => {
     const server = createServer((incoming, response) => void serve(incoming, response).catch(() => response.destroy()));

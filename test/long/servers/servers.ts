@@ -36,11 +36,14 @@ async function home(t: Teardown, more: NodeJS.ProcessEnv = {}) {
   });
   const options = { cwd: folder, env: { PATH: process.env.PATH, HOME: folder, ...more } };
   const port = await freePort();
-const log = join(folder, 'log');
+  const log = join(folder, 'log');
   const endpoint = `http://127.0.0.1:${port}`;
   return {
-    folder, port, endpoint,
-    call: async (command: string, ...args: string[]) => (await run(command, args, { ...options, limitMs: START_MS })).stdout,
+    folder,
+    port,
+    endpoint,
+    call: async (command: string, ...args: string[]) =>
+      (await run(command, args, { ...options, limitMs: START_MS })).stdout,
     start: async (command: string, ...args: string[]) => {
       const file = await open(log, 'a');
       spawn(command, args, { ...options, stdio: ['ignore', file.fd, file.fd] }).unref();
@@ -62,12 +65,27 @@ export async function startSeaweedfs(t: Teardown): Promise<Server> {
   const keys = [{ accessKey: credentials.accessKeyId, secretKey: credentials.secretAccessKey }];
   const identities = [{ name: 'admin', credentials: keys, actions: ['Admin', 'Read', 'Write', 'List', 'Tagging'] }];
   await writeFile(join(folder, 's3.json'), JSON.stringify({ identities }));
-  const names = ['s3.port.grpc', ...['master', 'volume', 'filer'].flatMap((part) => [`${part}.port`, `${part}.port.grpc`])];
+  const names = [
+    's3.port.grpc',
+    ...['master', 'volume', 'filer'].flatMap((part) => [`${part}.port`, `${part}.port.grpc`]),
+  ];
   await start(
     s3Program('weed'),
-    'server', '-ip=127.0.0.1', '-ip.bind=127.0.0.1', `-dir=${folder}`, '-master.telemetry=false', '-master.peers=none',
-    '-master.volumeSizeLimitMB=64', '-volume.max=100', '-filer', `-filer.localSocket=${folder}/filer.sock`,
-    '-s3', `-s3.port=${port}`, '-s3.port.iceberg=0', '-s3.config=s3.json', `-s3.localSocket=${folder}/s3.sock`,
+    'server',
+    '-ip=127.0.0.1',
+    '-ip.bind=127.0.0.1',
+    `-dir=${folder}`,
+    '-master.telemetry=false',
+    '-master.peers=none',
+    '-master.volumeSizeLimitMB=64',
+    '-volume.max=100',
+    '-filer',
+    `-filer.localSocket=${folder}/filer.sock`,
+    '-s3',
+    `-s3.port=${port}`,
+    '-s3.port.iceberg=0',
+    '-s3.config=s3.json',
+    `-s3.localSocket=${folder}/s3.sock`,
     ...(await Promise.all(names.map(async (name) => `-${name}=${await freePort()}`))),
   );
   await serves();
@@ -75,9 +93,12 @@ export async function startSeaweedfs(t: Teardown): Promise<Server> {
 }
 
 export async function startGarage(t: Teardown): Promise<Server> {
-  const { folder, port, endpoint, call, start, serves } = await home(t, { GARAGE_CONFIG_FILE: 'garage.toml', RUST_LOG: 'warn' });
+  const { folder, port, endpoint, call, start, serves } = await home(t, {
+    GARAGE_CONFIG_FILE: 'garage.toml',
+    RUST_LOG: 'warn',
+  });
   const garage = s3Program('garage');
-const rpc = `127.0.0.1:${await freePort()}`;
+  const rpc = `127.0.0.1:${await freePort()}`;
   const settings = `
     metadata_dir = "${folder}/metadata"
     data_dir = "${folder}/data"
@@ -92,7 +113,16 @@ const rpc = `127.0.0.1:${await freePort()}`;
   await writeFile(join(folder, 'garage.toml'), settings);
   await start(garage, 'server');
   await serves();
-  await call(garage, 'layout', 'assign', '-z', 'here', '-c', '1G', (await call(garage, 'node', 'id', '-q')).slice(0, 16));
+  await call(
+    garage,
+    'layout',
+    'assign',
+    '-z',
+    'here',
+    '-c',
+    '1G',
+    (await call(garage, 'node', 'id', '-q')).slice(0, 16),
+  );
   await call(garage, 'layout', 'apply', '--version', '1');
   await call(garage, 'key', 'import', '--yes', credentials.accessKeyId, credentials.secretAccessKey);
   await call(garage, 'key', 'allow', '--create-bucket', credentials.accessKeyId);
@@ -101,7 +131,8 @@ const rpc = `127.0.0.1:${await freePort()}`;
 
 const CEPH = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'ostraka', 'ceph');
 
-export const lacksCeph = !existsSync(join(CEPH, 'usr/bin/radosgw')) && `radosgw is not in ${CEPH}: run "native/setup.sh servers"`;
+export const lacksCeph =
+  !existsSync(join(CEPH, 'usr/bin/radosgw')) && `radosgw is not in ${CEPH}: run "native/setup.sh servers"`;
 
 /** Starts one monitor, one OSD that keeps its data in memory, and the gateway. */
 export async function startCeph(t: Teardown): Promise<Server> {
@@ -114,18 +145,40 @@ export async function startCeph(t: Teardown): Promise<Server> {
     CEPH_CONF: 'ceph.conf',
   });
   const cluster = randomUUID();
-const osd = randomUUID();
-const monitor = `[v2:127.0.0.1:${await freePort()}]`;
+  const osd = randomUUID();
+  const monitor = `[v2:127.0.0.1:${await freePort()}]`;
   const settings = {
-    fsid: cluster, mon_host: monitor, run_dir: folder, crash_dir: folder, log_file: `${folder}/log`, mon_cluster_log_to_file: false,
-    auth_cluster_required: 'none', auth_service_required: 'none', auth_client_required: 'none', ms_mon_client_mode: 'crc',
-    plugin_dir: `${lib}/ceph`, erasure_code_dir: `${lib}/ceph/erasure-code`, osd_class_dir: `${lib}/rados-classes`,
-    mon_data: `${folder}/mon`, mon_data_avail_crit: 0, osd_data: `${folder}/osd`, osd_objectstore: 'memstore',
-    osd_pool_default_size: 1, osd_pool_default_pg_num: 4, osd_crush_chooseleaf_type: 0, paxos_propose_interval: 0.1,
-    rgw_data: folder, rgw_frontends: `beast endpoint=127.0.0.1:${port}`, rgw_thread_pool_size: 32, debug_rgw: 0,
+    fsid: cluster,
+    mon_host: monitor,
+    run_dir: folder,
+    crash_dir: folder,
+    log_file: `${folder}/log`,
+    mon_cluster_log_to_file: false,
+    auth_cluster_required: 'none',
+    auth_service_required: 'none',
+    auth_client_required: 'none',
+    ms_mon_client_mode: 'crc',
+    plugin_dir: `${lib}/ceph`,
+    erasure_code_dir: `${lib}/ceph/erasure-code`,
+    osd_class_dir: `${lib}/rados-classes`,
+    mon_data: `${folder}/mon`,
+    mon_data_avail_crit: 0,
+    osd_data: `${folder}/osd`,
+    osd_objectstore: 'memstore',
+    osd_pool_default_size: 1,
+    osd_pool_default_pg_num: 4,
+    osd_crush_chooseleaf_type: 0,
+    paxos_propose_interval: 0.1,
+    rgw_data: folder,
+    rgw_frontends: `beast endpoint=127.0.0.1:${port}`,
+    rgw_thread_pool_size: 32,
+    debug_rgw: 0,
   };
   const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}\n`);
-  await writeFile(join(folder, 'ceph.conf'), `[global]\n${lines.join('')}[osd]\npublic_addr = 127.0.0.1\ncluster_addr = 127.0.0.1\n`);
+  await writeFile(
+    join(folder, 'ceph.conf'),
+    `[global]\n${lines.join('')}[osd]\npublic_addr = 127.0.0.1\ncluster_addr = 127.0.0.1\n`,
+  );
   await call('monmaptool', '--create', '--fsid', cluster, '--addv', 'a', monitor, 'monmap');
   await call('ceph-mon', '-i', 'a', '--mkfs', '--monmap', 'monmap');
   await start('ceph-mon', '-i', 'a', '-f');

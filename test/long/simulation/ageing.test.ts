@@ -1,4 +1,7 @@
-/** Runs the ageing test (../../support/ageing/lifetime.ts) on a simulated pool. OSTRAKA_SEEDS=FIRST-LAST chooses other histories. */
+/**
+ * Runs the ageing test (../../support/ageing/lifetime.ts) on a simulated pool. OSTRAKA_SEEDS=FIRST-LAST chooses other
+ * histories.
+ */
 import t from 'tap';
 import type { ControlRequest } from '../../../src/admin/operations.js';
 import { must } from '../../../src/base/assert.js';
@@ -31,11 +34,18 @@ async function machineOf(world: World, pool: Pool): Promise<Machine> {
   const { namespace } = pool;
   const clock = world.clockOf(pool);
   const rows = (): Rows => must(world.process?.working, 'the pool is open').rows();
-  const request = (asked: ControlRequest): Promise<unknown> => ask(pool, asked, { clock, checkNewDisk: async () => [] });
-  await request({ verb: 'class-group', group: 'data', disks: Array.from({ length: DISKS }, (_, disk) => String(numberOf(disk))) });
+  const request = (asked: ControlRequest): Promise<unknown> =>
+    ask(pool, asked, { clock, checkNewDisk: async () => [] });
+  await request({
+    verb: 'class-group',
+    group: 'data',
+    disks: Array.from({ length: DISKS }, (_, disk) => String(numberOf(disk))),
+  });
   await request({ verb: 'class-define', name: 'STANDARD', disks: 'data' });
   await pool.changeSettings({ snapshotKeep: 2 });
-  namespace.tasks.add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => ({ scrubIntervalMs: SCRUB_DAYS * DAY_MS }) })).start();
+  namespace.tasks
+    .add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => ({ scrubIntervalMs: SCRUB_DAYS * DAY_MS }) }))
+    .start();
   return {
     drive: await simulatedDrive(namespace),
     disks: DISKS,
@@ -47,31 +57,45 @@ async function machineOf(world: World, pool: Pool): Promise<Machine> {
     indexSize: async () => rows().size,
     killDisk: async (disk) => world.machine.vanish(world.medium(numberOf(disk))),
     async rotSectors(disk) {
-      const places = locationsIn(rows(), 'b').flatMap(({ shards }) => shards.filter((place) => place.disk === numberOf(disk)));
+      const places = locationsIn(rows(), 'b').flatMap(({ shards }) =>
+        shards.filter((place) => place.disk === numberOf(disk)),
+      );
       for (let count = 0; count < ROTTEN_BLOBS; count++) {
         const { segment, offset } = must(places[world.random.below(places.length)], 'the disk has shards');
-        world.medium(numberOf(disk)).flip(segmentPath(segment), offset + RECORD_HEADER_BYTES + world.random.below(4096));
+        world
+          .medium(numberOf(disk))
+          .flip(segmentPath(segment), offset + RECORD_HEADER_BYTES + world.random.below(4096));
       }
       // The next scrub is due.
       world.time.shiftSeconds += SCRUB_DAYS * DAY_SECONDS;
     },
     async repaired() {
       for (let minutes = 0; badShards(world, rows()).length > 0 || pool.jobs.isActive('scrub'); minutes++) {
-        if (minutes === 30) throw new Error(`shards stay bad: ${JSON.stringify(badShards(world, rows())[0])}${world.describe()}`);
+        if (minutes === 30) {
+          throw new Error(`shards stay bad: ${JSON.stringify(badShards(world, rows())[0])}${world.describe()}`);
+        }
         await clock.sleep(MINUTE_MS);
       }
     },
-    // The packer needs a pause for little data. On disks of this size, a few megabytes in the index would fill its backups' room.
+    // The packer needs a pause for little data. On disks of this size, a few megabytes in the index would fill its
+    // backups' room.
     pause: () => clock.sleep(PACK_IDLE_MS + 600),
   };
 }
 
-for (let seed = first; seed <= last; seed++)
+for (let seed = first; seed <= last; seed++) {
   t.test(`a pool that is nearly full and never idle, seed ${seed}`, async (t) => {
     const variant = { wholeFiles: seed % 3 === 2, encoded: seed % 3 === 0 };
-    // The reserve of the index backup and the open segments do not shrink with the disk, and would take over a tenth of 8 MiB.
+    // The reserve of the index backup and the open segments do not shrink with the disk, and would take over a tenth of
+    // 8 MiB.
     const capacityMiB = variant.wholeFiles ? 16 : 8;
-    const shape = { disks: VOTERS + DISKS, code: { k: 2, m: 1 }, capacityMiB, shardKiB: 512, rebuildAfterMs: MINUTE_MS };
+    const shape = {
+      disks: VOTERS + DISKS,
+      code: { k: 2, m: 1 },
+      capacityMiB,
+      shardKiB: 512,
+      rebuildAfterMs: MINUTE_MS,
+    };
     // Even seeds answer each call of the index at once, which is several times faster.
     const world = new World({ ...shape, ...variant, durability: 'interval' }, 2 * seed);
     await world.create();
@@ -87,3 +111,4 @@ for (let seed = first; seed <= last; seed++)
     });
     await world.stop();
   });
+}

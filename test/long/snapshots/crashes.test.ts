@@ -1,4 +1,7 @@
-/** Snapshots of a real tree: the loss of two disks, and kill -9 and a restart of the daemon during a restore and a deletion. */
+/**
+ * Snapshots of a real tree: the loss of two disks, and kill -9 and a restart of the daemon during a restore and a
+ * deletion.
+ */
 import { readdir, readFile } from 'node:fs/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
@@ -35,7 +38,9 @@ t.test('a long diff streams, and ends when its reader does', async (t) => {
   const { stdout } = await snapshot('diff', 'all', '--json');
   const removed = (JSON.parse(stdout) as { change: string }[]).filter(({ change }) => change === 'removed');
   t.ok(removed.length >= files - 1, `${removed.length} names of ${files} inodes`);
-  const head = await shell('"$1" "$2" snapshot diff "$3" all | head -1', [process.execPath, mainProgram, pool.name], { env: pool.env });
+  const head = await shell('"$1" "$2" snapshot diff "$3" all | head -1', [process.execPath, mainProgram, pool.name], {
+    env: pool.env,
+  });
   t.match(head, { stdout: /^\w+ +\/.*\n$/, stderr: /^(diff: .*\n)*$/ });
 });
 
@@ -46,7 +51,7 @@ t.test('kill -9 during a restore leaves only complete files', async (t) => {
   t.not((await restoring).code, 0);
   await pool.mount();
   const want = await describeTree(pool.at('.ostraka/snapshots/all/include'));
-const got = await describeTree(pool.at('include'));
+  const got = await describeTree(pool.at('include'));
   t.ok(got.size > 20 && got.size < want.size, `${got.size} of ${want.size} files`);
   t.same(
     [...got].filter(([path, line]) => line.startsWith('100') && line !== want.get(path)),

@@ -1,4 +1,7 @@
-/** On a pool that a snapshot keeps full, the status names the cause, the schedule reports its failure, and deleting the snapshot makes room. */
+/**
+ * On a pool that a snapshot keeps full, the status names the cause, the schedule reports its failure, and deleting the
+ * snapshot makes room.
+ */
 import { readdir, rm, statfs, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
@@ -22,7 +25,9 @@ t.test('deleting a snapshot works on a full pool', async (t) => {
     }
   };
   await fill();
-  for (const name of await readdir(pool.mountpoint)) if (name.startsWith('old')) await rm(pool.at(name));
+  for (const name of await readdir(pool.mountpoint)) {
+    if (name.startsWith('old')) await rm(pool.at(name));
+  }
   await fill();
 
   const scheduled = await snapshot('schedule', '--hourly', '2');

@@ -1,4 +1,7 @@
-/** Data that only a snapshot or an older version has must survive a repair, an export and import, and the loss of all voters. */
+/**
+ * Data that only a snapshot or an older version has must survive a repair, an export and import, and the loss of all
+ * voters.
+ */
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -33,7 +36,9 @@ async function expectEverything(test: Test): Promise<void> {
   await pool.ostraka(['recover', pool.name, '--discard-unknown', '--yes']);
   await pool.mount();
   test.equal(await everythingIn(pool.at('.ostraka', 'snapshots', 'one', 'tree')), tree);
-  const { versions } = JSON.parse((await pool.ostraka(['versions', file, '--json'])).stdout) as { versions: { id: string }[] };
+  const { versions } = JSON.parse((await pool.ostraka(['versions', file, '--json'])).stdout) as {
+    versions: { id: string }[];
+  };
   test.equal(versions.length, 3, 'a delete marker and two versions');
   for (const [at, content] of [second, first].entries()) {
     const copy = join(pool.root, 'copy');
@@ -49,7 +54,10 @@ async function expectEverything(test: Test): Promise<void> {
 }
 
 await t.test('check --repair finds nothing to do', async (test) => {
-  test.match(JSON.parse((await pool.ostraka(['check', pool.name, '--repair', '--json'])).stdout), { repaired: 0, total: 0 });
+  test.match(JSON.parse((await pool.ostraka(['check', pool.name, '--repair', '--json'])).stdout), {
+    repaired: 0,
+    total: 0,
+  });
   await expectEverything(test);
 });
 

@@ -23,7 +23,7 @@ await t.test('targets in a cluster', { skip, timeout: 1_200_000 }, async (t) => 
     Hook.start(t),
   ]);
   const one = must(nodes[0], 'it has joined');
-const two = must(nodes[1], 'it has joined');
+  const two = must(nodes[1], 'it has joined');
   await Promise.all([one.lead(0), one.lead(1)]);
   const key = await two.json<NewKeyReport>('key', 'create', CLUSTER, 'admin', '--admin');
   const credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
@@ -44,7 +44,8 @@ const two = must(nodes[1], 'it has joined');
     await client.putBucketNotificationConfiguration({ Bucket, NotificationConfiguration: { QueueConfigurations } });
   }
   const hears = watch(t, mcEnvironment(far.folder, two.endpoint, credentials), 'pool/second');
-  const isHeard = (Key: string): Promise<void> => hears(Key, () => client.putObject({ Bucket: 'second', Key, Body: Key }));
+  const isHeard = (Key: string): Promise<void> =>
+    hears(Key, () => client.putObject({ Bucket: 'second', Key, Body: Key }));
   await isHeard('through-a-follower');
 
   const load = new Load();
@@ -58,13 +59,20 @@ const two = must(nodes[1], 'it has joined');
   hook.isDown = true;
   await under(() => two.lead(1));
   await isHeard('after-a-move');
-  t.match((await two.ostraka(['cluster', 'status', CLUSTER])).stdout, /near, hook: \d+ changes wait[^]*near\.1, hook: \d+ changes wait/);
+  t.match(
+    (await two.ostraka(['cluster', 'status', CLUSTER])).stdout,
+    /near, hook: \d+ changes wait[^]*near\.1, hook: \d+ changes wait/,
+  );
   await one.lead(1);
   hook.isDown = false;
   await under(() => killAllIn(one.folder));
   await Promise.all([two.leads(0), two.leads(1)]);
   await isHeard('after-a-death');
-  await until('the backlogs are empty', async () => areDrained(await two.json<TargetReport[]>('target', 'list', CLUSTER)), LIMIT_MS);
+  await until(
+    'the backlogs are empty',
+    async () => areDrained(await two.json<TargetReport[]>('target', 'list', CLUSTER)),
+    LIMIT_MS,
+  );
   load.check(t, hook);
   for (const bucket of BUCKETS) {
     t.same(hook.mirror(bucket), await listing(client, bucket));
@@ -74,7 +82,20 @@ const two = must(nodes[1], 'it has joined');
   await two.ostraka(['target', 'remove', CLUSTER, 'hook', '--force']);
   t.match(await two.json('target', 'list', CLUSTER), { length: 2 });
   await writeFile(join(far.folder, 'key'), 'the key of the backup under test', { mode: 0o600 });
-  const backup = ['backup', 'add', CLUSTER, 'vault', '--to', far.address('vault'), '--backup-key-file', join(far.folder, 'key')];
-  t.match(await two.ostraka(backup, true), { code: 0 }, 'the member in etcd is no obstacle to a backup in a store either');
+  const backup = [
+    'backup',
+    'add',
+    CLUSTER,
+    'vault',
+    '--to',
+    far.address('vault'),
+    '--backup-key-file',
+    join(far.folder, 'key'),
+  ];
+  t.match(
+    await two.ostraka(backup, true),
+    { code: 0 },
+    'the member in etcd is no obstacle to a backup in a store either',
+  );
   t.notMatch(await two.logs(), /internal error/);
 });

@@ -12,7 +12,8 @@ t.test('the console manages targets and rules', { ...needsChromium, timeout: 600
   const page = await (await ConsoleRig.create(t, pool)).operator(t);
   const dialog = page.getByRole('dialog');
   const look = (name: string): Promise<void> => checkAccessibility(t, page, name).then(() => screenshots(page, name));
-  const row = (pattern: RegExp): Promise<void> => page.getByRole('row').filter({ hasText: pattern }).waitFor({ timeout: 120_000 });
+  const row = (pattern: RegExp): Promise<void> =>
+    page.getByRole('row').filter({ hasText: pattern }).waitFor({ timeout: 120_000 });
   const choose = async (name: string): Promise<void> => {
     await page.getByRole('button', { name: 'Actions for indexer' }).click();
     await page.getByRole('button', { name, exact: true }).click();

@@ -1,4 +1,7 @@
-/** Interrupts a real daemon while it is written through S3 and the mount. A webhook and MinIO must then have every acknowledged change. */
+/**
+ * Interrupts a real daemon while it is written through S3 and the mount. A webhook and MinIO must then have every
+ * acknowledged change.
+ */
 import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
 import * as s3 from '@aws-sdk/client-s3';
@@ -17,18 +20,36 @@ const Bucket = 'site';
 const options = { skip: (await lacking()) || lacksS3Program('minio'), timeout: 900_000 };
 
 async function setUp(t: Test, poolOptions: S3PoolOptions) {
-  const [near, far, hook] = await Promise.all([S3Pool.create(t, poolOptions), TestStore.create(t, { kind: 'minio' }), Hook.start(t)]);
+  const [near, far, hook] = await Promise.all([
+    S3Pool.create(t, poolOptions),
+    TestStore.create(t, { kind: 'minio' }),
+    Hook.start(t),
+  ]);
   const { pool, client } = near;
   const create = new s3.CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true });
-  await Promise.all([client.send(create), far.withClient((theirs) => theirs.send(new s3.CreateBucketCommand(create.input)))]);
+  await Promise.all([
+    client.send(create),
+    far.withClient((theirs) => theirs.send(new s3.CreateBucketCommand(create.input))),
+  ]);
   await pool.ostraka(['target', 'add', pool.name, 'hook', '--webhook', hook.url]);
-  await pool.ostraka(['target', 'add', pool.name, 'far', '--s3', `s3://${Bucket}?endpoint=${far.endpoint}&profile=${far.profile}`]);
+  await pool.ostraka([
+    'target',
+    'add',
+    pool.name,
+    'far',
+    '--s3',
+    `s3://${Bucket}?endpoint=${far.endpoint}&profile=${far.profile}`,
+  ]);
   await pool.ostraka(['notification', 'add', pool.name, Bucket, 'hook']);
   await pool.ostraka(['replication', 'add', pool.name, Bucket, 'far']);
   const agrees = async (): Promise<void> => {
     await drain(pool);
     t.same(hook.mirror(Bucket), await listing(client, Bucket), 'the events describe the bucket');
-    t.same(await far.withClient((theirs) => contents(theirs, Bucket)), await contents(client, Bucket), 'MinIO has all versions');
+    t.same(
+      await far.withClient((theirs) => contents(theirs, Bucket)),
+      await contents(client, Bucket),
+      'MinIO has all versions',
+    );
     t.match(await targetsOf(pool), Array(2).fill({ dropped: 0, failed: 0, failure: null }));
   };
   return { near, far, hook, pool, client, agrees };
@@ -44,7 +65,8 @@ await t.test('kill -9, power cuts, a restart and two lost disks, in an encrypted
     load.stop();
     await writing;
   };
-  const kill = (): Promise<unknown> => pool.kill9().then(() => run('umount', ['-l', pool.mountpoint], { mayFail: true }));
+  const kill = (): Promise<unknown> =>
+    pool.kill9().then(() => run('umount', ['-l', pool.mountpoint], { mayFail: true }));
   for (const isDown of [false, true]) {
     hook.isDown = isDown;
     if (isDown) await far.kill();
@@ -70,7 +92,12 @@ await t.test('unusual objects reach MinIO, also from a full pool', options, asyn
     client.send(new s3.PutObjectCommand({ Bucket, Key, Body: Key, ...more }));
   for (const key of ['a b+c%2F?#&=', 'ü/€/😀', `${'long/'.repeat(150)}key`, '<\'">\\']) await put(key);
   const retention = { ObjectLockMode: 'COMPLIANCE', ObjectLockRetainUntilDate: new Date(Date.UTC(2100, 0)) } as const;
-  const described = { ...retention, ObjectLockLegalHoldStatus: 'ON', ContentType: 'text/x-odd', CacheControl: 'no-store' } as const;
+  const described = {
+    ...retention,
+    ObjectLockLegalHoldStatus: 'ON',
+    ContentType: 'text/x-odd',
+    CacheControl: 'no-store',
+  } as const;
   await put('locked', { ...described, Tagging: 'a=b%20c' });
   await put('large', { Body: randomBytes(12 * MiB) });
   await writeFile(pool.at(Bucket, 'huge'), randomBytes(70 * MiB));
@@ -90,11 +117,12 @@ await t.test('unusual objects reach MinIO, also from a full pool', options, asyn
   for (const [PartNumber, bytes] of [
     [2, 6 * MiB],
     [7, 10],
-  ] as const)
+  ] as const) {
     Parts.push({
       PartNumber,
       ETag: (await client.send(new s3.UploadPartCommand({ ...upload, PartNumber, Body: randomBytes(bytes) }))).ETag,
     });
+  }
   const { ETag } = await client.send(new s3.CompleteMultipartUploadCommand({ ...upload, MultipartUpload: { Parts } }));
   await drain(pool);
   const head = (Key: string) => far.withClient((theirs) => theirs.send(new s3.HeadObjectCommand({ Bucket, Key })));
@@ -103,7 +131,9 @@ await t.test('unusual objects reach MinIO, also from a full pool', options, asyn
   t.same((await head('accents')).Metadata, { note: Buffer.from('é €').toString('latin1') });
 
   await client.send(new s3.PutObjectLegalHoldCommand({ Bucket, Key: 'locked', LegalHold: { Status: 'OFF' } }));
-  await client.send(new s3.PutObjectTaggingCommand({ Bucket, Key: 'locked', Tagging: { TagSet: [{ Key: 'c', Value: 'd' }] } }));
+  await client.send(
+    new s3.PutObjectTaggingCommand({ Bucket, Key: 'locked', Tagging: { TagSet: [{ Key: 'c', Value: 'd' }] } }),
+  );
   hook.isDown = true;
   await far.kill();
   for (const key of 'abcdef') await put(key);

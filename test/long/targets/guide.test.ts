@@ -13,14 +13,20 @@ import { isClean } from '../backups/rig.js';
 import { drain, Hook, targetsOf } from './rig.js';
 
 await t.test('the guide', { timeout: 900_000 }, async (t) => {
-  const [pool, far, hook] = await Promise.all([TestPool.create(t, { name: 'photos', disks: 3 }), TestStore.create(t), Hook.start(t)]);
+  const [pool, far, hook] = await Promise.all([
+    TestPool.create(t, { name: 'photos', disks: 3 }),
+    TestStore.create(t),
+    Hook.start(t),
+  ]);
   await mkdir(pool.scratch(), { recursive: true });
   const ostraka = async (command: string, mayFail = false): Promise<string> => {
     const { stdout, stderr } = await pool.ostraka(command.split(' '), { cwd: pool.scratch(), mayFail });
     return stdout + stderr;
   };
   const port = await freePort();
-  const nats = spawn(natsServer, ['-a', '127.0.0.1', '-p', String(port), '-js', '-sd', pool.scratch('nats')], { stdio: 'ignore' });
+  const nats = spawn(natsServer, ['-a', '127.0.0.1', '-p', String(port), '-js', '-sd', pool.scratch('nats')], {
+    stdio: 'ignore',
+  });
   const ended = once(nats, 'exit');
   t.teardown(async () => void (nats.kill('SIGKILL') && (await ended)));
   await writeFile(pool.scratch('token'), 'word\n', { mode: 0o600 });
@@ -35,7 +41,10 @@ await t.test('the guide', { timeout: 900_000 }, async (t) => {
   const { streams } = await jetstreamManager(reader);
   await streams.add({ name: 'all', subjects: ['photos'] });
   await ostraka(`target add photos bus --nats nats://127.0.0.1:${port} --subject photos --jetstream`);
-  t.match(await ostraka(`target add photos far --s3 ${far.address('copy')} --bucket site`), /versioning is not enabled at the target/);
+  t.match(
+    await ostraka(`target add photos far --s3 ${far.address('copy')} --bucket site`),
+    /versioning is not enabled at the target/,
+  );
   t.match(await ostraka('target test photos indexer'), /has answered/);
   await ostraka('bucket create photos site');
   await writeFile(pool.at('site/old.jpg'), 'old');
@@ -53,7 +62,10 @@ await t.test('the guide', { timeout: 900_000 }, async (t) => {
   for (const name of 'abcde') await writeFile(pool.at(`site/${name}.jpg`), name);
   await until('the backlog overflows', async () => (await targetsOf(pool))[2]?.dropped === 2);
   t.equal((await pool.status()).health, 'degraded');
-  t.match(await ostraka('target list photos'), /indexer +webhook +3 [^]*full for 2 changes[^]*target\s+clear\s+--oldest\s+0/);
+  t.match(
+    await ostraka('target list photos'),
+    /indexer +webhook +3 [^]*full for 2 changes[^]*target\s+clear\s+--oldest\s+0/,
+  );
   t.match(await ostraka('target clear photos indexer --oldest 0'), /Discarded 0 changes/);
   t.match(await ostraka('target clear photos indexer --oldest 1'), /Discarded 1 change/);
   t.equal((await pool.status()).health, 'good');

@@ -1,4 +1,6 @@
-/** A webhook, writers that note what was acknowledged, and the comparison of a bucket with its events and its replica. */
+/**
+ * A webhook, writers that note what was acknowledged, and the comparison of a bucket with its events and its replica.
+ */
 import { createHash } from 'node:crypto';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,7 +21,10 @@ export const LIMIT_MS = 300_000;
 
 interface EventRecord {
   readonly eventName: string;
-  readonly s3: { readonly bucket: { readonly name: string }; readonly object: { key: string; size?: number; sequencer: string } };
+  readonly s3: {
+    readonly bucket: { readonly name: string };
+    readonly object: { key: string; size?: number; sequencer: string };
+  };
 }
 
 /** The size of an object, or this for its removal. */
@@ -36,7 +41,9 @@ export class Hook {
     const hook = new Hook();
     const server = createServer((request, response) => {
       const answer = (body: string): void => {
-        if (!hook.isDown) for (const record of (JSON.parse(body) as { Records: EventRecord[] }).Records) hook.#note(record);
+        if (!hook.isDown) {
+          for (const record of (JSON.parse(body) as { Records: EventRecord[] }).Records) hook.#note(record);
+        }
         response.writeHead(hook.isDown ? 503 : 204).end();
       };
       text(request).then(answer, () => undefined);
@@ -61,7 +68,9 @@ export class Hook {
 
   /** The keys whose events first arrived in another order than that of their sequencers. */
   get disordered(): string[] {
-    return [...this.#events].flatMap(([name, events]) => ([...events.keys()].join() === [...events.keys()].sort().join() ? [] : name));
+    return [...this.#events].flatMap(([name, events]) =>
+      [...events.keys()].join() === [...events.keys()].sort().join() ? [] : name,
+    );
   }
 
   /** Returns the sizes of the objects that a reader of the events believes a bucket to have. */
@@ -73,22 +82,31 @@ export class Hook {
 
 export async function listing(client: s3.S3Client, Bucket: string): Promise<Record<string, number>> {
   const sizes: Record<string, number> = {};
-  for await (const { Contents = [] } of s3.paginateListObjectsV2({ client }, { Bucket }))
+  for await (const { Contents = [] } of s3.paginateListObjectsV2({ client }, { Bucket })) {
     for (const { Key = '', Size = 0 } of Contents) sizes[Key] = Size;
+  }
   return sizes;
 }
 
-/** Returns the digests of each key's versions, the oldest first, and then that of the current one. A crash may repeat a copy. */
+/**
+ * Returns the digests of each key's versions, the oldest first, and then that of the current one. A crash may repeat a
+ * copy.
+ */
 export async function contents(client: s3.S3Client, Bucket: string): Promise<Record<string, string[]>> {
   const versions: s3.ObjectVersion[] = [];
   for (let next: object | undefined = {}; next !== undefined;) {
     const page: s3.ListObjectVersionsOutput = await client.send(new s3.ListObjectVersionsCommand({ Bucket, ...next }));
     versions.push(...(page.Versions ?? []));
-    next = page.IsTruncated === true ? { KeyMarker: page.NextKeyMarker, VersionIdMarker: page.NextVersionIdMarker } : undefined;
+    next =
+      page.IsTruncated === true
+        ? { KeyMarker: page.NextKeyMarker, VersionIdMarker: page.NextVersionIdMarker }
+        : undefined;
   }
   const digests = new Map<s3.ObjectVersion, string>();
   await inParallel(versions, 4, async (version) => {
-    const { Body } = await client.send(new s3.GetObjectCommand({ Bucket, Key: version.Key, VersionId: version.VersionId }));
+    const { Body } = await client.send(
+      new s3.GetObjectCommand({ Bucket, Key: version.Key, VersionId: version.VersionId }),
+    );
     const bytes = (await Body?.transformToByteArray()) ?? Buffer.alloc(0);
     digests.set(version, `${bytes.length} ${createHash('md5').update(bytes).digest('hex').slice(0, 8)}`);
   });
@@ -97,7 +115,10 @@ export async function contents(client: s3.S3Client, Bucket: string): Promise<Rec
     `current: ${all.flatMap((version) => (version.IsLatest === true ? digests.get(version) : [])).join()}`,
   ];
   return Object.fromEntries(
-    [...new Set(versions.map(({ Key = '' }) => Key))].map((key) => [key, history(versions.filter(({ Key }) => Key === key))]),
+    [...new Set(versions.map(({ Key = '' }) => Key))].map((key) => [
+      key,
+      history(versions.filter(({ Key }) => Key === key)),
+    ]),
   );
 }
 
@@ -112,7 +133,9 @@ export class Load {
   async run(client: s3.S3Client, Bucket: string, directory?: string): Promise<void> {
     this.#isStopped = false;
     const viaS3 = (Key: string, Body: Buffer | undefined): Promise<unknown> =>
-      Body ? client.send(new s3.PutObjectCommand({ Bucket, Key, Body })) : client.send(new s3.DeleteObjectCommand({ Bucket, Key }));
+      Body
+        ? client.send(new s3.PutObjectCommand({ Bucket, Key, Body }))
+        : client.send(new s3.DeleteObjectCommand({ Bucket, Key }));
     const viaMount = (isRenamed: boolean) => async (key: string, body: Buffer | undefined) => {
       const path = join(directory ?? '', key);
       await (body ? writeFile(isRenamed ? `${path}.tmp` : path, body, { flush: true }) : unlink(path));
@@ -120,16 +143,27 @@ export class Load {
       const parent = await open(directory ?? '');
       await parent.sync().finally(() => parent.close());
     };
-    const writers = { 'one/é +': viaS3, two: viaS3, ...(directory !== undefined && { direct: viaMount(false), renamed: viaMount(true) }) };
+    const writers = {
+      'one/é +': viaS3,
+      two: viaS3,
+      ...(directory !== undefined && { direct: viaMount(false), renamed: viaMount(true) }),
+    };
     await Promise.allSettled(Object.entries(writers).map(([name, write]) => this.#lane(Bucket, name, write)));
   }
 
-  async #lane(bucket: string, name: string, write: (key: string, body: Buffer | undefined) => Promise<unknown>): Promise<void> {
+  async #lane(
+    bucket: string,
+    name: string,
+    write: (key: string, body: Buffer | undefined) => Promise<unknown>,
+  ): Promise<void> {
     for (let step = 0; !this.#isStopped && step < 2000; step++) {
       const key = `${name}${step % 3}`;
       const body = step % 7 === 6 ? undefined : Buffer.alloc((this.#size += 37), `${key} ${step}`);
       await write(key, body);
-      this.#acknowledged.set(`${bucket}/${key}`, [...(this.#acknowledged.get(`${bucket}/${key}`) ?? []), body?.length ?? REMOVED]);
+      this.#acknowledged.set(`${bucket}/${key}`, [
+        ...(this.#acknowledged.get(`${bucket}/${key}`) ?? []),
+        body?.length ?? REMOVED,
+      ]);
       this.count++;
       await sleep(20);
     }
@@ -148,7 +182,9 @@ export class Load {
   check(t: Test, hook: Hook): void {
     const lacking = [...this.#acknowledged].flatMap(([name, sizes]) => {
       const found = hook.sizes(name).reduce((at, size) => (size === sizes[at] ? at + 1 : at), 0);
-      return found === sizes.length ? [] : `${name}: ${sizes.join()} were acknowledged, ${hook.sizes(name).join()} arrived`;
+      return found === sizes.length
+        ? []
+        : `${name}: ${sizes.join()} were acknowledged, ${hook.sizes(name).join()} arrived`;
     });
     t.same(lacking, [], `each of ${this.count} changes has its event`);
     t.same(hook.disordered, []);
@@ -169,7 +205,11 @@ export function drain(pool: TestPool): Promise<void> {
 }
 
 /** Returns the environment in which mc knows the alias "pool". */
-export function mcEnvironment(home: string, endpoint: string, { accessKeyId, secretAccessKey }: Credentials): NodeJS.ProcessEnv {
+export function mcEnvironment(
+  home: string,
+  endpoint: string,
+  { accessKeyId, secretAccessKey }: Credentials,
+): NodeJS.ProcessEnv {
   return {
     PATH: process.env.PATH,
     HOME: home,
@@ -178,14 +218,24 @@ export function mcEnvironment(home: string, endpoint: string, { accessKeyId, sec
   };
 }
 
-/** Starts `mc watch`. The result repeats a change until mc has printed `wanted`, because mc does not say when it listens. */
-export function watch(t: Test, env: NodeJS.ProcessEnv, path: string): (wanted: string, change: () => Promise<unknown>) => Promise<void> {
+/**
+ * Starts `mc watch`. The result repeats a change until mc has printed `wanted`, because mc does not say when it
+ * listens.
+ */
+export function watch(
+  t: Test,
+  env: NodeJS.ProcessEnv,
+  path: string,
+): (wanted: string, change: () => Promise<unknown>) => Promise<void> {
   const child = spawn(s3Program('mc'), ['--json', 'watch', path], { env, stdio: ['ignore', 'pipe', 'pipe'] });
   t.teardown(() => void child.kill('SIGKILL'));
   let printed = '';
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', (piece: string) => (printed += piece));
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.setEncoding('utf8').on('data', (piece: string) => (printed += piece));
+  }
   const hasHeard = async (wanted: string, change: () => Promise<unknown>): Promise<boolean> =>
-    printed.includes(wanted) || change().then(() => Promise.reject(new Error(`exit code ${child.exitCode}: ${printed.slice(-600)}`)));
+    printed.includes(wanted) ||
+    change().then(() => Promise.reject(new Error(`exit code ${child.exitCode}: ${printed.slice(-600)}`)));
   return (wanted, change) =>
     t
       .resolves(

@@ -1,6 +1,6 @@
 /**
- * Runs one suite for the index store and its replicas on every engine. It compares random transactions with a plain model, and tests how
- * replicas follow, are copied and reopen.
+ * Runs one suite for the index store and its replicas on every engine. It compares random transactions with a plain
+ * model, and tests how replicas follow, are copied and reopen.
  */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -38,12 +38,14 @@ async function randomTransaction(t: Test, store: IndexStore, model: Model, rando
           within.set(key, undefined);
         } else if (what === 3) {
           const found = await tx.get(key);
-const wanted = within.get(key);
-          if (!(found === undefined ? wanted === undefined : wanted?.equals(found) === true)) t.same(found, wanted, 'own read');
+          const wanted = within.get(key);
+          if (!(found === undefined ? wanted === undefined : wanted?.equals(found) === true)) {
+            t.same(found, wanted, 'own read');
+          }
         } else {
           const range = randomRange(random);
           const found = shown(await tx.scan(range));
-const wanted = shown(within.scan(range));
+          const wanted = shown(within.scan(range));
           if (found.join() !== wanted.join()) t.same(found, wanted, `own scan ${JSON.stringify(range)}`);
         }
       }
@@ -54,7 +56,9 @@ const wanted = shown(within.scan(range));
     return;
   }
   for (const [name, value] of within.rows) model.rows.set(name, value);
-  for (const name of model.rows.keys()) if (!within.rows.has(name)) model.rows.delete(name);
+  for (const name of model.rows.keys()) {
+    if (!within.rows.has(name)) model.rows.delete(name);
+  }
 }
 
 /** Entries of random writes, from the start of a history. */
@@ -92,7 +96,7 @@ for (const { name, make } of engines) {
       await randomTransaction(t, store, model, random);
       const range = randomRange(random);
       const found = shown(await store.scan(range));
-const wanted = shown(model.scan(range));
+      const wanted = shown(model.scan(range));
       if (found.join() !== wanted.join()) t.same(found, wanted, `scan after ${round}`);
       const key = randomKey(random);
       t.same(await store.get(key), model.get(key));
@@ -106,7 +110,10 @@ const wanted = shown(model.scan(range));
       }
     }
     t.same(shown(await store.scan(everything)), shown(model.scan(everything)));
-    t.same(shown(await store.scan({ ...everything, reverse: true })), shown(model.scan({ ...everything, reverse: true })));
+    t.same(
+      shown(await store.scan({ ...everything, reverse: true })),
+      shown(model.scan({ ...everything, reverse: true })),
+    );
     await working.close();
   });
 
@@ -142,7 +149,7 @@ const wanted = shown(model.scan(range));
     const random = seededRandom(11);
     const entries = randomEntries(random, 300);
     const first = engine.disk();
-const second = engine.disk();
+    const second = engine.disk();
     let replica = await engine.replicas.open(first, 'voter');
     t.same(replica.point, emptyPoint, 'a new one is empty');
     const model = new Model();
@@ -164,7 +171,11 @@ const second = engine.disk();
     const working = await engine.working();
     await working.rebuildFrom(copy);
     t.same(working.point, replica.point);
-    t.same(shown(working.scan(everything)), shown(model.scan(everything)), 'the copy of the copy holds what the model holds');
+    t.same(
+      shown(working.scan(everything)),
+      shown(model.scan(everything)),
+      'the copy of the copy holds what the model holds',
+    );
     const next = nextEntry(
       must(working.point, 'it was rebuilt'),
       entries.find(({ kind }) => kind === 'data')?.payload ?? Buffer.alloc(0),
@@ -199,7 +210,9 @@ const second = engine.disk();
     const replica = await engine.replicas.open(disk, 'voter');
     await applyFrom(disk, replica, log.entries);
     await working.rebuildFrom(replica);
-    for (const { key, value } of rows) t.ok((await store.get(key))?.equals(value), 'after the way through a durable replica');
+    for (const { key, value } of rows) {
+      t.ok((await store.get(key))?.equals(value), 'after the way through a durable replica');
+    }
     t.equal(decodeWrites(must(log.entries[5], 'six entries').payload)[0]?.value?.length, 500_000);
     await working.close();
     await replica.close();

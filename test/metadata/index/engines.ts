@@ -1,5 +1,6 @@
 /**
- * Defines the engines for the conformance suite. Each creates a machine with a state directory and disks, in memory or in a real directory.
+ * Defines the engines for the conformance suite. Each creates a machine with a state directory and disks, in memory or
+ * in a real directory.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { mkdirSync } from 'node:fs';
@@ -47,11 +48,12 @@ async function sqlite(): Promise<Engine> {
     replicas: new SqliteReplicaStore({ clock: systemClock, log: silent }),
     disk() {
       disks++;
-const directory = join(folder, String(disks));
+      const directory = join(folder, String(disks));
       mkdirSync(directory);
       return new FolderDisk(directory);
     },
-    working: () => openWorkingReplica({ directory: join(folder, 'state'), bootId: 'boot-1', clock: systemClock, log: silent }),
+    working: () =>
+      openWorkingReplica({ directory: join(folder, 'state'), bootId: 'boot-1', clock: systemClock, log: silent }),
     remove: () => rm(folder, { recursive: true }),
   };
 }

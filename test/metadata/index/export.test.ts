@@ -1,11 +1,20 @@
-/** Tests index exports: golden bytes, round trips, and that a damaged, truncated, reordered or spliced export is never accepted. */
+/**
+ * Tests index exports: golden bytes, round trips, and that a damaged, truncated, reordered or spliced export is never
+ * accepted.
+ */
 import t from 'tap';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { exportRows, ExportReader } from '../../../src/metadata/index/export.js';
-import { encodeChunk, encodeHeader, encodeTrailer, chain, type ExportAbout } from '../../../src/metadata/index/export-format.js';
+import {
+  encodeChunk,
+  encodeHeader,
+  encodeTrailer,
+  chain,
+  type ExportAbout,
+} from '../../../src/metadata/index/export-format.js';
 import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
 import { compareKeys, keyOf } from '../../../src/metadata/index/kv/keys.js';
 
@@ -58,7 +67,9 @@ t.test('back and forth, over many chunks', async (t) => {
     const back = await imported(bytes, size);
     t.same(back.about, about);
     t.equal(back.rows.length, rows.length);
-    t.ok(back.rows.every(({ key, value }, i) => key.equals(rows[i]?.key ?? value) && value.equals(rows[i]?.value ?? key)));
+    t.ok(
+      back.rows.every(({ key, value }, i) => key.equals(rows[i]?.key ?? value) && value.equals(rows[i]?.value ?? key)),
+    );
   }
   t.equal(await (await ExportReader.open(pieces(bytes), 'x')).verify(systemClock), rows.length);
   t.same((await imported(await exported([]))).rows, [], 'an empty index');
@@ -66,7 +77,10 @@ t.test('back and forth, over many chunks', async (t) => {
 
 t.test('large rows are compressed a few at a time: the event loop waits for it', async (t) => {
   const random = seededRandom(6);
-  const rows = Array.from({ length: 100 }, (_, index) => ({ key: keyOf(9).number(index).end(), value: Buffer.from(random.bytes(60_000)) }));
+  const rows = Array.from({ length: 100 }, (_, index) => ({
+    key: keyOf(9).number(index).end(),
+    value: Buffer.from(random.bytes(60_000)),
+  }));
   let most = 0;
   for await (const piece of exportRows(viewOf(rows), about, async () => undefined)) most = Math.max(most, piece.length);
   t.ok(most < 150_000, `${most} bytes at a time`);
@@ -79,7 +93,7 @@ t.test('golden export', async (t) => {
     { key: Buffer.from('ab', 'hex'), value: Buffer.alloc(300, 'x') },
   ];
   const first = encodeChunk(rows.slice(0, 2), false);
-const second = encodeChunk(rows.slice(2), false);
+  const second = encodeChunk(rows.slice(2), false);
   const chained = chain(chain(Buffer.alloc(16), first.checksum), second.checksum);
   const bytes = Buffer.concat([encodeHeader(about), first.bytes, second.bytes, encodeTrailer(2, 3, chained)]);
   const golden = readFileSync(join(packageRoot, 'test/golden/index-export.hex'), 'utf8').replace(/\s/g, '');
@@ -97,13 +111,22 @@ t.test('damage is found wherever it is', async (t) => {
     broken[at] = (broken[at] ?? 0) ^ (1 << random.below(8));
     await t.rejects(imported(broken), bad, `a bit of byte ${at}`);
   }
-  for (const length of [0, 5, 100, bytes.length - 33, bytes.length - 1])
+  for (const length of [0, 5, 100, bytes.length - 33, bytes.length - 1]) {
     await t.rejects(imported(bytes.subarray(0, length)), bad, `cut at ${length}`);
+  }
   await t.rejects(imported(Buffer.concat([bytes, Buffer.from([0])])), bad, 'something follows');
   // Whole chunks, each good for itself.
   const all = await exported(randomRows(3000));
   const header = encodeHeader(about).length;
   const chunk = 32 + all.readUInt32LE(header + 12);
-  await t.rejects(imported(Buffer.concat([all.subarray(0, header), all.subarray(header + chunk)])), bad, 'the first chunk is missing');
-  await t.rejects(imported(Buffer.concat([all.subarray(0, header + chunk), all.subarray(-32)])), bad, 'the others are missing');
+  await t.rejects(
+    imported(Buffer.concat([all.subarray(0, header), all.subarray(header + chunk)])),
+    bad,
+    'the first chunk is missing',
+  );
+  await t.rejects(
+    imported(Buffer.concat([all.subarray(0, header + chunk), all.subarray(-32)])),
+    bad,
+    'the others are missing',
+  );
 });

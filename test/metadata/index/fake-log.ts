@@ -1,6 +1,6 @@
 /**
- * Provides an in-process quorum log that applies entries to the working replica and keeps them in an array. It can simulate a lost quorum
- * (`writable`), a full journal (`room`), and durability that is delayed until `flush`.
+ * Provides an in-process quorum log that applies entries to the working replica and keeps them in an array. It can
+ * simulate a lost quorum (`writable`), a full journal (`room`), and durability that is delayed until `flush`.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
@@ -13,7 +13,12 @@ import { encodeRecord } from '../../../src/metadata/quorum/format/record.js';
 import type { EntryKind, LogEntry, LogPoint, WorkingReplica } from '../../../src/metadata/quorum/api/state-machine.js';
 
 /** The entry that follows `before`. Copies the payload. */
-export function nextEntry(before: LogPoint, payload: Uint8Array, epoch = Math.max(1, before.epoch), kind: EntryKind = 'data'): LogEntry {
+export function nextEntry(
+  before: LogPoint,
+  payload: Uint8Array,
+  epoch = Math.max(1, before.epoch),
+  kind: EntryKind = 'data',
+): LogEntry {
   return encodeRecord(before, epoch, kind, kind === 'data' ? 0 : before.position, payload);
 }
 

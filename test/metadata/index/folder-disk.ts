@@ -1,6 +1,6 @@
 /**
- * Implements the part of a disk that replicas use, with plain file calls on a directory. `calls` records the requested name operations and
- * syncs.
+ * Implements the part of a disk that replicas use, with plain file calls on a directory. `calls` records the requested
+ * name operations and syncs.
  */
 import { constants } from 'node:fs';
 import { mkdir, open, readdir, rename, rm } from 'node:fs/promises';

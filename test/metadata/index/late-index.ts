@@ -8,6 +8,9 @@ export function lateIndex(index: IndexStore): IndexStore {
     get: async (key) => index.get(key),
     scan: async (range) => index.scan(range),
     transact: async (body, onCommit) =>
-      index.transact((tx) => body(over(tx, { get: async (key) => tx.get(key), scan: async (range) => tx.scan(range) })), onCommit),
+      index.transact(
+        (tx) => body(over(tx, { get: async (key) => tx.get(key), scan: async (range) => tx.scan(range) })),
+        onCommit,
+      ),
   });
 }

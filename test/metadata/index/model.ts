@@ -1,4 +1,6 @@
-/** Provides a plain model of the index, a map keyed by hexadecimal strings, and generates random transactions for it. */
+/**
+ * Provides a plain model of the index, a map keyed by hexadecimal strings, and generates random transactions for it.
+ */
 import type { Random } from '../../../src/base/async/clock.js';
 import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
 import { decodeWrites } from '../../../src/metadata/index/kv/entry.js';
@@ -27,7 +29,9 @@ export class Model {
   }
 
   apply(entry: LogEntry): void {
-    if (entry.kind === 'data') for (const { key, value } of decodeWrites(entry.payload)) this.set(key, value);
+    if (entry.kind === 'data') {
+      for (const { key, value } of decodeWrites(entry.payload)) this.set(key, value);
+    }
   }
 
   copy(): Model {
@@ -42,13 +46,18 @@ export const everything: Range = { start: Buffer.alloc(0), end: Buffer.alloc(8, 
 
 /** Rows in a form that a failing test can show. */
 export function shown(rows: readonly Row[]): string[] {
-  return rows.map(({ key, value }) => `${Buffer.from(key).toString('hex')}=${value.length}:${value.subarray(0, 16).toString('hex')}`);
+  return rows.map(
+    ({ key, value }) => `${Buffer.from(key).toString('hex')}=${value.length}:${value.subarray(0, 16).toString('hex')}`,
+  );
 }
 
 /** A key from a small space, so that transactions meet; some are prefixes of others, some have zeros and 0xff. */
 export function randomKey(random: Random): Buffer {
   const bytes = [0, 1, 2, 0x7f, 0xfe];
-  return Buffer.from([1 + random.below(3), ...Array.from({ length: random.below(4) }, () => bytes[random.below(bytes.length)] ?? 0)]);
+  return Buffer.from([
+    1 + random.below(3),
+    ...Array.from({ length: random.below(4) }, () => bytes[random.below(bytes.length)] ?? 0),
+  ]);
 }
 
 export function randomValue(random: Random): Buffer {
@@ -58,5 +67,10 @@ export function randomValue(random: Random): Buffer {
 
 export function randomRange(random: Random): Range {
   const [start, end] = [randomKey(random), randomKey(random)].sort((a, b) => Buffer.compare(a, b));
-  return { start: start ?? Buffer.alloc(0), end: end ?? Buffer.alloc(0), limit: 1 + random.below(12), reverse: random.below(2) === 1 };
+  return {
+    start: start ?? Buffer.alloc(0),
+    end: end ?? Buffer.alloc(0),
+    limit: 1 + random.below(12),
+    reverse: random.below(2) === 1,
+  };
 }

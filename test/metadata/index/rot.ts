@@ -18,6 +18,7 @@ export function flipBit(path: string, offset: number): void {
 export function rot(path: string, text: Buffer | string): void {
   const content = readFileSync(path);
   if (!content.includes(text)) throw new Error(`${path} does not contain what is to be damaged`);
-  for (let at = content.indexOf(text); at >= 0; at = content.indexOf(text, at + 1))
+  for (let at = content.indexOf(text); at >= 0; at = content.indexOf(text, at + 1)) {
     overwrite(path, at, Uint8Array.of(content.readUInt8(at) ^ 1));
+  }
 }

@@ -17,7 +17,7 @@ const WRITES = [1, 3, 40, 7];
 /** The entries behind `from` in a new file, which begins with something else. */
 export function writtenRun(disk: Disk, from: LogPoint, entries: readonly LogEntry[], cipher?: MessageCipher): LogRun {
   files++;
-const path = `entries-${files}`;
+  const path = `entries-${files}`;
   const parts: Buffer[] = [Buffer.alloc(BLOCK_BYTES, 0xee)];
   let at = from;
   let bytes = 0;
@@ -29,7 +29,7 @@ const path = `entries-${files}`;
     parts.push(record.bytes);
     bytes += record.bytes.length;
     inWrite++;
-if (inWrite < must(WRITES[writes % WRITES.length], 'one of them') || index === entries.length - 1) continue;
+    if (inWrite < must(WRITES[writes % WRITES.length], 'one of them') || index === entries.length - 1) continue;
     const unused = (BLOCK_BYTES - (bytes % BLOCK_BYTES)) % BLOCK_BYTES;
     parts.push(Buffer.alloc(unused));
     bytes += unused;

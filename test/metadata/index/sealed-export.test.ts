@@ -1,4 +1,6 @@
-/** Tests the export of an encrypted pool: it hides the rows, and no change with corrected checksums is accepted (I13). */
+/**
+ * Tests the export of an encrypted pool: it hides the rows, and no change with corrected checksums is accepted (I13).
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -13,9 +15,19 @@ import { exportRows, ExportReader } from '../../../src/metadata/index/export.js'
 import { compareKeys, keyOf } from '../../../src/metadata/index/kv/keys.js';
 import { otherKeys, testCipher, testKeys } from '../../base/crypto/ciphers.js';
 
-const about = { poolId: '0011', poolName: 'photos', code: '4+2', position: 1234, epoch: 7, created: '2026-01-02T03:04:05.000Z' };
+const about = {
+  poolId: '0011',
+  poolName: 'photos',
+  code: '4+2',
+  position: 1234,
+  epoch: 7,
+  created: '2026-01-02T03:04:05.000Z',
+};
 /** Each of them fills a chunk. */
-const LARGE = [1, 2, 3].map((number) => ({ key: keyOf(9).number(number).end(), value: Buffer.alloc(70_000, 'secret') }));
+const LARGE = [1, 2, 3].map((number) => ({
+  key: keyOf(9).number(number).end(),
+  value: Buffer.alloc(70_000, 'secret'),
+}));
 
 /** Returns the header, the chunks and the trailer. */
 async function exported(rows: readonly Row[], cipher: MessageCipher | undefined): Promise<Buffer[]> {
@@ -27,7 +39,9 @@ async function exported(rows: readonly Row[], cipher: MessageCipher | undefined)
 
 async function imported(parts: readonly Buffer[], cipher: MessageCipher | undefined): Promise<Row[]> {
   const rows: Row[] = [];
-  for await (const some of (await ExportReader.open(Readable.from(parts), 'the export', cipher)).rows()) rows.push(...some);
+  for await (const some of (await ExportReader.open(Readable.from(parts), 'the export', cipher)).rows()) {
+    rows.push(...some);
+  }
   return rows;
 }
 
@@ -35,8 +49,8 @@ async function imported(parts: readonly Buffer[], cipher: MessageCipher | undefi
 function corrected(original: readonly Buffer[]): Buffer[] {
   const parts = original.map((part) => Buffer.from(part));
   const header = must(parts[0], 'a header');
-const chunks = parts.slice(1, -1);
-const trailer = must(parts.at(-1), 'a trailer');
+  const chunks = parts.slice(1, -1);
+  const trailer = must(parts.at(-1), 'a trailer');
   checksum(header.subarray(0, -16)).copy(header, header.length - 16);
   let chained: Buffer = Buffer.alloc(16);
   for (const chunk of chunks) {
@@ -50,7 +64,10 @@ const trailer = must(parts.at(-1), 'a trailer');
 
 t.test('golden export', async (t) => {
   const rows = [{ key: Buffer.from('0301', 'hex'), value: Buffer.from('secret') }];
-  const golden = Buffer.from(readFileSync(join(packageRoot, 'test/golden/index-export-sealed.hex'), 'utf8').replace(/\s/g, ''), 'hex');
+  const golden = Buffer.from(
+    readFileSync(join(packageRoot, 'test/golden/index-export-sealed.hex'), 'utf8').replace(/\s/g, ''),
+    'hex',
+  );
   t.same(Buffer.concat(await exported(rows, testCipher('export', testKeys, 1))), golden);
   t.notOk(golden.includes('secret'));
   t.same(await imported([golden], testCipher('export')), rows);
@@ -58,11 +75,20 @@ t.test('golden export', async (t) => {
 
 t.test('an export is accepted only with its own key', async (t) => {
   const sealed = await exported(LARGE, testCipher('export'));
-const plain = await exported(LARGE, undefined);
+  const plain = await exported(LARGE, undefined);
   t.same(await imported(sealed, testCipher('export')), LARGE);
-  await t.rejects(imported(sealed, undefined), { code: 'EBADMSG', message: /encrypted index of the pool "photos".*not encrypted/ });
-  await t.rejects(imported(sealed, testCipher('export', otherKeys)), { code: 'EBADMSG', message: /pool "photos".*another key/ });
-  await t.rejects(imported(plain, testCipher('export')), { code: 'EBADMSG', message: /unencrypted index.*this pool is encrypted/ });
+  await t.rejects(imported(sealed, undefined), {
+    code: 'EBADMSG',
+    message: /encrypted index of the pool "photos".*not encrypted/,
+  });
+  await t.rejects(imported(sealed, testCipher('export', otherKeys)), {
+    code: 'EBADMSG',
+    message: /pool "photos".*another key/,
+  });
+  await t.rejects(imported(plain, testCipher('export')), {
+    code: 'EBADMSG',
+    message: /unencrypted index.*this pool is encrypted/,
+  });
 });
 
 t.test('changes with corrected checksums are refused', async (t) => {
@@ -82,6 +108,7 @@ t.test('changes with corrected checksums are refused', async (t) => {
     'a chunk of another export': pick(0, 1, 7, 3, 4),
     'the header of another export': pick(5, 1, 2, 3, 4),
   };
-  for (const [name, forged] of Object.entries(forgeries))
+  for (const [name, forged] of Object.entries(forgeries)) {
     await t.rejects(imported(corrected(forged), cipher), { code: 'EBADMSG', message: /altered/ }, name);
+  }
 });

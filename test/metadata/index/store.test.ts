@@ -1,4 +1,6 @@
-/** Tests the index store over a fake log and in-memory replicas: the order of transactions, journal space, and errors. */
+/**
+ * Tests the index store over a fake log and in-memory replicas: the order of transactions, journal space, and errors.
+ */
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import { LOG_ENTRY_BYTES_MAX } from '../../../src/base/limits.js';
@@ -97,7 +99,10 @@ t.test('without a majority: EROFS with the reason; reads go on', async (t) => {
   log.writable = false;
   log.readOnlyReason = 'attach disk 3';
   t.notOk(store.writable);
-  await t.rejects(async () => store.transact(async (tx) => tx.put(key(1), Buffer.from('two'))), { code: 'EROFS', hint: 'attach disk 3' });
+  await t.rejects(async () => store.transact(async (tx) => tx.put(key(1), Buffer.from('two'))), {
+    code: 'EROFS',
+    hint: 'attach disk 3',
+  });
   t.equal((await store.transact(async (tx) => text(await tx.get(key(1))))).value, 'one');
 });
 

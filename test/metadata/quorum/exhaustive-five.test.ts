@@ -1,6 +1,6 @@
 /**
- * Runs the exhaustive check with five voters, of which two may be missing. It covers one flush during which more entries arrive, with marks
- * written immediately.
+ * Runs the exhaustive check with five voters, of which two may be missing. It covers one flush during which more
+ * entries arrive, with marks written immediately.
  */
 import t from 'tap';
 import { Explorer, nothing, type Run } from './explorer.js';

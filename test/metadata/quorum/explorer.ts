@@ -1,9 +1,9 @@
 /**
- * Explores a scenario on simulated voters in every order in which calls that change disks can complete. In each state it tries every kind
- * of crash, recovers with every set of up to m voters missing, and calls `check`.
+ * Explores a scenario on simulated voters in every order in which calls that change disks can complete. In each state
+ * it tries every kind of crash, recovers with every set of up to m voters missing, and calls `check`.
  *
- * Orders that reach the same state, up to a permutation of the voters, count once. Calls that change nothing complete immediately, because
- * with one process they commute with all others.
+ * Orders that reach the same state, up to a permutation of the voters, count once. Calls that change nothing complete
+ * immediately, because with one process they commute with all others.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { checksum } from '../../../src/base/native/checksums.js';
@@ -108,7 +108,14 @@ export interface Counts {
   recoveries: number;
 }
 
-const changing: ReadonlySet<OperationKind> = new Set(['write', 'sync', 'syncDirectory', 'makeDirectory', 'unlink', 'rename']);
+const changing: ReadonlySet<OperationKind> = new Set([
+  'write',
+  'sync',
+  'syncDirectory',
+  'makeDirectory',
+  'unlink',
+  'rename',
+]);
 
 export type SurvivalName = 'none' | 'all' | 'block' | 'torn' | 'holes';
 
@@ -165,8 +172,11 @@ export class Explorer {
         if (run.exploring && !(await this.#visit(exploration, run, pending)) && exploration.orders === 'all') break;
         if (pending.length === 0) break;
         choice = 0;
-        if (exploration.orders === 'all' && run.exploring)
-          for (const other of distinct(world, pending)) if (other !== 0) others.push([...path, other]);
+        if (exploration.orders === 'all' && run.exploring) {
+          for (const other of distinct(world, pending)) {
+            if (other !== 0) others.push([...path, other]);
+          }
+        }
       }
       path.push(choice);
       const next = must(pending[choice], 'the choice is there');
@@ -182,13 +192,22 @@ export class Explorer {
   async #visit(exploration: Exploration, run: Run, pending: readonly Pending[]): Promise<boolean> {
     const { world } = run;
     const voters = world.voters.map((voter) => voterKey(world, voter, pending)).sort();
-    const key = [...voters, run.acknowledged, run.committed, run.appended.length, run.log?.durablePosition, run.log?.head.position].join(
-      '|',
-    );
+    const key = [
+      ...voters,
+      run.acknowledged,
+      run.committed,
+      run.appended.length,
+      run.log?.durablePosition,
+      run.log?.head.position,
+    ].join('|');
     if (this.#seenStates.has(key)) return false;
     this.#seenStates.add(key);
     this.counts.states++;
-    const promised: Promised = { appended: [...run.appended], acknowledged: run.acknowledged, committed: run.committed };
+    const promised: Promised = {
+      appended: [...run.appended],
+      acknowledged: run.acknowledged,
+      committed: run.committed,
+    };
     const death = world.copy();
     death.crash(false);
     await this.#recoverAll(exploration, death, promised, false);
@@ -203,7 +222,7 @@ export class Explorer {
   async #recoverAll(exploration: Exploration, crashed: World, promised: Promised, power: boolean): Promise<void> {
     const prints = crashed.voters.map((voter) => crashed.fingerprint(voter, !power));
     let fresh = false;
-    for (let count = 0; count <= crashed.losses; count++)
+    for (let count = 0; count <= crashed.losses; count++) {
       for (const missing of subsets(crashed.voters, count)) {
         const there = prints.filter((_, index) => !missing.includes(index + 1)).sort();
         const rest = prints.filter((_, index) => missing.includes(index + 1)).sort();
@@ -230,17 +249,24 @@ export class Explorer {
           throw thrown;
         }
       }
+    }
     // What a power cut took was committed, but need not come back.
     if (fresh) exploration.crashed?.(crashed, power ? { ...promised, committed: promised.acknowledged } : promised);
   }
 }
 
 /**
- * Recovers, and checks that the log is writable with up to m voters missing and contains everything acknowledged (I4, I7). The history must
- * be a prefix of what was appended, and all of it if only the daemon died. It then continues, cuts the power, removes other voters,
- * recovers and checks the same again.
+ * Recovers, and checks that the log is writable with up to m voters missing and contains everything acknowledged (I4,
+ * I7). The history must be a prefix of what was appended, and all of it if only the daemon died. It then continues,
+ * cuts the power, removes other voters, recovers and checks the same again.
  */
-export async function check(world: World, missing: readonly number[], promised: Promised, power: boolean, variant: Variant): Promise<void> {
+export async function check(
+  world: World,
+  missing: readonly number[],
+  promised: Promised,
+  power: boolean,
+  variant: Variant,
+): Promise<void> {
   const where = `${power ? 'power cut' : 'death'}, without [${missing.join(',')}], ${promised.acknowledged} of ${promised.appended.length} acknowledged`;
   const run = new Run(world, nothing, variant);
   const log = await run.open({ missing });
@@ -254,11 +280,12 @@ export async function check(world: World, missing: readonly number[], promised: 
   demand(found.length >= promised.acknowledged, () => `lost what was acknowledged: ${text()}`);
   demand(power || found.length >= promised.committed, () => `lost what was committed: ${text()}`);
   demand(log.durablePosition === log.head.position, () => `not all durable after recovery: ${text()}`);
-  for (const status of log.voters())
+  for (const status of log.voters()) {
     demand(
       missing.includes(status.number) || status.state === 'online',
       () => `voter ${status.number} is ${status.state}: ${status.reason ?? ''}`,
     );
+  }
   run.append('then');
   await run.durable();
   world.crash(true, survivals.none);
@@ -266,7 +293,10 @@ export async function check(world: World, missing: readonly number[], promised: 
   const second = await run.open({ missing: others });
   demand(second.writable, () => `read-only after the second recovery: ${second.readOnlyReason ?? ''}`);
   const again = world.working.state.data;
-  demand(again.join(' ') === [...found, 'then'].join(' '), () => `the second recovery found [${brief(again)}] after ${text()}`);
+  demand(
+    again.join(' ') === [...found, 'then'].join(' '),
+    () => `the second recovery found [${brief(again)}] after ${text()}`,
+  );
   await second.close();
   world.crash(true);
 }
@@ -290,7 +320,9 @@ async function quiesce(world: World, atOnce: Exploration['atOnce']): Promise<Pen
 }
 
 function voterKey(world: World, voter: number, pending: readonly Pending[]): string {
-  const calls = pending.filter((each) => each.voter === voter).map((each) => `${each.operation.kind} ${each.operation.path}`);
+  const calls = pending
+    .filter((each) => each.voter === voter)
+    .map((each) => `${each.operation.kind} ${each.operation.path}`);
   return `${world.fingerprint(voter, true)} ${calls.sort().join(',')}`;
 }
 
@@ -315,7 +347,8 @@ function combinations(world: World, { survivals: modes, alike }: Exploration): S
     const medium = world.medium(voter);
     const dirty = medium.copy();
     dirty.settle(survivals.none, '');
-    const same = dirty.paths().join() === medium.paths().join() && !medium.paths().some((path) => medium.file(path).dirty);
+    const same =
+      dirty.paths().join() === medium.paths().join() && !medium.paths().some((path) => medium.file(path).dirty);
     const choices = same ? (['all'] as const) : modes;
     all = all.flatMap((before) => choices.map((mode) => [...before, mode]));
   }

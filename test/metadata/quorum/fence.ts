@@ -1,6 +1,7 @@
 /**
- * Runs two processes on the same voters without locks. The old leader is paused in every state of a flush, a new one takes over, and the
- * old one then resumes. The final history must contain everything that either acknowledged (I4, I9).
+ * Runs two processes on the same voters without locks. The old leader is paused in every state of a flush, a new one
+ * takes over, and the old one then resumes. The final history must contain everything that either acknowledged (I4,
+ * I9).
  */
 import { must } from '../../../src/base/assert.js';
 import { journalMemory, memoryJournal } from '../../../src/metadata/quorum/files/journal.js';
@@ -23,9 +24,13 @@ export interface FenceCounts {
 export async function fence({ voterCount, variant }: Fencing): Promise<FenceCounts> {
   const counts: FenceCounts = { takeovers: 0, oldAcknowledged: 0 };
   const base = await World.fresh(voterCount);
-  for (const missing of [[], ...subsets(base.voters, base.losses)])
-    for (const pick of [0, 1, 2])
-      for (let steps = 0; ; steps++) if (!(await takeOver(base.copy(), missing, pick, steps, variant, counts))) break;
+  for (const missing of [[], ...subsets(base.voters, base.losses)]) {
+    for (const pick of [0, 1, 2]) {
+      for (let steps = 0; ; steps++) {
+        if (!(await takeOver(base.copy(), missing, pick, steps, variant, counts))) break;
+      }
+    }
+  }
   return counts;
 }
 
@@ -83,9 +88,12 @@ async function takeOver(
   const end = world.working.state.data;
   const text = `found [${end.join(', ')}], the old leader had ${old.acknowledged} acknowledged, the new one began with [${found.join(', ')}]`;
   const where = `after ${steps} calls (${pick}) without [${missing.join(',')}]: ${text}`;
-  for (let index = 0; index < old.acknowledged; index++)
+  for (let index = 0; index < old.acknowledged; index++) {
     if (end[index] !== `old ${index + 1}`) throw new Violation(`lost what the old leader acknowledged ${where}`);
-  if (end.join() !== [...found, 'new 1', 'new 2'].join()) throw new Violation(`lost what the new leader acknowledged ${where}`);
+  }
+  if (end.join() !== [...found, 'new 1', 'new 2'].join()) {
+    throw new Violation(`lost what the new leader acknowledged ${where}`);
+  }
   world.crash(true);
   return true;
 }

@@ -73,24 +73,27 @@ void t.test('one flush at a time: what arrives meanwhile is the next batch', asy
   await log.close();
 });
 
-void t.test('data is synced before its entries; where it had to be moved, the flush asks again and covers the moves', async (t) => {
-  const world = await World.fresh(3);
-  let asked = 0;
-  let move = (): void => undefined;
-  const syncData = (): Promise<boolean> => {
-    asked++;
-    if (asked === 1) move();
-    return Promise.resolve(asked > 1);
-  };
-  const { log } = await world.open({ options: { syncData } });
-  move = () => void put(log, 'moved');
-  put(log, 'a');
-  await log.durable(log.head.position);
-  t.equal(asked, 2);
-  t.same(world.working.state.data, ['a', 'moved']);
-  t.equal(log.durablePosition, log.head.position);
-  await log.close();
-});
+void t.test(
+  'data is synced before its entries; where it had to be moved, the flush asks again and covers the moves',
+  async (t) => {
+    const world = await World.fresh(3);
+    let asked = 0;
+    let move = (): void => undefined;
+    const syncData = (): Promise<boolean> => {
+      asked++;
+      if (asked === 1) move();
+      return Promise.resolve(asked > 1);
+    };
+    const { log } = await world.open({ options: { syncData } });
+    move = () => void put(log, 'moved');
+    put(log, 'a');
+    await log.durable(log.head.position);
+    t.equal(asked, 2);
+    t.same(world.working.state.data, ['a', 'moved']);
+    t.equal(log.durablePosition, log.head.position);
+    await log.close();
+  },
+);
 
 void t.test('an entry that came while data was being synced is not durable with that flush', async (t) => {
   const world = await World.fresh(3);
@@ -165,7 +168,9 @@ void t.test('a full journal makes appends wait until a flush made room', async (
 void t.test('appends go on while data is being synced for long: voters take what is there', async (t) => {
   const world = await World.fresh(3);
   const syncs: (() => void)[] = [];
-  const { log } = await world.open({ options: { syncData: () => new Promise((resolve) => syncs.push(() => resolve(true))) } });
+  const { log } = await world.open({
+    options: { syncData: () => new Promise((resolve) => syncs.push(() => resolve(true))) },
+  });
   for (let count = 0; count < 200; count++) {
     for (let room = log.reserve(1000); room !== undefined; room = log.reserve(1000)) await room;
     log.append(Buffer.from(String(count).padEnd(1000)));
@@ -208,23 +213,26 @@ void t.test('a voter that fails is taken offline and reported; the others go on;
   t.same(world.working.state.data, ['a', 'b']);
 });
 
-void t.test('thousands of small entries are read back as one batch: a voter that catches up syncs once for them', async (t) => {
-  const world = await World.fresh(1);
-  const { log } = await world.open();
-  const from = log.head.position + 1;
-  const texts = Array.from({ length: 2500 }, (_, number) => `entry ${number}`);
-  for (const [number, text] of texts.entries()) {
-    put(log, text);
-    if (number % 100 === 99) await log.durable(log.head.position);
-  }
-  const { table } = await image(world, 1);
-  const records = await readRecords(world.openDisk(1), table, from, table.lastPosition, Infinity);
-  t.same(
-    records.filter(({ kind }) => kind === 'data').map(({ payload }) => Buffer.from(payload).toString()),
-    texts,
-  );
-  await log.close();
-});
+void t.test(
+  'thousands of small entries are read back as one batch: a voter that catches up syncs once for them',
+  async (t) => {
+    const world = await World.fresh(1);
+    const { log } = await world.open();
+    const from = log.head.position + 1;
+    const texts = Array.from({ length: 2500 }, (_, number) => `entry ${number}`);
+    for (const [number, text] of texts.entries()) {
+      put(log, text);
+      if (number % 100 === 99) await log.durable(log.head.position);
+    }
+    const { table } = await image(world, 1);
+    const records = await readRecords(world.openDisk(1), table, from, table.lastPosition, Infinity);
+    t.same(
+      records.filter(({ kind }) => kind === 'data').map(({ payload }) => Buffer.from(payload).toString()),
+      texts,
+    );
+    await log.close();
+  },
+);
 
 void t.test('without a majority nothing is acknowledged; when voters return everything goes on', async (t) => {
   const world = await World.fresh(3);
@@ -306,33 +314,36 @@ void t.test('wiped and damaged voters are broken, and repaired while the others 
   t.same(world.working.state.data, ['a', 'b'], 'the repaired ones count again');
 });
 
-void t.test('too many broken or absent voters: read-only from the most advanced survivor, and nothing is written', async (t) => {
-  const world = await World.fresh(5);
-  const { log } = await world.open();
-  for (const text of ['a', 'b']) put(log, text);
-  await log.close();
-  world.crash(true);
-  for (const voter of [1, 2]) {
-    world.medium(voter).wipe();
-    world.replicas.forget(world.medium(voter).id);
-  }
-  const before = [3, 4, 5].map((voter) => world.fingerprint(voter, true));
-  const { log: again } = await world.open({ missing: [3] });
-  t.notOk(again.writable);
-  t.match(again.readOnlyReason, /2 of 5 voters can be used, but 3 are needed/);
-  t.same(states(again), ['broken', 'broken', 'absent', 'behind', 'behind']);
-  t.same(world.working.state.data, ['a', 'b']);
-  t.throws(() => again.append(Buffer.from('x')), { code: 'EROFS' });
-  t.same(
-    [3, 4, 5].map((voter) => world.fingerprint(voter, true)),
-    before,
-  );
-  await again.close();
-  world.crash(true);
-  const { log: back } = await world.open();
-  t.ok(back.writable, 'with voter 3 back');
-  await back.close();
-});
+void t.test(
+  'too many broken or absent voters: read-only from the most advanced survivor, and nothing is written',
+  async (t) => {
+    const world = await World.fresh(5);
+    const { log } = await world.open();
+    for (const text of ['a', 'b']) put(log, text);
+    await log.close();
+    world.crash(true);
+    for (const voter of [1, 2]) {
+      world.medium(voter).wipe();
+      world.replicas.forget(world.medium(voter).id);
+    }
+    const before = [3, 4, 5].map((voter) => world.fingerprint(voter, true));
+    const { log: again } = await world.open({ missing: [3] });
+    t.notOk(again.writable);
+    t.match(again.readOnlyReason, /2 of 5 voters can be used, but 3 are needed/);
+    t.same(states(again), ['broken', 'broken', 'absent', 'behind', 'behind']);
+    t.same(world.working.state.data, ['a', 'b']);
+    t.throws(() => again.append(Buffer.from('x')), { code: 'EROFS' });
+    t.same(
+      [3, 4, 5].map((voter) => world.fingerprint(voter, true)),
+      before,
+    );
+    await again.close();
+    world.crash(true);
+    const { log: back } = await world.open();
+    t.ok(back.writable, 'with voter 3 back');
+    await back.close();
+  },
+);
 
 void t.test('with no voter left there is nothing to open', async (t) => {
   const world = await World.fresh(3);

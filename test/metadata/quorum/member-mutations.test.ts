@@ -1,4 +1,7 @@
-/** Removes each rule for membership changes, and checks that an acknowledged entry is then lost which survives with all rules in place. */
+/**
+ * Removes each rule for membership changes, and checks that an acknowledged entry is then lost which survives with all
+ * rules in place.
+ */
 import t from 'tap';
 import { nothing, Run, Violation } from './explorer.js';
 import { anyStart } from './member-starts.js';
@@ -47,8 +50,9 @@ async function forgotten(variant: Variant): Promise<string | undefined> {
     [2, 3, 4],
     [2, 3, 4, 5],
     [3, 4, 5],
-  ])
+  ]) {
     await pool.vote(voters).catch(() => undefined);
+  }
   // Only new voters have it.
   run.log?.setVoterDisk(3, undefined);
   run.append('b');
@@ -94,10 +98,14 @@ async function inFlight(variant: Variant): Promise<string | undefined> {
   return violation(() => anyStart(pool, run));
 }
 
-void t.test('of two changes in flight the second loses what the first has not carried over', { skip: longOnly }, async (t) => {
-  t.equal(await inFlight(intact), undefined);
-  t.match(await inFlight(await mutant('skipChangeEntry')), /a start with/);
-});
+void t.test(
+  'of two changes in flight the second loses what the first has not carried over',
+  { skip: longOnly },
+  async (t) => {
+    t.equal(await inFlight(intact), undefined);
+    t.match(await inFlight(await mutant('skipChangeEntry')), /a start with/);
+  },
+);
 
 /** Of four voters one leader would add a fifth, the next one would remove one; each reaches a single disk. */
 async function siblings(variant: Variant): Promise<string | undefined> {
@@ -128,7 +136,11 @@ async function siblings(variant: Variant): Promise<string | undefined> {
   return violation(() => anyStart(pool, third));
 }
 
-void t.test('without the stamp of its epoch a change stands beside one that an earlier leader left', { skip: longOnly }, async (t) => {
-  t.equal(await siblings(intact), undefined);
-  t.match(await siblings(await mutant('skipStamp')), /a start with/);
-});
+void t.test(
+  'without the stamp of its epoch a change stands beside one that an earlier leader left',
+  { skip: longOnly },
+  async (t) => {
+    t.equal(await siblings(intact), undefined);
+    t.match(await siblings(await mutant('skipStamp')), /a start with/);
+  },
+);

@@ -1,6 +1,6 @@
 /**
- * Starts a pool from any subset of its disks after its voters changed. It checks what a start that becomes leader must find, and that the
- * next start finds it too.
+ * Starts a pool from any subset of its disks after its voters changed. It checks what a start that becomes leader must
+ * find, and that the next start finds it too.
  */
 import { AssertionError } from '../../../src/base/assert.js';
 import { nothing, Run, Violation, type Scenario } from './explorer.js';
@@ -35,7 +35,10 @@ export interface StartCounts {
   led: number;
 }
 
-/** Opens copies with each set of disks; where one leads, appends, and opens that again with each other set. @throws Violation */
+/**
+ * Opens copies with each set of disks; where one leads, appends, and opens that again with each other set.
+ * @throws Violation
+ */
 export async function anyStart(world: MemberWorld, before: Run): Promise<StartCounts> {
   const counts: StartCounts = { starts: 0, led: 0 };
   const sets = world.voters.flatMap((count) => subsets(world.voters, count));
@@ -44,23 +47,31 @@ export async function anyStart(world: MemberWorld, before: Run): Promise<StartCo
     const found = await start(copy, there, counts);
     if (found === undefined) continue;
     const acknowledged = before.appended.slice(0, before.acknowledged);
-    if (acknowledged.some((text, index) => found[index] !== text))
+    if (acknowledged.some((text, index) => found[index] !== text)) {
       throw new Violation(`a start with [${there.join()}] found [${found.join()}] of [${acknowledged.join()}]`);
+    }
     // One disk alone leads only where there is no other voter.
     for (const others of sets.filter(({ length }) => length > 1)) {
       const later = copy.copy();
       const again = await start(later, others, counts);
       if (again === undefined) continue;
       const wanted = [...found, 'then'];
-      if (wanted.some((text, index) => again[index] !== text))
-        throw new Violation(`a start with [${others.join()}] after [${there.join()}] found [${again.join()}] of [${wanted.join()}]`);
+      if (wanted.some((text, index) => again[index] !== text)) {
+        throw new Violation(
+          `a start with [${others.join()}] after [${there.join()}] found [${again.join()}] of [${wanted.join()}]`,
+        );
+      }
     }
   }
   return counts;
 }
 
 /** What a start that leads finds; it appends `then`, and loses power. */
-async function start(world: MemberWorld, there: readonly number[], counts: StartCounts): Promise<readonly string[] | undefined> {
+async function start(
+  world: MemberWorld,
+  there: readonly number[],
+  counts: StartCounts,
+): Promise<readonly string[] | undefined> {
   counts.starts++;
   const run = new Run(world, nothing, intact);
   try {

@@ -1,6 +1,6 @@
 /**
- * Provides a pool whose voters can change. Like the daemon, it opens with the newest membership on the available disks. It uses real
- * superblocks but no disk monitoring.
+ * Provides a pool whose voters can change. Like the daemon, it opens with the newest membership on the available disks.
+ * It uses real superblocks but no disk monitoring.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
@@ -22,7 +22,10 @@ class OpenDisks {
 
   constructor(membership: Membership, disks: ReadonlyMap<number, SimulatedDisk>, variant: Variant) {
     this.#disks = disks;
-    this.writer = new variant.MembershipWriter(membership, { disk: (number) => this.disk(number), failed: () => undefined });
+    this.writer = new variant.MembershipWriter(membership, {
+      disk: (number) => this.disk(number),
+      failed: () => undefined,
+    });
   }
 
   get membership(): Membership {
@@ -55,11 +58,28 @@ export class MemberWorld extends World {
       zone: undefined,
       directory: directory(number),
     }));
-    const membership: Membership = { epoch: 0, version: 1, poolId: poolId, poolName: 'p', k: 2, m: 1, lastNumber: count, members };
+    const membership: Membership = {
+      epoch: 0,
+      version: 1,
+      poolId: poolId,
+      poolName: 'p',
+      k: 2,
+      m: 1,
+      lastNumber: count,
+      members,
+    };
     for (const { number, id } of members) {
       const disk = world.openDisk(number);
-      await createSuperblock(disk, { diskId: id, diskNumber: number, created: '2026-01-01T00:00:00Z', settings: {}, membership });
-      if (voters.includes(number)) await initialiseVoters({ poolId, voters: [{ number, disk }], replicas: world.replicas });
+      await createSuperblock(disk, {
+        diskId: id,
+        diskNumber: number,
+        created: '2026-01-01T00:00:00Z',
+        settings: {},
+        membership,
+      });
+      if (voters.includes(number)) {
+        await initialiseVoters({ poolId, voters: [{ number, disk }], replicas: world.replicas });
+      }
       await disk.close();
     }
     return world;
@@ -77,7 +97,9 @@ export class MemberWorld extends World {
 
   override async open(choices: OpenChoices = {}): Promise<OpenedLog> {
     const { missing = [] } = choices;
-    const there = new Map(this.voters.filter((number) => !missing.includes(number)).map((number) => [number, this.openDisk(number)]));
+    const there = new Map(
+      this.voters.filter((number) => !missing.includes(number)).map((number) => [number, this.openDisk(number)]),
+    );
     const membership = must(await this.newest([...there.keys()]), 'a disk is there');
     for (const disk of there.values()) await updateSuperblock(disk, membership).catch(() => undefined);
     this.disks = new OpenDisks(membership, there, this.variant);
@@ -86,7 +108,8 @@ export class MemberWorld extends World {
     const options = {
       voters: voters.map((number) => ({ number, disk: there.get(number) })),
       acknowledgements,
-      membershipStands: async () => !isNewer(must(await this.newest([...there.keys()]), 'they are there'), this.disks?.membership),
+      membershipStands: async () =>
+        !isNewer(must(await this.newest([...there.keys()]), 'they are there'), this.disks?.membership),
     };
     this.opened = await super.open({ ...choices, options: { ...choices.options, ...options } });
     return this.opened;

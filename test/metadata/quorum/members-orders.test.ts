@@ -1,6 +1,6 @@
 /**
- * Adds a fourth voter to three, in every completion order and with every crash, with one entry before the change and one during it. Calls
- * for marks, and superblock calls other than the rename, complete immediately.
+ * Adds a fourth voter to three, in every completion order and with every crash, with one entry before the change and
+ * one during it. Calls for marks, and superblock calls other than the rename, complete immediately.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';

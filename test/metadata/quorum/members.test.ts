@@ -1,7 +1,7 @@
 /**
- * Changes the voters of a log in use, from three to four and then to three others, with entries before, between and after. It tries every
- * crash with each disk missing at recovery, and then starts from any subset of the disks, including those that a change left behind.
- * members-orders.test.ts covers every completion order.
+ * Changes the voters of a log in use, from three to four and then to three others, with entries before, between and
+ * after. It tries every crash with each disk missing at recovery, and then starts from any subset of the disks,
+ * including those that a change left behind. members-orders.test.ts covers every completion order.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -30,18 +30,22 @@ async function replaceVoter(run: Run): Promise<void> {
   await Promise.all([run.durable(), removed]);
 }
 
-void t.test('3 voters, one replaced: every crash, calls completing in the order of their making', { skip: longOnly }, async (t) => {
-  const explorer = new Explorer();
-  await explorer.explore({
-    base: await MemberWorld.make(4, [1, 2, 3]),
-    before: nothing,
-    scenario: replaceVoter,
-    orders: 'first',
-    survivals: ['none', 'all'],
-  });
-  t.comment(JSON.stringify(explorer.counts));
-  t.ok(explorer.counts.states >= 60 && explorer.counts.recoveries >= 300, 'it looked at many');
-});
+void t.test(
+  '3 voters, one replaced: every crash, calls completing in the order of their making',
+  { skip: longOnly },
+  async (t) => {
+    const explorer = new Explorer();
+    await explorer.explore({
+      base: await MemberWorld.make(4, [1, 2, 3]),
+      before: nothing,
+      scenario: replaceVoter,
+      orders: 'first',
+      survivals: ['none', 'all'],
+    });
+    t.comment(JSON.stringify(explorer.counts));
+    t.ok(explorer.counts.states >= 60 && explorer.counts.recoveries >= 300, 'it looked at many');
+  },
+);
 
 void t.test('whichever disks are there at a start, it finds everything acknowledged, or does not lead', async (t) => {
   let starts = 0;

@@ -1,6 +1,6 @@
 /**
- * Provides an in-memory state machine that keeps its entries, so that tests of the quorum log can compare histories. Durable replicas are
- * stored by disk id, and keep the state of their last `apply` across any crash.
+ * Provides an in-memory state machine that keeps its entries, so that tests of the quorum log can compare histories.
+ * Durable replicas are stored by disk id, and keep the state of their last `apply` across any crash.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
@@ -72,8 +72,9 @@ export class MemoryWorking implements WorkingReplica {
 
   rebuildFrom(source: DurableReplica | undefined): Promise<void> {
     assert(source === undefined || (source instanceof MemoryDurable && !source.closed), 'one of our own, and open');
-    if (source !== undefined && source.store.unreadable === source.state)
+    if (source !== undefined && source.store.unreadable === source.state) {
       return Promise.reject(new OperatingError('EIO', 'injected: the replica turns out damaged'));
+    }
     this.rebuilds++;
     this.state = source === undefined ? emptyState() : { ...source.state };
     return Promise.resolve();
@@ -97,9 +98,12 @@ export class MemoryDurable implements DurableReplica {
     assert(!this.closed, 'closed');
     const entries = await readRun(run);
     await this.store.held;
-    if (entries.length > this.store.batchEntriesMax) throw new OperatingError('ENOSPC', 'injected: no room for the journal');
-    if (this.state.point === undefined || this.store.failing.delete(this.state))
+    if (entries.length > this.store.batchEntriesMax) {
+      throw new OperatingError('ENOSPC', 'injected: no room for the journal');
+    }
+    if (this.state.point === undefined || this.store.failing.delete(this.state)) {
       throw new OperatingError('EIO', 'injected: the replica cannot be written');
+    }
     for (const entry of entries) applyEntry(this.state, entry);
   }
 
@@ -118,7 +122,10 @@ export class MemoryDurable implements DurableReplica {
   }
 
   async rebuildFrom(source: ReplicaSource): Promise<void> {
-    assert(!this.closed && (source instanceof MemoryCopy || (source instanceof MemoryDurable && !source.closed)), 'both open');
+    assert(
+      !this.closed && (source instanceof MemoryCopy || (source instanceof MemoryDurable && !source.closed)),
+      'both open',
+    );
     await this.store.copying;
     if (source.state.point === undefined) throw new OperatingError('EIO', 'the replica to copy is damaged');
     this.state.point = source.state.point;

@@ -1,7 +1,8 @@
 /**
- * Variants of the quorum code that each leave out one safety rule, so that tests can show that the checks detect its absence. The product has
- * no hooks for this. A mutant is a temporary copy of the compiled modules with a few text replacements. Each replacement must match exactly
- * once, so a change to the product that makes one stale fails the test.
+ * Variants of the quorum code that each leave out one safety rule, so that tests can show that the checks detect its
+ * absence. The product has no hooks for this. A mutant is a temporary copy of the compiled modules with a few text
+ * replacements. Each replacement must match exactly once, so a change to the product that makes one stale fails the
+ * test.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -41,7 +42,9 @@ const mutations = {
     [WRITER, 'file.writeSynced(at, bytes)', 'file.write(at, bytes)'],
   ],
   /** Acknowledges an entry as soon as one voter has it. */
-  acknowledgeEarly: [['metadata/quorum/voters/voter-set.js', 'reachedBy(this.#voters, needed,', 'reachedBy(this.#voters, 1,']],
+  acknowledgeEarly: [
+    ['metadata/quorum/voters/voter-set.js', 'reachedBy(this.#voters, needed,', 'reachedBy(this.#voters, 1,'],
+  ],
   /** Leads without writing promises. */
   skipPromise: [
     ['metadata/quorum/recovery.js', 'await writePromise(voter.disk, this.identity(voter.number), epoch)', ''],
@@ -53,10 +56,16 @@ const mutations = {
   ignoreMark: [[READER, 'broken: reader.broken', 'broken: reader.missing']],
   /** Serves before an entry of the leader's own epoch is on a majority. */
   skipLead: [
-    [LEADER, 'while (this.#replicated < position) { if (!this.#hasMajority)', 'this.#durable = position; while (false) { if (false)'],
+    [
+      LEADER,
+      'while (this.#replicated < position) { if (!this.#hasMajority)',
+      'this.#durable = position; while (false) { if (false)',
+    ],
   ],
   /** Discards the entries that follow a rewritten entry. */
-  cutOnRewrite: [[READER, 'this.table.put(found.record,', 'this.table.cut(before.position); this.table.put(found.record,']],
+  cutOnRewrite: [
+    [READER, 'this.table.put(found.record,', 'this.table.cut(before.position); this.table.put(found.record,'],
+  ],
   /** Applies entries to durable replicas before the entries are durable. */
   applyEarly: [[LINK, 'this.#context.durablePosition()', 'this.#context.target()']],
   /** Continues a voter's log after its last readable entry, synced or not, instead of after its mark. */
@@ -87,7 +96,10 @@ function applyPatch(text: string, [module, from, to]: Patch): string {
   return parts.join(to);
 }
 
-/** Loads the mutant with this name. Only the patched modules and their importers are copied. All others are shared with the product. */
+/**
+ * Loads the mutant with this name. Only the patched modules and their importers are copied. All others are shared with
+ * the product.
+ */
 export async function mutant(name: keyof typeof mutations): Promise<Variant> {
   const unapplied = new Set<Patch>(mutations[name]);
   const directory = mkdtempSync(join(tmpdir(), 'ostraka-mutant-'));
@@ -114,7 +126,8 @@ export async function mutant(name: keyof typeof mutations): Promise<Variant> {
     resolved.set(url, result);
     return result;
   };
-  const load = async (module: string): Promise<Variant> => (await import(resolve(new URL(module, SOURCE).href))) as Variant;
+  const load = async (module: string): Promise<Variant> =>
+    (await import(resolve(new URL(module, SOURCE).href))) as Variant;
   try {
     const variant = {
       openQuorumLog: (await load('metadata/quorum/open.js')).openQuorumLog,

@@ -1,6 +1,6 @@
 /**
- * Removes each rule of the quorum log, and requires that the check finds a broken guarantee. The same scenarios pass with all rules in
- * place (exhaustive.test.ts and the control runs here).
+ * Removes each rule of the quorum log, and requires that the check finds a broken guarantee. The same scenarios pass
+ * with all rules in place (exhaustive.test.ts and the control runs here).
  */
 import t from 'tap';
 import { check, Explorer, nothing, Run, Violation } from './explorer.js';
@@ -56,7 +56,10 @@ void t.test('acknowledging on fewer voters loses what was acknowledged', async (
   t.match(await exploreFlush(await mutant('acknowledgeEarly')), /lost what was acknowledged/);
 });
 
-/** A log that was synced and marked, then damaged on one voter, while another one is missing: more than may be lost. It must be loud. */
+/**
+ * A log that was synced and marked, then damaged on one voter, while another one is missing: more than may be lost. It
+ * must be loud.
+ */
 async function damagedBelowMark(variant: Variant): Promise<string | undefined> {
   const world = await World.fresh(3);
   const run = new Run(world, nothing, variant);
@@ -121,16 +124,23 @@ async function exploreRecovery(
   );
 }
 
-void t.test('cutting what follows an entry that is written again loses it when the rewrite is torn', { skip: longOnly }, async (t) => {
-  const prepare = async (run: Run): Promise<void> => {
-    await run.open();
-    run.append('a');
-    run.append('b'.repeat(5000));
-    await run.durable();
-  };
-  t.equal(await exploreRecovery(intact, prepare, { power: true }), undefined);
-  t.match(await exploreRecovery(await mutant('cutOnRewrite'), prepare, { power: true }), /lost what was acknowledged/);
-});
+void t.test(
+  'cutting what follows an entry that is written again loses it when the rewrite is torn',
+  { skip: longOnly },
+  async (t) => {
+    const prepare = async (run: Run): Promise<void> => {
+      await run.open();
+      run.append('a');
+      run.append('b'.repeat(5000));
+      await run.durable();
+    };
+    t.equal(await exploreRecovery(intact, prepare, { power: true }), undefined);
+    t.match(
+      await exploreRecovery(await mutant('cutOnRewrite'), prepare, { power: true }),
+      /lost what was acknowledged/,
+    );
+  },
+);
 
 void t.test('going on behind what was written but not synced loses it', { skip: longOnly }, async (t) => {
   const prepare = async (run: Run): Promise<void> => {
@@ -142,12 +152,16 @@ void t.test('going on behind what was written but not synced loses it', { skip: 
     await run.world.drive(undefined, (pending) => pending.filter(synced).length === 3);
   };
   t.equal(await exploreRecovery(intact, prepare, { power: false }), undefined);
-  t.match(await exploreRecovery(await mutant('trustUnsynced'), prepare, { power: false }), /lost|second recovery|read-only/);
+  t.match(
+    await exploreRecovery(await mutant('trustUnsynced'), prepare, { power: false }),
+    /lost|second recovery|read-only/,
+  );
 });
 
 /**
- * Only voter 1 has an entry of epoch 1, and only voter 3 has the first entry of epoch 2, whose leader did not know of the other. A recovery
- * from voters 1 and 2 puts the entry of epoch 1 on a majority, yet a log that ends in epoch 2 is more advanced.
+ * Only voter 1 has an entry of epoch 1, and only voter 3 has the first entry of epoch 2, whose leader did not know of
+ * the other. A recovery from voters 1 and 2 puts the entry of epoch 1 on a majority, yet a log that ends in epoch 2 is
+ * more advanced.
  */
 async function rivals(run: Run): Promise<void> {
   const { world } = run;
@@ -163,13 +177,22 @@ async function rivals(run: Run): Promise<void> {
   await world.drive(undefined, (pending) => {
     removed += pending.filter(({ operation }) => operation.kind === 'unlink').length;
     return (
-      removed > 0 && pending.length === 2 && pending.every(({ operation: { kind, path } }) => kind === 'write' && path.includes('log-'))
+      removed > 0 &&
+      pending.length === 2 &&
+      pending.every(({ operation: { kind, path } }) => kind === 'write' && path.includes('log-'))
     );
   });
   await world.drive(3);
 }
 
-void t.test('serving before an entry of the own epoch is on a majority loses what was recovered', { skip: longOnly }, async (t) => {
-  t.equal(await exploreRecovery(intact, rivals, { power: true, missing: [3] }), undefined);
-  t.match(await exploreRecovery(await mutant('skipLead'), rivals, { power: true, missing: [3] }), /lost what was acknowledged/);
-});
+void t.test(
+  'serving before an entry of the own epoch is on a majority loses what was recovered',
+  { skip: longOnly },
+  async (t) => {
+    t.equal(await exploreRecovery(intact, rivals, { power: true, missing: [3] }), undefined);
+    t.match(
+      await exploreRecovery(await mutant('skipLead'), rivals, { power: true, missing: [3] }),
+      /lost what was acknowledged/,
+    );
+  },
+);

@@ -1,7 +1,8 @@
 /**
- * Runs seeded random histories that are deeper than the exhaustive check, and verifies the guarantees after every recovery. They include
- * voters that leave and return, failed calls, full disks, wiped or damaged voters and replicas, lost data of unacknowledged entries,
- * crashes and power cuts. A test's name contains its seed, and `SEED=n node …/random.test.js` runs it alone.
+ * Runs seeded random histories that are deeper than the exhaustive check, and verifies the guarantees after every
+ * recovery. They include voters that leave and return, failed calls, full disks, wiped or damaged voters and replicas,
+ * lost data of unacknowledged entries, crashes and power cuts. A test's name contains its seed, and
+ * `SEED=n node …/random.test.js` runs it alone.
  */
 import t from 'tap';
 import { assert, must } from '../../../src/base/assert.js';
@@ -86,7 +87,9 @@ class History {
     this.recoveries++;
     const found = this.world.working.state.data;
     const text = `found [${brief(found)}] of [${brief(this.appended)}], ${this.acknowledged} acknowledged`;
-    if (out.size <= this.world.losses) this.demand(log.writable, `read-only without ${[...out].join(',')}: ${log.readOnlyReason ?? ''}`);
+    if (out.size <= this.world.losses) {
+      this.demand(log.writable, `read-only without ${[...out].join(',')}: ${log.readOnlyReason ?? ''}`);
+    }
     this.demand(
       found.every((each, index) => each === this.appended[index]),
       `no prefix: ${text}`,
@@ -101,13 +104,17 @@ class History {
   }
 
   noteOnline(): void {
-    for (const { number, state } of this.log?.voters() ?? []) if (state === 'online') this.damaged.delete(number);
+    for (const { number, state } of this.log?.voters() ?? []) {
+      if (state === 'online') this.damaged.delete(number);
+    }
   }
 
   /** May one more voter be lost? */
   get spare(): boolean {
     const out = new Set([...this.absent, ...this.damaged]);
-    for (const { number, state } of this.log?.voters() ?? []) if (state !== 'online') out.add(number);
+    for (const { number, state } of this.log?.voters() ?? []) {
+      if (state !== 'online') out.add(number);
+    }
     return out.size < this.world.losses;
   }
 
@@ -116,9 +123,12 @@ class History {
     this.say(power ? 'power' : 'death');
     this.log = undefined;
     this.world.crash(power);
-    if (power)
+    if (power) {
       // Data of what was not acknowledged may be gone.
-      for (const each of this.appended.slice(this.acknowledged)) if (this.random.below(8) === 0) this.lostData.add(each);
+      for (const each of this.appended.slice(this.acknowledged)) {
+        if (this.random.below(8) === 0) this.lostData.add(each);
+      }
+    }
   }
 
   async act(): Promise<void> {
@@ -144,7 +154,8 @@ class History {
       case 8:
         return this.leaveOrReturn(log, voter);
       case 9: {
-        const kind = (['write', 'sync', 'syncDirectory', 'preallocate', 'open', 'unlink'] as const)[random.below(6)] ?? 'write';
+        const kind =
+          (['write', 'sync', 'syncDirectory', 'preallocate', 'open', 'unlink'] as const)[random.below(6)] ?? 'write';
         if (this.spare) world.medium(voter).failNext(kind, random.below(2) === 0 ? 'EIO' : 'ENOSPC');
         this.say(`${kind} of ${voter} fails`);
         return;
@@ -173,7 +184,7 @@ class History {
 
   append(log: QuorumLog): void {
     this.counter++;
-const text = `${this.counter}${'.'.repeat(this.random.below(3) === 0 ? this.random.below(6000) : 0)}`;
+    const text = `${this.counter}${'.'.repeat(this.random.below(3) === 0 ? this.random.below(6000) : 0)}`;
     if (!log.writable || log.reserve(text.length) !== undefined) return;
     this.say(`append ${this.counter}`);
     log.append(Buffer.from(text));
@@ -215,7 +226,9 @@ const text = `${this.counter}${'.'.repeat(this.random.below(3) === 0 ? this.rand
   toggleAbsent(voter: number): void {
     if (this.absent.delete(voter)) {
       if (this.world.medium(voter).gone) this.world.machine.comeBack(this.world.medium(voter));
-    } else if (this.spare) this.absent.add(voter);
+    } else if (this.spare) {
+      this.absent.add(voter);
+    }
   }
 
   damage(voter: number): void {
@@ -229,11 +242,16 @@ const text = `${this.counter}${'.'.repeat(this.random.below(3) === 0 ? this.rand
     if (how === 0) {
       medium.wipe();
       world.replicas.forget(medium.id);
-    } else if (how === 1) world.replicas.damage(medium.id);
-    else if (how === 2) {
+    } else if (how === 1) {
+      world.replicas.damage(medium.id);
+    } else if (how === 2) {
       const path = logs[random.below(logs.length)];
       if (path !== undefined) medium.flip(path, random.below(Math.min(9000, medium.file(path).size)), random.below(8));
-    } else for (const path of medium.paths()) if (random.below(2) === 0) medium.unlink(path);
+    } else {
+      for (const path of medium.paths()) {
+        if (random.below(2) === 0) medium.unlink(path);
+      }
+    }
   }
 }
 
@@ -254,24 +272,32 @@ async function run(seed: number): Promise<History> {
   await history.open();
   history.demand(must(history.log, 'open').writable, 'read-only in the end');
   await history.work();
-  for (const status of history.log?.voters() ?? [])
-    history.demand(status.state === 'online', `voter ${status.number} is ${status.state} in the end: ${status.reason ?? ''}`);
+  for (const status of history.log?.voters() ?? []) {
+    history.demand(
+      status.state === 'online',
+      `voter ${status.number} is ${status.state} in the end: ${status.reason ?? ''}`,
+    );
+  }
   world.crash(true);
   return history;
 }
 
 const only = process.env.SEED;
-const seeds = only === undefined ? Array.from({ length: Number(process.env.SEEDS ?? 150) }, (_, index) => index + 1) : [Number(only)];
+const seeds =
+  only === undefined
+    ? Array.from({ length: Number(process.env.SEEDS ?? 150) }, (_, index) => index + 1)
+    : [Number(only)];
 
 void t.test('random histories', async (t) => {
   let recoveries = 0;
-  for (const seed of seeds)
+  for (const seed of seeds) {
     try {
       recoveries += (await run(seed)).recoveries;
     } catch (thrown) {
       t.fail(`seed ${seed}: ${thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown)}`);
       return;
     }
+  }
   t.comment(`${seeds.length} seeds, ${recoveries} recoveries`);
   t.pass('all promises held');
 });

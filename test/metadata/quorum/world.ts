@@ -1,6 +1,6 @@
 /**
- * Provides a pool's voters on simulated disks for tests of the quorum log. A test can open logs, choose the order in which calls complete,
- * crash, and copy the disks to recover from one crash in many ways.
+ * Provides a pool's voters on simulated disks for tests of the quorum log. A test can open logs, choose the order in
+ * which calls complete, crash, and copy the disks to recover from one crash in many ways.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { checksum } from '../../../src/base/native/checksums.js';
@@ -109,8 +109,9 @@ export class World {
       if (this.held) this.pending.push({ voter: Number(operation.disk.slice(1)), operation, run });
       else queueMicrotask(run);
     });
-    for (let voter = 1; voter <= voterCount; voter++)
+    for (let voter = 1; voter <= voterCount; voter++) {
       this.machine.addDisk(directory(voter), { id: String(voter).padStart(32, '0') as Uuid });
+    }
   }
 
   /** A world with fresh voters. */
@@ -143,7 +144,10 @@ export class World {
     return {
       poolId,
       clock: this.clock,
-      voters: this.voters.map((number) => ({ number, disk: missing.includes(number) ? undefined : this.openDisk(number) })),
+      voters: this.voters.map((number) => ({
+        number,
+        disk: missing.includes(number) ? undefined : this.openDisk(number),
+      })),
       acknowledgements: acknowledgementsFor(this.voterCount, this.losses),
       working: this.working,
       replicas: this.replicas,

@@ -44,7 +44,9 @@ void t.test('any subset of the parity shards', async (t) => {
   for (let mask = 0; mask < 16; mask++) {
     const wanted = parity.map((shard, i) => ((mask & (1 << i)) === 0 ? undefined : new Uint8Array(shard.length)));
     io.rebuild(8, 4, [...data, ...none(4)], [...none(8), ...wanted]);
-    for (const [i, shard] of wanted.entries()) if (shard) t.same(shard, parity[i]);
+    for (const [i, shard] of wanted.entries()) {
+      if (shard) t.same(shard, parity[i]);
+    }
   }
 });
 
@@ -77,15 +79,18 @@ void t.test('every erasure pattern of 4+2, and random ones of the others', async
 
 void t.test('checksums', async (t) => {
   const bytes = seededRandom(4).bytes(3 * FRAME_BYTES + 4096);
-  for (const length of [0, 1, 7, 4096, bytes.length])
+  for (const length of [0, 1, 7, 4096, bytes.length]) {
     t.equal(io.crc32c(bytes.subarray(0, length), 0xdeadbeef), crc32c(bytes.subarray(0, length), 0xdeadbeef));
+  }
   const random = seededRandom(5);
   for (let round = 0; round < 1000; round++) {
     const seed = random.below(2 ** 32);
-const frame = random.below(512);
+    const frame = random.below(512);
     t.equal(io.frameSeed(seed, frame), frameSeed(seed, frame));
   }
-  const crcs = [0, 1, 2, 3].map((i) => crc32c(bytes.subarray(i * FRAME_BYTES, (i + 1) * FRAME_BYTES), frameSeed(99, 5 + i)));
+  const crcs = [0, 1, 2, 3].map((i) =>
+    crc32c(bytes.subarray(i * FRAME_BYTES, (i + 1) * FRAME_BYTES), frameSeed(99, 5 + i)),
+  );
   t.same([...io.frameCrcs(bytes, 99, 5)], crcs);
   t.same([...io.frameCrcs(new Uint8Array(0), 99, 5)], []);
 });
@@ -105,7 +110,10 @@ void t.test('arguments that cannot be', async (t) => {
     ['a negative seed', () => io.crc32c(four[0] ?? new Uint8Array(), -1)],
     ['a seed of 33 bits', () => io.crc32c(four[0] ?? new Uint8Array(), 2 ** 32)],
     ['no room for a checksum', () => io.putXxh128(new Uint8Array(20), 5, new Uint8Array(1))],
-    ['more parts than it looks at', () => io.putXxh128(new Uint8Array(16), 0, ...Array.from({ length: 8 }, () => new Uint8Array(1)))],
+    [
+      'more parts than it looks at',
+      () => io.putXxh128(new Uint8Array(16), 0, ...Array.from({ length: 8 }, () => new Uint8Array(1))),
+    ],
     ['no arguments', () => (io.rebuild as () => void)()],
   ];
   for (const [what, call] of bad) t.throws(call, TypeError, what);
@@ -117,10 +125,11 @@ void t.test('XXH3-128 is what xxhsum -H2 prints, in one piece or several', async
     [Buffer.from('abc'), '06b05ab6733a618578af5f94892f3950'],
     [new Uint8Array(1000), '3fb94aea6d09b97224c1ea6074dd588c'],
   ];
-  for (const [bytes, sum] of known)
+  for (const [bytes, sum] of known) {
     for (const cut of [undefined, 0, 1, 300]) {
       const target = Buffer.alloc(20, 7);
       io.putXxh128(target, 3, ...(cut === undefined ? [bytes] : [bytes.subarray(0, cut), bytes.subarray(cut)]));
       t.equal(target.toString('hex'), `070707${sum}07`, `${bytes.length} bytes, cut at ${cut ?? 'none'}`);
     }
+  }
 });

@@ -5,7 +5,9 @@ import { once } from 'node:events';
 import { nativeIo } from '../../../src/base/native/native-io.js';
 
 t.test('groups of a process', async (t) => {
-  const child = spawn('setpriv', ['--groups', '4100,4200', 'sh', '-c', 'echo ready; read line'], { stdio: ['pipe', 'pipe', 'inherit'] });
+  const child = spawn('setpriv', ['--groups', '4100,4200', 'sh', '-c', 'echo ready; read line'], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  });
   t.teardown(() => void child.kill('SIGKILL'));
   await once(child.stdout, 'data');
   const pid = child.pid ?? 0;

@@ -1,4 +1,7 @@
-/** The codec must not depend on the layout of ISA-L's tables, and a pool must not start with a library that computes wrong results. */
+/**
+ * The codec must not depend on the layout of ISA-L's tables, and a pool must not start with a library that computes
+ * wrong results.
+ */
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -16,7 +19,8 @@ await run('gcc', ['-O2', '-shared', '-fPIC', '-Wl,-soname,libisal.so.2', '-o', j
 
 /** Evaluates an expression in a process that uses the stand-in library, and returns what it yields. */
 async function withFake(fault: string, expression: string): Promise<string> {
-  const module = (path: string): string => JSON.stringify(fileURLToPath(new URL(`../../../src/${path}.js`, import.meta.url)));
+  const module = (path: string): string =>
+    JSON.stringify(fileURLToPath(new URL(`../../../src/${path}.js`, import.meta.url)));
   const program = `
     import { readFileSync } from 'node:fs';
     import { nativeIo } from ${module('base/native/native-io')};
@@ -56,7 +60,9 @@ void t.test('the self-test finds each kind of wrong result', async (t) => {
     tail: /^encoding 333 bytes/,
     decode: /^reconstructing 13 bytes of shard 0/,
   };
-  for (const [fault, message] of Object.entries(expected)) t.match(await withFake(fault, 'io.checkCodec(4, 2)'), message, fault);
+  for (const [fault, message] of Object.entries(expected)) {
+    t.match(await withFake(fault, 'io.checkCodec(4, 2)'), message, fault);
+  }
 });
 
 void t.test('a code that is not the one of the pool is tested before its first use', async (t) => {
@@ -76,7 +82,11 @@ void t.test('a pool does not start with a library that computes wrong parity', a
   ]) {
     const { code, stderr } = await pool.ostraka(args, { env, mayFail: true });
     t.not(code, 0, args.join(' '));
-    t.match(stderr, /ISA-L library failed the self-test of the 4\+2 erasure code[^]*Install another version/, args.join(' '));
+    t.match(
+      stderr,
+      /ISA-L library failed the self-test of the 4\+2 erasure code[^]*Install another version/,
+      args.join(' '),
+    );
   }
   t.same(await files(), before, 'no file was added to the disks');
 });

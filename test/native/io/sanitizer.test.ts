@@ -1,4 +1,7 @@
-/** Runs the C++ code of the native module under the address and undefined-behaviour sanitizers, if a compiler is installed. */
+/**
+ * Runs the C++ code of the native module under the address and undefined-behaviour sanitizers, if a compiler is
+ * installed.
+ */
 import t from 'tap';
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';

@@ -9,14 +9,19 @@ import { nativeIo } from '../../../src/base/native/native-io.js';
 const door = new URL('../../../src/base/native/native-io.js', import.meta.url).href;
 
 /** Runs a program in a process of its own. */
-function run(program: string, ...parameters: string[]): Promise<{ code: number | null; signal: string | null; output: string }> {
+function run(
+  program: string,
+  ...parameters: string[]
+): Promise<{ code: number | null; signal: string | null; output: string }> {
   const source = `import { nativeIo } from ${JSON.stringify(door)};
     import { mkdtempSync, rmSync } from 'node:fs'; import { execFileSync } from 'node:child_process'; import { Worker } from 'node:worker_threads';
     const io = nativeIo(); const directory = process.argv[1];
     async function file(name = 'file') { const disk = io.createDisk(); await io.openDirectory(disk, directory); return { disk, file: await io.openFile(disk, name, true, true) }; }
     function hang(disk, name) { execFileSync('mkfifo', [directory + '/' + name]); return io.hangForTest(disk, directory + '/' + name); }
     ${program}`;
-  const child = spawn(process.execPath, ['--input-type=module', '-e', source, ...parameters], { stdio: ['ignore', 'pipe', 'pipe'] });
+  const child = spawn(process.execPath, ['--input-type=module', '-e', source, ...parameters], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
   let output = '';
   child.stdout.on('data', (data) => (output += String(data)));
   child.stderr.on('data', (data) => (output += String(data)));

@@ -16,8 +16,9 @@ t.test('default codes', async (t) => {
 t.test('parsing', async (t) => {
   t.same(parseCode('4+2'), { k: 4, m: 2 });
   t.same(parseCode('1+0'), { k: 1, m: 0 });
-  for (const text of ['', '4', '4-2', '0+2', '30+3', '4+2x', '-1+2', '4+2+1', '999+1'])
+  for (const text of ['', '4', '4-2', '0+2', '30+3', '4+2x', '-1+2', '4+2+1', '999+1']) {
     t.throws(() => parseCode(text), { code: 'EINVAL' }, text);
+  }
 });
 
 t.test('too few disks', async (t) => {

@@ -21,9 +21,12 @@ t.test('a syntax error has a line, a column and a cause', async (t) => {
     ['{a: 1}', 'line 1, column 2: expected a name in double quotes, but found "a"'],
     ['{}\n}', 'line 2, column 1: expected the end of the file, but found "}"'],
     ['['.repeat(100_000), 'line 1, column 33: the values are nested too deeply'],
-  ] as const)
+  ] as const) {
     t.throws(() => parseJsonFile(Buffer.from(text)), { code: 'EINVAL', message }, message);
-  t.throws(() => parseJsonFile(Buffer.from('{\n"a": "é"}', 'latin1')), { message: 'line 2, column 7: the text is not UTF-8' });
+  }
+  t.throws(() => parseJsonFile(Buffer.from('{\n"a": "é"}', 'latin1')), {
+    message: 'line 2, column 7: the text is not UTF-8',
+  });
 });
 
 t.test('exactly the texts that JSON.parse accepts are accepted', async (t) => {
@@ -40,7 +43,8 @@ t.test('exactly the texts that JSON.parse accepts are accepted', async (t) => {
   const different: string[] = [];
   for (let i = 0; i < 3000; i++) {
     const at = random.below(good.length);
-    const text = good.slice(0, at) + (alphabet[random.below(alphabet.length + 3)] ?? '') + good.slice(at + random.below(3));
+    const text =
+      good.slice(0, at) + (alphabet[random.below(alphabet.length + 3)] ?? '') + good.slice(at + random.below(3));
     const ours = outcome(() => parseJsonFile(Buffer.from(text)).value, OperatingError);
     if (ours !== outcome(() => JSON.parse(text), SyntaxError)) different.push(text);
   }
@@ -75,7 +79,11 @@ t.test('a definition', async (t) => {
 
   await rm(file);
   await run('mkfifo', [file]);
-  await t.rejects(readDefinition(folders, 'p'), { code: 'EINVAL', message: /not a regular file/ }, 'a FIFO does not block');
+  await t.rejects(
+    readDefinition(folders, 'p'),
+    { code: 'EINVAL', message: /not a regular file/ },
+    'a FIFO does not block',
+  );
   await rm(file);
   await mkdir(file);
   await t.rejects(readDefinition(folders, 'p'), { code: 'EINVAL', message: /not a regular file/ });

@@ -28,12 +28,20 @@ t.test('mount options', async (t) => {
     parseMountOptions([]),
     "fstab's own",
   );
-  t.equal(parseMountOptions(['binding=channel,ro', 'binding=fuse-native']).binding, 'fuse-native', 'the last one counts');
+  t.equal(
+    parseMountOptions(['binding=channel,ro', 'binding=fuse-native']).binding,
+    'fuse-native',
+    'the last one counts',
+  );
   t.throws(() => parseMountOptions(['binding=fuse']), { code: 'EINVAL', message: /"fuse" is not a binding/ });
   t.throws(() => parseMountOptions(['ro,sync']), { code: 'EINVAL', message: /"sync"/ });
   t.throws(() => parseMountOptions(['uid=1000']), { code: 'EINVAL', hint: /chown/ });
   t.match(parseMountOptions(['suid,dev,nodev']), { setId: true, devices: false });
-  t.match(parseMountOptions(['suid,user,dev']), { noExec: true, setId: false, devices: true }, 'user implies what it does in mount(8)');
+  t.match(
+    parseMountOptions(['suid,user,dev']),
+    { noExec: true, setId: false, devices: true },
+    'user implies what it does in mount(8)',
+  );
   t.match(parseMountOptions(['dev,owner']), { noExec: false, devices: false });
 });
 

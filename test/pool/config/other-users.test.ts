@@ -1,8 +1,17 @@
 /**
- * Tests the defences against other local users: links at predictable names, directories that should belong to the daemon's user, and names
- * with terminal control characters.
+ * Tests the defences against other local users: links at predictable names, directories that should belong to the
+ * daemon's user, and names with terminal control characters.
  */
-import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,6 +1,6 @@
 /**
- * Tests creating and changing pool definitions during failures and concurrent changes. The failures are injected into Node's own calls,
- * because no file system fails on demand.
+ * Tests creating and changing pool definitions during failures and concurrent changes. The failures are injected into
+ * Node's own calls, because no file system fails on demand.
  */
 import t, { type Test } from 'tap';
 import fs from 'node:fs/promises';
@@ -70,9 +70,14 @@ t.test('where the definition cannot be removed again, its disks stay as well', a
   const rig = await PoolRig.create(t, 1);
   const { rm } = fs;
   failSync(t, {
-    rm: (path, options) => (String(path).endsWith('/another.json') ? Promise.reject(failure('EROFS')) : rm(path, options)),
+    rm: (path, options) =>
+      String(path).endsWith('/another.json') ? Promise.reject(failure('EROFS')) : rm(path, options),
   });
-  await t.rejects(makeAnother(rig, 'new'), { code: 'EIO', message: /the pool was created, but/, hint: /ostraka import/ });
+  await t.rejects(makeAnother(rig, 'new'), {
+    code: 'EIO',
+    message: /the pool was created, but/,
+    hint: /ostraka import/,
+  });
   t.same(await definedPools(rig.folders), ['another', 'p']);
   t.match(await inspectDisk(join(rig.root, 'new')), { superblock: { membership: { poolName: 'another' } } });
 });

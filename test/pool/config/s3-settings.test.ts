@@ -1,6 +1,12 @@
 /** Tests how the options of `ostraka s3 enable` are parsed. */
 import t from 'tap';
-import { formatListen, isExposed, parseDomain, parseListen, parseRegion } from '../../../src/pool/config/s3-settings.js';
+import {
+  formatListen,
+  isExposed,
+  parseDomain,
+  parseListen,
+  parseRegion,
+} from '../../../src/pool/config/s3-settings.js';
 
 t.test('--listen', async (t) => {
   const forms = {
@@ -11,14 +17,27 @@ t.test('--listen', async (t) => {
     'NAS.example:65535': 'nas.example:65535',
   };
   for (const [text, meaning] of Object.entries(forms)) t.equal(formatListen(parseListen(text)), meaning, text);
-  for (const text of ['', 'nas', '127.0.0.1', '127.0.0.1:', 'nas:65536', 'nas:-1', '::1:9000', '127.0.0.256:1', 'http://nas:1', 'a b:1'])
+  for (const text of [
+    '',
+    'nas',
+    '127.0.0.1',
+    '127.0.0.1:',
+    'nas:65536',
+    'nas:-1',
+    '::1:9000',
+    '127.0.0.256:1',
+    'http://nas:1',
+    'a b:1',
+  ]) {
     t.throws(() => parseListen(text), { code: 'EINVAL' }, text);
+  }
 });
 
 t.test('--domain and --region', async (t) => {
   t.equal(parseDomain('S3.Example.com.'), 's3.example.com');
-  for (const text of ['', 's3.example.com:9000', 'https://s3.example.com', '10.0.0.1'])
+  for (const text of ['', 's3.example.com:9000', 'https://s3.example.com', '10.0.0.1']) {
     t.throws(() => parseDomain(text), { code: 'EINVAL' });
+  }
   t.equal(parseRegion('eu-west-1'), 'eu-west-1');
   for (const text of ['', 'a/b', 'a b']) t.throws(() => parseRegion(text), { code: 'EINVAL' });
 });

@@ -19,19 +19,30 @@ t.test('values', async (t) => {
     ['read-cache', '-1M'],
     ['read-cache', '1K'],
     ['upload-memory', '1TiB'],
-  ] as const)
+  ] as const) {
     t.throws(() => parse(key, text), { code: 'EINVAL' }, `${key}=${text}`);
+  }
   t.throws(() => settingKey('colour'), { code: 'EINVAL' });
 });
 
 t.test('shown as it can be given', async (t) => {
-  for (const key of settingKeys) t.equal(key.parse(key.format(defaultSettings))[key.field], defaultSettings[key.field], key.key);
+  for (const key of settingKeys) {
+    t.equal(key.parse(key.format(defaultSettings))[key.field], defaultSettings[key.field], key.key);
+  }
   t.equal(settingKey('read-cache').format(effectiveSettings({ readCacheBytes: 5 * 1024 ** 2 })), '5MiB');
 });
 
 t.test('rebuild-after takes ordinary spellings, and prints what it reads again', async (t) => {
   const key = settingKey('rebuild-after');
   const shown = (text: string): string => key.format(effectiveSettings(key.parse(text)));
-  t.same(['1 Hour', '1h30m', '2w', '90', '1.5s', 'OFF', 'never'].map(shown), ['1h', '90min', '14d', '90s', '1500ms', 'off', 'off']);
+  t.same(['1 Hour', '1h30m', '2w', '90', '1.5s', 'OFF', 'never'].map(shown), [
+    '1h',
+    '90min',
+    '14d',
+    '90s',
+    '1500ms',
+    'off',
+    'off',
+  ]);
   for (const text of ['0', '0s', '500ms', '2y', 'on', '']) t.throws(() => key.parse(text), { code: 'EINVAL' }, text);
 });

@@ -30,20 +30,24 @@ async function withCopies(rig: PoolRig): Promise<Pool> {
   return pool;
 }
 
-for (const encrypt of [false, true])
-  t.test(`the hashes are on the disks, and ${encrypt ? 'unreadable in an encrypted' : 'readable in a plain'} pool`, async (t) => {
-    const rig = await PoolRig.create(t, 6, { encrypt });
-    const pool = await withCopies(rig);
-    t.match(await run(pool), { state: 'done', result: { readBytes: 6 * MiB, leftBytes: 0 } });
-    const hashes = (await pool.index.scan(tableRange(TABLES.chunkHash, 10))).map(({ key }) => key.subarray(-7));
-    await rig.close(pool);
-    let isReadable = false;
-    for (const entry of await readdir(rig.root, { recursive: true, withFileTypes: true })) {
-      const bytes = entry.isFile() ? await readFromDisk(join(entry.parentPath, entry.name)) : undefined;
-      isReadable ||= hashes.some((hash) => bytes?.includes(hash) === true);
-    }
-    t.same([hashes.length, isReadable], [2, !encrypt]);
-  });
+for (const encrypt of [false, true]) {
+  t.test(
+    `the hashes are on the disks, and ${encrypt ? 'unreadable in an encrypted' : 'readable in a plain'} pool`,
+    async (t) => {
+      const rig = await PoolRig.create(t, 6, { encrypt });
+      const pool = await withCopies(rig);
+      t.match(await run(pool), { state: 'done', result: { readBytes: 6 * MiB, leftBytes: 0 } });
+      const hashes = (await pool.index.scan(tableRange(TABLES.chunkHash, 10))).map(({ key }) => key.subarray(-7));
+      await rig.close(pool);
+      let isReadable = false;
+      for (const entry of await readdir(rig.root, { recursive: true, withFileTypes: true })) {
+        const bytes = entry.isFile() ? await readFromDisk(join(entry.parentPath, entry.name)) : undefined;
+        isReadable ||= hashes.some((hash) => bytes?.includes(hash) === true);
+      }
+      t.same([hashes.length, isReadable], [2, !encrypt]);
+    },
+  );
+}
 
 t.test('a throttled run resumes after a restart, and waits for two missing disks', async (t) => {
   const rig = await PoolRig.create(t);
@@ -55,7 +59,10 @@ t.test('a throttled run resumes after a restart, and waits for two missing disks
   const missing = rig.disks(2);
   for (const disk of missing) await rename(disk, `${disk}.away`);
   pool = await rig.open();
-  t.match(await outcome(pool), { message: /missing disks/, result: { readBytes: 2 * MiB, freedBytes: 0, leftBytes: 4 * MiB } });
+  t.match(await outcome(pool), {
+    message: /missing disks/,
+    result: { readBytes: 2 * MiB, freedBytes: 0, leftBytes: 4 * MiB },
+  });
   await rig.close(pool);
   for (const disk of missing) await rename(`${disk}.away`, disk);
   pool = await rig.open();
@@ -81,8 +88,8 @@ t.test('the setting starts a run for new data, in idle time or after an hour', a
   const pool = await memory.openPool(t);
   const { index, namespace } = pool;
   const clock = new ManualClock();
-const settings = { dedup: false };
-const log = (): void => undefined;
+  const settings = { dedup: false };
+  const log = (): void => undefined;
   const jobs = new JobRunner({ index, clock, log, readOnly: false });
   let runs = 0;
   jobs.register({
@@ -90,7 +97,13 @@ const log = (): void => undefined;
     priority: 0,
     run: async () => ({ ...(await dedup(pool)), savedBytes: await savedBytes(pool), leftBytes: 0, runs: ++runs }),
   });
-  const starter = new DedupStarter({ ...pool, jobs, settings: () => settings, clock, tasks: namespace.tasks.group({ clock, log }) });
+  const starter = new DedupStarter({
+    ...pool,
+    jobs,
+    settings: () => settings,
+    clock,
+    tasks: namespace.tasks.group({ clock, log }),
+  });
   t.teardown(() => starter.task.stop());
   starter.task.start();
   const runsAfter = async (rounds: number, work?: () => Promise<unknown>): Promise<number> => {
@@ -104,7 +117,8 @@ const log = (): void => undefined;
     }
     return runs;
   };
-  const write = (name: string): Promise<unknown> => memory.writeFile(namespace, memory.ROOT, name, data.subarray(0, 10_000));
+  const write = (name: string): Promise<unknown> =>
+    memory.writeFile(namespace, memory.ROOT, name, data.subarray(0, 10_000));
   const change = async (): Promise<unknown> => namespace.setattr(memory.ROOT, { uid: index.headPosition }, memory.root);
 
   for (const name of 'ab') await write(name);
@@ -118,5 +132,9 @@ const log = (): void => undefined;
   settings.dedup = false;
   await namespace.unlink(memory.ROOT, 'a');
   await memory.collect(pool);
-  t.same([await runsAfter(20), (await namespace.dedup.saving())?.savedBytes], [2, 10_000], 'the saving follows deletions');
+  t.same(
+    [await runsAfter(20), (await namespace.dedup.saving())?.savedBytes],
+    [2, 10_000],
+    'the saving follows deletions',
+  );
 });

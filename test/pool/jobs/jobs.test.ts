@@ -1,4 +1,7 @@
-/** Tests the runner of long jobs: one job of each kind, scheduling, pauses, the state that survives a restart, and how a run ends. */
+/**
+ * Tests the runner of long jobs: one job of each kind, scheduling, pauses, the state that survives a restart, and how a
+ * run ends.
+ */
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
@@ -42,13 +45,16 @@ class Counting implements JobKind {
       context.progress.advance(0, 1);
       this.options = context.options;
       at++;
-await context.save(at);
+      await context.save(at);
     }
     return { counted: at };
   }
 }
 
-function runner(entries: readonly LogEntry[] = [], readOnly = false): { jobs: JobRunner; entries: readonly LogEntry[] } {
+function runner(
+  entries: readonly LogEntry[] = [],
+  readOnly = false,
+): { jobs: JobRunner; entries: readonly LogEntry[] } {
   const { index, log } = indexAfter(entries);
   const jobs = new JobRunner({ index, clock: systemClock, log: () => undefined, readOnly });
   return {
@@ -87,7 +93,11 @@ t.test('a job runs to its end, and its result stays', async (test) => {
   const next = runner(rig.entries);
   next.jobs.register(new Counting('count', 1));
   await next.jobs.begin();
-  test.match(next.jobs.status('count'), { state: 'done', doneItems: 3, result: { counted: 3 } }, 'also in the next process');
+  test.match(
+    next.jobs.status('count'),
+    { state: 'done', doneItems: 3, result: { counted: 3 } },
+    'also in the next process',
+  );
 });
 
 t.test('an error is the state failed with its message, and the next run starts over', async (test) => {
@@ -151,7 +161,11 @@ t.test('a start while the last run is being cancelled begins a new one', async (
 
 t.test('one that moves data at a time, the more important first', async (test) => {
   const { jobs } = runner();
-  const kinds = { scrub: new Counting('scrub', 1), heal: new Counting('heal', 4), check: new Counting('check', undefined) };
+  const kinds = {
+    scrub: new Counting('scrub', 1),
+    heal: new Counting('heal', 4),
+    check: new Counting('check', undefined),
+  };
   for (const kind of Object.values(kinds)) jobs.register(kind);
   await jobs.begin();
   const states = (): string[] => jobs.all().map(({ state }) => state);

@@ -26,7 +26,12 @@ export class Scene {
     const scene = new Scene(await PoolRig.create(test, disks));
     const { namespace } = (scene.pool = await scene.rig.open());
     scene.ino = (await namespace.mkdir(1, 'marked', 0o755, caller)).ino;
-    await namespace.setxattr(scene.ino, 'user.marked', Buffer.from(`${'.'.repeat(500)}${MARKED}${'.'.repeat(3000)}`), 0);
+    await namespace.setxattr(
+      scene.ino,
+      'user.marked',
+      Buffer.from(`${'.'.repeat(500)}${MARKED}${'.'.repeat(3000)}`),
+      0,
+    );
     await scene.fill('filler', 25);
     await scene.rig.close(scene.pool);
     test.ok(scene.replicas.every((path) => statSync(path).size > REPLICA_CHECK_BYTES_MAX));

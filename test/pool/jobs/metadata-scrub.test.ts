@@ -13,43 +13,56 @@ import { until } from '../../support/pool.js';
 import { filesIn, intact, MARKED, Scene, voterFile } from './metadata-scene.js';
 import { longOnly } from '../../support/tier.js';
 
-const found = ({ problems }: MetadataReport): string[] => problems.map(({ part, disk, state }) => `${part} ${disk} ${state}`).sort();
+const found = ({ problems }: MetadataReport): string[] =>
+  problems.map(({ part, disk, state }) => `${part} ${disk} ${state}`).sort();
 
-t.test('all replicas are damaged: check reports it, and check --repair repairs them from the working replica', async (test) => {
-  const scene = await Scene.create(test);
-  await scene.open(true);
-  const verified = { replica: 5, 'working-replica': 1, log: 5, superblock: 6, lineage: 6, backup: 0 };
-  test.match(await scene.check(), { total: 0, metadata: { verified, unverified: 0 } });
-  for (const path of scene.replicas) rot(path, MARKED);
-  test.match(await scene.check(), { total: 5, left: 5, counts: { metadata: 5 } });
-  test.same(new Set(scene.pool.log.voters().map(({ state }) => state)), new Set(['damaged']));
-  test.notOk(scene.replicas.some(intact), 'a check alone changes nothing');
-  test.match(await scene.check(true), { total: 5, repaired: 5, left: 0 });
-  test.same(new Set(scene.pool.log.voters().map(({ state }) => state)), new Set(['online']));
-  test.ok(await scene.reboot());
-});
+t.test(
+  'all replicas are damaged: check reports it, and check --repair repairs them from the working replica',
+  async (test) => {
+    const scene = await Scene.create(test);
+    await scene.open(true);
+    const verified = { replica: 5, 'working-replica': 1, log: 5, superblock: 6, lineage: 6, backup: 0 };
+    test.match(await scene.check(), { total: 0, metadata: { verified, unverified: 0 } });
+    for (const path of scene.replicas) rot(path, MARKED);
+    test.match(await scene.check(), { total: 5, left: 5, counts: { metadata: 5 } });
+    test.same(new Set(scene.pool.log.voters().map(({ state }) => state)), new Set(['damaged']));
+    test.notOk(scene.replicas.some(intact), 'a check alone changes nothing');
+    test.match(await scene.check(true), { total: 5, repaired: 5, left: 0 });
+    test.same(new Set(scene.pool.log.voters().map(({ state }) => state)), new Set(['online']));
+    test.ok(await scene.reboot());
+  },
+);
 
-t.test('scrub repairs a data disk and a witness, which are a bare majority, while commits go on', { skip: longOnly }, async (test) => {
-  const scene = await Scene.create(test, 2);
-  const [missing, ...others] = scene.voters;
-  test.equal(others.length, 2);
-  rmSync(must(missing, 'there is one'), { recursive: true });
-  await scene.open();
-  for (const path of scene.replicas.slice(1)) rot(path, MARKED);
-  for (const voter of others) flipBit(voterFile(voter, 'log-'), BLOCK_BYTES + 20);
-  const scrub = { running: true };
-  const report = scene.scrub().finally(() => (scrub.running = false));
-  // Not through the namespace, whose use slows scrub down.
-  for (let round = 0; scrub.running; round++)
-    await scene.pool.changeSettings({ snapshotKeep: 2 + (round % 2) }).then(() => scene.pool.index.durable());
-  test.same(found(await report).filter((item) => item.endsWith('repaired')).length, 4);
-  test.match(await report, { state: 'failed', damaged: 0, unverified: 3 }, 'what is on the missing disk is not called verified');
-  test.notOk(
-    scene.rig.warnings.some((warning) => /read-only|voter \d is offline/.test(warning)),
-    'no voter went offline',
-  );
-  test.ok(await scene.reboot());
-});
+t.test(
+  'scrub repairs a data disk and a witness, which are a bare majority, while commits go on',
+  { skip: longOnly },
+  async (test) => {
+    const scene = await Scene.create(test, 2);
+    const [missing, ...others] = scene.voters;
+    test.equal(others.length, 2);
+    rmSync(must(missing, 'there is one'), { recursive: true });
+    await scene.open();
+    for (const path of scene.replicas.slice(1)) rot(path, MARKED);
+    for (const voter of others) flipBit(voterFile(voter, 'log-'), BLOCK_BYTES + 20);
+    const scrub = { running: true };
+    const report = scene.scrub().finally(() => (scrub.running = false));
+    // Not through the namespace, whose use slows scrub down.
+    for (let round = 0; scrub.running; round++) {
+      await scene.pool.changeSettings({ snapshotKeep: 2 + (round % 2) }).then(() => scene.pool.index.durable());
+    }
+    test.same(found(await report).filter((item) => item.endsWith('repaired')).length, 4);
+    test.match(
+      await report,
+      { state: 'failed', damaged: 0, unverified: 3 },
+      'what is on the missing disk is not called verified',
+    );
+    test.notOk(
+      scene.rig.warnings.some((warning) => /read-only|voter \d is offline/.test(warning)),
+      'no voter went offline',
+    );
+    test.ok(await scene.reboot());
+  },
+);
 
 t.test('scrub repairs logs, marks, promises, superblocks, lineage records and backups', async (test) => {
   const scene = await Scene.create(test);
@@ -71,7 +84,9 @@ t.test('scrub repairs logs, marks, promises, superblocks, lineage records and ba
   test.match(report, { state: 'done', repaired: 9, damaged: 0, unverified: 0, verified: { backup: 3 } });
   test.same(
     found(report).filter((item) => !item.startsWith('backup')),
-    ['lineage 1', 'lineage 2', 'log 1', 'log 2', 'log 3', 'superblock 4', 'superblock 5'].map((item) => `${item} repaired`),
+    ['lineage 1', 'lineage 2', 'log 1', 'log 2', 'log 3', 'superblock 4', 'superblock 5'].map(
+      (item) => `${item} repaired`,
+    ),
   );
   for (const path of backups) test.ok(good.equals(readFileSync(path)));
   for (const path of backups) flipBit(path, good.length - 100);
@@ -92,15 +107,16 @@ t.test('both slots of a mark are verified', async (test) => {
   const written = (path = ''): boolean => readFileSync(path).readUInt8(0) !== 0;
   // Each write of a mark goes to the other slot, so the marks must have come to rest.
   await until('both slots are written', () => Promise.resolve(written(first) && written(second)));
-  const newest = (path = ''): number => Math.max(...[0, BLOCK_BYTES].map((at) => readFileSync(path).readUInt32LE(at + 56)));
+  const newest = (path = ''): number =>
+    Math.max(...[0, BLOCK_BYTES].map((at) => readFileSync(path).readUInt32LE(at + 56)));
   await until('the marks are at the end', () =>
     Promise.resolve([first, second].every((path) => newest(path) === scene.pool.log.head.position)),
   );
   flipBit(must(first, 'there is one'), 100);
   flipBit(must(second, 'there is one'), BLOCK_BYTES + 100);
   const audit = async (repair: boolean): Promise<string[]> =>
-    (await scene.pool.log.audit({ repair, logs: true, pause: () => Promise.resolve() })).flatMap(({ disk, state, message }) =>
-      state === 'damaged' ? [`${disk}: ${message?.slice(0, 18)}`] : [],
+    (await scene.pool.log.audit({ repair, logs: true, pause: () => Promise.resolve() })).flatMap(
+      ({ disk, state, message }) => (state === 'damaged' ? [`${disk}: ${message?.slice(0, 18)}`] : []),
     );
   test.same(await audit(false), ['1: a slot of its mark', '2: a slot of its mark']);
   test.same(await audit(true), []);
@@ -118,19 +134,30 @@ t.test('a damaged working replica is not copied: the one intact durable replica 
   test.ok(scene.replicas.every(intact));
 });
 
-t.test('with every copy of the index damaged, scrub fails and the pool goes on serving', { skip: longOnly }, async (test) => {
-  const scene = await Scene.create(test);
-  await scene.open();
-  for (const path of [scene.working, ...scene.replicas]) rot(path, MARKED);
-  const report = await scene.scrub();
-  test.match(report, { state: 'failed', repaired: 0, damaged: 6, problems: [{ message: /no intact replica is left/ }] });
-  test.ok(await scene.pool.namespace.lookup(1, 'filler3'));
-});
+t.test(
+  'with every copy of the index damaged, scrub fails and the pool goes on serving',
+  { skip: longOnly },
+  async (test) => {
+    const scene = await Scene.create(test);
+    await scene.open();
+    for (const path of [scene.working, ...scene.replicas]) rot(path, MARKED);
+    const report = await scene.scrub();
+    test.match(report, {
+      state: 'failed',
+      repaired: 0,
+      damaged: 6,
+      problems: [{ message: /no intact replica is left/ }],
+    });
+    test.ok(await scene.pool.namespace.lookup(1, 'filler3'));
+  },
+);
 
 t.test('a pool without a majority is served from an intact replica, not from the first one', async (test) => {
   const scene = await Scene.create(test);
   for (const voter of scene.voters.slice(2)) rmSync(join(voter, 'quorum'), { recursive: true });
-  for (const voter of scene.voters.slice(0, 2)) for (const path of filesIn(join(voter, 'quorum'), 'log-')) rmSync(path);
+  for (const voter of scene.voters.slice(0, 2)) {
+    for (const path of filesIn(join(voter, 'quorum'), 'log-')) rmSync(path);
+  }
   rot(must(scene.replicas[0], 'there is one'), MARKED);
   rmSync(join(scene.rig.folders.state, 'working'), { recursive: true });
   await scene.open();

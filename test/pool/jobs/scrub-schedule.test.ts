@@ -28,12 +28,19 @@ t.test('a step starts a scrub only if one is due, and leaves a paused one alone'
     return count;
   };
   const last = run('done', 90, 91);
-  t.same([await starts(7, false, last), await starts(30, false, last), await starts(0, false), await starts(7, true)], [1, 0, 0, 0]);
+  t.same(
+    [await starts(7, false, last), await starts(30, false, last), await starts(0, false), await starts(7, true)],
+    [1, 0, 0, 0],
+  );
 });
 
 t.test('a scheduled scrub is given the end of its interval', async (t) => {
   const started: unknown[] = [];
-  const jobs = { isActive: () => false, history: () => [], start: async (_: string, options?: object) => void started.push(options) };
+  const jobs = {
+    isActive: () => false,
+    history: () => [],
+    start: async (_: string, options?: object) => void started.push(options),
+  };
   const clock = { now: () => ({ seconds: 100 * DAY, nanoseconds: 0 }) };
   await scrubSchedule({ jobs, clock, settings: () => ({ scrubIntervalMs: 7 * DAY * 1000 }) }).step(false);
   t.same(started, [{ deadline: { from: 100 * DAY, at: 107 * DAY } }]);

@@ -1,6 +1,6 @@
 /**
- * Tests that background services fail safely and visibly (I8). After an error they stop, free nothing that is in doubt, report the error
- * and retry.
+ * Tests that background services fail safely and visibly (I8). After an error they stop, free nothing that is in doubt,
+ * report the error and retry.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -145,14 +145,17 @@ t.test('the collector: a disk that frees nothing, and an index that cannot be re
   await rig.remove('f');
   await rig.index.durable();
   await pass(2000);
-  test.match(rig.namespace.tasks.failing(), [{ service: 'freeing the space of 1 deleted blob', error: { code: 'ENOSPC' } }]);
+  test.match(rig.namespace.tasks.failing(), [
+    { service: 'freeing the space of 1 deleted blob', error: { code: 'ENOSPC' } },
+  ]);
   await pass(5000);
   // The count at the start has written how it went.
   await rig.index.durable();
   await pass(25_000);
   test.same(rig.namespace.tasks.failing(), []);
-  for await (const found of rig.storage.scanRecords(5, undefined, { frames: false }))
+  for await (const found of rig.storage.scanRecords(5, undefined, { frames: false })) {
     if (found.kind === 'record') test.not(found.blob, blob, 'all of it is freed');
+  }
   const scan = rig.index.scan.bind(rig.index);
   rig.index.scan = () => Promise.reject(new OperatingError('EIO', 'the index cannot be read'));
   await pass(2000);
@@ -202,10 +205,14 @@ t.test('files that went from a disk: found after a start, when one is missed, an
   const { rig, services, pass, clock, jobs } = await running(test, false);
   const lose = (disk: number): void => {
     const medium = rig.pool.backend.medium(disk);
-    for (const path of medium.paths()) if (path.startsWith('segments/')) medium.unlink(path);
+    for (const path of medium.paths()) {
+      if (path.startsWith('segments/')) medium.unlink(path);
+    }
   };
   const whole = async (): Promise<void> => {
-    for (const location of (await rig.locations()).values()) test.same(await rig.storage.inspect(location, 'frames'), []);
+    for (const location of (await rig.locations()).values()) {
+      test.same(await rig.storage.inspect(location, 'frames'), []);
+    }
   };
   await rig.writeMany('f', 3);
   await rig.index.durable();

@@ -54,8 +54,8 @@ class Scene {
   take(name: string, scheduled: boolean): Snapshot {
     if (this.full) throw new OperatingError('ENOSPC', 'the pool is full');
     this.#lastId++;
-const id = this.#lastId;
-const created = { seconds: this.seconds, nanoseconds: 0 };
+    const id = this.#lastId;
+    const created = { seconds: this.seconds, nanoseconds: 0 };
     const snapshot = { id, slot: id, name, created, heldUntilSeconds: 0, scheduled, deleted: false, full: true };
     this.snapshots.push(snapshot);
     return snapshot;
@@ -91,7 +91,11 @@ t.test('there is no schedule by default, and a stored one outlives the daemon', 
   t.same(scene.names, []);
   await scene.scheduler.change({ hourly: 3 });
   await scene.scheduler.change({ daily: 2 });
-  t.same(await scene.newScheduler().schedule(), { ...NO_SCHEDULE, hourly: 3, daily: 2 }, 'a count that is not given stays');
+  t.same(
+    await scene.newScheduler().schedule(),
+    { ...NO_SCHEDULE, hourly: 3, daily: 2 },
+    'a count that is not given stays',
+  );
   await t.rejects(scene.scheduler.change({ yearly: 3996 }), { code: 'EINVAL' }, 'more than a pool can keep');
   t.same(scene.names, ['2031-05-19T14-30-00Z'], 'one snapshot serves both periods');
 });
@@ -117,7 +121,10 @@ t.test('it keeps the first snapshot of each of the last periods', async (t) => {
 
 t.test("it deletes neither the operator's snapshots nor held ones, and nothing once it is off", async (t) => {
   const scene = await started({ hourly: 1 });
-  scene.snapshots[0] = { ...must(scene.snapshots[0], 'the first is taken at once'), heldUntilSeconds: scene.seconds + 3 * HOUR };
+  scene.snapshots[0] = {
+    ...must(scene.snapshots[0], 'the first is taken at once'),
+    heldUntilSeconds: scene.seconds + 3 * HOUR,
+  };
   scene.take('mine', false);
   await scene.advance(HOUR, 2);
   t.same(scene.names, ['2031-05-17T14-30-00Z', 'mine', '2031-05-17T16-30-00Z']);
@@ -190,7 +197,7 @@ t.test('a taken name gets a number', async (t) => {
 
 t.test("only a partition that has never had a schedule adopts its cluster's, and then keeps it", async (t) => {
   const added = new Scene();
-const own = await started({ daily: 5 });
+  const own = await started({ daily: 5 });
   added.scheduler.task.start(0);
   for (const scene of [added, own]) {
     scene.inherited = { ...NO_SCHEDULE, daily: 2 };

@@ -41,7 +41,14 @@ class Rig {
     if (versioning !== undefined) await store.buckets.setVersioning(bucket, versioning);
     const record = (action: LifecycleAction): void => void rig.recorded.push(action);
     const uploadExpiryDays = (): number => rig.uploadExpiryDays;
-    rig.service = new LifecycleService({ store, namespace: pool.namespace, clock, log: () => undefined, record, uploadExpiryDays });
+    rig.service = new LifecycleService({
+      store,
+      namespace: pool.namespace,
+      clock,
+      log: () => undefined,
+      record,
+      uploadExpiryDays,
+    });
     return rig;
   }
 
@@ -74,7 +81,9 @@ class Rig {
 
   /** Returns the sizes of a key's versions from the newest to the oldest, with x for a delete marker. */
   async history(key: string): Promise<string> {
-    return (await this.store.versions.of(this.bucket, key, 1000)).map((each) => (each.isMarker ? 'x' : each.size)).join(' ');
+    return (await this.store.versions.of(this.bucket, key, 1000))
+      .map((each) => (each.isMarker ? 'x' : each.size))
+      .join(' ');
   }
 
   async versions(key: string, ...sizes: number[]): Promise<void> {
@@ -87,8 +96,9 @@ const tagged = (tags: string): { metadata: Map<string, string> } => ({ metadata:
 t.test('expiry by prefix, tag, size and date, at the first midnight after the period', async (t) => {
   const rig = await Rig.open(t);
   for (const key of ['logs/a', 'logs/b/c', 'logs//odd', 'logsbook', 'dated', 'off']) await rig.objects.put(key);
-  for (const [key, tags] of Object.entries({ both: 'a=1&b=2&c=3', one: 'a=1', wrong: 'a=1&b=3' }))
+  for (const [key, tags] of Object.entries({ both: 'a=1&b=2&c=3', one: 'a=1', wrong: 'a=1&b=3' })) {
     await rig.objects.put(key, '', tagged(tags));
+  }
   for (const size of [100, 101, 109, 110]) await rig.versions(`size/${size}`, size);
   await rig.rule({ prefix: 'logs/', expire: '3d' }, 'prefix');
   await rig.rule({ prefix: 'logs/b', expire: '9d' }, 'overlapping');
@@ -186,14 +196,19 @@ t.test('nothing locked is removed or hidden', async (t) => {
   await rig.objects.put('retained', '1', { lock: { retention, legalHold: false } });
   await rig.versions('retained', 2);
   await rig.objects.put('held', '1', { lock: { retention: undefined, legalHold: true } });
-  await rig.store.buckets.setVersioning(rig.bucket, { defaultRetention: { mode: 'compliance', count: 40, unit: 'days' } });
+  await rig.store.buckets.setVersioning(rig.bucket, {
+    defaultRetention: { mode: 'compliance', count: 40, unit: 'days' },
+  });
   await writeFile(rig.objects.pool.namespace, rig.bucket.directory, 'by-default', Buffer.from('mount'));
   await rig.rule({ expireNoncurrent: '1d' });
   await rig.rule({ prefix: 'held', expire: '1d' }, 'held');
   await rig.rule({ prefix: 'by', expire: '1d' }, 'by');
   t.strictSame([await rig.day(20), await rig.day(21)], [[], ['remove retained']]);
   t.strictSame([await rig.day(40), await rig.day(41)], [[], ['expire by-default']]);
-  t.strictSame([await rig.day(9000), await rig.history('held')], [['remove by-default', 'remove-marker by-default'], '1']);
+  t.strictSame(
+    [await rig.day(9000), await rig.history('held')],
+    [['remove by-default', 'remove-marker by-default'], '1'],
+  );
 });
 
 t.test('a version that changes while it is judged stays', async (t) => {
@@ -210,7 +225,8 @@ t.test('a version that changes while it is judged stays', async (t) => {
   await rig.rule({ prefix: 'replaced', expire: '1d' }, 'replaced');
   await rig.rule({ tag: ['a=1'], expire: '1d' }, 'tag');
   const remove = store.delete.bind(store);
-  const dropNewest = async (key: string): Promise<unknown> => remove(bucket, key, { version: (await store.head(bucket, key))?.version });
+  const dropNewest = async (key: string): Promise<unknown> =>
+    remove(bucket, key, { version: (await store.head(bucket, key))?.version });
   const races: Record<string, () => Promise<unknown>> = {
     promoted: () => dropNewest('promoted'),
     replaced: () => rig.versions('replaced', 1),
@@ -235,7 +251,9 @@ t.test('uploads are aborted, and a dry run changes nothing', async (t) => {
   const rig = await Rig.open(t);
   const { store, bucket, service } = rig;
   const upload = { initiator: 'main', metadata: new Map(), checksumAlgorithm: '', checksumType: '' };
-  for (const key of ['other', ...Array<string>(STEP_ITEMS + 1).fill('up/a')]) await store.uploads.create(bucket, { ...upload, key });
+  for (const key of ['other', ...Array<string>(STEP_ITEMS + 1).fill('up/a')]) {
+    await store.uploads.create(bucket, { ...upload, key });
+  }
   await rig.objects.put('up/file');
   const position = rig.objects.pool.index.headPosition;
   const document = JSON.stringify({ Rules: [ruleOf('new', { expire: '1d' })] });
@@ -246,7 +264,9 @@ t.test('uploads are aborted, and a dry run changes nothing', async (t) => {
   t.strictSame([rig.objects.pool.index.headPosition, rig.recorded], [position, []]);
   await rig.rule({ prefix: 'up/', abortUploads: '2d' });
   t.strictSame([await rig.day(2), await rig.day(3)], [[], Array(STEP_ITEMS + 1).fill('abort up/a')]);
-  t.match((await store.uploads.list(bucket, { prefix: '', delimiter: '', after: '', limit: 9 })).uploads, [{ key: 'other' }]);
+  t.match((await store.uploads.list(bucket, { prefix: '', delimiter: '', after: '', limit: 9 })).uploads, [
+    { key: 'other' },
+  ]);
 });
 
 t.test("the pool's setting expires idle uploads that no rule covers", async (t) => {
@@ -255,7 +275,7 @@ t.test("the pool's setting expires idle uploads that no rule covers", async (t) 
   const part = Buffer.from('part');
   await objects.putPart(await objects.createUpload('idle'), 1, part);
   const busy = await objects.createUpload('busy');
-const slow = await objects.createUpload('slow');
+  const slow = await objects.createUpload('slow');
   t.strictSame(await rig.day(100, 1000), [], 'it is off');
   await objects.putPart(busy, 1, part);
   rig.uploadExpiryDays = 7;
@@ -289,7 +309,8 @@ t.test('rules that a client deletes during a step delete nothing more', async (t
   await objects.put('key');
   await rig.rule({ expire: '1d' });
   const remove = store.delete.bind(store);
-  store.delete = (...call) => store.buckets.configure(rig.bucket, LIFECYCLE_SETTING, undefined).then(() => remove(...call));
+  store.delete = (...call) =>
+    store.buckets.configure(rig.bucket, LIFECYCLE_SETTING, undefined).then(() => remove(...call));
   t.strictSame([await rig.day(5), await objects.list()], [[], ['key']]);
 });
 
@@ -320,7 +341,8 @@ t.test('an object whose tags cannot be read fails alone', async (t) => {
   for (const key of ['a', 'b']) await rig.objects.put(key, '', tagged('a=1'));
   await rig.rule({ tag: ['a=1'], expire: '1d' });
   const head = store.head.bind(store);
-  store.head = (...call) => (call[1] === 'a' ? Promise.reject(new OperatingError('EIO', 'a row is damaged')) : head(...call));
+  store.head = (...call) =>
+    call[1] === 'a' ? Promise.reject(new OperatingError('EIO', 'a row is damaged')) : head(...call);
   t.strictSame(await rig.day(5), ['failed a', 'expire b']);
 });
 
@@ -334,7 +356,10 @@ t.test('a clock that leaps ahead expires nothing for a day', async (t) => {
   rig.leapMs = 0;
   t.strictSame([await rig.day(2), rig.service.task.failure], [[], undefined], 'it was corrected in time');
   rig.leapMs = 100 * DAY_MS;
-  t.strictSame([await rig.day(3), await rig.day(3, DOUBT_MS / 2), await rig.day(3, DOUBT_MS)], [[], [], ['expire key']]);
+  t.strictSame(
+    [await rig.day(3), await rig.day(3, DOUBT_MS / 2), await rig.day(3, DOUBT_MS)],
+    [[], [], ['expire key']],
+  );
   t.equal(rig.service.task.failure, undefined);
 });
 
@@ -343,10 +368,14 @@ t.test('a failure is reported and retried, and does not stop the pass', async (t
   for (const key of ['a', 'b']) await rig.objects.put(key);
   await rig.rule({ expire: '1d' });
   const remove = rig.store.delete.bind(rig.store);
-  rig.store.delete = (...call) => (call[1] === 'a' ? Promise.reject(new OperatingError('EIO', 'a disk failed')) : remove(...call));
+  rig.store.delete = (...call) =>
+    call[1] === 'a' ? Promise.reject(new OperatingError('EIO', 'a disk failed')) : remove(...call);
   t.strictSame([await rig.day(2), rig.service.task.failure?.message], [['failed a', 'expire b'], 'a disk failed']);
   rig.store.delete = remove;
-  t.strictSame([await rig.day(2, RETRY_MS - 1000), await rig.day(2, RETRY_MS), rig.service.task.failure], [[], ['expire a'], undefined]);
+  t.strictSame(
+    [await rig.day(2, RETRY_MS - 1000), await rig.day(2, RETRY_MS), rig.service.task.failure],
+    [[], ['expire a'], undefined],
+  );
 });
 
 t.test('transitions follow the latest rule that is due, and keep the age', async (t) => {
@@ -355,7 +384,9 @@ t.test('transitions follow the latest rule that is due, and keep the age', async
   for (const name of ['COOL', 'COLD']) await rig.objects.pool.namespace.classes.define({ ...ARCHIVE, name });
   await rig.versions('a', 1, 2);
   const classes = async (): Promise<string[]> =>
-    (await store.versions.of(bucket, 'a', 9)).map((each) => (each.isMarker ? 'x' : store.classes.nameOf(each.storageClass)));
+    (await store.versions.of(bucket, 'a', 9)).map((each) =>
+      each.isMarker ? 'x' : store.classes.nameOf(each.storageClass),
+    );
   await rig.rule({ transition: ['10d:cold', '2d:cool'], transitionNoncurrent: ['4d:COLD'], expire: '20d' });
   t.strictSame([await rig.day(2), await rig.day(3), await classes()], [[], ['transition a'], ['COOL', 'STANDARD']]);
   t.strictSame([await rig.day(4), await rig.day(5), await classes()], [[], ['transition a'], ['COOL', 'COLD']]);

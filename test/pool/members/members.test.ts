@@ -1,6 +1,6 @@
 /**
- * Tests adding, replacing and removing disks of an open pool on real directories, without a mount, and finishing such a change after the
- * daemon died.
+ * Tests adding, replacing and removing disks of an open pool on real directories, without a mount, and finishing such a
+ * change after the daemon died.
  */
 import t from 'tap';
 import { mkdir, mkdtemp, rename, rm, writeFile as putFile } from 'node:fs/promises';
@@ -15,7 +15,12 @@ import type { Folders } from '../../../src/pool/config/folders.js';
 import type { MembershipChanger } from '../../../src/pool/members/membership-changer.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js';
-import { changeDefinition, followMembership, readDefinition, writeDefinition } from '../../../src/pool/config/pool-definition.js';
+import {
+  changeDefinition,
+  followMembership,
+  readDefinition,
+  writeDefinition,
+} from '../../../src/pool/config/pool-definition.js';
 import { inspectDisk } from '../../../src/pool/members/inspect.js';
 import { nextVoterStep } from '../../../src/pool/members/voter-placement.js';
 import { openPool } from '../../../src/pool/open-pool.js';
@@ -47,7 +52,14 @@ class Rig {
     });
     for (let number = 1; number <= disks; number++) await mkdir(rig.disk(number));
     const directories = Array.from({ length: disks }, (_, index) => rig.disk(index + 1));
-    await createPool({ folders: rig.folders, name: 'p', disks: directories, code: undefined, witnesses: [], zones: [] });
+    await createPool({
+      folders: rig.folders,
+      name: 'p',
+      disks: directories,
+      code: undefined,
+      witnesses: [],
+      zones: [],
+    });
     return rig;
   }
 
@@ -87,7 +99,8 @@ async function reads(pool: Pool, name: string): Promise<boolean> {
 }
 
 const voters = (pool: Pool): number[] => pool.log.voters().map(({ number }) => number);
-const membersOf = (pool: Pool): string[] => pool.diskSet.membership.members.map(({ number, state }) => `${number} ${state}`);
+const membersOf = (pool: Pool): string[] =>
+  pool.diskSet.membership.members.map(({ number, state }) => `${number} ${state}`);
 
 t.test('a disk is added to an open pool, and is there after the next start', async (t) => {
   const rig = await Rig.create(t);
@@ -132,21 +145,25 @@ t.test('a disk that was drained and unplugged is missed by nobody, and can be re
   t.ok(await reads(pool, 'file'));
 });
 
-t.test('a disk that was empty when it was last looked, and is offline now, is missed', { skip: longOnly }, async (t) => {
-  const rig = await Rig.create(t, 1);
-  const { pool, members } = await rig.open();
-  await mkdir(rig.disk(2));
-  await members.add({ directory: rig.disk(2), zone: undefined });
-  const report = async () => reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
-  t.match(await report(), { health: 'good', disks: [{}, { shards: 0 }] });
-  for (const name of ['a', 'b', 'c', 'd']) await write(pool, name);
-  await pool.namespace.syncAll();
-  await rename(rig.disk(2), join(rig.root, 'drawer'));
-  pool.diskSet.reportFailure(2, new OperatingError('ENODEV', 'it was unplugged'));
-  await members.setDraining(2, true);
-  t.match(await report(), { health: 'failing', disks: [{ state: 'online' }, { state: 'offline' }] });
-  t.notMatch((await report()).messages.join(), /Disk 2 is empty/);
-});
+t.test(
+  'a disk that was empty when it was last looked, and is offline now, is missed',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await Rig.create(t, 1);
+    const { pool, members } = await rig.open();
+    await mkdir(rig.disk(2));
+    await members.add({ directory: rig.disk(2), zone: undefined });
+    const report = async () => reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
+    t.match(await report(), { health: 'good', disks: [{}, { shards: 0 }] });
+    for (const name of ['a', 'b', 'c', 'd']) await write(pool, name);
+    await pool.namespace.syncAll();
+    await rename(rig.disk(2), join(rig.root, 'drawer'));
+    pool.diskSet.reportFailure(2, new OperatingError('ENODEV', 'it was unplugged'));
+    await members.setDraining(2, true);
+    t.match(await report(), { health: 'failing', disks: [{ state: 'online' }, { state: 'offline' }] });
+    t.notMatch((await report()).messages.join(), /Disk 2 is empty/);
+  },
+);
 
 t.test('the definition keeps each of several changes at one moment', async (t) => {
   const { folders } = await Rig.create(t, 1);
@@ -197,79 +214,94 @@ t.test('a vote moves before its disk is drained, and back into use when that is 
   t.equal(membersOf(pool)[1], '2 active');
 });
 
-t.test('a disk that promised itself to a start that came to nothing can vote after the next one', { skip: longOnly }, async (t) => {
-  const rig = await Rig.create(t, 7);
-  for (const number of [6, 7]) {
-    await mkdir(join(rig.disk(number), 'quorum'));
-    await putFile(join(rig.disk(number), voterPath(promiseName(50))), '');
-  }
-  const { pool, members } = await rig.open();
-  await members.setDraining(1, true);
-  t.same(voters(pool), [2, 3, 4, 5, 6]);
-});
+t.test(
+  'a disk that promised itself to a start that came to nothing can vote after the next one',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await Rig.create(t, 7);
+    for (const number of [6, 7]) {
+      await mkdir(join(rig.disk(number), 'quorum'));
+      await putFile(join(rig.disk(number), voterPath(promiseName(50))), '');
+    }
+    const { pool, members } = await rig.open();
+    await members.setDraining(1, true);
+    t.same(voters(pool), [2, 3, 4, 5, 6]);
+  },
+);
 
-t.test('a disk that was drained, taken back and filled is not called empty when it is drained again', { skip: longOnly }, async (t) => {
-  const rig = await Rig.create(t, 7);
-  const { pool, members } = await rig.open();
-  const isEmpty = async (): Promise<boolean> => {
+t.test(
+  'a disk that was drained, taken back and filled is not called empty when it is drained again',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await Rig.create(t, 7);
+    const { pool, members } = await rig.open();
+    const isEmpty = async (): Promise<boolean> => {
+      const { messages } = await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
+      return messages.some((message) => message.startsWith('Disk 1 is empty'));
+    };
+    await members.setDraining(1, true);
+    await pool.jobs.start('drain');
+    await until('it is drained', isEmpty);
+    await members.setDraining(1, false);
+    for (const name of ['a', 'b', 'c', 'd']) await write(pool, name);
+    await pool.namespace.syncAll();
+    await members.setDraining(1, true);
+    await pool.jobs.start('drain');
+    await pool.jobs.request('drain', 'pause');
+    t.equal(await isEmpty(), false);
+    await pool.jobs.request('drain', 'cancel');
+    t.equal(await isEmpty(), false, 'nor when that was cancelled');
+    await pool.jobs.start('drain');
+    await until('it is drained again', isEmpty);
+    t.equal((await measureDisks(pool.index, systemClock, () => undefined)).contents.get(1), undefined);
+  },
+);
+
+t.test(
+  'a drained disk gets new data while others are offline: it is not called empty, and stays while it is needed',
+  async (t) => {
+    const rig = await Rig.create(t, 7);
+    const { pool, members } = await rig.open();
+    const away = async (...numbers: number[]): Promise<void> => {
+      for (const number of numbers) await rename(rig.disk(number), `${rig.disk(number)}.away`);
+      await pool.diskSet.probeNow();
+    };
+    const isEmpty = async (): Promise<boolean> => {
+      const { messages } = await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
+      return messages.some((message) => message.startsWith('Disk 1 is empty'));
+    };
+    await away(2);
+    await members.setDraining(1, true);
+    await pool.jobs.start('drain');
+    await until('it is drained', isEmpty);
+    // Nothing asks for another drain before a disk comes or goes.
+    pool.jobs.start = () => Promise.resolve();
+    await write(pool, 'file');
+    await until('it is not called empty any more', async () => !(await isEmpty()));
+    await t.rejects(members.remove(1, false), { code: 'EBUSY', message: /is not empty yet/ });
+    await away(3, 4);
+    await t.rejects(members.remove(1, false), { code: 'EBUSY', message: /is needed/ });
+  },
+);
+
+t.test(
+  'a count that began before a disk was drained does not say that it was filled again',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await Rig.create(t, 7);
+    const { pool, members } = await rig.open();
+    await write(pool, 'file');
+    const before = must(await pool.contents.current(), 'it was counted');
+    const [number] = before.disks.keys();
+    await members.setDraining(must(number, 'a disk with a shard'), true);
+    await pool.jobs.start('drain');
+    await until('it is drained', async () => !pool.jobs.isActive('drain'));
+    // It took a while.
+    pool.contents.current = () => Promise.resolve({ ...before, countedAt: systemClock.now().seconds + 60 });
     const { messages } = await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
-    return messages.some((message) => message.startsWith('Disk 1 is empty'));
-  };
-  await members.setDraining(1, true);
-  await pool.jobs.start('drain');
-  await until('it is drained', isEmpty);
-  await members.setDraining(1, false);
-  for (const name of ['a', 'b', 'c', 'd']) await write(pool, name);
-  await pool.namespace.syncAll();
-  await members.setDraining(1, true);
-  await pool.jobs.start('drain');
-  await pool.jobs.request('drain', 'pause');
-  t.equal(await isEmpty(), false);
-  await pool.jobs.request('drain', 'cancel');
-  t.equal(await isEmpty(), false, 'nor when that was cancelled');
-  await pool.jobs.start('drain');
-  await until('it is drained again', isEmpty);
-  t.equal((await measureDisks(pool.index, systemClock, () => undefined)).contents.get(1), undefined);
-});
-
-t.test('a drained disk gets new data while others are offline: it is not called empty, and stays while it is needed', async (t) => {
-  const rig = await Rig.create(t, 7);
-  const { pool, members } = await rig.open();
-  const away = async (...numbers: number[]): Promise<void> => {
-    for (const number of numbers) await rename(rig.disk(number), `${rig.disk(number)}.away`);
-    await pool.diskSet.probeNow();
-  };
-  const isEmpty = async (): Promise<boolean> => {
-    const { messages } = await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
-    return messages.some((message) => message.startsWith('Disk 1 is empty'));
-  };
-  await away(2);
-  await members.setDraining(1, true);
-  await pool.jobs.start('drain');
-  await until('it is drained', isEmpty);
-  // Nothing asks for another drain before a disk comes or goes.
-  pool.jobs.start = () => Promise.resolve();
-  await write(pool, 'file');
-  await until('it is not called empty any more', async () => !(await isEmpty()));
-  await t.rejects(members.remove(1, false), { code: 'EBUSY', message: /is not empty yet/ });
-  await away(3, 4);
-  await t.rejects(members.remove(1, false), { code: 'EBUSY', message: /is needed/ });
-});
-
-t.test('a count that began before a disk was drained does not say that it was filled again', { skip: longOnly }, async (t) => {
-  const rig = await Rig.create(t, 7);
-  const { pool, members } = await rig.open();
-  await write(pool, 'file');
-  const before = must(await pool.contents.current(), 'it was counted');
-  const [number] = before.disks.keys();
-  await members.setDraining(must(number, 'a disk with a shard'), true);
-  await pool.jobs.start('drain');
-  await until('it is drained', async () => !pool.jobs.isActive('drain'));
-  // It took a while.
-  pool.contents.current = () => Promise.resolve({ ...before, countedAt: systemClock.now().seconds + 60 });
-  const { messages } = await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
-  t.same(messages, [`Disk ${number} is empty: remove it with "ostraka disk remove".`]);
-});
+    t.same(messages, [`Disk ${number} is empty: remove it with "ostraka disk remove".`]);
+  },
+);
 
 t.test('what is written while a drained disk is removed does not go there', async (t) => {
   const rig = await Rig.create(t, 7);
@@ -302,41 +334,48 @@ t.test('a disk that is drained is not replaced by one that the pool has already'
   t.match(await members.replace(1, { directory: rig.disk(8), zone: undefined }, false), { number: 8, state: 'active' });
 });
 
-t.test('a dead disk is replaced: its vote moves, it leaves when nothing names it, and its return changes nothing', async (t) => {
-  const rig = await Rig.create(t);
-  let { pool, members } = await rig.open();
-  await write(pool, 'file');
-  await pool.namespace.syncAll();
-  await rename(rig.disk(2), join(rig.root, 'gone'));
-  await pool.diskSet.probeNow();
-  await mkdir(rig.disk(7));
-  const member = await members.replace(2, { directory: rig.disk(7), zone: undefined }, false);
-  t.equal(member.number, 7);
-  t.same(voters(pool).includes(2), false);
-  t.equal(voters(pool).length, 5);
-  await t.rejects(members.replace(2, { directory: rig.disk(7), zone: undefined }, false), 'asked again, it is done');
-  t.notOk(membersOf(pool).some((text) => text.startsWith('8 ')));
-  t.ok(await reads(pool, 'file'));
-  await rig.close();
-  // It comes back: the others know better.
-  await rename(join(rig.root, 'gone'), rig.disk(2));
-  ({ pool, members } = await rig.open());
-  t.notOk(voters(pool).includes(2));
-  t.equal(pool.diskSet.disk(2), undefined, 'what was given up is not used again');
-  await until('it is rebuilt elsewhere', async () => {
-    await members.remove(2, true).catch(() => undefined);
-    return Promise.resolve(!membersOf(pool).some((text) => text.startsWith('2 ')));
-  });
-  t.ok(await reads(pool, 'file'));
-});
+t.test(
+  'a dead disk is replaced: its vote moves, it leaves when nothing names it, and its return changes nothing',
+  async (t) => {
+    const rig = await Rig.create(t);
+    let { pool, members } = await rig.open();
+    await write(pool, 'file');
+    await pool.namespace.syncAll();
+    await rename(rig.disk(2), join(rig.root, 'gone'));
+    await pool.diskSet.probeNow();
+    await mkdir(rig.disk(7));
+    const member = await members.replace(2, { directory: rig.disk(7), zone: undefined }, false);
+    t.equal(member.number, 7);
+    t.same(voters(pool).includes(2), false);
+    t.equal(voters(pool).length, 5);
+    await t.rejects(members.replace(2, { directory: rig.disk(7), zone: undefined }, false), 'asked again, it is done');
+    t.notOk(membersOf(pool).some((text) => text.startsWith('8 ')));
+    t.ok(await reads(pool, 'file'));
+    await rig.close();
+    // It comes back: the others know better.
+    await rename(join(rig.root, 'gone'), rig.disk(2));
+    ({ pool, members } = await rig.open());
+    t.notOk(voters(pool).includes(2));
+    t.equal(pool.diskSet.disk(2), undefined, 'what was given up is not used again');
+    await until('it is rebuilt elsewhere', async () => {
+      await members.remove(2, true).catch(() => undefined);
+      return Promise.resolve(!membersOf(pool).some((text) => text.startsWith('2 ')));
+    });
+    t.ok(await reads(pool, 'file'));
+  },
+);
 
 t.test('what a process that died left is finished by the next one', async (t) => {
   const rig = await Rig.create(t);
   let { pool } = await rig.open();
   // As after a crash between the change that gives a disk up and the move of its vote.
   const { membership } = pool.diskSet;
-  const failed = membership.members.map((member): Member => (member.number === 3 ? { ...member, state: 'failed' } : member));
-  await pool.diskSet.changeMembership({ ...membership, epoch: pool.log.epoch, members: failed }, () => Promise.resolve());
+  const failed = membership.members.map((member): Member =>
+    member.number === 3 ? { ...member, state: 'failed' } : member,
+  );
+  await pool.diskSet.changeMembership({ ...membership, epoch: pool.log.epoch, members: failed }, () =>
+    Promise.resolve(),
+  );
   await rig.close();
   ({ pool } = await rig.open());
   await until('the vote has moved, and the disk has left', () =>
@@ -373,12 +412,24 @@ t.test('which disk votes next', async (t) => {
   });
   const all = (): boolean => true;
   const spare = { voter: false };
-  t.same(nextVoterStep(pool(1, [member(1), member(2), member(3), member(4, spare)]), all), undefined, 'three are enough');
+  t.same(
+    nextVoterStep(pool(1, [member(1), member(2), member(3), member(4, spare)]), all),
+    undefined,
+    'three are enough',
+  );
   t.same(nextVoterStep(pool(1, [member(1), member(2), member(4, spare)]), all), { add: 4 });
-  t.same(nextVoterStep(pool(1, [member(1), member(2, { state: 'draining' }), member(3), member(4, spare)]), all), { add: 4 }, 'add first');
+  t.same(
+    nextVoterStep(pool(1, [member(1), member(2, { state: 'draining' }), member(3), member(4, spare)]), all),
+    { add: 4 },
+    'add first',
+  );
   const added = [member(1), member(2, { state: 'draining' }), member(3), member(4)];
   t.same(nextVoterStep(pool(1, added), all), { remove: 2 });
-  t.same(nextVoterStep(pool(1, [member(1), member(2, { state: 'failed' }), member(3)]), all), { remove: 2 }, 'the dead need no successor');
+  t.same(
+    nextVoterStep(pool(1, [member(1), member(2, { state: 'failed' }), member(3)]), all),
+    { remove: 2 },
+    'the dead need no successor',
+  );
   t.same(
     nextVoterStep(pool(1, [member(1), member(2, { state: 'draining' }), member(3)]), all),
     undefined,
@@ -386,7 +437,11 @@ t.test('which disk votes next', async (t) => {
   );
   t.same(nextVoterStep(pool(1, [member(1), member(2)]), all), { witness: true });
   const out = (number: number): boolean => number !== 4;
-  t.same(nextVoterStep(pool(1, [member(1), member(2), member(4, spare), member(5, spare)]), out), { add: 5 }, 'one that is in');
+  t.same(
+    nextVoterStep(pool(1, [member(1), member(2), member(4, spare), member(5, spare)]), out),
+    { add: 5 },
+    'one that is in',
+  );
   const zones = [
     member(1, { zone: 'a' }),
     member(2, { zone: 'b' }),
@@ -396,19 +451,22 @@ t.test('which disk votes next', async (t) => {
   t.same(nextVoterStep(pool(1, zones), all), { add: 4 }, 'zones alternate');
 });
 
-t.test('a change that is refused for want of a majority leaves nothing that the next start would believe', async (t) => {
-  const rig = await Rig.create(t, 2);
-  const { pool, members } = await rig.open();
-  await rename(rig.disk(2), `${rig.disk(2)}.away`);
-  await pool.diskSet.probeNow();
-  const witness = must(
-    pool.diskSet.membership.members.find(({ role }) => role === 'witness'),
-    'two disks have one',
-  );
-  await t.rejects(members.remove(witness.number, false), { code: 'EROFS' });
-  await rig.close();
-  t.equal((await rig.open()).pool.log.readOnlyReason, undefined);
-});
+t.test(
+  'a change that is refused for want of a majority leaves nothing that the next start would believe',
+  async (t) => {
+    const rig = await Rig.create(t, 2);
+    const { pool, members } = await rig.open();
+    await rename(rig.disk(2), `${rig.disk(2)}.away`);
+    await pool.diskSet.probeNow();
+    const witness = must(
+      pool.diskSet.membership.members.find(({ role }) => role === 'witness'),
+      'two disks have one',
+    );
+    await t.rejects(members.remove(witness.number, false), { code: 'EROFS' });
+    await rig.close();
+    t.equal((await rig.open()).pool.log.readOnlyReason, undefined);
+  },
+);
 
 t.test('a witness whose removal is refused stays in use', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 2);

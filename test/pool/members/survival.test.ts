@@ -1,4 +1,6 @@
-/** Tests the figure of what a pool survives against every placement, and the index's rise and move on real directories. */
+/**
+ * Tests the figure of what a pool survives against every placement, and the index's rise and move on real directories.
+ */
 import { randomBytes } from 'node:crypto';
 import { cp, mkdir, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -28,7 +30,15 @@ const votersOf = ({ members }: Membership): number[] => members.flatMap(({ voter
 function membershipOf(zones: string): Membership {
   const id = newUuid(seededRandom(1));
   const members = zones.split('').map((zone, at): Member => {
-    return { number: at + 1, id, role: 'data', state: 'active', voter: at < 3, zone: zone === '.' ? undefined : zone, directory: '/d' };
+    return {
+      number: at + 1,
+      id,
+      role: 'data',
+      state: 'active',
+      voter: at < 3,
+      zone: zone === '.' ? undefined : zone,
+      directory: '/d',
+    };
   });
   return { epoch: 1, version: 1, poolId: id, poolName: 'p', k: 2, m: 1, lastNumber: members.length, members };
 }
@@ -37,12 +47,14 @@ t.test('the figure is the most devices whose loss every placement survives', asy
   const random = seededRandom(1);
   for (let round = 0; round < 60; round++) {
     const deviceOf = NUMBERS.map(() => random.below(8));
-const m = random.below(4);
-const lost = NUMBERS.filter(() => random.below(10) === 0);
+    const m = random.below(4);
+    const lost = NUMBERS.filter(() => random.below(10) === 0);
     const devices = [...new Set(deviceOf)].map((device) => NUMBERS.filter((number) => deviceOf[number - 1] === device));
     const survives = (count: number): boolean =>
       combinations(devices, count).every((failed) =>
-        combinations(NUMBERS, 2 + m).every((blob) => blob.filter((disk) => [...lost, ...failed.flat()].includes(disk)).length <= m),
+        combinations(NUMBERS, 2 + m).every(
+          (blob) => blob.filter((disk) => [...lost, ...failed.flat()].includes(disk)).length <= m,
+        ),
       );
     const domains = new FailureDomains(membershipOf('......').members, devices);
     t.equal(
@@ -57,7 +69,9 @@ t.test('votes leave a crowded zone, and move to a group only if the index is as 
   const chooses = (number: number): boolean => number > 3 && number < 7;
   t.same(votersOf(settledVoters(membershipOf('......'), isIn, chooses)), [4, 5, 6]);
   t.match(settledVoters(membershipOf('.....'), isIn, (number) => number === 4 || number === 5).members.slice(2), [
-    { voter: false }, { voter: true }, { voter: true },
+    { voter: false },
+    { voter: true },
+    { voter: true },
     { voter: true, role: 'witness' },
   ]);
   const place =
@@ -85,12 +99,27 @@ t.test('a pool grows from one disk, moves its index, and loses its first disk', 
   await ask(pool, { verb: 'class-define', name: 'SAFE', code: '1+1' });
   await rig.close(pool);
   pool = await rig.open();
-  t.match(await statusOf(pool), { code: '1+0', disks_may_fail: 0, index: { survives_now: 1 } }, 'STANDARD keeps its code');
+  t.match(
+    await statusOf(pool),
+    { code: '1+0', disks_may_fail: 0, index: { survives_now: 1 } },
+    'STANDARD keeps its code',
+  );
 
   await pool.namespace.classes.define({ ...pool.namespace.classes.defined.get(), k: 2, m: 1 });
-  const before = { lost: [], shared: [], counted: await pool.contents.current(), damaged: { endangered: 0, lost: 0, spare: new Map() } };
-  t.match(await reportClasses(pool, before), { status: { disks_may_fail: 0 }, facts: { shortfalls: [/survives no lost disk/] } });
-  t.match((await reportClasses(pool, { ...before, counted: undefined })).status, { disks_may_fail: 0, survival: { known: false } });
+  const before = {
+    lost: [],
+    shared: [],
+    counted: await pool.contents.current(),
+    damaged: { endangered: 0, lost: 0, spare: new Map() },
+  };
+  t.match(await reportClasses(pool, before), {
+    status: { disks_may_fail: 0 },
+    facts: { shortfalls: [/survives no lost disk/] },
+  });
+  t.match((await reportClasses(pool, { ...before, counted: undefined })).status, {
+    disks_may_fail: 0,
+    survival: { known: false },
+  });
   await pool.jobs.start('convert');
   await until('the data is converted', async () => (await statusOf(pool)).disks_may_fail === 1);
   t.match(await statusOf(pool), { health: 'good', survival: { on_one_device: true } });
@@ -101,10 +130,15 @@ t.test('a pool grows from one disk, moves its index, and loses its first disk', 
   await pool.services?.renewal.coverNow();
   await ask(pool, { verb: 'index-place', group: 'ssd' });
   const newest = async (disk: string): Promise<string> => (await readdir(join(disk, 'snapshots'))).sort().at(-1) ?? '';
-  t.ok((await newest(first)) > (await newest(`${first}-d`).catch(() => '')), 'the newest index backup is on a disk without a vote');
+  t.ok(
+    (await newest(first)) > (await newest(`${first}-d`).catch(() => '')),
+    'the newest index backup is on a disk without a vote',
+  );
   t.same(votersOf(pool.diskSet.membership), [4, 5, 6]);
   const times = async (): Promise<number[]> =>
-    Promise.all((await readdir(join(first, 'quorum'))).map(async (name) => (await stat(join(first, 'quorum', name))).mtimeMs));
+    Promise.all(
+      (await readdir(join(first, 'quorum'))).map(async (name) => (await stat(join(first, 'quorum', name))).mtimeMs),
+    );
   const idle = await times();
   await writeFile(pool, 'later', content).then(() => pool.namespace.syncAll());
   t.same(await times(), idle, 'a former voter gets no change');
@@ -119,7 +153,7 @@ t.test('heal finds what an outdated copy of a disk lacks, and secrets count too'
   const rig = await PoolRig.create(t, 3);
   let pool = await rig.open();
   const segments = join(rig.disks()[0] ?? '', 'segments');
-const copy = join(rig.root, 'copy');
+  const copy = join(rig.root, 'copy');
   for (const name of ['a', 'b', 'c']) {
     await writeFile(pool, name, randomBytes(300_000)).then(() => pool.namespace.syncAll());
     if (name === 'a') await cp(segments, copy, { recursive: true });
@@ -134,7 +168,13 @@ const copy = join(rig.root, 'copy');
   await ask(pool, { verb: 'class-define', name: 'SAFE', code: '1+2' });
   await pool.secrets.seal('a secret');
   const survives = async (shared: number[][]) =>
-    (await reportClasses(pool, { lost: [], shared, counted: undefined, damaged: { endangered: 0, lost: 0, spare: new Map() } })).status
-      .index?.survives;
+    (
+      await reportClasses(pool, {
+        lost: [],
+        shared,
+        counted: undefined,
+        damaged: { endangered: 0, lost: 0, spare: new Map() },
+      })
+    ).status.index?.survives;
   t.same([await survives([]), await survives([[SYSTEM_DISK, 1]])], [2, 1]);
 });

@@ -1,4 +1,7 @@
-/** Tests that an encrypted pool's index is checked, recovered and imported, and that a wrong key is not taken for damage. */
+/**
+ * Tests that an encrypted pool's index is checked, recovered and imported, and that a wrong key is not taken for
+ * damage.
+ */
 import { readdir, readFile as readBytes, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -67,7 +70,7 @@ t.test('a scrub verifies the logs, the replicas and the index backups', async (t
 
 t.test('a wrong or missing key changes nothing', async (t) => {
   const { keys } = rig;
-const before = await allFiles();
+  const before = await allFiles();
   for (rig.keys of [otherKeys, undefined]) await t.rejects(rig.open(), { code: 'EACCES' });
   rig.keys = keys;
   t.same(
@@ -83,15 +86,19 @@ t.test('replicas with an altered page are rebuilt from another', async (t) => {
   t.ok(rig.warnings.includes('a replica of the index is damaged'));
 });
 
-t.test('the index comes back from a voter, a backup and an export, but not from plaintext', { skip: longOnly }, async (t) => {
-  for (const [lost, source] of [
-    [2, { kind: 'survivor' }],
-    [3, { kind: 'latest' }],
-    [0, { kind: 'import', path: sealed }],
-  ] as const) {
-    for (const disk of rig.disks(lost)) await rm(join(disk, 'quorum'), { recursive: true });
-    await recover(source);
-    t.equal(await content(), 'kept', source.kind);
-  }
-  await t.rejects(recover({ kind: 'import', path: plain }), { code: 'EBADMSG', message: /unencrypted index/ });
-});
+t.test(
+  'the index comes back from a voter, a backup and an export, but not from plaintext',
+  { skip: longOnly },
+  async (t) => {
+    for (const [lost, source] of [
+      [2, { kind: 'survivor' }],
+      [3, { kind: 'latest' }],
+      [0, { kind: 'import', path: sealed }],
+    ] as const) {
+      for (const disk of rig.disks(lost)) await rm(join(disk, 'quorum'), { recursive: true });
+      await recover(source);
+      t.equal(await content(), 'kept', source.kind);
+    }
+    await t.rejects(recover({ kind: 'import', path: plain }), { code: 'EBADMSG', message: /unencrypted index/ });
+  },
+);

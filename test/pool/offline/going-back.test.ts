@@ -1,4 +1,7 @@
-/** Tests that a return to an older index loses no unchanged file, frees nothing before the operator decides, and repeats no number (I14). */
+/**
+ * Tests that a return to an older index loses no unchanged file, frees nothing before the operator decides, and repeats
+ * no number (I14).
+ */
 import { cp, mkdir, readdir, rename, rm, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -52,7 +55,13 @@ async function loseVoters(rig: PoolRig, count = 3): Promise<void> {
 }
 
 async function recover(rig: PoolRig, source: RecoverySource): Promise<object> {
-  const recovery = new Recovery({ ...rig, definition: await readDefinition(rig.folders, 'p'), source, log: quiet, progress: quiet });
+  const recovery = new Recovery({
+    ...rig,
+    definition: await readDefinition(rig.folders, 'p'),
+    source,
+    log: quiet,
+    progress: quiet,
+  });
   const { from, warnings } = await recovery.plan();
   return { from, warnings, ...(await recovery.carryOut()) };
 }
@@ -94,81 +103,105 @@ t.test('converted and repacked files survive a recovery from the backup before',
   t.ok((await readFile(pool, 'small0')).equals(pattern(9000, 0)));
 });
 
-t.test('deduplicated files survive a recovery from the backup before, and from the one that the job writes', async (t) => {
-  const rig = await PoolRig.create(t, 3);
-  let pool = await rig.open();
-  const chunk = pattern(2 ** 20, 2);
-  const small = Object.fromEntries(Array.from({ length: 20 }, (_, at) => [`small${at}`, pattern(9000, at + 4)]));
-  const files = Object.entries({ whole: content, part: Buffer.concat([chunk, pattern(300_000, 3)]), ...small });
-  const writeAll = async (suffix: string): Promise<void> => {
-    for (const [name, data] of files) await writeFile(pool, name + suffix, name === 'part' && suffix !== '' ? chunk : data);
-    await pool.namespace.packer.packAll();
-  };
-  const recoverAndRead = async (): Promise<void> => {
-    await freeAll(pool);
-    await checkRows(pool.index);
-    await rig.close(pool);
-    await loseVoters(rig);
-    t.has(await recover(rig, { kind: 'latest' }), { lostBlobCount: 0 });
-    pool = await rig.open();
-    for (const [name, data] of files) t.ok((await readFile(pool, name)).equals(data), name);
-  };
-  const shared = { freedBytes: content.length + chunk.length + 20 * 9000 };
-  await pool.services?.renewal.stop();
-  for (const suffix of ['.original', '']) await writeAll(suffix);
-  await backUp(pool);
-  // A run that the setting has started leaves the next backup to the renewal.
-  t.has(await runJob(pool, 'dedup', { automatic: true }), shared);
-  await recoverAndRead();
-  if (longOnly !== false) return;
+t.test(
+  'deduplicated files survive a recovery from the backup before, and from the one that the job writes',
+  async (t) => {
+    const rig = await PoolRig.create(t, 3);
+    let pool = await rig.open();
+    const chunk = pattern(2 ** 20, 2);
+    const small = Object.fromEntries(Array.from({ length: 20 }, (_, at) => [`small${at}`, pattern(9000, at + 4)]));
+    const files = Object.entries({ whole: content, part: Buffer.concat([chunk, pattern(300_000, 3)]), ...small });
+    const writeAll = async (suffix: string): Promise<void> => {
+      for (const [name, data] of files) {
+        await writeFile(pool, name + suffix, name === 'part' && suffix !== '' ? chunk : data);
+      }
+      await pool.namespace.packer.packAll();
+    };
+    const recoverAndRead = async (): Promise<void> => {
+      await freeAll(pool);
+      await checkRows(pool.index);
+      await rig.close(pool);
+      await loseVoters(rig);
+      t.has(await recover(rig, { kind: 'latest' }), { lostBlobCount: 0 });
+      pool = await rig.open();
+      for (const [name, data] of files) t.ok((await readFile(pool, name)).equals(data), name);
+    };
+    const shared = { freedBytes: content.length + chunk.length + 20 * 9000 };
+    await pool.services?.renewal.stop();
+    for (const suffix of ['.original', '']) await writeAll(suffix);
+    await backUp(pool);
+    // A run that the setting has started leaves the next backup to the renewal.
+    t.has(await runJob(pool, 'dedup', { automatic: true }), shared);
+    await recoverAndRead();
+    if (longOnly !== false) return;
 
-  await t.rejects(runJob(pool, 'dedup'), /frees nothing until/);
-  await rig.close(pool);
-  await discardUnknownData({ ...rig, definition: await readDefinition(rig.folders, 'p'), log: quiet, progress: quiet });
-  pool = await rig.open();
-  await backUp(pool);
-  t.has(await runJob(pool, 'dedup'), shared, 'the older index knows nothing of the first run');
-  t.equal(await blobCount(pool), 4, 'the originals and the unique part remain');
-  for (const [name] of files) await pool.namespace.unlink(1, `${name}.original`);
-  await recoverAndRead();
-});
+    await t.rejects(runJob(pool, 'dedup'), /frees nothing until/);
+    await rig.close(pool);
+    await discardUnknownData({
+      ...rig,
+      definition: await readDefinition(rig.folders, 'p'),
+      log: quiet,
+      progress: quiet,
+    });
+    pool = await rig.open();
+    await backUp(pool);
+    t.has(await runJob(pool, 'dedup'), shared, 'the older index knows nothing of the first run');
+    t.equal(await blobCount(pool), 4, 'the originals and the unique part remain');
+    for (const [name] of files) await pool.namespace.unlink(1, `${name}.original`);
+    await recoverAndRead();
+  },
+);
 
 async function created(pool: Pool, name: string): Promise<[number, number]> {
   const { attributes, handle } = await pool.namespace.create(1, name, 0o644, O_RDWR, caller);
   return [attributes.ino, handle];
 }
 
-t.test('a write that needs the space of kept blobs gets it after a new backup, and not without one', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t, 3);
-  let pool = await rig.open();
-  const { namespace } = pool;
-  const first = await writeFile(pool, 'first', content);
-const second = await writeFile(pool, 'second', content);
-  const daily = await backUp(pool);
-  for (const ino of [first, second]) {
-    await convert(pool, ino);
-    await until('the old blob is freed', async () => !(await namespace.space.reclaimer()) && !(await namespace.space.keptReclaimer()));
-    t.equal(await blobCount(pool), 2);
-  }
-  t.match(await backupsOf(rig), { length: 2, 0: daily }, 'the second new backup has replaced the first');
-  await checkRows(pool.index);
+t.test(
+  'a write that needs the space of kept blobs gets it after a new backup, and not without one',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t, 3);
+    let pool = await rig.open();
+    const { namespace } = pool;
+    const first = await writeFile(pool, 'first', content);
+    const second = await writeFile(pool, 'second', content);
+    const daily = await backUp(pool);
+    for (const ino of [first, second]) {
+      await convert(pool, ino);
+      await until(
+        'the old blob is freed',
+        async () => !(await namespace.space.reclaimer()) && !(await namespace.space.keptReclaimer()),
+      );
+      t.equal(await blobCount(pool), 2);
+    }
+    t.match(await backupsOf(rig), { length: 2, 0: daily }, 'the second new backup has replaced the first');
+    await checkRows(pool.index);
 
-  for (const { disk } of pool.diskSet.members())
-    if (disk !== undefined) disk.makeDirectory = () => Promise.reject(new OperatingError('ENOSPC', 'the disk is full'));
-  await namespace.classes.set(first, 'STANDARD');
-  await runJob(pool, 'convert');
-  await namespace.space.reclaimer();
-  await namespace.space.keptReclaimer();
-  t.ok(await namespace.kept.any());
-  t.match(pool.namespace.tasks.failing(), [{ service: /index backup/, error: { code: 'ENOSPC' } }]);
-  await rig.close(pool);
+    for (const { disk } of pool.diskSet.members()) {
+      if (disk !== undefined) {
+        disk.makeDirectory = () => Promise.reject(new OperatingError('ENOSPC', 'the disk is full'));
+      }
+    }
+    await namespace.classes.set(first, 'STANDARD');
+    await runJob(pool, 'convert');
+    await namespace.space.reclaimer();
+    await namespace.space.keptReclaimer();
+    t.ok(await namespace.kept.any());
+    t.match(pool.namespace.tasks.failing(), [{ service: /index backup/, error: { code: 'ENOSPC' } }]);
+    await rig.close(pool);
 
-  await loseVoters(rig);
-  t.has(await recover(rig, { kind: 'latest' }), { lostBlobCount: 0 }, 'the blobs that this backup had kept are not missed');
-  pool = await rig.open();
-  for (const name of ['first', 'second']) t.ok((await readFile(pool, name)).equals(content));
-  await checkRows(pool.index);
-});
+    await loseVoters(rig);
+    t.has(
+      await recover(rig, { kind: 'latest' }),
+      { lostBlobCount: 0 },
+      'the blobs that this backup had kept are not missed',
+    );
+    pool = await rig.open();
+    for (const name of ['first', 'second']) t.ok((await readFile(pool, name)).equals(content));
+    await checkRows(pool.index);
+  },
+);
 
 t.test('new small files are packed, and new data is converted, without any blob being kept', async (t) => {
   const pool = await (await PoolRig.create(t, 3)).open();
@@ -184,15 +217,16 @@ t.test('new small files are packed, and new data is converted, without any blob 
 t.test('an imported index frees nothing that the newer one knew, until the operator has decided', async (t) => {
   const rig = await PoolRig.create(t, 3);
   const older = join(rig.root, 'older');
-const newer = join(rig.root, 'newer');
+  const newer = join(rig.root, 'newer');
   let pool = await rig.open();
   await pool.changeSettings({ snapshotKeep: 1 });
   await writeFile(pool, 'early', content);
   // The older index has the first blobs of this file only as those of an unfinished write.
   const unfinished = pattern(pool.storage.blobBytesMax + 2 ** 20, 2);
   const [ino, handle] = await created(pool, 'unfinished');
-  for (let at = 0; at < unfinished.length; at += 2 ** 20)
+  for (let at = 0; at < unfinished.length; at += 2 ** 20) {
     await pool.namespace.write(ino, handle, at, unfinished.subarray(at, at + 2 ** 20), caller);
+  }
   await until('a blob is staged', async () => (await blobCount(pool)) > 1, 30_000, 1);
   await runJob(pool, 'export', { path: older });
   await pool.namespace.flush(ino, handle);
@@ -218,7 +252,11 @@ const newer = join(rig.root, 'newer');
   t.match(await backupsOf(rig), { length: 2, 0: beforeImport }, 'the backup of the newer index does not expire');
   await rig.close(pool);
 
-  t.has(await recover(rig, { kind: 'import', path: newer }), { lostBlobCount: 0, unknownBlobs: 0 }, 'only newer data was freed');
+  t.has(
+    await recover(rig, { kind: 'import', path: newer }),
+    { lostBlobCount: 0, unknownBlobs: 0 },
+    'only newer data was freed',
+  );
   await discardUnknownData({ ...rig, definition: await readDefinition(rig.folders, 'p'), log: quiet, progress: quiet });
   pool = await rig.open();
   t.equal(pool.namespace.gate.undecided, false);
@@ -229,66 +267,84 @@ const newer = join(rig.root, 'newer');
   t.same(await pool.index.scan(tableRange(TABLES.free, 1)), []);
 });
 
-t.test('two recoveries from one backup repeat neither inode numbers nor change counts', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t, 3);
-  let pool = await rig.open();
-  await pool.namespace.objects.changes.first('s3', async () => undefined);
-  const ino = await writeFile(pool, 'file', Buffer.from('first'));
-  await backUp(pool);
-  const inos = new Set<number>();
-const counts = new Set<number | undefined>();
-  for (let round = 0; ; round++) {
-    inos.add(await writeFile(pool, 'new', Buffer.from('new')));
-    const handle = await pool.namespace.open(ino, O_RDWR, caller);
-    await pool.namespace.write(ino, handle, 0, Buffer.from(`round ${round}`), caller);
-    await pool.namespace.flush(ino, handle);
-    counts.add((await pool.namespace.metadataStore.inode(ino))?.changes);
+t.test(
+  'two recoveries from one backup repeat neither inode numbers nor change counts',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t, 3);
+    let pool = await rig.open();
+    await pool.namespace.objects.changes.first('s3', async () => undefined);
+    const ino = await writeFile(pool, 'file', Buffer.from('first'));
+    await backUp(pool);
+    const inos = new Set<number>();
+    const counts = new Set<number | undefined>();
+    for (let round = 0; ; round++) {
+      inos.add(await writeFile(pool, 'new', Buffer.from('new')));
+      const handle = await pool.namespace.open(ino, O_RDWR, caller);
+      await pool.namespace.write(ino, handle, 0, Buffer.from(`round ${round}`), caller);
+      await pool.namespace.flush(ino, handle);
+      counts.add((await pool.namespace.metadataStore.inode(ino))?.changes);
+      await rig.close(pool);
+      if (round === 2) break;
+      await loseVoters(rig);
+      await recover(rig, { kind: 'latest' });
+      pool = await rig.open();
+    }
+    t.same([inos.size, counts.size], [3, 3]);
+  },
+);
+
+t.test(
+  'a disk that holds the newest backup is replaced, and the backup is written again',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t, 3);
+    const pool = await rig.open();
+    await backUp(pool);
+    const directory = join(rig.root, 'disk3');
+    await mkdir(directory);
+    await ask(
+      pool,
+      { verb: 'disk-replace', disk: '1', directory, force: false },
+      { clock: systemClock, checkNewDisk: async () => [] },
+    );
+    await t.resolves(until('there is a second backup', async () => (await backupsOf(rig)).length > 1, 120_000));
+  },
+);
+
+t.test(
+  'a recovery takes the newest state that exists, and names a newer one that it leaves',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t, 3);
+    const voter = join(rig.root, 'disk2', 'quorum');
+    let pool = await rig.open();
+    const old = await backUp(pool);
+    await writeFile(pool, 'early', content);
     await rig.close(pool);
-    if (round === 2) break;
-    await loseVoters(rig);
-    await recover(rig, { kind: 'latest' });
+    await cp(voter, `${voter}.old`, { recursive: true });
     pool = await rig.open();
-  }
-  t.same([inos.size, counts.size], [3, 3]);
-});
+    await writeFile(pool, 'late', content);
+    const newest = await backUp(pool);
+    await rig.close(pool);
+    const holders = rig.disks(2).map((disk) => join(disk, 'snapshots'));
+    // The clock was set back before the newest backup.
+    const misdated = backupName(86_400, 1);
+    for (const folder of holders) await rename(join(folder, newest), join(folder, misdated));
+    await loseVoters(rig);
+    await rename(`${voter}.old`, voter);
+    await rm(join(rig.folders.state, 'working'), { recursive: true });
 
-t.test('a disk that holds the newest backup is replaced, and the backup is written again', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t, 3);
-  const pool = await rig.open();
-  await backUp(pool);
-  const directory = join(rig.root, 'disk3');
-  await mkdir(directory);
-  await ask(pool, { verb: 'disk-replace', disk: '1', directory, force: false }, { clock: systemClock, checkNewDisk: async () => [] });
-  await t.resolves(until('there is a second backup', async () => (await backupsOf(rig)).length > 1, 120_000));
-});
-
-t.test('a recovery takes the newest state that exists, and names a newer one that it leaves', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t, 3);
-  const voter = join(rig.root, 'disk2', 'quorum');
-  let pool = await rig.open();
-  const old = await backUp(pool);
-  await writeFile(pool, 'early', content);
-  await rig.close(pool);
-  await cp(voter, `${voter}.old`, { recursive: true });
-  pool = await rig.open();
-  await writeFile(pool, 'late', content);
-  const newest = await backUp(pool);
-  await rig.close(pool);
-  const holders = rig.disks(2).map((disk) => join(disk, 'snapshots'));
-  // The clock was set back before the newest backup.
-  const misdated = backupName(86_400, 1);
-  for (const folder of holders) await rename(join(folder, newest), join(folder, misdated));
-  await loseVoters(rig);
-  await rename(`${voter}.old`, voter);
-  await rm(join(rig.folders.state, 'working'), { recursive: true });
-
-  const definition = await readDefinition(rig.folders, 'p');
-  const plan = (source: RecoverySource): Promise<object> =>
-    new Recovery({ ...rig, definition, source, log: quiet, progress: quiet }).plan();
-  t.match(await plan({ kind: 'survivor' }), { from: misdated });
-  t.match(await plan({ kind: 'latest' }), { from: misdated, warnings: { length: 0 } });
-  t.match(await plan({ kind: 'file', path: join(holders[0] ?? '', old) }), { warnings: [/remaining voter/, /newer index backup/] });
-  for (const folder of holders) await truncate(join(folder, misdated), 300);
-  t.match(await plan({ kind: 'latest' }), { from: old, warnings: [/cannot be used/, /remaining voter/] });
-  t.match(await recover(rig, { kind: 'survivor' }), { from: 'remaining voter', warnings: [/cannot be used/] });
-});
+    const definition = await readDefinition(rig.folders, 'p');
+    const plan = (source: RecoverySource): Promise<object> =>
+      new Recovery({ ...rig, definition, source, log: quiet, progress: quiet }).plan();
+    t.match(await plan({ kind: 'survivor' }), { from: misdated });
+    t.match(await plan({ kind: 'latest' }), { from: misdated, warnings: { length: 0 } });
+    t.match(await plan({ kind: 'file', path: join(holders[0] ?? '', old) }), {
+      warnings: [/remaining voter/, /newer index backup/],
+    });
+    for (const folder of holders) await truncate(join(folder, misdated), 300);
+    t.match(await plan({ kind: 'latest' }), { from: old, warnings: [/cannot be used/, /remaining voter/] });
+    t.match(await recover(rig, { kind: 'survivor' }), { from: 'remaining voter', warnings: [/cannot be used/] });
+  },
+);

@@ -1,4 +1,6 @@
-/** Interrupts a recovery at each point, and checks that the pool serves and frees nothing until a recovery has finished. */
+/**
+ * Interrupts a recovery at each point, and checks that the pool serves and frees nothing until a recovery has finished.
+ */
 import t from 'tap';
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -8,7 +10,12 @@ import { fileURLToPath } from 'node:url';
 import { must } from '../../../src/base/assert.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
-import { discardUnknownData, Recovery, type RecoveryReport, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
+import {
+  discardUnknownData,
+  Recovery,
+  type RecoveryReport,
+  type RecoverySource,
+} from '../../../src/pool/offline/recover-pool.js';
 import { aboutView, writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import { backupName } from '../../../src/engine/durability/recover/index-backups.js';
 import { freeStranded, type StrandedReport } from '../../../src/engine/durability/space/orphans.js';
@@ -27,7 +34,11 @@ const big = pattern(9_000_000, 3);
 const CUT = new Error('cut off here');
 
 /** Runs a recovery. It is interrupted at the first step for which `cut` returns true, and otherwise completes. */
-async function recover(rig: PoolRig, source: RecoverySource, cut: (step: string) => boolean = () => false): Promise<RecoveryReport> {
+async function recover(
+  rig: PoolRig,
+  source: RecoverySource,
+  cut: (step: string) => boolean = () => false,
+): Promise<RecoveryReport> {
   const definition = await readDefinition(rig.folders, 'p');
   let planned = false;
   const progress = (step: string): void => {
@@ -63,7 +74,9 @@ async function look(rig: PoolRig): Promise<string> {
 
 async function votersOf(rig: PoolRig): Promise<string[]> {
   const found: string[] = [];
-  for (const disk of rig.disks()) if ((await readdir(disk)).includes('quorum')) found.push(disk);
+  for (const disk of rig.disks()) {
+    if ((await readdir(disk)).includes('quorum')) found.push(disk);
+  }
   return found;
 }
 
@@ -88,7 +101,15 @@ async function exportTo(pool: Pool, path: string): Promise<void> {
 /** What a start does some seconds later. */
 async function search(pool: Pool): Promise<StrandedReport> {
   const { index, storage, namespace, diskSet } = pool;
-  return freeStranded({ index, storage, namespace, diskSet, clock: systemClock, log: () => undefined, stopped: () => false });
+  return freeStranded({
+    index,
+    storage,
+    namespace,
+    diskSet,
+    clock: systemClock,
+    log: () => undefined,
+    stopped: () => false,
+  });
 }
 
 t.test('new voters are made, and that is cut off at any step', async (t) => {
@@ -101,7 +122,11 @@ t.test('new voters are made, and that is cut off at any step', async (t) => {
   t.equal(await look(rig), 'the most up-to-date remaining voter');
 
   const isRefused = async (when: string): Promise<void> => {
-    await t.rejects(rig.open(), { code: 'EIO', message: /restoration of the index .* was interrupted/ }, `${when}: not served`);
+    await t.rejects(
+      rig.open(),
+      { code: 'EIO', message: /restoration of the index .* was interrupted/ },
+      `${when}: not served`,
+    );
     t.equal(await look(rig), 'the copy that the interrupted recovery made', `${when}: looked at`);
   };
   // The first one after the voters are new, and before anything is in their index.
@@ -126,25 +151,29 @@ t.test('new voters are made, and that is cut off at any step', async (t) => {
   await t.rejects(recover(rig, { kind: 'survivor' }), { code: 'EALREADY' });
 });
 
-t.test('an import that was cut off does not go on from what somebody had looked at before', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t);
-  const pool = await rig.open();
-  await writeFile(pool, 'early', Buffer.from('early'));
-  // This file stands for the leftover of an old, interrupted inspection.
-  await exportTo(pool, join(rig.folders.state, 'recover-p.ostraka'));
-  await writeFile(pool, 'late', big);
-  const path = join(rig.root, 'export');
-  await exportTo(pool, path);
-  await rig.close(pool);
+t.test(
+  'an import that was cut off does not go on from what somebody had looked at before',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t);
+    const pool = await rig.open();
+    await writeFile(pool, 'early', Buffer.from('early'));
+    // This file stands for the leftover of an old, interrupted inspection.
+    await exportTo(pool, join(rig.folders.state, 'recover-p.ostraka'));
+    await writeFile(pool, 'late', big);
+    const path = join(rig.root, 'export');
+    await exportTo(pool, path);
+    await rig.close(pool);
 
-  await t.rejects(recover(rig, { kind: 'import', path }, before('Restoring rows')), CUT);
-  await t.rejects(rig.open(), { code: 'EIO' });
-  await t.rejects(look(rig), { code: 'EIO', message: /no copy of its source exists/ });
-  await recover(rig, { kind: 'import', path });
-  const again = await rig.open();
-  t.ok((await readFile(again, 'late')).equals(big));
-  await rig.close(again);
-});
+    await t.rejects(recover(rig, { kind: 'import', path }, before('Restoring rows')), CUT);
+    await t.rejects(rig.open(), { code: 'EIO' });
+    await t.rejects(look(rig), { code: 'EIO', message: /no copy of its source exists/ });
+    await recover(rig, { kind: 'import', path });
+    const again = await rig.open();
+    t.ok((await readFile(again, 'late')).equals(big));
+    await rig.close(again);
+  },
+);
 
 t.test('a disk that went on alone for some days returns after a recovery without it', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 2);
@@ -192,8 +221,9 @@ t.test(
     await exportTo(pool, path);
     // As compaction does.
     const rebuilder = new Rebuilder({ ...pool, clock: systemClock });
-    for await (const { blobs } of surveyBlobs(pool.index, systemClock))
+    for await (const { blobs } of surveyBlobs(pool.index, systemClock)) {
       for (const { location } of blobs) await rebuilder.rebuild(location, [0, 1, 2, 3, 4, 5]);
+    }
     await pool.index.durable();
     const { index } = pool;
     await until('the old places are freed', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
@@ -214,9 +244,13 @@ t.test(
 
 t.test('disks that may have the last changes are lost: on without these', async (t) => {
   const rig = await PoolRig.create(t);
-  const written = await run(process.execPath, [fileURLToPath(new URL('../../daemon/killed-writer.js', import.meta.url)), rig.root], {
-    mayFail: true,
-  });
+  const written = await run(
+    process.execPath,
+    [fileURLToPath(new URL('../../daemon/killed-writer.js', import.meta.url)), rig.root],
+    {
+      mayFail: true,
+    },
+  );
   t.match(written.stdout, /^large small0 /);
   for (const at of [0, 1, 5]) await rename(join(rig.root, `disk${at}`), join(rig.root, `disk${at}.lost`));
   const before = await rig.open();
@@ -229,63 +263,82 @@ t.test('disks that may have the last changes are lost: on without these', async 
   await rig.close(pool);
 });
 
-t.test('a majority of the voters can only be read: on with the disks that can be written', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t);
-  let pool = await rig.open();
-  await writeFile(pool, 'big', big);
-  await rig.close(pool);
-  const still = (await votersOf(rig)).slice(0, 3);
-  for (const disk of still) await run('mount', ['--bind', disk, disk]);
-  try {
-    for (const disk of still) await run('mount', ['-o', 'remount,bind,ro', disk]);
-    t.match(await recover(rig, { kind: 'survivor' }), { lostFiles: [] });
+t.test(
+  'a majority of the voters can only be read: on with the disks that can be written',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t);
+    let pool = await rig.open();
+    await writeFile(pool, 'big', big);
+    await rig.close(pool);
+    const still = (await votersOf(rig)).slice(0, 3);
+    for (const disk of still) await run('mount', ['--bind', disk, disk]);
+    try {
+      for (const disk of still) await run('mount', ['-o', 'remount,bind,ro', disk]);
+      t.match(await recover(rig, { kind: 'survivor' }), { lostFiles: [] });
+      pool = await rig.open();
+      t.equal(pool.readOnlyReason, undefined);
+      t.ok((await readFile(pool, 'big')).equals(big));
+      await rig.close(pool);
+    } finally {
+      for (const disk of still) await run('umount', ['-l', disk]);
+    }
     pool = await rig.open();
-    t.equal(pool.readOnlyReason, undefined);
+    await until('the others follow', () =>
+      Promise.resolve(pool.log.voters().filter(({ state }) => state === 'online').length === 5),
+    );
     t.ok((await readFile(pool, 'big')).equals(big));
     await rig.close(pool);
-  } finally {
-    for (const disk of still) await run('umount', ['-l', disk]);
-  }
-  pool = await rig.open();
-  await until('the others follow', () => Promise.resolve(pool.log.voters().filter(({ state }) => state === 'online').length === 5));
-  t.ok((await readFile(pool, 'big')).equals(big));
-  await rig.close(pool);
-});
+  },
+);
 
-t.test('a recovery that came to nothing leaves nothing that a later one takes for its source', { skip: longOnly }, async (t) => {
-  const rig = await PoolRig.create(t);
-  await rig.close(await rig.open());
-  const away = (await votersOf(rig)).slice(0, 3);
-  for (const disk of away) await rename(join(disk, 'quorum'), join(disk, 'away'));
-  await t.rejects(recover(rig, { kind: 'survivor' }, before('Creating new voters')), CUT);
-  // The others are found, and all is well for a year.
-  for (const disk of away) await rename(join(disk, 'away'), join(disk, 'quorum'));
-  const pool = await rig.open();
-  const path = join(rig.root, 'export');
-  await exportTo(pool, path);
-  await rig.close(pool);
-  await t.rejects(recover(rig, { kind: 'import', path }, before('Restoring rows')), CUT);
-  await t.rejects(look(rig), { code: 'EIO', message: /no copy of its source exists/ });
-});
+t.test(
+  'a recovery that came to nothing leaves nothing that a later one takes for its source',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t);
+    await rig.close(await rig.open());
+    const away = (await votersOf(rig)).slice(0, 3);
+    for (const disk of away) await rename(join(disk, 'quorum'), join(disk, 'away'));
+    await t.rejects(recover(rig, { kind: 'survivor' }, before('Creating new voters')), CUT);
+    // The others are found, and all is well for a year.
+    for (const disk of away) await rename(join(disk, 'away'), join(disk, 'quorum'));
+    const pool = await rig.open();
+    const path = join(rig.root, 'export');
+    await exportTo(pool, path);
+    await rig.close(pool);
+    await t.rejects(recover(rig, { kind: 'import', path }, before('Restoring rows')), CUT);
+    await t.rejects(look(rig), { code: 'EIO', message: /no copy of its source exists/ });
+  },
+);
 
-t.test('disks come back, and files are written, while a recovery reads its source: these are not given up', async (t) => {
-  const rig = await PoolRig.create(t);
-  await rig.close(await rig.open());
-  const away = (await votersOf(rig)).slice(0, 3);
-  for (const disk of away) await rename(join(disk, 'quorum'), join(disk, 'away'));
-  const definition = await readDefinition(rig.folders, 'p');
-  const silent = (): void => undefined;
-  const recovery = new Recovery({ folders: rig.folders, definition, source: { kind: 'survivor' }, log: silent, progress: silent });
-  await recovery.plan();
-  for (const disk of away) await rename(join(disk, 'away'), join(disk, 'quorum'));
-  let pool = await rig.open();
-  await writeFile(pool, 'big', big);
-  await rig.close(pool);
-  await t.rejects(recovery.carryOut(), { code: 'EBUSY', message: /after its index was read/ });
-  pool = await rig.open();
-  t.ok((await readFile(pool, 'big')).equals(big));
-  await rig.close(pool);
-});
+t.test(
+  'disks come back, and files are written, while a recovery reads its source: these are not given up',
+  async (t) => {
+    const rig = await PoolRig.create(t);
+    await rig.close(await rig.open());
+    const away = (await votersOf(rig)).slice(0, 3);
+    for (const disk of away) await rename(join(disk, 'quorum'), join(disk, 'away'));
+    const definition = await readDefinition(rig.folders, 'p');
+    const silent = (): void => undefined;
+    const recovery = new Recovery({
+      folders: rig.folders,
+      definition,
+      source: { kind: 'survivor' },
+      log: silent,
+      progress: silent,
+    });
+    await recovery.plan();
+    for (const disk of away) await rename(join(disk, 'away'), join(disk, 'quorum'));
+    let pool = await rig.open();
+    await writeFile(pool, 'big', big);
+    await rig.close(pool);
+    await t.rejects(recovery.carryOut(), { code: 'EBUSY', message: /after its index was read/ });
+    pool = await rig.open();
+    t.ok((await readFile(pool, 'big')).equals(big));
+    await rig.close(pool);
+  },
+);
 
 t.test('superblocks cannot be written when all else is done: it is begun again', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
@@ -357,7 +410,9 @@ t.test(
     const endless = join(folder, backupName(soon, 2));
     await writeFileDurably(
       endless,
-      exportRows(noRows, { ...about, poolId: (await readDefinition(rig.folders, 'p')).poolId }, () => Promise.resolve()),
+      exportRows(noRows, { ...about, poolId: (await readDefinition(rig.folders, 'p')).poolId }, () =>
+        Promise.resolve(),
+      ),
     );
     await truncate(endless, 2 ** 36);
 

@@ -13,20 +13,29 @@ t.test('quoted text is removed from a message', async (t) => {
     'cut off at "secret': 'cut off at "…"',
     'run "ostraka check" or "ostraka scrub"': 'run "ostraka check" or "ostraka scrub"',
     'run "ostraka check" on "ostraka secret"': 'run "ostraka check" on "…"',
-    "TypeError: Cannot read properties of null (reading 'secret')\n    at f (a.js:1:2)": 'TypeError\n    at f (a.js:1:2)',
+    "TypeError: Cannot read properties of null (reading 'secret')\n    at f (a.js:1:2)":
+      'TypeError\n    at f (a.js:1:2)',
   };
   for (const [text, shown] of Object.entries(cases)) t.equal(conceal(text), shown);
   t.match(conceal(new OperatingError('EIO', '"secret" is lost').stack ?? ''), /^OperatingError: "…" is lost\n {4}at /);
 });
 
 t.test('only known fields are logged, and only an encrypted pool is affected', async (t) => {
-  const detail = { ino: 7, disk: '/mnt/a', reason: '"secret" is lost', name: 'secret', novel: 'secret', files: ['secret'] };
+  const detail = {
+    ino: 7,
+    disk: '/mnt/a',
+    reason: '"secret" is lost',
+    name: 'secret',
+    novel: 'secret',
+    files: ['secret'],
+  };
   const lines: unknown[] = [];
-  for (const encrypted of [true, false])
+  for (const encrypted of [true, false]) {
     concealedLog(
       (...line) => void lines.push(line),
       () => encrypted,
     )('warn', 'of "secret"', detail);
+  }
   t.strictSame(lines, [
     ['warn', 'of "…"', { ino: 7, disk: '/mnt/a', reason: '"…" is lost' }],
     ['warn', 'of "secret"', detail],
@@ -35,7 +44,10 @@ t.test('only known fields are logged, and only an encrypted pool is affected', a
 
 t.test('the next daemon reads sealed names from shared memory', async (t) => {
   const memory = new ArrayBuffer(OUTDATED_BYTES);
-  const outdated = { names: ['secret', 'x'.repeat(255)].map((name) => ({ parent: 5, name })), inodes: [{ ino: 6, isDirectory: true }] };
+  const outdated = {
+    names: ['secret', 'x'.repeat(255)].map((name) => ({ parent: 5, name })),
+    inodes: [{ ino: 6, isDirectory: true }],
+  };
   const records = new OutdatedRecords(memory, testCipher('mount-state'));
   const room = records.room(1);
   for (let count = 0; count < 2; count++) records.add(1, outdated);

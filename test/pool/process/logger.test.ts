@@ -40,7 +40,7 @@ t.test('a log file that gets long while the daemon runs is put aside', async (t)
   const numbersIn = async (file: string): Promise<number[]> =>
     [...(await readFile(file, 'utf8')).matchAll(/"msg":"line (\d+)"/g)].map(([, number]) => Number(number));
   const before = await numbersIn(`${path}.1`);
-const now = await numbersIn(path);
+  const now = await numbersIn(path);
   t.ok(before.length > 0 && now.length > 0);
   t.same([...before, ...now], [...Array(300).keys()], 'no line is missing');
 });

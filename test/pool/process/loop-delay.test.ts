@@ -35,7 +35,9 @@ t.test('every event-loop tick that works for long is a stall by its own work', a
 });
 
 t.test('a tick that waits is no work', async (t) => {
-  const { stalls, ownStalls } = await measured(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LONG_MS));
+  const { stalls, ownStalls } = await measured(() =>
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LONG_MS),
+  );
   t.ok(stalls >= TURNS && ownStalls < TURNS, `${stalls} and ${ownStalls}`);
 });
 

@@ -1,6 +1,6 @@
 /**
- * Tests the daemon as a service: its notifications to the service manager, a watchdog that checks more than a timer, and log lines for
- * journald.
+ * Tests the daemon as a service: its notifications to the service manager, a watchdog that checks more than a timer,
+ * and log lines for journald.
  */
 import t from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -66,7 +66,7 @@ function start(
   return { child, ended, errors: () => errors };
 }
 
-for (const kind of byTier(['a path'], ['a path', 'an abstract name']))
+for (const kind of byTier(['a path'], ['a path', 'an abstract name'])) {
   t.test(`a service, told by ${kind}`, async (t) => {
     const pool = await TestPool.create(t);
     const socket = kind === 'a path' ? join(pool.root, 'notify') : `@ostraka-test-${process.pid}`;
@@ -98,6 +98,7 @@ for (const kind of byTier(['a path'], ['a path', 'an abstract name']))
     t.equal((await pool.status()).objects, 2);
     await pool.unmount();
   });
+}
 
 t.test('unmounted from outside, and a start that fails', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
@@ -116,7 +117,9 @@ t.test('unmounted from outside, and a start that fails', { skip: longOnly }, asy
 
   // A command that leaves its daemon running must not notify the service manager.
   const { messages } = await listen(t, join(pool.root, 'other'));
-  await pool.ostraka(['mount', pool.name, pool.mountpoint], { env: { ...pool.env, NOTIFY_SOCKET: join(pool.root, 'other') } });
+  await pool.ostraka(['mount', pool.name, pool.mountpoint], {
+    env: { ...pool.env, NOTIFY_SOCKET: join(pool.root, 'other') },
+  });
   await pool.unmount();
   t.same(messages, []);
 });
@@ -159,11 +162,15 @@ t.test('signs of life', async (t) => {
 t.test('messages', async (t) => {
   const sent: string[] = [];
   let full = 2;
-  const manager = serviceManagerOf({ NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '7' }, 7, (socket, text) => {
-    if (full-- > 0) return -errnoNumber('EAGAIN');
-    sent.push(`${socket} ${text}`);
-    return 0;
-  });
+  const manager = serviceManagerOf(
+    { NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '7' },
+    7,
+    (socket, text) => {
+      if (full-- > 0) return -errnoNumber('EAGAIN');
+      sent.push(`${socket} ${text}`);
+      return 0;
+    },
+  );
   t.equal(manager?.watchdogMs, 2000);
   const clock = new ManualClock();
   const ready = manager?.ready(clock, 'two\nlines');
@@ -183,8 +190,13 @@ t.test('messages', async (t) => {
     `/run/n STATUS=${'x'.repeat(SERVICE_STATUS_CHARACTERS_MAX)}`,
     '/run/n STATUS=long step\nEXTEND_TIMEOUT_USEC=1000000',
   ]);
-  t.equal(serviceManagerOf({ NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '8' }, 7)?.watchdogMs, undefined);
-  for (const socket of [undefined, '', '@', 'relative']) t.equal(serviceManagerOf({ NOTIFY_SOCKET: socket }, 7), undefined);
+  t.equal(
+    serviceManagerOf({ NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '8' }, 7)?.watchdogMs,
+    undefined,
+  );
+  for (const socket of [undefined, '', '@', 'relative']) {
+    t.equal(serviceManagerOf({ NOTIFY_SOCKET: socket }, 7), undefined);
+  }
   const io = nativeIo();
   t.equal(io.sendDatagram('/nowhere/at/all', 'x', -1), -errnoNumber('ENOENT'));
   t.equal(io.sendDatagram('/' + 'x'.repeat(107), 'x', -1), -errnoNumber('EINVAL'), 'longer than an address');

@@ -7,7 +7,12 @@ import { DAEMON_NICE_STEPS } from '../../../src/base/limits.js';
 import { nativeIo } from '../../../src/base/native/native-io.js';
 import { journalFolder, ownFolders } from '../../../src/pool/config/folders.js';
 import { openMountState, removeMountState, keepGhosts, takeGhosts } from '../../../src/pool/process/takeover.js';
-import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../../src/frontend/fuse/session/mount-state.js';
+import {
+  MOUNT_STATE_BYTES,
+  MOUNT_STATE_BYTES_MIN,
+  MountState,
+  WRITTEN_BYTES,
+} from '../../../src/frontend/fuse/session/mount-state.js';
 import { OUTDATED_BYTES } from '../../../src/frontend/fuse/session/outdated-records.js';
 import { decodeInode } from '../../../src/metadata/index/schema/inode-row.js';
 import { inodeKey } from '../../../src/metadata/index/schema/tables.js';
@@ -43,10 +48,16 @@ t.test('it goes on with the state of a mount that an earlier version made, which
   if (typeof memory === 'number') throw new Error(`errno ${-memory}`);
   new MountState(memory).opened(7, 8, 0, false, 2);
   t.same([...(await openMountState(folders, { name: 'p', poolId }, true)).entries()], [[7, 8]]);
-  t.same([...(await openMountState(folders, { name: 'p', poolId }, false)).entries()], [], 'the next mount starts afresh');
+  t.same(
+    [...(await openMountState(folders, { name: 'p', poolId }, false)).entries()],
+    [],
+    'the next mount starts afresh',
+  );
 });
 
-/** Prints how large the mount's state is, and what was written, where shared memory has room for the smaller state only. */
+/**
+ * Prints how large the mount's state is, and what was written, where shared memory has room for the smaller state only.
+ */
 const LITTLE_ROOM = `
   import { readdirSync, statSync } from 'node:fs';
   import { journalFolder, ownFolders } from ${source('pool/config/folders.js')};
@@ -55,12 +66,26 @@ const LITTLE_ROOM = `
   const folder = await journalFolder(ownFolders());
   console.log(readdirSync(folder).sort().map((name) => name.replace(/-.*-/, '-') + ' ' + statSync(folder + '/' + name).size).join());`;
 
-t.test('it has fewer places where there is little shared memory', { skip: process.geteuid?.() !== 0 && 'needs root' }, async (t) => {
-  const bytes = MOUNT_STATE_BYTES + WRITTEN_BYTES + OUTDATED_BYTES - 100_000;
-  const inside = `${detachOtherMounts()}; mount -t tmpfs -o size=${bytes} none /dev/shm && exec "$@"`;
-  const { stdout } = await run('unshare', ['-m', 'sh', '-c', inside, 'sh', process.execPath, '--input-type=module', '-e', LITTLE_ROOM]);
-  t.equal(stdout.trim(), `mount-p ${MOUNT_STATE_BYTES_MIN},outdated-p ${OUTDATED_BYTES},written-p ${WRITTEN_BYTES}`);
-});
+t.test(
+  'it has fewer places where there is little shared memory',
+  { skip: process.geteuid?.() !== 0 && 'needs root' },
+  async (t) => {
+    const bytes = MOUNT_STATE_BYTES + WRITTEN_BYTES + OUTDATED_BYTES - 100_000;
+    const inside = `${detachOtherMounts()}; mount -t tmpfs -o size=${bytes} none /dev/shm && exec "$@"`;
+    const { stdout } = await run('unshare', [
+      '-m',
+      'sh',
+      '-c',
+      inside,
+      'sh',
+      process.execPath,
+      '--input-type=module',
+      '-e',
+      LITTLE_ROOM,
+    ]);
+    t.equal(stdout.trim(), `mount-p ${MOUNT_STATE_BYTES_MIN},outdated-p ${OUTDATED_BYTES},written-p ${WRITTEN_BYTES}`);
+  },
+);
 
 t.test("the deleted inodes that an encrypted pool's daemon passes on are sealed", async (t) => {
   const rig = await PoolRig.create(t, 3);

@@ -32,13 +32,23 @@ async function aclOf(s: Sandbox, path: string, name = ACCESS): Promise<AclEntry[
   const entries: AclEntry[] = [];
   for (let at = 4; at < value.length; at += 8) {
     const id = value.readUInt32LE(at + 4);
-    entries.push([value.readUInt16LE(at), value.readUInt16LE(at + 2), ...(id === 0xffffffff ? [] : [id])] as unknown as AclEntry);
+    entries.push([
+      value.readUInt16LE(at),
+      value.readUInt16LE(at + 2),
+      ...(id === 0xffffffff ? [] : [id]),
+    ] as unknown as AclEntry);
   }
   return entries;
 }
 
 /** A file of root's, group 4999, with an ACL; what it lets a user open. */
-const ENFORCED: readonly (readonly [about: string, who: Who, entries: readonly AclEntry[], reads: boolean, writes: boolean])[] = [
+const ENFORCED: readonly (readonly [
+  about: string,
+  who: Who,
+  entries: readonly AclEntry[],
+  reads: boolean,
+  writes: boolean,
+])[] = [
   [
     'a named user',
     ALICE,
@@ -180,7 +190,8 @@ const enforced = family('ACLs: permissions', (add) => {
       await s.dir('d');
       await s.expect(s.root.chown('d', 0, 4999), 0);
       const withSearch = entries.map(
-        ([tag, permissions, ...id]) => [tag, permissions === 0 && tag !== MASK ? 0 : permissions | 1, ...id] as unknown as AclEntry,
+        ([tag, permissions, ...id]) =>
+          [tag, permissions === 0 && tag !== MASK ? 0 : permissions | 1, ...id] as unknown as AclEntry,
       );
       await s.expect(s.root.setxattr('d', ACCESS, acl(...withSearch)), 0);
       await s.expect(s.user(who).mkdir('d/x'), mayWrite ? 'ok' : 'EACCES');
@@ -230,13 +241,14 @@ const inherited = family('ACLs: modes, defaults, mistakes', (add) => {
         [OTHER, 7],
       ],
     ],
-  ] as const)
+  ] as const) {
     add(`chmod ${mode.toString(8)} changes owner, mask and others`, async (s) => {
       await s.file('f');
       await s.expect(s.root.setxattr('f', ACCESS, named), 0);
       await s.expect(s.root.chmod('f', mode), 0);
       s.same([await aclOf(s, 'f'), await s.mode('f')], [want, mode.toString(8)], 'ACL and mode');
     });
+  }
   add('an ACL that says what a mode can say becomes the mode, and leaves no attribute', async (s) => {
     await s.file('f');
     await s.expect(s.root.setxattr('f', ACCESS, acl([USER_OBJ, 7], [GROUP_OBJ, 5], [OTHER, 1])), 0);
@@ -250,7 +262,7 @@ const inherited = family('ACLs: modes, defaults, mistakes', (add) => {
     ['a file of 640', 0o640, 4, (u: User) => u.open('d/x', c.O_WRONLY | c.O_CREAT, 0o640)],
     ['a directory of 777', 0o770, 7, (u: User) => u.mkdir('d/x', 0o777)],
     ['a fifo of 600', 0o600, 0, (u: User) => u.mknod('d/x', c.S_IFIFO | 0o600)],
-  ] as const)
+  ] as const) {
     add(`a default ACL gives ${about} its rights, whatever the umask`, async (s) => {
       await s.dir('d', 0o777);
       await s.expect(s.root.chmod('d', 0o777), 0);
@@ -273,6 +285,7 @@ const inherited = family('ACLs: modes, defaults, mistakes', (add) => {
       if (isDir) s.same(await aclOf(s, 'd/x', DEFAULT), await aclOf(s, 'd', DEFAULT), 'the default ACL');
       else await s.expect(s.root.getxattr('d/x', DEFAULT), 'ENODATA');
     });
+  }
   add('a symbolic link inherits nothing', async (s) => {
     await s.dir('d', 0o777);
     await s.expect(s.root.setxattr('d', DEFAULT, defaults), 0);
@@ -305,16 +318,17 @@ const inherited = family('ACLs: modes, defaults, mistakes', (add) => {
     ['another version', ACCESS, Buffer.from('03000000', 'hex'), 'EOPNOTSUPP'],
     ['half an entry', ACCESS, Buffer.from('020000000100', 'hex'), 'EINVAL'],
     ['the default of a file', DEFAULT, acl([USER_OBJ, 7], [GROUP_OBJ, 5], [OTHER, 1]), 'EACCES'],
-  ] as const)
+  ] as const) {
     add(`${about}: ${want}`, async (s) => {
       await s.file('f');
       await s.refused(() => s.root.setxattr('f', name, value), want);
     });
+  }
   for (const [about, name, group, want] of [
     ['an ACL of one outside the group takes the set-group-id bit away', ACCESS, GUESTS, '770'],
     ['an ACL of one in the group leaves the set-group-id bit', ACCESS, STAFF, '2770'],
     ['a default ACL of one outside the group leaves the set-group-id bit', DEFAULT, GUESTS, '2775'],
-  ] as const)
+  ] as const) {
     add(about, async (s) => {
       await s.dir('d', 0o775);
       await s.expect(s.root.chown('d', ALICE.uid, group), 0);
@@ -322,6 +336,7 @@ const inherited = family('ACLs: modes, defaults, mistakes', (add) => {
       await s.expect(s.alice.setxattr('d', name, defaults), 0);
       s.same(await s.mode('d'), want, 'the mode');
     });
+  }
   add('of a symbolic link: EOPNOTSUPP', async (s) => {
     await s.expect(s.root.symlink('t', 'l'), 0);
     await s.refused(() => s.root.setxattr('l', ACCESS, named, 0, 'lsetxattr'), 'EOPNOTSUPP');

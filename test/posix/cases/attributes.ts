@@ -31,7 +31,7 @@ const SETTING: readonly (readonly [kind: Kind, name: string, owner: string, root
 ];
 
 const namespaces = family('setxattr: kinds, namespaces, users', (add) => {
-  for (const [kind, name, owner, root, other] of SETTING)
+  for (const [kind, name, owner, root, other] of SETTING) {
     for (const [who, want] of [
       [ALICE, owner],
       [ROOT, root],
@@ -50,6 +50,7 @@ const namespaces = family('setxattr: kinds, namespaces, users', (add) => {
         await s.expect(s.root.getxattr('x', name, 100, 'lgetxattr'), 'ENODATA');
       });
     }
+  }
   for (const [who, mode, get, set] of [
     [ALICE, 0o600, 'ok', 'ok'],
     [ALICE, 0o000, 'EACCES', 'EACCES'],
@@ -60,7 +61,7 @@ const namespaces = family('setxattr: kinds, namespaces, users', (add) => {
     [BOB, 0o606, 'ok', 'ok'],
     [BOB, 0o602, 'EACCES', 'ok'],
     [ROOT, 0o000, 'ok', 'ok'],
-  ] as const)
+  ] as const) {
     add(`user.* needs reading and writing as the content does: ${who.name}, mode ${mode.toString(8)}`, async (s) => {
       await s.file('f', 'x', s.alice);
       await s.expect(s.root.setxattr('f', 'user.a', 'old'), 0);
@@ -70,12 +71,17 @@ const namespaces = family('setxattr: kinds, namespaces, users', (add) => {
       await s.expect(s.user(who).removexattr('f', 'user.a'), set);
       s.same(outcome(await s.user(who).listxattr('f')), 'ok', 'listing needs no right');
     });
+  }
   add('trusted.* is read and listed by root alone', async (s) => {
     await s.file('f', 'x', s.alice);
     await s.expect(s.root.setxattr('f', 'trusted.a', 'secret'), 0);
     await s.expect(s.alice.setxattr('f', 'user.a', 'open'), 0);
     await s.expect(s.alice.getxattr('f', 'trusted.a'), 'ENODATA');
-    s.same([await listed(s, 'f', s.alice), await listed(s, 'f')], [['user.a'], ['trusted.a', 'user.a']], 'both listings');
+    s.same(
+      [await listed(s, 'f', s.alice), await listed(s, 'f')],
+      [['user.a'], ['trusted.a', 'user.a']],
+      'both listings',
+    );
   });
   add('user.* in a sticky directory of somebody else: EPERM', async (s) => {
     await s.dir('d', 0o1777);
@@ -84,7 +90,7 @@ const namespaces = family('setxattr: kinds, namespaces, users', (add) => {
 });
 
 const values = family('extended attributes: values and limits', (add) => {
-  for (const size of [0, 1, 100, 255, 4000, 4096, 10_000, 65_535, 65_536])
+  for (const size of [0, 1, 100, 255, 4000, 4096, 10_000, 65_535, 65_536]) {
     add(`a value of ${size} bytes`, async (s) => {
       await s.file('f');
       const value = Buffer.alloc(size, 'v');
@@ -94,6 +100,7 @@ const values = family('extended attributes: values and limits', (add) => {
       await s.expect(s.root.setxattr('f', 'user.a', 'short'), 0);
       s.same(await s.text(s.root.getxattr('f', 'user.a')), 'short', 'the value that replaces it');
     });
+  }
   add('a value of 65,537 bytes: E2BIG', async (s) => {
     await s.file('f');
     await s.refused(() => s.root.setxattr('f', 'user.a', Buffer.alloc(65_537)), 'E2BIG');
@@ -104,12 +111,13 @@ const values = family('extended attributes: values and limits', (add) => {
     await s.expect(s.root.setxattr('f', 'user.a', value), 0);
     s.same(await s.text(s.root.getxattr('f', 'user.a')), value.toString('latin1'), 'the value');
   });
-  for (const room of [1, 4])
+  for (const room of [1, 4]) {
     add(`getxattr into ${room} bytes: ERANGE`, async (s) => {
       await s.file('f');
       await s.expect(s.root.setxattr('f', 'user.a', 'value'), 0);
       await s.refused(() => s.root.getxattr('f', 'user.a', room), 'ERANGE');
     });
+  }
   add('listxattr into too few bytes: ERANGE; of none: how many', async (s) => {
     await s.file('f');
     await s.expect(s.root.setxattr('f', 'user.a', 'value'), 0);
@@ -125,11 +133,12 @@ const values = family('extended attributes: values and limits', (add) => {
   for (const [about, name] of [
     ['a name of 256 bytes', `user.${'n'.repeat(251)}`],
     ['an empty name', ''],
-  ] as const)
+  ] as const) {
     add(`${about}: ERANGE`, async (s) => {
       await s.file('f');
       await s.refused(() => s.root.setxattr('f', name, 'value'), 'ERANGE');
     });
+  }
   add('a name of bytes that are no UTF-8', async (s) => {
     await s.file('f');
     await s.expect(s.root.setxattr('f', 'user.\xff\xfe', 'value'), 0);
@@ -141,7 +150,7 @@ const values = family('extended attributes: values and limits', (add) => {
     ['XATTR_REPLACE of a new one', false, c.XATTR_REPLACE, 'ENODATA'],
     ['XATTR_REPLACE of what is there', true, c.XATTR_REPLACE, 'ok'],
     ['unknown flags', false, 4, 'EINVAL'],
-  ] as const)
+  ] as const) {
     add(`${about}: ${want}`, async (s) => {
       await s.file('f');
       if (exists) await s.expect(s.root.setxattr('f', 'user.a', 'old'), 0);
@@ -154,6 +163,7 @@ const values = family('extended attributes: values and limits', (add) => {
       await s.expect(set(), 0);
       s.same(await s.text(s.root.getxattr('f', 'user.a')), 'new', 'the value');
     });
+  }
   add('removexattr of what is not there: ENODATA', async (s) => {
     await s.file('f');
     await s.refused(() => s.root.removexattr('f', 'user.a'), 'ENODATA');
@@ -198,7 +208,10 @@ const values = family('extended attributes: values and limits', (add) => {
   });
   add('security.capability goes with a change of owner', async (s) => {
     await s.file('f', 'program', s.root, 0o755);
-    await s.expect(s.root.setxattr('f', 'security.capability', Buffer.from('0100000200040000000000000000000000000000', 'hex')), 0);
+    await s.expect(
+      s.root.setxattr('f', 'security.capability', Buffer.from('0100000200040000000000000000000000000000', 'hex')),
+      0,
+    );
     await s.expect(s.root.chown('f', ALICE.uid, ALICE.gid), 0);
     await s.expect(s.root.getxattr('f', 'security.capability', 100), 'ENODATA');
   });

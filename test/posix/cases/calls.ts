@@ -1,4 +1,7 @@
-/** Lists every system call that takes a path, once for each path argument. The cases for path errors and file types use this table. */
+/**
+ * Lists every system call that takes a path, once for each path argument. The cases for path errors and file types use
+ * this table.
+ */
 import * as c from '../constants.js';
 import type { Answer } from '../process.js';
 import { timespecs, type Path, type User } from '../user.js';
@@ -53,7 +56,11 @@ export const PATH_CALLS: readonly PathCall[] = [
   { name: 'open O_WRONLY', ...reads, call: (u, p, fd) => u.open(p, c.O_WRONLY | c.O_NONBLOCK, 0, fd) },
   { name: 'open O_RDWR', ...reads, call: (u, p, fd) => u.open(p, c.O_RDWR | c.O_NONBLOCK, 0, fd) },
   { name: 'open O_TRUNC', ...alters, call: (u, p, fd) => u.open(p, c.O_WRONLY | c.O_TRUNC | c.O_NONBLOCK, 0, fd) },
-  { name: 'open O_NOFOLLOW', ...readsLink, call: (u, p, fd) => u.open(p, c.O_RDONLY | c.O_NOFOLLOW | c.O_NONBLOCK, 0, fd) },
+  {
+    name: 'open O_NOFOLLOW',
+    ...readsLink,
+    call: (u, p, fd) => u.open(p, c.O_RDONLY | c.O_NOFOLLOW | c.O_NONBLOCK, 0, fd),
+  },
   { name: 'open O_DIRECTORY', ...reads, call: (u, p, fd) => u.open(p, c.O_RDONLY | c.O_DIRECTORY, 0, fd) },
   { name: 'open O_PATH', ...reads, call: (u, p, fd) => u.open(p, c.O_PATH, 0, fd) },
   { name: 'open O_PATH O_NOFOLLOW', ...readsLink, call: (u, p, fd) => u.open(p, c.O_PATH | c.O_NOFOLLOW, 0, fd) },
@@ -64,7 +71,11 @@ export const PATH_CALLS: readonly PathCall[] = [
     last: 'either',
     call: (u, p, fd) => u.open(p, c.O_WRONLY | c.O_CREAT | c.O_NONBLOCK, 0o644, fd),
   },
-  { name: 'open O_CREAT O_EXCL', ...makes, call: (u, p, fd) => u.open(p, c.O_WRONLY | c.O_CREAT | c.O_EXCL, 0o644, fd) },
+  {
+    name: 'open O_CREAT O_EXCL',
+    ...makes,
+    call: (u, p, fd) => u.open(p, c.O_WRONLY | c.O_CREAT | c.O_EXCL, 0o644, fd),
+  },
   { name: 'open O_TMPFILE', ...alters, call: (u, p, fd) => u.open(p, c.O_RDWR | c.O_TMPFILE, 0o600, fd) },
   { name: 'stat', ...reads, call: (u, p, fd) => u.statx(p, 0, fd) },
   { name: 'lstat', ...readsLink, call: (u, p, fd) => u.statx(p, c.AT_SYMLINK_NOFOLLOW, fd) },
@@ -72,12 +83,20 @@ export const PATH_CALLS: readonly PathCall[] = [
   { name: 'access R_OK', ...reads, call: (u, p, fd) => u.access(p, c.R_OK, 0, fd) },
   { name: 'access W_OK', ...reads, call: (u, p, fd) => u.access(p, c.W_OK, 0, fd) },
   { name: 'access X_OK', ...reads, call: (u, p, fd) => u.access(p, c.X_OK, 0, fd) },
-  { name: 'access AT_SYMLINK_NOFOLLOW', ...readsLink, call: (u, p, fd) => u.access(p, c.F_OK, c.AT_SYMLINK_NOFOLLOW, fd) },
+  {
+    name: 'access AT_SYMLINK_NOFOLLOW',
+    ...readsLink,
+    call: (u, p, fd) => u.access(p, c.F_OK, c.AT_SYMLINK_NOFOLLOW, fd),
+  },
   { name: 'chmod', ...alters, call: (u, p, fd) => u.chmod(p, 0o600, fd) },
   { name: 'chmod AT_SYMLINK_NOFOLLOW', ...altersLink, call: (u, p, fd) => u.lchmod(p, 0o600, fd) },
   { name: 'chown to the same owner', ...alters, call: (u, p, fd) => u.chown(p, u.process.who.uid, -1, 0, fd) },
   { name: 'chown to another owner', ...alters, call: (u, p, fd) => u.chown(p, 4999, -1, 0, fd) },
-  { name: 'lchown to another owner', ...altersLink, call: (u, p, fd) => u.chown(p, 4999, -1, c.AT_SYMLINK_NOFOLLOW, fd) },
+  {
+    name: 'lchown to another owner',
+    ...altersLink,
+    call: (u, p, fd) => u.chown(p, 4999, -1, c.AT_SYMLINK_NOFOLLOW, fd),
+  },
   { name: 'utimensat to the present', ...alters, call: (u, p, fd) => u.utimens(p, undefined, 0, fd) },
   {
     name: 'utimensat to the past',
@@ -87,7 +106,8 @@ export const PATH_CALLS: readonly PathCall[] = [
   {
     name: 'utimensat AT_SYMLINK_NOFOLLOW',
     ...altersLink,
-    call: (u, p, fd) => u.call('utimensat', `i${fd ?? c.AT_FDCWD}`, pathText(p), `h${AGO.toString('hex')}`, `i${c.AT_SYMLINK_NOFOLLOW}`),
+    call: (u, p, fd) =>
+      u.call('utimensat', `i${fd ?? c.AT_FDCWD}`, pathText(p), `h${AGO.toString('hex')}`, `i${c.AT_SYMLINK_NOFOLLOW}`),
   },
   { name: 'truncate', ...alters, at: false, call: (u, p) => u.truncate(p, 5) },
   { name: 'statfs', ...reads, at: false, call: (u, p) => u.statfs(p) },
@@ -106,8 +126,16 @@ export const PATH_CALLS: readonly PathCall[] = [
   { name: 'rmdir', ...altersLink, call: (u, p, fd) => u.rmdir(p, fd) },
   { name: 'rename from', ...altersLink, call: (u, p, fd) => u.rename(p, 'renamed', 0, fd) },
   { name: 'rename to', ...makes, last: 'either', call: (u, p, fd) => u.rename(OTHER, p, 0, c.AT_FDCWD, fd) },
-  { name: 'renameat2 RENAME_NOREPLACE to', ...makes, call: (u, p, fd) => u.rename(OTHER, p, c.RENAME_NOREPLACE, c.AT_FDCWD, fd) },
-  { name: 'renameat2 RENAME_EXCHANGE with', ...altersLink, call: (u, p, fd) => u.rename(OTHER, p, c.RENAME_EXCHANGE, c.AT_FDCWD, fd) },
+  {
+    name: 'renameat2 RENAME_NOREPLACE to',
+    ...makes,
+    call: (u, p, fd) => u.rename(OTHER, p, c.RENAME_NOREPLACE, c.AT_FDCWD, fd),
+  },
+  {
+    name: 'renameat2 RENAME_EXCHANGE with',
+    ...altersLink,
+    call: (u, p, fd) => u.rename(OTHER, p, c.RENAME_EXCHANGE, c.AT_FDCWD, fd),
+  },
   { name: 'setxattr', ...alters, at: false, call: (u, p) => u.setxattr(p, 'user.a', 'value') },
   { name: 'lsetxattr', ...altersLink, at: false, call: (u, p) => u.setxattr(p, 'user.a', 'value', 0, 'lsetxattr') },
   { name: 'getxattr', ...reads, at: false, call: (u, p) => u.getxattr(p, 'user.a') },
@@ -121,7 +149,8 @@ export const PATH_CALLS: readonly PathCall[] = [
 ];
 
 function pathText(path: Path): string {
-  if (typeof path === 'string')
+  if (typeof path === 'string') {
     return `s${[...path].map((one) => (/[\w./-]/.test(one) ? one : `%${one.charCodeAt(0).toString(16).padStart(2, '0')}`)).join('')}`;
+  }
   return path.description === 'NULL' ? 'n' : 'x';
 }

@@ -70,8 +70,9 @@ const writing = family('read and write', (add) => {
       [5, ''],
       [6, ''],
       [2 ** 40, ''],
-    ] as const)
+    ] as const) {
       s.same(await s.text(s.root.pread(fd, 10, offset)), want, `at ${offset}`);
+    }
   });
   add('readv and writev in pieces', async (s) => {
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
@@ -97,24 +98,26 @@ const writing = family('read and write', (add) => {
     ['fallocate of nothing', (u: User, fd: number) => u.fallocate(fd, 0, 0, 0)],
     ['fallocate of a negative length', (u: User, fd: number) => u.fallocate(fd, 0, 0, -1)],
     ['readv of 1025 pieces', (u: User, fd: number) => u.call('readv', `i${fd}`, 'V1', 'i1025')],
-  ] as const)
+  ] as const) {
     add(`${name}: EINVAL`, async (s) => {
       await s.file('f');
       const fd = await s.value(s.root.open('f', c.O_RDWR));
       await s.refused(() => call(s.root, fd), 'EINVAL');
     });
+  }
   for (const [name, call] of [
     ['read', (u: User, fd: number) => u.call('read', `i${fd}`, 'x', 'i5')],
     ['write', (u: User, fd: number) => u.call('write', `i${fd}`, 'x', 'i5')],
     ['readv', (u: User, fd: number) => u.call('readv', `i${fd}`, 'x', 'i1')],
     ['getxattr', (u: User) => u.call('getxattr', 'sf', 'x', 'r10', 'i10')],
-  ] as const)
+  ] as const) {
     add(`${name} with an address outside of memory: EFAULT`, async (s) => {
       await s.file('f');
       const fd = await s.value(s.root.open('f', c.O_RDWR));
       await s.expect(call(s.root, fd), 'EFAULT');
       s.same(await s.content('f'), 'content', 'the content');
     });
+  }
   add('what one user writes, another reads at once', async (s) => {
     await s.file('f', '');
     await s.expect(s.root.chmod('f', 0o666), 0);
@@ -178,12 +181,13 @@ const appending = family('O_APPEND', (add) => {
     for (const call of calls) await s.expect(call, 'ok');
     const lines = (await whole(s, 'f')).toString().split('\n').slice(0, -1);
     s.same(lines.length, 600, 'lines');
-    for (const name of ['root', 'alice', 'bob'])
+    for (const name of ['root', 'alice', 'bob']) {
       s.same(
         lines.filter((line) => line.startsWith(name)),
         Array.from({ length: 200 }, (_, i) => `${name} ${i}`),
         `lines of ${name}`,
       );
+    }
   });
   add('one appends while another truncates', async (s) => {
     await s.file('f', 'x'.repeat(5000));
@@ -232,12 +236,13 @@ const holes = family('holes', (add) => {
     ['SEEK_END', -2, c.SEEK_END, 3],
     ['SEEK_END beyond the end', 100, c.SEEK_END, 105],
     ['SEEK_CUR', 2, c.SEEK_CUR, 2],
-  ] as const)
+  ] as const) {
     add(`lseek ${about}: ${want}`, async (s) => {
       await s.file('f', '12345');
       const fd = await s.value(s.root.open('f', c.O_RDONLY));
       await s.expect(s.root.lseek(fd, offset, whence), want);
     });
+  }
   add('SEEK_DATA and SEEK_HOLE know the end of a file that was just written', async (s) => {
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
     await s.expect(s.root.write(fd, 'data'), 4);
@@ -285,8 +290,8 @@ const allocating = family('fallocate', (add) => {
     ['zeroes what is no page', ZERO, 1000, 5000, 65_536],
     ['zeroes over the end and makes longer', ZERO, 60_000, 40_000, 100_000],
     ['zeroes over the end and keeps the size', ZERO | KEEP, 60_000, 40_000, 65_536],
-  ] as const)
-    for (const synced of [false, true])
+  ] as const) {
+    for (const synced of [false, true]) {
       add(`${about}, ${synced ? 'synced before' : 'just written'}`, async (s) => {
         const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
         await s.expect(s.root.writePattern(fd, 65_536, 4), 65_536);
@@ -299,6 +304,8 @@ const allocating = family('fallocate', (add) => {
         if ((mode & (PUNCH | ZERO)) !== 0) want.fill(0, Math.min(offset, size), Math.min(offset + bytes, size));
         sameBytes(s, await whole(s, 'f'), want, 'the content');
       });
+    }
+  }
   add('a punched hole frees its space', async (s) => {
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
     await s.expect(s.root.writePattern(fd, 1_048_576, 4), 1_048_576);
@@ -314,12 +321,13 @@ const allocating = family('fallocate', (add) => {
     ['PUNCH_HOLE without KEEP_SIZE', PUNCH, 'EOPNOTSUPP'],
     ['PUNCH_HOLE and ZERO_RANGE', PUNCH | ZERO | KEEP, 'EOPNOTSUPP'],
     ['an unknown mode', 0x400, 'EOPNOTSUPP'],
-  ] as const)
+  ] as const) {
     add(`${about}: ${want}`, async (s) => {
       await s.file('f');
       const fd = await s.value(s.root.open('f', c.O_RDWR));
       await s.refused(() => s.root.fallocate(fd, mode, 0, 4096), want);
     });
+  }
   add('COLLAPSE_RANGE takes a range out', async (s) => {
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
     await s.expect(s.root.writePattern(fd, 65_536, 4), 65_536);
@@ -332,7 +340,12 @@ const allocating = family('fallocate', (add) => {
     await s.expect(s.root.writePattern(fd, 65_536, 4), 65_536);
     await s.expect(s.root.fallocate(fd, c.FALLOC_FL_INSERT_RANGE, 8192, 8192), 0);
     const all = pattern(65_536, 4);
-    sameBytes(s, await whole(s, 'f'), Buffer.concat([all.subarray(0, 8192), Buffer.alloc(8192), all.subarray(8192)]), 'the content');
+    sameBytes(
+      s,
+      await whole(s, 'f'),
+      Buffer.concat([all.subarray(0, 8192), Buffer.alloc(8192), all.subarray(8192)]),
+      'the content',
+    );
   });
   add('of a fifo: ESPIPE; of a directory: EBADF', async (s) => {
     await s.expect(s.root.mknod('p', c.S_IFIFO | 0o644), 0);
@@ -363,13 +376,14 @@ const lengths = family('long files', (add) => {
     ['truncate to 8 EiB - 1', (u: User) => u.truncate('f', 2n ** 63n - 1n)],
     ['fallocate to 8 EiB - 1', (u: User, fd: number) => u.fallocate(fd, 0, 0, 2n ** 63n - 1n)],
     ['fallocate beyond 8 EiB', (u: User, fd: number) => u.fallocate(fd, 0, 4096, 2n ** 63n - 1n)],
-  ] as const)
+  ] as const) {
     add(`${about}: EFBIG`, async (s) => {
       await s.file('f');
       const fd = await s.value(s.root.open('f', c.O_RDWR));
       await s.expect(call(s.root, fd), 'EFBIG');
       s.same([(await s.stat('f')).size, await s.content('f')], [7, 'content'], 'size and content');
     });
+  }
   add('pwrite at 1 EiB: EFBIG', async (s) => {
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
     const outcomes = [outcome(await s.root.pwrite(fd, 'x', 2n ** 60n)), outcome(await s.root.fsync(fd))];
@@ -408,8 +422,8 @@ const copying = family('copy_file_range, sendfile, splice', (add) => {
     ['behind the end of the source', 200_000, 0, 10, 0],
     ['nothing', 0, 0, 0, 0],
     ['pages', 4096, 8192, 65_536, 65_536],
-  ] as const)
-    for (const synced of [false, true])
+  ] as const) {
+    for (const synced of [false, true]) {
       add(`copy_file_range of ${about}, ${synced ? 'synced before' : 'just written'}`, async (s) => {
         const { from, to } = await pair(s);
         if (synced) await s.expect(s.root.fsync(from), 0);
@@ -427,6 +441,8 @@ const copying = family('copy_file_range, sendfile, splice', (add) => {
         await s.expect(s.root.pwrite(from, 'changed', 0), 7);
         sameBytes(s, await whole(s, 'b'), want, 'the copy after the source changed');
       });
+    }
+  }
   add('copy_file_range within one file', async (s) => {
     const { from } = await pair(s);
     await s.expect(s.root.copyRange(from, 0, from, 100_000, 50_000), 50_000);
@@ -467,12 +483,15 @@ const copying = family('copy_file_range, sendfile, splice', (add) => {
     const { from, to } = await pair(s);
     const { out } = await s.expect(s.root.call('pipe2', 'o8', 'i0'), 0);
     const reader = out[0]?.readInt32LE(0) ?? -1;
-const writer = out[0]?.readInt32LE(4) ?? -1;
+    const writer = out[0]?.readInt32LE(4) ?? -1;
     await s.expect(s.root.lseek(from, 0, c.SEEK_SET), 0);
     for (let left = 200_000; left > 0;) {
-      const moved = await s.value(s.root.call('splice', `i${from}`, 'n', `i${writer}`, 'n', `i${Math.min(left, 65_536)}`, 'i0'));
-      for (let inside = moved; inside > 0;)
+      const moved = await s.value(
+        s.root.call('splice', `i${from}`, 'n', `i${writer}`, 'n', `i${Math.min(left, 65_536)}`, 'i0'),
+      );
+      for (let inside = moved; inside > 0;) {
         inside -= await s.value(s.root.call('splice', `i${reader}`, 'n', `i${to}`, 'n', `i${inside}`, 'i0'));
+      }
       left -= moved;
     }
     sameBytes(s, await whole(s, 'b'), pattern(200_000, 6), 'the content');

@@ -1,6 +1,6 @@
 /**
- * These cases run every call that takes a path on every file type, as the owner, as root and as a user with read permission only. The
- * directory (mode 755) and its contents (mode 644, directories 755) belong to alice.
+ * These cases run every call that takes a path on every file type, as the owner, as root and as a user with read
+ * permission only. The directory (mode 755) and its contents (mode 644, directories 755) belong to alice.
  */
 import { readFileSync } from 'node:fs';
 import { ALICE, BOB, ROOT, type Who } from '../process.js';
@@ -35,14 +35,27 @@ const modify = at('ok', 'ok', 'EACCES');
 const own = at('ok', 'ok', 'EPERM');
 /** In alice's directory: root may, bob may not. */
 const inDirectory = (outcome: string): Row => at(outcome, outcome, 'EACCES');
-const links = (row: Row): Rows => ({ 'link to a file': row, 'link to a directory': row, 'dangling link': row, 'link to itself': row });
+const links = (row: Row): Rows => ({
+  'link to a file': row,
+  'link to a directory': row,
+  'dangling link': row,
+  'link to itself': row,
+});
 
-/** The error for linking to another user's file. fs.protected_hardlinks (proc_sys_fs(5)) refuses it before the directory's mode does. */
+/**
+ * The error for linking to another user's file. fs.protected_hardlinks (proc_sys_fs(5)) refuses it before the
+ * directory's mode does.
+ */
 const NOT_OWNED = readFileSync('/proc/sys/fs/protected_hardlinks', 'utf8').trim() === '1' ? 'EPERM' : 'EACCES';
 
 /** Expected outcomes of a call for each kind. */
 const TABLE: Readonly<Record<string, Rows>> = {
-  'open O_RDONLY': linksLike(OK, OK, { fifo: OK, socket: at('ENXIO'), 'character device': OK, 'block device': at('ENXIO') }),
+  'open O_RDONLY': linksLike(OK, OK, {
+    fifo: OK,
+    socket: at('ENXIO'),
+    'character device': OK,
+    'block device': at('ENXIO'),
+  }),
   'open O_WRONLY': linksLike(modify, at('EISDIR'), {
     fifo: at('ENXIO', 'ENXIO', 'EACCES'),
     socket: at('ENXIO', 'ENXIO', 'EACCES'),
@@ -73,7 +86,12 @@ const TABLE: Readonly<Record<string, Rows>> = {
     'block device': at('ENXIO', 'ENXIO', 'EACCES'),
   }),
   'open O_CREAT O_EXCL': everyKind(at('EEXIST')),
-  'open O_TMPFILE': { ...everyKind(at('ENOTDIR')), ...BROKEN, directory: inDirectory('ok'), 'link to a directory': inDirectory('ok') },
+  'open O_TMPFILE': {
+    ...everyKind(at('ENOTDIR')),
+    ...BROKEN,
+    directory: inDirectory('ok'),
+    'link to a directory': inDirectory('ok'),
+  },
   stat: followed(OK),
   lstat: everyKind(OK),
   'access F_OK': followed(OK),
@@ -138,8 +156,8 @@ function wanted(call: PathCall, kind: Kind, who: Who): string {
 
 export const kinds: readonly Family[] = [
   family('kinds of files', (add) => {
-    for (const call of PATH_CALLS)
-      for (const kind of KINDS)
+    for (const call of PATH_CALLS) {
+      for (const kind of KINDS) {
         for (const who of [ALICE, ROOT, BOB]) {
           const want = wanted(call, kind, who);
           const role = who === ALICE ? 'the owner' : who === BOB ? 'another user' : 'root';
@@ -152,9 +170,11 @@ export const kinds: readonly Family[] = [
             else await s.refused(() => call.call(s.user(who), 'x'), want);
           });
         }
+      }
+    }
   }),
   family('a slash behind the name', (add) => {
-    for (const call of PATH_CALLS)
+    for (const call of PATH_CALLS) {
       for (const kind of ['file', 'fifo', 'link to a file'] as const) {
         if (call.last !== 'there' || call.short === true) continue;
         add(`${call.name} on a ${kind}: ENOTDIR`, async (s) => {
@@ -163,5 +183,6 @@ export const kinds: readonly Family[] = [
           await s.refused(() => call.call(s.root, 'x/'), 'ENOTDIR');
         });
       }
+    }
   }),
 ];

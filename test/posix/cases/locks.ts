@@ -1,4 +1,7 @@
-/** These cases test flock, fcntl byte-range locks and open file description locks: conflicts, ranges, waiting and release. */
+/**
+ * These cases test flock, fcntl byte-range locks and open file description locks: conflicts, ranges, waiting and
+ * release.
+ */
 import * as c from '../constants.js';
 import { ALICE, BOB, outcome, ROOT, type Answer } from '../process.js';
 import type { Sandbox } from '../sandbox.js';
@@ -24,7 +27,7 @@ async function waits(s: Sandbox, call: Promise<Answer>): Promise<void> {
 
 const NAMES = ['LOCK_SH', 'LOCK_EX'] as const;
 const flocks = family('flock', (add) => {
-  for (const [i, first] of NAMES.entries())
+  for (const [i, first] of NAMES.entries()) {
     for (const [j, next] of NAMES.entries()) {
       const want = i === 0 && j === 0 ? 'ok' : 'EAGAIN';
       add(`${next} while another has ${first}: ${want}`, async (s) => {
@@ -33,6 +36,7 @@ const flocks = family('flock', (add) => {
         await s.expect(s.bob.flock(b, (j + 1) | c.LOCK_NB), want);
       });
     }
+  }
   add('two descriptions in one process conflict, duplicates do not', async (s) => {
     const [a = -1, b = -1] = await shared(s, [s.alice, s.alice]);
     await s.expect(s.alice.flock(a, c.LOCK_EX), 0);
@@ -87,7 +91,12 @@ const flocks = family('flock', (add) => {
 });
 
 /** Ranges of two processes: do they overlap? */
-const RANGES: readonly (readonly [about: string, held: readonly [number, number], asked: readonly [number, number], overlap: boolean])[] = [
+const RANGES: readonly (readonly [
+  about: string,
+  held: readonly [number, number],
+  asked: readonly [number, number],
+  overlap: boolean,
+])[] = [
   ['the same', [0, 10], [0, 10], true],
   ['one byte in common', [0, 10], [9, 5], true],
   ['one behind the other', [0, 10], [10, 5], false],
@@ -105,8 +114,8 @@ const TYPES = [
 
 function ranges(set: number, get: number) {
   return (add: Add): void => {
-    for (const [about, [start, bytes], [otherStart, otherBytes], overlap] of RANGES)
-      for (const [heldName, held] of TYPES)
+    for (const [about, [start, bytes], [otherStart, otherBytes], overlap] of RANGES) {
+      for (const [heldName, held] of TYPES) {
         for (const [askedName, asked] of TYPES) {
           const conflict = overlap && (held === c.F_WRLCK || asked === c.F_WRLCK);
           add(`${askedName} where another has ${heldName}, ${about}: ${conflict ? 'EAGAIN' : 'ok'}`, async (s) => {
@@ -118,10 +127,14 @@ function ranges(set: number, get: number) {
             const found = decodeLock(out[0] ?? Buffer.alloc(32));
             s.same(found.type, conflict ? held : c.F_UNLCK, 'the type that F_GETLK tells');
             if (conflict) s.same([found.start, found.bytes], [start, bytes], 'the range that it tells');
-            if (conflict) s.same(found.pid, get === c.F_OFD_GETLK ? -1 : s.alice.process.pid, 'the owner that it tells');
+            if (conflict) {
+              s.same(found.pid, get === c.F_OFD_GETLK ? -1 : s.alice.process.pid, 'the owner that it tells');
+            }
             await s.expect(s.bob.lock(b, set, theirs), conflict ? 'EAGAIN' : 'ok');
           });
         }
+      }
+    }
   };
 }
 
@@ -193,11 +206,12 @@ const records = family('fcntl locks: how they end', (add) => {
     ['a negative start', { type: c.F_WRLCK, start: -1, bytes: 1 }, 'EINVAL'],
     ['an unknown type', { type: 9 }, 'EINVAL'],
     ['an unknown whence', { type: c.F_WRLCK, whence: 9 }, 'EINVAL'],
-  ] as const)
+  ] as const) {
     add(`${about}: ${want}`, async (s) => {
       const [a = -1] = await shared(s);
       await s.expect(s.alice.lock(a, c.F_SETLK, lock), want);
     });
+  }
 });
 
 const descriptions = family('locks of open file descriptions: how they end', (add) => {
@@ -237,13 +251,14 @@ const descriptions = family('locks of open file descriptions: how they end', (ad
 });
 
 const users = family('locks and users', (add) => {
-  for (const who of [ROOT, ALICE, BOB])
+  for (const who of [ROOT, ALICE, BOB]) {
     add(`an unlinked file keeps its locks, ${who.name}`, async (s) => {
       const [a = -1, b = -1] = await shared(s, [s.user(who), s.user(who, 2)]);
       await s.expect(s.root.unlink('f'), 0);
       await s.expect(s.user(who).lock(a, c.F_SETLK, { type: c.F_WRLCK }), 0);
       await s.expect(s.user(who, 2).lock(b, c.F_SETLK, { type: c.F_WRLCK }), 'EAGAIN');
     });
+  }
 });
 
 export const locks: readonly Family[] = [

@@ -1,4 +1,7 @@
-/** These cases test shared and private mappings: together with read and write, at the end of a file, and after an unlink. */
+/**
+ * These cases test shared and private mappings: together with read and write, at the end of a file, and after an
+ * unlink.
+ */
 import * as c from '../constants.js';
 import type { Sandbox } from '../sandbox.js';
 import { family, type Family } from '../suite.js';
@@ -145,11 +148,12 @@ export const mapping: readonly Family[] = [
     for (const [about, offset, bytes] of [
       ['an offset that is no page', 100, 4096],
       ['no length', 0, 0],
-    ] as const)
+    ] as const) {
       add(`${about}: EINVAL`, async (s) => {
         const fd = await open(s);
         await s.expect(s.root.mmap(fd, bytes, c.PROT_READ, c.MAP_SHARED, offset), 'EINVAL');
       });
+    }
     add('msync of memory that is not mapped: ENOMEM', async (s) => {
       const fd = await open(s);
       const address = await map(s, s.root, fd, RW, c.MAP_SHARED);

@@ -1,10 +1,14 @@
-/** These cases test the effects of link, unlink, symlink, readlink, mkdir, rmdir and mknod on names, link counts and file types. */
+/**
+ * These cases test the effects of link, unlink, symlink, readlink, mkdir, rmdir and mknod on names, link counts and
+ * file types.
+ */
 import * as c from '../constants.js';
 import { NULL_DEVICE, type Sandbox } from '../sandbox.js';
 import { family, type Family } from '../suite.js';
 import { decodeEntries } from '../user.js';
 
-const makedev = (major: number, minor: number): number => ((minor & 0xff) | (major << 8) | ((minor & ~0xff) << 12)) >>> 0;
+const makedev = (major: number, minor: number): number =>
+  ((minor & 0xff) | (major << 8) | ((minor & ~0xff) << 12)) >>> 0;
 
 /** Names that are awkward for programs, not for file systems: bytes as latin1. */
 export const NAMES: readonly (readonly [about: string, name: string])[] = [
@@ -23,7 +27,10 @@ export const NAMES: readonly (readonly [about: string, name: string])[] = [
   ['of three dots', '...'],
   ['with a star', '*?[]'],
   ['that differs by case', 'Case'],
-  ['of every byte but / and NUL', Array.from({ length: 254 }, (_, i) => String.fromCharCode(i < 46 ? i + 1 : i + 2)).join('')],
+  [
+    'of every byte but / and NUL',
+    Array.from({ length: 254 }, (_, i) => String.fromCharCode(i < 46 ? i + 1 : i + 2)).join(''),
+  ],
 ];
 
 async function nlink(s: Sandbox, path: string): Promise<number> {
@@ -31,18 +38,27 @@ async function nlink(s: Sandbox, path: string): Promise<number> {
 }
 
 const link = family('link', (add) => {
-  for (const kind of ['file', 'fifo', 'socket', 'character device', 'block device', 'link to a file', 'dangling link'] as const)
+  for (const kind of [
+    'file',
+    'fifo',
+    'socket',
+    'character device',
+    'block device',
+    'link to a file',
+    'dangling link',
+  ] as const) {
     add(`a ${kind} with two names is one inode with two links`, async (s) => {
       await s.kind(kind, 'x');
       const before = await s.stat('x');
       await s.expect(s.root.link('x', 'y'), 0);
       const x = await s.stat('x');
-const y = await s.stat('y');
+      const y = await s.stat('y');
       s.same([x.ino, x.links, x.mode], [before.ino, 2, before.mode], 'the first name');
       s.same(x, y, 'both names');
       await s.expect(s.root.unlink('x'), 0);
       s.same([(await s.stat('y')).ino, await nlink(s, 'y')], [before.ino, 1], 'what is left');
     });
+  }
   add('what is written by one name is read by the other', async (s) => {
     await s.file('x', 'one');
     await s.expect(s.root.link('x', 'y'), 0);
@@ -155,11 +171,12 @@ const unlink = family('unlink', (add) => {
     ['.', 'EISDIR'],
     ['..', 'EISDIR'],
     ['d/.', 'EISDIR'],
-  ] as const)
+  ] as const) {
     add(`of ${path}: ${want}`, async (s) => {
       await s.dir('d');
       await s.refused(() => s.root.unlink(path), want);
     });
+  }
 });
 
 const directories = family('mkdir and rmdir', (add) => {
@@ -199,17 +216,19 @@ const directories = family('mkdir and rmdir', (add) => {
     ['.', 'EINVAL'],
     ['..', 'ENOTEMPTY'],
     ['/', 'EBUSY'],
-  ] as const)
+  ] as const) {
     add(`rmdir of ${path}: ${want}`, async (s) => {
       await s.dir('d');
       await s.dir('d/e');
       await s.refused(() => s.root.rmdir(path), want);
     });
-  for (const path of ['d/.', 'd/..', '.', '..', '/'])
+  }
+  for (const path of ['d/.', 'd/..', '.', '..', '/']) {
     add(`mkdir of ${path}: EEXIST`, async (s) => {
       await s.dir('d');
       await s.refused(() => s.root.mkdir(path), 'EEXIST');
     });
+  }
   add('mkdir with a slash behind the name', async (s) => {
     await s.expect(s.root.mkdir('d/'), 0);
     s.same(await s.list('.'), ['d'], 'the directory');
@@ -234,28 +253,31 @@ const directories = family('mkdir and rmdir', (add) => {
 });
 
 const symlinks = family('symlink and readlink', (add) => {
-  for (const length of [1, 59, 60, 61, 255, 256, 1000, 4094, 4095])
+  for (const length of [1, 59, 60, 61, 255, 256, 1000, 4094, 4095]) {
     add(`a target of ${length} bytes`, async (s) => {
       await s.expect(s.root.symlink('t'.repeat(length), 'l'), 0);
       s.same(await s.text(s.root.readlink('l', 5000)), 't'.repeat(length), 'the target');
       s.same((await s.stat('l')).size, length, 'the size');
     });
+  }
   add('a target of 4096 bytes: ENAMETOOLONG', async (s) => {
     await s.refused(() => s.root.symlink('t'.repeat(4096), 'l'), 'ENAMETOOLONG');
   });
   add('an empty target: ENOENT', async (s) => {
     await s.refused(() => s.root.symlink('', 'l'), 'ENOENT');
   });
-  for (const [about, name] of NAMES)
+  for (const [about, name] of NAMES) {
     add(`a target that is a name ${about}`, async (s) => {
       await s.expect(s.root.symlink(name, 'l'), 0);
       s.same(await s.text(s.root.readlink('l')), name, 'the target');
     });
-  for (const room of [1, 3, 6, 7])
+  }
+  for (const room of [1, 3, 6, 7]) {
     add(`readlink into ${room} bytes gives as many`, async (s) => {
       await s.expect(s.root.symlink('target!', 'l'), 0);
       s.same(await s.text(s.root.readlink('l', room)), 'target!'.slice(0, room), 'the target');
     });
+  }
   add('readlink into 0 bytes: EINVAL', async (s) => {
     await s.expect(s.root.symlink('target', 'l'), 0);
     await s.refused(() => s.root.call('readlinkat', 'i-100', 'sl', 'r10', 'i0'), 'EINVAL');
@@ -296,16 +318,18 @@ const nodes = family('mknod', (add) => {
     [4095, 0],
     [259, 65_536],
     [511, 1_048_575],
-  ] as const)
+  ] as const) {
     for (const [name, type] of [
       ['character', c.S_IFCHR],
       ['block', c.S_IFBLK],
-    ] as const)
+    ] as const) {
       add(`a ${name} device ${major}:${minor}`, async (s) => {
         await s.expect(s.root.mknod('x', type | 0o640, makedev(major, minor)), 0);
         const { mode, rdev, size, links } = await s.stat('x');
         s.same([mode, rdev, size, links], [type | 0o640, [major, minor], 0, 1], 'what stat says');
       });
+    }
+  }
   for (const [name, type, want] of [
     ['a file', c.S_IFREG, 'ok'],
     ['a file, type 0', 0, 'ok'],
@@ -315,7 +339,7 @@ const nodes = family('mknod', (add) => {
     ['a block device', c.S_IFBLK, 'EPERM'],
     ['a directory', c.S_IFDIR, 'EPERM'],
     ['a symbolic link', c.S_IFLNK, 'EINVAL'],
-  ] as const)
+  ] as const) {
     add(`${name} by a user: ${want}`, async (s) => {
       if (want !== 'ok') {
         await s.refused(() => s.alice.mknod('x', type | 0o644, NULL_DEVICE), want);
@@ -323,8 +347,13 @@ const nodes = family('mknod', (add) => {
       }
       await s.expect(s.alice.mknod('x', type | 0o644), 0);
       const { mode, uid, rdev, size } = await s.stat('x');
-      s.same([mode, uid, rdev, size], [(type === 0 ? c.S_IFREG : type) | 0o644, s.alice.process.who.uid, [0, 0], 0], 'what stat says');
+      s.same(
+        [mode, uid, rdev, size],
+        [(type === 0 ? c.S_IFREG : type) | 0o644, s.alice.process.who.uid, [0, 0], 0],
+        'what stat says',
+      );
     });
+  }
   add('what goes in at one end of a fifo comes out at the other', async (s) => {
     await s.expect(s.alice.mknod('x', c.S_IFIFO | 0o666), 0);
     const reader = await s.value(s.alice.open('x', c.O_RDONLY | c.O_NONBLOCK));
@@ -404,7 +433,9 @@ const listing = family('getdents', (add) => {
     await s.dir('d/e');
     const fd = await s.value(s.root.open('d', c.O_RDONLY | c.O_DIRECTORY));
     const { out } = await s.expect(s.root.getdents(fd), 'ok');
-    for (const { name, ino } of decodeEntries(out[0] ?? Buffer.alloc(0))) s.same(ino, (await s.stat(`d/${name}`)).ino, `inode of ${name}`);
+    for (const { name, ino } of decodeEntries(out[0] ?? Buffer.alloc(0))) {
+      s.same(ino, (await s.stat(`d/${name}`)).ino, `inode of ${name}`);
+    }
   });
   add('EINVAL for a buffer that holds no entry', async (s) => {
     await s.file('a'.repeat(200));
@@ -416,7 +447,7 @@ const listing = family('getdents', (add) => {
     const fd = await s.value(s.root.open('f', c.O_RDONLY));
     await s.expect(s.root.getdents(fd), 'ENOTDIR');
   });
-  for (const room of [300, 1000, 32_768])
+  for (const room of [300, 1000, 32_768]) {
     add(`1000 entries by ${room} bytes, each once`, async (s) => {
       const names = Array.from({ length: 1000 }, (_, i) => `entry-${i}`).sort();
       for (const made of names.map((name) => s.root.mknod(name, c.S_IFREG | 0o644))) await s.expect(made, 0);
@@ -429,6 +460,7 @@ const listing = family('getdents', (add) => {
       }
       s.same(found.sort(), ['.', '..', ...names].sort(), 'the names');
     });
+  }
   add('lseek to an entry’s offset goes on behind it; to 0 starts again', async (s) => {
     for (let i = 0; i < 50; i++) await s.expect(s.root.mknod(`e${i}`, c.S_IFREG | 0o644), 0);
     const fd = await s.value(s.root.open('.', c.O_RDONLY | c.O_DIRECTORY));
@@ -450,8 +482,9 @@ const listing = family('getdents', (add) => {
   add('while it changes: what was there all the time comes once, what is removed or added at most once', async (s) => {
     const stays = Array.from({ length: 300 }, (_, i) => `stays-${i}`);
     const goes = Array.from({ length: 300 }, (_, i) => `goes-${i}`);
-    for (let i = 0; i < 300; i++)
+    for (let i = 0; i < 300; i++) {
       for (const name of [stays[i] ?? '', goes[i] ?? '']) await s.expect(s.root.mknod(name, c.S_IFREG | 0o644), 0);
+    }
     const fd = await s.value(s.root.open('.', c.O_RDONLY | c.O_DIRECTORY));
     const found: string[] = [];
     for (let round = 0; ; round++) {
@@ -476,7 +509,9 @@ const listing = family('getdents', (add) => {
     for (;;) {
       const { out, value } = await s.expect(s.root.getdents(fd, 2000), 'ok');
       if (value === 0) break;
-      for (const { name } of decodeEntries(out[0] ?? Buffer.alloc(0))) if (name.startsWith('e')) await s.expect(s.root.unlink(name), 0);
+      for (const { name } of decodeEntries(out[0] ?? Buffer.alloc(0))) {
+        if (name.startsWith('e')) await s.expect(s.root.unlink(name), 0);
+      }
     }
     s.same(await s.list('.'), [], 'what is left');
   });

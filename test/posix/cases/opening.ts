@@ -6,12 +6,13 @@ import { family, type Family } from '../suite.js';
 import type { User } from '../user.js';
 
 const creating = family('open O_CREAT', (add) => {
-  for (const mode of [0, 0o400, 0o644, 0o755, 0o1644, 0o4755, 0o7777])
+  for (const mode of [0, 0o400, 0o644, 0o755, 0o1644, 0o4755, 0o7777]) {
     add(`mode ${mode.toString(8)}`, async (s) => {
       await s.expect(s.alice.open('f', c.O_WRONLY | c.O_CREAT, mode), 'ok');
       const { mode: made, size, links, uid } = await s.stat('f');
       s.same([made, size, links, uid], [c.S_IFREG | mode, 0, 1, ALICE.uid], 'what was made');
     });
+  }
   add('of what is there: content, mode and owner stay', async (s) => {
     await s.file('f', 'content', s.alice, 0o640);
     await s.expect(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o777), 'ok');
@@ -26,7 +27,7 @@ const creating = family('open O_CREAT', (add) => {
     ['O_WRONLY', c.O_WRONLY],
     ['O_RDWR', c.O_RDWR],
     ['O_RDONLY, as Linux has it', c.O_RDONLY],
-  ] as const)
+  ] as const) {
     add(`O_TRUNC cuts a file, with ${about}`, async (s) => {
       await s.file('f');
       const fd = await s.value(s.root.open('f', flags | c.O_TRUNC));
@@ -37,6 +38,7 @@ const creating = family('open O_CREAT', (add) => {
       const address = await s.value(s.root.call('mmap', 'i0', 'i4096', 'i3', 'i34', 'i-1', 'i0'));
       await s.expect(s.root.call('read', `i${direct}`, `i${address}`, 'i4096'), 0);
     });
+  }
   add('O_TRUNC without the right to write: EACCES, nothing is cut', async (s) => {
     await s.file('f', 'content', s.alice, 0o644);
     await s.refused(() => s.bob.open('f', c.O_RDONLY | c.O_TRUNC), 'EACCES');
@@ -53,7 +55,9 @@ const creating = family('open O_CREAT', (add) => {
   });
   add('two that make the same name with O_EXCL: one does', async (s) => {
     for (let i = 0; i < 20; i++) {
-      const both = await Promise.all([s.alice, s.bob].map((user) => user.open(`f${i}`, c.O_WRONLY | c.O_CREAT | c.O_EXCL, 0o644)));
+      const both = await Promise.all(
+        [s.alice, s.bob].map((user) => user.open(`f${i}`, c.O_WRONLY | c.O_CREAT | c.O_EXCL, 0o644)),
+      );
       s.same(both.map(({ error }) => error ?? 'ok').sort(), ['EEXIST', 'ok'], 'the outcomes');
     }
   });
@@ -104,7 +108,11 @@ const unnamed = family('open O_TMPFILE', (add) => {
 });
 
 /** Calls with a descriptor, by what it must be open for. */
-const FD_CALLS: readonly (readonly [name: string, needs: 'read' | 'write' | 'either', call: (u: User, fd: number) => Promise<Answer>])[] = [
+const FD_CALLS: readonly (readonly [
+  name: string,
+  needs: 'read' | 'write' | 'either',
+  call: (u: User, fd: number) => Promise<Answer>,
+])[] = [
   ['read', 'read', (u, fd) => u.read(fd, 5)],
   ['pread', 'read', (u, fd) => u.pread(fd, 5, 0)],
   ['readv', 'read', (u, fd) => u.call('readv', `i${fd}`, 'V3,4', 'i2')],
@@ -163,12 +171,13 @@ const descriptors = family('what a descriptor is good for', (add) => {
       await s.refused(() => call(s.root, 99), 'EBADF');
     });
     const onDirectory = DIRECTORY_CALLS.has(name) ? 'ok' : ON_DIRECTORY[name];
-    if (onDirectory !== undefined)
+    if (onDirectory !== undefined) {
       add(`${name} of a directory: ${onDirectory}`, async (s) => {
         await s.dir('d');
         const fd = await s.value(s.root.open('d', c.O_RDONLY));
         await s.expect(call(s.root, fd), onDirectory);
       });
+    }
   }
   add('O_PATH: stat, use as a directory, and as /proc/self/fd', async (s) => {
     await s.dir('d');
@@ -197,7 +206,11 @@ const descriptors = family('what a descriptor is good for', (add) => {
   add('fcntl F_GETFL tells the flags, F_SETFL changes O_APPEND', async (s) => {
     await s.file('f', 'one');
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_SYNC));
-    s.same((await s.value(s.root.fcntl(fd, c.F_GETFL))) & (c.O_RDWR | c.O_SYNC | c.O_APPEND), c.O_RDWR | c.O_SYNC, 'the flags');
+    s.same(
+      (await s.value(s.root.fcntl(fd, c.F_GETFL))) & (c.O_RDWR | c.O_SYNC | c.O_APPEND),
+      c.O_RDWR | c.O_SYNC,
+      'the flags',
+    );
     await s.expect(s.root.fcntl(fd, c.F_SETFL, c.O_APPEND), 0);
     await s.expect(s.root.write(fd, '!'), 1);
     s.same(await s.content('f'), 'one!', 'the content');
@@ -212,7 +225,9 @@ const executing = family('ETXTBSY', (add) => {
     await s.expect(s.root.chdir(s.path), 0);
     const target = await s.value(s.root.open('p', c.O_WRONLY));
     const { size } = await s.fstat(source, s.root);
-    for (let left = size; left > 0;) left -= await s.value(s.root.call('sendfile', `i${target}`, `i${source}`, 'n', `i${left}`));
+    for (let left = size; left > 0;) {
+      left -= await s.value(s.root.call('sendfile', `i${target}`, `i${source}`, 'n', `i${left}`));
+    }
     for (const fd of [source, target]) await s.expect(s.root.close(fd), 0);
   };
   add('a program that runs is not opened for writing, nor cut', async (s) => {

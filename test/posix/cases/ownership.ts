@@ -16,7 +16,11 @@ const TAKING: readonly {
 }[] = [
   { name: 'write', rootKeeps: true, change: (s, u) => withFile(s, u, (fd) => u.write(fd, 'x')) },
   { name: 'pwrite', rootKeeps: true, change: (s, u) => withFile(s, u, (fd) => u.pwrite(fd, 'x', 5)) },
-  { name: 'writev', rootKeeps: true, change: (s, u) => withFile(s, u, (fd) => u.call('writev', `i${fd}`, 'v61,62', 'i2')) },
+  {
+    name: 'writev',
+    rootKeeps: true,
+    change: (s, u) => withFile(s, u, (fd) => u.call('writev', `i${fd}`, 'v61,62', 'i2')),
+  },
   { name: 'truncate', rootKeeps: true, change: (_s, u) => u.truncate('f', 3) },
   { name: 'ftruncate', rootKeeps: true, change: (s, u) => withFile(s, u, (fd) => u.ftruncate(fd, 3)) },
   { name: 'open O_TRUNC', rootKeeps: true, change: (_s, u) => u.open('f', c.O_WRONLY | c.O_TRUNC) },
@@ -39,8 +43,8 @@ function setIds(add: Add): void {
     [0o6744, 0o2744],
     [0o1755, 0o1755],
   ] as const;
-  for (const { name, change, rootKeeps } of TAKING)
-    for (const [before, after] of rows)
+  for (const { name, change, rootKeeps } of TAKING) {
+    for (const [before, after] of rows) {
       for (const who of [ALICE, ROOT]) {
         const want = who === ROOT && rootKeeps ? before : after;
         add(`${name} by ${who.name}: ${before.toString(8)} becomes ${want.toString(8)}`, async (s) => {
@@ -52,6 +56,8 @@ function setIds(add: Add): void {
           s.same(await s.mode('f'), want.toString(8), 'the mode');
         });
       }
+    }
+  }
 }
 
 interface Owning {
@@ -80,49 +86,58 @@ const CHOWNS: readonly Owning[] = [
 
 export const ownership: readonly Family[] = [
   family('chmod', (add) => {
-    for (const mode of MODES)
-      for (const kind of ['file', 'directory', 'fifo', 'socket', 'character device'] as const)
+    for (const mode of MODES) {
+      for (const kind of ['file', 'directory', 'fifo', 'socket', 'character device'] as const) {
         add(`${mode.toString(8)} of a ${kind} is what stat says, and its type stays`, async (s) => {
           await s.kind(kind, 'x');
           const before = await s.stat('x');
           await s.expect(s.root.chmod('x', mode), 0);
           const after = await s.stat('x');
           s.same(after.mode, (before.mode & c.S_IFMT) | mode, 'the mode');
-          s.same([after.ino, after.links, after.uid, after.mtime], [before.ino, before.links, before.uid, before.mtime], 'all else');
+          s.same(
+            [after.ino, after.links, after.uid, after.mtime],
+            [before.ino, before.links, before.uid, before.mtime],
+            'all else',
+          );
         });
-    for (const mode of MODES)
+      }
+    }
+    for (const mode of MODES) {
       add(`fchmod ${mode.toString(8)} on a descriptor that may only read`, async (s) => {
         await s.file('f', 'content', s.alice);
         const fd = await s.value(s.alice.open('f', c.O_RDONLY));
         await s.expect(s.alice.fchmod(fd, mode & ~c.S_IFMT), 0);
         s.same((await s.fstat(fd, s.alice)).mode & 0o7777, mode, 'the mode');
       });
+    }
     for (const [who, want] of [
       [ALICE, 'ok'],
       [ROOT, 'ok'],
       [BOB, 'EPERM'],
-    ] as const)
+    ] as const) {
       add(`fchmod by ${who.name} of alice's file: ${want}`, async (s) => {
         await s.file('f', 'content', s.alice);
         const fd = await s.value(s.user(who).open('f', c.O_RDONLY));
         await s.expect(s.user(who).fchmod(fd, 0o600), want);
       });
+    }
     for (const [group, mode, want] of [
       [STAFF, 0o2755, 0o2755],
       [STRANGERS, 0o2755, 0o755],
       [STRANGERS, 0o2744, 0o744],
       [ALICE.gid, 0o6711, 0o6711],
-    ] as const)
+    ] as const) {
       add(`set-gid ${mode.toString(8)} by the owner, group ${group}: ${want.toString(8)}`, async (s) => {
         await s.file('f', 'content', s.alice);
         await s.expect(s.root.chown('f', ALICE.uid, group), 0);
         await s.expect(s.alice.chmod('f', mode), 0);
         s.same(await s.mode('f'), want.toString(8), 'the mode');
       });
+    }
   }),
   family('chown', (add) => {
-    for (const { who, uid, gid, want, about } of CHOWNS)
-      for (const way of ['chown', 'fchown', 'lchown of a link'] as const)
+    for (const { who, uid, gid, want, about } of CHOWNS) {
+      for (const way of ['chown', 'fchown', 'lchown of a link'] as const) {
         add(`${way} to ${uid}:${gid}: ${about}: ${want}`, async (s) => {
           await s.file('f', 'content', s.alice);
           await s.expect(s.root.symlink('f', 'l'), 0);
@@ -146,6 +161,8 @@ export const ownership: readonly Family[] = [
           const untouched = await s.stat(other);
           s.same([untouched.uid, untouched.gid], [ALICE.uid, STAFF], 'owner and group of the other one');
         });
+      }
+    }
     add('a directory keeps its set-gid bit', async (s) => {
       await s.dir('d', 0o2775);
       await s.expect(s.root.chown('d', ALICE.uid, GUESTS), 0);
@@ -160,7 +177,7 @@ export const ownership: readonly Family[] = [
   }),
   family('set-id bits', setIds),
   family('umask', (add) => {
-    for (const mask of [0o000, 0o022, 0o027, 0o077, 0o777, 0o133])
+    for (const mask of [0o000, 0o022, 0o027, 0o077, 0o777, 0o133]) {
       for (const [name, asked, make] of [
         ['open', 0o666, (u: User) => u.open('x', c.O_WRONLY | c.O_CREAT, 0o666)],
         ['open with set-id', 0o6777, (u: User) => u.open('x', c.O_WRONLY | c.O_CREAT, 0o6777)],
@@ -168,12 +185,14 @@ export const ownership: readonly Family[] = [
         ['mkdir with the sticky bit', 0o1777, (u: User) => u.mkdir('x', 0o1777)],
         ['mknod of a fifo', 0o644, (u: User) => u.mknod('x', c.S_IFIFO | 0o644)],
         ['mknod of a file', 0o777, (u: User) => u.mknod('x', c.S_IFREG | 0o777)],
-      ] as const)
+      ] as const) {
         add(`${name} with umask ${mask.toString(8)}`, async (s) => {
           await s.expect(s.alice.umask(mask), 0);
           await s.expect(make(s.alice), 'ok');
           s.same(await s.mode('x'), (asked & ~mask).toString(8), 'the mode');
         });
+      }
+    }
     add('a symbolic link has mode 777 whatever the umask', async (s) => {
       await s.expect(s.alice.umask(0o077), 0);
       await s.expect(s.alice.symlink('t', 'x'), 0);
@@ -193,9 +212,9 @@ export const ownership: readonly Family[] = [
       ['a socket', (u: User) => u.mknod('d/x', c.S_IFSOCK | 0o644), false],
       ['a symbolic link', (u: User) => u.symlink('t', 'd/x'), false],
     ] as const;
-    for (const [name, make, isDirectory] of makers)
-      for (const who of [ROOT, ALICE, BOB])
-        for (const setGid of [false, true])
+    for (const [name, make, isDirectory] of makers) {
+      for (const who of [ROOT, ALICE, BOB]) {
+        for (const setGid of [false, true]) {
           add(`${name} by ${who.name} in a directory ${setGid ? 'with' : 'without'} set-gid`, async (s) => {
             await s.dir('d', setGid ? 0o2777 : 0o777);
             await s.expect(s.root.chown('d', ROOT.uid, STRANGERS), 0);
@@ -204,6 +223,9 @@ export const ownership: readonly Family[] = [
             s.same([uid, gid], [who.uid, setGid ? STRANGERS : who.gid], 'owner and group');
             s.same((mode & 0o2000) !== 0, isDirectory && setGid, 'set-gid');
           });
+        }
+      }
+    }
     add('O_TMPFILE in a set-gid directory', async (s) => {
       await s.dir('d', 0o2777);
       await s.expect(s.root.chown('d', ROOT.uid, STRANGERS), 0);

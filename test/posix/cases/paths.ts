@@ -1,4 +1,6 @@
-/** These cases test the errors that the man pages list for a bad path, for every call that takes one and for every user. */
+/**
+ * These cases test the errors that the man pages list for a bad path, for every call that takes one and for every user.
+ */
 import { O_RDONLY, O_WRONLY, PATH_MAX } from '../constants.js';
 import { ALICE, BOB, ROOT } from '../process.js';
 import { KINDS, type Kind, type Sandbox } from '../sandbox.js';
@@ -33,14 +35,24 @@ const notADirectory: Partial<Record<Kind, string>> = {
 };
 
 const BAD_PREFIXES: readonly BadPrefix[] = [
-  { about: 'a component of the prefix is not there', errno: 'ENOENT', prefix: 'nothing', prepare: async () => undefined },
+  {
+    about: 'a component of the prefix is not there',
+    errno: 'ENOENT',
+    prefix: 'nothing',
+    prepare: async () => undefined,
+  },
   ...KINDS.flatMap((kind): BadPrefix[] => {
     const errno = notADirectory[kind];
     return errno === undefined
       ? []
       : [{ about: `a component of the prefix is a ${kind}`, errno, prefix: 'p', prepare: (s) => s.kind(kind, 'p') }];
   }),
-  { about: 'a component of the prefix has 256 bytes', errno: 'ENAMETOOLONG', prefix: 'n'.repeat(256), prepare: async () => undefined },
+  {
+    about: 'a component of the prefix has 256 bytes',
+    errno: 'ENAMETOOLONG',
+    prefix: 'n'.repeat(256),
+    prepare: async () => undefined,
+  },
 ];
 
 async function chain(s: Sandbox, links: number): Promise<void> {
@@ -53,20 +65,22 @@ async function chain(s: Sandbox, links: number): Promise<void> {
 function prefixes(call: PathCall, add: Add): void {
   for (const { about, errno, prefix, prepare } of BAD_PREFIXES) {
     if (call.short === true && prefix.length > 90) continue;
-    for (const who of USERS)
+    for (const who of USERS) {
       add(`${call.name}, ${who.name}: ${errno} when ${about}`, async (s) => {
         await withOther(s);
         await prepare(s);
         await s.refused(() => call.call(s.user(who), `${prefix}/x`), errno);
       });
+    }
   }
-  for (const who of [ALICE, BOB])
+  for (const who of [ALICE, BOB]) {
     add(`${call.name}, ${who.name}: EACCES when search of the prefix is denied`, async (s) => {
       await withOther(s);
       await s.dir('p', 0o700);
       await s.file('p/x');
       await s.refused(() => call.call(s.user(who), call.last === 'there' ? 'p/x' : 'p/y'), 'EACCES');
     });
+  }
 }
 
 function shapes(call: PathCall, add: Add): void {
@@ -85,17 +99,19 @@ function shapes(call: PathCall, add: Add): void {
         await s.refused(() => call.call(s.user(who), './'.repeat(PATH_MAX / 2)), 'ENAMETOOLONG');
       });
     }
-    if (call.last === 'there')
+    if (call.last === 'there') {
       add(`${call.name}, ${who.name}: ENOENT when nothing has that name`, async (s) => {
         await withOther(s);
         await s.refused(() => call.call(s.user(who), 'nothing'), 'ENOENT');
       });
+    }
   }
-  if (call.short !== true && call.name !== 'execve' && call.name !== 'inotify_add_watch')
+  if (call.short !== true && call.name !== 'execve' && call.name !== 'inotify_add_watch') {
     add(`${call.name}: EFAULT for an address outside of memory`, async (s) => {
       await withOther(s);
       await s.refused(() => call.call(s.root, FAULT), 'EFAULT');
     });
+  }
   add(`${call.name}: ELOOP behind more than 40 symbolic links`, async (s) => {
     await withOther(s);
     await chain(s, 41);

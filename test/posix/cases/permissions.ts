@@ -1,4 +1,7 @@
-/** These cases test permissions: only the mode bits of the applicable class count, sticky directories, and root's privileges. */
+/**
+ * These cases test permissions: only the mode bits of the applicable class count, sticky directories, and root's
+ * privileges.
+ */
 import * as c from '../constants.js';
 import { ALICE, BOB, GUESTS, outcome, ROOT, STAFF, type Answer, type Who } from '../process.js';
 import type { Sandbox } from '../sandbox.js';
@@ -30,7 +33,8 @@ function modeFor(bits: number, shift: number): number {
   return [6, 3, 0].reduce((mode, at) => mode | ((at === shift ? bits : 7 ^ bits) << at), 0);
 }
 
-const letters = (bits: number): string => `${(bits & 4) === 0 ? '-' : 'r'}${(bits & 2) === 0 ? '-' : 'w'}${(bits & 1) === 0 ? '-' : 'x'}`;
+const letters = (bits: number): string =>
+  `${(bits & 4) === 0 ? '-' : 'r'}${(bits & 2) === 0 ? '-' : 'w'}${(bits & 1) === 0 ? '-' : 'x'}`;
 
 interface Use {
   readonly name: string;
@@ -66,8 +70,8 @@ const DIRECTORY_USES: readonly Use[] = [
 ];
 
 function byMode(add: Add, uses: readonly Use[], make: (s: Sandbox, mode: number, role: Role) => Promise<void>): void {
-  for (const role of ROLES)
-    for (let bits = 0; bits < 8; bits++)
+  for (const role of ROLES) {
+    for (let bits = 0; bits < 8; bits++) {
       for (const { name, needs, use, permitted = 'ok' } of uses) {
         const want = (bits & needs) === needs ? permitted : 'EACCES';
         add(`${name} with ${letters(bits)}, ${role.name}: ${want}`, async (s) => {
@@ -75,6 +79,8 @@ function byMode(add: Add, uses: readonly Use[], make: (s: Sandbox, mode: number,
           await s.expect(use(s.user(role.caller)), want);
         });
       }
+    }
+  }
 }
 
 async function makeFile(s: Sandbox, mode: number, { owner, group }: Pick<Role, 'owner' | 'group'>): Promise<void> {
@@ -83,7 +89,11 @@ async function makeFile(s: Sandbox, mode: number, { owner, group }: Pick<Role, '
   await s.expect(s.root.chmod('x', mode), 0);
 }
 
-async function makeDirectory(s: Sandbox, mode: number, { owner, group, caller }: Pick<Role, 'owner' | 'group' | 'caller'>): Promise<void> {
+async function makeDirectory(
+  s: Sandbox,
+  mode: number,
+  { owner, group, caller }: Pick<Role, 'owner' | 'group' | 'caller'>,
+): Promise<void> {
   await s.dir('x');
   await s.file('y');
   await s.file('x/f');
@@ -110,7 +120,7 @@ const STICKY_USES: readonly StickyUse[] = [
 export const permissions: readonly Family[] = [
   family('permission bits of a file', (add) => {
     byMode(add, FILE_USES, makeFile);
-    for (const mode of [0o000, 0o400, 0o010, 0o001])
+    for (const mode of [0o000, 0o400, 0o010, 0o001]) {
       for (const { name, use, needs } of FILE_USES) {
         const executes = (needs & 1) !== 0;
         const permitted = !executes || (mode & 0o111) !== 0;
@@ -120,19 +130,21 @@ export const permissions: readonly Family[] = [
           await s.expect(use(s.root), want);
         });
       }
+    }
   }),
   family('permission bits of a directory', (add) => {
     byMode(add, DIRECTORY_USES, makeDirectory);
-    for (const { name, use } of DIRECTORY_USES)
+    for (const { name, use } of DIRECTORY_USES) {
       add(`${name} with mode 0 by root: ok`, async (s) => {
         await makeDirectory(s, 0, { owner: ALICE.uid, group: STRANGERS, caller: ROOT });
         await s.expect(use(s.root), 'ok');
       });
+    }
   }),
   family('sticky directories', (add) => {
-    for (const owner of [ROOT, ALICE])
-      for (const fileOwner of [ROOT, ALICE, BOB])
-        for (const caller of [ROOT, ALICE, BOB])
+    for (const owner of [ROOT, ALICE]) {
+      for (const fileOwner of [ROOT, ALICE, BOB]) {
+        for (const caller of [ROOT, ALICE, BOB]) {
           for (const { name, use } of STICKY_USES) {
             const may = caller === ROOT || caller === owner || caller === fileOwner;
             const want = may ? 'ok' : 'EPERM';
@@ -148,6 +160,9 @@ export const permissions: readonly Family[] = [
               else await s.refused(() => use(s.user(caller)), want);
             });
           }
+        }
+      }
+    }
     add('the sticky bit of the directory that is moved to counts, too', async (s) => {
       await s.dir('from', 0o777);
       await s.dir('to', 0o1777);

@@ -29,7 +29,10 @@ const REFUSED: readonly (readonly [name: string, call: (u: User, s: Sandbox) => 
   ['fchmod', async (u, s) => u.fchmod(await s.value(u.open('x', c.O_RDONLY)), 0o600)],
   ['fchown', async (u, s) => u.fchown(await s.value(u.open('x', c.O_RDONLY)), -1, ALICE.gid)],
   ['futimens', async (u, s) => u.utimens('', undefined, c.AT_EMPTY_PATH, await s.value(u.open('x', c.O_RDONLY)))],
-  ['fsetxattr', async (u, s) => u.call('fsetxattr', `i${await s.value(u.open('x', c.O_RDONLY))}`, 'suser.a', 'h61', 'i1', 'i0')],
+  [
+    'fsetxattr',
+    async (u, s) => u.call('fsetxattr', `i${await s.value(u.open('x', c.O_RDONLY))}`, 'suser.a', 'h61', 'i1', 'i0'),
+  ],
 ];
 
 export const readOnly = family('a read-only mount', (add) => {
@@ -42,18 +45,20 @@ export const readOnly = family('a read-only mount', (add) => {
         await s.refused(() => call(s.user(who), path), 'EROFS');
       });
     }
-    for (const [name, call] of REFUSED)
+    for (const [name, call] of REFUSED) {
       add(`${name} by ${who.name} is refused: EROFS`, async (s) => {
         const before = await s.describe();
         s.same(outcome(await call(s.user(who), s)), 'EROFS', 'the call');
         s.unchanged(await s.describe(), before, 'everything');
       });
+    }
   }
-  for (const kind of KINDS)
+  for (const kind of KINDS) {
     add(`what is there is seen: a ${kind}`, async (s) => {
       const { uid } = await s.stat(kind.replaceAll(' ', '-'));
       s.same(uid, ALICE.uid, 'its owner');
     });
+  }
   add('mkdir of what is there: EEXIST', async (s) => {
     await s.refused(() => s.root.mkdir('x'), 'EEXIST');
   });

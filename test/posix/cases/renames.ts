@@ -1,5 +1,6 @@
 /**
- * These cases test rename and renameat2: every file type over every other with every flag, loops, and the effects on links and open files.
+ * These cases test rename and renameat2: every file type over every other with every flag, loops, and the effects on
+ * links and open files.
  */
 import * as c from '../constants.js';
 import type { Kind, Sandbox } from '../sandbox.js';
@@ -34,7 +35,11 @@ const kinds = family('rename of kinds', (add) => {
       const before = await s.stat('a');
       await s.expect(s.root.rename('a', 'b'), 0);
       const after = await s.stat('b');
-      s.same([after.ino, after.mode, after.links, after.mtime], [before.ino, before.mode, before.links, before.mtime], 'what moved');
+      s.same(
+        [after.ino, after.mode, after.links, after.mtime],
+        [before.ino, before.mode, before.links, before.mtime],
+        'what moved',
+      );
       await s.gone('a');
     });
     add(`a ${source} to another directory`, async (s) => {
@@ -78,11 +83,15 @@ const kinds = family('rename of kinds', (add) => {
         await s.kind(source, 'd/a');
         await s.kind(target, 'e/b');
         const a = await s.stat('d/a');
-const b = await s.stat('e/b');
+        const b = await s.stat('e/b');
         await s.expect(s.root.rename('d/a', 'e/b', c.RENAME_EXCHANGE), 0);
         s.same([(await s.stat('d/a')).ino, (await s.stat('e/b')).ino], [b.ino, a.ino], 'the inodes');
         s.same([(await s.stat('d/a')).links, (await s.stat('e/b')).links], [b.links, a.links], 'their links');
-        s.same(await links(s, 'd', 'e'), [target === 'directory' ? 3 : 2, source === 'directory' ? 3 : 2], 'links of the directories');
+        s.same(
+          await links(s, 'd', 'e'),
+          [target === 'directory' ? 3 : 2, source === 'directory' ? 3 : 2],
+          'links of the directories',
+        );
       });
     }
   }
@@ -99,13 +108,14 @@ const behaviour = family('rename', (add) => {
     ['a/b', 'a', c.RENAME_EXCHANGE, 'EINVAL'],
     ['a/b/c', 'a', c.RENAME_EXCHANGE, 'EINVAL'],
     ['a', 'a/b/new', c.RENAME_NOREPLACE, 'EINVAL'],
-  ] as const)
+  ] as const) {
     add(`a directory does not go below itself: ${from} to ${to}, flags ${flags}: ${want}`, async (s) => {
       await s.dir('a');
       await s.dir('a/b');
       await s.dir('a/b/c');
       await s.refused(() => s.root.rename(from, to, flags), want);
     });
+  }
   for (const [path, other] of [
     ['.', 'x'],
     ['..', 'x'],
@@ -113,18 +123,20 @@ const behaviour = family('rename', (add) => {
     ['x', '..'],
     ['d/.', 'x'],
     ['x', 'd/..'],
-  ] as const)
+  ] as const) {
     add(`EBUSY for ${path} to ${other}`, async (s) => {
       await s.dir('d');
       await s.dir('x');
       await s.refused(() => s.root.rename(path, other), 'EBUSY');
     });
-  for (const flags of [c.RENAME_NOREPLACE | c.RENAME_EXCHANGE, c.RENAME_WHITEOUT | c.RENAME_EXCHANGE, 8, 0x100])
+  }
+  for (const flags of [c.RENAME_NOREPLACE | c.RENAME_EXCHANGE, c.RENAME_WHITEOUT | c.RENAME_EXCHANGE, 8, 0x100]) {
     add(`EINVAL for flags ${flags}`, async (s) => {
       await s.file('a');
       await s.file('b');
       await s.refused(() => s.root.rename('a', 'b', flags), 'EINVAL');
     });
+  }
   add('RENAME_EXCHANGE with what is not there: ENOENT', async (s) => {
     await s.file('a');
     await s.refused(() => s.root.rename('a', 'b', c.RENAME_EXCHANGE), 'ENOENT');
@@ -224,7 +236,11 @@ const behaviour = family('rename', (add) => {
     await s.dir('b/c');
     await s.file('a/f', 'A');
     await s.expect(s.root.rename('a', 'b/c', c.RENAME_EXCHANGE), 0);
-    s.same([await s.content('b/c/f'), await s.list('a'), await links(s, 'b', 'b/c', 'a')], ['A', [], [3, 2, 2]], 'the tree');
+    s.same(
+      [await s.content('b/c/f'), await s.list('a'), await links(s, 'b', 'b/c', 'a')],
+      ['A', [], [3, 2, 2]],
+      'the tree',
+    );
     s.same((await s.stat('b/c/..')).ino, (await s.stat('b')).ino, 'its parent');
   });
 });

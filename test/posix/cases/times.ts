@@ -43,7 +43,12 @@ const EFFECTS: readonly Effect[] = [
   { name: 'ftruncate', file: 'mc', directory: '-', call: (s, fd) => s.root.ftruncate(fd, 3) },
   { name: 'open O_TRUNC', file: 'mc', directory: '-', call: (s) => s.root.open('d/f', c.O_WRONLY | c.O_TRUNC) },
   { name: 'open for writing', file: '-', directory: '-', call: (s) => s.root.open('d/f', c.O_WRONLY) },
-  { name: 'open O_CREAT of what is there', file: '-', directory: '-', call: (s) => s.root.open('d/f', c.O_WRONLY | c.O_CREAT, 0o644) },
+  {
+    name: 'open O_CREAT of what is there',
+    file: '-',
+    directory: '-',
+    call: (s) => s.root.open('d/f', c.O_WRONLY | c.O_CREAT, 0o644),
+  },
   { name: 'fallocate', file: 'mc', directory: '-', call: (s, fd) => s.root.fallocate(fd, 0, 0, 5000) },
   { name: 'fallocate PUNCH_HOLE', file: 'mc', directory: '-', call: (s, fd) => s.root.fallocate(fd, 3, 0, 4096) },
   { name: 'chmod', file: 'c', directory: '-', call: (s) => s.root.chmod('d/f', 0o600) },
@@ -77,7 +82,13 @@ const EFFECTS: readonly Effect[] = [
     call: (s) => s.root.unlink('d/g'),
   },
   { name: 'rename', file: 'c', directory: 'mc', path: 'd/g', call: (s) => s.root.rename('d/f', 'd/g') },
-  { name: 'rename to another directory', file: 'c', directory: 'mc', path: 'g', call: (s) => s.root.rename('d/f', 'g') },
+  {
+    name: 'rename to another directory',
+    file: 'c',
+    directory: 'mc',
+    path: 'g',
+    call: (s) => s.root.rename('d/f', 'g'),
+  },
   {
     name: 'rename from another directory over it',
     directory: 'mc',
@@ -87,7 +98,12 @@ const EFFECTS: readonly Effect[] = [
     },
     call: (s) => s.root.rename('g', 'd/f'),
   },
-  { name: 'open O_CREAT', file: '-', directory: 'mc', call: (s) => s.root.open('d/new', c.O_WRONLY | c.O_CREAT, 0o644) },
+  {
+    name: 'open O_CREAT',
+    file: '-',
+    directory: 'mc',
+    call: (s) => s.root.open('d/new', c.O_WRONLY | c.O_CREAT, 0o644),
+  },
   { name: 'open O_TMPFILE', file: '-', directory: '-', call: (s) => s.root.open('d', c.O_RDWR | c.O_TMPFILE, 0o644) },
   { name: 'mkdir', file: '-', directory: 'mc', call: (s) => s.root.mkdir('d/new') },
   { name: 'mknod', file: '-', directory: 'mc', call: (s) => s.root.mknod('d/new', c.S_IFIFO | 0o644) },
@@ -99,18 +115,24 @@ const EFFECTS: readonly Effect[] = [
     before: (s) => s.dir('d/e'),
     call: (s) => s.root.rmdir('d/e'),
   },
-  { name: 'a failing mkdir', file: '-', directory: '-', call: async (s) => ({ ...(await s.root.mkdir('d/f')), error: undefined }) },
+  {
+    name: 'a failing mkdir',
+    file: '-',
+    directory: '-',
+    call: async (s) => ({ ...(await s.root.mkdir('d/f')), error: undefined }),
+  },
   { name: 'chmod of the directory', file: '-', directory: 'c', call: (s) => s.root.chmod('d', 0o700) },
 ];
 
 function moved(before: Stat, after: Stat): string {
   return (
-    `${after.atime === before.atime ? '' : 'a'}${after.mtime === before.mtime ? '' : 'm'}${after.ctime === before.ctime ? '' : 'c'}` || '-'
+    `${after.atime === before.atime ? '' : 'a'}${after.mtime === before.mtime ? '' : 'm'}${after.ctime === before.ctime ? '' : 'c'}` ||
+    '-'
   );
 }
 
 const effects = family('times that a call moves', (add) => {
-  for (const { name, file, directory, before, call, path = 'd/f' } of EFFECTS)
+  for (const { name, file, directory, before, call, path = 'd/f' } of EFFECTS) {
     add(`${name}: ${file ?? 'gone'} of the file, ${directory} of its directory`, async (s) => {
       await s.dir('d');
       await s.file('d/f');
@@ -118,12 +140,14 @@ const effects = family('times that a call moves', (add) => {
       const fd = await s.value(s.root.open('d/f', c.O_RDWR));
       for (const old of ['d/f', 'd']) await s.expect(s.root.utimens(old, OLD), 0);
       const f = await s.stat('d/f');
-const d = await s.stat('d');
+      const d = await s.stat('d');
       await pause(TICK_MS);
       await s.expect(call(s, fd), 'ok');
       const now = await s.stat('d');
       s.same(moved(d, now), directory, 'times of the directory that moved');
-      if (directory.includes('m')) s.true(now.mtime >= d.ctime && now.ctime >= d.ctime, 'the times of the directory moved on');
+      if (directory.includes('m')) {
+        s.true(now.mtime >= d.ctime && now.ctime >= d.ctime, 'the times of the directory moved on');
+      }
       if (file === undefined) return;
       const after = await s.stat(path);
       s.same(moved(f, after), file, 'times of the file that moved');
@@ -132,6 +156,7 @@ const d = await s.stat('d');
       await s.expect(s.root.close(fd), 0);
       s.same((await s.stat(path)).mtime, after.mtime, 'mtime after close');
     });
+  }
   add('what is made has three equal times, of now', async (s) => {
     const before = BigInt(Date.now()) * 1_000_000n - NS;
     await s.dir('d');
@@ -223,7 +248,15 @@ const accessTimes = family('access times (relatime)', (add) => {
 const LATEST = 15_032_385_535;
 
 const setting = family('utimensat', (add) => {
-  for (const kind of ['file', 'directory', 'fifo', 'socket', 'character device', 'link to a file', 'dangling link'] as const)
+  for (const kind of [
+    'file',
+    'directory',
+    'fifo',
+    'socket',
+    'character device',
+    'link to a file',
+    'dangling link',
+  ] as const) {
     add(`of a ${kind}: both times to the nanosecond, ctime is now, all else stays`, async (s) => {
       await s.kind(kind, 'x');
       const before = await s.stat('x');
@@ -232,8 +265,13 @@ const setting = family('utimensat', (add) => {
       const after = await s.stat('x');
       s.same([after.atime, after.mtime], [OLD_ATIME, OLD_MTIME], 'the times');
       s.true(after.ctime > before.ctime, 'ctime moved on');
-      s.same([after.ino, after.mode, after.size, after.links], [before.ino, before.mode, before.size, before.links], 'all else');
+      s.same(
+        [after.ino, after.mode, after.size, after.links],
+        [before.ino, before.mode, before.size, before.links],
+        'all else',
+      );
     });
+  }
   for (const [about, seconds, nanoseconds] of [
     ['the epoch', 0, 0],
     ['a nanosecond before the next second', 1, 999_999_999],
@@ -242,7 +280,7 @@ const setting = family('utimensat', (add) => {
     ['the latest of 32 bits', 2_147_483_647, 999_999_999],
     ['after 2038', 4_000_000_000, 1],
     ['the latest of ext4', LATEST, 0],
-  ] as const)
+  ] as const) {
     add(`times at ${about}`, async (s) => {
       await s.file('f');
       const time: Moment = [seconds, nanoseconds];
@@ -251,7 +289,8 @@ const setting = family('utimensat', (add) => {
       const { atime, mtime } = await s.stat('f');
       s.same([atime, mtime], [want, want], 'the times');
     });
-  for (const nanoseconds of [1_000_000_000, 1_073_741_821, -1])
+  }
+  for (const nanoseconds of [1_000_000_000, 1_073_741_821, -1]) {
     add(`EINVAL for ${nanoseconds} nanoseconds`, async (s) => {
       await s.file('f');
       await s.refused(
@@ -263,6 +302,7 @@ const setting = family('utimensat', (add) => {
         'EINVAL',
       );
     });
+  }
   add('UTIME_OMIT leaves that time alone', async (s) => {
     await s.file('f');
     await s.expect(s.root.utimens('f', OLD), 0);
@@ -346,7 +386,7 @@ const rights = family('utimensat: permissions', (add) => {
     ['the past and OMIT', [PAST, OMIT], 'EPERM', 'EPERM'],
     ['NOW and the past', [NOW, PAST], 'EPERM', 'EPERM'],
     ['OMIT and OMIT', [OMIT, OMIT], 'ok', 'ok'],
-  ] as const)
+  ] as const) {
     for (const [who, mode] of [
       [ALICE, 0o400],
       [ROOT, 0o400],
@@ -363,6 +403,7 @@ const rights = family('utimensat: permissions', (add) => {
         else await s.refused(() => call(s.user(who)), want);
       });
     }
+  }
   add('a descriptor that was opened for writing does not make an owner', async (s) => {
     await s.file('f', 'x', s.alice, 0o666);
     await s.expect(s.root.chmod('f', 0o666), 0);

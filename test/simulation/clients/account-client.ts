@@ -1,6 +1,7 @@
 /**
- * Simulates an operator who changes users, groups, roles, policies, keys and providers. An acknowledged change, and so every revocation, must survive
- * every crash. A change that failed or got no answer may or may not have taken effect, but never in part.
+ * Simulates an operator who changes users, groups, roles, policies, keys and providers. An acknowledged change, and so
+ * every revocation, must survive every crash. A change that failed or got no answer may or may not have taken effect,
+ * but never in part.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
@@ -34,7 +35,9 @@ function factsOf(view: AccountView): string[] {
         ...(disabled ? [`disabled ${name}`] : []),
         ...[...groups, ...policies].map((other) => `has ${name} ${other}`),
       ]),
-    ...view.accessKeys().flatMap(({ id, user, disabled }) => [`key ${id} ${user}`, ...(disabled ? [`disabled ${id} ${user}`] : [])]),
+    ...view
+      .accessKeys()
+      .flatMap(({ id, user, disabled }) => [`key ${id} ${user}`, ...(disabled ? [`disabled ${id} ${user}`] : [])]),
     ...view.accessKeys().flatMap(({ id, secret }) => (secret === 's' ? [] : [`lost-secret ${id}`])),
     ...view.roles().flatMap(({ trustedUsers }) => trustedUsers.map((user) => `trusts ${user}`)),
     ...view.policies().map(({ document }) => `document ${document}`),
@@ -49,12 +52,18 @@ function factsOf(view: AccountView): string[] {
 const textOf = (facts: Iterable<string>): string => [...facts].sort().join(', ');
 
 function after(facts: Facts, { adds = [], removes = [] }: Change): Facts {
-  return new Set([...[...facts].filter((fact) => ![fact, ...fact.split(' ')].some((word) => removes.includes(word))), ...adds]);
+  return new Set([
+    ...[...facts].filter((fact) => ![fact, ...fact.split(' ')].some((word) => removes.includes(word))),
+    ...adds,
+  ]);
 }
 
 function providerChange(facts: Facts, id: string): Change {
   if ([...facts].some((fact) => fact.startsWith('provider '))) {
-    const make = (edit: AccountEdit): unknown => [edit.deleteProvider(PROVIDER.name), edit.setTrustPolicy(ROLE, undefined)];
+    const make = (edit: AccountEdit): unknown => [
+      edit.deleteProvider(PROVIDER.name),
+      edit.setTrustPolicy(ROLE, undefined),
+    ];
     return { name: 'remove provider', make, removes: ['provider', 'federates'] };
   }
   const provider = { ...PROVIDER, settings: { ...PROVIDER.settings, clientId: `for-${id}` } };
@@ -75,14 +84,23 @@ export class AccountClient extends Session {
     await this.#accounts.edit((edit) => {
       edit.putPolicy({ name: POLICY, document: '0' });
       edit.putGroup({ name: GROUP, policies: [POLICY] });
-      edit.putRole({ name: ROLE, policies: [POLICY], trustedUsers: [], trustedGroups: [GROUP], sessionSecondsMax: 3600 });
+      edit.putRole({
+        name: ROLE,
+        policies: [POLICY],
+        trustedUsers: [],
+        trustedGroups: [GROUP],
+        sessionSecondsMax: 3600,
+      });
     });
   }
 
   /** Starts a random change. */
   start(random: Random): void {
     const facts = this.#present();
-    const change = must(this.pick(random, this.#changes(facts, must(this.pick(random, USERS), 'there are users'))), 'there are changes');
+    const change = must(
+      this.pick(random, this.#changes(facts, must(this.pick(random, USERS), 'there are users'))),
+      'there are changes',
+    );
     this.begin(this.#run(change, after(facts, change)));
   }
 
@@ -97,7 +115,7 @@ export class AccountClient extends Session {
 
   #changes(facts: Facts, user: string): Change[] {
     this.#serial++;
-const id = `KEY${this.#serial}`;
+    const id = `KEY${this.#serial}`;
     const addKey = (edit: AccountEdit): unknown => edit.addKey({ id, secret: 's', user });
     const adds = [`key ${id} ${user}`];
     if (!facts.has(`user ${user}`)) {
@@ -109,17 +127,26 @@ const id = `KEY${this.#serial}`;
         addKey(edit);
       };
       return [
-        { name: 'create user', make, adds: [...adds, `user ${user}`, `has ${user} ${POLICY}`, `has ${user} ${GROUP}`, `trusts ${user}`] },
+        {
+          name: 'create user',
+          make,
+          adds: [...adds, `user ${user}`, `has ${user} ${POLICY}`, `has ${user} ${GROUP}`, `trusts ${user}`],
+        },
       ];
     }
-    const set = (fields: object) => (edit: AccountEdit) => edit.putUser({ ...must(edit.user(user), 'the user exists'), ...fields });
+    const set = (fields: object) => (edit: AccountEdit) =>
+      edit.putUser({ ...must(edit.user(user), 'the user exists'), ...fields });
     const [, old] = [...facts].find((fact) => fact.startsWith('key ') && fact.endsWith(user))?.split(' ') ?? [];
     const onKey: Change[] =
       old === undefined
         ? [{ name: 'create key', make: addKey, adds }]
         : [
             { name: 'delete key', make: (edit) => edit.deleteKey(old), removes: [old] },
-            { name: 'disable key', make: (edit) => edit.changeKey(old, { disabled: true }), adds: [`disabled ${old} ${user}`] },
+            {
+              name: 'disable key',
+              make: (edit) => edit.changeKey(old, { disabled: true }),
+              adds: [`disabled ${old} ${user}`],
+            },
             { name: 'replace key', make: (edit) => [edit.deleteKey(old), addKey(edit)], removes: [old], adds },
           ];
     return [
@@ -129,7 +156,11 @@ const id = `KEY${this.#serial}`;
       facts.has(`disabled ${user}`)
         ? { name: 'enable user', make: set({ disabled: false }), removes: [`disabled ${user}`] }
         : { name: 'disable user', make: set({ disabled: true }), adds: [`disabled ${user}`] },
-      { name: 'detach', make: set({ policies: [], groups: [] }), removes: [`has ${user} ${POLICY}`, `has ${user} ${GROUP}`] },
+      {
+        name: 'detach',
+        make: set({ policies: [], groups: [] }),
+        removes: [`has ${user} ${POLICY}`, `has ${user} ${GROUP}`],
+      },
       {
         name: 'replace policy',
         make: (edit) => edit.putPolicy({ name: POLICY, document: id }),
@@ -144,7 +175,11 @@ const id = `KEY${this.#serial}`;
     const text = textOf(factsOf(this.#accounts));
     const found = this.#possible.find((facts) => textOf(facts) === text);
     const acknowledged = textOf(this.#possible[0] ?? []);
-    expect(found !== undefined, 'I4 prefix', `${this.name}: the pool has "${text}", but "${acknowledged}" was acknowledged`);
+    expect(
+      found !== undefined,
+      'I4 prefix',
+      `${this.name}: the pool has "${text}", but "${acknowledged}" was acknowledged`,
+    );
     return found;
   }
 

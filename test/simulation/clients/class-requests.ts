@@ -1,6 +1,6 @@
 /**
- * Chooses the operator's requests about storage classes, and checks their result in a calm period. A class never has less parity than the
- * new pool, so every fault that the pool must survive is one that the class must survive.
+ * Chooses the operator's requests about storage classes, and checks their result in a calm period. A class never has
+ * less parity than the new pool, so every fault that the pool must survive is one that the class must survive.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
@@ -18,7 +18,9 @@ const NAMES = ['STANDARD', 'A', 'B'];
 const GROUP = 'g';
 
 export const inTable = (rows: Rows, table: number): Row[] =>
-  [...rows].flatMap(([key, value]) => (parseInt(key.slice(0, 2), 16) === table ? { key: Buffer.from(key, 'hex'), value } : []));
+  [...rows].flatMap(([key, value]) =>
+    parseInt(key.slice(0, 2), 16) === table ? { key: Buffer.from(key, 'hex'), value } : [],
+  );
 
 /** @param rows those of the index */
 export function chooseClassRequest(
@@ -34,7 +36,9 @@ export function chooseClassRequest(
   const dice = random.below(12);
   if (dice === 0) return { verb: 'class-remove', name: pick(NAMES) };
   if (dice === 1) return { verb: 'class-group', group: '', disks: [String(pick(data))] };
-  if (dice === 2) return { verb: 'class-group', group: GROUP, disks: data.filter(() => random.below(5) > 0).map(String) };
+  if (dice === 2) {
+    return { verb: 'class-group', group: GROUP, disks: data.filter(() => random.below(5) > 0).map(String) };
+  }
   if (dice < 6 || defined.all().length === 1) {
     const grouped = data.filter((disk) => defined.groupOf(disk) === GROUP).length;
     const disks = grouped > parityMin && random.below(2) === 0 ? GROUP : '';
@@ -56,18 +60,28 @@ export function unconvertedExtent({ namespace }: Pool, rows: Rows, checksDisks: 
   const byNumber = (table: number): Map<number, Buffer> =>
     new Map(inTable(rows, table).map(({ key, value }) => [parseNumberKey(key), value]));
   const inodes = byNumber(TABLES.inode);
-const blobs = byNumber(TABLES.blob);
+  const blobs = byNumber(TABLES.blob);
   for (const { key, value } of inTable(rows, TABLES.extent)) {
     const { ino } = parseExtentKey(key);
-const extent = decodeExtent(0, value);
+    const extent = decodeExtent(0, value);
     if (extent.kind === 'inline') continue;
-    const { blob, storageClass = 0, k, m, shards } = must(locationIn(must(blobs.get(extent.blob), 'a blob')), 'an intact row');
+    const {
+      blob,
+      storageClass = 0,
+      k,
+      m,
+      shards,
+    } = must(locationIn(must(blobs.get(extent.blob), 'a blob')), 'an intact row');
     const inode = inodes.get(ino);
     const row = inode && decodeInode(ino, inode);
     const wanted = defined.get(row !== undefined && row.links > 0 ? classOf(row) : storageClass);
-    const isOutside = checksDisks && wanted.group !== '' && shards.some(({ disk }) => disk !== 0 && defined.groupOf(disk) !== wanted.group);
-    if (storageClass !== wanted.number || k !== wanted.k || m !== wanted.m || isOutside)
+    const isOutside =
+      checksDisks &&
+      wanted.group !== '' &&
+      shards.some(({ disk }) => disk !== 0 && defined.groupOf(disk) !== wanted.group);
+    if (storageClass !== wanted.number || k !== wanted.k || m !== wanted.m || isOutside) {
       return `inode ${ino} has blob ${blob} of class ${storageClass} (${k}+${m}), which does not match ${JSON.stringify(wanted)}`;
+    }
   }
   return undefined;
 }

@@ -1,6 +1,7 @@
 /**
- * Simulates one of several concurrent programs that use the pool. It works in its own directory, one call at a time and occasionally two on
- * one file. It compares every answer with the model and, after a crash, the pool's state with the allowed states.
+ * Simulates one of several concurrent programs that use the pool. It works in its own directory, one call at a time and
+ * occasionally two on one file. It compares every answer with the model and, after a crash, the pool's state with the
+ * allowed states.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
@@ -98,13 +99,19 @@ export class Client extends RangeOperations {
       case 'createUnnamed':
         return this.createUnnamed(random);
       case 'write':
-        return this.write(random, 1 + random.below(4000), (file, bytes) => random.below(Math.max(1, file.content.length + 5000 - bytes)));
+        return this.write(random, 1 + random.below(4000), (file, bytes) =>
+          random.below(Math.max(1, file.content.length + 5000 - bytes)),
+        );
       case 'append':
         return this.write(random, 1 + random.below(20_000), (file) => file.content.length);
       case 'overwrite':
-        return this.write(random, 1 + random.below(30_000), (file, bytes) => random.below(Math.max(1, file.content.length - bytes)));
+        return this.write(random, 1 + random.below(30_000), (file, bytes) =>
+          random.below(Math.max(1, file.content.length - bytes)),
+        );
       case 'bigWrite':
-        return this.write(random, 20_000 + random.below(180_000), (file) => (random.below(2) === 0 ? 0 : file.content.length));
+        return this.write(random, 20_000 + random.below(180_000), (file) =>
+          random.below(2) === 0 ? 0 : file.content.length,
+        );
       case 'save':
         return this.save(random);
       case 'duplicate':
@@ -171,23 +178,34 @@ export class Client extends RangeOperations {
     expect(
       candidates.some((tree) => matches(found, tree)),
       'I4 prefix',
-      () => `${this.name}: after a crash at ${position}: ${found.text()}; expected ${candidates.map((tree) => tree.text()).join(' or ')}`,
+      () =>
+        `${this.name}: after a crash at ${position}: ${found.text()}; expected ${candidates.map((tree) => tree.text()).join(' or ')}`,
     );
     this.names.adopt(found);
     for (const [ino, file] of this.buried) this.files.set(ino, file);
     this.buried.clear();
-    for (const ino of this.files.keys()) if (found.links(ino) === 0) this.files.delete(ino);
-    for (const entries of found.directories.values())
-      for (const ino of entries.values())
+    for (const ino of this.files.keys()) {
+      if (found.links(ino) === 0) this.files.delete(ino);
+    }
+    for (const entries of found.directories.values()) {
+      for (const ino of entries.values()) {
         if (!found.isDirectory(ino)) {
           const there = await this.find(ino);
           const file = this.files.get(ino);
           if (file === undefined) {
             const { content } = there;
-            expect(content.length === 0, 'I3 one swap', `${this.name}: inode ${ino} was never written to and has ${content.length} bytes`);
+            expect(
+              content.length === 0,
+              'I3 one swap',
+              `${this.name}: inode ${ino} was never written to and has ${content.length} bytes`,
+            );
             this.files.set(ino, new ModelFile(ino, content, 0));
-          } else file.recovered(there, position, this.troubled);
+          } else {
+            file.recovered(there, position, this.troubled);
+          }
         }
+      }
+    }
   }
 
   /** Checks that a tree, which is the committed one at this moment, is one that the model allows. */
@@ -197,12 +215,20 @@ export class Client extends RangeOperations {
       const { row, entries, xattrs, content } = must(committed.get(ino), 'it has a name');
       if (isDirectory(row.mode)) found.directories.set(ino, new Map(entries));
       else found.attributes.set(ino, { mode: row.mode & 0o7777, label: xattrs.get(LABEL) });
-      (this.files.get(ino) ?? this.buried.get(ino))?.checkCommitted({ content, mtime: row.mtime.seconds }, this.head, this.troubled);
+      (this.files.get(ino) ?? this.buried.get(ino))?.checkCommitted(
+        { content, mtime: row.mtime.seconds },
+        this.head,
+        this.troubled,
+      );
       for (const child of entries.values()) visit(child);
     };
     visit(this.directory);
     const isPossible = this.names.candidates(this.head).some((tree) => matches(found, tree));
-    expect(isPossible, 'I12 history', () => `${this.name}: a snapshot has ${found.text()}; expected ${this.names.tree.text()}`);
+    expect(
+      isPossible,
+      'I12 history',
+      () => `${this.name}: a snapshot has ${found.text()}; expected ${this.names.tree.text()}`,
+    );
   }
 
   /** Everything that is there is as processes saw it last. */
@@ -211,7 +237,11 @@ export class Client extends RangeOperations {
     for (const file of this.files.values()) {
       const links = this.names.tree.links(file.ino);
       const attributes = await this.must(() => this.namespace.getattr(file.ino));
-      expect(attributes.links === links, 'names', `${this.name}: inode ${file.ino} has ${attributes.links} links, expected ${links}`);
+      expect(
+        attributes.links === links,
+        'names',
+        `${this.name}: inode ${file.ino} has ${attributes.links} links, expected ${links}`,
+      );
       const found = await this.find(file.ino);
       if (file.is(found)) continue;
       const { content, mtime } = found;
@@ -230,7 +260,7 @@ export class Client extends RangeOperations {
   /** Deletes everything but the own directory. */
   async removeAll(): Promise<void> {
     const remove = async (directory: Ino): Promise<void> => {
-      for (const [name, ino] of [...this.names.tree.entries(directory)])
+      for (const [name, ino] of [...this.names.tree.entries(directory)]) {
         if (this.names.tree.isDirectory(ino)) {
           await remove(ino);
           await this.must(() => this.namespace.rmdir(directory, name));
@@ -238,6 +268,7 @@ export class Client extends RangeOperations {
           await this.must(() => this.namespace.unlink(directory, name));
           this.namespace.forget(ino, 1e6);
         }
+      }
     };
     await remove(this.directory);
     this.names.adopt(await this.readTree());
@@ -247,11 +278,14 @@ export class Client extends RangeOperations {
 
   /** Closes all files. */
   async closeAll(): Promise<void> {
-    for (const file of [...this.files.values()])
+    for (const file of [...this.files.values()]) {
       while (file.handles.length > 0) {
         await this.flushed(file, false, (handle) => this.namespace.flush(file.ino, handle));
         await this.must(() => this.namespace.release(file.ino, must(file.handles.shift(), 'it is open')));
       }
-    for (const file of [...this.files.values()]) if (this.names.tree.links(file.ino) === 0) this.bury(file);
+    }
+    for (const file of [...this.files.values()]) {
+      if (this.names.tree.links(file.ino) === 0) this.bury(file);
+    }
   }
 }

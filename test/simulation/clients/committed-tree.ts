@@ -1,4 +1,7 @@
-/** Builds the tree that the live rows of an index describe, with the bytes that were given to the storage layer. It reads no saved row. */
+/**
+ * Builds the tree that the live rows of an index describe, with the bytes that were given to the storage layer. It
+ * reads no saved row.
+ */
 import { must } from '../../../src/base/assert.js';
 import type { BlobId } from '../../../src/base/data/ids.js';
 import { decodeBytes, decodeOrder } from '../../../src/metadata/index/schema/dirent-row.js';
@@ -36,7 +39,7 @@ export function committedTree(rows: Rows, blobs: ReadonlyMap<BlobId, Buffer>): C
   const sorted = [...rows];
   const scan = (range: Range): Row[] => {
     const start = hex(range.start);
-const end = hex(range.end);
+    const end = hex(range.end);
     return sorted.flatMap(([key, value]) => (key >= start && key < end ? { key: Buffer.from(key, 'hex'), value } : []));
   };
   const tree = new Map<Ino, CommittedFile>();
@@ -45,13 +48,18 @@ const end = hex(range.end);
     const content = Buffer.alloc(isRegular(row.mode) ? row.size : 0);
     for (const { key, value } of scan(extentRange(ino, row.generation, 0, content.length, 1))) {
       const extent = decodeExtent(parseExtentKey(key).offset, value);
-      const data = extent.kind === 'inline' ? extent.data : must(blobs.get(extent.blob), 'it was stored').subarray(extent.blobOffset);
+      const data =
+        extent.kind === 'inline'
+          ? extent.data
+          : must(blobs.get(extent.blob), 'it was stored').subarray(extent.blobOffset);
       data.copy(content, extent.offset, 0, extent.bytes);
     }
     const xattrs = new Map(
       scan(xattrRange(ino)).map(({ key, value }) => [parseXattrKey(key).name, decodeBytes(value, 'xattr').toString()]),
     );
-    const entries = new Map(scan(orderRange(ino, 0, 1)).map(({ value }) => [decodeOrder(value).name, decodeOrder(value).ino]));
+    const entries = new Map(
+      scan(orderRange(ino, 0, 1)).map(({ value }) => [decodeOrder(value).name, decodeOrder(value).ino]),
+    );
     tree.set(ino, { row, content, xattrs, entries });
     for (const child of entries.values()) visit(child);
   };
@@ -60,8 +68,19 @@ const end = hex(range.end);
   return tree;
 }
 
-/** The tables beyond the tree that describe files and buckets. This list is independent of the one that the pool follows. */
-export const DESCRIBING_TABLES = ['object', 'objectParts', 'version', 'versionLink', 'quota', 'bucket', 'storageClass'] as const;
+/**
+ * The tables beyond the tree that describe files and buckets. This list is independent of the one that the pool
+ * follows.
+ */
+export const DESCRIBING_TABLES = [
+  'object',
+  'objectParts',
+  'version',
+  'versionLink',
+  'quota',
+  'bucket',
+  'storageClass',
+] as const;
 
 /** Returns the live rows of those tables, each as its key and its value in hexadecimal. */
 export function describingRows(rows: Rows): string[] {

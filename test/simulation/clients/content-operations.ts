@@ -16,15 +16,27 @@ const SCATTERED_BYTES = 60_000;
 const SCATTERED_PIECES = 30;
 
 export class ContentOperations extends NameOperations {
-  protected async write(random: Random, bytes: number, place: (file: ModelFile, bytes: number) => number): Promise<void> {
+  protected async write(
+    random: Random,
+    bytes: number,
+    place: (file: ModelFile, bytes: number) => number,
+  ): Promise<void> {
     const file = this.openFile(random);
     if (file === undefined) return;
     const offset = place(file, bytes);
     if (offset + bytes <= FILE_BYTES_MAX) await this.writeTo(file, random, offset, bytes);
   }
 
-  /** @param beside a concurrent change of the file; reading the file in pieces meanwhile would mix old and new content */
-  protected async writeTo(file: ModelFile, random: Random, offset: number, bytes: number, beside?: Promise<unknown>): Promise<void> {
+  /**
+   * @param beside a concurrent change of the file; reading the file in pieces meanwhile would mix old and new content
+   */
+  protected async writeTo(
+    file: ModelFile,
+    random: Random,
+    offset: number,
+    bytes: number,
+    beside?: Promise<unknown>,
+  ): Promise<void> {
     const { error } = await this.call(() => this.put(file, random, offset, bytes));
     if (error === undefined) return;
     this.excuse(error, 'write');
@@ -76,7 +88,8 @@ export class ContentOperations extends NameOperations {
     const mtime = random.below(2 ** 31);
     file.change({ kind: 'date', mtime }, this.head);
     // A caller that timestamps content also sends the change time.
-    const ctime = this.caller.datesContent === true ? { ctime: must(this.world.process, 'a running process').clock.now() } : {};
+    const ctime =
+      this.caller.datesContent === true ? { ctime: must(this.world.process, 'a running process').clock.now() } : {};
     const times = { mtime: { seconds: mtime, nanoseconds: 0 }, ...ctime };
     const { error } = await this.call(() => this.namespace.setattr(file.ino, times, this.caller));
     if (error === undefined) {
@@ -101,7 +114,8 @@ export class ContentOperations extends NameOperations {
     expect(
       this.troubled,
       'bytes',
-      () => `${this.name}: inode ${file.ino}, ${bytes} bytes at ${offset}: ${found.length} bytes, differs at ${differs}`,
+      () =>
+        `${this.name}: inode ${file.ino}, ${bytes} bytes at ${offset}: ${found.length} bytes, differs at ${differs}`,
     );
     await this.fallBack(file);
     file.owesError = file.handles.length > 0;
@@ -126,7 +140,11 @@ export class ContentOperations extends NameOperations {
       await this.fallBack(file);
       return;
     }
-    expect(!file.owesError, 'I8 loud', () => `${this.name}: what was written to inode ${file.ino} was lost, and a flush did not tell`);
+    expect(
+      !file.owesError,
+      'I8 loud',
+      () => `${this.name}: what was written to inode ${file.ino} was lost, and a flush did not tell`,
+    );
     if (this.names.tree.links(file.ino) === 0) return;
     file.committed(version, this.head);
     if (durable || this.world.shape.durability === 'close') file.durable(version);
@@ -144,7 +162,8 @@ export class ContentOperations extends NameOperations {
   protected async duplicate(random: Random): Promise<void> {
     await this.create(random);
     const file =
-      [...this.files.values()].find(({ handles, content }) => handles.length > 0 && content.length === 0) ?? this.openFile(random);
+      [...this.files.values()].find(({ handles, content }) => handles.length > 0 && content.length === 0) ??
+      this.openFile(random);
     if (file === undefined) return;
     await this.writeTo(file, random, 0, must(this.pick(random, COMMON_SIZES), 'there are some'));
     await this.flushed(file, false, (handle) => this.namespace.flush(file.ino, handle));
@@ -157,7 +176,9 @@ export class ContentOperations extends NameOperations {
     const from = random.below(file.content.length - SCATTERED_BYTES + 1);
     for (let piece = 0; piece < SCATTERED_PIECES; piece++) {
       const bytes = 1 + random.below(1500);
-      const { error } = await this.call(() => this.put(file, random, from + random.below(SCATTERED_BYTES - bytes), bytes));
+      const { error } = await this.call(() =>
+        this.put(file, random, from + random.below(SCATTERED_BYTES - bytes), bytes),
+      );
       if (error === undefined) continue;
       this.excuse(error, 'write');
       return this.fallBack(file);
@@ -169,7 +190,9 @@ export class ContentOperations extends NameOperations {
     const file = this.openFile(random);
     if (file === undefined || file.content.length > FILE_BYTES_MAX / 2) return;
     const syncing = this.flushed(file, true, (handle) => this.namespace.fsync(file.ino, handle));
-    const { error } = await this.call(() => this.put(file, random, random.below(file.content.length + 1), 1 + random.below(9000)));
+    const { error } = await this.call(() =>
+      this.put(file, random, random.below(file.content.length + 1), 1 + random.below(9000)),
+    );
     await syncing;
     if (error === undefined) return;
     this.excuse(error, 'write');
@@ -188,7 +211,11 @@ export class ContentOperations extends NameOperations {
     file.change({ kind: 'size', size: 0 }, this.head);
     await this.flushed(file, true, (handle) => this.namespace.fsync(file.ino, handle));
     const found = await reading;
-    expect(found.equals(before), 'bytes', () => `${this.name}: inode ${file.ino}: a read that began before it was cut differs`);
+    expect(
+      found.equals(before),
+      'bytes',
+      () => `${this.name}: inode ${file.ino}: a read that began before it was cut differs`,
+    );
   }
 
   protected async release(random: Random): Promise<void> {
@@ -209,7 +236,9 @@ export class ContentOperations extends NameOperations {
     const file = ino === undefined ? undefined : this.files.get(ino);
     if (file === undefined || file.handles.length >= HANDLES_MAX) return;
     const head = this.head;
-    const { value, error } = await this.call(() => this.namespace.open(file.ino, truncated ? O_RDWR | O_TRUNC : O_RDWR, this.caller));
+    const { value, error } = await this.call(() =>
+      this.namespace.open(file.ino, truncated ? O_RDWR | O_TRUNC : O_RDWR, this.caller),
+    );
     if (error !== undefined) {
       this.excuse(error, 'open');
       return;

@@ -1,6 +1,6 @@
 /**
- * Gives an S3 client its store: the pool's own, or that of a worker process. A worker may be killed during a call, at a random time or at a
- * random message. Its client then gets no answer, and the next call has a new worker.
+ * Gives an S3 client its store: the pool's own, or that of a worker process. A worker may be killed during a call, at a
+ * random time or at a random message. Its client then gets no answer, and the next call has a new worker.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../../src/base/assert.js';
@@ -37,7 +37,9 @@ export class FrontEnd {
     if (this.hasWorker) this.#random = seededRandom(random.below(2 ** 31));
   }
 
-  /** Returns a random one of the ways in which a request may use a worker's store. Without a worker, it is the first. */
+  /**
+   * Returns a random one of the ways in which a request may use a worker's store. Without a worker, it is the first.
+   */
   choose<T>(...ways: readonly [T, ...T[]]): T {
     return ways[this.hasWorker ? this.#random.below(ways.length) : 0] as T;
   }
@@ -45,7 +47,9 @@ export class FrontEnd {
   /** Runs `work` on the present process. @throws WorkerKilled, once the owner has released what the worker held */
   serve<T>(work: (store: ServedStore) => Promise<T>, mayDie = true): Promise<T> {
     const process = must(this.world.process, 'a process to call');
-    return this.hasWorker ? this.#inWorker(process, work, mayDie) : work(must(process.pool, 'a pool to work in').namespace.objects);
+    return this.hasWorker
+      ? this.#inWorker(process, work, mayDie)
+      : work(must(process.pool, 'a pool to work in').namespace.objects);
   }
 
   async #inWorker<T>(process: PoolProcess, work: (store: ServedStore) => Promise<T>, mayDie: boolean): Promise<T> {
@@ -62,12 +66,16 @@ export class FrontEnd {
     try {
       return await work(link.remote);
     } catch (error) {
-      throw link.killed !== undefined && isErrno(error, 'ECONNRESET') ? new WorkerKilled('ECONNRESET', 'the worker was killed') : error;
+      throw link.killed !== undefined && isErrno(error, 'ECONNRESET')
+        ? new WorkerKilled('ECONNRESET', 'the worker was killed')
+        : error;
     } finally {
       spare?.();
       // This call follows the worker's last releases.
       await (link.killed ?? link.remote.checkWritable().catch(ignoreFailure));
-      if (link.killed === undefined) expect(link.host.handles === 0, 'I10 stranded space', 'the owner keeps handles of an idle worker');
+      if (link.killed === undefined) {
+        expect(link.host.handles === 0, 'I10 stranded space', 'the owner keeps handles of an idle worker');
+      }
     }
   }
 
@@ -78,10 +86,12 @@ export class FrontEnd {
       if (link.host.handles > 0) this.world.count('workers: killed with open handles');
       void link.kill();
     };
-    if (this.choose(true, false, false)) return clock.after(this.#random.below(this.choose(3, 30)), () => kill('at a random time'));
+    if (this.choose(true, false, false)) {
+      return clock.after(this.#random.below(this.choose(3, 30)), () => kill('at a random time'));
+    }
     let left = this.#random.below(this.choose(1, 4));
     const arrives = this.choose(true, false);
-const needsHandles = this.choose(true, false);
+    const needsHandles = this.choose(true, false);
     link.beforeMessage = () => {
       if ((needsHandles && link.host.handles === 0) || left-- !== 0) return true;
       if (arrives) queueMicrotask(() => kill('after a message'));

@@ -4,12 +4,16 @@ import type { Configuration } from '../../../src/frontend/s3/lifecycle/configura
 import { passStep, START, type Action, type Cursor, type Step } from '../../../src/frontend/s3/lifecycle/pass.js';
 import type { World } from '../world/world.js';
 
-/** No history lasts a day, so a pass is given a time at which every rule is due. The store still judges locks by its own clock. */
+/**
+ * No history lasts a day, so a pass is given a time at which every rule is due. The store still judges locks by its own
+ * clock.
+ */
 const FAR_FUTURE_MS = Date.UTC(3000, 0);
 
 /**
  * Applies one rule to the keys with a prefix, and returns what it did.
- * @throws OperatingError of the first action that failed, unless the operator has removed the class of a transition meanwhile
+ * @throws OperatingError of the first action that failed, unless the operator has removed the class of a transition
+ * meanwhile
  */
 export async function applyRule(
   world: World,

@@ -1,6 +1,6 @@
 /**
- * Replicates the directory of the first client into another directory of the pool, while that client works. After every crash the mirror
- * must equal one snapshot of that directory, and no older one than was acknowledged (I3, I4).
+ * Replicates the directory of the first client into another directory of the pool, while that client works. After every
+ * crash the mirror must equal one snapshot of that directory, and no older one than was acknowledged (I3, I4).
  */
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../../src/base/assert.js';
@@ -31,8 +31,11 @@ export class MirrorClient extends Session {
   async #run(random: Random): Promise<void> {
     const { value: received, error } = await this.call(() => this.#transfer(random));
     // An earlier transfer that a fault has interrupted may have been completed meanwhile.
-    if (error !== undefined)
-      return ['EALREADY', 'ESTALE'].includes(error.code) && this.troubled ? undefined : this.excuse(error, 'replica:transfer');
+    if (error !== undefined) {
+      return ['EALREADY', 'ESTALE'].includes(error.code) && this.troubled
+        ? undefined
+        : this.excuse(error, 'replica:transfer');
+    }
     this.world.count(received === undefined ? 'replicas: transfers interrupted' : 'replicas: transfers completed');
     this.#acknowledged = received ?? this.#acknowledged;
     if (received !== undefined && random.below(3) === 0) await this.compare();
@@ -44,7 +47,9 @@ export class MirrorClient extends Session {
     const { holds, receipt } = (await mirrors.at(this.#into)) ?? {};
     const resumed = receipt?.phase === 'staging' ? snapshots.get(receipt.transfer.target.name) : undefined;
     const snapshot = resumed ?? (await snapshots.create(`sent-${++this.#count}`));
-    const since = snapshots.get((receipt === undefined ? holds : (await mirrors.at(this.#into))?.holds)?.state.name ?? '');
+    const since = snapshots.get(
+      (receipt === undefined ? holds : (await mirrors.at(this.#into))?.holds)?.state.name ?? '',
+    );
     const sender = await mirrors.outgoing({ pool: SOURCE, snapshot, since, path: FROM });
     const incoming = await mirrors.incoming({ pool: TARGET, path: this.#into, transfer: sender.transfer, from: 'any' });
     let kept: Snapshot;
@@ -60,8 +65,9 @@ export class MirrorClient extends Session {
     } finally {
       await incoming.close();
     }
-    for (const { id, name } of snapshots.all())
+    for (const { id, name } of snapshots.all()) {
       if (name.startsWith('sent-') && id !== kept.id && id !== snapshot.id) await snapshots.delete(name);
+    }
     return numberOf(snapshot.name);
   }
 
@@ -70,21 +76,32 @@ export class MirrorClient extends Session {
     const { snapshots, metadataStore } = namespace;
     const top = await this.must(() => metadataStore.dirent(this.directory, 'copy'));
     const name = metadataStore.mirrors.get(top?.ino ?? 0)?.holds?.state.name;
-    expect(numberOf(name) >= this.#acknowledged, 'I4 prefix', `the mirror has ${name}, but sent-${this.#acknowledged} was acknowledged`);
+    expect(
+      numberOf(name) >= this.#acknowledged,
+      'I4 prefix',
+      `the mirror has ${name}, but sent-${this.#acknowledged} was acknowledged`,
+    );
     if (top === undefined || name === undefined) return;
     const before = snapshots.all().find(({ id }) => id === metadataStore.mirrors.changing?.receipt?.before);
     if (before !== undefined) this.world.count('replicas: compared while they changed');
-    const found = await this.must(() => (before === undefined ? readLive(namespace, top.ino) : readTree(snapshots.tree(before), top.ino)));
-    const sent = await this.must(async () => readTree(snapshots.tree(must(snapshots.get(name), name)), await inoAt(namespace, FROM)));
+    const found = await this.must(() =>
+      before === undefined ? readLive(namespace, top.ino) : readTree(snapshots.tree(before), top.ino),
+    );
+    const sent = await this.must(async () =>
+      readTree(snapshots.tree(must(snapshots.get(name), name)), await inoAt(namespace, FROM)),
+    );
     expect(isDeepStrictEqual(comparable(found), comparable(sent)), 'I3 one swap', `the mirror differs from ${name}`);
   }
 
   async removeAll(): Promise<void> {
     const { namespace } = this;
     await this.compare();
-    if ((await this.must(() => namespace.mirrors.at(this.#into))) !== undefined)
+    if ((await this.must(() => namespace.mirrors.at(this.#into))) !== undefined) {
       await this.must(() => namespace.mirrors.promote(this.#into));
-    for (const { name } of namespace.snapshots.all()) if (name.startsWith('sent-')) await this.must(() => namespace.snapshots.delete(name));
+    }
+    for (const { name } of namespace.snapshots.all()) {
+      if (name.startsWith('sent-')) await this.must(() => namespace.snapshots.delete(name));
+    }
     await this.must(() => this.#empty(this.directory));
   }
 

@@ -1,11 +1,11 @@
 /**
- * Models one client's directory tree: what processes see now, and which states a crash may restore, given the position up to which the log
- * was recovered.
+ * Models one client's directory tree: what processes see now, and which states a crash may restore, given the position
+ * up to which the log was recovered.
  *
- * - Each change of a name, mode or extended attribute commits between two known positions. It must be absent if the log ends before them,
- *   present if it ends after them, and may be either in between (I3, I4).
- * - Each version of a file's content, with its modification time, exists from some position on. After its commit, a crash must leave that
- *   version or a later one (I3, I4).
+ * - Each change of a name, mode or extended attribute commits between two known positions. It must be absent if the log
+ *   ends before them, present if it ends after them, and may be either in between (I3, I4).
+ * - Each version of a file's content, with its modification time, exists from some position on. After its commit, a
+ *   crash must leave that version or a later one (I3, I4).
  * - Whatever was acknowledged as durable must survive, wherever the log ends.
  */
 import { must } from '../../../src/base/assert.js';
@@ -46,7 +46,9 @@ function versionAfter({ content, mtime }: Version, change: ContentChange, since:
   const after = Buffer.alloc(lengthAfter(content.length, change));
   content.copy(after);
   if (change.kind === 'write') change.data.copy(after, change.offset);
-  if (change.kind === 'clear') after.fill(0, Math.min(change.offset, after.length), Math.min(change.offset + change.bytes, after.length));
+  if (change.kind === 'clear') {
+    after.fill(0, Math.min(change.offset, after.length), Math.min(change.offset + change.bytes, after.length));
+  }
   return { content: after, mtime: change.kind !== 'size' && change.keepsTime ? mtime : undefined, change, since };
 }
 
@@ -116,7 +118,9 @@ export class ModelFile {
   /** The least and the last version that may be there when the log ends at `position`. */
   #range(position: number): { least: number; last: number } {
     let least = this.#durable;
-    for (const floor of this.#layers) if (floor.position <= position) least = Math.max(least, floor.version);
+    for (const floor of this.#layers) {
+      if (floor.position <= position) least = Math.max(least, floor.version);
+    }
     let last = this.#versions.length - 1;
     while (last > 0 && (this.#versions[last]?.since ?? 0) >= position) last--;
     return { least, last: Math.max(least, last) };
@@ -140,8 +144,8 @@ export class ModelFile {
   }
 
   /**
-   * Accepts the content found after a failed write. It must be a version that was or is about to be committed, and not older than the last
-   * successful flush (I8).
+   * Accepts the content found after a failed write. It must be a version that was or is about to be committed, and not
+   * older than the last successful flush (I8).
    */
   fellBack(found: Found): void {
     const { least } = this.#range(Infinity);
@@ -151,13 +155,16 @@ export class ModelFile {
   /**
    * Finds the version that this is.
    * @param whenOld the rule that is broken when it is one from before those
-   * @param lossy writes that lie side by side may be left out: they failed, and those after them were made to what stood
+   * @param lossy writes that lie side by side may be left out: they failed, and those after them were made to what
+   * stood
    * @returns the versions that lead to it
    */
   #match(found: Found, least: number, last: number, lossy: boolean, when: string, whenOld: Rule): Version[] {
     const versions = this.#versions;
-    for (let kept = last; kept >= least; kept--) if (isVersion(must(versions[kept], 'in range'), found)) return versions.slice(0, kept + 1);
-    for (let kept = last; lossy && kept >= least; kept--)
+    for (let kept = last; kept >= least; kept--) {
+      if (isVersion(must(versions[kept], 'in range'), found)) return versions.slice(0, kept + 1);
+    }
+    for (let kept = last; lossy && kept >= least; kept--) {
       for (let from = kept + 2; from <= last; from++) {
         const path = versions.slice(0, kept + 1);
         for (const { change, since } of versions.slice(from, last + 1)) {
@@ -166,6 +173,7 @@ export class ModelFile {
           if (isVersion(version, found)) return path;
         }
       }
+    }
     const known = versions.findIndex((version) => isVersion(version, found));
     const { content, mtime } = must(versions[last], 'there is one');
     expect(
@@ -185,7 +193,9 @@ const nothing: ContentChange = { kind: 'write', offset: 0, data: Buffer.alloc(0)
 
 export function firstDifference(a: Buffer, b: Buffer): number {
   const bytes = Math.min(a.length, b.length);
-  for (let at = 0; at < bytes; at++) if (a[at] !== b[at]) return at;
+  for (let at = 0; at < bytes; at++) {
+    if (a[at] !== b[at]) return at;
+  }
   return bytes;
 }
 
@@ -206,7 +216,10 @@ export class Tree {
   ) {}
 
   copy(): Tree {
-    return new Tree(new Map([...this.directories].map(([ino, entries]) => [ino, new Map(entries)])), new Map(this.attributes));
+    return new Tree(
+      new Map([...this.directories].map(([ino, entries]) => [ino, new Map(entries)])),
+      new Map(this.attributes),
+    );
   }
 
   attributesOf(ino: Ino): FileAttributes {
@@ -224,13 +237,21 @@ export class Tree {
   /** Names of an inode. */
   links(ino: Ino): number {
     let count = 0;
-    for (const entries of this.directories.values()) for (const child of entries.values()) if (child === ino) count++;
+    for (const entries of this.directories.values()) {
+      for (const child of entries.values()) {
+        if (child === ino) count++;
+      }
+    }
     return count;
   }
 
   isBelow(ino: Ino, above: Ino): boolean {
     if (ino === above) return true;
-    for (const [at, entries] of this.directories) for (const child of entries.values()) if (child === ino) return this.isBelow(at, above);
+    for (const [at, entries] of this.directories) {
+      for (const child of entries.values()) {
+        if (child === ino) return this.isBelow(at, above);
+      }
+    }
     return false;
   }
 
@@ -242,7 +263,9 @@ export class Tree {
           .sort()
           .join(' ')}`,
     );
-    const attributes = [...this.attributes].map(([ino, { mode, label }]) => `${ino} has ${mode.toString(8)} ${label ?? ''}`);
+    const attributes = [...this.attributes].map(
+      ([ino, { mode, label }]) => `${ino} has ${mode.toString(8)} ${label ?? ''}`,
+    );
     return [...lines.sort(), ...attributes.sort()].join('; ');
   }
 }
@@ -290,7 +313,9 @@ export class ModelNames {
 
   /** All that was answered so far is durable. */
   durable(): void {
-    for (const change of this.#changes) if (change.after !== undefined) change.durable = true;
+    for (const change of this.#changes) {
+      if (change.after !== undefined) change.durable = true;
+    }
   }
 
   /** The trees that a crash may leave when the log ends at `position`. */

@@ -1,4 +1,7 @@
-/** Implements a client's operations on names. Each starts in the model, runs on the pool, and is settled in the model by its result. */
+/**
+ * Implements a client's operations on names. Each starts in the model, runs on the pool, and is settled in the model by
+ * its result.
+ */
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
@@ -66,11 +69,16 @@ export class NameOperations extends Session {
 
   /** Takes over numbers of inodes that a failed call made. */
   protected learn(found: Tree): void {
-    // Earlier states are of no use with unknown numbers in them: what is there now is taken as it is, which asks less of a later crash.
+    // Earlier states are of no use with unknown numbers in them: what is there now is taken as it is, which asks less
+    // of a later crash.
     this.names.adopt(found);
-    for (const entries of found.directories.values())
-      for (const ino of entries.values())
-        if (!found.isDirectory(ino) && !this.files.has(ino)) this.files.set(ino, new ModelFile(ino, Buffer.alloc(0), 0));
+    for (const entries of found.directories.values()) {
+      for (const ino of entries.values()) {
+        if (!found.isDirectory(ino) && !this.files.has(ino)) {
+          this.files.set(ino, new ModelFile(ino, Buffer.alloc(0), 0));
+        }
+      }
+    }
   }
 
   protected async create(random: Random): Promise<void> {
@@ -125,7 +133,9 @@ export class NameOperations extends Session {
     if (to.ino === from.ino) return 'none';
     if (tree.isDirectory(from.ino) && tree.isBelow(to.directory, from.ino)) return 'EINVAL';
     const target = to.ino !== undefined && tree.isDirectory(to.ino) ? tree.entries(to.ino) : undefined;
-    if (exchange) return target !== undefined && tree.isBelow(from.directory, must(to.ino, 'checked')) ? 'EINVAL' : 'none';
+    if (exchange) {
+      return target !== undefined && tree.isBelow(from.directory, must(to.ino, 'checked')) ? 'EINVAL' : 'none';
+    }
     if (to.ino === undefined) return 'none';
     if (target !== undefined) return !tree.isDirectory(from.ino) ? 'EISDIR' : target.size > 0 ? 'ENOTEMPTY' : 'none';
     return tree.isDirectory(from.ino) ? 'ENOTDIR' : 'none';
@@ -194,7 +204,10 @@ export class NameOperations extends Session {
       'label',
       missing ? 'ENODATA' : 'none',
       (tree) => tree.attributes.set(ino, { ...tree.attributesOf(ino), label }),
-      () => (label === undefined ? this.namespace.removexattr(ino, LABEL) : this.namespace.setxattr(ino, LABEL, Buffer.from(label), 0)),
+      () =>
+        label === undefined
+          ? this.namespace.removexattr(ino, LABEL)
+          : this.namespace.setxattr(ino, LABEL, Buffer.from(label), 0),
       false,
     );
   }
@@ -219,7 +232,14 @@ export class NameOperations extends Session {
   protected async rmdir(random: Random): Promise<void> {
     const { directory, name, ino } = this.place(random);
     const { tree } = this.names;
-    const expected = ino === undefined ? 'ENOENT' : !tree.isDirectory(ino) ? 'ENOTDIR' : tree.entries(ino).size > 0 ? 'ENOTEMPTY' : 'none';
+    const expected =
+      ino === undefined
+        ? 'ENOENT'
+        : !tree.isDirectory(ino)
+          ? 'ENOTDIR'
+          : tree.entries(ino).size > 0
+            ? 'ENOTEMPTY'
+            : 'none';
     await this.change(
       `rmdir ${name}`,
       expected,
@@ -233,7 +253,11 @@ export class NameOperations extends Session {
 
   protected async list(): Promise<void> {
     const found = await this.readTree();
-    expect(matches(found, this.names.tree), 'names', () => `${this.name}: ${found.text()} is there, expected ${this.names.tree.text()}`);
+    expect(
+      matches(found, this.names.tree),
+      'names',
+      () => `${this.name}: ${found.text()} is there, expected ${this.names.tree.text()}`,
+    );
   }
 
   protected async fsyncdir(): Promise<void> {
@@ -252,7 +276,9 @@ export class NameOperations extends Session {
     };
     this.world.quotas = true;
     if (random.below(3) === 0) return this.#ownerQuota(random, clears);
-    const { error } = await this.call(() => (clears ? this.namespace.clearQuota(directory) : this.namespace.setQuota(directory, limits)));
+    const { error } = await this.call(() =>
+      clears ? this.namespace.clearQuota(directory) : this.namespace.setQuota(directory, limits),
+    );
     this.world.count(`quota: ${clears ? 'cleared' : 'set'}${error === undefined ? '' : `, ${error.code}`}`);
     if (error !== undefined && !(clears && error.code === 'ENODATA')) this.excuse(error, 'quota');
   }
@@ -265,7 +291,9 @@ export class NameOperations extends Session {
       bytesMax: random.below(2) === 0 ? null : random.below(1_000_000),
       inodesMax: random.below(2) === 0 ? null : random.below(60),
     };
-    const { error } = await this.call(async () => (clears ? await ownerQuotas.clear(owner) : await ownerQuotas.set(owner, limits)));
+    const { error } = await this.call(async () =>
+      clears ? await ownerQuotas.clear(owner) : await ownerQuotas.set(owner, limits),
+    );
     this.world.count(`quota of an owner: ${clears ? 'cleared' : 'set'}`);
     if (error !== undefined) this.excuse(error, 'quota');
   }
@@ -278,6 +306,10 @@ export class NameOperations extends Session {
       return;
     }
     this.names.durable();
-    if (!this.troubled) for (const { file, version } of versions) if (this.names.tree.links(file.ino) > 0) file.durable(version);
+    if (!this.troubled) {
+      for (const { file, version } of versions) {
+        if (this.names.tree.links(file.ino) > 0) file.durable(version);
+      }
+    }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Simulates an S3 client with a bucket of its own. Whatever was acknowledged must survive every crash. A call that failed or got no answer
- * may or may not have taken effect, but never in part.
+ * Simulates an S3 client with a bucket of its own. Whatever was acknowledged must survive every crash. A call that
+ * failed or got no answer may or may not have taken effect, but never in part.
  */
 import { createHash } from 'node:crypto';
 import { must } from '../../../src/base/assert.js';
@@ -97,11 +97,21 @@ export class ObjectClient extends Session {
   }
 
   #put(key: string, data: Buffer, terms?: Terms): Promise<void> {
-    return this.#change(key, md5(data), terms === undefined ? 'put' : 'put with a condition', this.#putting(key, data, terms));
+    return this.#change(
+      key,
+      md5(data),
+      terms === undefined ? 'put' : 'put with a condition',
+      this.#putting(key, data, terms),
+    );
   }
 
   #putting(key: string, data: Buffer, terms: Terms | undefined): Work<void> {
-    const options = { owner, etag: md5(data), metadata: new Map([['meta.a', 'b']]), precondition: terms && conditionOf(terms) };
+    const options = {
+      owner,
+      etag: md5(data),
+      metadata: new Map([['meta.a', 'b']]),
+      precondition: terms && conditionOf(terms),
+    };
     const bytes = this.frontEnd.choose(undefined, data.length, data.length);
     return this.#request((store, bucket) =>
       withDraft(store, bucket, { key, bytes }, async (draft) => {
@@ -115,7 +125,7 @@ export class ObjectClient extends Session {
   async #putIf(key: string, data: Buffer): Promise<void> {
     const present = await this.#ask((store, bucket) => store.head(bucket, key));
     const isAbsent = { key, ifNoneMatch: ['*'] };
-const isPresent = { key, ifMatch: [present?.etag ?? '*'] };
+    const isPresent = { key, ifMatch: [present?.etag ?? '*'] };
     if (this.frontEnd.choose(true, false)) return this.#put(key, data, present === undefined ? isAbsent : isPresent);
     const put = this.#putting(key, data, present === undefined ? isPresent : isAbsent);
     const { error } = await this.call(() => put(this.#store, this.#bucket));
@@ -180,14 +190,23 @@ const isPresent = { key, ifMatch: [present?.etag ?? '*'] };
     if (this.#upload?.name.key.startsWith(prefix) === true) this.#upload.ending = true;
     const rule = { Expiration: { Days: 1 }, AbortIncompleteMultipartUpload: { DaysAfterInitiation: 1 } };
     const done = await this.#try('expire', (store, bucket) => applyRule(this.world, { store, bucket, prefix }, rule));
-    for (const { action, key } of done?.value ?? []) if (action === 'expire') this.#possible.set(key, new Set([NONE]));
-    if (done !== undefined)
-      for (const key of keys) expect((await this.#verify(key)) === NONE, 'names', `${this.name}: "${key}" has not expired`);
+    for (const { action, key } of done?.value ?? []) {
+      if (action === 'expire') this.#possible.set(key, new Set([NONE]));
+    }
+    if (done !== undefined) {
+      for (const key of keys) {
+        expect((await this.#verify(key)) === NONE, 'names', `${this.name}: "${key}" has not expired`);
+      }
+    }
   }
 
   /** A lifecycle rule moves the objects below a prefix to another class, which changes no content. */
   async #transition(prefix: string, random: Random): Promise<void> {
-    const rule = { Transitions: [{ Days: 1, StorageClass: must(this.pick(random, this.namespace.classes.defined.names()), 'STANDARD') }] };
+    const rule = {
+      Transitions: [
+        { Days: 1, StorageClass: must(this.pick(random, this.namespace.classes.defined.names()), 'STANDARD') },
+      ],
+    };
     await this.#try('transition', (store, bucket) => applyRule(this.world, { store, bucket, prefix }, rule));
   }
 
@@ -200,8 +219,11 @@ const isPresent = { key, ifMatch: [present?.etag ?? '*'] };
         this.#request((store, bucket) => store.uploads.create(bucket, wanted)),
       );
       this.#upload = made && { name: made.value, parts: new Map(), ending: false };
-    } else if (upload.parts.size === 0 || random.below(2) === 0) await this.#putPart(upload, 1 + random.below(3), data);
-    else await this.#end(upload, random.below(4) > 0);
+    } else if (upload.parts.size === 0 || random.below(2) === 0) {
+      await this.#putPart(upload, 1 + random.below(3), data);
+    } else {
+      await this.#end(upload, random.below(4) > 0);
+    }
   }
 
   async #putPart({ name, parts }: OpenUpload, number: number, data: Buffer): Promise<void> {
@@ -222,14 +244,17 @@ const isPresent = { key, ifMatch: [present?.etag ?? '*'] };
   async #end(upload: OpenUpload, completes: boolean): Promise<void> {
     const { name, parts } = upload;
     const all = await this.#ask((store, bucket) => store.uploads.parts(bucket, name, 0, 9));
-    const found = all.filter(({ number, etag }) => parts.has(number) && etag === md5(parts.get(number) ?? Buffer.alloc(0)));
+    const found = all.filter(
+      ({ number, etag }) => parts.has(number) && etag === md5(parts.get(number) ?? Buffer.alloc(0)),
+    );
     expect(found.length === parts.size, 'I4 prefix', `${this.name}: an acknowledged part of upload ${name.id} is lost`);
     upload.ending = true;
-    if (!completes)
+    if (!completes) {
       return void (await this.#try(
         'abort',
         this.#request((store, bucket) => store.uploads.abort(bucket, name)),
       ));
+    }
     const digest = md5(Buffer.concat(found.map(({ number }) => must(parts.get(number), 'filtered above'))));
     const options = { owner, etag: `${digest}-${found.length}` };
     await this.#change(
@@ -253,14 +278,18 @@ const isPresent = { key, ifMatch: [present?.etag ?? '*'] };
   }
 
   #checked(key: string, digest: string): string {
-    expect(this.#possible.get(key)?.has(digest) === true, 'I4 prefix', `${this.name}: "${key}" is not as it was acknowledged`);
+    expect(
+      this.#possible.get(key)?.has(digest) === true,
+      'I4 prefix',
+      `${this.name}: "${key}" is not as it was acknowledged`,
+    );
     return digest;
   }
 
   /** Returns the call that computes the MD5 of a key, as a GET or a copy reads it. A HEAD may come first. */
   #reading(key: string): Work<string, ServedStore> {
     const purpose = this.frontEnd.choose<Purpose | undefined>(undefined, 'read', 'read');
-const describes = this.frontEnd.choose(false, true);
+    const describes = this.frontEnd.choose(false, true);
     return async (store, bucket) => {
       const described = describes ? await store.open(bucket, key, undefined, 'describe') : undefined;
       if (described !== undefined) await described.parts().finally(() => described.close());
@@ -273,8 +302,9 @@ const describes = this.frontEnd.choose(false, true);
         await reader.close();
       }
       const found = hash.digest('hex');
-const { etag } = reader.info;
-      const matches = (etag.startsWith(found) || this.#uploadedByPath.has(found)) && (!describes || described?.info.etag === etag);
+      const { etag } = reader.info;
+      const matches =
+        (etag.startsWith(found) || this.#uploadedByPath.has(found)) && (!describes || described?.info.etag === etag);
       expect(matches, 'I3 one swap', `${this.name}: the content of "${key}" does not match its ETag`);
       return found;
     };
@@ -283,10 +313,18 @@ const { etag } = reader.info;
   /** Compares all keys and the listing with the model. */
   async compare(): Promise<void> {
     const existing: string[] = [];
-    for (const key of KEYS) if ((await this.#verify(key)) !== NONE) existing.push(key);
-    const { objects } = await this.#ask((store, bucket) => store.list(bucket, { prefix: '', delimiter: '', after: '', limit: 100 }));
+    for (const key of KEYS) {
+      if ((await this.#verify(key)) !== NONE) existing.push(key);
+    }
+    const { objects } = await this.#ask((store, bucket) =>
+      store.list(bucket, { prefix: '', delimiter: '', after: '', limit: 100 }),
+    );
     const listed = objects.map(({ key }) => key);
-    expect(listed.join() === existing.join(), 'names', `${this.name}: the listing has ${listed.join()}, expected ${existing.join()}`);
+    expect(
+      listed.join() === existing.join(),
+      'names',
+      `${this.name}: the listing has ${listed.join()}, expected ${existing.join()}`,
+    );
   }
 
   /** Deletes all keys, and the bucket with its uploads. */

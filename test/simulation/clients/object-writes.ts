@@ -30,8 +30,16 @@ async function withDraft<T>(
   }
 }
 
-export function putObject(store: ServedStore, bucket: Bucket, key: string, content: Buffer, lock: ModelLock): Promise<ObjectSummary> {
-  return withDraft(store, bucket, key, content, (draft) => store.put(bucket, key, draft, { ...describe(content), lock }));
+export function putObject(
+  store: ServedStore,
+  bucket: Bucket,
+  key: string,
+  content: Buffer,
+  lock: ModelLock,
+): Promise<ObjectSummary> {
+  return withDraft(store, bucket, key, content, (draft) =>
+    store.put(bucket, key, draft, { ...describe(content), lock }),
+  );
 }
 
 /** Without content, the version is a delete marker. */
@@ -44,12 +52,20 @@ export async function importVersion(
 ): Promise<VersionState> {
   const { objects, activity } = namespace;
   const imports = new ImportedVersions(objects, activity);
-const present = await objects.versions.of(bucket, key, 1000);
+  const present = await objects.versions.of(bucket, key, 1000);
   const seen = { latest: present[0], nullVersion: present.find(({ version }) => version === 0) };
-  const arrival = { key, id: String(seconds), modified: { seconds, nanoseconds: 0 }, isNull: bucket.versioning !== 'enabled', ...seen };
+  const arrival = {
+    key,
+    id: String(seconds),
+    modified: { seconds, nanoseconds: 0 },
+    isNull: bucket.versioning !== 'enabled',
+    ...seen,
+  };
   const added = await (content === undefined
     ? imports.addMarker(bucket, arrival)
-    : withDraft(objects, bucket, key, content, (draft) => imports.put(bucket, arrival, draft, { ...describe(content), parts: [] })));
+    : withDraft(objects, bucket, key, content, (draft) =>
+        imports.put(bucket, arrival, draft, { ...describe(content), parts: [] }),
+      ));
   await objects.settled();
   return added;
 }

@@ -1,4 +1,7 @@
-/** Implements a client's operations on file ranges: fallocate(2), copy_file_range(2), and lseek(2) with SEEK_DATA and SEEK_HOLE. */
+/**
+ * Implements a client's operations on file ranges: fallocate(2), copy_file_range(2), and lseek(2) with SEEK_DATA and
+ * SEEK_HOLE.
+ */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import type { AllocateMode, Handle, OpenPlace } from '../../../src/engine/namespace/api/namespace.js';
@@ -26,7 +29,9 @@ export class RangeOperations extends ContentOperations {
     this.touched(file);
     const { head } = this;
     if (!mode.keepSize && end > file.content.length) file.change({ kind: 'size', size: end }, head);
-    if (mode.punch || mode.zero) file.change({ kind: 'clear', offset, bytes, keepsTime: this.caller.datesContent === true }, head);
+    if (mode.punch || mode.zero) {
+      file.change({ kind: 'clear', offset, bytes, keepsTime: this.caller.datesContent === true }, head);
+    }
     const { version } = file;
     const handle = must(this.pick(random, file.handles), 'it is open');
     const working = this.call(() => this.namespace.allocate(file.ino, handle, offset, bytes, mode, this.caller));
@@ -52,9 +57,15 @@ export class RangeOperations extends ContentOperations {
     if (data.length === 0 || to + data.length > FILE_BYTES_MAX) return;
     this.touched(target);
     target.change(this.written(to, data), this.head);
-    const at = ({ ino, handles }: ModelFile, offset: number): OpenPlace => ({ ino, handle: must(handles[0], 'it is open'), offset });
+    const at = ({ ino, handles }: ModelFile, offset: number): OpenPlace => ({
+      ino,
+      handle: must(handles[0], 'it is open'),
+      offset,
+    });
     const { version } = target;
-    const working = this.call(() => this.namespace.copyRange(at(source, from), at(target, to), data.length, this.caller));
+    const working = this.call(() =>
+      this.namespace.copyRange(at(source, from), at(target, to), data.length, this.caller),
+    );
     if (source !== target) await this.writeBeside(target, random, to, to + data.length, working);
     const { value, error } = await working;
     if (error === undefined) {
@@ -77,7 +88,13 @@ export class RangeOperations extends ContentOperations {
   }
 
   /** Now and then the kernel writes back pages before or behind a range that is being changed. */
-  protected async writeBeside(file: ModelFile, random: Random, start: number, end: number, working: Promise<unknown>): Promise<void> {
+  protected async writeBeside(
+    file: ModelFile,
+    random: Random,
+    start: number,
+    end: number,
+    working: Promise<unknown>,
+  ): Promise<void> {
     const { length } = file.content;
     const [from, to] = random.below(2) === 0 ? [0, Math.min(start, length)] : [end, length];
     const bytes = 1 + random.below(9000);
@@ -97,9 +114,17 @@ export class RangeOperations extends ContentOperations {
     for (let at = 0; at < content.length;) {
       const data = await this.nextData(file, handle, at);
       const skipped = content.subarray(at, data);
-      expect(skipped.equals(Buffer.alloc(skipped.length)), 'bytes', `${this.name}: inode ${ino}: a hole from ${at} to ${data} hides data`);
+      expect(
+        skipped.equals(Buffer.alloc(skipped.length)),
+        'bytes',
+        `${this.name}: inode ${ino}: a hole from ${at} to ${data} hides data`,
+      );
       at = data === content.length ? data : await this.must(() => this.namespace.seek(ino, handle, data, 'hole'));
-      expect(at > data || data === content.length, 'bytes', `${this.name}: inode ${ino}: data at ${data} ends at ${at}`);
+      expect(
+        at > data || data === content.length,
+        'bytes',
+        `${this.name}: inode ${ino}: data at ${data} ends at ${at}`,
+      );
     }
     await this.must(() => this.namespace.release(ino, handle));
   }

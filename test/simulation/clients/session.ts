@@ -1,6 +1,6 @@
 /**
- * Holds a simulated client's state: the process that it calls, its model, and helpers that read everything. An answer that arrives after a
- * crash is discarded, and an error that no fault explains is a bug.
+ * Holds a simulated client's state: the process that it calls, its model, and helpers that read everything. An answer
+ * that arrives after a crash is discarded, and an error that no fault explains is a bug.
  */
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
@@ -120,7 +120,9 @@ export class Session {
   protected excuse(error: OperatingError, what: string): void {
     const { counts, quotas } = this.world;
     expect(
-      error instanceof WorkerKilled || (faultCodes.has(error.code) && counts.faults > 0) || (quotaCodes.has(error.code) && quotas),
+      error instanceof WorkerKilled ||
+        (faultCodes.has(error.code) && counts.faults > 0) ||
+        (quotaCodes.has(error.code) && quotas),
       'progress',
       () => `${this.name}: ${what}: ${error.code} ${error.message}${this.world.describe()}`,
     );
@@ -167,7 +169,9 @@ export class Session {
       for (const child of below) await visit(child);
     };
     await visit(this.directory);
-    const linked = [...tree.directories.values()].flatMap((entries) => [...entries.values()]).filter((ino) => !tree.isDirectory(ino));
+    const linked = [...tree.directories.values()]
+      .flatMap((entries) => [...entries.values()])
+      .filter((ino) => !tree.isDirectory(ino));
     const open = [...this.files.values()].filter(({ handles }) => handles.length > 0).map(({ ino }) => ino);
     for (const ino of new Set([...linked, ...open])) {
       const { mode } = await this.must(() => this.namespace.getattr(ino));
@@ -180,8 +184,9 @@ export class Session {
   /** A read: nothing that may happen to a pool excuses its failing. */
   protected async must<T>(work: () => Awaitable<T>): Promise<T> {
     const { value, error } = await this.call(work);
-    if (error !== undefined)
+    if (error !== undefined) {
       throw new Violation('bytes', `${this.name}: cannot read: ${error.code} ${error.message}${this.world.describe()}`);
+    }
     return value;
   }
 

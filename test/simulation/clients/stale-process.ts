@@ -1,6 +1,6 @@
 /**
- * Simulates a stale process that does not know that it was replaced. Its users continue until their calls fail (I9). Their writes are not
- * compared with a model, and are deleted at the end.
+ * Simulates a stale process that does not know that it was replaced. Its users continue until their calls fail (I9).
+ * Their writes are not compared with a model, and are deleted at the end.
  */
 import type { Random } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
@@ -18,7 +18,13 @@ export async function writeOn(namespace: PoolNamespace, name: string, files: num
   try {
     for (let file = 0; file < files; file++) {
       const { attributes, handle } = await namespace.create(ROOT, `${PREFIX}${name}-${file}`, 0o644, O_RDWR, caller);
-      await namespace.write(attributes.ino, handle, 0, Buffer.alloc(1 + random.below(FILE_BYTES_MAX), file + 1), caller);
+      await namespace.write(
+        attributes.ino,
+        handle,
+        0,
+        Buffer.alloc(1 + random.below(FILE_BYTES_MAX), file + 1),
+        caller,
+      );
       await namespace.fsync(attributes.ino, handle);
       await namespace.release(attributes.ino, handle);
     }

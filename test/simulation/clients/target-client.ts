@@ -1,6 +1,7 @@
 /**
- * Changes two buckets whose events go to a webhook, and the versions of one to an S3 server. The service and the replicator are the real
- * ones. The targets are simulated, and may be down, or lose their answer to a request that they have executed.
+ * Changes two buckets whose events go to a webhook, and the versions of one to an S3 server. The service and the
+ * replicator are the real ones. The targets are simulated, and may be down, or lose their answer to a request that they
+ * have executed.
  */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
@@ -37,7 +38,9 @@ const sizeOf = ({ name, size }: EventRow): number => (name.startsWith('ObjectCre
 
 function ofKeys(events: readonly EventRow[]): Map<string, EventRow[]> {
   const found = new Map<string, EventRow[]>();
-  for (const event of events) found.set(`${event.bucket}/${event.key}`, [...(found.get(`${event.bucket}/${event.key}`) ?? []), event]);
+  for (const event of events) {
+    found.set(`${event.bucket}/${event.key}`, [...(found.get(`${event.bucket}/${event.key}`) ?? []), event]);
+  }
   return found;
 }
 
@@ -75,7 +78,16 @@ export class TargetClient extends Session {
       false,
     );
     const notification = [{ id: '', target: 'hook', events: ['s3:*'], prefix: '', suffix: '' }];
-    const rule = { id: '', target: 'far', prefix: '', tags: [], enabled: true, priority: 0, delete_markers: true, existing: false };
+    const rule = {
+      id: '',
+      target: 'far',
+      prefix: '',
+      tags: [],
+      enabled: true,
+      priority: 0,
+      delete_markers: true,
+      existing: false,
+    };
     for (const name of [WATCHED, COPIED]) {
       const versioning = { state: name === COPIED ? ('enabled' as const) : undefined };
       const bucket = await objects.buckets.create({ name, owner: 'main', creator: owner, versioning });
@@ -87,8 +99,17 @@ export class TargetClient extends Session {
   async #serve(): Promise<TargetService> {
     const process = must(this.world.process, 'a running process');
     if (this.#running?.process !== process) {
-      const parts = { pool: must(process.pool, 'it is open'), clock: process.clock, random: this.#network, log: () => undefined };
-      const service = new TargetService({ ...parts, region: () => '', connect: async (target) => this.#senderFor(process, target) });
+      const parts = {
+        pool: must(process.pool, 'it is open'),
+        clock: process.clock,
+        random: this.#network,
+        log: () => undefined,
+      };
+      const service = new TargetService({
+        ...parts,
+        region: () => '',
+        connect: async (target) => this.#senderFor(process, target),
+      });
       this.#running = { process, service };
       await service.start();
     }
@@ -103,16 +124,25 @@ export class TargetClient extends Session {
     const request = async (execute: () => void): Promise<string> => {
       await process.clock.sleep(this.#network.below(40));
       // A cluster ends a leader before the next one starts.
-      if (this.world.process !== process || this.world.time.nowMs < this.#downUntilMs) throw new OperatingError('EIO', 'it is down');
+      if (this.world.process !== process || this.world.time.nowMs < this.#downUntilMs) {
+        throw new OperatingError('EIO', 'it is down');
+      }
       execute();
       await process.clock.sleep(this.#network.below(40));
       if (this.#network.below(20) === 0) throw new OperatingError('ETIMEDOUT', 'the answer is lost');
       return 'id';
     };
     const close = (): void => undefined;
-    if (target.kind !== 's3')
-      return { batch: 2, close, test: async () => [], send: async (events) => void (await request(() => this.#receive(process, events))) };
-    const add = (key: string, digest: string) => request(() => this.#copies.set(key, [...(this.#copies.get(key) ?? []), digest]));
+    if (target.kind !== 's3') {
+      return {
+        batch: 2,
+        close,
+        test: async () => [],
+        send: async (events) => void (await request(() => this.#receive(process, events))),
+      };
+    }
+    const add = (key: string, digest: string) =>
+      request(() => this.#copies.set(key, [...(this.#copies.get(key) ?? []), digest]));
     const put = async (reader: ObjectReader): Promise<string> => add(reader.info.key, await digestOf(reader));
     const destination = {
       put,
@@ -127,8 +157,9 @@ export class TargetClient extends Session {
 
   #receive({ log }: PoolProcess, events: readonly EventRow[]): void {
     const undurable = this.#queuedAfter(must(log, 'it is open').durablePosition);
-    if (events.some((event) => undurable.some((other) => isDeepStrictEqual(other, event))))
+    if (events.some((event) => undurable.some((other) => isDeepStrictEqual(other, event)))) {
       this.failure ??= new Violation('I4 durable', `${this.name}: an event was sent before it was durable`);
+    }
     this.#received.push(...events);
   }
 
@@ -138,7 +169,9 @@ export class TargetClient extends Session {
       const rows = new Map<string, Buffer>();
       if (entry !== undefined) applyTo(rows, entry);
       const queued = [...rows].filter(([key]) => parseInt(key.slice(0, 2), 16) === TABLES.queued);
-      return queued.map(([key, value]) => decodeEvent({ key: Buffer.from(key, 'hex'), value })).filter(({ rule }) => rule !== '');
+      return queued
+        .map(([key, value]) => decodeEvent({ key: Buffer.from(key, 'hex'), value }))
+        .filter(({ rule }) => rule !== '');
     });
   }
 
@@ -149,9 +182,9 @@ export class TargetClient extends Session {
     if (isLong) this.world.count('targets: outages of an hour');
     const bucket = this.#bucket(random.below(2) === 0 ? WATCHED : COPIED);
     const key = must(this.pick(random, KEYS), 'there are keys');
-const file = must(this.pick(random, FILES), 'there are files');
+    const file = must(this.pick(random, FILES), 'there are files');
     this.#size += 1 + random.below(400);
-const data = this.world.content(random.bytes(this.#size), 0);
+    const data = this.world.content(random.bytes(this.#size), 0);
     const operations = [
       () => this.#put(bucket, key, data),
       () => this.#put(bucket, key, data),
@@ -164,7 +197,12 @@ const data = this.world.content(random.bytes(this.#size), 0);
   }
 
   /** @param work must make its change durable */
-  async #change({ name }: Bucket, key: string, size: number, work: (namespace: PoolNamespace) => Promise<unknown>): Promise<void> {
+  async #change(
+    { name }: Bucket,
+    key: string,
+    size: number,
+    work: (namespace: PoolNamespace) => Promise<unknown>,
+  ): Promise<void> {
     const { error } = await this.call(() => work(this.namespace));
     if (error !== undefined) return this.excuse(error, 'targets:change');
     this.#acknowledged.set(`${name}/${key}`, [...(this.#acknowledged.get(`${name}/${key}`) ?? []), size]);
@@ -211,10 +249,14 @@ const data = this.world.content(random.bytes(this.#size), 0);
   /** Gives the first of two entries that exists the other's name. It waits for no sync, so a crash may undo it. */
   async #rename({ directory }: Bucket, names: readonly string[]): Promise<void> {
     const { namespace } = this;
-    const found = await this.must(() => Promise.all(names.map(async (name) => namespace.metadataStore.dirent(directory, name))));
+    const found = await this.must(() =>
+      Promise.all(names.map(async (name) => namespace.metadataStore.dirent(directory, name))),
+    );
     const [from = '', to = ''] = found[0] === undefined ? names.toReversed() : names;
     const { error } = await this.call(() => namespace.rename(directory, from, directory, to, NO_FLAGS));
-    if (error !== undefined && error.code !== 'ENOENT' && error.code !== 'ENOTEMPTY') this.excuse(error, 'targets:rename');
+    if (error !== undefined && error.code !== 'ENOENT' && error.code !== 'ENOTEMPTY') {
+      this.excuse(error, 'targets:rename');
+    }
   }
 
   async compare(): Promise<void> {
@@ -227,7 +269,9 @@ const data = this.world.content(random.bytes(this.#size), 0);
     const { outbox } = this.namespace;
     const isBusy = ({ name, scan }: TargetRow): boolean =>
       scan !== undefined || outbox.delivery.get(name)?.first !== outbox.delivery.get(name)?.next;
-    while (outbox.delayed > 0 || outbox.targets().some(isBusy)) await must(this.world.process, 'it runs').clock.sleep(500);
+    while (outbox.delayed > 0 || outbox.targets().some(isBusy)) {
+      await must(this.world.process, 'it runs').clock.sleep(500);
+    }
   }
 
   /** Compares the targets with the pool, once they have received everything. */
@@ -235,11 +279,19 @@ const data = this.world.content(random.bytes(this.#size), 0);
     await this.#deliver();
     const firsts = [...new Map(this.#received.map((event) => [event.sequence, event])).values()];
     const received = ofKeys(firsts);
-    expect(isDeepStrictEqual(received, ofKeys(this.#queuedAfter(0))), 'I4 prefix', `${this.name}: the events differ from the queued ones`);
+    expect(
+      isDeepStrictEqual(received, ofKeys(this.#queuedAfter(0))),
+      'I4 prefix',
+      `${this.name}: the events differ from the queued ones`,
+    );
     for (const [name, sizes] of this.#acknowledged) {
       const arrived = (received.get(name) ?? []).map(sizeOf);
       const found = arrived.reduce((at, size) => (size === sizes[at] ? at + 1 : at), 0);
-      expect(found === sizes.length, 'I4 prefix', `${this.name}: ${name} had the sizes ${sizes.join()}, and events for ${arrived.join()}`);
+      expect(
+        found === sizes.length,
+        'I4 prefix',
+        `${this.name}: ${name} had the sizes ${sizes.join()}, and events for ${arrived.join()}`,
+      );
     }
     for (const name of [WATCHED, COPIED]) await this.#compareListing(this.#bucket(name));
     await this.#compareCopies(this.#bucket(COPIED));
@@ -247,10 +299,18 @@ const data = this.world.content(random.bytes(this.#size), 0);
   }
 
   async #compareListing(bucket: Bucket): Promise<void> {
-    const mirror = new Map(this.#received.filter((event) => event.bucket === bucket.name).map((event) => [event.key, sizeOf(event)]));
+    const mirror = new Map(
+      this.#received.filter((event) => event.bucket === bucket.name).map((event) => [event.key, sizeOf(event)]),
+    );
     const believed = [...mirror].flatMap(([key, size]) => (size === REMOVED ? [] : `${key} ${size}`)).sort();
-    const listed = (await this.must(() => this.namespace.objects.list(bucket, LISTING))).objects.map(({ key, size }) => `${key} ${size}`);
-    expect(believed.join() === listed.join(), 'names', `${this.name}: the events leave ${believed.join()}, not ${listed.join()}`);
+    const listed = (await this.must(() => this.namespace.objects.list(bucket, LISTING))).objects.map(
+      ({ key, size }) => `${key} ${size}`,
+    );
+    expect(
+      believed.join() === listed.join(),
+      'names',
+      `${this.name}: the events leave ${believed.join()}, not ${listed.join()}`,
+    );
   }
 
   /** A crash or a lost answer may repeat a copy. */
@@ -263,7 +323,9 @@ const data = this.world.content(random.bytes(this.#size), 0);
       wanted.set(key, [digest, ...(wanted.get(key) ?? [])]);
     }
     for (const key of new Set([...wanted.keys(), ...this.#copies.keys()])) {
-      const [here, there] = [wanted, this.#copies].map((all) => [...[...new Set(all.get(key))].sort(), all.get(key)?.at(-1)].join());
+      const [here, there] = [wanted, this.#copies].map((all) =>
+        [...[...new Set(all.get(key))].sort(), all.get(key)?.at(-1)].join(),
+      );
       expect(here === there, 'I12 history', `${this.name}: "${key}" has the versions ${here}, and the copies ${there}`);
     }
   }
@@ -272,12 +334,17 @@ const data = this.world.content(random.bytes(this.#size), 0);
     await this.drain();
     const { objects } = this.namespace;
     for (const bucket of [this.#bucket(WATCHED), this.#bucket(COPIED)]) {
-      for (const { key, version } of (await this.must(() => objects.versions.list(bucket, LISTING))).versions)
+      for (const { key, version } of (await this.must(() => objects.versions.list(bucket, LISTING))).versions) {
         await this.must(() => objects.delete(bucket, key, { version }));
+      }
       // The removal of a current version has a row until the target has its delete marker.
       await this.#deliver();
       const rows = must(this.world.process?.working, 'it is open').rows();
-      expect(bucket.name === WATCHED || !has(rows, 'Z'), 'I10 stranded space', 'the row of a copy outlasts its version');
+      expect(
+        bucket.name === WATCHED || !has(rows, 'Z'),
+        'I10 stranded space',
+        'the row of a copy outlasts its version',
+      );
       await this.must(() => objects.buckets.delete(bucket));
     }
     const service = await this.#serve();

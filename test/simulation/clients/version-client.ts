@@ -88,25 +88,32 @@ export class VersionClient extends VersionSession {
   async #run(operation: VersionOperation, random: Random): Promise<unknown> {
     const state = await this.state();
     const key = must(this.pick(random, KEYS), 'there are keys');
-const path = must(this.pick(random, PATHS), 'there are paths');
+    const path = must(this.pick(random, PATHS), 'there are paths');
     const files = PATHS.filter((each) => model.fileOf(state, each) !== undefined);
     const file = this.pick(random, files);
-    const onFile = (action: (key: string) => Promise<unknown>) => () => (file === undefined ? this.#write(path, random) : action(file));
+    const onFile = (action: (key: string) => Promise<unknown>) => () =>
+      file === undefined ? this.#write(path, random) : action(file);
     const migrates = this.world.seed % 5 === 4 && random.below(2) === 0;
     const operations: Record<VersionOperation, () => Promise<unknown>> = {
       put: () => (migrates ? this.#migrate(key, contentOf(this.world, random)) : this.#put(key, random)),
       delete: () => (migrates && state.versioning !== undefined ? this.#migrate(key, undefined) : this.#delete(key)),
-      deleteVersion: () => this.#withVersion(random, (...chosen) => this.#deleteVersion(...chosen, random.below(3) === 0)),
+      deleteVersion: () =>
+        this.#withVersion(random, (...chosen) => this.#deleteVersion(...chosen, random.below(3) === 0)),
       restore: () => this.#withVersion(random, (...chosen) => this.#restore(...chosen)),
       list: () => this.observe(false),
       read: () => this.observe(true),
       configure: () => this.#configure(),
-      lock: () => this.#withVersion(random, (...chosen) => this.#lock(...chosen, this.#lockChange(random), random.below(2) === 0)),
+      lock: () =>
+        this.#withVersion(random, (...chosen) =>
+          this.#lock(...chosen, this.#lockChange(random), random.below(2) === 0),
+        ),
       write: () => this.#write(path, random),
       writeAmidOthers: onFile((each) => this.#write(each, random, true)),
       interruptWrite: onFile((each) => this.#interruptWrite(each, random)),
       truncate: onFile((each) => this.#truncate(each, random)),
-      rename: onFile((each) => this.#rename(each, must(PATHS[(PATHS.indexOf(each) + 1 + random.below(2)) % PATHS.length], 'a path'))),
+      rename: onFile((each) =>
+        this.#rename(each, must(PATHS[(PATHS.indexOf(each) + 1 + random.below(2)) % PATHS.length], 'a path')),
+      ),
       unlink: onFile((each) => this.#unlink(each)),
       lifecycle: () => this.#lifecycle(key, random),
       tamper: onFile((each) => this.#tamper(each, random)),
@@ -152,7 +159,9 @@ const path = must(this.pick(random, PATHS), 'there are paths');
   async #withVersion(random: Random, action: (key: string, version: model.Version) => Promise<unknown>): Promise<void> {
     const { keys } = await this.stateWithIds();
     const count = random.below(2) === 0 ? 1 : Infinity;
-    const all = [...keys].flatMap(([key, versions]) => versions.slice(0, count).map((version) => [key, version] as const));
+    const all = [...keys].flatMap(([key, versions]) =>
+      versions.slice(0, count).map((version) => [key, version] as const),
+    );
     const chosen = this.pick(random, all);
     if (chosen !== undefined) await action(...chosen);
   }
@@ -179,9 +188,13 @@ const path = must(this.pick(random, PATHS), 'there are paths');
     if (done !== undefined) this.acknowledged(key, done.value?.version);
   }
 
-  /** A lifecycle rule moves all versions of a key to another class. It also removes the oldest ones, unless they are locked. */
+  /**
+   * A lifecycle rule moves all versions of a key to another class. It also removes the oldest ones, unless they are
+   * locked.
+   */
   async #lifecycle(key: string, random: Random): Promise<void> {
-    // A pass lists the versions, after which a file no longer counts as new. The model learns that from a listing of its own.
+    // A pass lists the versions, after which a file no longer counts as new. The model learns that from a listing of
+    // its own.
     const state = await this.observe(false);
     const versions = model.versionsOf(state, key);
     const kept = 1 + random.below(3);
@@ -209,12 +222,13 @@ const path = must(this.pick(random, PATHS), 'there are paths');
     if (done === undefined) return;
     const locked = expiring.filter(isLocked);
     const left = model.versionsOf(await this.state(), key);
-    for (const { id } of locked)
+    for (const { id } of locked) {
       expect(
         left.some((version) => version.id === id),
         'I12 history',
         `${this.name}: a lifecycle rule removed the locked version ${id}`,
       );
+    }
   }
 
   /** Switches the default retention of a bucket with Object Lock, and the versioning of any other. */
@@ -222,7 +236,9 @@ const path = must(this.pick(random, PATHS), 'there are paths');
     const state = await this.state();
     const versioning = state.versioning === 'enabled' && this.kind !== 'locked' ? 'suspended' : 'enabled';
     const hasDefaultRetention = this.kind === 'locked' && !state.hasDefaultRetention;
-    const defaultRetention = hasDefaultRetention ? ({ mode: model.DEFAULT_RETENTION.mode, count: 1, unit: 'days' } as const) : null;
+    const defaultRetention = hasDefaultRetention
+      ? ({ mode: model.DEFAULT_RETENTION.mode, count: 1, unit: 'days' } as const)
+      : null;
     await this.change('configure', {
       work: ({ objects }, bucket) => objects.buckets.setVersioning(bucket, { state: versioning, defaultRetention }),
       outcomes: [{ ...state, versioning, hasDefaultRetention }],
@@ -237,7 +253,10 @@ const path = must(this.pick(random, PATHS), 'there are paths');
 
   #lockChange(random: Random): LockRequest {
     if (random.below(3) === 0) return { legalHold: random.below(2) === 0 };
-    return { retention: random.below(5) === 0 ? null : this.#retention(random), bypassGovernance: random.below(2) === 0 };
+    return {
+      retention: random.below(5) === 0 ? null : this.#retention(random),
+      bypassGovernance: random.below(2) === 0,
+    };
   }
 
   /** @param byPath true to lock a current file as `ostraka lock` does */
@@ -246,11 +265,16 @@ const path = must(this.pick(random, PATHS), 'there are paths');
     const state = await this.state();
     const { retention, legalHold = lock.legalHold, bypassGovernance = false } = request;
     const next = retention === undefined ? { ...lock, legalHold } : { retention: retention ?? undefined, legalHold };
-    const ino = byPath && PATHS.includes(key) && model.fileOf(state, key)?.id === id ? await this.#inoOf(key) : undefined;
-    const versions = model.versionsOf(state, key).map((version) => (version.id === id ? { ...version, lock: next } : version));
+    const ino =
+      byPath && PATHS.includes(key) && model.fileOf(state, key)?.id === id ? await this.#inoOf(key) : undefined;
+    const versions = model
+      .versionsOf(state, key)
+      .map((version) => (version.id === id ? { ...version, lock: next } : version));
     await this.change<unknown>('lock', {
       work: ({ objects, locker }, bucket) =>
-        ino === undefined ? objects.versions.lock(bucket, key, request, id) : locker.set(ino, this.#place(key), request),
+        ino === undefined
+          ? objects.versions.lock(bucket, key, request, id)
+          : locker.set(ino, this.#place(key), request),
       outcomes: [model.withVersions(state, key, versions)],
       isForbidden: (nowMs) => model.forbidsRetention(lock, next.retention, nowMs, bypassGovernance),
       isDurable: true,
@@ -259,7 +283,9 @@ const path = must(this.pick(random, PATHS), 'there are paths');
 
   #place(key: string): { parent: Ino; name: string } {
     const [first = '', second] = key.split('/');
-    return second === undefined ? { parent: this.directory, name: first } : { parent: this.#subdirectory, name: second };
+    return second === undefined
+      ? { parent: this.directory, name: first }
+      : { parent: this.#subdirectory, name: second };
   }
 
   async #inoOf(key: string): Promise<Ino | undefined> {
@@ -280,12 +306,16 @@ const path = must(this.pick(random, PATHS), 'there are paths');
     const existing = model.fileOf(state, key) && (await this.#existingIno(key));
     const opened = await this.change(existing === undefined ? 'create' : 'open', {
       work: async (namespace) => {
-        if (existing !== undefined) return { ino: existing, handle: await namespace.open(existing, O_RDWR, this.caller) };
+        if (existing !== undefined) {
+          return { ino: existing, handle: await namespace.open(existing, O_RDWR, this.caller) };
+        }
         const { attributes, handle } = await namespace.create(parent, name, 0o644, O_RDWR, this.caller);
         namespace.forget(attributes.ino, 1);
         return { ino: attributes.ino, handle };
       },
-      outcomes: [existing === undefined ? model.addedFile(state, key, Buffer.alloc(0), state.versioning !== undefined) : state],
+      outcomes: [
+        existing === undefined ? model.addedFile(state, key, Buffer.alloc(0), state.versioning !== undefined) : state,
+      ],
       isForbidden: (nowMs) => model.locksFile(state, key, nowMs),
     });
     if (opened === undefined) return;
@@ -320,8 +350,8 @@ const path = must(this.pick(random, PATHS), 'there are paths');
     const state = await this.state();
     const old = (await this.#inoOf(key)) === ino ? model.fileOf(state, key)?.content : undefined;
     const data = contentOf(this.world, random);
-const truncates = random.below(3) === 0;
-const syncs = random.below(4) === 0;
+    const truncates = random.below(3) === 0;
+    const syncs = random.below(4) === 0;
     const base = truncates || old === undefined ? Buffer.alloc(0) : old;
     const offset = random.below(base.length + 1);
     const work = async (namespace: PoolNamespace): Promise<void> => {
@@ -330,7 +360,9 @@ const syncs = random.below(4) === 0;
       await (syncs ? namespace.fsync(ino, handle) : namespace.flush(ino, handle));
     };
     // The file is now an older version, or is gone. Whatever the answer is, no version may change.
-    if (old === undefined) return (await this.change('write to a replaced file', { work, isForbidden: () => undefined })) !== undefined;
+    if (old === undefined) {
+      return (await this.change('write to a replaced file', { work, isForbidden: () => undefined })) !== undefined;
+    }
     const done = await this.change('write', {
       work,
       outcomes: [model.overwritten(state, key, patched(base, offset, data), continues)],
@@ -346,12 +378,20 @@ const syncs = random.below(4) === 0;
     return this.#withOpen(key, async ({ ino, handle }) => {
       const state = await this.state();
       const data = contentOf(this.world, random);
-const content = contentOf(this.world, random);
-const holds = this.kind === 'locked' && random.below(2) === 0;
-      const written = model.overwritten(state, key, patched(must(model.fileOf(state, key), 'it is open').content, 0, data), false);
+      const content = contentOf(this.world, random);
+      const holds = this.kind === 'locked' && random.below(2) === 0;
+      const written = model.overwritten(
+        state,
+        key,
+        patched(must(model.fileOf(state, key), 'it is open').content, 0, data),
+        false,
+      );
       const interrupted = (from: model.BucketState): model.BucketState =>
         holds
-          ? model.withLatest(from, key, { lock: { ...must(model.fileOf(from, key), 'it is open').lock, legalHold: true }, isNew: false })
+          ? model.withLatest(from, key, {
+              lock: { ...must(model.fileOf(from, key), 'it is open').lock, legalHold: true },
+              isNew: false,
+            })
           : model.put(from, key, content, model.UNLOCKED);
       await this.change(holds ? 'lock during a write' : 'put during a write', {
         work: async (namespace, bucket) => {
@@ -385,7 +425,7 @@ const holds = this.kind === 'locked' && random.below(2) === 0;
   async #rename(key: string, target: string): Promise<void> {
     const state = await this.state();
     const from = this.#place(key);
-const to = this.#place(target);
+    const to = this.#place(target);
     await this.change('rename', {
       work: (namespace) => namespace.rename(from.parent, from.name, to.parent, to.name, NO_FLAGS),
       outcomes: [model.renamed(state, key, target)],
@@ -408,7 +448,7 @@ const to = this.#place(target);
     const state = await this.state();
     const ino = await this.#existingIno(key);
     const mode = 0o600 | random.below(0o100);
-const label = Buffer.from(random.bytes(8));
+    const label = Buffer.from(random.bytes(8));
     const renameParent = async (namespace: PoolNamespace): Promise<void> => {
       try {
         await namespace.rename(this.directory, DIRECTORY, this.directory, 'moved', NO_FLAGS);
@@ -432,19 +472,24 @@ const label = Buffer.from(random.bytes(8));
     const state = await this.observe(true);
     for (const key of PATHS) {
       const ino = await this.#inoOf(key);
-const wanted = model.fileOf(state, key)?.content;
-      const isRight = ino === undefined ? wanted === undefined : wanted?.equals((await this.find(ino)).content) === true;
+      const wanted = model.fileOf(state, key)?.content;
+      const isRight =
+        ino === undefined ? wanted === undefined : wanted?.equals((await this.find(ino)).content) === true;
       expect(isRight, 'I12 history', `${this.name}: the file "${key}" is not the current version`);
     }
   }
 
-  /** Deletes all versions and the bucket. With an even seed, a snapshot then brings everything back for a second deletion. */
+  /**
+   * Deletes all versions and the bucket. With an even seed, a snapshot then brings everything back for a second
+   * deletion.
+   */
   async removeAll(): Promise<void> {
     if (this.world.seed % 2 === 1) return this.#deleteBucket();
     const { snapshots, metadataStore, ownerQuotas } = this.namespace;
     // A restore leaves out what does not fit.
-    for (const each of [...metadataStore.ownerQuotas.rows.keys()])
+    for (const each of [...metadataStore.ownerQuotas.rows.keys()]) {
       await this.must(() => ownerQuotas.set(each, { bytesMax: null, inodesMax: null }));
+    }
     const state = await this.observe(true);
     const snapshot = await this.must(() => snapshots.create(this.name));
     await this.#deleteBucket();
@@ -461,7 +506,7 @@ const wanted = model.fileOf(state, key)?.content;
   /** It tries each version in compliance mode just before the end of its retention, and at the end. */
   async #deleteBucket(): Promise<void> {
     const { clock } = must(this.world.process, 'a running process');
-    for (const [key, versions] of (await this.observe(true)).keys)
+    for (const [key, versions] of (await this.observe(true)).keys) {
       for (const version of versions) {
         if (version.lock.legalHold) await this.#lock(key, version, { legalHold: false }, false);
         const released = { ...version, lock: { ...version.lock, legalHold: false } };
@@ -472,6 +517,7 @@ const wanted = model.fileOf(state, key)?.content;
           if (model.versionsOf(await this.state(), key).every(({ id }) => id !== version.id)) break;
         }
       }
+    }
     await this.must(() => this.namespace.rmdir(this.directory, DIRECTORY));
     await this.must(() => this.namespace.objects.buckets.delete(this.bucket));
   }

@@ -56,16 +56,29 @@ export function added(state: BucketState, key: string, version: Omit<Version, 'i
 }
 
 export function deleted(state: BucketState, key: string): BucketState {
-  return state.versioning === undefined ? withVersions(state, key, []) : added(state, key, { content: undefined, lock: UNLOCKED });
+  return state.versioning === undefined
+    ? withVersions(state, key, [])
+    : added(state, key, { content: undefined, lock: UNLOCKED });
 }
 
-export function put(state: BucketState, key: string, content: Buffer, { retention, legalHold }: ModelLock): BucketState {
+export function put(
+  state: BucketState,
+  key: string,
+  content: Buffer,
+  { retention, legalHold }: ModelLock,
+): BucketState {
   const lock = { retention: retention ?? (state.hasDefaultRetention ? DEFAULT_RETENTION : undefined), legalHold };
   return added(state, key, { content, lock });
 }
 
 /** Adds a version as the mount or a restore does. */
-export function addedFile(state: BucketState, key: string, content: Buffer, isNew = false, lock = UNLOCKED): BucketState {
+export function addedFile(
+  state: BucketState,
+  key: string,
+  content: Buffer,
+  isNew = false,
+  lock = UNLOCKED,
+): BucketState {
   const byDefault = { retention: DEFAULT_RETENTION, legalHold: false, isSoft: true };
   return added(state, key, { content, isNew, lock: state.hasDefaultRetention ? byDefault : lock });
 }
@@ -86,7 +99,9 @@ export function renamed(state: BucketState, from: string, to: string): BucketSta
 
 /** Returns the noncurrent versions and markers that have at least `count` newer noncurrent versions with content. */
 export function beyondNewest(versions: readonly Version[], count: number): readonly Version[] {
-  return versions.filter((_, at) => versions.slice(1, Math.max(1, at)).filter(({ content }) => content !== undefined).length >= count);
+  return versions.filter(
+    (_, at) => versions.slice(1, Math.max(1, at)).filter(({ content }) => content !== undefined).length >= count,
+  );
 }
 
 const inForce = (retention: Retention | undefined, nowMs: number): Retention | undefined =>
@@ -102,7 +117,12 @@ export function locksFile(state: BucketState, key: string, nowMs: number): boole
   return lock.isSoft === true ? lock.legalHold : forbidsRemoval(lock, nowMs, false);
 }
 
-export function forbidsRetention({ retention }: ModelLock, next: Retention | undefined, nowMs: number, bypass: boolean): boolean {
+export function forbidsRetention(
+  { retention }: ModelLock,
+  next: Retention | undefined,
+  nowMs: number,
+  bypass: boolean,
+): boolean {
   const old = inForce(retention, nowMs);
   if (old === undefined || (next?.mode === old.mode && next.untilMs >= old.untilMs)) return false;
   return old.mode === 'compliance' || !bypass;
@@ -120,23 +140,30 @@ export interface FoundBucket extends Omit<BucketState, 'keys'> {
   readonly keys: ReadonlyMap<string, readonly FoundVersion[]>;
 }
 
-/** Describes the first difference between the model and the pool, if there is one. A retention that has ended counts as none. */
+/**
+ * Describes the first difference between the model and the pool, if there is one. A retention that has ended counts as
+ * none.
+ */
 export function differenceOf(state: BucketState, found: FoundBucket, nowMs: number): string | undefined {
-  if (state.versioning !== found.versioning || state.hasDefaultRetention !== found.hasDefaultRetention)
+  if (state.versioning !== found.versioning || state.hasDefaultRetention !== found.hasDefaultRetention) {
     return 'the bucket has other settings';
+  }
   const effective = ({ retention, legalHold }: ModelLock): unknown => [inForce(retention, nowMs), legalHold];
   for (const key of new Set([...state.keys.keys(), ...found.keys.keys()])) {
     const wanted = versionsOf(state, key);
-const listed = found.keys.get(key) ?? [];
+    const listed = found.keys.get(key) ?? [];
     const isListed = ({ id, content }: Version, at: number): boolean =>
       (id === undefined ? listed[at]?.id !== 0 : listed[at]?.id === id) && listed[at]?.size === content?.length;
-    if (wanted.length !== listed.length || !wanted.every(isListed))
+    if (wanted.length !== listed.length || !wanted.every(isListed)) {
       return `"${key}" has the versions ${text(listed)}, expected ${text(wanted.map(({ id, content }) => ({ id, size: content?.length })))}`;
+    }
     for (const [at, { content, lock }] of wanted.entries()) {
       const { id, read } = listed[at] ?? {};
       if (read === undefined) continue;
       if (content?.equals(read.content) !== true) return `version ${id} of "${key}" has other bytes`;
-      if (!isDeepStrictEqual(effective(lock), effective(read.lock))) return `version ${id} of "${key}" has another lock`;
+      if (!isDeepStrictEqual(effective(lock), effective(read.lock))) {
+        return `version ${id} of "${key}" has another lock`;
+      }
     }
   }
   return undefined;

@@ -1,7 +1,7 @@
 /**
- * Tracks the states that a versioned bucket may have, and compares the pool with them (I12). A call that fails or gets no answer may or may
- * not have taken effect, and a crash may undo what is not durable. A listing ends the version that is being written and makes it durable,
- * so the client lists only when it needs to.
+ * Tracks the states that a versioned bucket may have, and compares the pool with them (I12). A call that fails or gets
+ * no answer may or may not have taken effect, and a crash may undo what is not durable. A listing ends the version that
+ * is being written and makes it durable, so the client lists only when it needs to.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
@@ -78,7 +78,9 @@ export class VersionSession extends Session {
       expect(mayBeRefused, 'I12 history', `${this.name}: ${what} is refused without a lock in force: ${error.message}`);
       this.#possible = before;
       this.world.count(`refused by a lock: ${what}`);
-    } else if (error !== undefined) this.excuse(error, `versions:${what}`);
+    } else if (error !== undefined) {
+      this.excuse(error, `versions:${what}`);
+    }
     if (error !== undefined) return undefined;
     expect(isForbidden(this.nowMs) !== true, 'I12 history', `${this.name}: ${what} succeeds despite a lock`);
     this.#possible = outcomes;
@@ -99,7 +101,9 @@ export class VersionSession extends Session {
 
   #promise(id: VersionId, key: string, content: Buffer | undefined): void {
     const first = this.#shown.get(id) ?? { key, content };
-    const isSame = first.key === key && (content === undefined ? first.content === undefined : first.content?.equals(content) === true);
+    const isSame =
+      first.key === key &&
+      (content === undefined ? first.content === undefined : first.content?.equals(content) === true);
     expect(isSame, 'I12 history', `${this.name}: the id ${id} denotes two contents`);
     this.#shown.set(id, first);
     if (id !== 0) this.promised.add(id);
@@ -113,18 +117,31 @@ export class VersionSession extends Session {
     const { head } = this;
     const found = await this.#find(reads || this.#possible.length > 1);
     const ids = new Set([...found.keys.values()].flat().map(({ id }) => id));
-    for (const id of this.promised)
-      expect(ids.has(id), 'I12 history', `${this.name}: version ${id} of "${this.#shown.get(id)?.key}" was shown, and is lost`);
+    for (const id of this.promised) {
+      expect(
+        ids.has(id),
+        'I12 history',
+        `${this.name}: version ${id} of "${this.#shown.get(id)?.key}" was shown, and is lost`,
+      );
+    }
     const { nowMs } = this;
     const differences = this.#possible.map((state) => model.differenceOf(state, found, nowMs));
     let state = this.#possible[differences.lastIndexOf(undefined)];
-    expect(state !== undefined, 'I12 history', () => `${this.name}: ${[...new Set(differences.toReversed())].join('; or ')}`);
+    expect(
+      state !== undefined,
+      'I12 history',
+      () => `${this.name}: ${[...new Set(differences.toReversed())].join('; or ')}`,
+    );
     // A pool in which nothing can become durable still answers reads, and cannot keep its promise then.
     const isPromised = !this.troubled || must(this.world.process?.log, 'an open log').durablePosition >= head;
     this.#undurable.add(state);
     for (const [key, listed] of found.keys) {
-      const versions = model.versionsOf(state, key).map((version, at) => ({ ...version, id: listed[at]?.id, isNew: false }));
-      for (const { id = 0, content } of versions) if (isPromised && id !== 0) this.#promise(id, key, content);
+      const versions = model
+        .versionsOf(state, key)
+        .map((version, at) => ({ ...version, id: listed[at]?.id, isNew: false }));
+      for (const { id = 0, content } of versions) {
+        if (isPromised && id !== 0) this.#promise(id, key, content);
+      }
       state = model.withVersions(state, key, versions);
     }
     this.assume(state);
@@ -157,7 +174,11 @@ export class VersionSession extends Session {
     const { bucket, nowMs } = this;
     return this.must(async () => {
       const reader = await this.namespace.objects.open(bucket, key, id);
-      expect(reader !== undefined, 'I12 history', `${this.name}: version ${id} of "${key}" is listed, but cannot be opened`);
+      expect(
+        reader !== undefined,
+        'I12 history',
+        `${this.name}: version ${id} of "${key}" is listed, but cannot be opened`,
+      );
       const pieces: Buffer[] = [];
       try {
         for await (const piece of reader.read(0, reader.info.size)) pieces.push(Buffer.from(piece));

@@ -1,4 +1,7 @@
-/** The mutations that remove a defence of deduplication, and the harmless changes that make the pool depend on that defence. */
+/**
+ * The mutations that remove a defence of deduplication, and the harmless changes that make the pool depend on that
+ * defence.
+ */
 import { chunkHashKey } from '../../../src/metadata/index/schema/dedup-rows.js';
 import { deleteExtentRow } from '../../../src/engine/namespace/content/extent-rows.js';
 import { KeptBlobs } from '../../../src/engine/namespace/content/kept-blobs.js';

@@ -22,10 +22,18 @@ class FaultyEncoder extends SimulatedStripeIo {
     super();
   }
 
-  override async remake(...[geometry, sources, targets]: Parameters<StripeIo['remake']>): ReturnType<StripeIo['remake']> {
-    if (geometry.m === 0 || targets.every(({ seed }) => this.#failed.has(seed))) return super.remake(geometry, sources, targets);
+  override async remake(
+    ...[geometry, sources, targets]: Parameters<StripeIo['remake']>
+  ): ReturnType<StripeIo['remake']> {
+    if (geometry.m === 0 || targets.every(({ seed }) => this.#failed.has(seed))) {
+      return super.remake(geometry, sources, targets);
+    }
     for (const { seed } of targets) this.#failed.add(seed);
-    const failures = await this.store(geometry, new Uint8Array(1), this.comparesDigests ? targets : targets.map(withoutDigest));
+    const failures = await this.store(
+      geometry,
+      new Uint8Array(1),
+      this.comparesDigests ? targets : targets.map(withoutDigest),
+    );
     return { sources: [], targets: failures, enough: true };
   }
 }
@@ -44,8 +52,11 @@ function scanWithoutDigests(): (storage: Storage) => Storage {
         return stored;
       },
       async *scanRecords(...given) {
-        for await (const item of storage.scanRecords(...given))
-          yield item.kind === 'record' ? { ...item, digest: digests.get(item.blob)?.[item.shard] ?? item.digest } : item;
+        for await (const item of storage.scanRecords(...given)) {
+          yield item.kind === 'record'
+            ? { ...item, digest: digests.get(item.blob)?.[item.shard] ?? item.digest }
+            : item;
+        }
       },
     });
 }
@@ -54,7 +65,12 @@ function scanWithoutDigests(): (storage: Storage) => Storage {
 class ComparesNothing extends SimulatedStripeIo {
   override async compare(...given: Parameters<StripeIo['compare']>): ReturnType<StripeIo['compare']> {
     const comparison = await super.compare(...given);
-    return comparison && { ...comparison, shards: comparison.shards.map(({ shard }) => ({ shard, differs: false, degenerate: false })) };
+    return (
+      comparison && {
+        ...comparison,
+        shards: comparison.shards.map(({ shard }) => ({ shard, differs: false, degenerate: false })),
+      }
+    );
   }
 }
 

@@ -18,7 +18,10 @@ export interface Mutation {
   readonly storage?: (storage: Storage, options: StorageOptions) => Storage;
   /** What doors and services of a pool see. */
   readonly namespace?: (namespace: PoolNamespace) => PoolNamespace;
-  /** Replaces methods of classes whose instances a pool keeps private. It returns the function that restores them after the history. */
+  /**
+   * Replaces methods of classes whose instances a pool keeps private. It returns the function that restores them after
+   * the history.
+   */
   readonly patch?: () => () => void;
   readonly index?: (index: IndexStore) => IndexStore;
   /** The same for a copy of the pool. */

@@ -1,6 +1,6 @@
 /**
- * Tests that the simulation finds bugs. Each mutation removes one rule, and targeted histories must then break the guarantee that the rule
- * protects and no other. The same histories pass with all rules in place.
+ * Tests that the simulation finds bugs. Each mutation removes one rule, and targeted histories must then break the
+ * guarantee that the rule protects and no other. The same histories pass with all rules in place.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -32,13 +32,26 @@ const believesCopy = [
   ['I4 prefix', behind],
 ] as const;
 
-const ofSnapshots = (text: RegExp): Expected => ({ invariant: 'I12', profile: profiles.snapshots, caught: [['I12 history', text]] });
+const ofSnapshots = (text: RegExp): Expected => ({
+  invariant: 'I12',
+  profile: profiles.snapshots,
+  caught: [['I12 history', text]],
+});
 
-const ofVersions = (profile: Profile, text: RegExp): Expected => ({ invariant: 'I12', profile, caught: [['I12 history', text]] });
+const ofVersions = (profile: Profile, text: RegExp): Expected => ({
+  invariant: 'I12',
+  profile,
+  caught: [['I12 history', text]],
+});
 const lostVersion = /was shown, and is lost|has the versions/;
 
 const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
-  'write a place once': { invariant: 'I1', profile: profiles.rot, from: 9, caught: [['I1 written once', /is written, after/]] },
+  'write a place once': {
+    invariant: 'I1',
+    profile: profiles.rot,
+    from: 9,
+    caught: [['I1 written once', /is written, after/]],
+  },
   'give each epoch segments of its own': {
     invariant: 'I1',
     profile: profiles.epochs,
@@ -75,8 +88,18 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
       ['I7 m losses', /the pool is read-only/],
     ],
   },
-  'wait for a majority': { invariant: 'I4', profile: cutsOnceDurable('write', 1, { disks: 3 }), from: 2, caught: [['I4 durable', behind]] },
-  'look for data behind the barrier': { invariant: 'I4', profile: profiles.cutsWhileFlushing, from: 8, caught: [['bytes', unreadable]] },
+  'wait for a majority': {
+    invariant: 'I4',
+    profile: cutsOnceDurable('write', 1, { disks: 3 }),
+    from: 2,
+    caught: [['I4 durable', behind]],
+  },
+  'look for data behind the barrier': {
+    invariant: 'I4',
+    profile: profiles.cutsWhileFlushing,
+    from: 8,
+    caught: [['bytes', unreadable]],
+  },
   'apply to replicas behind the barrier alone': {
     invariant: 'I4',
     profile: profiles.busy,
@@ -119,7 +142,11 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
       ['I3 one swap', /no version that it had/],
     ],
   },
-  'compare digests in a scrub': { invariant: 'I6', profile: profiles.otherHistory, caught: [['heal', /does not match its digest/]] },
+  'compare digests in a scrub': {
+    invariant: 'I6',
+    profile: profiles.otherHistory,
+    caught: [['heal', /does not match its digest/]],
+  },
   'compare a rebuilt shard with its digest': {
     invariant: 'I6',
     profile: profiles.degradedWrites,
@@ -160,10 +187,20 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
   ),
   'end a version that is shown': ofVersions(onVersions('versioned', [], ['write', 'list', 'rename']), lostVersion),
   'begin a version at each open': ofVersions(onVersions('versioned', ['put'], ['writeAmidOthers']), lostVersion),
-  'show an id when it is durable': ofVersions(onVersions('versioned', [], ['write', 'list'], true), /was shown, and is lost/),
+  'show an id when it is durable': ofVersions(
+    onVersions('versioned', [], ['write', 'list'], true),
+    /was shown, and is lost/,
+  ),
   'answer when a version is durable': ofVersions(onVersions('versioned', [], ['put'], true), /was shown, and is lost/),
-  'free a deleted version': { invariant: 'I10', profile: onVersions('versioned', [], ['put']), caught: [['rows', /has no name/]] },
-  'guard locks in each transaction': ofVersions(onVersions('locked', ['configure'], ['put', 'unlink']), /unlink succeeds despite a lock/),
+  'free a deleted version': {
+    invariant: 'I10',
+    profile: onVersions('versioned', [], ['put']),
+    caught: [['rows', /has no name/]],
+  },
+  'guard locks in each transaction': ofVersions(
+    onVersions('locked', ['configure'], ['put', 'unlink']),
+    /unlink succeeds despite a lock/,
+  ),
   'check the lock before a permanent removal': ofVersions(
     onVersions('locked', ['configure'], ['write', 'deleteVersion']),
     /delete version succeeds despite a lock/,
@@ -172,7 +209,10 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     onVersions('locked', ['configure'], ['put', 'deleteVersion']),
     /delete version succeeds despite a lock/,
   ),
-  'end a retention on time': ofVersions(onVersions('locked', [], ['put', 'lock']), /is refused without a lock in force/),
+  'end a retention on time': ofVersions(
+    onVersions('locked', [], ['put', 'lock']),
+    /is refused without a lock in force/,
+  ),
   'commit a write before its file is locked': ofVersions(
     onVersions('locked', [], ['put', 'interruptWrite']),
     /lock during a write is refused/,
@@ -212,7 +252,11 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     caught: [['jobs', /the index has no location of blob/]],
     control: slowMoves,
   },
-  'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
+  'compare parity with data': {
+    invariant: 'I8',
+    profile: profiles.wrongParity,
+    caught: [['heal', /does not match its digest/]],
+  },
   'scrub the replicas': {
     invariant: 'I8',
     profile: profiles.rottenReplicas,
@@ -248,7 +292,11 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     caught: [['I10 stranded space', /records are stranded/]],
   },
   // This profile has no crash, because the search at the next start would free the space.
-  'release what is freed': { invariant: 'I10', profile: profiles.busy, caught: [['I10 stranded space', /records are stranded/]] },
+  'release what is freed': {
+    invariant: 'I10',
+    profile: profiles.busy,
+    caught: [['I10 stranded space', /records are stranded/]],
+  },
   'release what a dead worker held': {
     invariant: 'I10',
     profile: killedWorkers,
@@ -277,14 +325,15 @@ const few = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 14].map((number) =>
   ),
 );
 
-for (const [name, mutation] of byTier(few, all))
+for (const [name, mutation] of byTier(few, all)) {
   await t.test(`without "${name}"`, async (test) => {
     const { profile, caught, from = 1, control } = expected[name];
     for (let seed = from; seed < from + SEEDS_MAX; seed++) {
       const { error } = await run(profile(seed), mutation);
       if (error === undefined) continue;
       const said = error.message.split('\n')[0] ?? '';
-      const right = error instanceof Violation && caught.some(([rule, text]) => rule === error.rule && text.test(error.message));
+      const right =
+        error instanceof Violation && caught.some(([rule, text]) => rule === error.rule && text.test(error.message));
       test.ok(right, `seed ${seed}: ${said}`);
       const { error: none } = await run(profile(seed), control);
       test.equal(none?.message, undefined, `seed ${seed} passes with it`);
@@ -292,3 +341,4 @@ for (const [name, mutation] of byTier(few, all))
     }
     test.fail(`not found in ${SEEDS_MAX} seeds`);
   });
+}

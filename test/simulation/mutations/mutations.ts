@@ -1,6 +1,6 @@
 /**
- * Deliberate faults that the simulation must detect. Each leaves out one rule, or puts a misbehaving wrapper between two layers. The rules
- * inside the quorum log are removed by test/metadata/quorum/mutants.ts.
+ * Deliberate faults that the simulation must detect. Each leaves out one rule, or puts a misbehaving wrapper between
+ * two layers. The rules inside the quorum log are removed by test/metadata/quorum/mutants.ts.
  */
 import { deleteExtentRow } from '../../../src/engine/namespace/content/extent-rows.js';
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
@@ -36,7 +36,9 @@ async function quorum(name: Parameters<typeof mutant>[0]): Promise<Mutation> {
 
 /** Reads frames of data shards without looking at their checksums. */
 class CarelessStripes extends SimulatedStripeIo {
-  override async fetch(...[geometry, records, offset, out]: Parameters<StripeIo['fetch']>): ReturnType<StripeIo['fetch']> {
+  override async fetch(
+    ...[geometry, records, offset, out]: Parameters<StripeIo['fetch']>
+  ): ReturnType<StripeIo['fetch']> {
     const { shardBytes } = geometry;
     for (let at = offset; at < offset + out.length;) {
       const shard = Math.floor(at / shardBytes);
@@ -78,7 +80,9 @@ function tornTransactions(index: IndexStore): IndexStore {
   });
 }
 
-const noRecords: Storage['scan'] = () => ({ [Symbol.asyncIterator]: () => ({ next: async () => ({ done: true, value: undefined }) }) });
+const noRecords: Storage['scan'] = () => ({
+  [Symbol.asyncIterator]: () => ({ next: async () => ({ done: true, value: undefined }) }),
+});
 
 /** Where a record's frames have their seed from. */
 const SEED_OFFSET = 76;
@@ -97,7 +101,9 @@ class TrustingStripes extends SimulatedStripeIo {
 
 /** Writes all shards but the last, and reports that it wrote all. */
 class FewerStripes extends SimulatedStripeIo {
-  override async store(...[geometry, data, records, ...rest]: Parameters<StripeIo['store']>): ReturnType<StripeIo['store']> {
+  override async store(
+    ...[geometry, data, records, ...rest]: Parameters<StripeIo['store']>
+  ): ReturnType<StripeIo['store']> {
     const last = geometry.k + geometry.m - 1;
     return super.store(
       geometry,
@@ -178,7 +184,9 @@ function quietFlushes(namespace: PoolNamespace): PoolNamespace {
 /** The collector takes everything for durable. */
 function freeEarly(namespace: PoolNamespace): PoolNamespace {
   const { metadataStore } = namespace;
-  return over(namespace, { metadataStore: over(metadataStore, { index: over(metadataStore.index, { durablePosition: Infinity }) }) });
+  return over(namespace, {
+    metadataStore: over(metadataStore, { index: over(metadataStore.index, { durablePosition: Infinity }) }),
+  });
 }
 
 /** Makes every count of blobs find none. */
@@ -212,7 +220,10 @@ function unverifiedReplicas(options: QuorumOptions): QuorumOptions {
 /** All mutations, by what they leave out. */
 export const mutations = {
   'write a place once': { storage: repairInPlace },
-  'give each epoch segments of its own': { opener: openOldFiles, storageOptions: (options) => ({ ...options, epoch: 1 }) },
+  'give each epoch segments of its own': {
+    opener: openOldFiles,
+    storageOptions: (options) => ({ ...options, epoch: 1 }),
+  },
   'sync data before the log': { quorumOptions: (options) => ({ ...options, syncData: async () => true }) },
   'declare a disk offline': { storageOptions: (options) => ({ ...options, onDiskOut: async () => undefined }) },
   'record what is endangered': {
@@ -233,12 +244,15 @@ export const mutations = {
   ...digestMutations,
   'scrub the replicas': { quorumOptions: unverifiedReplicas },
   'write all shards': { stripeIo: new FewerStripes() },
-  'wait for m + 1 voters': { quorumOptions: (options) => ({ ...options, acknowledgements: options.acknowledgements - 1 }) },
+  'wait for m + 1 voters': {
+    quorumOptions: (options) => ({ ...options, acknowledgements: options.acknowledgements - 1 }),
+  },
   'tell of lost writes': { namespace: quietFlushes },
   'ask whether somebody else leads': await quorum('skipFence'),
   'record each leadership on the disks': { quorumOptions: (options) => ({ ...options, lineage: undefined }) },
   'give each leadership a random id': {
-    random: (random) => over(random, { bytes: (count) => (count === LEADERSHIP_ID_BYTES ? new Uint8Array(count) : random.bytes(count)) }),
+    random: (random) =>
+      over(random, { bytes: (count) => (count === LEADERSHIP_ID_BYTES ? new Uint8Array(count) : random.bytes(count)) }),
   },
   'search for what a crash stranded': { storage: (storage) => over(storage, { scan: noRecords }) },
   'release what is freed': { storage: (storage) => over(storage, { free: async () => undefined }) },

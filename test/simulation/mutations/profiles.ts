@@ -1,6 +1,6 @@
 /**
- * Generates histories that each target one rule, by causing the situation that it handles early and often. The seed varies the places,
- * moments and disks. They pass with all rules in place.
+ * Generates histories that each target one rule, by causing the situation that it handles early and often. The seed
+ * varies the places, moments and disks. They pass with all rules in place.
  */
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { Operation } from '../clients/client.js';
@@ -26,7 +26,13 @@ class Script {
   does(client: number, operations: Operation | readonly Operation[], thenMs: number): this {
     const list = typeof operations === 'string' ? [operations] : operations;
     list.forEach((operation, index) => {
-      this.steps.push({ kind: 'operation', client, operation, seed: this.#seed(), afterMs: index === list.length - 1 ? thenMs : 0 });
+      this.steps.push({
+        kind: 'operation',
+        client,
+        operation,
+        seed: this.#seed(),
+        afterMs: index === list.length - 1 ? thenMs : 0,
+      });
     });
     return this;
   }
@@ -38,7 +44,9 @@ class Script {
 
   /** Operations on the versioned bucket, each with enough time to end. */
   versions(...operations: VersionOperation[]): this {
-    for (const operation of operations) this.steps.push({ kind: 'versions', operation, seed: this.#seed(), afterMs: 80 });
+    for (const operation of operations) {
+      this.steps.push({ kind: 'versions', operation, seed: this.#seed(), afterMs: 80 });
+    }
     return this;
   }
 
@@ -59,7 +67,13 @@ class Script {
 
   /** @param losses disks that leave with it */
   powerCut(losses = 0, onceDurable = false): this {
-    this.steps.push({ kind: 'crash', power: true, onceDurable, losses: Array.from({ length: losses }, () => this.#seed()), again: [] });
+    this.steps.push({
+      kind: 'crash',
+      power: true,
+      onceDurable,
+      losses: Array.from({ length: losses }, () => this.#seed()),
+      again: [],
+    });
     return this;
   }
 
@@ -114,7 +128,10 @@ class Script {
   }
 }
 
-function profile(write: (script: Script) => void, { clients = 1, ...other }: Partial<Shape> & { readonly clients?: number } = {}): Profile {
+function profile(
+  write: (script: Script) => void,
+  { clients = 1, ...other }: Partial<Shape> & { readonly clients?: number } = {},
+): Profile {
   return (seed) => {
     const script = new Script(seededRandom(Math.imul(seed, 0x9e3779b1) ^ 0x7654321));
     write(script);
@@ -138,7 +155,12 @@ export function cutsOnceDurable(how: 'write' | 'save', losses: number, other: Pa
 }
 
 /** Repeats operations on a versioned bucket, and then compares it with the model. */
-export function onVersions(bucket: BucketKind, first: VersionOperation[], repeated: VersionOperation[], cutsPower = false): Profile {
+export function onVersions(
+  bucket: BucketKind,
+  first: VersionOperation[],
+  repeated: VersionOperation[],
+  cutsPower = false,
+): Profile {
   const history = profile((script) => {
     script.versions(...first);
     times(4, () => {
@@ -163,7 +185,11 @@ export const profiles = {
   /** The power goes while voters write what holds small contents. */
   cutsInEntries: profile((script) => {
     times(8, () =>
-      script.does(0, ['create', 'open'], 1500).does(0, ['append', 'append'], 5).does(0, 'sync', script.random.below(9)).powerCut(),
+      script
+        .does(0, ['create', 'open'], 1500)
+        .does(0, ['append', 'append'], 5)
+        .does(0, 'sync', script.random.below(9))
+        .powerCut(),
     );
   }),
   /** What is committed while a flush is under way reaches the voters with it, and its data is not synced. */
@@ -196,7 +222,11 @@ export const profiles = {
   degradedWrites: profile(
     (script) => {
       times(2, () => {
-        script.does(0, 'create', 20).fault('leaves').does(0, ['create', 'save', 'save'], 30).does(0, ['save', 'fsync'], 100);
+        script
+          .does(0, 'create', 20)
+          .fault('leaves')
+          .does(0, ['create', 'save', 'save'], 30)
+          .does(0, ['save', 'fsync'], 100);
         script.calm();
       });
     },
@@ -205,7 +235,12 @@ export const profiles = {
   /** The same, but the daemon dies. The next one shows the state from the rows before it has counted all blobs. */
   degradedDeaths: profile(
     (script) => {
-      script.does(0, 'create', 20).fault('leaves').does(0, ['create', 'save', 'save'], 30).does(0, ['save', 'fsync'], 100).death();
+      script
+        .does(0, 'create', 20)
+        .fault('leaves')
+        .does(0, ['create', 'save', 'save'], 30)
+        .does(0, ['save', 'fsync'], 100)
+        .death();
     },
     { disks: 3 },
   ),
@@ -242,21 +277,35 @@ export const profiles = {
   fullDisks: profile(
     (script) => {
       script.does(0, 'create', 20).does(0, ['save', 'fsync'], 50);
-      times(4, () => script.fault('recordsFindNoSpace').does(0, ['save', 'flush', 'read'], 50).does(0, ['bigWrite', 'fsync', 'read'], 50));
+      times(4, () =>
+        script
+          .fault('recordsFindNoSpace')
+          .does(0, ['save', 'flush', 'read'], 50)
+          .does(0, ['bigWrite', 'fsync', 'read'], 50),
+      );
     },
     { disks: 3 },
   ),
   /** A sync fails, and would succeed when asked again; then the power goes. */
   failingSyncs: profile((script) => {
     times(3, () => {
-      script.does(0, ['create', 'create', 'save'], 20).fault('segmentSyncFails').does(0, 'fsync', 200).powerCut().calm();
+      script
+        .does(0, ['create', 'create', 'save'], 20)
+        .fault('segmentSyncFails')
+        .does(0, 'fsync', 200)
+        .powerCut()
+        .calm();
     });
   }),
   /** Another host takes over while much is in flight. */
   takeOvers: profile(
     (script) => {
       times(2, () => {
-        script.does(0, 'create', 20).does(1, 'create', 20).does(0, ['save', 'fsync'], 20).does(0, ['save', 'bigWrite', 'fsync'], 0);
+        script
+          .does(0, 'create', 20)
+          .does(1, 'create', 20)
+          .does(0, ['save', 'fsync'], 20)
+          .does(0, ['save', 'bigWrite', 'fsync'], 0);
         script
           .does(1, ['save', 'fsync'], script.random.below(5))
           .takeOver(1000 + script.random.below(2000))
@@ -278,7 +327,10 @@ export const profiles = {
     },
     { clients: 2 },
   ),
-  /** A row rots in every durable replica, after the verification that follows the start. Once a scrub has run, the power goes. */
+  /**
+   * A row rots in every durable replica, after the verification that follows the start. Once a scrub has run, the power
+   * goes.
+   */
   rottenReplicas: profile((script) => {
     script.does(0, ['create', 'create', 'save', 'fsync'], 10_000).fault('allRowsRot').does(0, ['save', 'fsync'], 100);
     script.calm().powerCut();
@@ -287,7 +339,9 @@ export const profiles = {
   busy: profile(
     (script) => {
       script.does(0, 'create', 20).does(1, 'create', 20);
-      times(12, () => script.does(0, ['save', 'fsync'], script.random.below(3)).does(1, 'save', 400 + script.random.below(100)));
+      times(12, () =>
+        script.does(0, ['save', 'fsync'], script.random.below(3)).does(1, 'save', 400 + script.random.below(100)),
+      );
     },
     { clients: 2 },
   ),
@@ -312,7 +366,10 @@ export const profiles = {
   cutsAfterSnapshots: profile((script) => {
     times(3, () => script.does(0, ['create', 'save'], 50).snapshot('create', 60).powerCut());
   }),
-  /** Users are created. The power then goes as soon as a further change, usually a revocation, may have been acknowledged. */
+  /**
+   * Users are created. The power then goes as soon as a further change, usually a revocation, may have been
+   * acknowledged.
+   */
   cutsAfterRevocations: profile((script) => {
     times(3, () => script.changeAccounts(60).changeAccounts(60).restart().changeAccounts(60).powerCut());
   }),
@@ -322,12 +379,20 @@ export const profiles = {
     times(5, () => script.changeClasses(500));
     script.death().goBack();
   }),
-  /** A dry run, the setting and a calm period each find duplicates. No client copies, so only deduplication shares data. */
+  /**
+   * A dry run, the setting and a calm period each find duplicates. No client copies, so only deduplication shares data.
+   */
   duplicates: onDuplicates((script) => {
-    script.dedup('dryRun', 3000).dedup('on', AUTOMATIC_DEDUP_MS).dedup('off', 50).does(0, ['save', 'save', 'save', 'sync'], 100);
+    script
+      .dedup('dryRun', 3000)
+      .dedup('on', AUTOMATIC_DEDUP_MS)
+      .dedup('off', 50)
+      .does(0, ['save', 'save', 'save', 'sync'], 100);
   }),
   /** Data is shared after an index backup. The run is cancelled before it writes a new one. */
-  sharingAfterBackup: onDuplicates((script) => script.backUp(500).dedup('slowRun', 1000).dedup('cancel', 5000).death().goBack()),
+  sharingAfterBackup: onDuplicates((script) =>
+    script.backUp(500).dedup('slowRun', 1000).dedup('cancel', 5000).death().goBack(),
+  ),
   /** Duplicates are overwritten while the job runs. */
   writesDuringDedup: onDuplicates((script) => script.dedup('run', 300).does(0, ['save', 'save', 'save'], 5000)),
   /** One client overwrites the original while the job shares it with the file of another. */
@@ -341,10 +406,17 @@ export const profiles = {
   /** Several epochs write a little each. */
   epochs: profile((script) => {
     times(3, () =>
-      script.does(0, ['create', 'create', 'save', 'fsync'], 100).restart().does(0, ['open', 'bigWrite', 'fsync'], 100).death(),
+      script
+        .does(0, ['create', 'create', 'save', 'fsync'], 100)
+        .restart()
+        .does(0, ['open', 'bigWrite', 'fsync'], 100)
+        .death(),
     );
   }),
 } as const;
 
 /** Workers are killed, and no restart frees what they held. */
-export const killedWorkers: Profile = (seed) => ({ ...profile((script) => times(40, () => script.objects(200)))(seed), workers: true });
+export const killedWorkers: Profile = (seed) => ({
+  ...profile((script) => times(40, () => script.objects(200)))(seed),
+  workers: true,
+});

@@ -21,7 +21,10 @@ function patched(patch: (namespace: PoolNamespace) => void): Mutation {
 /** @param members gets a copy of the set that still has the original methods */
 function withSet(members: (set: SnapshotSet) => Partial<SnapshotSet>): Mutation {
   return patched(({ metadataStore: { snapshots } }) => {
-    const original = over(snapshots, { viewersOf: snapshots.viewersOf.bind(snapshots), upTo: snapshots.upTo.bind(snapshots) });
+    const original = over(snapshots, {
+      viewersOf: snapshots.viewersOf.bind(snapshots),
+      upTo: snapshots.upTo.bind(snapshots),
+    });
     Object.assign(snapshots, members(original));
   });
 }
@@ -41,7 +44,10 @@ function forgetting(table: number): Mutation {
     index: (index) =>
       over(index, {
         transact: (body, onCommit) =>
-          index.transact((tx) => body(over(tx, { put: (key, value) => (isSaved(key) ? undefined : tx.put(key, value)) })), onCommit),
+          index.transact(
+            (tx) => body(over(tx, { put: (key, value) => (isSaved(key) ? undefined : tx.put(key, value)) })),
+            onCommit,
+          ),
       }),
   };
 }

@@ -10,7 +10,11 @@ import { over } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 
 /** Replaces a method of a class for one history. */
-export function replacing<T extends object, K extends keyof T>(prototype: T, name: K, replacement: (original: T[K]) => T[K]): Mutation {
+export function replacing<T extends object, K extends keyof T>(
+  prototype: T,
+  name: K,
+  replacement: (original: T[K]) => T[K],
+): Mutation {
   return {
     patch: () => {
       const original = prototype[name];
@@ -38,8 +42,10 @@ function unversioned(matches: (change: MetadataTransaction) => boolean): Mutatio
   );
 }
 
-const namesOf = ({ names }: MetadataTransaction): string => [...names.values()].map(({ row }) => (row === undefined ? '-' : '+')).join('');
-const changesHidden = ({ inodes }: MetadataTransaction): boolean => [...inodes.values()].some((row) => row && row.flags & INODE_HIDDEN);
+const namesOf = ({ names }: MetadataTransaction): string =>
+  [...names.values()].map(({ row }) => (row === undefined ? '-' : '+')).join('');
+const changesHidden = ({ inodes }: MetadataTransaction): boolean =>
+  [...inodes.values()].some((row) => row && row.flags & INODE_HIDDEN);
 
 export const versionMutations = {
   'keep a version at a PUT': replacing(
@@ -47,13 +53,19 @@ export const versionMutations = {
     'retire',
     (retire) =>
       function (this: History, at, row) {
-        return retire.call(this, { ...at, bucket: over(at.bucket, { versioning: 'suspended' }) }, { ...row, version: 0 });
+        return retire.call(
+          this,
+          { ...at, bucket: over(at.bucket, { versioning: 'suspended' }) },
+          { ...row, version: 0 },
+        );
       },
   ),
   'keep a version at an unlink': unversioned((change) => namesOf(change) === '-'),
   'keep versions at a rename': unversioned((change) => namesOf(change).length === 2),
   'keep a version at an overwrite': unversioned((change) => namesOf(change) === '' && !changesHidden(change)),
-  'copy an older version before a descriptor changes it': unversioned((change) => namesOf(change) === '' && changesHidden(change)),
+  'copy an older version before a descriptor changes it': unversioned(
+    (change) => namesOf(change) === '' && changesHidden(change),
+  ),
   'end a version that is shown': replacing(MountVersions.prototype, 'shown', () => () => undefined),
   'begin a version at each open': replacing(ActiveInode.prototype, 'endVersion', () => () => undefined),
   'show an id when it is durable': replacing(MountVersions.prototype, 'settled', () => async () => undefined),

@@ -1,4 +1,6 @@
-/** Copies all disks of a world to a second machine. The real pool can open them there, and give them another history. */
+/**
+ * Copies all disks of a world to a second machine. The real pool can open them there, and give them another history.
+ */
 import { createHash } from 'node:crypto';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
@@ -44,7 +46,10 @@ export function fingerprint(medium: SimulatedMedium): string {
   return hash.digest('hex');
 }
 
-/** Runs `use` on a second machine that has a copy of all disks. @param survival chooses the unsynced writes that it has */
+/**
+ * Runs `use` on a second machine that has a copy of all disks.
+ * @param survival chooses the unsynced writes that it has
+ */
 export async function onCopy(
   world: World,
   random: Random,
@@ -69,7 +74,8 @@ export async function onCopy(
     makeWitness: undefined,
     removeJournal: async () => undefined,
     layers: {
-      createNamespace: (options) => createNamespace({ ...options, index: mutation.copyIndex?.(options.index) ?? options.index }),
+      createNamespace: (options) =>
+        createNamespace({ ...options, index: mutation.copyIndex?.(options.index) ?? options.index }),
       openQuorumLog: (options) => openQuorumLog(mutation.quorumOptions?.(options) ?? options),
       createStorage: (options) =>
         createStorage({ ...options, segmentBytesMax: 512 * KiB, blobBytesMax: world.shape.code.k * SHARD_BYTES_MAX }),
@@ -83,15 +89,27 @@ export async function onCopy(
   machine.crash({ power: true });
 }
 
-/** Returns the disks of the copy, by number. It is opened up to three times, so that its epoch may be ahead of the original's or not. */
+/**
+ * Returns the disks of the copy, by number. It is opened up to three times, so that its epoch may be ahead of the
+ * original's or not.
+ */
 export async function divergedCopy(world: World, seed: number): Promise<Map<DiskNumber, SimulatedMedium>> {
   const { definition } = world;
   const random = seededRandom(seed ^ 0x0c0b1e5);
   const disks = new Map<DiskNumber, SimulatedMedium>();
   await onCopy(world, random, async (environment, machine) => {
     for (let left = 1 + random.below(3); left > 0; left--) {
-      const pool = await openPool({ environment, definition, readOnly: false, log: quiet, progress: quiet, onInvalidate: quiet });
-      const followers = pool.log.writable ? pool.diskSet.members().flatMap(({ member, disk }) => (disk ? [{ member, disk }] : [])) : [];
+      const pool = await openPool({
+        environment,
+        definition,
+        readOnly: false,
+        log: quiet,
+        progress: quiet,
+        onInvalidate: quiet,
+      });
+      const followers = pool.log.writable
+        ? pool.diskSet.members().flatMap(({ member, disk }) => (disk ? [{ member, disk }] : []))
+        : [];
       for (const { member, disk } of followers) disks.set(member.number, machine.medium(disk.directory));
       await writeOn(pool.namespace, `copy-${left}`, 2, random);
       await pool.close();

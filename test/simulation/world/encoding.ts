@@ -26,7 +26,10 @@ export async function firstSlots(environment: CreationEnvironment, poolId: Uuid)
   return [await createSlot(environment, keys, poolId, { number: 1, kind: 'key-file', secret })];
 }
 
-/** Makes about two thirds of random data compressible, in place. Two bits of each byte stay random, so misplaced data is still noticed. */
+/**
+ * Makes about two thirds of random data compressible, in place. Two bits of each byte stay random, so misplaced data is
+ * still noticed.
+ */
 export function makeCompressible(data: Buffer): Buffer {
   for (let start = 0; start < data.length; start += RUN_BYTES) {
     if (data.readUInt8(start) % 3 === 0) continue;
@@ -51,7 +54,11 @@ export function observeBlobs(storage: Storage, world: Observer): void {
     const stored = await store(data, ...rest);
     const { location } = stored;
     if (copy !== undefined) world.storedBlobs?.set(location.blob, copy);
-    expect(isEncrypted(location) === (world.keys !== undefined), 'rows', `blob ${location.blob} has the codec ${location.codec}`);
+    expect(
+      isEncrypted(location) === (world.keys !== undefined),
+      'rows',
+      `blob ${location.blob} has the codec ${location.codec}`,
+    );
     const traits = [isEncrypted(location) ? 'encrypted' : 'clear', ...(isCompressed(location) ? ['compressed'] : [])];
     world.count(`blobs: ${traits.join(' and ')}${location.storageClass === undefined ? '' : ' in another class'}`);
     return stored;

@@ -1,6 +1,6 @@
 /**
- * Injects disk faults into at most as many disks as the pool can lose. A disk counts as impaired from its first fault until the pool is
- * verified healthy again (`Driver.calm`), so several faults on one disk count as one loss.
+ * Injects disk faults into at most as many disks as the pool can lose. A disk counts as impaired from its first fault
+ * until the pool is verified healthy again (`Driver.calm`), so several faults on one disk count as one loss.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
@@ -90,13 +90,19 @@ export class Faults {
   readonly #ending = new Map<DiskNumber, (() => void)[]>();
   /** Of disks that come back old. */
   readonly #returning: (() => void)[] = [];
-  /** Blobs may lack digests and have wrong parity. Until a scrub has repaired them, a second loss would make reads return wrong bytes. */
+  /**
+   * Blobs may lack digests and have wrong parity. Until a scrub has repaired them, a second loss would make reads
+   * return wrong bytes.
+   */
   #withoutDigests = false;
   /** Blobs are damaged on more than m disks, so no other fault may follow until they are repaired. */
   #isScattered = false;
   /** The disks of a copy of the pool, for the next `foreignDisk`. */
   #copy: Map<DiskNumber, SimulatedMedium> | undefined;
-  /** Disks of a copy that are in the place of their twins. They get no other fault, so that any change to them is the pool's. */
+  /**
+   * Disks of a copy that are in the place of their twins. They get no other fault, so that any change to them is the
+   * pool's.
+   */
   readonly #foreign = new Set<SimulatedMedium>();
 
   constructor(world: World) {
@@ -113,7 +119,9 @@ export class Faults {
     return this.#hasPlaceOf(this.damaged, disk);
   }
 
-  /** What is wrong with an empty disk is still wrong with the one of the pool that it becomes, whose number is another. */
+  /**
+   * What is wrong with an empty disk is still wrong with the one of the pool that it becomes, whose number is another.
+   */
   #hasPlaceOf(disks: ReadonlySet<DiskNumber>, disk: DiskNumber): boolean {
     const place = this.#world.directory(disk);
     return [...disks].some((each) => this.#world.directory(each) === place);
@@ -123,14 +131,16 @@ export class Faults {
   get #tolerated(): number {
     if (this.#withoutDigests) return 1;
     const { members } = this.#world.membership;
-const { m } = this.#world.shape.code;
+    const { m } = this.#world.shape.code;
     const voters = members.filter(({ voter }) => voter).length;
     return Math.min(m, Math.floor((voters - 1) / 2));
   }
 
   /** A disk that a fault may be dealt to. */
   #victim(random: Random): DiskNumber | undefined {
-    const members = this.#world.membership.members.filter(({ state }) => state !== 'failed').map(({ number }) => number);
+    const members = this.#world.membership.members
+      .filter(({ state }) => state !== 'failed')
+      .map(({ number }) => number);
     const free = this.impaired.size < this.#tolerated ? members : [...this.impaired];
     return free[random.below(free.length)];
   }
@@ -184,7 +194,8 @@ const { m } = this.#world.shape.code;
         medium.failNext('sync', 'EIO', 1, place);
         return `the next sync on "${place}" fails`;
       case 'noSpace': {
-        const kind = random.below(2) === 0 ? must(FAILING_KINDS[random.below(FAILING_KINDS.length)], 'there are some') : 'write';
+        const kind =
+          random.below(2) === 0 ? must(FAILING_KINDS[random.below(FAILING_KINDS.length)], 'there are some') : 'write';
         medium.failNext(kind, 'ENOSPC', count, place);
         this.#world.count(`ENOSPC of a call: ${kind}`);
         return `the next ${count} of ${kind} on "${place}" find no space`;
@@ -237,7 +248,8 @@ const { m } = this.#world.shape.code;
 
   #forge(fault: 'otherHistory' | 'wrongParity', disk: DiskNumber, random: Random): string | undefined {
     if (this.#withoutDigests || (fault === 'wrongParity' && this.impaired.size > 0)) return undefined;
-    const done = fault === 'wrongParity' ? forgeWrongParity(this.#world, disk) : forgeOtherHistory(this.#world, disk, random);
+    const done =
+      fault === 'wrongParity' ? forgeWrongParity(this.#world, disk) : forgeOtherHistory(this.#world, disk, random);
     if (done === undefined) return undefined;
     this.silent.add(disk);
     this.#withoutDigests = fault === 'wrongParity';
@@ -247,7 +259,9 @@ const { m } = this.#world.shape.code;
   #scatterRot(random: Random): string | undefined {
     const disks = this.impaired.size === 0 ? [...scatterRot(this.#world, random)] : [];
     if (disks.length === 0) return undefined;
-    for (const disk of disks) for (const set of [this.impaired, this.silent, this.damaged]) set.add(disk);
+    for (const disk of disks) {
+      for (const set of [this.impaired, this.silent, this.damaged]) set.add(disk);
+    }
     this.#isScattered = true;
     return `different frames of the same blobs rot on the disks ${disks.join()}`;
   }
@@ -273,7 +287,10 @@ const { m } = this.#world.shape.code;
     return `is nearly full for ${ms} ms`;
   }
 
-  /** What it holds when other programs take nothing of it: a copy of a disk that was full meanwhile is as large as the disk. */
+  /**
+   * What it holds when other programs take nothing of it: a copy of a disk that was full meanwhile is as large as the
+   * disk.
+   */
   #sizeOf(medium: SimulatedMedium): number {
     return this.#sizes.get(medium) ?? medium.capacityBytes;
   }
@@ -341,7 +358,10 @@ const { m } = this.#world.shape.code;
     return `comes back in ${ms} ms as it is now`;
   }
 
-  /** The disk's twin from a copy that was opened separately takes its place until the next calm, and must be left untouched. */
+  /**
+   * The disk's twin from a copy that was opened separately takes its place until the next calm, and must be left
+   * untouched.
+   */
   #swapForTwin(disk: DiskNumber, medium: SimulatedMedium, random: Random): string | undefined {
     const { machine, time } = this.#world;
     const twin = this.#copy?.get(disk);
@@ -360,7 +380,11 @@ const { m } = this.#world.shape.code;
     this.#onEnd(disk, () => {
       due = false;
       if (!this.#foreign.delete(twin)) return;
-      expect(fingerprint(twin) === before, 'I9 one owner', `the pool wrote to disk ${disk} of a copy${this.#world.describe()}`);
+      expect(
+        fingerprint(twin) === before,
+        'I9 one owner',
+        `the pool wrote to disk ${disk} of a copy${this.#world.describe()}`,
+      );
       machine.comeBack(medium);
       machine.mount(directory, medium);
     });
@@ -370,7 +394,10 @@ const { m } = this.#world.shape.code;
     return `is swapped in ${ms} ms for its twin from a copy of the pool`;
   }
 
-  /** Disks that were to come back as they were some time ago do so now: before a loss behind which nothing more may go wrong. */
+  /**
+   * Disks that were to come back as they were some time ago do so now: before a loss behind which nothing more may go
+   * wrong.
+   */
   returnOld(): void {
     for (const end of this.#returning.splice(0)) end();
   }
@@ -445,7 +472,9 @@ const { m } = this.#world.shape.code;
   /** A row rots that no batch and no start reads. */
   #rotRows(disks: readonly DiskNumber[]): string | undefined {
     const { membership, replicas } = this.#world;
-    const rotten = membership.members.filter(({ number, id }) => disks.includes(number) && replicas.rot(id)).map(({ number }) => number);
+    const rotten = membership.members
+      .filter(({ number, id }) => disks.includes(number) && replicas.rot(id))
+      .map(({ number }) => number);
     for (const disk of rotten) this.silent.add(disk);
     if (rotten.length > 0) this.#world.count('fault: a row of a replica rots');
     return rotten.length === 0 ? undefined : `a row rots in the durable replicas of ${rotten.join()}`;

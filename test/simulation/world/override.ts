@@ -20,7 +20,10 @@ function own(target: object, name: string | symbol): unknown {
 }
 
 /** Wraps an opener so that each file it opens has the members that `change` returns. */
-export function onFiles(inner: DiskOpener, change: (file: DiskFile, disk: SimulatedDisk) => Partial<DiskFile>): DiskOpener {
+export function onFiles(
+  inner: DiskOpener,
+  change: (file: DiskFile, disk: SimulatedDisk) => Partial<DiskFile>,
+): DiskOpener {
   return over(inner, {
     openDisk: async (path, identify, forReading) => {
       const disk = await inner.openDisk(path, identify, forReading);

@@ -1,6 +1,7 @@
 /**
- * Provides the simulation's replicas. A durable replica takes time, fails with its disk, and keeps its last completed step unless that disk
- * is lost. A working replica survives a daemon crash in a slightly older state, and does not survive a reboot.
+ * Provides the simulation's replicas. A durable replica takes time, fails with its disk, and keeps its last completed
+ * step unless that disk is lost. A working replica survives a daemon crash in a slightly older state, and does not
+ * survive a reboot.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
@@ -33,14 +34,19 @@ export interface ReplicaState {
   readonly rows: Rows;
   /** A row is damaged that no batch touches. Only a verification finds that, and a copy fails. */
   readonly rotten?: boolean;
-  /** A voter without a usable replica got a copy of the working one. It may need that to make the copy's last entries durable. */
+  /**
+   * A voter without a usable replica got a copy of the working one. It may need that to make the copy's last entries
+   * durable.
+   */
   readonly fromWorking?: boolean;
 }
 
 /** Are there rows in a table? */
 export function has(rows: Rows, table: string): boolean {
   const prefix = Buffer.from(table).toString('hex');
-  for (const key of rows.keys()) if (key.startsWith(prefix)) return true;
+  for (const key of rows.keys()) {
+    if (key.startsWith(prefix)) return true;
+  }
   return false;
 }
 
@@ -88,7 +94,10 @@ export class SimulatedReplicas {
   }
 }
 
-/** A replica as one process has it open. As the real one, it loses its point when the file is not as this process left it. */
+/**
+ * A replica as one process has it open. As the real one, it loses its point when the file is not as this process left
+ * it.
+ */
 class SimulatedReplica implements DurableReplica {
   #point: LogPoint | undefined;
   damage: string | undefined;
@@ -173,7 +182,10 @@ class SimulatedReplica implements DurableReplica {
       let { point } = this.state;
       const rows = new Map(this.state.rows);
       for (const entry of entries) {
-        assert(entry.point.position === point.position + 1, `entry ${entry.point.position} applied after ${point.position}`);
+        assert(
+          entry.point.position === point.position + 1,
+          `entry ${entry.point.position} applied after ${point.position}`,
+        );
         applyTo(rows, entry);
         point = entry.point;
       }
@@ -239,14 +251,15 @@ export class SimulatedWorking implements ReadableReplica {
 
   apply(entry: LogEntry): void {
     follows(this.point, entry.point);
-    if (entry.kind === 'data')
+    if (entry.kind === 'data') {
       visitWrites(entry.payload, (key, value) => {
         if (value === undefined) this.#rows.delete(key);
         else this.#rows.set(Buffer.from(key), Buffer.from(value));
       });
+    }
     this.point = { ...entry.point, chain: Buffer.from(entry.point.chain) };
     this.#sinceKept++;
-if (this.#sinceKept >= WORKING_LAG_ENTRIES) this.#keep();
+    if (this.#sinceKept >= WORKING_LAG_ENTRIES) this.#keep();
   }
 
   room(): undefined {

@@ -1,4 +1,7 @@
-/** A fault that damages more than m shards of a blob, but no frame in more than m of them. All data can still be read, and so repaired (I19). */
+/**
+ * A fault that damages more than m shards of a blob, but no frame in more than m of them. All data can still be read,
+ * and so repaired (I19).
+ */
 import type { Random } from '../../../src/base/async/clock.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
 import { FRAME_BYTES } from '../../../src/base/limits.js';

@@ -1,6 +1,6 @@
 /**
- * Records every entry that the journal receives, as the history of which recovery must find a prefix (I4). It also keeps a digest of all
- * events, for comparing two runs of one seed.
+ * Records every entry that the journal receives, as the history of which recovery must find a prefix (I4). It also
+ * keeps a digest of all events, for comparing two runs of one seed.
  */
 import { createHash } from 'node:crypto';
 import { assert, must } from '../../../src/base/assert.js';
@@ -92,7 +92,9 @@ export function difference(expected: Rows, found: Rows): string | undefined {
     if (other === undefined) return `row ${describeKey(key)} is gone`;
     if (!other.equals(value)) return `row ${describeKey(key)} is another`;
   }
-  for (const key of found.keys()) if (!expected.has(key)) return `row ${describeKey(key)} should not be there`;
+  for (const key of found.keys()) {
+    if (!expected.has(key)) return `row ${describeKey(key)} should not be there`;
+  }
   return undefined;
 }
 

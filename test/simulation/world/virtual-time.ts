@@ -1,6 +1,7 @@
 /**
- * Provides virtual time, which advances only under the simulation's control. Timers and disk completions share one queue, ordered by time
- * and then by submission, and all promises settle between two events. A run therefore depends only on its seed.
+ * Provides virtual time, which advances only under the simulation's control. Timers and disk completions share one
+ * queue, ordered by time and then by submission, and all promises settle between two events. A run therefore depends
+ * only on its seed.
  */
 import type { Cancel, Clock, Time } from '../../../src/base/async/clock.js';
 
@@ -122,8 +123,13 @@ export class ProcessClock implements Clock {
     const seconds = START_SECONDS + this.time.shiftSeconds + Math.floor(nowMs / 1000);
     let nanoseconds = Math.floor((nowMs % 1000) * 1e6);
     // Successive stamps are apart and in order.
-    if (seconds === this.#last.seconds && nanoseconds <= this.#last.nanoseconds && this.#last.nanoseconds < 999_999_999)
+    if (
+      seconds === this.#last.seconds &&
+      nanoseconds <= this.#last.nanoseconds &&
+      this.#last.nanoseconds < 999_999_999
+    ) {
       nanoseconds = this.#last.nanoseconds + 1;
+    }
     this.#last = { seconds, nanoseconds };
     return this.#last;
   }

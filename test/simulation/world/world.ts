@@ -1,7 +1,7 @@
 /**
- * Simulates a machine with a pool: its disks, the state that survives a process or a reboot, and the successive processes that own the
- * pool. Each process runs the real `openPool` in a simulated environment. This file checks recovery against the trace (I4), and model.ts
- * checks what users see.
+ * Simulates a machine with a pool: its disks, the state that survives a process or a reboot, and the successive
+ * processes that own the pool. Each process runs the real `openPool` in a simulated environment. This file checks
+ * recovery against the trace (I4), and model.ts checks what users see.
  */
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
@@ -138,7 +138,10 @@ export class World {
     this.#follow(this.membership);
   }
 
-  /** Turns random bytes into the content that clients write to this pool. Without an offset in a file, it may be shorter. */
+  /**
+   * Turns random bytes into the content that clients write to this pool. Without an offset in a file, it may be
+   * shorter.
+   */
   content(random: Uint8Array, offset?: number): Buffer {
     const data = this.keys === undefined ? Buffer.from(random) : makeCompressible(Buffer.from(random));
     return this.#duplicates?.repeat(data, offset) ?? data;
@@ -161,7 +164,8 @@ export class World {
     this.counts.calls++;
     const { random } = this;
     const slow = random.below(64) === 0 ? 20 : 1;
-    const delayMs = slow * (kind.startsWith('sync') ? 0.5 + random.below(6000) / 1000 : 0.02 + random.below(600) / 1000);
+    const delayMs =
+      slow * (kind.startsWith('sync') ? 0.5 + random.below(6000) / 1000 : 0.02 + random.below(600) / 1000);
     this.time.after(delayMs, () => {
       this.trace.note(`${this.time.nowMs} ${disk} ${kind} ${path}`);
       run();
@@ -179,7 +183,7 @@ export class World {
   /** Creates an empty disk that is `times` as large as the initial ones, and returns its directory. */
   newDisk(times: number): string {
     this.#newDirectories++;
-const directory = `/new${this.#newDirectories}`;
+    const directory = `/new${this.#newDirectories}`;
     this.#addDisk(directory, { capacityBytes: Math.floor(this.#capacityBytes * times) });
     return directory;
   }
@@ -199,7 +203,9 @@ const directory = `/new${this.#newDirectories}`;
 
   /** Creates the pool. */
   async create(): Promise<void> {
-    for (const { directory, id } of this.membership.members) this.#addDisk(directory, { capacityBytes: this.#capacityBytes, id });
+    for (const { directory, id } of this.membership.members) {
+      this.#addDisk(directory, { capacityBytes: this.#capacityBytes, id });
+    }
     const process = new PoolProcess(this.time, this.#journal, 'init', this.#host);
     const environment = this.#environment(process);
     const slots = await firstSlots(environment, this.membership.poolId);
@@ -245,7 +251,10 @@ const directory = `/new${this.#newDirectories}`;
     return this.within(this.open(readOnly).opening, OPEN_LIMIT_MS, 'opening the pool');
   }
 
-  /** Kills the process. With `power`, everything unsynced is lost too; with `enclosure`, only the disks lose their unsynced data. */
+  /**
+   * Kills the process. With `power`, everything unsynced is lost too; with `enclosure`, only the disks lose their
+   * unsynced data.
+   */
   crash(power: boolean, enclosure = false): void {
     const { process } = this;
     this.counts.crashes++;
@@ -264,8 +273,8 @@ const directory = `/new${this.#newDirectories}`;
   }
 
   /**
-   * Whether all disks lost their unsynced data and recovery kept entries whose blobs lack shards. Until those are healed, the pool does not
-   * promise to survive further losses.
+   * Whether all disks lost their unsynced data and recovery kept entries whose blobs lack shards. Until those are
+   * healed, the pool does not promise to survive further losses.
    */
   get thin(): boolean {
     const rows = this.process?.pool === undefined ? undefined : this.process.working?.rows();
@@ -273,7 +282,9 @@ const directory = `/new${this.#newDirectories}`;
     return this.#thin;
   }
 
-  /** Cuts the power of all disks while the machine keeps running, so that more than m disks lose their unsynced data. */
+  /**
+   * Cuts the power of all disks while the machine keeps running, so that more than m disks lose their unsynced data.
+   */
   #loseCaches(): void {
     for (const { number } of this.membership.members) {
       const medium = this.medium(number);
@@ -290,7 +301,8 @@ const directory = `/new${this.#newDirectories}`;
     this.#remember(process);
     process.clock.die();
     this.#workingLeft = process.working?.kept;
-    // A close gives up on calls to a disk that stalls. They end with the process, and must not take the disk's lock later.
+    // A close gives up on calls to a disk that stalls. They end with the process, and must not take the disk's lock
+    // later.
     const stalls = [...process.disks].map(({ medium }) => [medium, medium.stalledPath] as const);
     if (stalls.some(([, path]) => path !== undefined)) {
       this.machine.crash({ power: false, process: process.disks });
@@ -299,7 +311,10 @@ const directory = `/new${this.#newDirectories}`;
     this.process = undefined;
   }
 
-  /** Moves the pool to another host while the old process keeps running unaware. Its clients' calls are ignored from now on. */
+  /**
+   * Moves the pool to another host while the old process keeps running unaware. Its clients' calls are ignored from now
+   * on.
+   */
   takeOver(): PoolProcess {
     const process = must(this.process, 'a running process');
     this.#host++;
@@ -337,7 +352,9 @@ const directory = `/new${this.#newDirectories}`;
     const { log, fenced } = process;
     if (log === undefined || fenced) return;
     this.durablePosition = Math.max(this.durablePosition, log.durablePosition);
-    if (log.writable && process !== this.#rival) this.committedPosition = Math.max(this.committedPosition, log.head.position);
+    if (log.writable && process !== this.#rival) {
+      this.committedPosition = Math.max(this.committedPosition, log.head.position);
+    }
   }
 
   /** Advances virtual time until `work` settles. */
@@ -349,7 +366,11 @@ const directory = `/new${this.#newDirectories}`;
     );
     await this.time.run(() => outcome !== undefined, limitMs);
     const settled = outcome;
-    expect(settled !== undefined, 'progress', () => `${what} has not come back for ${limitMs / 1000} s${this.describe()}`);
+    expect(
+      settled !== undefined,
+      'progress',
+      () => `${what} has not come back for ${limitMs / 1000} s${this.describe()}`,
+    );
     if ('error' in settled) throw settled.error;
     return settled.value;
   }
@@ -397,7 +418,11 @@ const directory = `/new${this.#newDirectories}`;
         });
       },
       makeWitness: async () => this.newDisk(1),
-      machineShare: { name: 'the machine', read: async () => Buffer.from(this.#share), write: async (text) => void (this.#share = text) },
+      machineShare: {
+        name: 'the machine',
+        read: async () => Buffer.from(this.#share),
+        write: async (text) => void (this.#share = text),
+      },
       removeJournal: async () => undefined, // The next one begins with `reset`.
       layers: this.#layers(process),
     };
@@ -444,7 +469,9 @@ const directory = `/new${this.#newDirectories}`;
     this.counts.cuts += cutEntries;
     if (cutEntries > 0) this.count('recoveries that cut entries');
     if (this.#unfinishedRecoveries > 1) this.count('recoveries after one that was cut off');
-    for (const { state } of log.voters()) if (state === 'broken') this.count('voters found broken by a recovery');
+    for (const { state } of log.voters()) {
+      if (state === 'broken') this.count('voters found broken by a recovery');
+    }
     const working = must(process.working, 'it was opened');
     // Until now a rival may have made something durable, and told its users; from now on it may not.
     if (this.#rival !== undefined) this.#remember(this.#rival);
@@ -452,8 +479,16 @@ const directory = `/new${this.#newDirectories}`;
     // The first entry of the epoch comes behind what was recovered.
     const end = log.head.position - 1;
     const position = this.#prefixThatIs(working.rows(), end);
-    expect(position >= this.durablePosition, 'I4 durable', `recovered ${position} entries, ${this.durablePosition} were durable`);
-    expect(position >= this.committedPosition, 'I4 committed', `recovered ${position} entries, ${this.committedPosition} were committed`);
+    expect(
+      position >= this.durablePosition,
+      'I4 durable',
+      `recovered ${position} entries, ${this.durablePosition} were durable`,
+    );
+    expect(
+      position >= this.committedPosition,
+      'I4 committed',
+      `recovered ${position} entries, ${this.committedPosition} were committed`,
+    );
     this.#leftPosition = Math.min(this.#leftPosition, position);
     this.trace.cut(position);
     while (this.trace.position <= end) this.trace.lead();
@@ -466,15 +501,25 @@ const directory = `/new${this.#newDirectories}`;
     this.committedPosition = this.durablePosition = log.durablePosition;
   }
 
-  /** Finds the longest prefix of the history that yields these rows. Unfinished recoveries may have left their first entries after it. */
+  /**
+   * Finds the longest prefix of the history that yields these rows. Unfinished recoveries may have left their first
+   * entries after it.
+   */
   #prefixThatIs(rows: Rows, end: number): number {
     let differing: string | undefined;
-    for (let position = Math.min(end, this.trace.position); position >= end - this.#unfinishedRecoveries && position >= 0; position--) {
+    for (
+      let position = Math.min(end, this.trace.position);
+      position >= end - this.#unfinishedRecoveries && position >= 0;
+      position--
+    ) {
       const found = difference(this.trace.rows(position), rows);
       if (found === undefined) return position;
       differing ??= found;
     }
-    throw new Violation('I4 prefix', `recovered ${end} entries of ${this.trace.position}: ${differing ?? 'more than there were'}`);
+    throw new Violation(
+      'I4 prefix',
+      `recovered ${end} entries of ${this.trace.position}: ${differing ?? 'more than there were'}`,
+    );
   }
 
   /** Checks that each durable replica is a state of the history, and is not ahead of the durable position. */
@@ -485,7 +530,9 @@ const directory = `/new${this.#newDirectories}`;
       if (state === undefined || state === 'damaged' || state.fromWorking === true) continue;
       const { position } = state.point;
       const durable = log?.writable === true ? log.durablePosition : this.trace.position;
-      if (position > durable) throw new Violation('I4 durable', `the replica of voter ${number} is at ${position}, durable is ${durable}`);
+      if (position > durable) {
+        throw new Violation('I4 durable', `the replica of voter ${number} is at ${position}, durable is ${durable}`);
+      }
     }
   }
 }

@@ -1,4 +1,7 @@
-/** Faults that leave every checksum valid: records from another history of the pool, and wrong parity in blobs without digests. */
+/**
+ * Faults that leave every checksum valid: records from another history of the pool, and wrong parity in blobs without
+ * digests.
+ */
 import type { Random } from '../../../src/base/async/clock.js';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
@@ -18,7 +21,9 @@ export function forgeOtherHistory(world: World, disk: DiskNumber, random: Random
   return records.length === 0 ? undefined : `${records.length} records are those of another history`;
 }
 
-/** All blobs lose their digests, and where this disk holds the second parity shard, a faulty encoder has written zeros. */
+/**
+ * All blobs lose their digests, and where this disk holds the second parity shard, a faulty encoder has written zeros.
+ */
 export function forgeWrongParity(world: World, disk: DiskNumber): string | undefined {
   const { pool, working } = world.process ?? {};
   if (pool?.index.writable !== true || working === undefined) return undefined;

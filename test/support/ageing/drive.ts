@@ -1,4 +1,7 @@
-/** What an ageing history needs of a pool. The simulation and a real mount implement it. Paths are relative to the pool's root. */
+/**
+ * What an ageing history needs of a pool. The simulation and a real mount implement it. Paths are relative to the
+ * pool's root.
+ */
 
 export interface Written {
   readonly offset: number;

@@ -1,6 +1,7 @@
 /**
- * Ages a pool. Workloads write in turn, and delete just enough to keep the model's data at a given share of the capacity. Every write
- * therefore fits (I18), and any error ends the history. Snapshots come and go. A seed determines everything that is written.
+ * Ages a pool. Workloads write in turn, and delete just enough to keep the model's data at a given share of the
+ * capacity. Every write therefore fits (I18), and any error ends the history. Snapshots come and go. A seed determines
+ * everything that is written.
  */
 import { must } from '../../../src/base/assert.js';
 import { type Random, seededRandom } from '../../../src/base/async/clock.js';
@@ -10,7 +11,10 @@ import { type Scene, type Workload, type WorkloadName, WORKLOADS } from './workl
 
 /** One step writes this share of the capacity. */
 const STEP_SHARE = 1 / 200;
-/** A snapshot is taken in one of this many steps. The oldest is deleted once they keep this share of the capacity, or are too many. */
+/**
+ * A snapshot is taken in one of this many steps. The oldest is deleted once they keep this share of the capacity, or
+ * are too many.
+ */
 const SNAPSHOT_STEPS = 30;
 const SNAPSHOT_SHARE_MAX = 0.03;
 const SNAPSHOTS_MAX = 3;
@@ -104,8 +108,9 @@ export class AgeingHistory implements Scene {
       const [key = '', version = ''] = name.split('/');
       expectContent(name, await drive.get(key, version), pieces);
     }
-    for (const [name, { files }] of model.snapshots)
+    for (const [name, { files }] of model.snapshots) {
       for (const [path, pieces] of files) expectContent(`${path} in ${name}`, await drive.read(path, name), pieces);
+    }
   }
 }
 

@@ -1,6 +1,7 @@
 /**
- * The ageing test. All workloads keep a pool 85 to 90 % full, and write ten times its capacity. Sectors rot and two disks die, and nobody
- * types a repair. No write may fail, every read must match the model, and the index must stop growing (I18, I19).
+ * The ageing test. All workloads keep a pool 85 to 90 % full, and write ten times its capacity. Sectors rot and two
+ * disks die, and nobody types a repair. No write may fail, every read must match the model, and the index must stop
+ * growing (I18, I19).
  */
 import type { Test } from 'tap';
 import type { SpaceReport } from '../../../src/admin/monitoring/api/space-report.js';
@@ -31,7 +32,10 @@ export interface Machine {
 
 export async function liveALifetime(t: Test, machine: Machine, seed: number): Promise<void> {
   const { usableBytes, use: emptyUse } = await machine.space();
-  /** The log, the index and what the disks' file systems reserve are not the users' to fill. They may grow by a tenth of the pool. */
+  /**
+   * The log, the index and what the disks' file systems reserve are not the users' to fill. They may grow by a tenth of
+   * the pool.
+   */
   const otherBytesMax = emptyUse.other_bytes + usableBytes / 10;
   const capacityBytes = async (disks: number): Promise<number> => {
     const { use } = await machine.space();
@@ -41,10 +45,18 @@ export async function liveALifetime(t: Test, machine: Machine, seed: number): Pr
   };
   let disks = machine.disks;
   const firstBytes = await capacityBytes(disks);
-  const history = new AgeingHistory(machine.drive, { seed, capacityBytes: firstBytes, fill: FILL, shares: SHARES, takesSnapshots: true });
+  const history = new AgeingHistory(machine.drive, {
+    seed,
+    capacityBytes: firstBytes,
+    fill: FILL,
+    shares: SHARES,
+    takesSnapshots: true,
+  });
   const { model } = history;
   const explain = async (error: unknown): Promise<never> => {
-    t.comment(`the model has ${model.usedBytes} of ${history.capacityBytes} bytes; ${JSON.stringify(await machine.space())}`);
+    t.comment(
+      `the model has ${model.usedBytes} of ${history.capacityBytes} bytes; ${JSON.stringify(await machine.space())}`,
+    );
     throw error;
   };
   await history.begin(() => machine.pause()).catch(explain);
@@ -58,7 +70,9 @@ export async function liveALifetime(t: Test, machine: Machine, seed: number): Pr
       history.capacityBytes -= usableBytes / machine.disks;
       await history.makeRoom(0);
       disks--;
-    } else await machine.rotSectors(DEATHS.length + (round % (machine.disks - DEATHS.length)));
+    } else {
+      await machine.rotSectors(DEATHS.length + (round % (machine.disks - DEATHS.length)));
+    }
     const endBytes = model.writtenBytes + firstBytes;
     while (model.writtenBytes < endBytes) {
       await history.step().catch(explain);
@@ -72,10 +86,16 @@ export async function liveALifetime(t: Test, machine: Machine, seed: number): Pr
     indexSizes.push(indexSize / model.usedBytes);
     t.comment(`round ${round}: ${model.usedBytes} bytes of data, an index of ${indexSize}; ${JSON.stringify(use)}`);
     const accounted = (use.live_bytes + use.history_bytes) / model.usedBytes;
-    t.ok(accounted > 0.93 && accounted < 1.07, `round ${round}: the status accounts for ${accounted.toFixed(3)} of the model's data`);
+    t.ok(
+      accounted > 0.93 && accounted < 1.07,
+      `round ${round}: the status accounts for ${accounted.toFixed(3)} of the model's data`,
+    );
   }
   const inBand = fills.filter((fill) => fill >= 0.85 && fill <= 0.9).length / fills.length;
   t.ok(inBand > 0.95, `the pool was 85 to 90 % full after ${(100 * inBand).toFixed(1)} % of the steps`);
   const growth = Math.max(...indexSizes.slice(ROUNDS / 2)) / Math.max(...indexSizes.slice(0, ROUNDS / 2));
-  t.ok(growth < 1.3, `for each byte of data, the index was ${growth.toFixed(2)} times as large in the second half as in the first`);
+  t.ok(
+    growth < 1.3,
+    `for each byte of data, the index was ${growth.toFixed(2)} times as large in the second half as in the first`,
+  );
 }

@@ -1,4 +1,7 @@
-/** Knows the content of every file, version and snapshot of an ageing history, and how many distinct bytes they hold together. */
+/**
+ * Knows the content of every file, version and snapshot of an ageing history, and how many distinct bytes they hold
+ * together.
+ */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import { MiB } from '../../../src/base/limits.js';

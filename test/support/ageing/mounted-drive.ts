@@ -32,7 +32,8 @@ export async function mountedDrive({ pool, client }: S3Pool): Promise<Drive> {
     link: (from, to) => link(pool.at(from), pool.at(to)),
     rename: (from, to) => rename(pool.at(from), pool.at(to)),
     unlink: (path) => unlink(pool.at(path)),
-    read: (path, snapshot) => readFile(snapshot === undefined ? pool.at(path) : pool.at('.ostraka', 'snapshots', snapshot, path)),
+    read: (path, snapshot) =>
+      readFile(snapshot === undefined ? pool.at(path) : pool.at('.ostraka', 'snapshots', snapshot, path)),
     async put(Key, Body) {
       const { VersionId } = await client.send(new PutObjectCommand({ Bucket, Key, Body }));
       return must(VersionId, 'the bucket has versions');

@@ -106,11 +106,16 @@ export class Maildir implements Workload {
   }
 }
 
-/** The share of the files that change between two generations, and of the workload's space that one generation takes. */
+/**
+ * The share of the files that change between two generations, and of the workload's space that one generation takes.
+ */
 const CHANGED_SHARE = 0.2;
 const TREE_SHARE = 0.4;
 
-/** Backups as `rsync --link-dest` makes them: each generation links the unchanged files of the last, and the oldest is deleted. */
+/**
+ * Backups as `rsync --link-dest` makes them: each generation links the unchanged files of the last, and the oldest is
+ * deleted.
+ */
 export class Generations implements Workload {
   bytes = 0;
   /** The files of the source, and the generation that has each. */
@@ -219,7 +224,10 @@ export class Versions implements Workload {
 
   async shrink(): Promise<void> {
     const { drive, model, random } = this.scene;
-    const { key, version, bytes } = must(this.#versions.splice(random.below(this.#versions.length), 1)[0], 'there is a version');
+    const { key, version, bytes } = must(
+      this.#versions.splice(random.below(this.#versions.length), 1)[0],
+      'there is a version',
+    );
     await drive.deleteVersion(key, version);
     model.remove('versions', `${key}/${version}`);
     this.bytes -= bytes;

@@ -1,4 +1,7 @@
-/** An encrypted cluster on the loopback address, set up with the ordinary commands: two nodes, two partitions, one etcd and one store. */
+/**
+ * An encrypted cluster on the loopback address, set up with the ordinary commands: two nodes, two partitions, one etcd
+ * and one store.
+ */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -29,7 +32,11 @@ export class EncryptedCluster {
   ) {}
 
   static async start(t: Teardown): Promise<EncryptedCluster> {
-    const [etcd, store, root] = await Promise.all([TestEtcd.start(t), TestStore.create(t), mkdtemp(join(tmpdir(), 'ostraka-'))]);
+    const [etcd, store, root] = await Promise.all([
+      TestEtcd.start(t),
+      TestStore.create(t),
+      mkdtemp(join(tmpdir(), 'ostraka-')),
+    ]);
     const cluster = new EncryptedCluster(root, etcd);
     leaveNothing(root);
     t.teardown(async () => {
@@ -44,9 +51,26 @@ export class EncryptedCluster {
     const options = ['--code', '2+1', '--partitions', '2', '--lease', '30', '--encrypt', ...key];
     await cluster.json('one', 'cluster', 'init', NAME, ...etcd.arguments, ...disks, ...options);
     for (const node of NODES) {
-      const addresses = ['--advertise', `https://127.0.0.1:${await freePort()}`, '--listen', `127.0.0.1:${await freePort()}`];
+      const addresses = [
+        '--advertise',
+        `https://127.0.0.1:${await freePort()}`,
+        '--listen',
+        `127.0.0.1:${await freePort()}`,
+      ];
       cluster.endpoints[node] = `http://${addresses[3]}`;
-      await cluster.json(node, 'cluster', 'join', NAME, ...etcd.arguments, ...addresses, '--node', node, '--zone', `room-${node}`, ...key);
+      await cluster.json(
+        node,
+        'cluster',
+        'join',
+        NAME,
+        ...etcd.arguments,
+        ...addresses,
+        '--node',
+        node,
+        '--zone',
+        `room-${node}`,
+        ...key,
+      );
     }
     await cluster.move('one');
     return cluster;
@@ -59,9 +83,13 @@ export class EncryptedCluster {
 
   /** Makes one node the leader of both partitions. */
   async move(to: NodeName): Promise<void> {
-    await Promise.all(['0', '1'].map((partition) => this.json(to, 'cluster', 'move', NAME, '--partition', partition, '--to', to)));
+    await Promise.all(
+      ['0', '1'].map((partition) => this.json(to, 'cluster', 'move', NAME, '--partition', partition, '--to', to)),
+    );
     const isMoved = async (): Promise<boolean> =>
-      (await this.json<ClusterReport>(to, 'cluster', 'status', NAME)).partitions.every(({ leader, ready }) => ready && leader === to);
+      (await this.json<ClusterReport>(to, 'cluster', 'status', NAME)).partitions.every(
+        ({ leader, ready }) => ready && leader === to,
+      );
     await until(`${to} leads`, isMoved, 200_000);
   }
 

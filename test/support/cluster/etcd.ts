@@ -16,7 +16,8 @@ import { run } from '../run.js';
 
 const { PATH = '', XDG_CACHE_HOME: cache = '' } = process.env;
 const folders = [...PATH.split(':'), join(cache || join(homedir(), '.cache'), 'ostraka', 'etcd', 'usr', 'bin')];
-const program = (name: string): string | undefined => folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
+const program = (name: string): string | undefined =>
+  folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
 
 const NEW_KEY = ['req', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'];
 
@@ -75,12 +76,33 @@ export class EtcdMember {
   /** Starts the process without waiting for it. Later flags override earlier ones. */
   start(...flags: readonly string[]): void {
     const [command = '', ...rest] = [
-      ...this.prefix, program('etcd') ?? 'etcd', '--name', this.name, '--data-dir', this.dataFolder, '--logger', 'zap',
-      '--listen-client-urls', this.url, '--advertise-client-urls', this.url, '--log-level', 'warn',
-      '--listen-peer-urls', this.peerUrl, '--initial-advertise-peer-urls', this.peerUrl, ...this.flags(), ...flags,
+      ...this.prefix,
+      program('etcd') ?? 'etcd',
+      '--name',
+      this.name,
+      '--data-dir',
+      this.dataFolder,
+      '--logger',
+      'zap',
+      '--listen-client-urls',
+      this.url,
+      '--advertise-client-urls',
+      this.url,
+      '--log-level',
+      'warn',
+      '--listen-peer-urls',
+      this.peerUrl,
+      '--initial-advertise-peer-urls',
+      this.peerUrl,
+      ...this.flags(),
+      ...flags,
     ];
     // The janitor finds the process by the folder in its environment.
-    const env = { PATH, OSTRAKA_TEST_FOLDER: this.dataFolder, ...(process.arch === 'arm64' && { ETCD_UNSUPPORTED_ARCH: 'arm64' }) };
+    const env = {
+      PATH,
+      OSTRAKA_TEST_FOLDER: this.dataFolder,
+      ...(process.arch === 'arm64' && { ETCD_UNSUPPORTED_ARCH: 'arm64' }),
+    };
     const child = spawn(command, rest, { env, stdio: ['ignore', 'ignore', 'pipe'] });
     child.stderr.on('data', (text: Buffer) => (this.output = (this.output + text.toString()).slice(-4000)));
     child.once('exit', () => (this.#child = this.#child === child ? undefined : this.#child));
@@ -123,10 +145,15 @@ export class TestEtcd {
     const places = typeof members === 'number' ? Array.from({ length: members }, (): MemberPlace => ({})) : members;
     if (options.tls === true) await etcd.#makeCertificates(places.map(({ host = '127.0.0.1' }) => host));
     const ports = await freePorts(2 * places.length);
-    for (const [index, { host = '127.0.0.1', clientPort = ports.pop(), peerPort = ports.pop(), prefix = [] }] of places.entries()) {
+    for (const [
+      index,
+      { host = '127.0.0.1', clientPort = ports.pop(), peerPort = ports.pop(), prefix = [] },
+    ] of places.entries()) {
       const url = `${options.tls === true ? 'https' : 'http'}://${host}:${String(clientPort)}`;
       const peerUrl = `http://${host}:${String(peerPort)}`;
-      etcd.members.push(new EtcdMember(`m${index}`, url, peerUrl, prefix, etcd.#file(`m${index}`), () => etcd.#flags()));
+      etcd.members.push(
+        new EtcdMember(`m${index}`, url, peerUrl, prefix, etcd.#file(`m${index}`), () => etcd.#flags()),
+      );
     }
     await etcd.#boot();
     return etcd;
@@ -135,7 +162,11 @@ export class TestEtcd {
   get settings(): EtcdSettings {
     return {
       endpoints: this.members.map(({ url }) => url),
-      ...(this.options.tls === true && { caFile: this.#file('ca.crt'), certFile: this.#file('own.crt'), keyFile: this.#file('own.key') }),
+      ...(this.options.tls === true && {
+        caFile: this.#file('ca.crt'),
+        certFile: this.#file('own.crt'),
+        keyFile: this.#file('own.key'),
+      }),
       ...(this.options.auth === true && { user: 'ostraka', passwordFile: this.#file('password') }),
     };
   }
@@ -165,8 +196,15 @@ export class TestEtcd {
   async etcdctl(args: readonly string[], member = this.members.find(({ pid }) => pid !== undefined)): Promise<string> {
     const { caFile, certFile = '', keyFile = '' } = this.settings;
     const [command = '', ...rest] = [
-      ...(member?.prefix ?? []), program('etcdctl') ?? 'etcdctl', '--endpoints', member?.url ?? '', '--dial-timeout', '20s',
-      '--command-timeout', '20s', ...(caFile === undefined ? [] : ['--cacert', caFile, '--cert', certFile, '--key', keyFile]),
+      ...(member?.prefix ?? []),
+      program('etcdctl') ?? 'etcdctl',
+      '--endpoints',
+      member?.url ?? '',
+      '--dial-timeout',
+      '20s',
+      '--command-timeout',
+      '20s',
+      ...(caFile === undefined ? [] : ['--cacert', caFile, '--cert', certFile, '--key', keyFile]),
       ...(this.#authenticated ? ['--user', 'root:root-password'] : []),
       ...args,
     ];
@@ -175,14 +213,17 @@ export class TestEtcd {
 
   /** Waits until every running member serves. */
   async ready(): Promise<void> {
-    for (const member of this.members.filter(({ pid }) => pid !== undefined))
+    for (const member of this.members.filter(({ pid }) => pid !== undefined)) {
       for (let round = 0; ; round++) {
         // etcdctl waits a whole second before it connects again, so it should not come before the member listens.
         await setTimeout(100);
         const failure = await this.etcdctl(['get', '/ostraka/'], member).then(() => undefined, String);
         if (failure === undefined) break;
-        if (round === 5 || member.pid === undefined) throw new Error(`etcd does not start: ${failure}\n${member.output}`);
+        if (round === 5 || member.pid === undefined) {
+          throw new Error(`etcd does not start: ${failure}\n${member.output}`);
+        }
       }
+    }
   }
 
   /** Replaces etcd with an empty one at the same addresses. */
@@ -195,7 +236,7 @@ export class TestEtcd {
   /** Saves a snapshot, and returns its path. */
   async snapshot(): Promise<string> {
     this.#snapshots++;
-const path = this.#file(`snapshot-${this.#snapshots}`);
+    const path = this.#file(`snapshot-${this.#snapshots}`);
     await this.etcdctl(['snapshot', 'save', path]);
     return path;
   }
@@ -233,12 +274,18 @@ const path = this.#file(`snapshot-${this.#snapshots}`);
     const { header } = JSON.parse(await this.etcdctl(['del', '--prefix', '/ostraka/filler/', '-w', 'json'])) as {
       header: { revision: number };
     };
-    for (const command of [`compact ${header.revision} --physical`, 'defrag', 'alarm disarm']) await this.etcdctl(command.split(' '));
+    for (const command of [`compact ${header.revision} --physical`, 'defrag', 'alarm disarm']) {
+      await this.etcdctl(command.split(' '));
+    }
   }
 
   /** Writes a client certificate that is valid for this many days. With a negative number it has expired. */
   async issueCertificate(name: string, days: number): Promise<Pick<EtcdSettings, 'certFile' | 'keyFile'>> {
-    const [keyFile, request, certFile] = ['key', 'csr', 'crt'].map((suffix) => this.#file(`${name}.${suffix}`)) as [string, string, string];
+    const [keyFile, request, certFile] = ['key', 'csr', 'crt'].map((suffix) => this.#file(`${name}.${suffix}`)) as [
+      string,
+      string,
+      string,
+    ];
     await run('openssl', [...NEW_KEY, '-subj', `/CN=${name}`, '-keyout', keyFile, '-out', request]);
     const authority = ['-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key')];
     await run('openssl', ['x509', '-req', '-in', request, ...authority, '-days', String(days), '-out', certFile]);
@@ -264,8 +311,9 @@ const path = this.#file(`snapshot-${this.#snapshots}`);
       'role grant-permission ostraka --prefix readwrite /ostraka/',
       'user grant-role ostraka ostraka',
       'auth enable',
-    ])
+    ]) {
       await this.etcdctl(command.split(' '));
+    }
     this.#authenticated = true;
   }
 
@@ -274,9 +322,19 @@ const path = this.#file(`snapshot-${this.#snapshots}`);
   }
 
   #flags(): string[] {
-    const tls = ['--cert-file', this.#file('own.crt'), '--key-file', this.#file('own.key'), '--trusted-ca-file', this.#file('ca.crt')];
+    const tls = [
+      '--cert-file',
+      this.#file('own.crt'),
+      '--key-file',
+      this.#file('own.key'),
+      '--trusted-ca-file',
+      this.#file('ca.crt'),
+    ];
     return [
-      '--initial-cluster', this.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(','), '--bcrypt-cost', '4',
+      '--initial-cluster',
+      this.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(','),
+      '--bcrypt-cost',
+      '4',
       // A single member cannot lose an election, and starts sooner with a short timeout.
       ...(this.members.length === 1 ? ['--heartbeat-interval', '10', '--election-timeout', '100'] : []),
       ...(this.options.tls === true ? [...tls, '--client-cert-auth'] : []),
@@ -287,13 +345,28 @@ const path = this.#file(`snapshot-${this.#snapshots}`);
   /** Makes an authority, and one certificate for both the members and the clients. */
   async #makeCertificates(hosts: readonly string[]): Promise<void> {
     const request = (name: string): string[] => [
-      ...NEW_KEY, '-x509', '-days', '2',
-      '-subj', `/CN=${name}`, '-keyout', this.#file(`${name}.key`), '-out', this.#file(`${name}.crt`),
+      ...NEW_KEY,
+      '-x509',
+      '-days',
+      '2',
+      '-subj',
+      `/CN=${name}`,
+      '-keyout',
+      this.#file(`${name}.key`),
+      '-out',
+      this.#file(`${name}.crt`),
     ];
     await run('openssl', request('ca'));
     await run('openssl', [
-      ...request('own'), '-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key'), '-addext', 'basicConstraints=CA:FALSE',
-      '-addext', `subjectAltName=${[...new Set(hosts)].map((host) => `IP:${host}`).join(',')}`,
+      ...request('own'),
+      '-CA',
+      this.#file('ca.crt'),
+      '-CAkey',
+      this.#file('ca.key'),
+      '-addext',
+      'basicConstraints=CA:FALSE',
+      '-addext',
+      `subjectAltName=${[...new Set(hosts)].map((host) => `IP:${host}`).join(',')}`,
     ]);
   }
 }

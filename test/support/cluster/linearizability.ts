@@ -1,9 +1,11 @@
 /**
- * Decides whether the recorded operations on one key are linearizable: whether they can be put into one order that respects real time, in
- * which each sees the result of the previous ones. It is Wing and Gong's search with Lowe's cache of visited states.
+ * Decides whether the recorded operations on one key are linearizable: whether they can be put into one order that
+ * respects real time, in which each sees the result of the previous ones. It is Wing and Gong's search with Lowe's
+ * cache of visited states.
  *
- * A write whose outcome is unknown may take effect at any time after it began, or never. The search applies such writes only directly
- * before an operation that cannot be explained without them. That loses no order, because they can always be postponed or dropped.
+ * A write whose outcome is unknown may take effect at any time after it began, or never. The search applies such writes
+ * only directly before an operation that cannot be explained without them. That loses no order, because they can always
+ * be postponed or dropped.
  */
 
 /** What a key holds. Null means that it does not exist. */
@@ -52,7 +54,9 @@ class Search {
 
   constructor(history: readonly Operation[]) {
     const sorted = history.toSorted((a, b) => a.startMs - b.startMs);
-    const mentioned = new Set(sorted.flatMap((each) => (each.kind === 'swap' ? [each.expected] : each.kind === 'get' ? [each.value] : [])));
+    const mentioned = new Set(
+      sorted.flatMap((each) => (each.kind === 'swap' ? [each.expected] : each.kind === 'get' ? [each.value] : [])),
+    );
     this.#answered = sorted.filter(({ endMs }) => endMs < Infinity);
     // Values that nobody saw or expected are interchangeable.
     this.#unknown = sorted
@@ -74,7 +78,7 @@ class Search {
       if (earlier.some((fewer) => fewer.every((index) => used.includes(index)))) continue;
       visited.set(key, [...earlier, used]);
       count++;
-if (count > STATES_MAX) throw new Error('the history is too concurrent to be checked');
+      if (count > STATES_MAX) throw new Error('the history is too concurrent to be checked');
       const { ready, due } = this.#ready(state);
       if (due.endMs > (furthest?.endMs ?? -Infinity)) furthest = due;
       stack.push(...this.#successors(state, ready, due.endMs).reverse());
@@ -82,7 +86,9 @@ if (count > STATES_MAX) throw new Error('the history is too concurrent to be che
     return furthest;
   }
 
-  /** Returns the operations that may come next, which are those that began before `due`, the first unordered one to end. */
+  /**
+   * Returns the operations that may come next, which are those that began before `due`, the first unordered one to end.
+   */
   #ready({ next, ahead }: State): { ready: [number, Operation][]; due: Operation } {
     const ready: [number, Operation][] = [];
     const ordered = new Set(ahead);
@@ -112,7 +118,10 @@ if (count > STATES_MAX) throw new Error('the history is too concurrent to be che
       .sort((a, b) => a.used.length - b.used.length);
   }
 
-  /** Returns the states in which `operation` is legal, reached by unknown writes that began in time. Only the first may be unconditional. */
+  /**
+   * Returns the states in which `operation` is legal, reached by unknown writes that began in time. Only the first may
+   * be unconditional.
+   */
   #explain(state: State, operation: Operation, untilMs: number, first: boolean): State[] {
     if (isLegal(operation, state.value)) return [state];
     const tried = new Set<string>();
@@ -121,12 +130,20 @@ if (count > STATES_MAX) throw new Error('the history is too concurrent to be che
       const effect = JSON.stringify([write.kind, write.value]);
       if (write.value === state.value || tried.has(effect) || state.used.includes(index)) return [];
       tried.add(effect);
-      return this.#explain({ ...state, value: write.value, used: including(state.used, index) }, operation, untilMs, false);
+      return this.#explain(
+        { ...state, value: write.value, used: including(state.used, index) },
+        operation,
+        untilMs,
+        false,
+      );
     });
   }
 }
 
-/** Returns an operation whose end no order reaches, or undefined if the history is linearizable. The key is absent at first. */
+/**
+ * Returns an operation whose end no order reaches, or undefined if the history is linearizable. The key is absent at
+ * first.
+ */
 export function findViolation(history: readonly Operation[]): Operation | undefined {
   return new Search(history).run();
 }

@@ -1,4 +1,7 @@
-/** A small cluster on the loopback address: one member of etcd, one server for all stores, and nodes that each have a folder. */
+/**
+ * A small cluster on the loopback address: one member of etcd, one server for all stores, and nodes that each have a
+ * folder.
+ */
 import { chmod, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,7 +30,11 @@ export class LoopbackNode {
   }
 
   ostraka(args: readonly string[], mayFail = false): Promise<RunResult> {
-    return run(process.execPath, [this.program, ...args], { env: environmentIn(this.folder), limitMs: 300_000, mayFail });
+    return run(process.execPath, [this.program, ...args], {
+      env: environmentIn(this.folder),
+      limitMs: 300_000,
+      mayFail,
+    });
   }
 
   async json<T>(...args: readonly string[]): Promise<T> {

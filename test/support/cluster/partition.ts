@@ -1,4 +1,7 @@
-/** One partition with real etcd and stores in memory. The test process opens it as any of several nodes, without daemons. */
+/**
+ * One partition with real etcd and stores in memory. The test process opens it as any of several nodes, without
+ * daemons.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -83,8 +86,17 @@ export class TestPartition {
       await rm(made.root, { recursive: true, force: true });
     });
     const definition = await createPartition({
-      kv, name, partition: 0, partitions: 1, leaseSeconds: 6, code: { k: 2, m: 1 }, connect: made.stores.connect,
-      disks: (options.zones ?? ['a', 'b', 'c']).map((zone, index) => ({ address: storeAddress(`disk-${index + 1}`), zone })),
+      kv,
+      name,
+      partition: 0,
+      partitions: 1,
+      leaseSeconds: 6,
+      code: { k: 2, m: 1 },
+      connect: made.stores.connect,
+      disks: (options.zones ?? ['a', 'b', 'c']).map((zone, index) => ({
+        address: storeAddress(`disk-${index + 1}`),
+        zone,
+      })),
       clusterKeys: made.keys,
       secrets: [{ kind: 'key-file', secret: new Secret(systemRandom.bytes(256)) }],
     });
@@ -106,24 +118,45 @@ export class TestPartition {
   }
 
   folders(node: string): Folders {
-    return { config: join(this.root, node, 'config'), state: join(this.root, node, 'state'), run: join(this.root, node, 'run') };
+    return {
+      config: join(this.root, node, 'config'),
+      state: join(this.root, node, 'state'),
+      run: join(this.root, node, 'run'),
+    };
   }
 
   on(node: string, kv = this.kv): PartitionOnNode {
-    return { folders: this.folders(node), definition: this.definition, kv, keys: this.keys, log: this.log, connect: this.stores.connect };
+    return {
+      folders: this.folders(node),
+      definition: this.definition,
+      kv,
+      keys: this.keys,
+      log: this.log,
+      connect: this.stores.connect,
+    };
   }
 
   /** Takes the leadership from whoever has it, and opens the pool. @param kv the node's view of etcd */
   async lead(node: string, kv = this.kv): Promise<Pool> {
     await this.kv.transact([], [{ delete: leaderKey(0) }]);
-    const { revision } = await this.kv.transact([], [{ put: leaderKey(0), value: Buffer.from(JSON.stringify({ node, pid: null })) }]);
+    const { revision } = await this.kv.transact(
+      [],
+      [{ put: leaderKey(0), value: Buffer.from(JSON.stringify({ node, pid: null })) }],
+    );
     const leadership = fencedLeadership({ kv, partition: 0, revision, clock: systemClock });
     this.#closing.push(async () => leadership.close());
     const { logBytesMax, workingFailed } = this.options;
     const environment = await partitionEnvironment({ ...this.on(node, kv), leadership, logBytesMax, workingFailed });
     const { definition, log } = this;
     const quiet = (): void => undefined;
-    const pool = await openPool({ environment, definition, log, readOnly: false, progress: quiet, onInvalidate: quiet });
+    const pool = await openPool({
+      environment,
+      definition,
+      log,
+      readOnly: false,
+      progress: quiet,
+      onInvalidate: quiet,
+    });
     const close = pool.close.bind(pool);
     let closed: Promise<void> | undefined;
     pool.close = () => (closed ??= close());
@@ -167,7 +200,11 @@ export async function getObject(pool: Pool, key: string): Promise<Buffer | undef
 }
 
 /** Runs a job, and returns its result. */
-export async function runJob<Result>(pool: Pool, kind: 'check' | 'scrub' | 'drain' | 'snapshot', options = {}): Promise<Result> {
+export async function runJob<Result>(
+  pool: Pool,
+  kind: 'check' | 'scrub' | 'drain' | 'snapshot',
+  options = {},
+): Promise<Result> {
   await pool.jobs.start(kind, options);
   await until(`the job ${kind} has ended`, () => !pool.jobs.isActive(kind));
   const { state, message, result } = pool.jobs.status(kind);
@@ -182,7 +219,10 @@ export function intercepted(kv: KeyValueStore, before: (writes: boolean) => Prom
       await before(operations.some((operation) => !('get' in operation)));
       return kv.transact(conditions, operations);
     },
-    watch: kv.watch.bind(kv), grantLease: kv.grantLease.bind(kv), compact: kv.compact.bind(kv), endpoints: kv.endpoints.bind(kv),
+    watch: kv.watch.bind(kv),
+    grantLease: kv.grantLease.bind(kv),
+    compact: kv.compact.bind(kv),
+    endpoints: kv.endpoints.bind(kv),
     logEtcds: kv.logEtcds,
     isCompacted: kv.isCompacted.bind(kv),
     close: () => undefined,

@@ -1,6 +1,6 @@
 /**
- * Provides the S3 path of a cluster in one process: routers, peer listeners and the partitions' servers, over real etcd. The partitions are
- * pools in memory, and the test chooses their leaders.
+ * Provides the S3 path of a cluster in one process: routers, peer listeners and the partitions' servers, over real
+ * etcd. The partitions are pools in memory, and the test chooses their leaders.
  */
 import { EventEmitter, once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -121,7 +121,11 @@ export class RoutingRig {
 
   /** Starts two nodes. Partition N is led by node N modulo 2. */
   static async open(t: Test, etcd: TestEtcd, options: RoutingRigOptions = {}): Promise<RoutingRig> {
-    const rig = new RoutingRig(await etcd.connect(`routing${clusters++}`), await mkdtemp(join(tmpdir(), 'ostraka-')), options);
+    const rig = new RoutingRig(
+      await etcd.connect(`routing${clusters++}`),
+      await mkdtemp(join(tmpdir(), 'ostraka-')),
+      options,
+    );
     t.teardown(async () => {
       for (const close of rig.#closing.reverse()) await close();
       await rm(rig.folder, { recursive: true });
@@ -151,11 +155,19 @@ export class RoutingRig {
   /** @param buckets replaces the router's copy of the bucket map */
   async addNode(name: string, buckets?: BucketLocator): Promise<RigNode> {
     const { kv, view, clock } = this;
-    const socketOf = (partition: number, service: string): string => join(this.folder, `${name}.${partition}.${service}`);
+    const socketOf = (partition: number, service: string): string =>
+      join(this.folder, `${name}.${partition}.${service}`);
     const listener = await listenForPeers({ host: '127.0.0.1', port: 0, secret: SECRET, socketOf, log, clock });
     const peers = new Peers({ view, self: name, secret: SECRET, socketOf, clock });
     const watched = await watchBuckets({ kv, masterKey: this.options.masterKey, log });
-    const address = { host: '127.0.0.1', port: 0, limits: { failures: 1_000_000 }, clock: systemClock, random: systemRandom, log };
+    const address = {
+      host: '127.0.0.1',
+      port: 0,
+      limits: { failures: 1_000_000 },
+      clock: systemClock,
+      random: systemRandom,
+      log,
+    };
     const router = await startRouter({ ...address, peers, buckets: buckets ?? watched, ...this.options.router });
     this.#closing.push(() => {
       const closed = Promise.all([router.close(), listener.close()]);
@@ -163,13 +175,25 @@ export class RoutingRig {
       watched.close();
       return closed;
     });
-    const node = { name, host: '127.0.0.1', port: listener.port, router, peers, buckets: watched, s3: this.client(router, KEY) };
+    const node = {
+      name,
+      host: '127.0.0.1',
+      port: listener.port,
+      router,
+      peers,
+      buckets: watched,
+      s3: this.client(router, KEY),
+    };
     this.nodes.push(node);
     return node;
   }
 
   client({ url }: S3Server, { id, secret }: typeof KEY, sessionToken?: string): S3 {
-    const credentials = { accessKeyId: id, secretAccessKey: secret, ...(sessionToken !== undefined && { sessionToken }) };
+    const credentials = {
+      accessKeyId: id,
+      secretAccessKey: secret,
+      ...(sessionToken !== undefined && { sessionToken }),
+    };
     const s3 = new S3({
       endpoint: url,
       region: 'us-east-1',
@@ -197,8 +221,8 @@ export class RoutingRig {
 
   async lead(number: number, nodeNumber: number): Promise<void> {
     const { kv } = this;
-const partition = this.partition(number);
-const node = this.node(nodeNumber);
+    const partition = this.partition(number);
+    const node = this.node(nodeNumber);
     const { pool } = partition;
     await this.depose(number);
     const { revision } = await kv.transact([], [{ put: leaderKey(number), value: Buffer.from(node.name) }]);
@@ -220,7 +244,11 @@ const node = this.node(nodeNumber);
       checkpoint: () => partition.checkpoint?.() ?? pool.index.durable(),
       stepFiles: 4,
     });
-    await front.attach({ store: partition.store, durable: () => partition.durable, control: () => Promise.resolve(null) });
+    await front.attach({
+      store: partition.store,
+      durable: () => partition.durable,
+      control: () => Promise.resolve(null),
+    });
     const settings = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
     partition.server = await front.startS3(settings, (cluster) =>
       startS3Server({ ...settings, ...cluster, store, clock: systemClock, random: systemRandom, log }),

@@ -38,10 +38,13 @@ export class Writer {
   /** Writes to all buckets until `work` has ended, and returns the errors. */
   async during(work: () => Promise<unknown>): Promise<string[]> {
     const failures: string[] = [];
-const over = new AbortController();
+    const over = new AbortController();
     const write = async (): Promise<void> => {
-      for (; !over.signal.aborted; await setTimeout(PAUSE_MS))
-        await Promise.all(this.#buckets.map((bucket) => this.#put(bucket).catch((error: unknown) => failures.push(String(error)))));
+      for (; !over.signal.aborted; await setTimeout(PAUSE_MS)) {
+        await Promise.all(
+          this.#buckets.map((bucket) => this.#put(bucket).catch((error: unknown) => failures.push(String(error)))),
+        );
+      }
     };
     await Promise.all([write(), work().finally(() => over.abort())]);
     return failures;
@@ -56,7 +59,7 @@ const over = new AbortController();
   /** Describes the acknowledged objects that cannot be read through a node. */
   async missingOn({ endpoint }: LoopbackNode): Promise<string[]> {
     const client = s3ClientOf(endpoint, this.credentials);
-const missing: string[] = [];
+    const missing: string[] = [];
     for (const name of this.#acknowledged) {
       const found = await client.send(new GetObjectCommand(name)).then(({ Body }) => Body?.transformToString(), String);
       if (found !== name.Key) missing.push(`${name.Bucket}/${name.Key}: ${found}`);

@@ -1,6 +1,7 @@
 /**
- * The process that `Flood` starts. It keeps idle and slow connections to a test's own S3 server on the loopback address, and sends it
- * requests with bad signatures. It ends when its parent does, and in any case after a fixed time or number of connections.
+ * The process that `Flood` starts. It keeps idle and slow connections to a test's own S3 server on the loopback
+ * address, and sends it requests with bad signatures. It ends when its parent does, and in any case after a fixed time
+ * or number of connections.
  */
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
@@ -13,7 +14,10 @@ const TRICKLE_MS = 4000;
 const OPENED_AT_A_TIME = 100;
 /** Every second connection has the address of the legitimate client. */
 const OTHER_ADDRESSES = 50;
-/** A busy key's downloads that are not read, uploads that stop, and connections that read a small object again and again. */
+/**
+ * A busy key's downloads that are not read, uploads that stop, and connections that read a small object again and
+ * again.
+ */
 const BUSY = { downloads: 500, uploads: 256, readers: 256 };
 
 const plan = JSON.parse(process.argv[2] ?? '') as FloodPlan;
@@ -45,7 +49,7 @@ function badRequest(): string {
 /** Opens a connection, and another whenever it closes. Resolves when the first is open or has failed. */
 function keepOpen(number: number, use: (socket: Socket) => void, tls = plan.tls): Promise<void> {
   counts.opened++;
-if (counts.opened > CONNECTIONS_MAX) process.exit(1);
+  if (counts.opened > CONNECTIONS_MAX) process.exit(1);
   const localAddress = number % 2 === 0 ? '127.0.0.1' : `127.0.1.${1 + (Math.floor(number / 2) % OTHER_ADDRESSES)}`;
   const options = { host: '127.0.0.1', port: plan.port, localAddress };
   const socket = tls ? connectTls({ ...options, rejectUnauthorized: false }) : connect(options);
@@ -82,7 +86,9 @@ function sendBadly(number: number): Promise<void> {
 
 async function keepBusy({ small, large, upload }: NonNullable<FloodPlan['busy']>): Promise<void> {
   const half = Buffer.alloc(4 << 20);
-  await openAll(BUSY.downloads, (number) => keepOpen(number, (socket) => socket.pause().write(`GET ${large} HTTP/1.1\r\n${host}\r\n`)));
+  await openAll(BUSY.downloads, (number) =>
+    keepOpen(number, (socket) => socket.pause().write(`GET ${large} HTTP/1.1\r\n${host}\r\n`)),
+  );
   await openAll(BUSY.uploads, (number) =>
     keepOpen(number, (socket) => {
       socket.write(`PUT ${upload} HTTP/1.1\r\n${host}Content-Length: ${2 * half.length}\r\n\r\n`);
@@ -104,8 +110,9 @@ async function keepBusy({ small, large, upload }: NonNullable<FloodPlan['busy']>
 }
 
 async function openAll(count: number, open: (number: number) => Promise<void>): Promise<void> {
-  for (let first = 0; first < count; first += OPENED_AT_A_TIME)
+  for (let first = 0; first < count; first += OPENED_AT_A_TIME) {
     await Promise.all(Array.from({ length: Math.min(OPENED_AT_A_TIME, count - first) }, (_, at) => open(first + at)));
+  }
 }
 
 setTimeout(() => process.exit(1), LIFE_MS);

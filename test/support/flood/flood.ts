@@ -39,8 +39,15 @@ export class Flood {
   /** Returns when every connection has been opened once. */
   static async start(t: Teardown, s3: S3Pool, size = FLOOD_SIZE): Promise<Flood> {
     const { port, protocol } = new URL(s3.endpoint);
-    const plan: FloodPlan = { ...size, port: Number(port), tls: protocol === 'https:', keyId: s3.credentials.accessKeyId };
-    const flood = new Flood(fork(fileURLToPath(new URL('./flood-target.js', import.meta.url)), [JSON.stringify(plan)], { execArgv: [] }));
+    const plan: FloodPlan = {
+      ...size,
+      port: Number(port),
+      tls: protocol === 'https:',
+      keyId: s3.credentials.accessKeyId,
+    };
+    const flood = new Flood(
+      fork(fileURLToPath(new URL('./flood-target.js', import.meta.url)), [JSON.stringify(plan)], { execArgv: [] }),
+    );
     t.teardown(() => flood.stop());
     await flood.#answer();
     return flood;

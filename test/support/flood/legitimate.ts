@@ -1,4 +1,7 @@
-/** The work that must succeed during a flood: an SDK client without retries, and a program on the mount. Each reads what the other wrote. */
+/**
+ * The work that must succeed during a flood: an SDK client without retries, and a program on the mount. Each reads what
+ * the other wrote.
+ */
 import { randomBytes } from 'node:crypto';
 import { open, readFile, readdir, rename, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -36,7 +39,9 @@ export class Legitimate {
     return legitimate;
   }
 
-  /** Adds the duration of each operation to `timings`, in milliseconds. It rejects if one fails or gives a wrong result. */
+  /**
+   * Adds the duration of each operation to `timings`, in milliseconds. It rejects if one fails or gives a wrong result.
+   */
   async round(timings: Timings, bytes = 4096): Promise<void> {
     const timed = async <T>(actor: Actor, operation: () => Promise<T>): Promise<T> => {
       const startMs = performance.now();
@@ -47,12 +52,12 @@ export class Legitimate {
     const download = async (client: sdk.S3Client, Key: string): Promise<Uint8Array | undefined> =>
       (await client.send(new sdk.GetObjectCommand({ Bucket, Key }))).Body?.transformToByteArray();
     this.#rounds++;
-const Prefix = `${this.#rounds}-`;
+    const Prefix = `${this.#rounds}-`;
     const object = `${Prefix}object`;
-const draft = `${Prefix}draft`;
-const file = `${Prefix}file`;
+    const draft = `${Prefix}draft`;
+    const file = `${Prefix}file`;
     const uploaded = randomBytes(bytes);
-const written = randomBytes(bytes);
+    const written = randomBytes(bytes);
     const path = (name: string): string => join(this.folder, name);
 
     await timed('client', () => this.kept.send(new sdk.PutObjectCommand({ Bucket, Key: object, Body: uploaded })));
@@ -67,10 +72,16 @@ const written = randomBytes(bytes);
     });
     await timed('mount', () => rename(path(draft), path(file)));
     compare(file, await timed('client', () => download(this.kept, file)), written);
-    const { Contents = [] } = await timed('client', () => this.kept.send(new sdk.ListObjectsV2Command({ Bucket, Prefix })));
-    if (Contents.map(({ Key }) => Key).join() !== [file, object].join()) throw new Error(`the listing of ${Prefix} is wrong`);
+    const { Contents = [] } = await timed('client', () =>
+      this.kept.send(new sdk.ListObjectsV2Command({ Bucket, Prefix })),
+    );
+    if (Contents.map(({ Key }) => Key).join() !== [file, object].join()) {
+      throw new Error(`the listing of ${Prefix} is wrong`);
+    }
     await timed('client', () => this.kept.send(new sdk.DeleteObjectCommand({ Bucket, Key: file })));
     await timed('mount', () => unlink(path(object)));
-    if ((await timed('mount', () => readdir(this.folder))).some((name) => name.startsWith(Prefix))) throw new Error(`${Prefix} is left`);
+    if ((await timed('mount', () => readdir(this.folder))).some((name) => name.startsWith(Prefix))) {
+      throw new Error(`${Prefix} is left`);
+    }
   }
 }

@@ -1,6 +1,7 @@
 /**
- * A simulated disk: `Disk` and `DiskFile` over a `SimulatedMedium`. Each call is passed to the machine's `schedule`, and takes effect and
- * completes when the scheduler runs it. A test can therefore choose the order of all completions. machine.ts lists the faults.
+ * A simulated disk: `Disk` and `DiskFile` over a `SimulatedMedium`. Each call is passed to the machine's `schedule`,
+ * and takes effect and completes when the scheduler runs it. A test can therefore choose the order of all completions.
+ * machine.ts lists the faults.
  */
 import { Buffer } from 'node:buffer';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../../src/base/errors.js';
@@ -27,7 +28,10 @@ export interface SimulatedOperation {
   readonly path: string;
 }
 
-/** Calls `run` immediately or later, or never if a crash follows. The disk call takes effect and completes when `run` is called. */
+/**
+ * Calls `run` immediately or later, or never if a crash follows. The disk call takes effect and completes when `run` is
+ * called.
+ */
 export type Schedule = (operation: SimulatedOperation, run: () => void) => void;
 
 interface InFlight {
@@ -96,8 +100,9 @@ export class SimulatedDisk implements Disk {
   /** Takes the disk's lock (I9), or throws EBUSY if another handle holds it. */
   lock(): void {
     if (this.#dead) throw this.#deadError('');
-    if (this.#machine.isLocked(this.medium, this.host))
+    if (this.#machine.isLocked(this.medium, this.host)) {
       throw new OperatingError('EBUSY', `disk ${this.directory} is in use by process 1`, { disk: this.directory });
+    }
     this.#locked = true;
   }
 
@@ -117,8 +122,8 @@ export class SimulatedDisk implements Disk {
   }
 
   /**
-   * Simulates a crash or the loss of the disk. Each call in flight may take effect, and then fails or, with `silent`, never returns. Only
-   * SimulatedMachine may call this.
+   * Simulates a crash or the loss of the disk. Each call in flight may take effect, and then fails or, with `silent`,
+   * never returns. Only SimulatedMachine may call this.
    */
   die(code: ErrnoName, survival: Survival, silent = false): void {
     if (this.#dead !== undefined) {
@@ -147,15 +152,21 @@ export class SimulatedDisk implements Disk {
 
   /** Only SimulatedMachine may call this. */
   releaseStalled(): void {
-    for (const call of [...this.#inFlight])
+    for (const call of [...this.#inFlight]) {
       if (call.stalled) {
         call.stalled = false;
         call.start();
       }
+    }
   }
 
   /** Passes one call to the scheduler. Only this file may call it. */
-  submit<T>(kind: OperationKind, path: string, effect: (units: number) => T, { units = 1, onFault }: Extras = {}): Promise<T> {
+  submit<T>(
+    kind: OperationKind,
+    path: string,
+    effect: (units: number) => T,
+    { units = 1, onFault }: Extras = {},
+  ): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       if (this.#dead) {
         if (!this.#silent) reject(this.#deadError(path));
@@ -180,7 +191,14 @@ export class SimulatedDisk implements Disk {
         this.#machine.schedule(operation, run);
       };
       const stalledPath = this.medium.stalledPath;
-      const call: InFlight = { operation, effect, units, reject, start, stalled: stalledPath !== undefined && path.includes(stalledPath) };
+      const call: InFlight = {
+        operation,
+        effect,
+        units,
+        reject,
+        start,
+        stalled: stalledPath !== undefined && path.includes(stalledPath),
+      };
       this.#inFlight.add(call);
       if (!call.stalled) start();
     });
@@ -242,12 +260,15 @@ export class SimulatedDisk implements Disk {
       if (!there) throw new OperatingError('ENOENT', 'the directory is gone', { disk: this.directory });
       throw new OperatingError('ESTALE', 'something else is in the place of the disk', { disk: this.directory });
     });
-    if (this.#identify && (await this.#identify(this)) !== this.#id)
+    if (this.#identify && (await this.#identify(this)) !== this.#id) {
       throw new OperatingError('ESTALE', 'the disk has another identity now', { disk: this.directory });
+    }
   }
 
   externalPath(path: string): Promise<string> {
-    return Promise.reject(new OperatingError('ENOTSUP', 'a simulated disk has no paths', { disk: this.directory, path }));
+    return Promise.reject(
+      new OperatingError('ENOTSUP', 'a simulated disk has no paths', { disk: this.directory, path }),
+    );
   }
 
   async close(): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * A file on a simulated disk. It tracks the current contents (the page cache), the durable contents (what a power cut leaves), and the
- * changes between the two. Only medium.ts uses it. It has no notion of paths, faults or time.
+ * A file on a simulated disk. It tracks the current contents (the page cache), the durable contents (what a power cut
+ * leaves), and the changes between the two. Only medium.ts uses it. It has no notion of paths, faults or time.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../src/base/assert.js';
@@ -21,7 +21,10 @@ export interface UnsyncedChange {
   readonly sectors: number;
 }
 
-/** Decides which sectors of a change survive. It is called once for each change, and its result once for each sector, in order. */
+/**
+ * Decides which sectors of a change survive. It is called once for each change, and its result once for each sector, in
+ * order.
+ */
 export type Survival = (change: UnsyncedChange) => (sector: number) => boolean;
 
 const NOTHING = Buffer.alloc(0);
@@ -121,20 +124,24 @@ export class SimulatedFile {
   /** Returns the bytes that a write or preallocation of this range would newly allocate. */
   missingBytes(offset: number, bytes: number): number {
     let missing = 0;
-    for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + bytes; block++)
+    for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + bytes; block++) {
       if (!this.#blocks.has(block)) missing++;
+    }
     return missing * BLOCK_BYTES;
   }
 
   /** Finds the next data. Allocated but unwritten space counts as data, which SEEK_DATA permits. */
   nextData(offset: number): number {
-    for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < this.size; block++)
+    for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < this.size; block++) {
       if (this.#blocks.has(block)) return Math.max(offset, block * BLOCK_BYTES);
+    }
     return Math.max(offset, this.size);
   }
 
   allocate(offset: number, bytes: number): void {
-    for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + bytes; block++) this.#blocks.add(block);
+    for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + bytes; block++) {
+      this.#blocks.add(block);
+    }
   }
 
   /** Returns a file in the same state. */
@@ -167,7 +174,9 @@ export class SimulatedFile {
     const end = offset + bytes;
     this.#current.zero(offset, end);
     this.#unsynced.push({ kind: 'punch', offset, end, data: undefined });
-    for (const block of this.#blocks) if (block * BLOCK_BYTES >= offset && (block + 1) * BLOCK_BYTES <= end) this.#blocks.delete(block);
+    for (const block of this.#blocks) {
+      if (block * BLOCK_BYTES >= offset && (block + 1) * BLOCK_BYTES <= end) this.#blocks.delete(block);
+    }
   }
 
   sync(): void {
@@ -176,8 +185,8 @@ export class SimulatedFile {
   }
 
   /**
-   * Simulates a failed sync, as on Linux. Some changes reach the disk, and all pages count as clean. Reads still show them until the cache
-   * is dropped, and no later sync writes them.
+   * Simulates a failed sync, as on Linux. Some changes reach the disk, and all pages count as clean. Reads still show
+   * them until the cache is dropped, and no later sync writes them.
    */
   failSync(survival: Survival, disk: string, path: string): void {
     this.#land(survival, disk, path);
@@ -188,8 +197,9 @@ export class SimulatedFile {
     this.#land(survival, disk, path);
     this.#current = this.#durable.copy();
     // A hole that was not durable is none any more.
-    for (let offset = 0; offset < this.size; offset += BLOCK_BYTES)
+    for (let offset = 0; offset < this.size; offset += BLOCK_BYTES) {
       if (!this.#durable.isZero(offset, BLOCK_BYTES)) this.#blocks.add(offset / BLOCK_BYTES);
+    }
   }
 
   /** Flips a bit on the medium (and in the cache, as after a reboot). */
@@ -212,8 +222,13 @@ export class SimulatedFile {
       const keep = survival({ kind: change.kind, disk, path, sectors });
       this.#apply(change, keep);
       // The new size may be recorded before the data: then the file is longer and reads as zeros there.
-      if (change.kind === 'write' && change.end > this.#durable.length && survival({ kind: 'size', disk, path, sectors: 1 })(0))
+      if (
+        change.kind === 'write' &&
+        change.end > this.#durable.length &&
+        survival({ kind: 'size', disk, path, sectors: 1 })(0)
+      ) {
         this.#durable.grow(change.end);
+      }
     }
     this.#unsynced = [];
   }

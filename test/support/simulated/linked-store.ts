@@ -1,4 +1,7 @@
-/** Connects the store of a worker with a pool's store in one process. Messages are serialised, and memory is shared, as between processes. */
+/**
+ * Connects the store of a worker with a pool's store in one process. Messages are serialised, and memory is shared, as
+ * between processes.
+ */
 import type { Clock } from '../../../src/base/async/clock.js';
 import { OwnCounts } from '../../../src/base/data/counts.js';
 import type { OtherPartitions } from '../../../src/frontend/s3/api/partition.js';
@@ -13,7 +16,12 @@ import type { ObjectStore } from '../../../src/engine/namespace/api/object-store
 export class LinkedStore {
   readonly remote: RemoteStore;
   readonly host: StoreHost;
-  readonly counts = { uploadBytes: new OwnCounts(), uploads: new OwnCounts(), pieces: new OwnCounts(), directPieces: new OwnCounts() };
+  readonly counts = {
+    uploadBytes: new OwnCounts(),
+    uploads: new OwnCounts(),
+    pieces: new OwnCounts(),
+    directPieces: new OwnCounts(),
+  };
   /** The messages to the worker wait here while this is set. */
   held: Buffer[] | undefined;
   /** Is called before the owner receives a message, and drops it by returning false. */
@@ -26,7 +34,10 @@ export class LinkedStore {
 
   constructor(store: ObjectStore, clock: Clock, others?: OtherPartitions) {
     const memory: ArrayBuffer[] = [];
-    const slabs: Slabs = { slab: (number) => (memory[number] ??= new ArrayBuffer(SLAB_BYTES)), free: (range) => range.fill(0xee) };
+    const slabs: Slabs = {
+      slab: (number) => (memory[number] ??= new ArrayBuffer(SLAB_BYTES)),
+      free: (range) => range.fill(0xee),
+    };
     const toWorker = (message: Buffer): void => {
       if (this.killed === undefined) this.channel.receive(message);
     };
@@ -39,9 +50,9 @@ export class LinkedStore {
       if (this.killed === undefined && this.beforeMessage?.() !== false) owner.receive(message);
     };
     const channel = new Channel<StoreCalls>({ send: toOwner, clock });
-this.channel = channel;
+    this.channel = channel;
     let changes = 0;
-let commits = 0;
+    let commits = 0;
     const generation = (): number => changes;
     this.remote = new RemoteStore({
       channel,
@@ -71,8 +82,8 @@ let commits = 0;
   }
 
   /**
-   * Ends the worker, and resolves when the owner has released what it held. Only then do the worker's calls fail with ECONNRESET, because a
-   * dead process reuses no buffer.
+   * Ends the worker, and resolves when the owner has released what it held. Only then do the worker's calls fail with
+   * ECONNRESET, because a dead process reuses no buffer.
    */
   kill(): Promise<void> {
     this.killed ??= this.host.close().then(() => {
@@ -80,6 +91,6 @@ let commits = 0;
       this.remote.close();
       return this.channel.close();
     });
-return this.killed;
+    return this.killed;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * A machine with simulated disks, for tests of the layers above disk/. It controls which disk is mounted where, when calls take effect, and
- * crashes and power cuts. One `Random` drives it, and it uses no real time or I/O.
+ * A machine with simulated disks, for tests of the layers above disk/. It controls which disk is mounted where, when
+ * calls take effect, and crashes and power cuts. One `Random` drives it, and it uses no real time or I/O.
  *
  * Code that uses disks must survive these faults:
  *   power cut          unsynced writes are lost, kept, or torn at sector boundaries; names and contents independently
@@ -29,8 +29,8 @@ export interface CrashOptions {
   /** Decides which unsynced changes and calls in flight survive. By default the machine's Random decides. */
   readonly survival?: Survival;
   /**
-   * Limits the crash to the handles of one process (default: all handles). Its calls never return instead of failing, so none of the dead
-   * process's code runs again.
+   * Limits the crash to the handles of one process (default: all handles). Its calls never return instead of failing,
+   * so none of the dead process's code runs again.
    */
   readonly process?: ReadonlySet<SimulatedDisk>;
 }
@@ -96,7 +96,8 @@ export class SimulatedMachine {
 
   /**
    * Opens the disk mounted on `directory`, and takes its lock (I9) unless `lock` is false.
-   * @param host hosts do not see each other's locks, as if both had mounted the disks, so a stale process can keep running on one
+   * @param host hosts do not see each other's locks, as if both had mounted the disks, so a stale process can keep
+   * running on one
    * @throws OperatingError ENOENT if no disk is there, ENODEV if it has vanished, EBUSY if it is locked
    */
   open(directory: string, lock = true, host = 0): SimulatedDisk {
@@ -111,13 +112,17 @@ export class SimulatedMachine {
 
   /** Fails the medium's handles and calls in flight with ETIMEDOUT, as the real disk code does when a disk hangs. */
   timeOut(medium: SimulatedMedium): void {
-    for (const disk of [...this.#open]) if (disk.medium === medium) disk.die('ETIMEDOUT', randomSurvival(this.random));
+    for (const disk of [...this.#open]) {
+      if (disk.medium === medium) disk.die('ETIMEDOUT', randomSurvival(this.random));
+    }
     this.#forgetDead();
   }
 
   /** Returns whether a process on this host holds the disk's lock. */
   isLocked(medium: SimulatedMedium, host = 0): boolean {
-    for (const disk of this.#open) if (disk.medium === medium && disk.host === host && disk.locked) return true;
+    for (const disk of this.#open) {
+      if (disk.medium === medium && disk.host === host && disk.locked) return true;
+    }
     return false;
   }
 
@@ -126,10 +131,14 @@ export class SimulatedMachine {
     this.#open.delete(disk);
   }
 
-  /** Pulls the disk. Its unsynced writes may be lost, all calls fail until `comeBack`, and its old handles stay dead. */
+  /**
+   * Pulls the disk. Its unsynced writes may be lost, all calls fail until `comeBack`, and its old handles stay dead.
+   */
   vanish(medium: SimulatedMedium, survival: Survival = randomSurvival(this.random)): void {
     assert(!medium.gone, 'vanished already');
-    for (const disk of [...this.#open]) if (disk.medium === medium) disk.die('ENODEV', survival);
+    for (const disk of [...this.#open]) {
+      if (disk.medium === medium) disk.die('ENODEV', survival);
+    }
     this.#forgetDead();
     medium.settle(survival, this.#directoryOf(medium));
     medium.gone = true;
@@ -141,11 +150,18 @@ export class SimulatedMachine {
 
   /** Releases the stalled calls of one disk, or of all. */
   release(medium?: SimulatedMedium): void {
-    for (const each of this.#media) if (!medium || each === medium) each.stalledPath = undefined;
-    for (const disk of this.#open) if (!medium || disk.medium === medium) disk.releaseStalled();
+    for (const each of this.#media) {
+      if (!medium || each === medium) each.stalledPath = undefined;
+    }
+    for (const disk of this.#open) {
+      if (!medium || disk.medium === medium) disk.releaseStalled();
+    }
   }
 
-  /** Kills the handles (EIO) and releases their locks. Calls in flight may be lost, and so may unsynced changes if the power is cut. */
+  /**
+   * Kills the handles (EIO) and releases their locks. Calls in flight may be lost, and so may unsynced changes if the
+   * power is cut.
+   */
   crash(options: CrashOptions): void {
     const survival = options.survival ?? randomSurvival(this.random);
     for (const disk of options.process ?? this.#open) disk.die('EIO', survival, options.process !== undefined);
@@ -161,7 +177,9 @@ export class SimulatedMachine {
   }
 
   #directoryOf(medium: SimulatedMedium): string {
-    for (const [directory, each] of this.#mounted) if (each === medium) return directory;
+    for (const [directory, each] of this.#mounted) {
+      if (each === medium) return directory;
+    }
     return '';
   }
 }

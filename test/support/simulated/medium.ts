@@ -1,7 +1,8 @@
 /**
- * The contents of a simulated disk: its tree of directories and files, the durable part of that tree, its capacity, and the faults that a
- * test injects. It outlives the handles (`SimulatedDisk`) that are opened on it. Its operations are synchronous, and disk.ts decides when
- * they run. Syncing a directory makes only its names durable, and syncing a file only its contents.
+ * The contents of a simulated disk: its tree of directories and files, the durable part of that tree, its capacity, and
+ * the faults that a test injects. It outlives the handles (`SimulatedDisk`) that are opened on it. Its operations are
+ * synchronous, and disk.ts decides when they run. Syncing a directory makes only its names durable, and syncing a file
+ * only its contents.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
@@ -141,8 +142,9 @@ export class SimulatedMedium {
 
   /** Throws if there are damaged sectors in the range. */
   checkSectors(path: string, offset: number, bytes: number): void {
-    if (this.#badSectors.some((bad) => bad.path === path && bad.from < offset + bytes && bad.to > offset))
+    if (this.#badSectors.some((bad) => bad.path === path && bad.from < offset + bytes && bad.to > offset)) {
       throw this.#error('EIO', 'a sector cannot be read', path);
+    }
   }
 
   clearFaults(): void {
@@ -163,7 +165,7 @@ export class SimulatedMedium {
     const fault = this.#faults.find((f) => f.kind === kind && path.includes(f.path));
     if (!fault) return;
     fault.count--;
-if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
+    if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
     throw this.#error(fault.code, `injected ${fault.code} in ${kind}`, path);
   }
 
@@ -205,14 +207,17 @@ if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
     const wanted = data.length;
     const room = Math.max(0, this.capacityBytes - this.usedBytes());
     // A full disk takes a part of the write.
-    while (data.length > 0 && file.missingBytes(offset, data.length) > room) data = data.subarray(0, Math.floor(data.length / 2));
+    while (data.length > 0 && file.missingBytes(offset, data.length) > room) {
+      data = data.subarray(0, Math.floor(data.length / 2));
+    }
     file.write(offset, data);
     if (data.length < wanted) throw this.#error('ENOSPC', 'no space left on disk', path);
   }
 
   preallocate(file: SimulatedFile, path: string, offset: number, bytes: number): void {
-    if (file.missingBytes(offset, bytes) > this.capacityBytes - this.usedBytes())
+    if (file.missingBytes(offset, bytes) > this.capacityBytes - this.usedBytes()) {
       throw this.#error('ENOSPC', 'no space left on disk', path);
+    }
     file.allocate(offset, bytes);
   }
 
@@ -277,9 +282,10 @@ if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
   syncAll(): void {
     const visit = (directory: SimulatedDirectory): void => {
       this.#syncNames(directory);
-      for (const node of directory.entries.values())
+      for (const node of directory.entries.values()) {
         if (node.kind === 'file') node.sync();
         else visit(node);
+      }
     };
     visit(this.#root);
   }
@@ -297,17 +303,18 @@ if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
   paths(): string[] {
     const found: string[] = [];
     const visit = (directory: SimulatedDirectory, prefix: string): void => {
-      for (const [name, node] of directory.entries)
+      for (const [name, node] of directory.entries) {
         if (node.kind === 'file') found.push(prefix + name);
         else visit(node, `${prefix}${name}/`);
+      }
     };
     visit(this.#root, '');
     return found.sort();
   }
 
   /**
-   * Returns a disk in the same state but without faults, for tests that continue from one state in many ways. Each name that is not durable
-   * becomes one pending change.
+   * Returns a disk in the same state but without faults, for tests that continue from one state in many ways. Each name
+   * that is not durable becomes one pending change.
    */
   copy(): SimulatedMedium {
     const copy = new SimulatedMedium(this.random, { capacityBytes: this.capacityBytes, id: this.id });
@@ -353,14 +360,16 @@ if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
       }
       directory.unsynced = [];
       // Both what was seen and what survives: a name moved to another directory is settled there.
-      for (const [name, node] of new Map([...directory.entries, ...directory.durable]))
+      for (const [name, node] of new Map([...directory.entries, ...directory.durable])) {
         if (node.kind === 'directory') settleDirectory(node, `${prefix}${name}/`);
+      }
     };
     const settleFiles = (directory: SimulatedDirectory, prefix: string): void => {
       directory.entries = new Map(directory.durable);
-      for (const [name, node] of directory.entries)
+      for (const [name, node] of directory.entries) {
         if (node.kind === 'file') node.settle(survival, disk, prefix + name);
         else settleFiles(node, `${prefix}${name}/`);
+      }
     };
     settleDirectory(this.#root, '');
     settleFiles(this.#root, '');
@@ -410,8 +419,8 @@ if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
 }
 
 /**
- * Chooses at random what survives a power cut. One time in four nothing unsynced survives, and one time in four everything does. Otherwise
- * each change independently keeps none, all, a prefix or any subset of its sectors.
+ * Chooses at random what survives a power cut. One time in four nothing unsynced survives, and one time in four
+ * everything does. Otherwise each change independently keeps none, all, a prefix or any subset of its sectors.
  */
 export function randomSurvival(random: Random): Survival {
   const whole = random.below(4);

@@ -1,7 +1,8 @@
 /**
- * In-memory replicas for simulation and tests. They follow the same contract as the SQLite replicas, and one conformance suite runs on
- * both. The store keeps each durable replica under its disk's id, so the state after the last `apply` survives a simulated crash or power
- * cut. Callers must survive one fault: after `damage`, a replica opens without a point.
+ * In-memory replicas for simulation and tests. They follow the same contract as the SQLite replicas, and one
+ * conformance suite runs on both. The store keeps each durable replica under its disk's id, so the state after the last
+ * `apply` survives a simulated crash or power cut. Callers must survive one fault: after `damage`, a replica opens
+ * without a point.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
@@ -33,12 +34,13 @@ class MemoryRows {
   apply(entry: LogEntry): void {
     const { point } = entry;
     follows(this.point, point);
-    if (entry.kind === 'data')
+    if (entry.kind === 'data') {
       visitWrites(entry.payload, (key, value) => {
         // The payload's memory is the log's: copy.
         if (value === undefined) this.rows.delete(key);
         else this.rows.set(Buffer.from(key), Buffer.from(value));
       });
+    }
     this.point = point;
   }
 

@@ -1,7 +1,7 @@
 /**
- * The erasure code and the frame checksum, written for clarity: the code of the simulated stripes and the reference that the native one is
- * tested against. Reed-Solomon over GF(2^8), polynomial 0x11d, systematic, with the Cauchy matrix of ISA-L's `gf_gen_cauchy1_matrix`:
- * parity row i = k … k+m-1 has the element 1 / (i XOR j) in column j.
+ * The erasure code and the frame checksum, written for clarity: the code of the simulated stripes and the reference
+ * that the native one is tested against. Reed-Solomon over GF(2^8), polynomial 0x11d, systematic, with the Cauchy
+ * matrix of ISA-L's `gf_gen_cauchy1_matrix`: parity row i = k … k+m-1 has the element 1 / (i XOR j) in column j.
  */
 import { assert, must } from '../../../src/base/assert.js';
 
@@ -29,8 +29,11 @@ function inverse(a: number): number {
 /** Row `shard` of the encoding matrix: what each data shard contributes to it. */
 function encodingRow(k: number, shard: number): Uint8Array {
   const row = new Uint8Array(k);
-  if (shard < k) row[shard] = 1;
-  else for (let j = 0; j < k; j++) row[j] = inverse(shard ^ j);
+  if (shard < k) {
+    row[shard] = 1;
+  } else {
+    for (let j = 0; j < k; j++) row[j] = inverse(shard ^ j);
+  }
   return row;
 }
 
@@ -56,7 +59,9 @@ function invert(rows: Uint8Array[]): Uint8Array[] {
       matrix[column] = row;
     }
     const scale = inverse(at(must(left[column], 'row'), column));
-    for (const matrix of [left, right]) matrix[column] = must(matrix[column], 'row').map((value) => multiply(value, scale));
+    for (const matrix of [left, right]) {
+      matrix[column] = must(matrix[column], 'row').map((value) => multiply(value, scale));
+    }
     for (let i = 0; i < k; i++) {
       const factor = at(must(left[i], 'row'), column);
       if (i === column || factor === 0) continue;
@@ -98,7 +103,10 @@ const crcTable = Int32Array.from({ length: 256 }, (_, i) => {
   return crc;
 });
 
-/** CRC32C (Castagnoli) without inversion before or after, as ISA-L's crc32_iscsi; chainable: crc(ab, s) = crc(b, crc(a, s)). */
+/**
+ * CRC32C (Castagnoli) without inversion before or after, as ISA-L's crc32_iscsi; chainable: crc(ab, s) = crc(b, crc(a,
+ * s)).
+ */
 export function crc32c(bytes: Uint8Array, seed = 0): number {
   let crc = seed | 0;
   // An iterator would take most of the time of the simulation's ageing test.

@@ -1,6 +1,7 @@
 /**
- * Stripe I/O in plain TypeScript over any `DiskFile`. It writes the same bytes as native-stripe.ts, but favours clarity over speed. It
- * keeps I6: data is returned only after its frame matches the seeded CRC and its header matches the expected prefix and digest.
+ * Stripe I/O in plain TypeScript over any `DiskFile`. It writes the same bytes as native-stripe.ts, but favours clarity
+ * over speed. It keeps I6: data is returned only after its frame matches the seeded CRC and its header matches the
+ * expected prefix and digest.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
@@ -57,8 +58,9 @@ function shardDigest(shard: Uint8Array, seed: number): number {
 /** @throws OperatingError EILSEQ: the shard does not have the digest that the record must have */
 function checkedHeader(record: ShardRecord, shard: Uint8Array): Buffer {
   const header = encodeHeader(record, shard);
-  if (record.digest !== undefined && record.digest !== headerDigest(header, shard.length))
+  if (record.digest !== undefined && record.digest !== headerDigest(header, shard.length)) {
     throw new OperatingError('EILSEQ', 'the shard does not match its digest');
+  }
   return header;
 }
 
@@ -82,13 +84,18 @@ class RecordReader {
   /** It was not waited for. */
   late(): void {
     const { file } = this.#record;
-    this.failure ??= new OperatingError('ETIME', 'a record was not read in time', { disk: file.disk.directory, path: file.path });
+    this.failure ??= new OperatingError('ETIME', 'a record was not read in time', {
+      disk: file.disk.directory,
+      path: file.path,
+    });
   }
 
   /** The verified shard, or undefined. */
   async whole(): Promise<Buffer | undefined> {
     const frames: Uint8Array[] = [];
-    for (let frame = 0; frame < framesOf(this.#shardBytes); frame++) frames.push((await this.frame(frame)) ?? Buffer.alloc(0));
+    for (let frame = 0; frame < framesOf(this.#shardBytes); frame++) {
+      frames.push((await this.frame(frame)) ?? Buffer.alloc(0));
+    }
     return this.failure ? undefined : Buffer.concat(frames);
   }
 
@@ -117,12 +124,15 @@ class RecordReader {
     const { file, offset, prefix, digest } = this.#record;
     const header = await file.read(offset, RECORD_HEADER_BYTES);
     if (header.length < RECORD_HEADER_BYTES) throw bad(this.#record, 'record header ends early');
-    if (header.readUInt32LE(HEADER_CRC_OFFSET) !== crc32c(header.subarray(0, HEADER_CRC_OFFSET)))
+    if (header.readUInt32LE(HEADER_CRC_OFFSET) !== crc32c(header.subarray(0, HEADER_CRC_OFFSET))) {
       throw bad(this.#record, 'record header is damaged');
-    if (Buffer.compare(header.subarray(0, RECORD_PREFIX_BYTES), prefix) !== 0)
+    }
+    if (Buffer.compare(header.subarray(0, RECORD_PREFIX_BYTES), prefix) !== 0) {
       throw bad(this.#record, 'record header belongs to something else');
-    if (digest !== undefined && digest !== headerDigest(header, this.#shardBytes))
+    }
+    if (digest !== undefined && digest !== headerDigest(header, this.#shardBytes)) {
       throw bad(this.#record, 'record does not match the digest in the index');
+    }
     return header;
   }
 
@@ -134,8 +144,9 @@ class RecordReader {
     const bytes = Math.min(FRAME_BYTES, this.#shardBytes - from);
     const frame = await this.#record.file.read(this.#record.offset + RECORD_HEADER_BYTES + from, bytes);
     const expected = header.readUInt32LE(RECORD_PREFIX_BYTES + 4 * index);
-    if (frame.length < bytes || crc32c(frame, frameSeed(this.#record.seed, index)) !== expected)
+    if (frame.length < bytes || crc32c(frame, frameSeed(this.#record.seed, index)) !== expected) {
       throw bad(this.#record, `frame ${index} is damaged`);
+    }
     return frame;
   }
 }
@@ -160,30 +171,39 @@ class Haste {
 }
 
 /** Asks all and waits until k are good, or all have answered; marks those that were not waited for. */
-async function firstGood(k: number, readers: readonly RecordReader[], frame: number, good: Map<number, Uint8Array>): Promise<void> {
+async function firstGood(
+  k: number,
+  readers: readonly RecordReader[],
+  frame: number,
+  good: Map<number, Uint8Array>,
+): Promise<void> {
   const waiting = new Set(readers);
   await new Promise<void>((resolve) => {
-    for (const reader of readers)
+    for (const reader of readers) {
       void reader.frame(frame).then((bytes) => {
         waiting.delete(reader);
         if (bytes && good.size < k) good.set(reader.shard, bytes);
         if (good.size === k || waiting.size === 0) resolve();
       });
+    }
   });
   for (const reader of waiting) reader.late();
 }
 
 function failuresOf(readers: Iterable<RecordReader>): ShardFailure[] {
   const failures: ShardFailure[] = [];
-  for (const { shard, failure } of readers) if (failure) failures.push({ shard, error: failure });
+  for (const { shard, failure } of readers) {
+    if (failure) failures.push({ shard, error: failure });
+  }
   return failures;
 }
 
 function check(geometry: StripeGeometry, records: readonly ShardRecord[]): void {
   const { k, m, shardBytes } = geometry;
   assert(k > 0 && m >= 0 && shardBytes > 0 && framesOf(shardBytes) <= RECORD_FRAMES_MAX, 'geometry within bounds');
-  for (const { shard, prefix } of records)
+  for (const { shard, prefix } of records) {
     assert(shard >= 0 && shard < k + m && prefix.length === RECORD_PREFIX_BYTES, 'record fits the geometry');
+  }
 }
 
 /** Returns whether the header identifies a record (or the kind that `magic` names) of this segment at this place. */
@@ -260,7 +280,9 @@ export class SimulatedStripeIo implements StripeIo {
       const failures = await this.#fetch(geometry, records, offset, out, haste);
       // Native code gives up a whole record at its first bad frame, and the layers above must cope with that.
       const bad = failures.filter(({ error }) => error.code !== 'ETIME').length;
-      if (bad > 0 && records.length - bad < geometry.k) throw new OperatingError('EIO', `${bad} of ${records.length} records are damaged`);
+      if (bad > 0 && records.length - bad < geometry.k) {
+        throw new OperatingError('EIO', `${bad} of ${records.length} records are damaged`);
+      }
       return failures;
     } finally {
       ended?.();
@@ -295,11 +317,17 @@ export class SimulatedStripeIo implements StripeIo {
       position += bytes;
     }
     // All must have ended before `out` is the caller's again.
-    for (const piece of await allSettled(pieces)) if (piece.status === 'rejected') throw asOperatingError(piece.reason);
+    for (const piece of await allSettled(pieces)) {
+      if (piece.status === 'rejected') throw asOperatingError(piece.reason);
+    }
     return failuresOf(readers.values());
   }
 
-  async remake(geometry: StripeGeometry, sources: readonly ShardRecord[], targets: readonly ShardRecord[]): Promise<Remade> {
+  async remake(
+    geometry: StripeGeometry,
+    sources: readonly ShardRecord[],
+    targets: readonly ShardRecord[],
+  ): Promise<Remade> {
     check(geometry, sources);
     check(geometry, targets);
     const { k, shardBytes } = geometry;
@@ -341,7 +369,9 @@ export class SimulatedStripeIo implements StripeIo {
       if (isRecordOf(header, identity, offset + at, FREED_FIELDS.magic)) {
         const freedBytes = header.readUInt32LE(FREED_FIELDS.bytes);
         const isGood = header.readUInt32LE(HEADER_CRC_OFFSET) === crc32c(header.subarray(0, HEADER_CRC_OFFSET));
-        if (!isGood || freedBytes === 0 || freedBytes % SHARD_ALIGN_BYTES !== 0 || at + freedBytes > content.length) break;
+        if (!isGood || freedBytes === 0 || freedBytes % SHARD_ALIGN_BYTES !== 0 || at + freedBytes > content.length) {
+          break;
+        }
         at += freedBytes;
         continue;
       }
@@ -366,7 +396,11 @@ export class SimulatedStripeIo implements StripeIo {
     return failuresOf(readers);
   }
 
-  async compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined> {
+  async compare(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    seeds: readonly number[],
+  ): Promise<Comparison | undefined> {
     check(geometry, records);
     const { k, shardBytes } = geometry;
     const read = await Promise.all(
@@ -380,18 +414,31 @@ export class SimulatedStripeIo implements StripeIo {
       shard,
       differs: !bytes.equals(must(computed[shard], 'a seed for each shard')),
       degenerate:
-        shard > k && (bytes.every((byte) => byte === 0) || good.some(([other, its]) => other > k && other < shard && its.equals(bytes))),
+        shard > k &&
+        (bytes.every((byte) => byte === 0) ||
+          good.some(([other, its]) => other > k && other < shard && its.equals(bytes))),
     }));
     const data = computed.slice(0, k);
     const patterned = data.every(
       (bytes, shard) =>
-        new Set(bytes).size < VARIED_BYTE_VALUES_MIN || data.some((its, other) => other !== shard && Buffer.compare(its, bytes) === 0),
+        new Set(bytes).size < VARIED_BYTE_VALUES_MIN ||
+        data.some((its, other) => other !== shard && Buffer.compare(its, bytes) === 0),
     );
-    return { shards, patterned, digests: computed.map((bytes, shard) => shardDigest(bytes, must(seeds[shard], 'one for each'))) };
+    return {
+      shards,
+      patterned,
+      digests: computed.map((bytes, shard) => shardDigest(bytes, must(seeds[shard], 'one for each'))),
+    };
   }
 
   /** One frame of a data shard, read or reconstructed from the same frame of any k others. */
-  async #piece(k: number, readers: ReadonlyMap<number, RecordReader>, shard: number, frame: number, haste: Haste): Promise<Uint8Array> {
+  async #piece(
+    k: number,
+    readers: ReadonlyMap<number, RecordReader>,
+    shard: number,
+    frame: number,
+    haste: Haste,
+  ): Promise<Uint8Array> {
     const own = readers.get(shard);
     const direct = own && (await haste.frame(own, frame));
     if (Buffer.isBuffer(direct)) return direct;

@@ -56,7 +56,11 @@ export function untilInFlight(s3: S3Pool, requests: number): Promise<void> {
 /** Waits until two workers serve, of which none is `gone`, and returns them. */
 export async function replacementOf(s3: S3Pool, gone: number): Promise<number[]> {
   let pids: number[] = [];
-  await until('the worker is replaced', async () => (pids = await workerPids(s3)).length === 2 && !pids.includes(gone), 90_000);
+  await until(
+    'the worker is replaced',
+    async () => (pids = await workerPids(s3)).length === 2 && !pids.includes(gone),
+    90_000,
+  );
   return pids;
 }
 
@@ -70,7 +74,10 @@ export class Line {
     credentials: Credentials,
     readonly worker: number,
   ) {
-    const checksums = { requestChecksumCalculation: 'WHEN_REQUIRED', responseChecksumValidation: 'WHEN_REQUIRED' } as const;
+    const checksums = {
+      requestChecksumCalculation: 'WHEN_REQUIRED',
+      responseChecksumValidation: 'WHEN_REQUIRED',
+    } as const;
     // With "Expect: 100-continue", the SDK would send a large body on another connection.
     this.client = s3.clientFor(credentials, {
       requestHandler: { httpAgent: this.#agent },
@@ -99,8 +106,12 @@ export class Line {
   /** Returns true if the connection is open, and the worker has its other end. */
   async reachesWorker(): Promise<boolean> {
     const [socket] = [this.#agent.freeSockets, this.#agent.sockets].flatMap((sockets) => Object.values(sockets).flat());
-    const ends = [socket?.remotePort, socket?.localPort].map((port = 0) => `0100007F:${port.toString(16).toUpperCase().padStart(4, '0')}`);
-    const row = (await readFile('/proc/net/tcp', 'utf8')).split('\n').find((each) => each.includes(`${ends.join(' ')} 01 `));
+    const ends = [socket?.remotePort, socket?.localPort].map(
+      (port = 0) => `0100007F:${port.toString(16).toUpperCase().padStart(4, '0')}`,
+    );
+    const row = (await readFile('/proc/net/tcp', 'utf8'))
+      .split('\n')
+      .find((each) => each.includes(`${ends.join(' ')} 01 `));
     return (await openFiles(this.worker)).includes(`socket:[${row?.trim().split(/\s+/)[9]}]`);
   }
 
@@ -117,7 +128,9 @@ export class Line {
   startPut(Key: string, data: Buffer): { readonly outcome: Promise<string>; finish(): Promise<string> } {
     const Body = new PassThrough();
     Body.write(data.subarray(0, -1));
-    const outcome = outcomeOf(this.client.send(new PutObjectCommand({ Bucket, Key, Body, ContentLength: data.length })));
+    const outcome = outcomeOf(
+      this.client.send(new PutObjectCommand({ Bucket, Key, Body, ContentLength: data.length })),
+    );
     return { outcome, finish: () => (Body.end(data.subarray(-1)), outcome) };
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Delivers the events of the history to the receivers. The history is the queue: each receiver has a position in it, which advances when the
- * receiver has accepted an event. Receivers work independently, and each gets its events in order.
+ * Delivers the events of the history to the receivers. The history is the queue: each receiver has a position in it,
+ * which advances when the receiver has accepted an event. Receivers work independently, and each gets its events in
+ * order.
  *
  * An event is sent again only if the process ends between the receiver's acceptance and the saving of the position.
  */
@@ -23,12 +24,15 @@ const SHARED_KEY = 'cluster-';
 /** The id alone could recur after the file of receivers was removed. */
 const keyOf = ({ id, addedAt, shared }: Receiver): string => `${shared ? SHARED_KEY : ''}${id}-${addedAt}`;
 const nameOf = ({ id, shared }: Receiver): string => `receiver ${id}${shared ? ' of the cluster' : ''}`;
-const wants = ({ level }: Receiver, { severity, resolves }: EventReport): boolean => isAtLeast(resolves?.severity ?? severity, level);
+const wants = ({ level }: Receiver, { severity, resolves }: EventReport): boolean =>
+  isAtLeast(resolves?.severity ?? severity, level);
 
 /** Returns how far a receiver has got. A new one starts after the events from before its time. */
 function deliveryOf(state: EventState, receiver: Receiver): Delivery {
   const start = (): number => state.events.findLast(({ time }) => time < receiver.addedAt)?.id ?? 0;
-  return state.deliveries[keyOf(receiver)] ?? { after: start(), failures: 0, error: null, deliveredAt: null, dropped: 0 };
+  return (
+    state.deliveries[keyOf(receiver)] ?? { after: start(), failures: 0, error: null, deliveredAt: null, dropped: 0 }
+  );
 }
 
 /** Returns the events that wait for a receiver. The end of a trouble goes to those who were told of it. */
@@ -53,7 +57,9 @@ export function recordTest(state: EventState, receiver: Receiver, error: string 
 export function failureNotes(state: EventState, receivers: readonly Receiver[]): string[] {
   return receivers.flatMap((receiver) => {
     const { failures, error } = deliveryOf(state, receiver);
-    return failures < FAILURES_SHOWN_MIN ? [] : [`Alerts do not reach ${nameOf(receiver)} (${shownTarget(receiver)}): ${error}.`];
+    return failures < FAILURES_SHOWN_MIN
+      ? []
+      : [`Alerts do not reach ${nameOf(receiver)} (${shownTarget(receiver)}): ${error}.`];
   });
 }
 
@@ -63,7 +69,10 @@ export interface DispatcherOptions {
   readonly store: EventStore;
   readonly clock: Pick<Clock, 'now' | 'monotonicMs' | 'sleep'>;
   readonly log: Log;
-  /** Returns the receivers of the pool's cluster. Without it, their positions are left as they are. @throws OperatingError */
+  /**
+   * Returns the receivers of the pool's cluster. Without it, their positions are left as they are.
+   * @throws OperatingError
+   */
   readonly shared?: (() => readonly Receiver[]) | undefined;
 }
 
@@ -92,18 +101,26 @@ export class Dispatcher {
     await this.#readReceivers();
     if (this.#stopped) return;
     const { state } = store;
-    const isUnknown = (key: string): boolean => this.failure !== undefined || (shared === undefined && key.startsWith(SHARED_KEY));
+    const isUnknown = (key: string): boolean =>
+      this.failure !== undefined || (shared === undefined && key.startsWith(SHARED_KEY));
     state.deliveries = Object.fromEntries([
       ...Object.entries(state.deliveries).filter(([key]) => isUnknown(key)),
       ...this.receivers.map((each) => [keyOf(each), deliveryOf(state, each)] as const),
     ]);
-    for (const [key, atMs] of this.#retryAtMs) if (atMs <= clock.monotonicMs() || !(key in state.deliveries)) this.#retryAtMs.delete(key);
-    for (const [key, { abort }] of this.#working) if (!(key in state.deliveries)) abort.abort();
+    for (const [key, atMs] of this.#retryAtMs) {
+      if (atMs <= clock.monotonicMs() || !(key in state.deliveries)) this.#retryAtMs.delete(key);
+    }
+    for (const [key, { abort }] of this.#working) {
+      if (!(key in state.deliveries)) abort.abort();
+    }
     for (const receiver of this.receivers) {
       const key = keyOf(receiver);
       if (this.#working.has(key) || this.#retryAtMs.has(key) || pendingFor(state, receiver).length === 0) continue;
       const abort = new AbortController();
-      this.#working.set(key, { abort, ended: this.#deliver(receiver, abort.signal).finally(() => this.#working.delete(key)) });
+      this.#working.set(key, {
+        abort,
+        ended: this.#deliver(receiver, abort.signal).finally(() => this.#working.delete(key)),
+      });
     }
   }
 
@@ -111,12 +128,17 @@ export class Dispatcher {
   async #readReceivers(): Promise<void> {
     const { folders, pool, clock, log, shared } = this.#options;
     let failure: OperatingError | undefined;
-    const read = async (isShared: true | undefined, list: () => Promise<readonly Receiver[]>): Promise<readonly Receiver[]> => {
+    const read = async (
+      isShared: true | undefined,
+      list: () => Promise<readonly Receiver[]>,
+    ): Promise<readonly Receiver[]> => {
       try {
         return await retryOnShortage(clock, list);
       } catch (thrown) {
         failure = asOperatingError(thrown);
-        if (this.failure === undefined) log('warn', `the alert receivers cannot be read: ${failure.message}`, { path: failure.path });
+        if (this.failure === undefined) {
+          log('warn', `the alert receivers cannot be read: ${failure.message}`, { path: failure.path });
+        }
         return this.receivers.filter((each) => each.shared === isShared);
       }
     };
@@ -131,7 +153,9 @@ export class Dispatcher {
   #isDuplicate({ shared, target }: Receiver, event: EventReport): boolean {
     return (
       shared === true &&
-      this.receivers.some((own) => !own.shared && own.target === target && event.time >= own.addedAt && wants(own, event))
+      this.receivers.some(
+        (own) => !own.shared && own.target === target && event.time >= own.addedAt && wants(own, event),
+      )
     );
   }
 
@@ -152,16 +176,20 @@ export class Dispatcher {
       const error = await send(receiver, pool, event, signal);
       if (error !== null && signal.aborted) return;
       const now = clock.now().seconds;
-      if (error === null) Object.assign(delivery, { after: event.id, failures: 0, error, deliveredAt: now });
-      else {
+      if (error === null) {
+        Object.assign(delivery, { after: event.id, failures: 0, error, deliveredAt: now });
+      } else {
         if (delivery.failures === 0) log('warn', `alert ${nameOf(receiver)} failed and will be tried again: ${error}`);
         Object.assign(delivery, { failures: delivery.failures + 1, error });
         // A clock that was corrected makes a new event look old, so the attempts must have lasted that long too.
-        if (Math.min(now - event.time, (delivery.failures * BACKOFF.maxMs) / 1000) > GIVE_UP_SECONDS)
+        if (Math.min(now - event.time, (delivery.failures * BACKOFF.maxMs) / 1000) > GIVE_UP_SECONDS) {
           Object.assign(delivery, { after: event.id, dropped: delivery.dropped + 1 });
+        }
       }
       await store.save();
-      if (error !== null) this.#retryAtMs.set(keyOf(receiver), clock.monotonicMs() + backoffMs(BACKOFF, delivery.failures));
+      if (error !== null) {
+        this.#retryAtMs.set(keyOf(receiver), clock.monotonicMs() + backoffMs(BACKOFF, delivery.failures));
+      }
       if (error !== null || signal.aborted) return;
     }
   }

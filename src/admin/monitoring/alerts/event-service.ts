@@ -1,6 +1,7 @@
 /**
- * Keeps the event history of an open pool and delivers its alerts. Every second it looks for a sign of change, and reads the full status only
- * if there is one, if the tracker waits for one, or after STATUS_INTERVAL_MS. Nothing in the pool waits for this service.
+ * Keeps the event history of an open pool and delivers its alerts. Every second it looks for a sign of change, and
+ * reads the full status only if there is one, if the tracker waits for one, or after STATUS_INTERVAL_MS. Nothing in the
+ * pool waits for this service.
  */
 import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
@@ -12,7 +13,14 @@ import type { AlertTest, DeliveryReport, EventReport, ReceiverReport } from '../
 import { smartFindings } from '../api/smart-text.js';
 import type { StatusReport } from '../api/status-report.js';
 import { clusterConditions, smartWarnings, type ClusterOutages } from '../events/conditions.js';
-import { addEvent, closeTrouble, eventsAfter, EventStore, readEventState, type EventState } from '../events/event-store.js';
+import {
+  addEvent,
+  closeTrouble,
+  eventsAfter,
+  EventStore,
+  readEventState,
+  type EventState,
+} from '../events/event-store.js';
 import { HardwareWatch } from '../events/hardware-watch.js';
 import { withHardware } from '../events/hardware.js';
 import { skipEarlierJobs } from '../events/job-events.js';
@@ -77,7 +85,7 @@ export class EventService {
       repeatEvery(systemClock, WATCH_INTERVAL_MS, () => this.#retry()),
     );
     this.#opening = this.#open();
-await this.#opening;
+    await this.#opening;
   }
 
   /** The report of a crash may hold the lock for a while. `#watch` then tries again. */
@@ -88,11 +96,18 @@ await this.#opening;
     const { state } = store;
     const now = systemClock.now().seconds;
     if (state.running) addEvent(state, now, { kind: 'unclean-stop', severity: 'warning', message: UNCLEAN_STOP });
-    if (this.#lasting) closeTrouble(state, now, DAEMON_TROUBLE, { kind: 'daemon-running', message: 'The pool runs again.' });
+    if (this.#lasting) {
+      closeTrouble(state, now, DAEMON_TROUBLE, { kind: 'daemon-running', message: 'The pool runs again.' });
+    }
     // After a crash of its own, this node may have missed the end of a job.
     if (this.#options.cluster !== undefined && !state.running) skipEarlierJobs(state, pool.jobs.all());
     state.running = this.#lasting;
-    const hardware = new HardwareWatch({ state, diskSet: pool.diskSet, asksSmart: this.#lasting, signal: this.#stopping.signal });
+    const hardware = new HardwareWatch({
+      state,
+      diskSet: pool.diskSet,
+      asksSmart: this.#lasting,
+      signal: this.#stopping.signal,
+    });
     const dispatcher = new Dispatcher({
       folders,
       pool: definition,
@@ -120,7 +135,10 @@ await this.#opening;
       [...this.#damage],
       readOnlyReason,
       this.#options.cluster?.outages(),
-      Object.values(store.state.hardware).flatMap((each) => [...(each.smart === 'failing' ? [each.smart] : []), ...smartFindings(each)]),
+      Object.values(store.state.hardware).flatMap((each) => [
+        ...(each.smart === 'failing' ? [each.smart] : []),
+        ...smartFindings(each),
+      ]),
     ]);
   }
 
@@ -128,9 +146,9 @@ await this.#opening;
     // On a slow system disk the first attempt may still be running.
     await this.#opening;
     if (this.#parts === undefined) {
-this.#opening = this.#open();
-await this.#opening;
-}
+      this.#opening = this.#open();
+      await this.#opening;
+    }
     const parts = this.#parts;
     if (parts === undefined || this.#stopped !== undefined) return;
     parts.hardware.refresh();
@@ -161,7 +179,9 @@ await this.#opening;
     const notes = [
       ...disks.flatMap(smartWarnings),
       ...failureNotes(store.state, dispatcher.receivers),
-      ...(dispatcher.failure === undefined ? [] : [`The alert receivers cannot be read: ${dispatcher.failure.message}.`]),
+      ...(dispatcher.failure === undefined
+        ? []
+        : [`The alert receivers cannot be read: ${dispatcher.failure.message}.`]),
       ...(store.failure === undefined ? [] : [`The event history cannot be saved: ${store.failure.message}.`]),
     ];
     return { ...status, disks, messages: [...status.messages, ...notes] };
@@ -182,8 +202,9 @@ await this.#opening;
     const receivers = chooseReceivers(await readReceivers(folders, definition.name), id);
     const results = await sendTest(receivers, definition, (await this.#state()).health, this.#stopping.signal);
     const store = this.#stopped === undefined ? this.#parts?.store : undefined;
-    for (const [at, receiver] of receivers.entries())
+    for (const [at, receiver] of receivers.entries()) {
       if (store !== undefined) recordTest(store.state, receiver, results[at]?.error ?? null, systemClock.now().seconds);
+    }
     await store?.save();
     return results;
   }
@@ -192,14 +213,16 @@ await this.#opening;
   async receivers(): Promise<(ReceiverReport & DeliveryReport)[]> {
     const { folders, definition, cluster } = this.#options;
     const state = await this.#state();
-const all = [...(await readReceivers(folders, definition.name)), ...(cluster?.receivers() ?? [])];
+    const all = [...(await readReceivers(folders, definition.name)), ...(cluster?.receivers() ?? [])];
     return all.map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
   }
 
-  /** The pool must stay open until this resolves. What is not delivered within STOP_GRACE_MS is left to the next daemon. */
+  /**
+   * The pool must stay open until this resolves. What is not delivered within STOP_GRACE_MS is left to the next daemon.
+   */
   stop(): Promise<void> {
     this.#stopped ??= this.#stop();
-return this.#stopped;
+    return this.#stopped;
   }
 
   async #stop(): Promise<void> {
@@ -216,10 +239,15 @@ return this.#stopped;
     await parts.store.close();
   }
 
-  /** A command may close the pool as soon as its job has ended, so the outcome is recorded here, unless a slow disk would delay that. */
+  /**
+   * A command may close the pool as soon as its job has ended, so the outcome is recorded here, unless a slow disk
+   * would delay that.
+   */
   async #finish(parts: Components): Promise<void> {
     const isSlow = this.#options.pool.diskSet.members().some(({ state }) => state === 'suspect');
-    if (!isSlow && (this.#signsNow(parts) !== this.#signs || parts.tracker.dueMs < Infinity)) await this.#observe(parts, true);
+    if (!isSlow && (this.#signsNow(parts) !== this.#signs || parts.tracker.dueMs < Infinity)) {
+      await this.#observe(parts, true);
+    }
     await new Promise<void>((resolve) => {
       const cancel = systemClock.after(STOP_GRACE_MS, resolve);
       void parts.dispatcher.idle().then(cancel).then(resolve);

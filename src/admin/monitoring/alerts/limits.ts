@@ -10,7 +10,10 @@ export const TARGET_CHARACTERS_MAX = 2048;
 export const DELIVERY_TIMEOUT_MS = 30_000;
 /** The pause after a failure. It doubles with each further one. */
 export const BACKOFF = { firstMs: 2000, maxMs: 5 * 60_000 };
-/** An event that is this old is dropped at its next failure, so that it cannot block the later ones for ever. It spans a weekend. */
+/**
+ * An event that is this old is dropped at its next failure, so that it cannot block the later ones for ever. It spans a
+ * weekend.
+ */
 export const GIVE_UP_SECONDS = 3 * DAY_SECONDS;
 /** The status mentions a receiver after this many failures in a row. */
 export const FAILURES_SHOWN_MIN = 3;

@@ -1,6 +1,7 @@
 /**
- * The receivers of a pool's alerts. They are in a file beside the pool's definition, which only its owner can read, because URLs and
- * passwords are secrets. The command changes the file, and the daemon reads it before it delivers. No message may quote its content.
+ * The receivers of a pool's alerts. They are in a file beside the pool's definition, which only its owner can read,
+ * because URLs and passwords are secrets. The command changes the file, and the daemon reads it before it delivers. No
+ * message may quote its content.
  */
 import { readFile } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
@@ -46,7 +47,10 @@ const receiverSchema = v.object({
   addedAt: integer(0),
 });
 
-/** A `shared` receiver belongs to a whole cluster, which keeps a list of the same form in etcd and numbers it separately. */
+/**
+ * A `shared` receiver belongs to a whole cluster, which keeps a list of the same form in etcd and numbers it
+ * separately.
+ */
 export type Receiver = v.InferOutput<typeof receiverSchema> & { readonly shared?: true };
 
 export const receiverListSchema = v.object({
@@ -81,9 +85,16 @@ export const isOwnMachine = (host: string): boolean => isLoopbackHost(host.inclu
 
 function smtpFault({ host, security, user, password, from }: SmtpServer): string | undefined {
   if ((user === undefined) !== (password === undefined)) return 'an SMTP account needs both a user and a password';
-  if ([user, password].some((each) => each === '' || (each?.length ?? 0) > SMTP_SECRET_CHARACTERS_MAX || /\p{Cc}/u.test(each ?? '')))
+  if (
+    [user, password].some(
+      (each) => each === '' || (each?.length ?? 0) > SMTP_SECRET_CHARACTERS_MAX || /\p{Cc}/u.test(each ?? ''),
+    )
+  ) {
     return `the user and the password must each be one line of 1 to ${SMTP_SECRET_CHARACTERS_MAX} characters`;
-  if (password !== undefined && security === 'none' && !isOwnMachine(host)) return 'a password is not sent to another machine without TLS';
+  }
+  if (password !== undefined && security === 'none' && !isOwnMachine(host)) {
+    return 'a password is not sent to another machine without TLS';
+  }
   return from === undefined || ADDRESS.test(from) ? undefined : 'the sender is not one mail address';
 }
 
@@ -94,7 +105,9 @@ function faultOf({ type, target, smtp }: Target): string | undefined {
   if (printable(target) !== target) return 'the receiver contains a control character';
   if (type === 'mail' && !ADDRESS.test(target)) return 'this is not one mail address, such as root or ops@example.org';
   if (smtp !== undefined) return type === 'mail' ? smtpFault(smtp) : 'only mail goes through an SMTP server';
-  if (type === 'webhook' && !isWebUrl(target)) return 'the webhook is not a valid URL that begins with http:// or https://';
+  if (type === 'webhook' && !isWebUrl(target)) {
+    return 'the webhook is not a valid URL that begins with http:// or https://';
+  }
   return type === 'command' && !isAbsolute(target) ? 'the path of the command is not absolute' : undefined;
 }
 
@@ -132,7 +145,10 @@ export async function readReceiverList(folders: Folders, pool: string): Promise<
     return v.parse(receiverListSchema, JSON.parse(json));
   } catch (error) {
     crashOnBug(error);
-    throw new OperatingError('EINVAL', 'the list of alert receivers is damaged', { path, hint: 'Remove it, and add the receivers again.' });
+    throw new OperatingError('EINVAL', 'the list of alert receivers is damaged', {
+      path,
+      hint: 'Remove it, and add the receivers again.',
+    });
   }
 }
 
@@ -153,7 +169,8 @@ export function changeReceivers<T>(folders: Folders, pool: string, edit: (list: 
   });
 }
 
-const isSame = (a: Target, b: Target): boolean => a.type === b.type && a.target === b.target && shownTarget(a) === shownTarget(b);
+const isSame = (a: Target, b: Target): boolean =>
+  a.type === b.type && a.target === b.target && shownTarget(a) === shownTarget(b);
 
 /** Takes over the list of another machine. The receivers that this one has besides get new ids. */
 export function restoreReceivers(folders: Folders, pool: string, { lastId, receivers }: ReceiverList): Promise<void> {
@@ -169,11 +186,16 @@ export function adding(wanted: Omit<Receiver, 'id'>): ReceiverEdit {
   checkTarget(wanted);
   return (list) => {
     const same = list.receivers.find((each) => isSame(each, wanted));
-    if (same !== undefined)
-      throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, { hint: 'To change it, remove it first.' });
-    if (list.receivers.length >= RECEIVERS_MAX) throw new OperatingError('EINVAL', `a pool can have at most ${RECEIVERS_MAX} receivers`);
+    if (same !== undefined) {
+      throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, {
+        hint: 'To change it, remove it first.',
+      });
+    }
+    if (list.receivers.length >= RECEIVERS_MAX) {
+      throw new OperatingError('EINVAL', `a pool can have at most ${RECEIVERS_MAX} receivers`);
+    }
     list.lastId++;
-const receiver = { id: list.lastId, ...wanted };
+    const receiver = { id: list.lastId, ...wanted };
     list.receivers.push(receiver);
     return receiver;
   };
@@ -182,7 +204,9 @@ const receiver = { id: list.lastId, ...wanted };
 function findReceiver(receivers: readonly Receiver[], id: number): Receiver {
   const found = receivers.find((receiver) => receiver.id === id);
   if (found !== undefined) return found;
-  throw new OperatingError('ENOENT', `there is no receiver ${id}`, { hint: '"ostraka alert list" shows the receivers.' });
+  throw new OperatingError('ENOENT', `there is no receiver ${id}`, {
+    hint: '"ostraka alert list" shows the receivers.',
+  });
 }
 
 /** The edit fails with ENOENT if there is no such receiver. */
@@ -196,8 +220,11 @@ export function removing(id: number): ReceiverEdit {
 
 /** Returns one receiver, or without an id all of them. @throws OperatingError ENOENT if that is none */
 export function chooseReceivers(all: readonly Receiver[], id: number | undefined): readonly Receiver[] {
-  if (all.length === 0)
-    throw new OperatingError('ENOENT', 'the pool has no alert receivers', { hint: 'Add one with "ostraka alert add".' });
+  if (all.length === 0) {
+    throw new OperatingError('ENOENT', 'the pool has no alert receivers', {
+      hint: 'Add one with "ostraka alert add".',
+    });
+  }
   return id === undefined ? all : [findReceiver(all, id)];
 }
 

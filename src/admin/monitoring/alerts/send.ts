@@ -1,4 +1,7 @@
-/** Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/guides/monitoring.md has the formats. */
+/**
+ * Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/guides/monitoring.md has
+ * the formats.
+ */
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
 import { systemClock } from '../../../base/async/clock.js';
@@ -62,18 +65,30 @@ function sendmailInput({ to, subject, date, text }: Mail): string {
 function webhookRequest(format: Receiver['format'], alert: Alert): { headers: Record<string, string>; body: string } {
   const { title, message, severity, resolves } = alert;
   if (format === 'ntfy') {
-    const marks = { Priority: NTFY_PRIORITIES[severity], Tags: resolves === null ? NTFY_TAGS[severity] : 'white_check_mark' };
+    const marks = {
+      Priority: NTFY_PRIORITIES[severity],
+      Tags: resolves === null ? NTFY_TAGS[severity] : 'white_check_mark',
+    };
     return { headers: { 'Content-Type': 'text/plain; charset=utf-8', Title: title, ...marks }, body: message };
   }
   // Slack takes these three characters for links and mentions.
   const text = `${title}\n${message}`.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
-  return { headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(format === 'slack' ? { text } : { ...alert, text }) };
+  return {
+    headers: { 'Content-Type': 'application/json' },
+    body: JSON.stringify(format === 'slack' ? { text } : { ...alert, text }),
+  };
 }
 
 async function post({ target, format }: Receiver, alert: Alert, signal: AbortSignal): Promise<void> {
   const http = new (await import('../../../base/net/http.js')).HttpClient(new URL(target));
   const { headers, body } = webhookRequest(format, alert);
-  const request = { method: 'POST', headers: { ...headers, 'User-Agent': 'Ostraka' }, body, signal, limitMs: DELIVERY_TIMEOUT_MS };
+  const request = {
+    method: 'POST',
+    headers: { ...headers, 'User-Agent': 'Ostraka' },
+    body,
+    signal,
+    limitMs: DELIVERY_TIMEOUT_MS,
+  };
   const { statusCode: status = 0 } = await http.send(request).finally(() => http.close());
   // The body of the answer is not shown, because it may repeat the URL.
   if (status < 200 || status > 299) throw new OperatingError('EIO', `it answered with HTTP status ${status}`);
@@ -82,8 +97,12 @@ async function post({ target, format }: Receiver, alert: Alert, signal: AbortSig
 async function run(words: readonly string[], options: Omit<HelperOptions, 'timeoutMs'>): Promise<void> {
   const { status, errors } = await runHelper(words, { ...options, timeoutMs: DELIVERY_TIMEOUT_MS });
   if (status === 0) return;
-  if (status === NOT_FOUND_STATUS && words[0] === 'sendmail')
-    throw new OperatingError('ENOENT', 'sendmail is not installed. Name an SMTP server, or install a relay such as postfix or msmtp-mta');
+  if (status === NOT_FOUND_STATUS && words[0] === 'sendmail') {
+    throw new OperatingError(
+      'ENOENT',
+      'sendmail is not installed. Name an SMTP server, or install a relay such as postfix or msmtp-mta',
+    );
+  }
   const ending = typeof status === 'string' ? `was killed by ${status}` : `exited with status ${status}`;
   throw new OperatingError('EIO', `it ${ending}${errors === '' ? '' : `: ${printable(errors)}`}`);
 }
@@ -104,14 +123,24 @@ function environmentOf(alert: Alert): Record<string, string> {
 }
 
 /** Resolves with the reason for a failure, or with null once the receiver has accepted the event. */
-export async function send(receiver: Receiver, pool: PoolIdentity, event: EventReport, signal: AbortSignal): Promise<string | null> {
+export async function send(
+  receiver: Receiver,
+  pool: PoolIdentity,
+  event: EventReport,
+  signal: AbortSignal,
+): Promise<string | null> {
   const { type, target, smtp } = receiver;
   const alert = alertOf(pool, event);
   try {
-    if (type === 'webhook') await post(receiver, alert, signal);
-    else if (smtp !== undefined) await (await import('./smtp.js')).sendBySmtp(smtp, mailOf(target, alert), signal);
-    else if (type === 'mail') await run(['sendmail', '-i', '--', target], { input: sendmailInput(mailOf(target, alert)), signal });
-    else await run([target], { input: `${JSON.stringify(alert)}\n`, environment: environmentOf(alert), signal });
+    if (type === 'webhook') {
+      await post(receiver, alert, signal);
+    } else if (smtp !== undefined) {
+      await (await import('./smtp.js')).sendBySmtp(smtp, mailOf(target, alert), signal);
+    } else if (type === 'mail') {
+      await run(['sendmail', '-i', '--', target], { input: sendmailInput(mailOf(target, alert)), signal });
+    } else {
+      await run([target], { input: `${JSON.stringify(alert)}\n`, environment: environmentOf(alert), signal });
+    }
     return null;
   } catch (error) {
     return asOperatingError(error).message;
@@ -119,7 +148,12 @@ export async function send(receiver: Receiver, pool: PoolIdentity, event: EventR
 }
 
 /** Sends a test message to the receivers, once. It is not part of the history. */
-export function sendTest(receivers: readonly Receiver[], pool: PoolIdentity, health: string, signal: AbortSignal): Promise<AlertTest[]> {
+export function sendTest(
+  receivers: readonly Receiver[],
+  pool: PoolIdentity,
+  health: string,
+  signal: AbortSignal,
+): Promise<AlertTest[]> {
   const message = `This is a test. The alerts of pool ${pool.name} reach you.`;
   const event = {
     id: 0,

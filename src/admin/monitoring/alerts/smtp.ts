@@ -24,7 +24,11 @@ export async function sendBySmtp(server: SmtpServer, mail: Mail, signal: AbortSi
   const addresses = { from: { name: 'Ostraka', address: from }, to: { name: '', address: mail.to } };
   const message = await new MailComposer({ ...mail, ...addresses, headers }).compile().build();
   const connection = new SMTPConnection({
-    host, port, secure: security === 'tls', requireTLS: security === 'starttls', ignoreTLS: security === 'none',
+    host,
+    port,
+    secure: security === 'tls',
+    requireTLS: security === 'starttls',
+    ignoreTLS: security === 'none',
     tls: security === 'none' ? undefined : { secureContext: trustOf(), ...identityOf(host) },
   });
   let cleanUp = (): void => undefined;
@@ -43,8 +47,12 @@ export async function sendBySmtp(server: SmtpServer, mail: Mail, signal: AbortSi
     if (signal.aborted) return abort();
     signal.addEventListener('abort', abort);
     const send = (): void => connection.send({ from, to: [mail.to] }, message, unlessFailed(resolve));
-    connection.on('error', (error: Error) => fail(error.message)).on('end', () => fail('the mail server closed the connection'));
-    connection.connect(unlessFailed(user === undefined ? send : () => connection.login({ user, pass: password }, unlessFailed(send))));
+    connection
+      .on('error', (error: Error) => fail(error.message))
+      .on('end', () => fail('the mail server closed the connection'));
+    connection.connect(
+      unlessFailed(user === undefined ? send : () => connection.login({ user, pass: password }, unlessFailed(send))),
+    );
   }).finally(() => {
     cleanUp();
     connection.close();

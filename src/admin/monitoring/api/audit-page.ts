@@ -14,7 +14,10 @@ export const auditSearchFields = {
     }),
     {},
   ),
-  from: about('The `next` of an earlier answer. Without it, the search begins with the newest line.', v.optional(auditPositionsSchema)),
+  from: about(
+    'The `next` of an earlier answer. Without it, the search begins with the newest line.',
+    v.optional(auditPositionsSchema),
+  ),
 };
 
 /** A page may be short or empty although older lines match, because one request reads only a part of the log. */

@@ -3,14 +3,20 @@ import type { StatusReport } from './status-report.js';
 
 type Backups = StatusReport['backups'];
 
-/** @param all the backups of each partition, unless it has not told them. Returns a sentence for each partition with a gap. */
+/**
+ * @param all the backups of each partition, unless it has not told them. Returns a sentence for each partition with a
+ * gap.
+ */
 export function backupGaps(cluster: string, all: readonly Backups[]): (string | undefined)[] {
   const complete = all.flatMap((backups) => backups ?? []).filter(({ path }) => path === '/');
   return all.map((own) => {
     if (!own || complete.length === 0) return undefined;
-    const left = complete.find(({ cluster_target: whole }) => whole !== undefined && !own.some((each) => each.cluster_target === whole));
-    if (left !== undefined)
+    const left = complete.find(
+      ({ cluster_target: whole }) => whole !== undefined && !own.some((each) => each.cluster_target === whole),
+    );
+    if (left !== undefined) {
       return `This partition has no backup at ${left.cluster_target}, so a restore from there lacks its changes. Repeat "ostraka backup add ${cluster} ${left.name}" with --all --replace.`;
+    }
     if (own.some(({ path }) => path === '/')) return undefined;
     return `This partition has no backup, although others have one. "ostraka backup add ${cluster} NAME --all" covers all.`;
   });

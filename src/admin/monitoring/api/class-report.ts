@@ -23,8 +23,14 @@ export const survivalDetailsSchema = v.object({
     flag,
   ),
   counting: about('The blobs are being counted, and the figures may rise afterwards.', flag),
-  zones_may_fail: about('How many more zones can fail without loss of data, or null if no disk has a zone.', v.nullable(count)),
-  on_one_device: about('All disks are on one device. The figures then count directories, and none covers the loss of that device.', flag),
+  zones_may_fail: about(
+    'How many more zones can fail without loss of data, or null if no disk has a zone.',
+    v.nullable(count),
+  ),
+  on_one_device: about(
+    'All disks are on one device. The figures then count directories, and none covers the loss of that device.',
+    flag,
+  ),
   index_group: about('The group of disks that was chosen for the voters.', v.optional(text)),
 });
 export type SurvivalDetails = Infer<typeof survivalDetailsSchema>;
@@ -34,7 +40,10 @@ export const classReportSchema = v.object({
   ...classDescriptionSchema.entries,
   ...survivalSchema.entries,
   disks: about('The number of disks that take its new blobs.', count),
-  stored_bytes: about('The size of its blobs, before redundancy. It is null before the first count.', v.nullable(count)),
+  stored_bytes: about(
+    'The size of its blobs, before redundancy. It is null before the first count.',
+    v.nullable(count),
+  ),
   free_bytes: about('Classes that share disks share this space too.', count),
 });
 export type ClassReport = Infer<typeof classReportSchema>;
@@ -42,6 +51,9 @@ export type ClassReport = Infer<typeof classReportSchema>;
 export const awaitingReportSchema = v.object({
   files: count,
   bytes: about('Data that files share counts once for each.', count),
-  complete: about('False if there is more: the queue is too long to count, or the search for such data is still running.', flag),
+  complete: about(
+    'False if there is more: the queue is too long to count, or the search for such data is still running.',
+    flag,
+  ),
 });
 export type AwaitingReport = Infer<typeof awaitingReportSchema>;

@@ -24,7 +24,10 @@ export const nodeReportSchema = v.object({
   endpoint: about("The URL of the node's S3 server.", v.nullable(text)),
   leads: v.array(count),
   up_to_date: about('The partitions that the node leads or could take over at once.', v.array(count)),
-  halted: about('After a rollback of etcd: the node runs, and the stores have everything that its replicas hold.', flag),
+  halted: about(
+    'After a rollback of etcd: the node runs, and the stores have everything that its replicas hold.',
+    flag,
+  ),
 });
 export type NodeReport = Infer<typeof nodeReportSchema>;
 
@@ -49,7 +52,12 @@ export const partitionReportSchema = v.object({
 });
 export type PartitionReport = Infer<typeof partitionReportSchema>;
 
-export const hostDiskSchema = v.object({ path: text, state: text, size_bytes: v.nullable(count), used_bytes: v.nullable(count) });
+export const hostDiskSchema = v.object({
+  path: text,
+  state: text,
+  size_bytes: v.nullable(count),
+  used_bytes: v.nullable(count),
+});
 
 const hostReportSchema = v.object({
   name: text,

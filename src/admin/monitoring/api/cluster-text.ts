@@ -19,7 +19,9 @@ export function clusterProblems({
     ...offline.map((node) => `Node "${node}" is offline.`),
     ...full.map((node) => `The system disk of node "${node}" is full or read-only.`),
     ...hosts.map(({ host, message }) => `Host "${host}": ${message}`),
-    ...partitions.flatMap(({ pool, lagging_nodes: lagging }) => lagging.map((node) => `${pool}: The replica on node "${node}" is behind.`)),
+    ...partitions.flatMap(({ pool, lagging_nodes: lagging }) =>
+      lagging.map((node) => `${pool}: The replica on node "${node}" is behind.`),
+    ),
     ...partitions.flatMap(({ pool, error, problems }) =>
       error === null ? problems.map(({ message }) => `${pool}: ${message}`) : [`${pool} gave no answer: ${error}.`],
     ),

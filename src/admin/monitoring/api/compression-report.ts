@@ -6,7 +6,10 @@ import type { BlobTotals } from '../../../engine/durability/survey/survey.js';
 
 export const compressionReportSchema = v.object({
   setting: about("The pool's setting. A storage class may have another.", text),
-  compressed_blobs: about('This field and the following ones are null until the blobs have been counted.', v.nullable(count)),
+  compressed_blobs: about(
+    'This field and the following ones are null until the blobs have been counted.',
+    v.nullable(count),
+  ),
   content_bytes: about('The content of all blobs, compressed or not.', v.nullable(count)),
   stored_bytes: about('The size of the same blobs as they are stored, without parity.', v.nullable(count)),
   ratio: v.nullable(decimal),

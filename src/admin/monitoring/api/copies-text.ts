@@ -1,4 +1,7 @@
-/** Words the state of backups and mirrors. The command, the console and the alerts share this file, so it needs nothing of Node. */
+/**
+ * Words the state of backups and mirrors. The command, the console and the alerts share this file, so it needs nothing
+ * of Node.
+ */
 import { formatBytes, formatDuration } from '../../../base/values/readable.js';
 import type { BackupReport, MirrorReport, TransferProgress } from '../../../copies/backup/backup-report.js';
 import { damageRemedy, damageText } from '../../../copies/backup/damage-text.js';
@@ -20,33 +23,52 @@ export function progressText({
   return [
     step,
     ...(fraction === null ? [] : [`${Math.floor(fraction * 100)}%`]),
-    ...(total !== null && total > 0 ? [`${formatBytes(done)} of ${formatBytes(total)}`] : done > 0 ? [formatBytes(done)] : []),
+    ...(total !== null && total > 0
+      ? [`${formatBytes(done)} of ${formatBytes(total)}`]
+      : done > 0
+        ? [formatBytes(done)]
+        : []),
     ...(left === null ? [] : [`${spanText(left)} left`]),
     ...(retrying === undefined ? [] : [`trying again, because ${retrying}`]),
   ].join(', ');
 }
 
 /** @param now seconds since 1970 */
-export function overdueText({ name, last_good: good, created_at: created, every_seconds: every }: BackupReport, now: number): string {
+export function overdueText(
+  { name, last_good: good, created_at: created, every_seconds: every }: BackupReport,
+  now: number,
+): string {
   const age =
-    good === null ? `it has no good copy after ${spanText(now - created)}` : `its last good copy is ${spanText(now - good.at)} old`;
+    good === null
+      ? `it has no good copy after ${spanText(now - created)}`
+      : `its last good copy is ${spanText(now - good.at)} old`;
   return `Backup "${name}" is overdue: ${age}, and it should run every ${spanText(every ?? 0)}.`;
 }
 
 export function damagedText(backup: BackupReport, pool: string): string | undefined {
-  return !backup.damage ? undefined : `Backup "${backup.name}" is damaged: ${damageText(backup.damage)}. ${damageRemedy(backup, pool)}`;
+  return !backup.damage
+    ? undefined
+    : `Backup "${backup.name}" is damaged: ${damageText(backup.damage)}. ${damageRemedy(backup, pool)}`;
 }
 
 /** @param isCertain selects the settings that are known to do harm, or those that cannot be read */
 export function riskText({ name, risks = [] }: BackupReport, isCertain: boolean): string | undefined {
   const messages = risks.filter(({ certain }) => certain === isCertain).map(({ message }) => message);
-  return messages.length === 0 ? undefined : `Backup "${name}" ${isCertain ? 'is' : 'may be'} at risk. ${messages.join(' ')}`;
+  return messages.length === 0
+    ? undefined
+    : `Backup "${name}" ${isCertain ? 'is' : 'may be'} at risk. ${messages.join(' ')}`;
 }
 
 export function backupWarnings(backup: BackupReport, pool: string): string[] {
-  return [damagedText(backup, pool), riskText(backup, true), riskText(backup, false)].filter((text) => text !== undefined);
+  return [damagedText(backup, pool), riskText(backup, true), riskText(backup, false)].filter(
+    (text) => text !== undefined,
+  );
 }
 
 export function transferText({ transfer }: MirrorReport): string | undefined {
-  return transfer === null ? undefined : transfer === 'applying' ? 'applying received changes' : 'a transfer is running or can be resumed';
+  return transfer === null
+    ? undefined
+    : transfer === 'applying'
+      ? 'applying received changes'
+      : 'a transfer is running or can be resumed';
 }

@@ -4,8 +4,10 @@ import type { DedupResult } from '../../../engine/durability/space/dedup.js';
 
 export function dedupSentences({ dryRun, readBytes, freedBytes, leftBytes, savedBytes }: DedupResult): string[] {
   const read = formatBytes(readBytes);
-const freed = freedBytes > 0 ? formatBytes(freedBytes) : 'nothing';
-  const outcome = dryRun ? `The dry run read ${read}. Dedup would free ${freed}.` : `Dedup read ${read} and freed ${freed}.`;
+  const freed = freedBytes > 0 ? formatBytes(freedBytes) : 'nothing';
+  const outcome = dryRun
+    ? `The dry run read ${read}. Dedup would free ${freed}.`
+    : `Dedup read ${read} and freed ${freed}.`;
   return [
     readBytes + freedBytes + leftBytes === 0 ? 'Dedup found no new data.' : outcome,
     ...(leftBytes > 0 ? [`${formatBytes(leftBytes)} is left for a later run.`] : []),

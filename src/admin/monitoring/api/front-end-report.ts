@@ -32,7 +32,10 @@ export const frontEndReportSchema = v.object({
   refused_replies: about('The replies and notifications that the kernel refused. Each one is a bug.', count),
   refused_notifications: count,
   operations: v.array(operationReportSchema),
-  loop_delay: about('The durations of event-loop ticks. A request that arrives during a tick waits for its end.', durationsReportSchema),
+  loop_delay: about(
+    'The durations of event-loop ticks. A request that arrives during a tick waits for its end.',
+    durationsReportSchema,
+  ),
   /** The ticks longer than 20 ms. `own` counts those spent working rather than waiting for a processor. */
   loop_stalls: v.optional(v.object({ count, own: count })),
 });

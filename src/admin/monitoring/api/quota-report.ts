@@ -16,7 +16,10 @@ export const usageFields = {
 export const quotaUsageSchema = v.object({
   kind: v.picklist(QUOTA_KINDS),
   name: about('The name of a bucket or an S3 user, a uid, a gid, or the inode number of a directory.', text),
-  id: about('Stands for the name in the metrics: the uid, the gid, the inode number of a directory, or a serial number.', count),
+  id: about(
+    'Stands for the name in the metrics: the uid, the gid, the inode number of a directory, or a serial number.',
+    count,
+  ),
   state: about(
     '`counting`: existing files are still being counted. `partial`: the partitions of a cluster have different limits, so set them again.',
     v.picklist(['active', 'counting', 'partial']),

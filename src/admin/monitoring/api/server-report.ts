@@ -8,8 +8,14 @@ import type { S3Server } from '../../../frontend/s3/api/server.js';
 import type { UploadTotals } from '../../../engine/namespace/api/object-store.js';
 
 export const websiteServerReportSchema = v.object({
-  url: about('The address that the server listens on, with the real port. Null while no server runs.', v.nullable(text)),
-  sites: about('The URL of a website, with BUCKET for the name of its bucket. Null while no server runs.', v.nullable(text)),
+  url: about(
+    'The address that the server listens on, with the real port. Null while no server runs.',
+    v.nullable(text),
+  ),
+  sites: about(
+    'The URL of a website, with BUCKET for the name of its bucket. Null while no server runs.',
+    v.nullable(text),
+  ),
   error: about('Why the server could not start. The daemon keeps trying.', v.nullable(text)),
   listen: text,
   cert: v.nullable(text),
@@ -19,7 +25,11 @@ export const websiteServerReportSchema = v.object({
 export type WebsiteServerReport = Infer<typeof websiteServerReportSchema>;
 
 /** Returns null if websites are not enabled. */
-export function websiteServerReport(settings: WebsiteSettings | undefined, url?: string, error?: string): WebsiteServerReport | null {
+export function websiteServerReport(
+  settings: WebsiteSettings | undefined,
+  url?: string,
+  error?: string,
+): WebsiteServerReport | null {
   if (settings === undefined) return null;
   const { tls, domain } = settings;
   return {
@@ -103,8 +113,8 @@ export type UploadsSummary = Infer<typeof uploadsSummarySchema>;
 
 export function summariseUploads(buckets: Iterable<UploadTotals | undefined>): UploadsSummary {
   let uploads = 0;
-let bytes = 0;
-let oldestMs = Infinity;
+  let bytes = 0;
+  let oldestMs = Infinity;
   for (const totals of buckets) {
     uploads += totals?.count ?? 0;
     bytes += totals?.bytes ?? 0;
@@ -126,7 +136,11 @@ export const consoleReportSchema = v.object({
 export type ConsoleReport = Infer<typeof consoleReportSchema>;
 
 /** Returns null if the console is not enabled. */
-export function consoleReport(settings: ConsoleSettings | undefined, url?: string, error?: string): ConsoleReport | null {
+export function consoleReport(
+  settings: ConsoleSettings | undefined,
+  url?: string,
+  error?: string,
+): ConsoleReport | null {
   if (settings === undefined) return null;
   const { tls, domains = [], trustedProxies = [], metricsTokenSha256 } = settings;
   return {

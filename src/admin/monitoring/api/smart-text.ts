@@ -47,17 +47,25 @@ export const SMART_MEASURES: readonly SmartMeasure[] = [
 ];
 
 /** Returns undefined if the reading is unknown. @param reported an alert about it is open */
-export function isAlarming({ field }: SmartMeasure, readings: SmartReadings | undefined, reported = false): boolean | undefined {
+export function isAlarming(
+  { field }: SmartMeasure,
+  readings: SmartReadings | undefined,
+  reported = false,
+): boolean | undefined {
   const value = readings?.[field] ?? null;
   if (readings === undefined || value === null) return undefined;
-  if (field === 'temperature_celsius') return value >= (readings.temperature_limit_celsius ?? Infinity) - (reported ? COOLING_CELSIUS : 0);
+  if (field === 'temperature_celsius') {
+    return value >= (readings.temperature_limit_celsius ?? Infinity) - (reported ? COOLING_CELSIUS : 0);
+  }
   return value >= (field === 'wear_percent' ? WEAR_PERCENT_WARNED : 1);
 }
 
 /** Returns the readings that need attention, such as "480 pending sectors". */
 export function smartFindings(hardware: DiskHardware | null | undefined): string[] {
   const readings = hardware?.readings;
-  return SMART_MEASURES.filter((measure) => isAlarming(measure, readings)).map(({ field, text }) => text(readings?.[field] ?? 0));
+  return SMART_MEASURES.filter((measure) => isAlarming(measure, readings)).map(({ field, text }) =>
+    text(readings?.[field] ?? 0),
+  );
 }
 
 /** Firmware lets a disk with hundreds of unreadable sectors pass, so its verdict alone is not shown. */

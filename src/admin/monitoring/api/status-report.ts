@@ -1,6 +1,6 @@
 /**
- * The status that `ostraka status --json` prints. The daemon fills it in for an open pool, and the superblocks provide it for a closed one.
- * The field names are stable, because scripts depend on them.
+ * The status that `ostraka status --json` prints. The daemon fills it in for an open pool, and the superblocks provide
+ * it for a closed one. The field names are stable, because scripts depend on them.
  */
 import * as v from 'valibot';
 import { type Infer, about, text, count, flag, decimal, texts } from '../../../base/data/schemas.js';
@@ -22,15 +22,16 @@ import { s3ReportSchema, consoleReportSchema, uploadsSummarySchema } from './ser
 import { spaceReportSchema } from './space-report.js';
 
 /**
- * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the daemon died and left
- * its mount behind, which the next mount removes. served: `ostraka serve` runs the pool without a mount.
+ * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the
+ * daemon died and left its mount behind, which the next mount removes. served: `ostraka serve` runs the pool without a
+ * mount.
  */
 export const poolStateSchema = v.picklist(['mounted', 'served', 'read-only', 'unmounted', 'dead']);
 
 /**
  * good: the pool is open and no problem was found. degraded: redundancy is reduced, or a fault needs attention.
- * endangered: some data is known to be damaged or incomplete, but can be read. failing: writes fail, or some data cannot
- * be read. unknown: the pool is closed and its disks show no problem. `health/verdict.ts` derives it.
+ * endangered: some data is known to be damaged or incomplete, but can be read. failing: writes fail, or some data
+ * cannot be read. unknown: the pool is closed and its disks show no problem. `health/verdict.ts` derives it.
  */
 export const poolHealthSchema = v.picklist(['good', 'degraded', 'endangered', 'failing', 'unknown']);
 export type PoolHealth = Infer<typeof poolHealthSchema>;
@@ -76,14 +77,18 @@ export type ProblemCode = Infer<typeof problemCodeSchema>;
 /** One reason why a pool is not healthy. */
 export const healthProblemSchema = v.object({
   code: problemCodeSchema,
-  health: about('The health that this problem alone would give the pool.', v.picklist(['degraded', 'endangered', 'failing'])),
+  health: about(
+    'The health that this problem alone would give the pool.',
+    v.picklist(['degraded', 'endangered', 'failing']),
+  ),
   message: text,
 });
 export type HealthProblem = Infer<typeof healthProblemSchema>;
 
 /**
- * suspect: in use, but slow or failing at times. failed: declared dead by the operator. draining: its shards are being moved to other
- * disks. healing: it joined or returned in this session, and some blobs still lack shards. src/data/disk/README.md has the diagram.
+ * suspect: in use, but slow or failing at times. failed: declared dead by the operator. draining: its shards are being
+ * moved to other disks. healing: it joined or returned in this session, and some blobs still lack shards.
+ * src/data/disk/README.md has the diagram.
  */
 export const shownDiskStateSchema = v.picklist(['online', 'suspect', 'offline', 'failed', 'draining', 'healing']);
 export type ShownDiskState = Infer<typeof shownDiskStateSchema>;
@@ -118,24 +123,48 @@ export const diskReportSchema = v.object({
   role: v.picklist(['data', 'witness']),
   zone: v.nullable(text),
   group: about("The disk's group, for storage classes. It is absent while the pool is closed.", v.nullish(text)),
-  state: about('While unmounted, online means that the superblock can be read and names this pool.', shownDiskStateSchema),
+  state: about(
+    'While unmounted, online means that the superblock can be read and names this pool.',
+    shownDiskStateSchema,
+  ),
   present: about('Whether the disk can be read now.', flag),
   reason: about('Why it is offline.', v.nullable(text)),
   taken_offline: about('The operator took it offline with `disk offline`.', v.optional(flag)),
-  rebuild: about('Present for a data disk of an open pool that has gone out of use unplanned.', v.optional(rebuildReportSchema)),
+  rebuild: about(
+    'Present for a data disk of an open pool that has gone out of use unplanned.',
+    v.optional(rebuildReportSchema),
+  ),
   voter: about('Whether the disk is a voter.', flag),
-  size_bytes: about("The size of the disk's file system. The used and free bytes also refer to the whole file system.", count),
+  size_bytes: about(
+    "The size of the disk's file system. The used and free bytes also refer to the whole file system.",
+    count,
+  ),
   used_bytes: count,
   free_bytes: count,
-  free_inodes: about('Null if the number is unknown, or the file system has no fixed number of inodes.', v.nullable(count)),
-  shards: about('The shards in use at `counted_at`. Null before the first count, and while the pool is closed.', v.nullable(count)),
+  free_inodes: about(
+    'Null if the number is unknown, or the file system has no fixed number of inodes.',
+    v.nullable(count),
+  ),
+  shards: about(
+    'The shards in use at `counted_at`. Null before the first count, and while the pool is closed.',
+    v.nullable(count),
+  ),
   shard_bytes: v.nullable(count),
   reserve_bytes: about('Space that the pool has allocated for use when the disk is full.', count),
-  /** All other used space: the index's log, replica and backups, space about to be freed, file-system overhead and other programs' files. */
+  /**
+   * All other used space: the index's log, replica and backups, space about to be freed, file-system overhead and other
+   * programs' files.
+   */
   other_bytes: v.nullable(count),
-  level: about('The share, from 0 to 1, that shards take of the space available to them. Rebalance evens it out.', v.nullable(decimal)),
+  level: about(
+    'The share, from 0 to 1, that shards take of the space available to them. Rebalance evens it out.',
+    v.nullable(decimal),
+  ),
   counted_at: about('Seconds since 1970.', v.nullable(count)),
-  errors: about('The I/O errors since the disk joined, or since `disk clear`. It is 0 while the pool is closed.', count),
+  errors: about(
+    'The I/O errors since the disk joined, or since `disk clear`. It is 0 while the pool is closed.',
+    count,
+  ),
   hardware: about('Null unless the disk lies on one known device.', v.nullish(diskHardwareSchema)),
 });
 export type DiskReport = Infer<typeof diskReportSchema>;
@@ -211,7 +240,10 @@ export const countReportSchema = v.object({
   blobs: count,
   endangered_blobs: count,
   out_blobs: about('The blobs that were intact except for shards on offline disks.', count),
-  damaged_rows: about('The blobs whose rows in the index cannot be read. "ostraka check --repair" repairs them.', count),
+  damaged_rows: about(
+    'The blobs whose rows in the index cannot be read. "ostraka check --repair" repairs them.',
+    count,
+  ),
   counted_at: about('Seconds since 1970.', count),
 });
 export type CountReport = Infer<typeof countReportSchema>;
@@ -223,7 +255,10 @@ export const troubleReportSchema = v.object({
 });
 export type TroubleReport = Infer<typeof troubleReportSchema>;
 
-export const scheduleReportSchema = about('How many periods of each kind keep a snapshot.', v.object(v.entriesFromList(PERIODS, count)));
+export const scheduleReportSchema = about(
+  'How many periods of each kind keep a snapshot.',
+  v.object(v.entriesFromList(PERIODS, count)),
+);
 
 /** The part of the status that concerns snapshots. */
 export const snapshotsStatusSchema = v.object({
@@ -236,7 +271,10 @@ export type SnapshotsStatus = Infer<typeof snapshotsStatusSchema>;
 
 const dedupReportSchema = v.object({
   enabled: about('The setting `dedup`.', flag),
-  saved_bytes: about('What all shared data saves, without parity. It is null until a run has finished.', v.nullable(count)),
+  saved_bytes: about(
+    'What all shared data saves, without parity. It is null until a run has finished.',
+    v.nullable(count),
+  ),
   counted_at: about('Seconds since 1970.', v.nullable(count)),
 });
 
@@ -253,10 +291,16 @@ export const statusReportSchema = v.object({
   health: poolHealthSchema,
   problems: about('Why the pool is not healthy, the worst problem first.', v.array(healthProblemSchema)),
   /** It is the least that any storage class, the index and any endangered blob survives now. */
-  disks_may_fail: about('How many more disks can fail without loss of data. It is absent while the pool is closed.', v.optional(count)),
+  disks_may_fail: about(
+    'How many more disks can fail without loss of data. It is absent while the pool is closed.',
+    v.optional(count),
+  ),
   survival: v.optional(survivalDetailsSchema),
   unusable_bytes: about('The space on the disks that no class can fill. Null if that is unknown.', v.nullish(count)),
-  warnings: about("Risks in the pool's layout, such as disks that share a device. They do not affect its health.", texts),
+  warnings: about(
+    "Risks in the pool's layout, such as disks that share a device. They do not affect its health.",
+    texts,
+  ),
   messages: about('The messages of `problems`, followed by notes that do not affect health.', texts),
   code: about('K+M of the class STANDARD. For a closed pool, it is the code that this machine saw last.', text),
   encrypted: v.optional(flag),
@@ -267,16 +311,24 @@ export const statusReportSchema = v.object({
   starting: about('It is present until the daemon has started all its services.', v.optional(flag)),
   disks: v.array(diskReportSchema),
   voters: v.array(voterReportSchema),
-  /** The total space for user data, after redundancy. This and the used and free bytes are 0 while the pool is closed. */
+  /**
+   * The total space for user data, after redundancy. This and the used and free bytes are 0 while the pool is closed.
+   */
   usable_bytes: count,
   used_bytes: count,
-  free_bytes: about('The space for more data. It includes the reclaimable space, because a write waits for that.', count),
+  free_bytes: about(
+    'The space for more data. It includes the reclaimable space, because a write waits for that.',
+    count,
+  ),
   space: about('Divides the usable space. Null while the pool is closed.', v.nullish(spaceReportSchema)),
   compression: about('Null while the pool is closed.', v.nullish(compressionReportSchema)),
   dedup: about('Null while the pool is closed.', v.nullish(dedupReportSchema)),
   endangered_blobs: count,
   last_count: about('Null before the first count, and while the pool is closed.', v.nullable(countReportSchema)),
-  /** The background tasks that failed on their last run and will be retried. They stop on any error rather than risk deleting data. */
+  /**
+   * The background tasks that failed on their last run and will be retried. They stop on any error rather than risk
+   * deleting data.
+   */
   troubles: v.array(troubleReportSchema),
   jobs: about('The jobs that are running or have run. Empty while the pool is closed.', v.array(jobReportSchema)),
   objects: about('The number of inodes.', count),
@@ -293,15 +345,29 @@ export const statusReportSchema = v.object({
     v.nullish(v.array(backupReportSchema)),
   ),
   replicas: v.nullish(v.array(mirrorReportSchema)),
-  targets: about('Where notifications and replication go. It is null while the pool is closed.', v.nullish(v.array(targetReportSchema))),
-  uploads: about('The unfinished multipart uploads. It is absent while the pool is closed.', v.optional(uploadsSummarySchema)),
-  audit: about('The count begins when the daemon starts. Null while the pool is closed.', v.nullish(v.object({ dropped_lines: count }))),
+  targets: about(
+    'Where notifications and replication go. It is null while the pool is closed.',
+    v.nullish(v.array(targetReportSchema)),
+  ),
+  uploads: about(
+    'The unfinished multipart uploads. It is absent while the pool is closed.',
+    v.optional(uploadsSummarySchema),
+  ),
+  audit: about(
+    'The count begins when the daemon starts. Null while the pool is closed.',
+    v.nullish(v.object({ dropped_lines: count })),
+  ),
   /** Present if the pool is a partition of a cluster. `node` is the one that was asked. */
-  cluster: v.optional(v.object({ name: text, partition: count, partitions: count, node: text, leader: v.nullable(text) })),
+  cluster: v.optional(
+    v.object({ name: text, partition: count, partitions: count, node: text, leader: v.nullable(text) }),
+  ),
 });
 export type StatusReport = Infer<typeof statusReportSchema>;
 
-/** Returns the state that is shown for a disk. It combines the operator's decision (failed, draining) with the device's condition. */
+/**
+ * Returns the state that is shown for a disk. It combines the operator's decision (failed, draining) with the device's
+ * condition.
+ */
 export function shownState(device: DiskState, member: MemberState, healing: boolean): ShownDiskState {
   if (member === 'failed') return 'failed';
   if (device === 'offline') return 'offline';
@@ -310,7 +376,10 @@ export function shownState(device: DiskState, member: MemberState, healing: bool
   return healing ? 'healing' : 'online';
 }
 
-/** Words the reason why a disk is offline. The reason is always shown next to the disk's path, so it does not repeat that path. */
+/**
+ * Words the reason why a disk is offline. The reason is always shown next to the disk's path, so it does not repeat
+ * that path.
+ */
 export function reasonWithoutPath(message: string, directory: string): string {
   const named = new RegExp(`( on disk |(?<= )disk |^|(?<= ))${directory.replace(/[^\w/]/g, '\\$&')}(?=$|[ :,])`, 'g');
   return message.replace(named, (_found, before: string) => (before === ' on disk ' ? '' : 'its directory'));
@@ -322,7 +391,9 @@ export function summaryOf({ state, mountpoint, health, disks, messages, s3 }: St
   const how = state === 'read-only' ? 'Read-only' : state === 'served' ? 'Served' : 'Mounted';
   const where = `${how} ${mountpoint === null ? 'without a mount' : `at ${mountpoint}`}`;
   const endpoint = typeof s3?.endpoint === 'string' ? [`S3 is at ${s3.endpoint}.`] : [];
-  return [`${where}: health ${health}, ${there} of ${plural(disks.length, 'disk')}.`, ...endpoint, ...messages].join(' ');
+  return [`${where}: health ${health}, ${there} of ${plural(disks.length, 'disk')}.`, ...endpoint, ...messages].join(
+    ' ',
+  );
 }
 
 /** Adds to a disk's report whether the operator took it offline. */

@@ -30,7 +30,9 @@ export function refusedText({ name, failed, last_refusal: reason }: TargetReport
 export function lacksText({ name, lacks = [] }: TargetReport): string | undefined {
   if (lacks.length === 0) return undefined;
   const clauses = lacks.map((lack) =>
-    lack === 'deletions' ? 'shows no versioning, so it keeps keys that were removed permanently' : `has copies without their ${lack}`,
+    lack === 'deletions'
+      ? 'shows no versioning, so it keeps keys that were removed permanently'
+      : `has copies without their ${lack}`,
   );
   return `Target "${name}" ${clauses.join(', and ')}. Once its bucket and its key allow more, run: ostraka target resync`;
 }
@@ -43,7 +45,9 @@ export function droppedText({ name, kind, dropped }: TargetReport): string {
 
 /** A target that is only behind does not affect the pool's health, because nothing is lost. */
 export function targetNotes(targets: readonly TargetReport[] = []): string[] {
-  return targets.flatMap((target) => [behindText(target), refusedText(target), lacksText(target)]).filter((text) => text !== undefined);
+  return targets
+    .flatMap((target) => [behindText(target), refusedText(target), lacksText(target)])
+    .filter((text) => text !== undefined);
 }
 
 /** "raw/*.jpg", or "raw/* colour=red" */
@@ -54,5 +58,9 @@ export function ruleKeysText(rule: NotificationRule | ReplicationRule): string {
 export function ruleDetailText(rule: NotificationRule | ReplicationRule): string {
   if ('events' in rule) return rule.events.join(', ');
   if (!rule.enabled) return 'disabled';
-  return ['new versions', ...(rule.existing ? ['existing versions'] : []), ...(rule.delete_markers ? ['delete markers'] : [])].join(', ');
+  return [
+    'new versions',
+    ...(rule.existing ? ['existing versions'] : []),
+    ...(rule.delete_markers ? ['delete markers'] : []),
+  ].join(', ');
 }

@@ -59,10 +59,17 @@ function rate({ operations, bytes, ms }: Transfers, seconds: number): Rate {
 function rates(now: Traffic, before: Traffic | null | undefined, seconds: number): Rates {
   const { read, write, sync } = addTraffic(now, before ?? noTraffic(), -1);
   const { operations, operations_per_second, mean_latency_us } = rate(sync, seconds);
-  return { read: rate(read, seconds), write: rate(write, seconds), sync: { operations, operations_per_second, mean_latency_us } };
+  return {
+    read: rate(read, seconds),
+    write: rate(write, seconds),
+    sync: { operations, operations_per_second, mean_latency_us },
+  };
 }
 
-/** Reports the time between two samples. Without an earlier sample of the same session, it reports the time since the start. */
+/**
+ * Reports the time between two samples. Without an earlier sample of the same session, it reports the time since the
+ * start.
+ */
 export function trafficReport(pool: string, now: TrafficSample, previous: TrafficSample | undefined): TrafficReport {
   const before = previous?.session === now.session ? previous : undefined;
   const seconds = (now.elapsed_ms - (before?.elapsed_ms ?? 0)) / 1000;

@@ -15,7 +15,10 @@ export const clusterStatusSchema = v.object({
   cluster: text,
   health: about('The worst health of any partition. It is `failing` if one gave no answer.', poolHealthSchema),
   offline_nodes: about('Each of these makes the health at least `degraded`.', v.array(text)),
-  full_nodes: about('Their system disks are full or read-only. Each makes the health at least `degraded`.', v.array(text)),
+  full_nodes: about(
+    'Their system disks are full or read-only. Each makes the health at least `degraded`.',
+    v.array(text),
+  ),
   host_problems: about(
     'What is wrong with the hosts that `cluster create` and `cluster join` have set up. Each makes the health at least `degraded`.',
     v.optional(v.array(v.object({ host: text, message: text }))),
@@ -30,7 +33,10 @@ export const clusterStatusSchema = v.object({
         v.array(text),
       ),
       health: poolHealthSchema,
-      error: about('Why the partition gave no answer. Its health is then `unknown`, and its figures are null.', v.nullable(text)),
+      error: about(
+        'Why the partition gave no answer. Its health is then `unknown`, and its figures are null.',
+        v.nullable(text),
+      ),
       problems: about('The worst few. The status of the partition has all.', v.array(healthProblemSchema)),
       disks_may_fail: about('How many more stores can fail without loss of data.', v.nullish(count)),
       used_bytes: v.nullable(count),
@@ -76,7 +82,10 @@ const auditCursor = v.record(text, auditPositionsSchema);
 export const clusterAuditFields = {
   partition: onlyPartition,
   filter: auditSearchFields.filter,
-  from: about('The `next` of an earlier answer. It leaves out the nodes that were missing there.', v.optional(auditCursor)),
+  from: about(
+    'The `next` of an earlier answer. It leaves out the nodes that were missing there.',
+    v.optional(auditCursor),
+  ),
 };
 export type ClusterAuditRequest = Infer<v.ObjectSchema<typeof clusterAuditFields, undefined>>;
 

@@ -1,4 +1,7 @@
-/** Records administrative actions. The daemon and the commands that need no daemon both use it, and append to the same files. */
+/**
+ * Records administrative actions. The daemon and the commands that need no daemon both use it, and append to the same
+ * files.
+ */
 import { Buffer } from 'node:buffer';
 import { within } from '../../../base/async/waiting.js';
 import { limitWait, systemRandom, type Clock } from '../../../base/async/clock.js';
@@ -9,7 +12,14 @@ import { printableJson } from '../../../base/printable.js';
 import { snakeCase } from '../../../base/values/snake-case.js';
 import type { Caller } from './caller.js';
 import { FileWriter } from './file-writer.js';
-import { ADMIN_BYTES, DETAIL_BYTES_MAX, DETAIL_LENGTH_MAX, NAME_LENGTH_MAX, SYNC_WAIT_MS, TEXT_LENGTH_MAX } from './limits.js';
+import {
+  ADMIN_BYTES,
+  DETAIL_BYTES_MAX,
+  DETAIL_LENGTH_MAX,
+  NAME_LENGTH_MAX,
+  SYNC_WAIT_MS,
+  TEXT_LENGTH_MAX,
+} from './limits.js';
 import { LineQueue } from './line-queue.js';
 import { bounded, lineText, timeText, type Result } from './line.js';
 
@@ -34,7 +44,12 @@ export interface Failure {
 }
 
 /** Gives an action its id. Nothing is written yet. */
-export function beginAdminAction(clock: Clock, caller: Caller, operation: string, details: Readonly<Record<string, unknown>>): Action {
+export function beginAdminAction(
+  clock: Clock,
+  caller: Caller,
+  operation: string,
+  details: Readonly<Record<string, unknown>>,
+): Action {
   const id = randomIdText(systemRandom, 8);
   return { id, startedMs: clock.monotonicMs(), caller, operation, details: { ...details } };
 }
@@ -52,7 +67,14 @@ export class AdminLog {
     cipher?: MessageCipher,
   ) {
     const limits = { budgetBytes: ADMIN_BYTES, spareBytes: 0 };
-    this.queue = new LineQueue({ kind: 'admin', writer: new FileWriter(folder, 'admin'), clock, cipher, limits: () => limits, failed });
+    this.queue = new LineQueue({
+      kind: 'admin',
+      writer: new FileWriter(folder, 'admin'),
+      clock,
+      cipher,
+      limits: () => limits,
+      failed,
+    });
   }
 
   begin(caller: Caller, operation: string, details: Readonly<Record<string, unknown>> = {}): Action {
@@ -60,7 +82,10 @@ export class AdminLog {
   }
 
   /** Resolves when the line is durable or dropped, or when the system disk has not answered in time. */
-  record({ id, startedMs, caller, operation, details, isRequest = false }: Action, outcome: Result | Failure): Promise<void> {
+  record(
+    { id, startedMs, caller, operation, details, isRequest = false }: Action,
+    outcome: Result | Failure,
+  ): Promise<void> {
     const failure = typeof outcome === 'string' ? undefined : outcome;
     const text = lineText({
       time: timeText(this.clock.now()),
@@ -106,8 +131,13 @@ function plain(value: unknown, depth: number): unknown {
   if (typeof value === 'string') return bounded(value, DETAIL_LENGTH_MAX) ?? '';
   if (typeof value !== 'object' || value === null) return value;
   if (depth === DEPTH_MAX) return '…';
-  if (Array.isArray(value))
-    return value.slice(0, ITEMS_MAX + 1).map((each: unknown, place) => (place < ITEMS_MAX ? plain(each, depth + 1) : '…'));
+  if (Array.isArray(value)) {
+    return value
+      .slice(0, ITEMS_MAX + 1)
+      .map((each: unknown, place) => (place < ITEMS_MAX ? plain(each, depth + 1) : '…'));
+  }
   const fields = Object.entries(value).filter(([, each]) => each !== undefined);
-  return Object.fromEntries(fields.slice(0, ITEMS_MAX).map(([name, each]) => [snakeCase(name), plain(each, depth + 1)]));
+  return Object.fromEntries(
+    fields.slice(0, ITEMS_MAX).map(([name, each]) => [snakeCase(name), plain(each, depth + 1)]),
+  );
 }

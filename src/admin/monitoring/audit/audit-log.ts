@@ -36,7 +36,7 @@ export class AuditLog implements RequestAudit {
 
   constructor(options: AuditLogOptions) {
     this.#options = options;
-const { folder, clock, log, cipher, sizeBytes } = this.#options;
+    const { folder, clock, log, cipher, sizeBytes } = this.#options;
     const failed = ({ message, path }: OperatingError): void => {
       log('error', `the audit log cannot be written: ${message}`, { path });
     };
@@ -66,8 +66,11 @@ const { folder, clock, log, cipher, sizeBytes } = this.#options;
     if (this.#options.sizeBytes() === 0) return;
     const line = requestLine(request, timeText(this.#options.clock.now()), this.#options.keyExists);
     const { deletions } = request.notes;
-    if (deletions === undefined) this.#queues[line.kind].add(requestText(line));
-    else for (const each of deletionLines(line, deletions)) this.#queues[each.kind].add(lineText(each));
+    if (deletions === undefined) {
+      this.#queues[line.kind].add(requestText(line));
+    } else {
+      for (const each of deletionLines(line, deletions)) this.#queues[each.kind].add(lineText(each));
+    }
   }
 
   /** Records what a lifecycle rule has done, among the authenticated requests. */
@@ -82,11 +85,19 @@ const { folder, clock, log, cipher, sizeBytes } = this.#options;
   }
 
   /** Records an administrative action that is no control request. Resolves when the line is durable. */
-  recordAction(caller: Caller, operation: string, details: Readonly<Record<string, unknown>>, outcome: Failure | 'ok'): Promise<void> {
+  recordAction(
+    caller: Caller,
+    operation: string,
+    details: Readonly<Record<string, unknown>>,
+    outcome: Failure | 'ok',
+  ): Promise<void> {
     return this.admin.record(this.admin.begin(caller, operation, details), outcome);
   }
 
-  /** Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be missing. */
+  /**
+   * Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be
+   * missing.
+   */
   recordStart(details: Readonly<Record<string, unknown>>): void {
     this.#started = true;
     void this.admin.record(this.admin.begin(this.#self, 'daemon-start', details), 'ok');
@@ -113,8 +124,12 @@ const { folder, clock, log, cipher, sizeBytes } = this.#options;
     const { clock } = this.#options;
     // The request that has stopped the daemon is about to add its line.
     await clock.yield();
-    if (this.#started)
-      void this.admin.record(this.admin.begin({ uid: this.#self.uid, user: this.#self.user, pid: this.#self.pid }, 'daemon-exit'), 'ok');
+    if (this.#started) {
+      void this.admin.record(
+        this.admin.begin({ uid: this.#self.uid, user: this.#self.user, pid: this.#self.pid }, 'daemon-exit'),
+        'ok',
+      );
+    }
     this.#started = false;
     await flushInTime(clock, Object.values(this.#queues));
   }

@@ -1,6 +1,6 @@
 /**
- * The message in which a command introduces itself, for the audit log. It precedes the first request, and is answered like a request.
- * A daemon of an earlier version refuses it with EPROTO, which the command ignores.
+ * The message in which a command introduces itself, for the audit log. It precedes the first request, and is answered
+ * like a request. A daemon of an earlier version refuses it with EPROTO, which the command ignores.
  */
 import { userInfo } from 'node:os';
 import * as v from 'valibot';
@@ -20,7 +20,9 @@ export const callerSchema = v.object({
   address: v.optional(v.string()),
 });
 
-/** A token of the admin API is recorded as a user whose name begins with this. The name of a stored user has no colon. */
+/**
+ * A token of the admin API is recorded as a user whose name begins with this. The name of a stored user has no colon.
+ */
 export const TOKEN_USER = 'token:';
 
 export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
@@ -30,7 +32,7 @@ let own: Caller | undefined;
 /** Describes this process. Only the first call reads the user database. */
 export function ownCaller(): Caller {
   own ??= { uid: ownUid(), pid: process.pid, user: ownName(), sudoUser: process.env.SUDO_USER };
-return own;
+  return own;
 }
 
 function ownName(): string | undefined {

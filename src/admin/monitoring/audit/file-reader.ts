@@ -1,4 +1,7 @@
-/** The only code that reads the files of the audit log. It holds one piece of a file at a time, while writers append and rotate. */
+/**
+ * The only code that reads the files of the audit log. It holds one piece of a file at a time, while writers append and
+ * rotate.
+ */
 import { Buffer } from 'node:buffer';
 import { constants, open, stat } from 'node:fs/promises';
 import { asOperatingError } from '../../../base/errors.js';

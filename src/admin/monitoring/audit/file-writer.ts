@@ -1,6 +1,7 @@
 /**
- * The only code that writes the files of the audit log. It appends lines, starts a new file when one is full, and deletes the oldest. It
- * keeps no file open, so a command and a daemon can append at the same time, and an operator can move files away.
+ * The only code that writes the files of the audit log. It appends lines, starts a new file when one is full, and
+ * deletes the oldest. It keeps no file open, so a command and a daemon can append at the same time, and an operator can
+ * move files away.
  */
 import { Buffer } from 'node:buffer';
 import { constants, rm, stat, statfs, type FileHandle } from 'node:fs/promises';
@@ -67,8 +68,11 @@ export class FileWriter {
     let file = listed?.at(-1) ?? 1;
     // A smaller budget frees space, so it comes before the check.
     if (budgetBytes !== this.#trimmedToBytes) await this.#trim(budgetBytes, fileBytes);
-    if (space !== undefined && space.blocks > 0 && space.bavail * space.bsize < spareBytes)
-      throw new OperatingError('ENOSPC', `its file system has less than ${formatBytes(spareBytes)} free`, { path: folder });
+    if (space !== undefined && space.blocks > 0 && space.bavail * space.bsize < spareBytes) {
+      throw new OperatingError('ENOSPC', `its file system has less than ${formatBytes(spareBytes)} free`, {
+        path: folder,
+      });
+    }
     for (;;) {
       const handle = await openToAppend(filePath(folder, kind, file++), APPEND);
       try {
@@ -97,7 +101,9 @@ export class FileWriter {
     let length = room > 0 ? this.#rest.lastIndexOf(NEWLINE, room - 1) + 1 : 0;
     if (length === 0 && size === 0) length = this.#rest.indexOf(NEWLINE) + 1;
     // A crash or a full disk may have cut the last line short. It must not swallow the next one.
-    if (length > 0 && size > 0 && (await handle.read(Buffer.alloc(1), 0, 1, size - 1)).buffer[0] !== NEWLINE) await handle.write('\n');
+    if (length > 0 && size > 0 && (await handle.read(Buffer.alloc(1), 0, 1, size - 1)).buffer[0] !== NEWLINE) {
+      await handle.write('\n');
+    }
     while (length > 0) {
       const { bytesWritten } = await handle.write(this.#rest, 0, length);
       this.#rest = this.#rest.subarray(bytesWritten);
@@ -107,11 +113,13 @@ export class FileWriter {
   }
 
   /**
-   * Deletes the oldest files until a further full file fits into the budget. The newest file stays even if an earlier, larger budget let it
-   * outgrow this one, until the rotation after it.
+   * Deletes the oldest files until a further full file fits into the budget. The newest file stays even if an earlier,
+   * larger budget let it outgrow this one, until the rotation after it.
    */
   async #trim(budgetBytes: number, fileBytes: number): Promise<void> {
-    const paths = (await listFiles(this.folder, this.kind)).map((file) => filePath(this.folder, this.kind, file)).reverse();
+    const paths = (await listFiles(this.folder, this.kind))
+      .map((file) => filePath(this.folder, this.kind, file))
+      .reverse();
     let totalBytes = fileBytes;
     for (const [place, path] of paths.entries()) {
       totalBytes += (await stat(path).catch(ignoreFailure))?.size ?? 0;

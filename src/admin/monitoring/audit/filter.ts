@@ -1,4 +1,7 @@
-/** Decides which lines of the audit log a search returns. A file may have been edited, so no field is trusted to have its type. */
+/**
+ * Decides which lines of the audit log a search returns. A file may have been edited, so no field is trusted to have
+ * its type.
+ */
 import { LINES_DROPPED, type AuditLine } from './line.js';
 
 export type FoundLine = Readonly<Partial<Record<keyof AuditLine, unknown>>> & { readonly time: string };
@@ -26,16 +29,21 @@ export interface AuditFilter {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-export const fieldsOf = (value: unknown): Fields => (typeof value === 'object' && value !== null ? (value as Fields) : {});
-export const deletionsOf = ({ deletions }: FoundLine): Fields[] => (Array.isArray(deletions) ? deletions.map(fieldsOf) : []);
+export const fieldsOf = (value: unknown): Fields =>
+  typeof value === 'object' && value !== null ? (value as Fields) : {};
+export const deletionsOf = ({ deletions }: FoundLine): Fields[] =>
+  Array.isArray(deletions) ? deletions.map(fieldsOf) : [];
 
-const equalsInAnyCase = (value: unknown, text: string): boolean => typeof value === 'string' && value.toLowerCase() === text.toLowerCase();
+const equalsInAnyCase = (value: unknown, text: string): boolean =>
+  typeof value === 'string' && value.toLowerCase() === text.toLowerCase();
 
 /** Tests all conditions but the time and the kind, which a search tests before it parses a line. */
 export function matches(filter: AuditFilter, line: FoundLine): boolean {
   const { user, accessKey, operation, address, requestId } = filter;
   const details = fieldsOf(line.details);
-  if (user !== undefined && ![line.user, line.sudo_user, details.user, details.users].flat().includes(user)) return false;
+  if (user !== undefined && ![line.user, line.sudo_user, details.user, details.users].flat().includes(user)) {
+    return false;
+  }
   const keys = [line.access_key, line.claimed_key, line.session_key, details.access_key, details.old_key];
   if (accessKey !== undefined && !keys.includes(accessKey)) return false;
   if (operation !== undefined && !equalsInAnyCase(line.operation, operation)) return false;
@@ -51,14 +59,18 @@ function wasDenied(line: FoundLine): boolean {
 }
 
 function hasFailed(line: FoundLine): boolean {
-  return (line.result !== 'ok' && line.result !== 'started') || deletionsOf(line).some(({ error }) => error !== undefined);
+  return (
+    (line.result !== 'ok' && line.result !== 'started') || deletionsOf(line).some(({ error }) => error !== undefined)
+  );
 }
 
 function touches({ bucket, prefix }: AuditFilter, line: FoundLine): boolean {
   const fits = (inBucket: unknown, key: unknown): boolean =>
-    (bucket === undefined || inBucket === bucket) && (prefix === undefined || (typeof key === 'string' && key.startsWith(prefix)));
+    (bucket === undefined || inBucket === bucket) &&
+    (prefix === undefined || (typeof key === 'string' && key.startsWith(prefix)));
   const details = fieldsOf(line.details);
-  const [, sourceBucket, sourceKey] = (typeof line.source === 'string' ? /^([^/]*)\/([^]*)$/.exec(line.source) : null) ?? [];
+  const [, sourceBucket, sourceKey] =
+    (typeof line.source === 'string' ? /^([^/]*)\/([^]*)$/.exec(line.source) : null) ?? [];
   return (
     fits(line.bucket, line.key) ||
     fits(details.bucket, details.key) ||

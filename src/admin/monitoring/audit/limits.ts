@@ -3,7 +3,10 @@ import { KiB, MiB } from '../../../base/limits.js';
 
 /** The longest line. It holds a DeleteObjects of 1,000 ordinary keys. */
 export const LINE_BYTES_MAX = 256 * KiB;
-/** The keys of a DeleteObjects, or the details of an action, may take this much of a line. The other fields take less than the rest. */
+/**
+ * The keys of a DeleteObjects, or the details of an action, may take this much of a line. The other fields take less
+ * than the rest.
+ */
 export const DETAIL_BYTES_MAX = LINE_BYTES_MAX / 2;
 /** The longest key or path. It holds a copy's source: a bucket, a key of 1,024 bytes and a version. */
 export const PATH_LENGTH_MAX = 1200;
@@ -38,7 +41,10 @@ export const SYNC_WAIT_MS = 20_000;
 
 /** The size of one read of a search. It exceeds the longest line. */
 export const READ_BYTES = 2 * LINE_BYTES_MAX;
-/** A page of the console's search has at most this many lines. With one more line, its bytes still fit into a control message. */
+/**
+ * A page of the console's search has at most this many lines. With one more line, its bytes still fit into a control
+ * message.
+ */
 export const PAGE_LINES_MAX = 100;
 export const PAGE_BYTES_MAX = 2 * LINE_BYTES_MAX;
 /** The most rounds of reads for one page, so that a search without matches answers in about a second. */

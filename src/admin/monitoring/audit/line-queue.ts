@@ -1,4 +1,7 @@
-/** Collects the lines of one kind and writes them in batches. Lines that cannot be queued or written are counted, in the log as well. */
+/**
+ * Collects the lines of one kind and writes them in batches. Lines that cannot be queued or written are counted, in the
+ * log as well.
+ */
 import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -75,9 +78,9 @@ export class LineQueue {
   /** Empties the queue. The result is valid until the next call. */
   #take(): Buffer {
     const buffer = this.#buffer;
-const bytes = this.#bytes;
+    const bytes = this.#bytes;
     this.#buffer = this.#spare;
-this.#bytes = 0;
+    this.#bytes = 0;
     this.#spare = buffer.length <= KEPT_BYTES_MAX ? buffer : Buffer.alloc(0);
     return buffer.subarray(0, bytes);
   }
@@ -107,11 +110,15 @@ this.#bytes = 0;
   async #write(sync: boolean): Promise<void> {
     const { kind, writer, clock, limits, failed } = this.#options;
     const dropped = this.#unreported;
-const within = limits();
+    const within = limits();
     this.#unreported = 0;
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
-    if (dropped > 0) this.#append(lineText({ time: timeText(clock.now()), kind, operation: LINES_DROPPED, result: 'failed', dropped }));
+    if (dropped > 0) {
+      this.#append(
+        lineText({ time: timeText(clock.now()), kind, operation: LINES_DROPPED, result: 'failed', dropped }),
+      );
+    }
     const lines = this.#take();
     if (within.budgetBytes === 0) this.failure = undefined;
     if (within.budgetBytes === 0 || (lines.length === 0 && !(sync && this.#unsynced))) return;

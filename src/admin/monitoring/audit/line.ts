@@ -1,19 +1,30 @@
-/** The lines of the audit log and the names of their files. docs/guides/audit.md describes the fields, whose names are stable. */
+/**
+ * The lines of the audit log and the names of their files. docs/guides/audit.md describes the fields, whose names are
+ * stable.
+ */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Time } from '../../../base/async/clock.js';
 import { printableJson } from '../../../base/printable.js';
 
-/** Each kind has its own files and its own budget. `untrusted` are the requests that were anonymous, denied or throttled. */
+/**
+ * Each kind has its own files and its own budget. `untrusted` are the requests that were anonymous, denied or
+ * throttled.
+ */
 export const KINDS = ['admin', 'authenticated', 'untrusted'] as const;
 export type Kind = (typeof KINDS)[number];
 
-/** `aborted`: the client did not get the complete answer. `started`: a later line with the same request id has the outcome. */
+/**
+ * `aborted`: the client did not get the complete answer. `started`: a later line with the same request id has the
+ * outcome.
+ */
 export type Result = 'ok' | 'denied' | 'throttled' | 'failed' | 'aborted' | 'started';
 
 /** A field that is undefined is left out. */
 export interface AuditLine {
-  /** As in 2031-05-17T14:30:00.000Z. It is the first field, so that a search can compare it without parsing the line. */
+  /**
+   * As in 2031-05-17T14:30:00.000Z. It is the first field, so that a search can compare it without parsing the line.
+   */
   readonly time: string;
   readonly kind: Kind;
   readonly request_id?: string | undefined;
@@ -65,9 +76,9 @@ let lastText = '';
 export function timeText({ seconds, nanoseconds }: Time): string {
   const ms = seconds * 1000 + Math.floor(nanoseconds / 1e6);
   if (ms !== lastMs) {
-lastMs = ms;
-lastText = new Date(ms).toISOString();
-}
+    lastMs = ms;
+    lastText = new Date(ms).toISOString();
+  }
   return lastText;
 }
 

@@ -1,4 +1,7 @@
-/** Merges pages from the audit logs of a cluster into one, so that a series of such pages has each line once, the newest first. */
+/**
+ * Merges pages from the audit logs of a cluster into one, so that a series of such pages has each line once, the newest
+ * first.
+ */
 import { Buffer } from 'node:buffer';
 import { placeKey, type ClusterAudit, type Place } from '../api/whole-cluster.js';
 import { PAGE_BYTES_MAX, PAGE_LINES_MAX } from './limits.js';
@@ -22,5 +25,9 @@ export function mergePages(pages: readonly (Place & ResumablePage)[]): Omit<Clus
     const from = log.starts[log.taken] ?? log.next;
     return from === null ? [] : [[placeKey(log), from] as const];
   });
-  return { items, next: rest.length === 0 ? null : Object.fromEntries(rest), has_gaps: logs.some((log) => log.has_gaps) };
+  return {
+    items,
+    next: rest.length === 0 ? null : Object.fromEntries(rest),
+    has_gaps: logs.some((log) => log.has_gaps),
+  };
 }

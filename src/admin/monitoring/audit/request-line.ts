@@ -7,7 +7,8 @@ import { DETAIL_BYTES_MAX, NAME_LENGTH_MAX, PATH_LENGTH_MAX, TEXT_LENGTH_MAX } f
 import { bounded, type AuditLine, type Result } from './line.js';
 
 /** A client that encodes the "?" of a presigned URL sends the query as part of the path. */
-const QUERY_IN_PATH = /(?:X-Amz-(?:Algorithm|Credential|Signature|Security-Token)|AWSAccessKeyId|Signature)(?:=|%3D)[^]*/i;
+const QUERY_IN_PATH =
+  /(?:X-Amz-(?:Algorithm|Credential|Signature|Security-Token)|AWSAccessKeyId|Signature)(?:=|%3D)[^]*/i;
 
 const TOKEN_ERRORS: ReadonlySet<string | undefined> = new Set([
   'ExpiredToken',
@@ -29,11 +30,11 @@ export function requestLine(request: EndedRequest, time: string, keyExists: (id:
   const session = identity?.session;
   const result = resultOf(request);
   let bucket = request.bucket;
-let key = notes.key ?? request.key;
+  let key = notes.key ?? request.key;
   if (identity === undefined) {
-bucket = bucket.replace(QUERY_IN_PATH, '…');
-key = key.replace(QUERY_IN_PATH, '…');
-}
+    bucket = bucket.replace(QUERY_IN_PATH, '…');
+    key = key.replace(QUERY_IN_PATH, '…');
+  }
   const refused = result === 'denied' || result === 'throttled';
   return {
     time,
@@ -99,8 +100,8 @@ export function requestText(line: AuditLine): string {
 }
 
 /**
- * Adds the keys of a DeleteObjects to its line. Keys that do not fit go into further lines, because a client could otherwise hide a
- * deletion behind long keys.
+ * Adds the keys of a DeleteObjects to its line. Keys that do not fit go into further lines, because a client could
+ * otherwise hide a deletion behind long keys.
  */
 export function* deletionLines(line: AuditLine, all: NonNullable<RequestNotes['deletions']>): Generator<AuditLine> {
   // A request in which every key was denied is a refusal, although its status is 200.
@@ -114,8 +115,8 @@ export function* deletionLines(line: AuditLine, all: NonNullable<RequestNotes['d
     if (usedBytes + bytes > DETAIL_BYTES_MAX) {
       yield { ...head, deletions };
       head = { ...head, bytes_in: 0, bytes_out: 0, continued: true };
-deletions = [];
-usedBytes = 0;
+      deletions = [];
+      usedBytes = 0;
     }
     deletions.push(deletion);
     usedBytes += bytes;

@@ -1,4 +1,7 @@
-/** Searches a pool's audit log. It needs no daemon, merges the kinds by time, and holds only one piece of each kind in memory. */
+/**
+ * Searches a pool's audit log. It needs no daemon, merges the kinds by time, and holds only one piece of each kind in
+ * memory.
+ */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
@@ -42,7 +45,9 @@ interface Source {
 export class AuditSearch {
   /** The number of torn or damaged lines that the search has skipped. */
   damaged = 0;
-  /** The number of lines that the log reports as dropped, in the part that was searched. Any of them might have matched. */
+  /**
+   * The number of lines that the log reports as dropped, in the part that was searched. Any of them might have matched.
+   */
   dropped = 0;
   readonly #sources: readonly Source[];
   readonly #since: string;
@@ -56,7 +61,7 @@ export class AuditSearch {
   ) {
     const text = (ms: number): string => new Date(Math.max(0, Math.min(ms, TIME_MS_MAX))).toISOString();
     this.#since = text(options.sinceMs ?? 0);
-this.#until = text(options.untilMs ?? TIME_MS_MAX);
+    this.#until = text(options.untilMs ?? TIME_MS_MAX);
     const kinds = KINDS.filter((kind) => options.admin !== true || kind === 'admin');
     this.#sources = kinds.map((kind) => ({ kind, reader: new FileReader(folder, kind), matches: [], ended: false }));
   }
@@ -101,7 +106,7 @@ this.#until = text(options.untilMs ?? TIME_MS_MAX);
     }
     const items: FoundLine[] = [];
     let bytes = 0;
-let more = true;
+    let more = true;
     const hasRoom = (): boolean => items.length < PAGE_LINES_MAX && bytes < PAGE_BYTES_MAX;
     for (let reads = 0; more && reads < PAGE_READS_MAX && hasRoom(); reads++) {
       more = await this.#fill('backward', true);
@@ -113,7 +118,9 @@ let more = true;
         bytes += Buffer.byteLength(JSON.stringify(match.line));
         next[source.kind] = match.position;
       }
-      for (const { kind, reader, matches: waiting } of this.#sources) if (waiting.length === 0) next[kind] = reader.position;
+      for (const { kind, reader, matches: waiting } of this.#sources) {
+        if (waiting.length === 0) next[kind] = reader.position;
+      }
     }
     return { items, starts, next: more ? next : null, has_gaps: this.damaged + this.dropped > 0 };
   }
@@ -126,22 +133,25 @@ let more = true;
       starts.set(source, source.reader.position);
     }
     let found = 0;
-    while (found < count && (await this.#fill('backward')))
+    while (found < count && (await this.#fill('backward'))) {
       for (const [source, { position }] of this.#merge('backward', count - found)) {
         starts.set(source, position);
         found++;
       }
+    }
     for (const source of this.#sources) {
-source.reader.position = starts.get(source) ?? START;
-source.matches = [];
-}
+      source.reader.position = starts.get(source) ?? START;
+      source.matches = [];
+    }
     return found;
   }
 
   /** Reads one more piece of each source that has no match waiting. Returns false if all have ended. */
   async #fill(direction: 'forward' | 'backward', onlyPass = false): Promise<boolean> {
     // The last lines are read in both directions, and must be counted once.
-    const counts = onlyPass || direction === (this.options.last === undefined || this.options.follow === true ? 'forward' : 'backward');
+    const counts =
+      onlyPass ||
+      direction === (this.options.last === undefined || this.options.follow === true ? 'forward' : 'backward');
     for (const source of this.#sources) {
       if (source.ended || source.matches.length > 0) continue;
       const lines = await source.reader[direction]();
@@ -160,7 +170,9 @@ source.matches = [];
       for (const source of open) {
         const match = source.matches.at(-1);
         if (match === undefined) return merged;
-        if (best === undefined || match.line.time < best[1].line.time === (direction === 'forward')) best = [source, match];
+        if (best === undefined || match.line.time < best[1].line.time === (direction === 'forward')) {
+          best = [source, match];
+        }
       }
       if (best === undefined) break;
       best[0].matches.pop();

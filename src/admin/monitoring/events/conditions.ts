@@ -1,6 +1,7 @@
 /**
- * Translates a status into the troubles that hold at present, and words their end. `health/verdict.ts` has judged the pool already. This
- * file groups its problems so that one cause gives one message, and adds the early warnings: low space, overdue scrubs and backups, and SMART.
+ * Translates a status into the troubles that hold at present, and words their end. `health/verdict.ts` has judged the
+ * pool already. This file groups its problems so that one cause gives one message, and adds the early warnings: low
+ * space, overdue scrubs and backups, and SMART.
  */
 import { DAY_SECONDS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
@@ -58,15 +59,21 @@ function smartConditions(disk: DiskReport, troubles: EventState['troubles'] = {}
     const message = [diskName(disk), text, ...deviceSentence(disk)].join(' ');
     return { kind, severity: 'warning', message, disk: disk.number, settleMs: 0 };
   };
-  if (smart !== 'passed')
-    found.set(`smart:${disk.id}`, smart ? warning('smart-failing', 'is about to fail, according to SMART. Replace it.') : 'unknown');
+  if (smart !== 'passed') {
+    found.set(
+      `smart:${disk.id}`,
+      smart ? warning('smart-failing', 'is about to fail, according to SMART. Replace it.') : 'unknown',
+    );
+  }
   for (const measure of SMART_MEASURES) {
     const { kind, field, text, remedy } = measure;
     const key = `${kind}:${disk.id}`;
-const amount = readings?.[field] ?? null;
-    if (amount === null) found.set(key, 'unknown');
-    else if (isAlarming(measure, readings, key in troubles))
+    const amount = readings?.[field] ?? null;
+    if (amount === null) {
+      found.set(key, 'unknown');
+    } else if (isAlarming(measure, readings, key in troubles)) {
       found.set(key, { ...warning(kind, `reports ${text(amount)} through SMART. ${remedy}`), amount });
+    }
   }
   return found;
 }
@@ -90,8 +97,11 @@ function addDisk(found: Conditions, { problems }: StatusReport, state: EventStat
   const key = `disk:${disk.id}`;
   // The loss of the disk is always the first event.
   const stage = key in state.troubles ? REBUILD_KINDS.get(disk.rebuild?.state) : undefined;
-  if (unusable !== undefined) found.set(key, { ...condition(unusable, isUnavailable(disk) ? tallies : []), kind: stage ?? unusable.code });
-  else if (!disk.present) found.set(key, 'unknown');
+  if (unusable !== undefined) {
+    found.set(key, { ...condition(unusable, isUnavailable(disk) ? tallies : []), kind: stage ?? unusable.code });
+  } else if (!disk.present) {
+    found.set(key, 'unknown');
+  }
   for (const code of SHORTAGES) {
     const shortage = own.find((problem) => problem.code === code);
     if (shortage !== undefined) found.set(`${code}:${disk.id}`, condition(shortage));
@@ -103,7 +113,8 @@ function addPool(found: Conditions, status: StatusReport): void {
   // The message about a disk tells how many are missing, and the tracker follows endangered blobs itself.
   const problems = status.problems.filter(
     ({ code, health }) =>
-      ![...UNUSABLE, ...SHORTAGES, 'blobs-endangered'].includes(code) && (code !== 'disks-missing' || health === 'failing'),
+      ![...UNUSABLE, ...SHORTAGES, 'blobs-endangered'].includes(code) &&
+      (code !== 'disks-missing' || health === 'failing'),
   );
   for (const code of new Set(problems.map((problem) => problem.code))) {
     const same = problems.filter((problem) => problem.code === code);
@@ -115,9 +126,13 @@ function addPool(found: Conditions, status: StatusReport): void {
     });
   }
   // A daemon that was started for one command runs neither S3 nor the schedules.
-  if (status.work !== null) for (const key of ['s3', 'service', 'audit']) found.set(key, 'unknown');
+  if (status.work !== null) {
+    for (const key of ['s3', 'service', 'audit']) found.set(key, 'unknown');
+  }
   // Only the count of shards finds damaged rows, and the first one can take long.
-  if (!found.has('index-damaged') && status.disks.every((disk) => disk.counted_at === null)) found.set('index-damaged', 'unknown');
+  if (!found.has('index-damaged') && status.disks.every((disk) => disk.counted_at === null)) {
+    found.set('index-damaged', 'unknown');
+  }
 }
 
 function spaceText({ free_bytes: free, usable_bytes: usable }: StatusReport): string {
@@ -129,10 +144,17 @@ function addSpace(found: Conditions, status: StatusReport, state: EventState): v
   const refuses = status.problems.some(({ code }) => code === 'too-few-disks');
   const unmeasured = status.problems.some(({ code }) => code === 'disk-unresponsive' || code === 'disk-read-only');
   const message = `Space is running low: ${spaceText(status)}. Delete files, or run "ostraka disk add".`;
-  if (status.usable_bytes > 0 && !refuses && status.free_bytes < share * status.usable_bytes)
+  if (status.usable_bytes > 0 && !refuses && status.free_bytes < share * status.usable_bytes) {
     // The loss of a disk lowers the free space, so the warning waits to see whether it returns.
-    found.set('space', { kind: 'space-low', severity: 'warning', message, settleMs: hasOutage(status) ? SLOW_SETTLE_MS : SETTLE_MS });
-  else if (status.usable_bytes === 0 || refuses || unmeasured || hasOutage(status)) found.set('space', 'unknown');
+    found.set('space', {
+      kind: 'space-low',
+      severity: 'warning',
+      message,
+      settleMs: hasOutage(status) ? SLOW_SETTLE_MS : SETTLE_MS,
+    });
+  } else if (status.usable_bytes === 0 || refuses || unmeasured || hasOutage(status)) {
+    found.set('space', 'unknown');
+  }
 }
 
 function addScrub(found: Conditions, status: StatusReport, { scrubbedAt, since }: EventState, now: number): void {
@@ -140,10 +162,15 @@ function addScrub(found: Conditions, status: StatusReport, { scrubbedAt, since }
   if (seconds < SCRUB_OVERDUE_SECONDS) return;
   const days = plural(Math.floor(seconds / DAY_SECONDS), 'day');
   const message = `No scrub has finished for ${days}, so damage may go unnoticed. Run "ostraka scrub ${status.pool}".`;
-  found.set('scrub', isScrubbing(status) ? 'unknown' : { kind: 'scrub-overdue', severity: 'warning', message, settleMs: SETTLE_MS });
+  found.set(
+    'scrub',
+    isScrubbing(status) ? 'unknown' : { kind: 'scrub-overdue', severity: 'warning', message, settleMs: SETTLE_MS },
+  );
 }
 
-/** The troubles of a backup, with the words for their ends. Their keys continue with a colon and the name of the backup. */
+/**
+ * The troubles of a backup, with the words for their ends. Their keys continue with a colon and the name of the backup.
+ */
 const BACKUP_TROUBLES = new Map([
   ['backup-overdue', 'is no longer overdue'],
   ['backup-failed', 'has made a good copy again'],
@@ -155,8 +182,9 @@ const MIRROR_FAILED = 'replica-failed';
 function addCopies(found: Conditions, status: StatusReport, state: EventState, now: number): void {
   const { backups, replicas } = status;
   if (!backups || !replicas) {
-    for (const key of Object.keys(state.troubles))
+    for (const key of Object.keys(state.troubles)) {
       if ([...BACKUP_TROUBLES.keys(), MIRROR_FAILED].includes(key.split(':')[0] ?? '')) found.set(key, 'unknown');
+    }
     return;
   }
   for (const backup of backups) {
@@ -167,12 +195,18 @@ function addCopies(found: Conditions, status: StatusReport, state: EventState, n
       message && found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs });
     warn('backup-damaged', damagedText(backup, status.pool), 0);
     warn('backup-at-risk', riskText(backup, true), 0);
-    if (overdue) warn('backup-overdue', overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
+    if (overdue) {
+      warn('backup-overdue', overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
+    }
     if (failure !== null) warn('backup-failed', `Backup "${name}" has failed: ${cause}`);
   }
-  const stuck = replicas.flatMap(({ path, failure }) => (failure === null ? [] : withoutNames(status, `"${path}": ${failure}`)));
+  const stuck = replicas.flatMap(({ path, failure }) =>
+    failure === null ? [] : withoutNames(status, `"${path}": ${failure}`),
+  );
   const message = `Received changes cannot be applied, so a mirror still shows its old state: ${stuck.join('; ')}.`;
-  if (stuck.length > 0) found.set(MIRROR_FAILED, { kind: MIRROR_FAILED, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+  if (stuck.length > 0) {
+    found.set(MIRROR_FAILED, { kind: MIRROR_FAILED, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+  }
 }
 
 /** The keys of these troubles continue with a colon and the name of the target. */
@@ -182,12 +216,18 @@ function addTargets(found: Conditions, status: StatusReport, state: EventState):
   // A daemon that was started for one command delivers nothing.
   const targets = status.work === null ? status.targets : undefined;
   for (const [kind, textOf] of Object.entries(TARGET_TROUBLES)) {
-    if (!targets) for (const key of Object.keys(state.troubles)) if (key.startsWith(`${kind}:`)) found.set(key, 'unknown');
+    if (!targets) {
+      for (const key of Object.keys(state.troubles)) {
+        if (key.startsWith(`${kind}:`)) found.set(key, 'unknown');
+      }
+    }
     for (const target of targets ?? []) {
       const { failure, last_refusal: refusal } = target;
       const concealed = { failure: failure && { ...failure, message: withoutNames(status, failure.message) } };
       const message = textOf({ ...target, ...concealed, last_refusal: refusal && withoutNames(status, refusal) });
-      if (message !== undefined) found.set(`${kind}:${target.name}`, { kind, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+      if (message !== undefined) {
+        found.set(`${kind}:${target.name}`, { kind, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+      }
     }
   }
 }
@@ -200,7 +240,9 @@ export function isScrubbing({ jobs }: StatusReport): boolean {
 export function conditionsOf(status: StatusReport, state: EventState, now: number): Conditions {
   const found: Conditions = new Map();
   for (const disk of status.disks) addDisk(found, status, state, disk);
-  for (const [key, condition] of status.disks.flatMap((disk) => [...smartConditions(disk, state.troubles)])) found.set(key, condition);
+  for (const [key, condition] of status.disks.flatMap((disk) => [...smartConditions(disk, state.troubles)])) {
+    found.set(key, condition);
+  }
   addPool(found, status);
   addSpace(found, status, state);
   addScrub(found, status, state, now);
@@ -210,7 +252,11 @@ export function conditionsOf(status: StatusReport, state: EventState, now: numbe
 }
 
 /** Words the end of the trouble with this key. */
-export function endingOf(key: string, trouble: EventState['troubles'][string], status: StatusReport): Pick<NewEvent, 'kind' | 'message'> {
+export function endingOf(
+  key: string,
+  trouble: EventState['troubles'][string],
+  status: StatusReport,
+): Pick<NewEvent, 'kind' | 'message'> {
   const [topic, id] = key.split(':');
   const outcome = BACKUP_TROUBLES.get(topic ?? '');
   if (outcome !== undefined) {
@@ -219,14 +265,28 @@ export function endingOf(key: string, trouble: EventState['troubles'][string], s
       message: `Backup "${id ?? ''}" ${status.backups?.some(({ name }) => name === id) ? outcome : 'was removed'}.`,
     };
   }
-  if (topic === 'node' || topic === 'host' || topic === 'partition' || (topic !== undefined && topic in TARGET_TROUBLES))
+  if (
+    topic === 'node' ||
+    topic === 'host' ||
+    topic === 'partition' ||
+    (topic !== undefined && topic in TARGET_TROUBLES)
+  ) {
     return { kind: 'resolved', message: `This problem is over: ${trouble.message}` };
+  }
   const disk = status.disks.find((each) => each.id === id);
   const health = `The pool's health is ${status.health}.`;
-  if (id !== undefined && disk === undefined) return { kind: 'disk-removed', message: `Disk ${trouble.disk} has left the pool. ${health}` };
-  if (topic === 'disk' && disk !== undefined)
-    return { kind: 'disk-online', message: [`${diskName(disk)} is back online.`, ...deviceSentence(disk), health].join(' ') };
-  if (topic === 'damage') return { kind: 'damage-repaired', message: `No shard is known to be damaged or missing any more. ${health}` };
+  if (id !== undefined && disk === undefined) {
+    return { kind: 'disk-removed', message: `Disk ${trouble.disk} has left the pool. ${health}` };
+  }
+  if (topic === 'disk' && disk !== undefined) {
+    return {
+      kind: 'disk-online',
+      message: [`${diskName(disk)} is back online.`, ...deviceSentence(disk), health].join(' '),
+    };
+  }
+  if (topic === 'damage') {
+    return { kind: 'damage-repaired', message: `No shard is known to be damaged or missing any more. ${health}` };
+  }
   if (topic === 'space') return { kind: 'resolved', message: `There is enough space again: ${spaceText(status)}.` };
   if (topic === 'scrub') return { kind: 'resolved', message: 'No scrub is overdue any more.' };
   return { kind: 'resolved', message: `${health} This problem is over: ${trouble.message}` };
@@ -247,17 +307,27 @@ export function clusterConditions(outages: ClusterOutages | undefined): Conditio
   const conditions: Conditions = new Map();
   const add = (key: string, event: NewEvent): unknown =>
     conditions.set(key, outages?.reports ? { ...event, settleMs: SLOW_SETTLE_MS } : 'unknown');
-  for (const node of outages?.nodes ?? [])
-    add(`node:${node}`, { kind: 'node-offline', severity: 'warning', message: `Node "${node}" of the cluster is offline.` });
+  for (const node of outages?.nodes ?? []) {
+    add(`node:${node}`, {
+      kind: 'node-offline',
+      severity: 'warning',
+      message: `Node "${node}" of the cluster is offline.`,
+    });
+  }
   for (const { host, message, isFailing } of outages?.hosts ?? []) {
     const severity = isFailing ? 'critical' : 'warning';
-    add(`host:${host}/${severity}`, { kind: 'host-problem', severity, message: `Host "${host}" of the cluster: ${message}` });
+    add(`host:${host}/${severity}`, {
+      kind: 'host-problem',
+      severity,
+      message: `Host "${host}" of the cluster: ${message}`,
+    });
   }
-  for (const number of outages?.partitions ?? [])
+  for (const number of outages?.partitions ?? []) {
     add(`partition:${number}`, {
       kind: 'partition-unserved',
       severity: 'critical',
       message: `No node serves partition ${number} of the cluster.`,
     });
+  }
   return conditions;
 }

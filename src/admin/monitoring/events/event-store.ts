@@ -1,9 +1,10 @@
 /**
- * The event history of a pool, with everything that must agree with it after a crash: the open troubles, and how far each receiver of alerts
- * has got. All of it is one file in the state directory, which is replaced atomically, so it needs neither the disks nor a majority.
+ * The event history of a pool, with everything that must agree with it after a crash: the open troubles, and how far
+ * each receiver of alerts has got. All of it is one file in the state directory, which is replaced atomically, so it
+ * needs neither the disks nor a majority.
  *
- * Any process may read the file. Only the holder of the directory's lock writes it: the daemon, or the command that reports its crash. The
- * file is not encrypted, so no name from the pool may enter it (I13).
+ * Any process may read the file. Only the holder of the directory's lock writes it: the daemon, or the command that
+ * reports its crash. The file is not encrypted, so no name from the pool may enter it (I13).
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -16,7 +17,12 @@ import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError } 
 import type { Log } from '../../../base/log.js';
 import { prepareFile } from '../../../base/owned-files.js';
 import { printable } from '../../../base/printable.js';
-import { replacePrivateFile, type Folders, type PoolIdentity, ensureStateFolder } from '../../../pool/config/folders.js';
+import {
+  replacePrivateFile,
+  type Folders,
+  type PoolIdentity,
+  ensureStateFolder,
+} from '../../../pool/config/folders.js';
 import { openNativeDirectory, type NativeDirectory, LOCK_FILE } from '../../../data/disk/device/native-disk.js';
 import { SEVERITIES, type EventReport, type Severity } from '../api/event-report.js';
 import { diskHardwareSchema } from '../api/status-report.js';
@@ -40,7 +46,14 @@ const stateSchema = v.object({
   health: word,
   scrubbedAt: v.nullable(time),
   events: v.array(
-    v.object({ id: count, time, kind: word, ...about, health: word, resolves: v.nullable(v.object({ id: count, severity })) }),
+    v.object({
+      id: count,
+      time,
+      kind: word,
+      ...about,
+      health: word,
+      resolves: v.nullable(v.object({ id: count, severity })),
+    }),
   ),
   /** The troubles that were reported and are not over. `kinds` lists the forms that each has taken. */
   troubles: v.record(v.string(), v.object({ id: count, kinds: v.array(word), amount: v.optional(count), ...about })),
@@ -49,7 +62,10 @@ const stateSchema = v.object({
   /** By disk id. `identity` tells whether the device is still the same one. */
   hardware: v.record(v.string(), v.object({ identity: v.string(), ...diskHardwareSchema.entries })),
   /** By receiver. It has had all events up to the id `after`. */
-  deliveries: v.record(v.string(), v.object({ after: count, failures: count, error: text, deliveredAt: v.nullable(time), dropped: count })),
+  deliveries: v.record(
+    v.string(),
+    v.object({ after: count, failures: count, error: text, deliveredAt: v.nullable(time), dropped: count }),
+  ),
 });
 
 export type EventState = v.InferOutput<typeof stateSchema>;
@@ -90,7 +106,10 @@ export async function readEventState(folders: Folders, pool: PoolIdentity): Prom
     if (error.code === 'ENOENT') return emptyState(systemClock.now().seconds);
     if (!(thrown instanceof SyntaxError)) throw error;
   }
-  throw new OperatingError('EBADMSG', 'the event history is damaged', { path, hint: 'The next daemon starts a new one.' });
+  throw new OperatingError('EBADMSG', 'the event history is damaged', {
+    path,
+    hint: 'The next daemon starts a new one.',
+  });
 }
 
 export function lastEventId({ events }: EventState): number {
@@ -106,16 +125,25 @@ export function isAtLeast(level: Severity, least: Severity): boolean {
   return SEVERITIES.indexOf(level) >= SEVERITIES.indexOf(least);
 }
 
-export function addEvent(state: EventState, time: number, event: NewEvent, resolves: EventReport['resolves'] = null): EventReport {
+export function addEvent(
+  state: EventState,
+  time: number,
+  event: NewEvent,
+  resolves: EventReport['resolves'] = null,
+): EventReport {
   const whole = printable(event.message);
-  const message = whole.length > MESSAGE_CHARACTERS_MAX ? `${printable(whole.slice(0, MESSAGE_CHARACTERS_MAX))}…` : whole;
+  const message =
+    whole.length > MESSAGE_CHARACTERS_MAX ? `${printable(whole.slice(0, MESSAGE_CHARACTERS_MAX))}…` : whole;
   const { kind, severity, disk = null } = event;
   const added = { id: lastEventId(state) + 1, time, kind, severity, message, health: state.health, disk, resolves };
   state.events = [...state.events.slice(1 - EVENTS_MAX), added];
   return added;
 }
 
-/** Tells whether an event would repeat what was reported. Only a new form of a trouble, a higher severity or twice the amount is news. */
+/**
+ * Tells whether an event would repeat what was reported. Only a new form of a trouble, a higher severity or twice the
+ * amount is news.
+ */
 export function isReported(state: EventState, key: string, { kind, severity, amount = 0 }: NewEvent): boolean {
   const open = state.troubles[key];
   if (amount >= 2 * (open?.amount ?? Infinity)) return false;
@@ -139,7 +167,12 @@ export function openTrouble(state: EventState, time: number, key: string, event:
 }
 
 /** Records the end of a trouble, if it is open. */
-export function closeTrouble(state: EventState, time: number, key: string, { kind, message }: Pick<NewEvent, 'kind' | 'message'>): void {
+export function closeTrouble(
+  state: EventState,
+  time: number,
+  key: string,
+  { kind, message }: Pick<NewEvent, 'kind' | 'message'>,
+): void {
   const open = state.troubles[key];
   if (open === undefined) return;
   Reflect.deleteProperty(state.troubles, key);
@@ -147,7 +180,9 @@ export function closeTrouble(state: EventState, time: number, key: string, { kin
 }
 
 export class EventStore {
-  /** Why the last save failed. The state in memory stays in use, because a full system disk must not silence the alerts. */
+  /**
+   * Why the last save failed. The state in memory stays in use, because a full system disk must not silence the alerts.
+   */
   failure: OperatingError | undefined;
   readonly #saving = new Mutex();
   #saved: string;
@@ -197,7 +232,9 @@ export class EventStore {
         this.failure = undefined;
       } catch (thrown) {
         const error = asOperatingError(thrown);
-        if (this.failure === undefined) this.log('warn', `the event history cannot be saved: ${error.message}`, { code: error.code });
+        if (this.failure === undefined) {
+          this.log('warn', `the event history cannot be saved: ${error.message}`, { code: error.code });
+        }
         this.failure = error;
       }
     });

@@ -1,6 +1,7 @@
 /**
- * Keeps the description of each disk's device up to date, in the background. A disk that is offline keeps its last description, because that
- * is when the operator needs its serial number. A disk whose device has vanished is reported to the disk set.
+ * Keeps the description of each disk's device up to date, in the background. A disk that is offline keeps its last
+ * description, because that is when the operator needs its serial number. A disk whose device has vanished is reported
+ * to the disk set.
  */
 import { systemClock } from '../../../base/async/clock.js';
 import { reportIfBug } from '../../../base/bugs.js';
@@ -37,8 +38,9 @@ export class HardwareWatch {
   refresh(): void {
     const { state, diskSet } = this.#options;
     const members = diskSet.members();
-    for (const id of Object.keys(state.hardware))
+    for (const id of Object.keys(state.hardware)) {
       if (!members.some(({ member }) => member.id === id)) Reflect.deleteProperty(state.hardware, id);
+    }
     const nowMs = systemClock.monotonicMs();
     if (nowMs >= this.#presenceDueMs) {
       this.#presenceDueMs = Infinity;
@@ -46,7 +48,9 @@ export class HardwareWatch {
         .catch(reportIfBug)
         .finally(() => (this.#presenceDueMs = nowMs + PRESENCE_INTERVAL_MS));
     }
-    const due = members.flatMap(({ member, disk }) => (disk && (this.#dueMs.get(disk) ?? 0) <= nowMs ? [{ id: member.id, disk }] : []));
+    const due = members.flatMap(({ member, disk }) =>
+      disk && (this.#dueMs.get(disk) ?? 0) <= nowMs ? [{ id: member.id, disk }] : [],
+    );
     if (this.#busy || due.length === 0) return;
     this.#busy = true;
     for (const { disk } of due) this.#dueMs.set(disk, nowMs + SMART_INTERVAL_MS);
@@ -59,7 +63,9 @@ export class HardwareWatch {
     const { diskSet, signal } = this.#options;
     for (const { member, disk } of diskSet.members()) {
       const before = disk && this.#devices.get(disk);
-      if (disk === undefined || before === undefined || (await presentDevices(before)).length === before.length) continue;
+      if (disk === undefined || before === undefined || (await presentDevices(before)).length === before.length) {
+        continue;
+      }
       const failure = await mediumFailure(disk);
       if (failure === undefined) this.#devices.set(disk, await presentDevices(before));
       else if (!signal.aborted && diskSet.disk(member.number) === disk) diskSet.reportFailure(member.number, failure);
@@ -75,11 +81,16 @@ export class HardwareWatch {
         const devices = await presentDevices(await physicalDevices(fileSystem ?? '', '/sys'));
         this.#devices.set(disk, [...new Set([...(this.#devices.get(disk) ?? []), ...devices])]);
         const found = fileSystem === undefined ? undefined : await identifyDevice(fileSystem);
-        return found === undefined ? [] : [{ id, disk, known: (state.hardware[id] = remembering(found, state.hardware[id])) }];
+        return found === undefined
+          ? []
+          : [{ id, disk, known: (state.hardware[id] = remembering(found, state.hardware[id])) }];
       }),
     );
     // One smartctl runs at a time. The name of a device that has gone may belong to another one by then.
-    for (const { id, disk, known } of asksSmart ? identified.flat() : [])
-      if (!signal.aborted && diskSet.members().some((each) => each.disk === disk)) state.hardware[id] = await withSmart(known, signal);
+    for (const { id, disk, known } of asksSmart ? identified.flat() : []) {
+      if (!signal.aborted && diskSet.members().some((each) => each.disk === disk)) {
+        state.hardware[id] = await withSmart(known, signal);
+      }
+    }
   }
 }

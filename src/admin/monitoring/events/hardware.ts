@@ -1,6 +1,6 @@
 /**
- * Finds the model, serial number and SMART state of the device that holds a disk. sysfs and udev's database answer without touching the
- * device. smartctl(8) asks the device itself, unless that would spin it up.
+ * Finds the model, serial number and SMART state of the device that holds a disk. sysfs and udev's database answer
+ * without touching the device. smartctl(8) asks the device itself, unless that would spin it up.
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -51,7 +51,12 @@ export async function identifyDevice(fileSystem: string, { sysfs, udev } = SYSTE
   // sysfs cuts the model of a SATA disk to 16 characters.
   const model = firstLabel(property('ID_MODEL')?.replaceAll('_', ' '), await attribute('device/model'));
   const page = (await attribute('device/vpd_pg80')).slice(VPD_HEADER_BYTES);
-  const serial = firstLabel(property('ID_SERIAL_SHORT'), await attribute('device/serial'), await attribute('serial'), page);
+  const serial = firstLabel(
+    property('ID_SERIAL_SHORT'),
+    await attribute('device/serial'),
+    await attribute('serial'),
+    page,
+  );
   return { identity: serial ?? name, device: `/dev/${name.replaceAll('!', '/')}`, model, serial, smart: null };
 }
 
@@ -61,24 +66,35 @@ export function remembering(found: Known, earlier: Known | undefined): Known {
 }
 
 /**
- * Returns the description with the device's own answer. A sleeping device keeps its last state, except for the temperature. If a device
- * stops answering, what was bad stays and what was good becomes unknown (I15).
+ * Returns the description with the device's own answer. A sleeping device keeps its last state, except for the
+ * temperature. If a device stops answering, what was bad stays and what was good becomes unknown (I15).
  */
 export async function withSmart(known: Known, signal: AbortSignal): Promise<Known> {
   if (VIRTUAL.test(known.device)) return known;
   // SCSI has its counters in the error log. NVMe does not need that log.
   const logs = known.device.startsWith('/dev/nvme') ? [] : ['--log=error'];
-  const words = ['smartctl', '--json', '--nocheck=standby', '--info', '--health', '--attributes', ...logs, known.device];
+  const words = [
+    'smartctl',
+    '--json',
+    '--nocheck=standby',
+    '--info',
+    '--health',
+    '--attributes',
+    ...logs,
+    known.device,
+  ];
   // The exit status is a set of flags, and is not zero for a failing disk.
   const ended = await runHelper(words, { timeoutMs: SMART_TIMEOUT_MS, signal }).catch(ignoreFailure);
   if (signal.aborted) return known;
   const told = parseSmartctl(ended?.output ?? '');
   const passed = told.smart_status?.passed;
-const asleep = isAsleep(told);
-const readings = { ...readingsOf(told) };
-  for (const measure of SMART_MEASURES)
-    if (measure.field !== 'temperature_celsius' && (asleep || isAlarming(measure, known.readings)))
+  const asleep = isAsleep(told);
+  const readings = { ...readingsOf(told) };
+  for (const measure of SMART_MEASURES) {
+    if (measure.field !== 'temperature_celsius' && (asleep || isAlarming(measure, known.readings))) {
       readings[measure.field] ??= known.readings?.[measure.field] ?? null;
+    }
+  }
   const kept = asleep || known.smart === 'failing' ? known.smart : null;
   return {
     ...known,

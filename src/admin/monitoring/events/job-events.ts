@@ -1,4 +1,6 @@
-/** Records the starts and ends of jobs. A failed job is a trouble, which lasts until a run of the same kind succeeds. */
+/**
+ * Records the starts and ends of jobs. A failed job is a trouble, which lasts until a run of the same kind succeeds.
+ */
 import { plural } from '../../../base/plural.js';
 import { formatDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -12,7 +14,11 @@ import { addEvent, closeTrouble, openTrouble, type EventState } from './event-st
 /** The keys of these troubles begin with this. */
 export const JOB_TROUBLE = 'job-';
 
-const TITLES: Readonly<Record<string, string>> = { snapshot: 'index backup', export: 'index export', convert: 'conversion' };
+const TITLES: Readonly<Record<string, string>> = {
+  snapshot: 'index backup',
+  export: 'index export',
+  convert: 'conversion',
+};
 
 const titleOf = ({ kind }: JobReport): string => `The ${TITLES[kind] ?? kind}`;
 
@@ -23,42 +29,63 @@ function isRoutine(job: JobReport, status: StatusReport): boolean {
 }
 
 function summaryOf({ kind, result, done_bytes: bytes }: JobReport): string {
-  if (kind === 'heal') return ` It rebuilt shards of ${plural((result as HealResult | null)?.healedBlobs ?? 0, 'blob')}.`;
+  if (kind === 'heal') {
+    return ` It rebuilt shards of ${plural((result as HealResult | null)?.healedBlobs ?? 0, 'blob')}.`;
+  }
   if (kind !== 'scrub' || result === null) return bytes > 0 ? ` It processed ${formatBytes(bytes)}.` : '';
   const { badRecords, missingRecords, repairedRecords } = result as FullScrubResult;
   const found = badRecords + missingRecords;
-  return found === 0 ? ' It found no damaged shard.' : ` It found ${plural(found, 'damaged shard')} and repaired ${repairedRecords}.`;
+  return found === 0
+    ? ' It found no damaged shard.'
+    : ` It found ${plural(found, 'damaged shard')} and repaired ${repairedRecords}.`;
 }
 
 function recordEnd(state: EventState, now: number, status: StatusReport, job: JobReport): void {
-  // A dedup or compact that was cancelled or has left work undone endangers nothing, and what held it up has its own alert.
-  if (['dedup', 'compact'].includes(job.kind) && (job.state === 'cancelled' || (job.state === 'failed' && job.result !== null))) return;
+  // A dedup or compact that was cancelled or has left work undone endangers nothing, and what held it up has its own
+  // alert.
+  if (
+    ['dedup', 'compact'].includes(job.kind) &&
+    (job.state === 'cancelled' || (job.state === 'failed' && job.result !== null))
+  ) {
+    return;
+  }
   const key = JOB_TROUBLE + job.kind;
   const repaired = job.kind === 'scrub' ? ((job.result as FullScrubResult | null)?.metadata?.repaired ?? 0) : 0;
   if (repaired > 0) {
     const message = `The scrub found and repaired ${plural(repaired, 'damaged piece')} of metadata.`;
     addEvent(state, now, { kind: 'damage-repaired', severity: 'warning', message });
   }
-  if (job.state === 'cancelled')
+  if (job.state === 'cancelled') {
     addEvent(state, now, { kind: 'job-cancelled', severity: 'info', message: `${titleOf(job)} was cancelled.` });
-  else if (job.state === 'failed') {
+  } else if (job.state === 'failed') {
     // Heal cannot finish without the disk, whose absence has its own alert.
-    const expected = job.kind === 'heal' && (hasOutage(status) || Object.keys(state.troubles).some((each) => each.startsWith('disk:')));
+    const expected =
+      job.kind === 'heal' &&
+      (hasOutage(status) || Object.keys(state.troubles).some((each) => each.startsWith('disk:')));
     const message = `${titleOf(job)} failed: ${withoutNames(status, job.message ?? 'the cause is unknown').replace(/\.$/, '')}.`;
     openTrouble(state, now, key, { kind: 'job-failed', severity: expected ? 'info' : 'warning', message });
   } else {
     const took = formatDuration((job.finished_at ?? 0) - (job.started_at ?? 0));
-    const event = { kind: 'job-finished', severity: 'info', message: `${titleOf(job)} finished after ${took}.${summaryOf(job)}` } as const;
+    const event = {
+      kind: 'job-finished',
+      severity: 'info',
+      message: `${titleOf(job)} finished after ${took}.${summaryOf(job)}`,
+    } as const;
     if (key in state.troubles) closeTrouble(state, now, key, event);
     else if (!isRoutine(job, status)) addEvent(state, now, event);
   }
 }
 
-/** An earlier leader of the partition has reported these runs. A failure is reported again, and so is the end of one that is open here. */
+/**
+ * An earlier leader of the partition has reported these runs. A failure is reported again, and so is the end of one
+ * that is open here.
+ */
 export function skipEarlierJobs(state: EventState, jobs: readonly Job[]): void {
-  for (const { kind, state: outcome, startedAt, finishedAt } of jobs)
-    if (startedAt !== null && finishedAt !== null && outcome !== 'failed' && !(JOB_TROUBLE + kind in state.troubles))
+  for (const { kind, state: outcome, startedAt, finishedAt } of jobs) {
+    if (startedAt !== null && finishedAt !== null && outcome !== 'failed' && !(JOB_TROUBLE + kind in state.troubles)) {
       state.jobs[kind] = { startedAt, finishedAt };
+    }
+  }
 }
 
 /** @param now seconds since 1970 */
@@ -68,8 +95,9 @@ export function recordJobs(state: EventState, now: number, status: StatusReport)
     if (startedAt === null) continue;
     // The runs from before the history began are no news.
     const seen = (state.jobs[job.kind] ??= { startedAt: state.since - 1, finishedAt: state.since - 1 });
-    if (startedAt > seen.startedAt && !isRoutine(job, status))
+    if (startedAt > seen.startedAt && !isRoutine(job, status)) {
       addEvent(state, now, { kind: 'job-started', severity: 'info', message: `${titleOf(job)} started.` });
+    }
     // A time in the future, left by a wrong clock, must not hide the next runs.
     seen.startedAt = Math.min(now, Math.max(startedAt, seen.startedAt));
     if (finishedAt === null || finishedAt > now) continue;

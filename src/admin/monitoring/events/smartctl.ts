@@ -1,11 +1,15 @@
-/** Reads the JSON output of smartctl 7 for ATA, SCSI and NVMe devices. A field that is missing or malformed costs only itself. */
+/**
+ * Reads the JSON output of smartctl 7 for ATA, SCSI and NVMe devices. A field that is missing or malformed costs only
+ * itself.
+ */
 import * as v from 'valibot';
 import { integer } from '../../../base/data/schemas.js';
 import type { SmartReadings } from '../api/status-report.js';
 import { HARD_DISK_CELSIUS_WARNED, SSD_CELSIUS_WARNED } from './limits.js';
 
-const maybe = <Schema extends v.GenericSchema>(schema: Schema): v.GenericSchema<unknown, v.InferOutput<Schema> | undefined> =>
-  v.fallback(v.optional(schema), undefined);
+const maybe = <Schema extends v.GenericSchema>(
+  schema: Schema,
+): v.GenericSchema<unknown, v.InferOutput<Schema> | undefined> => v.fallback(v.optional(schema), undefined);
 const count = maybe(integer(0));
 const text = maybe(v.string());
 /** Devices without a sensor report 0 or 255. */
@@ -22,7 +26,9 @@ const outputSchema = v.object({
   temperature: maybe(v.object({ current: celsius, op_limit_max: celsius, drive_trip: celsius })),
   endurance_used: maybe(v.object({ current_percent: count })),
   ata_smart_attributes: maybe(
-    v.object({ table: v.array(maybe(v.object({ id: count, name: v.string(), raw: v.object({ string: v.string() }) }))) }),
+    v.object({
+      table: v.array(maybe(v.object({ id: count, name: v.string(), raw: v.object({ string: v.string() }) }))),
+    }),
   ),
   nvme_smart_health_information_log: maybe(v.object({ percentage_used: count, media_errors: count })),
   scsi_grown_defect_list: count,
@@ -43,8 +49,9 @@ export function isAsleep({ smartctl }: Output): boolean {
 }
 
 /**
- * Some SSDs use an attribute's id for something else, such as 198 for the GiB read, so the name must fit too. Vendors pack several numbers
- * into `raw.value`. smartctl unpacks them in `raw.string`, as in "8 (0 3)" or "0/5012", where the count comes first.
+ * Some SSDs use an attribute's id for something else, such as 198 for the GiB read, so the name must fit too. Vendors
+ * pack several numbers into `raw.value`. smartctl unpacks them in `raw.string`, as in "8 (0 3)" or "0/5012", where the
+ * count comes first.
  */
 function attribute(told: Output, id: number, name: RegExp): number | null {
   const row = told.ata_smart_attributes?.table.find((each) => each?.id === id && name.test(each.name));
@@ -55,7 +62,9 @@ function attribute(told: Output, id: number, name: RegExp): number | null {
 
 export function readingsOf(told: Output): SmartReadings {
   const { nvme_smart_health_information_log: nvme, temperature } = told;
-  const uncorrected = Object.values(told.scsi_error_counter_log ?? {}).flatMap((each) => each?.total_uncorrected_errors ?? []);
+  const uncorrected = Object.values(told.scsi_error_counter_log ?? {}).flatMap(
+    (each) => each?.total_uncorrected_errors ?? [],
+  );
   const usualLimit = nvme !== undefined || told.rotation_rate === 0 ? SSD_CELSIUS_WARNED : HARD_DISK_CELSIUS_WARNED;
   const limit = temperature?.op_limit_max ?? Math.min(usualLimit, temperature?.drive_trip ?? Infinity);
   return {
@@ -63,8 +72,14 @@ export function readingsOf(told: Output): SmartReadings {
     reallocated_sectors: told.scsi_grown_defect_list ?? attribute(told, 5, /Realloc|Retired|Bad_Bl/),
     uncorrectable_sectors: attribute(told, 198, /Unc/i),
     media_errors:
-      uncorrected.length > 0 ? uncorrected.reduce((sum, each) => sum + each) : (nvme?.media_errors ?? attribute(told, 187, /Unc|_UE_/)),
-    wear_percent: nvme?.percentage_used ?? told.scsi_percentage_used_endurance_indicator ?? told.endurance_used?.current_percent ?? null,
+      uncorrected.length > 0
+        ? uncorrected.reduce((sum, each) => sum + each)
+        : (nvme?.media_errors ?? attribute(told, 187, /Unc|_UE_/)),
+    wear_percent:
+      nvme?.percentage_used ??
+      told.scsi_percentage_used_endurance_indicator ??
+      told.endurance_used?.current_percent ??
+      null,
     temperature_celsius: temperature?.current ?? null,
     temperature_limit_celsius: temperature?.current === undefined ? null : limit,
   };

@@ -46,7 +46,7 @@ export class EventTracker {
   observe(status: StatusReport, damage: DamageCounts, last = false, ofCluster: Conditions = new Map()): void {
     const state = this.#state;
     const now = this.#clock.now().seconds;
-const nowMs = this.#clock.monotonicMs();
+    const nowMs = this.#clock.monotonicMs();
     const before = state.health;
     state.health = status.health;
     recordJobs(state, now, status);
@@ -73,7 +73,9 @@ const nowMs = this.#clock.monotonicMs();
       closeTrouble(state, now, key, endingOf(key, trouble, status));
       this.#cleared.set(key, { atMs: nowMs, clearMs });
     }
-    for (const [key, { atMs }] of this.#cleared) if (!(key in state.troubles) && nowMs - atMs > CLEAR_MS_MAX) this.#cleared.delete(key);
+    for (const [key, { atMs }] of this.#cleared) {
+      if (!(key in state.troubles) && nowMs - atMs > CLEAR_MS_MAX) this.#cleared.delete(key);
+    }
     this.#due = due;
     if (status.health !== before && (before !== 'unknown' || status.health !== 'good')) {
       const message = `The pool's health ${before === 'unknown' ? 'is' : `changed from ${before} to`} ${status.health}.`;
@@ -81,41 +83,64 @@ const nowMs = this.#clock.monotonicMs();
     }
   }
 
-  /** Notes that the status has failed, which would hide every other trouble. Only the code is given, because a message may name a file. */
+  /**
+   * Notes that the status has failed, which would hide every other trouble. Only the code is given, because a message
+   * may name a file.
+   */
   observeFailure(code: string): void {
     const nowMs = this.#clock.monotonicMs();
     const atMs = this.#due.get(STATUS_TROUBLE) ?? nowMs + SETTLE_MS;
     this.#due.clear();
-    if (atMs > nowMs) this.#due.set(STATUS_TROUBLE, atMs);
-    else {
+    if (atMs > nowMs) {
+      this.#due.set(STATUS_TROUBLE, atMs);
+    } else {
       const message = `The daemon cannot examine the pool (${code}), so other troubles go unreported. "ostraka status" shows the error.`;
       this.#state.health = 'unknown';
-      openTrouble(this.#state, this.#clock.now().seconds, STATUS_TROUBLE, { kind: 'status-failed', severity: 'critical', message });
+      openTrouble(this.#state, this.#clock.now().seconds, STATUS_TROUBLE, {
+        kind: 'status-failed',
+        severity: 'critical',
+        message,
+      });
     }
   }
 
   /** Heal may repair a shard before any status shows it, so damage is taken from the counts. */
   #addDamage(conditions: Conditions, status: StatusReport, counts: DamageCounts, last: boolean): void {
     const unreported = this.#unreported;
-    for (const [disk, count] of counts) if (count > (this.#counted.get(disk) ?? 0)) unreported.add(disk);
+    for (const [disk, count] of counts) {
+      if (count > (this.#counted.get(disk) ?? 0)) unreported.add(disk);
+    }
     this.#counted = new Map(counts);
     // The reads of a disk that is being pulled fail too.
-    for (const { number, present } of status.disks) if (!present) unreported.delete(number);
+    for (const { number, present } of status.disks) {
+      if (!present) unreported.delete(number);
+    }
     const isOpen = 'damage' in this.#state.troubles;
     if (unreported.size > 0) {
-      const places = status.disks.filter(({ number }) => unreported.has(number)).map((disk) => ` ${diskName(disk)} is affected.`);
+      const places = status.disks
+        .filter(({ number }) => unreported.has(number))
+        .map((disk) => ` ${diskName(disk)} is affected.`);
       const finder = unreported.has(undefined) ? 'A scrub' : 'A read';
       const message = `${finder} found damaged or missing shards.${places.join('')} Heal rebuilds them from the other disks.`;
       conditions.set('damage', { kind: 'damage-found', severity: 'warning', message, settleMs: last ? 0 : SETTLE_MS });
-    } else if (status.endangered_blobs > 0) conditions.set('damage', isOpen ? 'unknown' : this.#endangered(status));
+    } else if (status.endangered_blobs > 0) {
+      conditions.set('damage', isOpen ? 'unknown' : this.#endangered(status));
+    }
     // A read-only pool can neither record nor repair the damage.
-    else if (isOpen && (isScrubbing(status) || status.state === 'read-only')) conditions.set('damage', 'unknown');
+    else if (isOpen && (isScrubbing(status) || status.state === 'read-only')) {
+      conditions.set('damage', 'unknown');
+    }
   }
 
   /** Data that is written during an outage lacks shards, which needs no second alert. */
   #endangered(status: StatusReport): Condition {
     const expected = hasOutage(status) || Object.keys(this.#state.troubles).some((key) => key.startsWith('disk:'));
     const message = `${plural(status.endangered_blobs, 'blob lacks', 'blobs lack')} shards. Heal rebuilds them as soon as the disks allow.`;
-    return { kind: 'blobs-endangered', severity: expected ? 'info' : 'warning', message, settleMs: expected ? 0 : SETTLE_MS };
+    return {
+      kind: 'blobs-endangered',
+      severity: expected ? 'info' : 'warning',
+      message,
+      settleMs: expected ? 0 : SETTLE_MS,
+    };
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Notices a device that has gone from below an idle file system. Older kernels, and any kernel through LUKS or LVM, keep answering from their
- * caches. sysfs shows the loss without touching a device. Only a read decides, because a RAID array or a moved volume works without it.
+ * Notices a device that has gone from below an idle file system. Older kernels, and any kernel through LUKS or LVM,
+ * keep answering from their caches. sysfs shows the loss without touching a device. Only a read decides, because a RAID
+ * array or a moved volume works without it.
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -15,7 +16,9 @@ export async function presentDevices(names: readonly string[], sysfs = '/sys'): 
   const present: string[] = [];
   for (const name of names) {
     const read = (path: string): Promise<string> => readFile(join(sysfs, 'block', name, path), 'latin1');
-    const size = await read('size').catch((thrown: unknown) => (isErrno(asOperatingError(thrown), 'ENOENT') ? '0' : 'unknown'));
+    const size = await read('size').catch((thrown: unknown) =>
+      isErrno(asOperatingError(thrown), 'ENOENT') ? '0' : 'unknown',
+    );
     if (size.trim() !== '0' && !/offline|dead/.test(await read('device/state').catch(orElse('')))) present.push(name);
   }
   return present;

@@ -1,4 +1,6 @@
-/** Reads what is known about damage in an open pool: the table of endangered blobs, and the results of scrub and check. */
+/**
+ * Reads what is known about damage in an open pool: the table of endangered blobs, and the results of scrub and check.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
@@ -18,7 +20,10 @@ import { ENDANGERED_LOOKUPS_MAX, LOSS_EXAMINATION_MS } from '../limits.js';
 
 export interface DamagedBlobs {
   readonly endangered: number;
-  /** The endangered blobs that lack more shards than their code has parity and cannot be read, and the borrowed blobs that are marked as lost. */
+  /**
+   * The endangered blobs that lack more shards than their code has parity and cannot be read, and the borrowed blobs
+   * that are marked as lost.
+   */
   readonly lost: number;
   /** For each class with endangered blobs, how many more shards the worst of them can lose. */
   readonly spare: ReadonlyMap<number, number>;
@@ -36,7 +41,10 @@ class LossCount {
     this.#endMs = clock.monotonicMs() + LOSS_EXAMINATION_MS;
   }
 
-  /** A blob for which no time is left counts as lost only beside one that is. Storage remembers its answers, so the next report gets further. */
+  /**
+   * A blob for which no time is left counts as lost only beside one that is. Storage remembers its answers, so the next
+   * report gets further.
+   */
   async add(location: Location): Promise<void> {
     const leftMs = this.#endMs - this.clock.monotonicMs();
     const isReadable = leftMs > 0 ? await within(this.clock, leftMs, this.storage.isReadable(location)) : undefined;
@@ -66,13 +74,16 @@ export async function countDamagedBlobs(
     count.endangered += rows.length;
     for (const { blob, bad } of rows.filter((row) => row !== undefined)) {
       const isMixed = features.has('classes');
-      if (isMixed && count.endangered > ENDANGERED_LOOKUPS_MAX && bad.length <= Math.min(mostBad.seen, parityMin)) continue;
+      if (isMixed && count.endangered > ENDANGERED_LOOKUPS_MAX && bad.length <= Math.min(mostBad.seen, parityMin)) {
+        continue;
+      }
       mostBad.seen = Math.max(mostBad.seen, bad.length);
       const needsPlaces = unavailable.size > 0 && looked++ < ENDANGERED_LOOKUPS_MAX;
       const value = isMixed || needsPlaces || bad.length > standard.m ? await index.get(blobKey(blob)) : undefined;
       const location = value && locationIn(value);
       const { storageClass, m } = location ?? standard;
-      const unreachable = location?.shards.filter(({ disk }, shard) => unavailable.has(disk) && !bad.includes(shard)).length ?? 0;
+      const unreachable =
+        location?.shards.filter(({ disk }, shard) => unavailable.has(disk) && !bad.includes(shard)).length ?? 0;
       const { number } = classes.get(storageClass);
       if (bad.length > m && location === undefined) count.lost++;
       else if (bad.length > m && location !== undefined) await losses.add(location);

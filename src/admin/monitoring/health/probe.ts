@@ -36,7 +36,10 @@ const STORE_WAITS_MAX = 3;
 /** Probes in progress. A disk that hangs gets one probe, however often the status is requested. */
 const inProgress = new WeakMap<Disk, Promise<Probe>>();
 
-/** Checks that the disk is still in its place and reads its free space. Resolves within `waitMs`, except for a slow store. */
+/**
+ * Checks that the disk is still in its place and reads its free space. Resolves within `waitMs`, except for a slow
+ * store.
+ */
 export function probeDisk(disk: Disk, waitMs = PROBE_WAIT_MS): Promise<Probe> {
   const running = inProgress.get(disk);
   if (running !== undefined) return running;
@@ -59,13 +62,18 @@ export function probeDisk(disk: Disk, waitMs = PROBE_WAIT_MS): Promise<Probe> {
   return probe;
 }
 
-/** Tells the disk set of a failed probe, and gives it a moment to take the disk offline. It would otherwise notice up to a second later. */
+/**
+ * Tells the disk set of a failed probe, and gives it a moment to take the disk offline. It would otherwise notice up to
+ * a second later.
+ */
 export async function takeOffline(diskSet: DiskSet, number: DiskNumber, error: OperatingError): Promise<void> {
   const disk = diskSet.disk(number);
   diskSet.reportFailure(number, error);
   // The disk set answers a missing directory with a probe of its own.
   const endMs = systemClock.monotonicMs() + (error.code === 'ENOENT' ? PROBE_WAIT_MS : 0);
-  while (disk !== undefined && diskSet.disk(number) === disk && systemClock.monotonicMs() < endMs) await systemClock.sleep(POLL_MS);
+  while (disk !== undefined && diskSet.disk(number) === disk && systemClock.monotonicMs() < endMs) {
+    await systemClock.sleep(POLL_MS);
+  }
 }
 
 async function ask(disk: Disk): Promise<Probe> {
@@ -73,15 +81,20 @@ async function ask(disk: Disk): Promise<Probe> {
     const setting = disk.harmfulSetting?.().catch(ignoreFailure);
     await disk.probe();
     const capacity = await disk.capacity();
-    return { outcome: 'answered', capacity, fileSystem: await fileSystemState(disk.directory), harmfulSetting: await setting };
+    return {
+      outcome: 'answered',
+      capacity,
+      fileSystem: await fileSystemState(disk.directory),
+      harmfulSetting: await setting,
+    };
   } catch (thrown) {
     return { outcome: 'failed', error: asOperatingError(thrown, { disk: disk.directory }) };
   }
 }
 
 /**
- * Resolves with undefined if the directory cannot be examined. These calls run in Node's small thread pool, so for a disk
- * the caller first checks on the disk's own threads that the file system answers.
+ * Resolves with undefined if the directory cannot be examined. These calls run in Node's small thread pool, so for a
+ * disk the caller first checks on the disk's own threads that the file system answers.
  */
 export async function fileSystemState(directory: string): Promise<FileSystemState | undefined> {
   const found = isStoreAddress(directory) ? undefined : await statfs(directory).catch(ignoreFailure);
@@ -97,5 +110,7 @@ export async function fileSystemState(directory: string): Promise<FileSystemStat
 async function tryWriteAccess(directory: string): Promise<void> {
   await access(directory, constants.W_OK);
   const path = join(directory, LOCK_FILE);
-  if ((await lstat(path)).isFile()) await (await open(path, constants.O_RDWR | constants.O_NOFOLLOW | constants.O_NONBLOCK)).close();
+  if ((await lstat(path)).isFile()) {
+    await (await open(path, constants.O_RDWR | constants.O_NOFOLLOW | constants.O_NONBLOCK)).close();
+  }
 }

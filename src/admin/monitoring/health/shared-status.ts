@@ -1,4 +1,6 @@
-/** Shares a pool's status among callers that must answer in time. Only one status is in progress, however long it takes. */
+/**
+ * Shares a pool's status among callers that must answer in time. Only one status is in progress, however long it takes.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import type { StatusReport } from '../api/status-report.js';
@@ -15,11 +17,14 @@ export class SharedStatus {
     private readonly clock: Clock,
   ) {}
 
-  /** Resolves with the status in progress or else a new one, and with undefined if that fails or takes longer than `waitMs`. */
+  /**
+   * Resolves with the status in progress or else a new one, and with undefined if that fails or takes longer than
+   * `waitMs`.
+   */
   next(waitMs: number): Promise<StatusReport | undefined> {
     const starts = this.#waiting === undefined;
     this.#waiting ??= new Set();
-const waiting = this.#waiting;
+    const waiting = this.#waiting;
     return new Promise((resolve) => {
       const cancel = this.clock.after(waitMs, () => end(undefined));
       const end: Waiter = (status) => {

@@ -7,7 +7,14 @@ import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { Membership } from '../../../data/disk/identity/membership.js';
 import type { TargetReport } from '../../../copies/targets/target-report.js';
-import type { DiskReport, HealthProblem, PoolHealth, ProblemCode, TroubleReport, VoterReport } from '../api/status-report.js';
+import type {
+  DiskReport,
+  HealthProblem,
+  PoolHealth,
+  ProblemCode,
+  TroubleReport,
+  VoterReport,
+} from '../api/status-report.js';
 import { droppedText } from '../api/targets-text.js';
 import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from '../limits.js';
 import type { FileSystemState } from './probe.js';
@@ -15,7 +22,16 @@ import type { FileSystemState } from './probe.js';
 export interface DiskFacts {
   readonly report: Pick<
     DiskReport,
-    'number' | 'path' | 'role' | 'state' | 'reason' | 'taken_offline' | 'rebuild' | 'free_bytes' | 'free_inodes' | 'reserve_bytes'
+    | 'number'
+    | 'path'
+    | 'role'
+    | 'state'
+    | 'reason'
+    | 'taken_offline'
+    | 'rebuild'
+    | 'free_bytes'
+    | 'free_inodes'
+    | 'reserve_bytes'
   >;
   readonly readOnly: boolean;
   /** Why the probe of a disk that is online has no result. The disk's free space is then unknown. */
@@ -55,7 +71,10 @@ export interface OpenPoolFacts {
   readonly targets?: readonly TargetReport[] | undefined;
   /** The access keys whose secrets the pool cannot open. */
   readonly lostSecrets?: number | undefined;
-  /** The name of the pool, if it is a partition whose recovery has not been accepted. It holds up the other partitions too. */
+  /**
+   * The name of the pool, if it is a partition whose recovery has not been accepted. It holds up the other partitions
+   * too.
+   */
   readonly undecided?: string | undefined;
 }
 
@@ -104,7 +123,9 @@ export function deriveHealth(facts: HealthFacts): { health: PoolHealth; problems
     ...voterProblems(facts),
     ...(facts.shortfalls ?? []).map((message) => problem('too-little-parity', 'degraded', message)),
     ...spaceProblems(facts),
-    ...(facts.open?.undecided === undefined ? [] : [problem('undecided', 'degraded', undecidedText(facts.open.undecided))]),
+    ...(facts.open?.undecided === undefined
+      ? []
+      : [problem('undecided', 'degraded', undecidedText(facts.open.undecided))]),
     ...(facts.open === undefined ? [] : dataProblems(facts.open)),
   ];
   const problems = WORST_FIRST.flatMap((level) => found.filter(({ health }) => health === level));
@@ -132,37 +153,71 @@ const named = ({ report }: DiskFacts): string => diskName(report);
 const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
 export const isMissing = (disk: DiskFacts): boolean => disk.report.role === 'data' && isUnavailable(disk);
 /** Returns true for an unavailable disk that may hold shards. */
-export const isLost = (disk: DiskFacts): boolean => isMissing(disk) && !disk.emptied && disk.report.rebuild?.state !== 'rebuilt';
+export const isLost = (disk: DiskFacts): boolean =>
+  isMissing(disk) && !disk.emptied && disk.report.rebuild?.state !== 'rebuilt';
 const lacksInodes = (freeInodes: number | null): boolean => freeInodes !== null && freeInodes < FREE_INODES_MIN;
 
 function* writeProblems({ open, deadMount, detachedFrom, destroyed, classes }: HealthFacts): Generator<HealthProblem> {
-  if (destroyed === true) yield problem('destroyed', 'failing', 'The pool is partly destroyed. Run "ostraka destroy" again to finish');
-  if (detachedFrom !== undefined)
-    yield problem('detached', 'failing', `The pool is no longer at ${detachedFrom}. Run "ostraka unmount", and mount it again`);
-  if (deadMount !== undefined)
-    yield problem('daemon-dead', 'failing', `The daemon died, and the mount at ${deadMount} does not work. Run "ostraka mount" again`);
-  if (open?.readOnlyReason !== undefined) yield problem('read-only', 'failing', `The pool is read-only: ${open.readOnlyReason}`);
-  if (open?.syncFailure !== undefined) yield problem('sync-failed', 'failing', `Changes cannot be made durable: ${open.syncFailure}`);
-  if (classes === undefined && open?.writeRefusal !== undefined)
+  if (destroyed === true) {
+    yield problem('destroyed', 'failing', 'The pool is partly destroyed. Run "ostraka destroy" again to finish');
+  }
+  if (detachedFrom !== undefined) {
+    yield problem(
+      'detached',
+      'failing',
+      `The pool is no longer at ${detachedFrom}. Run "ostraka unmount", and mount it again`,
+    );
+  }
+  if (deadMount !== undefined) {
+    yield problem(
+      'daemon-dead',
+      'failing',
+      `The daemon died, and the mount at ${deadMount} does not work. Run "ostraka mount" again`,
+    );
+  }
+  if (open?.readOnlyReason !== undefined) {
+    yield problem('read-only', 'failing', `The pool is read-only: ${open.readOnlyReason}`);
+  }
+  if (open?.syncFailure !== undefined) {
+    yield problem('sync-failed', 'failing', `Changes cannot be made durable: ${open.syncFailure}`);
+  }
+  if (classes === undefined && open?.writeRefusal !== undefined) {
     yield problem('too-few-disks', 'failing', `The pool cannot store new data: ${open.writeRefusal}`);
+  }
 }
 
 function* classProblems({ disks }: HealthFacts, classes: readonly ClassFacts[] | 'unknown'): Generator<HealthProblem> {
   if (classes === 'unknown') {
     const lost = disks.filter(isLost).length;
     const tally = `${plural(lost, 'disk is', 'disks are')} unavailable`;
-    if (lost > 0) yield problem('disks-missing', 'degraded', `${tally}. "ostraka class list" shows what each storage class survives`);
+    if (lost > 0) {
+      yield problem(
+        'disks-missing',
+        'degraded',
+        `${tally}. "ostraka class list" shows what each storage class survives`,
+      );
+    }
     return;
   }
   for (const { title, code, uses, weakest, writeRefusal } of classes) {
     const { m, lost } = weakest;
     const tally = `${plural(lost, 'disk')} of ${title} ${lost === 1 ? 'is' : 'are'} unavailable, and its data tolerates ${m}`;
-    if (lost > m) yield problem('disks-missing', 'failing', `${tally}. Some of its files cannot be read until disks return`);
-    else if (lost > 0) yield problem('disks-missing', 'degraded', tally);
-    if (writeRefusal !== undefined) yield problem('too-few-disks', 'failing', `New data cannot be stored under ${title}: ${writeRefusal}`);
+    if (lost > m) {
+      yield problem('disks-missing', 'failing', `${tally}. Some of its files cannot be read until disks return`);
+    } else if (lost > 0) {
+      yield problem('disks-missing', 'degraded', tally);
+    }
+    if (writeRefusal !== undefined) {
+      yield problem('too-few-disks', 'failing', `New data cannot be stored under ${title}: ${writeRefusal}`);
+    }
     const members = disks.filter(({ report }) => report.role === 'data' && uses(report.number)).length;
-    if (members < code.k + code.m)
-      yield problem('too-few-disks', 'degraded', `There are only ${plural(members, 'disk')} for ${title}. Run "ostraka disk add"`);
+    if (members < code.k + code.m) {
+      yield problem(
+        'too-few-disks',
+        'degraded',
+        `There are only ${plural(members, 'disk')} for ${title}. Run "ostraka disk add"`,
+      );
+    }
   }
 }
 
@@ -175,18 +230,30 @@ function* codeProblems({ disks, weakest, code: { k, m } }: HealthFacts): Generat
   const planned = unavailable.some(({ report }) => report.taken_offline === true || report.state === 'failed');
   // A zone holds only so many shards of a blob, however many disks it has.
   const lacking = Math.min(offline, weakest?.lost ?? offline);
-  const spared = offline > parity && lacking <= parity ? `, but no blob has more than ${plural(lacking, 'shard')} on them` : '';
+  const spared =
+    offline > parity && lacking <= parity ? `, but no blob has more than ${plural(lacking, 'shard')} on them` : '';
   const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${parity}${spared}`;
   // Only a count of the index tells whether the shards of some of them were rebuilt on the others.
-  const mayBeRebuilt = weakest === undefined && disks.filter(({ report }) => report.role === 'data').length - offline + parity >= k + m;
+  const mayBeRebuilt =
+    weakest === undefined && disks.filter(({ report }) => report.role === 'data').length - offline + parity >= k + m;
   const proviso = mayBeRebuilt ? ', unless their shards were rebuilt in time' : '';
-  if (lacking > parity) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return${proviso}`);
+  if (lacking > parity) {
+    yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return${proviso}`);
+  }
   // The problem of each disk gives its remedy.
-  else if (planned) yield problem('disks-missing', 'degraded', tally);
-  else if (offline > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);
+  else if (planned) {
+    yield problem('disks-missing', 'degraded', tally);
+  } else if (offline > 0) {
+    yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);
+  }
   const members = disks.filter(({ report }) => report.role === 'data').length;
-  if (members < k + m)
-    yield problem('too-few-disks', 'degraded', `The code needs ${k + m} disks, and the pool has ${members}. Run "ostraka disk add"`);
+  if (members < k + m) {
+    yield problem(
+      'too-few-disks',
+      'degraded',
+      `The code needs ${k + m} disks, and the pool has ${members}. Run "ostraka disk add"`,
+    );
+  }
 }
 
 function* diskProblems({ disks, open }: HealthFacts): Generator<HealthProblem> {
@@ -197,16 +264,27 @@ function* diskProblems({ disks, open }: HealthFacts): Generator<HealthProblem> {
   for (const disk of disks) {
     const { state, reason } = disk.report;
     if (disk.emptied) continue;
-    const told = (fact: string): string => (disk.outlook === undefined ? fact : `${fact.replace(/\.$/, '')}. ${disk.outlook}`);
-    if (state === 'failed') yield problem('disk-failed', 'degraded', `${named(disk)} was declared failed. ${outlook}`);
-    else if (state === 'offline')
+    const told = (fact: string): string =>
+      disk.outlook === undefined ? fact : `${fact.replace(/\.$/, '')}. ${disk.outlook}`;
+    if (state === 'failed') {
+      yield problem('disk-failed', 'degraded', `${named(disk)} was declared failed. ${outlook}`);
+    } else if (state === 'offline') {
       yield problem('disk-offline', 'degraded', told(`${named(disk)} is offline: ${reason ?? 'it cannot be found'}`));
-    else if (disk.unanswered !== undefined)
+    } else if (disk.unanswered !== undefined) {
       yield problem('disk-unresponsive', 'degraded', `${named(disk)} could not be checked: ${disk.unanswered}`);
-    else if (disk.readOnly)
-      yield problem('disk-read-only', 'degraded', told(`${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`));
-    else if (disk.harmfulSetting !== undefined)
-      yield problem('store-unsuitable', 'degraded', `${named(disk)}: ${disk.harmfulSetting.message}. ${disk.harmfulSetting.hint ?? ''}`);
+    } else if (disk.readOnly) {
+      yield problem(
+        'disk-read-only',
+        'degraded',
+        told(`${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`),
+      );
+    } else if (disk.harmfulSetting !== undefined) {
+      yield problem(
+        'store-unsuitable',
+        'degraded',
+        `${named(disk)}: ${disk.harmfulSetting.message}. ${disk.harmfulSetting.hint ?? ''}`,
+      );
+    }
   }
 }
 
@@ -218,43 +296,72 @@ function* voterProblems({ voters, votersNeeded, disks, open }: HealthFacts): Gen
     if (!diskUnavailable && disk?.readOnly !== true && state !== 'absent' && state !== 'broken') usable++;
     // The disk's own problem already explains why such a voter is missing.
     if ((diskUnavailable && !disk.emptied) || state === 'online' || state === 'unknown') continue;
-    yield problem('voter', 'degraded', `The copy of the index on ${path} is ${state}${reason === null ? '' : `: ${reason}`}`);
+    yield problem(
+      'voter',
+      'degraded',
+      `The copy of the index on ${path} is ${state}${reason === null ? '' : `: ${reason}`}`,
+    );
   }
-  if (voters.length > 0 && usable < votersNeeded && open?.readOnlyReason === undefined)
+  if (voters.length > 0 && usable < votersNeeded && open?.readOnlyReason === undefined) {
     yield problem(
       'no-quorum',
       'failing',
       `Only ${usable} of ${plural(voters.length, 'voter')} can be used, and a change needs ${votersNeeded}`,
     );
+  }
 }
 
 function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts): Generator<HealthProblem> {
-  const measured = disks.filter((disk) => !isUnavailable(disk) && disk.unanswered === undefined && !disk.readOnly && !disk.emptied);
+  const measured = disks.filter(
+    (disk) => !isUnavailable(disk) && disk.unanswered === undefined && !disk.readOnly && !disk.emptied,
+  );
   const exhausted = new Set<DiskFacts>();
   for (const disk of measured) {
     const { free_bytes: freeBytes, reserve_bytes: reserveBytes, free_inodes: freeInodes } = disk.report;
-    if (freeBytes + reserveBytes < DISK_FREE_BYTES_MIN) yield problem('disk-full', 'degraded', `${named(disk)} has no free space`);
-    else if (lacksInodes(freeInodes))
-      yield problem('no-inodes', 'degraded', `${named(disk)} is out of inodes (${freeInodes} free). Delete other files on it`);
-    else continue;
+    if (freeBytes + reserveBytes < DISK_FREE_BYTES_MIN) {
+      yield problem('disk-full', 'degraded', `${named(disk)} has no free space`);
+    } else if (lacksInodes(freeInodes)) {
+      yield problem(
+        'no-inodes',
+        'degraded',
+        `${named(disk)} is out of inodes (${freeInodes} free). Delete other files on it`,
+      );
+    } else {
+      continue;
+    }
     exhausted.add(disk);
   }
   const held = open?.snapshotBytes ?? 0;
   const snapshots = held === 0 ? '' : `. Snapshots hold ${formatBytes(held)}: see "ostraka snapshot list"`;
-  const whole = { title: undefined, code, uses: () => true, freeBytes: open?.freeBytes, writeRefusal: open?.writeRefusal };
-  for (const { title, code: needs, uses, freeBytes = Infinity, writeRefusal } of typeof classes === 'object' ? classes : [whole]) {
+  const whole = {
+    title: undefined,
+    code,
+    uses: () => true,
+    freeBytes: open?.freeBytes,
+    writeRefusal: open?.writeRefusal,
+  };
+  for (const { title, code: needs, uses, freeBytes = Infinity, writeRefusal } of typeof classes === 'object'
+    ? classes
+    : [whole]) {
     // A write skips a disk that is offline, but it fails if a disk that it needs is full.
-    const targets = measured.filter(({ report }) => report.role === 'data' && report.state !== 'draining' && uses(report.number));
+    const targets = measured.filter(
+      ({ report }) => report.role === 'data' && report.state !== 'draining' && uses(report.number),
+    );
     const blocked = targets.filter((disk) => !exhausted.has(disk)).length < Math.min(needs.k + needs.m, targets.length);
     const under = title === undefined ? '' : ` for ${title}`;
-    if (blocked)
+    if (blocked) {
       yield problem(
         'pool-full',
         'failing',
         `Writes fail with ENOSPC, because too few disks have free space and inodes${under}${snapshots}`,
       );
-    else if (writeRefusal === undefined && freeBytes < POOL_FREE_BYTES_MIN)
-      yield problem('pool-full', 'failing', `The pool is full${under}. Delete files, or run "ostraka disk add"${snapshots}`);
+    } else if (writeRefusal === undefined && freeBytes < POOL_FREE_BYTES_MIN) {
+      yield problem(
+        'pool-full',
+        'failing',
+        `The pool is full${under}. Delete files, or run "ostraka disk add"${snapshots}`,
+      );
+    }
   }
   if (stateFolder === undefined) return;
   const { path, freeBytes, freeInodes, readOnly } = stateFolder;
@@ -265,32 +372,43 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
       : lacksInodes(freeInodes)
         ? 'is out of inodes'
         : '';
-  if (fault !== '')
+  if (fault !== '') {
     yield problem(
       'state-folder',
       'degraded',
       `The file system of ${path} ${fault}. The daemon keeps its working replica of the index there`,
     );
+  }
 }
 
 function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
   const { lostBlobs, endangeredBlobs, damagedRows, scrubDamage, checkFindings, troubles } = open;
-  if (lostBlobs > 0)
-    yield problem('blobs-lost', 'failing', `${plural(lostBlobs, 'blob has', 'blobs have')} too few intact shards to be read`);
+  if (lostBlobs > 0) {
+    yield problem(
+      'blobs-lost',
+      'failing',
+      `${plural(lostBlobs, 'blob has', 'blobs have')} too few intact shards to be read`,
+    );
+  }
   if (endangeredBlobs > 0) {
     const blobs = plural(endangeredBlobs, 'blob has', 'blobs have');
-    yield problem('blobs-endangered', 'endangered', `${blobs} missing or damaged shards. Heal rebuilds them as soon as the disks allow`);
+    yield problem(
+      'blobs-endangered',
+      'endangered',
+      `${blobs} missing or damaged shards. Heal rebuilds them as soon as the disks allow`,
+    );
   }
   if (damagedRows > 0) {
     const rows = plural(damagedRows, 'row of the index is', 'rows of the index are');
     yield problem('index-damaged', 'endangered', `${rows} damaged. Unmount the pool and run "ostraka check --repair"`);
   }
-  if (scrubDamage !== undefined)
+  if (scrubDamage !== undefined) {
     yield problem(
       'scrub-damage',
       'endangered',
       `A scrub left damage unrepaired, which is reported until a scrub finds none: ${scrubDamage}`,
     );
+  }
   if (checkFindings > 0) {
     const faults = plural(checkFindings, 'fault that was', 'faults that were');
     yield problem(
@@ -299,19 +417,32 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
       `A check found ${faults} not repaired. Run "ostraka check" with the same options, or with --repair`,
     );
   }
-  if (open.s3Failure !== undefined) yield problem('s3', 'degraded', `S3 is not served, and the daemon keeps trying: ${open.s3Failure}`);
+  if (open.s3Failure !== undefined) {
+    yield problem('s3', 'degraded', `S3 is not served, and the daemon keeps trying: ${open.s3Failure}`);
+  }
   const { lostSecrets = 0 } = open;
-  if (lostSecrets > 0)
+  if (lostSecrets > 0) {
     yield problem(
       'secrets-lost',
       'degraded',
       `S3 refuses ${plural(lostSecrets, 'access key')}, because too few shares of the key for secrets were found. ` +
         'Bring back a second disk and restart the pool, or delete the keys that "ostraka key list" shows as secret-lost and create new ones',
     );
-  if (open.auditFailure !== undefined) yield problem('audit', 'degraded', `The audit log cannot be written: ${open.auditFailure}`);
-  for (const target of open.targets ?? []) if (target.dropped > 0) yield problem('target', 'degraded', droppedText(target));
-  if (open.scrubLate !== undefined)
+  }
+  if (open.auditFailure !== undefined) {
+    yield problem('audit', 'degraded', `The audit log cannot be written: ${open.auditFailure}`);
+  }
+  for (const target of open.targets ?? []) {
+    if (target.dropped > 0) yield problem('target', 'degraded', droppedText(target));
+  }
+  if (open.scrubLate !== undefined) {
     yield problem('scrub-late', 'degraded', `The scrub cannot end before the next one is due: ${open.scrubLate}`);
-  for (const { service, message, code } of troubles)
-    yield problem('service', 'degraded', `A background task failed and will be retried: ${service}: ${message} (${code})`);
+  }
+  for (const { service, message, code } of troubles) {
+    yield problem(
+      'service',
+      'degraded',
+      `A background task failed and will be retried: ${service}: ${message} (${code})`,
+    );
+  }
 }

@@ -1,4 +1,7 @@
-/** The metrics that come from counters in memory: jobs, the I/O of the disks, and both front ends. Reading them never waits. */
+/**
+ * The metrics that come from counters in memory: jobs, the I/O of the disks, and both front ends. Reading them never
+ * waits.
+ */
 import type { Traffic, Transfers } from '../../../base/data/traffic.js';
 import type { Job, JobState } from '../../../engine/durability/jobs/progress.js';
 import { stateSet, type Scrape, type Series } from './scrape.js';
@@ -24,9 +27,13 @@ function addJobs(scrape: Scrape, { pool: { jobs } }: MetricsSources): void {
 }
 
 function addDiskTraffic(scrape: Scrape, { pool }: MetricsSources): void {
-  const disks = pool.diskSet.members().map(({ member }) => ({ disk: member.number, traffic: pool.traffic.of(member.number) }));
+  const disks = pool.diskSet
+    .members()
+    .map(({ member }) => ({ disk: member.number, traffic: pool.traffic.of(member.number) }));
   const each = (operations: readonly (keyof Traffic)[], value: (transfers: Transfers) => number): Series[] =>
-    disks.flatMap(({ disk, traffic }) => operations.map((operation): Series => [{ disk, operation }, value(traffic[operation])]));
+    disks.flatMap(({ disk, traffic }) =>
+      operations.map((operation): Series => [{ disk, operation }, value(traffic[operation])]),
+    );
   const calls = each(['read', 'write', 'sync'], ({ operations }) => operations);
   const seconds = each(['read', 'write', 'sync'], ({ ms }) => ms / 1000);
   const transferred = each(['read', 'write'], ({ bytes }) => bytes);
@@ -40,8 +47,12 @@ function addMount(scrape: Scrape, sources: MetricsSources): void {
   scrape.gauge('mounted', 'Whether the pool is mounted.', mount !== undefined);
   if (mount === undefined) return;
   const { read, write } = mount.traffic();
-const { failures, underWay, openFiles } = mount.stats();
-  scrape.histogram('mount_request_duration_seconds', 'The time from reading a FUSE request to answering it.', mount.operations());
+  const { failures, underWay, openFiles } = mount.stats();
+  scrape.histogram(
+    'mount_request_duration_seconds',
+    'The time from reading a FUSE request to answering it.',
+    mount.operations(),
+  );
   scrape.counter('mount_errors_total', 'The FUSE requests that failed with an I/O error.', failures);
   scrape.counter('mount_read_bytes_total', 'The bytes that were read through the mount.', read.bytes);
   scrape.counter('mount_written_bytes_total', 'The bytes that were written through the mount.', write.bytes);
@@ -56,7 +67,11 @@ function addS3(scrape: Scrape, sources: MetricsSources): void {
   const errors = s3.operations.map(({ operation, failures }): Series => [{ operation }, failures]);
   const refusals = Object.entries(s3.load?.refusals ?? {}).map(([cause, count]): Series => [{ cause }, count]);
   scrape.gauge('s3_up', 'Whether the S3 server is listening.', s3.load !== null && s3.workers?.failure === undefined);
-  scrape.histogram('s3_request_duration_seconds', 'The time from the headers of an S3 request to the end of its response.', s3.operations);
+  scrape.histogram(
+    's3_request_duration_seconds',
+    'The time from the headers of an S3 request to the end of its response.',
+    s3.operations,
+  );
   scrape.counter('s3_responses_total', 'The S3 responses in each class of HTTP status.', responses);
   scrape.counter('s3_errors_total', 'The S3 responses with a status of 500 or more.', errors);
   scrape.counter('s3_sent_bytes_total', 'The bytes in the bodies of S3 responses.', s3.bytesOut);
@@ -75,12 +90,17 @@ function addS3(scrape: Scrape, sources: MetricsSources): void {
 
 function addTasks(scrape: Scrape, { pool }: MetricsSources): void {
   const all = pool.namespace.tasks.all().map((task) => task.status());
-  const each = (value: (task: (typeof all)[number]) => number): Series[] => all.map((task) => [{ task: task.name }, value(task)]);
+  const each = (value: (task: (typeof all)[number]) => number): Series[] =>
+    all.map((task) => [{ task: task.name }, value(task)]);
   const [failing, held] = ['failing', 'held'].map((wanted) => each(({ state }) => Number(state === wanted)));
   const successes = each(({ succeededAt = 0 }) => succeededAt);
   scrape.gauge('task_failing', 'Whether a background task is failing.', failing);
   scrape.gauge('task_held', 'Whether a background task may not run now.', held);
-  scrape.gauge('task_last_success_timestamp_seconds', 'When a background task last succeeded in this daemon, or 0.', successes);
+  scrape.gauge(
+    'task_last_success_timestamp_seconds',
+    'When a background task last succeeded in this daemon, or 0.',
+    successes,
+  );
 }
 
 export function addActivityMetrics(scrape: Scrape, sources: MetricsSources): void {
@@ -92,5 +112,9 @@ export function addActivityMetrics(scrape: Scrape, sources: MetricsSources): voi
   scrape.gauge('daemon_resident_memory_bytes', 'The resident memory of the daemon.', process.memoryUsage.rss());
   const { user, system } = process.cpuUsage();
   scrape.counter('daemon_cpu_seconds_total', 'The processor time that the daemon has used.', (user + system) / 1e6);
-  scrape.gauge('open_seconds', 'For how long this daemon has had the pool open.', sources.pool.traffic.elapsedMs / 1000);
+  scrape.gauge(
+    'open_seconds',
+    'For how long this daemon has had the pool open.',
+    sources.pool.traffic.elapsedMs / 1000,
+  );
 }

@@ -1,6 +1,9 @@
 /** The bounds of the metrics and of the traffic history. */
 
-/** How long a scrape waits for a new status before it uses the last one. Prometheus gives up after ten seconds by default. */
+/**
+ * How long a scrape waits for a new status before it uses the last one. Prometheus gives up after ten seconds by
+ * default.
+ */
 export const STATUS_WAIT_MS = 4000;
 
 /** The first and last bucket of a latency histogram end at 2^4 µs and at 2^25 µs, which is about half a minute. */

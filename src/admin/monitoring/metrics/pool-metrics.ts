@@ -1,6 +1,6 @@
 /**
- * Renders a pool's metrics for Prometheus, and keeps its traffic history. This file loads prom-client, so the daemon imports it only while
- * the console is enabled. docs/reference/metrics.md lists the metrics.
+ * Renders a pool's metrics for Prometheus, and keeps its traffic history. This file loads prom-client, so the daemon
+ * imports it only while the console is enabled. docs/reference/metrics.md lists the metrics.
  */
 import type { PoolHealth } from '../api/status-report.js';
 import type { TrafficHistory } from '../api/traffic-report.js';
@@ -42,7 +42,11 @@ export class PoolMetrics {
     // An old status cannot show that the pool is healthy now (I8).
     const health = last === undefined || (!fresh && last.status.health === 'good') ? 'unknown' : last.status.health;
     const ageSeconds = last && Math.round(this.#sources.clock.monotonicMs() - last.monotonicMs) / 1000;
-    scrape.gauge('health', 'The current health of the pool has the value 1.', stateSet('health', HEALTH_STATES, health));
+    scrape.gauge(
+      'health',
+      'The current health of the pool has the value 1.',
+      stateSet('health', HEALTH_STATES, health),
+    );
     scrape.gauge('status_age_seconds', 'The age of the figures on health, space and disks.', ageSeconds);
     if (last !== undefined) addStatusMetrics(scrape, last.status);
     addActivityMetrics(scrape, this.#sources);

@@ -1,4 +1,7 @@
-/** Counts the requests of the S3 server as they end. The counters outlive a server that is replaced after a change of its settings. */
+/**
+ * Counts the requests of the S3 server as they end. The counters outlive a server that is replaced after a change of
+ * its settings.
+ */
 import { OperationMeter } from '../../../base/async/histogram.js';
 import type { OperationStats } from '../../../frontend/api/mount.js';
 import type { EndedRequest } from '../../../frontend/s3/api/audit.js';
@@ -29,12 +32,19 @@ export class S3Meters {
   #bytesIn = 0;
   #bytesOut = 0;
 
-  record({ notes: { operation = UNKNOWN, directBytes = 0 }, method, status, durationMs, bytesIn, bytesOut }: EndedRequest): void {
+  record({
+    notes: { operation = UNKNOWN, directBytes = 0 },
+    method,
+    status,
+    durationMs,
+    bytesIn,
+    bytesOut,
+  }: EndedRequest): void {
     let meter = this.#meters.get(operation);
     if (meter === undefined) {
-meter = new OperationMeter();
-this.#meters.set(operation, meter);
-}
+      meter = new OperationMeter();
+      this.#meters.set(operation, meter);
+    }
     meter.done(durationMs, status >= 500);
     this.#responses[status < 300 ? '2xx' : status < 400 ? '3xx' : status < 500 ? '4xx' : '5xx']++;
     this.#directBytes[method === 'GET' ? 'read' : 'write'] += directBytes;

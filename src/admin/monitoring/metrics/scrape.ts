@@ -1,4 +1,7 @@
-/** Gathers the metrics of one scrape in a registry of prom-client. The values are read from counters that the daemon keeps anyway. */
+/**
+ * Gathers the metrics of one scrape in a registry of prom-client. The values are read from counters that the daemon
+ * keeps anyway.
+ */
 import { Counter, Gauge, Registry, type Metric } from 'prom-client';
 import type { OperationStats } from '../../../frontend/api/mount.js';
 import { BUCKET_EXPONENT_MAX, BUCKET_EXPONENT_MIN } from './limits.js';
@@ -12,7 +15,9 @@ const PREFIX = 'ostraka_';
 
 function known(values: Value | readonly Series[]): (readonly [Labels, number])[] {
   const all: readonly Series[] = typeof values === 'object' && values !== null ? values : [[{}, values]];
-  return all.flatMap(([labels, value]) => (value === null || value === undefined ? [] : [[labels, Number(value)] as const]));
+  return all.flatMap(([labels, value]) =>
+    value === null || value === undefined ? [] : [[labels, Number(value)] as const],
+  );
 }
 
 /** Returns a series for each possible state. The current one has the value 1. */
@@ -25,8 +30,9 @@ function histogramValues(name: string, { operation, buckets, count, totalMs }: O
   let below = 0;
   for (let exponent = 0; exponent <= BUCKET_EXPONENT_MAX; exponent++) {
     below += buckets[exponent] ?? 0;
-    if (exponent >= BUCKET_EXPONENT_MIN)
+    if (exponent >= BUCKET_EXPONENT_MIN) {
       values.push({ metricName: `${name}_bucket`, labels: { operation, le: 2 ** exponent / 1e6 }, value: below });
+    }
   }
   return [
     ...values,
@@ -51,11 +57,16 @@ export class Scrape {
     this.#add(Counter, name, help, values);
   }
 
-  /** prom-client's own histogram can only be filled one observation at a time, so this registers the finished buckets. */
+  /**
+   * prom-client's own histogram can only be filled one observation at a time, so this registers the finished buckets.
+   */
   histogram(shortName: string, help: string, operations: readonly OperationStats[]): void {
     const name = PREFIX + shortName;
     const values = operations.flatMap((each) => histogramValues(name, each));
-    this.#registry.registerMetric({ name, get: () => ({ name, help, type: 'histogram', values }) } as unknown as Metric);
+    this.#registry.registerMetric({
+      name,
+      get: () => ({ name, help, type: 'histogram', values }),
+    } as unknown as Metric);
   }
 
   async render(): Promise<{ contentType: string; text: string }> {
@@ -65,7 +76,12 @@ export class Scrape {
   #add(Kind: typeof Gauge | typeof Counter, name: string, help: string, values: Value | readonly Series[]): void {
     const series = known(values);
     if (series[0] === undefined) return;
-    const metric = new Kind({ name: PREFIX + name, help, labelNames: Object.keys(series[0][0]), registers: [this.#registry] });
+    const metric = new Kind({
+      name: PREFIX + name,
+      help,
+      labelNames: Object.keys(series[0][0]),
+      registers: [this.#registry],
+    });
     for (const [labels, value] of series) metric.inc(labels, value);
   }
 }

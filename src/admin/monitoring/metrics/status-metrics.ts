@@ -47,7 +47,10 @@ const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
 const DISK_STATES: readonly ShownDiskState[] = ['online', 'suspect', 'offline', 'failed', 'draining', 'healing'];
 
 function addRedundancy(scrape: Scrape, status: StatusReport): void {
-  const problems = Object.keys(NO_PROBLEMS).map((code): Series => [{ code }, status.problems.filter((each) => each.code === code).length]);
+  const problems = Object.keys(NO_PROBLEMS).map((code): Series => [
+    { code },
+    status.problems.filter((each) => each.code === code).length,
+  ]);
   scrape.gauge('problems', 'The number of problems with each code.', problems);
   scrape.gauge('read_only', 'Whether the pool refuses changes.', status.state === 'read-only');
   scrape.gauge('disks_may_fail', 'How many more disks can fail without loss of data.', status.disks_may_fail);
@@ -55,8 +58,16 @@ function addRedundancy(scrape: Scrape, status: StatusReport): void {
   scrape.gauge('on_one_device', 'Whether all disks are on one device.', status.survival?.on_one_device);
   scrape.gauge('endangered_blobs', 'The blobs that have missing or damaged shards.', status.endangered_blobs);
   scrape.gauge('voters', 'The disks that hold a copy of the index.', status.voters.length);
-  scrape.gauge('voters_online', 'The voters that are up to date.', status.voters.filter(({ state }) => state === 'online').length);
-  scrape.counter('audit_dropped_lines_total', 'The lines that the audit log could not write.', status.audit?.dropped_lines);
+  scrape.gauge(
+    'voters_online',
+    'The voters that are up to date.',
+    status.voters.filter(({ state }) => state === 'online').length,
+  );
+  scrape.counter(
+    'audit_dropped_lines_total',
+    'The lines that the audit log could not write.',
+    status.audit?.dropped_lines,
+  );
 }
 
 function addSpace(scrape: Scrape, status: StatusReport): void {
@@ -69,12 +80,24 @@ function addSpace(scrape: Scrape, status: StatusReport): void {
   scrape.gauge('inodes', 'The number of files, directories and other inodes.', status.objects);
   scrape.gauge('snapshots', 'The number of snapshots.', status.snapshots?.count);
   scrape.gauge('snapshot_bytes', 'The data that only snapshots hold.', status.snapshots?.bytes);
-  scrape.gauge('dedup_saved_bytes', 'The space that shared data saves, before redundancy.', status.dedup?.saved_bytes ?? 0);
+  scrape.gauge(
+    'dedup_saved_bytes',
+    'The space that shared data saves, before redundancy.',
+    status.dedup?.saved_bytes ?? 0,
+  );
   const perClass = (field: 'stored_bytes' | 'free_bytes' | 'survives_now'): Series[] =>
     (status.classes ?? []).map((each) => [{ class: each.name }, each[field]]);
-  scrape.gauge('class_stored_bytes', 'The size of the blobs of a storage class, before redundancy.', perClass('stored_bytes'));
+  scrape.gauge(
+    'class_stored_bytes',
+    'The size of the blobs of a storage class, before redundancy.',
+    perClass('stored_bytes'),
+  );
   scrape.gauge('class_free_bytes', 'The space for more data in a storage class.', perClass('free_bytes'));
-  scrape.gauge('class_disks_may_fail', 'How many more disks can fail without loss of data in a storage class.', perClass('survives_now'));
+  scrape.gauge(
+    'class_disks_may_fail',
+    'How many more disks can fail without loss of data in a storage class.',
+    perClass('survives_now'),
+  );
 }
 
 /** Every local user can read the metrics, so a number stands for the name of a bucket or a user. */
@@ -82,7 +105,11 @@ function addQuotas(scrape: Scrape, { quotas }: StatusReport): void {
   const perQuota = (field: keyof QuotaFigures): Series[] =>
     (quotas?.fullest ?? []).map((each) => [{ kind: each.kind, id: each.id }, each[field]]);
   scrape.gauge('quotas', 'The number of quotas.', quotas?.count ?? 0);
-  scrape.gauge('quotas_nearly_full', 'The number of quotas that have reached 90 % of a limit.', quotas?.nearly_full ?? 0);
+  scrape.gauge(
+    'quotas_nearly_full',
+    'The number of quotas that have reached 90 % of a limit.',
+    quotas?.nearly_full ?? 0,
+  );
   scrape.gauge('quota_used_bytes', 'The bytes that count in a quota.', perQuota('bytes_used'));
   scrape.gauge('quota_limit_bytes', 'The bytes that a quota allows.', perQuota('bytes_limit'));
   scrape.gauge('quota_used_inodes', 'The inodes that count in a quota.', perQuota('inodes_used'));
@@ -90,16 +117,23 @@ function addQuotas(scrape: Scrape, { quotas }: StatusReport): void {
 }
 
 function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
-  const perDisk = (value: (disk: DiskReport) => Series[1]): Series[] => disks.map((each) => [{ disk: each.number }, value(each)]);
+  const perDisk = (value: (disk: DiskReport) => Series[1]): Series[] =>
+    disks.map((each) => [{ disk: each.number }, value(each)]);
   // The status gives a size of 0 for a disk that could not be measured.
-  const space = (field: 'size_bytes' | 'free_bytes'): Series[] => perDisk((each) => (each.size_bytes > 0 ? each[field] : null));
+  const space = (field: 'size_bytes' | 'free_bytes'): Series[] =>
+    perDisk((each) => (each.size_bytes > 0 ? each[field] : null));
   const info = disks.map(({ number, path, role, zone, hardware }): Series => {
-    return [{ disk: number, path, role, zone: zone ?? '', model: hardware?.model ?? '', serial: hardware?.serial ?? '' }, 1];
+    return [
+      { disk: number, path, role, zone: zone ?? '', model: hardware?.model ?? '', serial: hardware?.serial ?? '' },
+      1,
+    ];
   });
   const states = disks.flatMap(({ number, state }) => stateSet('state', DISK_STATES, state, { disk: number }));
-  const failing = perDisk(({ hardware }) => (typeof hardware?.smart === 'string' ? hardware.smart === 'failing' : null));
+  const failing = perDisk(({ hardware }) =>
+    typeof hardware?.smart === 'string' ? hardware.smart === 'failing' : null,
+  );
   const planned = perDisk((each) => each.taken_offline === true);
-const shardBytes = perDisk((each) => each.shard_bytes);
+  const shardBytes = perDisk((each) => each.shard_bytes);
   const errors = perDisk((each) => each.errors);
   scrape.gauge('disk_info', 'Describes a disk. The value is always 1.', info);
   scrape.gauge('disk_state', 'The current state of a disk has the value 1.', states);
@@ -128,20 +162,32 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
       backups?.map((each): Series => [{ backup: each.name }, value(each)]),
     );
   scrape.gauge('backups', 'The number of backups that are defined.', backups?.length);
-  perBackup('last_good_timestamp_seconds', 'The time of the state in the last good copy, or 0.', (each) => each.last_good?.at ?? 0);
+  perBackup(
+    'last_good_timestamp_seconds',
+    'The time of the state in the last good copy, or 0.',
+    (each) => each.last_good?.at ?? 0,
+  );
   perBackup('last_sent_bytes', 'What the last good run has sent.', (each) => each.last_good?.sent_bytes);
   perBackup('interval_seconds', 'The time between the scheduled runs of a backup.', (each) => each.every_seconds);
   perBackup('overdue', 'Whether the last good copy is older than two intervals.', (each) => each.overdue);
   perBackup('failed', 'Whether the last run or check of a backup has failed.', (each) => each.last_failure !== null);
   perBackup('damaged', 'Whether a backup has damage that is not repaired.', (each) => !!each.damage);
   perBackup('at_risk', "Whether a setting of a backup's bucket will harm it.", isAtRisk);
-  perBackup('verified_timestamp_seconds', 'When the whole backup was last read back, or 0.', (each) => each.verified_at ?? 0);
+  perBackup(
+    'verified_timestamp_seconds',
+    'When the whole backup was last read back, or 0.',
+    (each) => each.verified_at ?? 0,
+  );
   perBackup('running', 'Whether a backup is running.', (each) => each.running !== null);
   perBackup('progress_ratio', 'The part of the present step that is done.', (each) => each.running?.fraction);
   // The path of a mirror is the name of a file, so it cannot be a label.
   const oldest = replicas?.length ? Math.min(...replicas.map((each) => each.state_at ?? 0)) : undefined;
   scrape.gauge('replicas', 'The number of directories that are mirrors.', replicas?.length);
-  scrape.gauge('replicas_failed', 'The mirrors whose changes cannot be applied.', replicas?.filter((each) => each.failure !== null).length);
+  scrape.gauge(
+    'replicas_failed',
+    'The mirrors whose changes cannot be applied.',
+    replicas?.filter((each) => each.failure !== null).length,
+  );
   scrape.gauge('replica_oldest_timestamp_seconds', 'The time of the oldest state that a mirror shows, or 0.', oldest);
 }
 
@@ -154,7 +200,11 @@ function addTargets(scrape: Scrape, { targets }: StatusReport): void {
   gauge('backlog_max', 'The most changes that can wait for a target.', (each) => each.backlog_max);
   gauge('lag_seconds', 'The age of the oldest change that waits for a target.', (each) => each.lag_seconds);
   gauge('failing', 'Whether the last delivery to a target has failed.', (each) => each.failure !== null);
-  gauge('dropped_changes', 'The changes that have found the backlog full, since the count was reset.', (each) => each.dropped);
+  gauge(
+    'dropped_changes',
+    'The changes that have found the backlog full, since the count was reset.',
+    (each) => each.dropped,
+  );
   gauge('failed_versions', 'The versions that could not be replicated.', (each) => each.failed);
   const delivered = perTarget((each) => each.delivered);
   scrape.counter('target_delivered_total', 'The changes that a target has received.', delivered);

@@ -24,12 +24,16 @@ interface Reading {
 
 function transfersOf(all: readonly OperationStats[], bytes: number, names?: readonly string[]): Transfers {
   const chosen = all.filter(({ operation }) => names?.includes(operation) ?? true);
-  return { operations: chosen.reduce((sum, { count }) => sum + count, 0), ms: chosen.reduce((sum, each) => sum + each.totalMs, 0), bytes };
+  return {
+    operations: chosen.reduce((sum, { count }) => sum + count, 0),
+    ms: chosen.reduce((sum, each) => sum + each.totalMs, 0),
+    bytes,
+  };
 }
 
 function read({ clock, mount: mounted, s3Counters }: FrontEndSources): Reading {
   const mount = mounted();
-const s3 = s3Counters();
+  const s3 = s3Counters();
   return {
     monotonicMs: clock.monotonicMs(),
     mount: mount && { ...mount.traffic(), requests: transfersOf(mount.operations(), 0).operations },
@@ -70,7 +74,11 @@ export class TrafficSampler {
       const time = sources.clock.now().seconds;
       // A chart needs ascending times, also after the system's clock was set back.
       while ((this.#samples.at(-1)?.time ?? -Infinity) >= time) this.#samples.pop();
-      this.#samples.push({ time, mount: pointOf(now.mount, before.mount, seconds), s3: pointOf(now.s3, before.s3, seconds) });
+      this.#samples.push({
+        time,
+        mount: pointOf(now.mount, before.mount, seconds),
+        s3: pointOf(now.s3, before.s3, seconds),
+      });
       if (this.#samples.length > SAMPLES_KEPT) this.#samples.shift();
       before = now;
     });

@@ -18,7 +18,9 @@ export function describeClass({ settings }: Pool, row: ClassRow): ClassDescripti
   return { name: row.name, code: formatCode(row), compression, group: row.group || null };
 }
 
-type ClassesStatus = Required<Pick<StatusReport, 'classes' | 'index' | 'awaiting_conversion' | 'disks_may_fail' | 'survival'>>;
+type ClassesStatus = Required<
+  Pick<StatusReport, 'classes' | 'index' | 'awaiting_conversion' | 'disks_may_fail' | 'survival'>
+>;
 
 /** What the report of the pool has found out already. */
 type Observed = Pick<Evidence, 'lost' | 'shared' | 'counted' | 'damaged'>;
@@ -30,8 +32,14 @@ export async function reportClasses(
   const { classes, space, loans, metadataStore } = pool.namespace;
   const { defined } = classes;
   const queue = await awaiting(pool);
-  const borrowedLack = metadataStore.features.has('loans') ? await resultWithin(PROBE_WAIT_MS, loans.losses.lackOfBorrowed()) : 0;
-  const survival = new PoolSurvival(pool, { ...observed, borrowedLack, isConverting: queue.files > 0 || !queue.complete });
+  const borrowedLack = metadataStore.features.has('loans')
+    ? await resultWithin(PROBE_WAIT_MS, loans.losses.lackOfBorrowed())
+    : 0;
+  const survival = new PoolSurvival(pool, {
+    ...observed,
+    borrowedLack,
+    isConverting: queue.files > 0 || !queue.complete,
+  });
   const reports: ClassReport[] = [];
   const facts: ClassFacts[] = [];
   for (const row of defined.all()) {
@@ -41,7 +49,8 @@ export async function reportClasses(
       ...describeClass(pool, row),
       ...survival.ofClass(row),
       disks: disksOfClass(defined, row, pool.diskSet.membership.members).length,
-      stored_bytes: observed.counted === undefined ? null : survival.codesOf(row).reduce((sum, { bytes }) => sum + bytes, 0),
+      stored_bytes:
+        observed.counted === undefined ? null : survival.codesOf(row).reduce((sum, { bytes }) => sum + bytes, 0),
       free_bytes: freeBytes,
     });
     facts.push({
@@ -56,7 +65,9 @@ export async function reportClasses(
   const group = await indexGroup(pool.index);
   return {
     status: {
-      classes: reports, index: survival.index, awaiting_conversion: queue,
+      classes: reports,
+      index: survival.index,
+      awaiting_conversion: queue,
       disks_may_fail: Math.min(...reports.map((each) => each.survives_now)),
       survival: { ...survival.details, ...(group !== '' && { index_group: group }) },
     },
@@ -72,6 +83,11 @@ async function awaiting({ namespace: { classes }, jobs, services }: Pool): Promi
   const { files, bytes } = await classes.awaiting(AWAITING_FILES_COUNTED);
   const job = services && jobs.status('convert');
   // The queue shrinks only after each batch, and the job has counted all of it.
-  const left = job !== undefined && isActive(job) && files >= AWAITING_FILES_COUNTED ? job.totalBytes - job.doneBytes : 0;
-  return { files, bytes: Math.max(bytes, left), complete: files < AWAITING_FILES_COUNTED && !(await classes.hasWalks()) };
+  const left =
+    job !== undefined && isActive(job) && files >= AWAITING_FILES_COUNTED ? job.totalBytes - job.doneBytes : 0;
+  return {
+    files,
+    bytes: Math.max(bytes, left),
+    complete: files < AWAITING_FILES_COUNTED && !(await classes.hasWalks()),
+  };
 }

@@ -14,7 +14,14 @@ import { PlannedOutages, takenOffline } from '../../../pool/members/planned-outa
 import { findForeignDisks } from '../../../pool/pool-disks.js';
 import { votersNeeded } from '../../../metadata/quorum/change-membership.js';
 import { s3Report, consoleReport } from '../api/server-report.js';
-import { reasonWithoutPath, shownState, type DiskReport, type StatusReport, type VoterReport, withOutage } from '../api/status-report.js';
+import {
+  reasonWithoutPath,
+  shownState,
+  type DiskReport,
+  type StatusReport,
+  type VoterReport,
+  withOutage,
+} from '../api/status-report.js';
 import { readEventState } from '../events/event-store.js';
 import { identifyDevice, remembering, withHardware } from '../events/hardware.js';
 import { fileSystemState } from '../health/probe.js';
@@ -28,7 +35,11 @@ interface ExaminedDisk extends DiskFacts, PlacedDisk {
 }
 
 /** @param deadMount the mount point that a dead daemon left behind, if any */
-export async function reportClosedPool(folders: Folders, known: PoolDefinition, deadMount: string | undefined): Promise<StatusReport> {
+export async function reportClosedPool(
+  folders: Folders,
+  known: PoolDefinition,
+  deadMount: string | undefined,
+): Promise<StatusReport> {
   const outages = await PlannedOutages.load(folders, known);
   // The directories that are already in the map are not touched.
   const untouched = known.members.filter(({ directory }) => outages.covers(directory));
@@ -40,7 +51,13 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
   const examined = await Promise.all(
     definition.members.map((member) =>
       examine(
-        { state: 'active', voter: false, zone: undefined, ...membership?.members.find(({ id }) => id === member.id), ...member },
+        {
+          state: 'active',
+          voter: false,
+          zone: undefined,
+          ...membership?.members.find(({ id }) => id === member.id),
+          ...member,
+        },
         found.find(({ superblock }) => superblock.diskId === member.id && !outages.has(member.id)),
         inspections.get(member.directory),
       ).then((disk) => withOutage(disk, outages)),
@@ -103,7 +120,11 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
 }
 
 /** The SMART state, and the device of a missing disk, are those that the last daemon saw. */
-async function describeDevices(folders: Folders, pool: PoolDefinition, disks: readonly ExaminedDisk[]): Promise<DiskReport[]> {
+async function describeDevices(
+  folders: Folders,
+  pool: PoolDefinition,
+  disks: readonly ExaminedDisk[],
+): Promise<DiskReport[]> {
   const state = await readEventState(folders, pool).catch(ignoreFailure);
   return Promise.all(
     disks.map(async ({ report, fileSystem }) => {
@@ -114,15 +135,26 @@ async function describeDevices(folders: Folders, pool: PoolDefinition, disks: re
   );
 }
 
-/** Inspects the members' directories that are not in `inspections` yet, and returns all disks of this pool's own history found so far. */
+/**
+ * Inspects the members' directories that are not in `inspections` yet, and returns all disks of this pool's own history
+ * found so far.
+ */
 async function inspectMembers({ members, poolId }: PoolDefinition, inspections: Inspections): Promise<Inspected[]> {
   const directories = members.map(({ directory }) => directory).filter((directory) => !inspections.has(directory));
-  for (const [index, result] of (await inspectDisks(directories)).entries()) inspections.set(directories[index] ?? '', result);
-  const readable = [...inspections.values()].flatMap((result) => (result instanceof OperatingError ? [] : [result.directory]));
-  if (directories.length > 0)
-    for (const [directory, refusal] of await findForeignDisks(placeOpener(), poolId, readable)) inspections.set(directory, refusal);
+  for (const [index, result] of (await inspectDisks(directories)).entries()) {
+    inspections.set(directories[index] ?? '', result);
+  }
+  const readable = [...inspections.values()].flatMap((result) =>
+    result instanceof OperatingError ? [] : [result.directory],
+  );
+  if (directories.length > 0) {
+    for (const [directory, refusal] of await findForeignDisks(placeOpener(), poolId, readable)) {
+      inspections.set(directory, refusal);
+    }
+  }
   return [...inspections.values()].filter(
-    (result): result is Inspected => !(result instanceof OperatingError) && result.superblock.membership.poolId === poolId,
+    (result): result is Inspected =>
+      !(result instanceof OperatingError) && result.superblock.membership.poolId === poolId,
   );
 }
 
@@ -163,7 +195,15 @@ async function examine(
     errors: 0,
   };
   const readOnly = fileSystem?.readOnly === true;
-  return { report, readOnly, unanswered: undefined, emptied: false, directory, zone, fileSystem: disk?.capacity.fileSystem };
+  return {
+    report,
+    readOnly,
+    unanswered: undefined,
+    emptied: false,
+    directory,
+    zone,
+    fileSystem: disk?.capacity.fileSystem,
+  };
 }
 
 function voterReport({ path, present }: DiskReport): VoterReport {

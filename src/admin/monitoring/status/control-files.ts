@@ -1,4 +1,7 @@
-/** The contents of the files in a mount's `/.ostraka` directory: parts of the status, as text for people and simple scripts. */
+/**
+ * The contents of the files in a mount's `/.ostraka` directory: parts of the status, as text for people and simple
+ * scripts.
+ */
 import { printable, printableJson } from '../../../base/printable.js';
 import type { ControlFile } from '../../../frontend/fuse/session/control-directory.js';
 import { settingKeys, settingsByName, type Settings } from '../../../pool/config/settings.js';
@@ -38,8 +41,12 @@ function healthText({ health, state, messages, disks, voters, troubles }: Status
     health,
     ...(state === 'mounted' ? [] : [`state: ${state}`]),
     ...messages,
-    ...disks.filter((disk) => disk.state !== 'online').map((disk) => `disk ${disk.path}: ${disk.state}${because(disk.reason)}`),
-    ...voters.filter((voter) => voter.state !== 'online').map((voter) => `voter ${voter.path}: ${voter.state}${because(voter.reason)}`),
+    ...disks
+      .filter((disk) => disk.state !== 'online')
+      .map((disk) => `disk ${disk.path}: ${disk.state}${because(disk.reason)}`),
+    ...voters
+      .filter((voter) => voter.state !== 'online')
+      .map((voter) => `voter ${voter.path}: ${voter.state}${because(voter.reason)}`),
     ...troubles.map(({ service, message }) => `${service}: ${message}`),
   ];
   return lines.map((line) => `${printable(line.replaceAll('\n', ' '))}\n`).join('');
@@ -64,14 +71,29 @@ function statsText(report: StatusReport): string {
   ];
   counters.push(['snapshots', report.snapshots?.count ?? 0], ['snapshot_bytes', report.snapshots?.bytes ?? 0]);
   counters.push(['dedup_saved_bytes', report.dedup?.saved_bytes ?? 0]);
-  if (log !== null) counters.push(['log_epoch', log.epoch], ['log_position', log.position], ['log_durable_position', log.durable_position]);
+  if (log !== null) {
+    counters.push(
+      ['log_epoch', log.epoch],
+      ['log_position', log.position],
+      ['log_durable_position', log.durable_position],
+    );
+  }
   if (frontEnd !== null) {
-    counters.push(['requests', frontEnd.requests], ['requests_under_way', frontEnd.under_way], ['requests_failed', frontEnd.failures]);
+    counters.push(
+      ['requests', frontEnd.requests],
+      ['requests_under_way', frontEnd.under_way],
+      ['requests_failed', frontEnd.failures],
+    );
     counters.push(['open_files', frontEnd.open_files], ['loop_delay_p99_us', frontEnd.loop_delay.p99_us]);
     counters.push(['loop_stalls', frontEnd.loop_stalls?.count ?? 0]);
     for (const { operation, count, failures, p50_us: p50, p99_us: p99 } of frontEnd.operations) {
       const name = operation.toLowerCase();
-      counters.push([`${name}_count`, count], [`${name}_failures`, failures], [`${name}_p50_us`, p50], [`${name}_p99_us`, p99]);
+      counters.push(
+        [`${name}_count`, count],
+        [`${name}_failures`, failures],
+        [`${name}_p50_us`, p50],
+        [`${name}_p99_us`, p99],
+      );
     }
   }
   return counters.map(([name, value]) => `${name} ${value}\n`).join('');

@@ -85,17 +85,27 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     pool.namespace.space.capacity(),
     pool.contents.current(),
     mayKeepUnknown(pool.index),
-    stateFolder === undefined ? undefined : fileSystemState(stateFolder).then((found) => found && { ...found, path: stateFolder }),
+    stateFolder === undefined
+      ? undefined
+      : fileSystemState(stateFolder).then((found) => found && { ...found, path: stateFolder }),
   ]);
   const { log, jobs } = pool;
   const { membership } = pool.diskSet;
-  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, pool.storage, systemClock, unavailableDisks(probed));
+  const damaged = await countDamagedBlobs(
+    pool.namespace.metadataStore,
+    pool.storage,
+    systemClock,
+    unavailableDisks(probed),
+  );
   const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
   const measured = probed.map((each) => examine(each, endangered > 0, counted, emptied));
   const examined = measured.map((each) => withRebuild(withOutage(each, pool.outages), pool, counted, systemClock));
-  const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
+  const disks = examined.map(({ report }) => ({
+    ...report,
+    group: pool.namespace.classes.defined.groupOf(report.number) || null,
+  }));
   const voters = voterReports(pool);
   const classes = await reportClasses(pool, { ...(await placesOf(pool, examined)), counted, damaged });
   const { copies, troubles } = await copiesAndTroubles(options);
@@ -126,17 +136,30 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     },
   });
   const warnings = await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data'));
-  const remarks = [...notes(options, emptied, keptUnknown), ...(await secretNotes(pool, examined, warnings.length > 0))];
+  const remarks = [
+    ...notes(options, emptied, keptUnknown),
+    ...(await secretNotes(pool, examined, warnings.length > 0)),
+  ];
   remarks.push(...(await loanNotes(pool, lost)), ...restoreNotes(pool));
   const running = mountpoint !== undefined ? 'mounted' : options.served === true ? 'served' : undefined;
   return {
     pool: name,
     pool_id: membership.poolId,
-    state: running === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : running,
+    state:
+      running === undefined
+        ? 'unmounted'
+        : options.readOnly || pool.readOnlyReason !== undefined
+          ? 'read-only'
+          : running,
     health,
     problems,
     ...withUnusableSpace(warnings, examined, membership, pool.namespace.classes.defined),
-    messages: [...problems.map(({ message }) => message), ...copyNotes(copies, options.name), ...targetNotes(options.targets), ...remarks],
+    messages: [
+      ...problems.map(({ message }) => message),
+      ...copyNotes(copies, options.name),
+      ...targetNotes(options.targets),
+      ...remarks,
+    ],
     code: formatCode(pool.namespace.classes.defined.get()),
     ...classes.status,
     mountpoint: mountpoint ?? null,
@@ -206,18 +229,27 @@ async function secretNotes(
 ): Promise<string[]> {
   if (sealing?.delay !== undefined) return [sealing.delay];
   if (sealing === undefined || sealing.shares.keys.size === 0 || sharesDevices) return [];
-  if (sealing.shares.isWholeOnEachDisk) return ['Each disk holds all the data, so whoever gets one can also read the secret keys of S3.'];
-  const holders = disks.map(({ directory, fileSystem, report }) => ({ directory, fileSystem, isWitness: report.role === 'witness' }));
+  if (sealing.shares.isWholeOnEachDisk) {
+    return ['Each disk holds all the data, so whoever gets one can also read the secret keys of S3.'];
+  }
+  const holders = disks.map(({ directory, fileSystem, report }) => ({
+    directory,
+    fileSystem,
+    isWitness: report.role === 'witness',
+  }));
   return shareRisks(holders, sealing.shares.machine);
 }
 
 async function loanNotes({ index, namespace }: Pool, lostBlobs: number): Promise<string[]> {
   const borrowers = lostBlobs === 0 ? [] : [...(await namespace.loans.losses.lent()).keys()];
-  const found = borrowers.map((borrower) => `Files of partition ${borrower} have data in the lost blobs. That partition lists them.`);
-  if ((await unverifiedLoansEpoch(index)) > 0)
+  const found = borrowers.map(
+    (borrower) => `Files of partition ${borrower} have data in the lost blobs. That partition lists them.`,
+  );
+  if ((await unverifiedLoansEpoch(index)) > 0) {
     found.push(
       'Other partitions may refer to data of this one. No older data is freed until all of them run and have no undecided recovery.',
     );
+  }
   return found;
 }
 
@@ -247,14 +279,17 @@ async function probeMembers({ diskSet, diskErrors }: Pool): Promise<ProbedMember
     diskSet.members().map(async (each): Promise<ProbedMember> => {
       const probed = each.disk;
       const probe = probed && (await probeDisk(probed));
-      if (probe?.outcome === 'failed' && each.disk === probed) await takeOffline(diskSet, each.member.number, probe.error);
+      if (probe?.outcome === 'failed' && each.disk === probed) {
+        await takeOffline(diskSet, each.member.number, probe.error);
+      }
       const { member, state, disk, reason, readOnly, returned, reservedBytes } = each;
       const now = { member, state, disk, reason, readOnly, errors: diskErrors.countOf(each), returned, reservedBytes };
       if (disk === undefined) return { ...now, probe: undefined };
       // The disk went offline and came back while the probe ran.
       if (disk !== probed) return { ...now, probe: await probeDisk(disk) };
-      if (probe?.outcome === 'failed' && !shortageCodes.has(probe.error.code))
+      if (probe?.outcome === 'failed' && !shortageCodes.has(probe.error.code)) {
         return { ...now, state: 'offline', disk: undefined, reason: probe.error, probe: undefined };
+      }
       return { ...now, state: probe?.outcome === 'late' ? 'suspect' : state, probe };
     }),
   );
@@ -266,9 +301,20 @@ const fileSystems = new WeakMap<Pool, Map<DiskNumber, string>>();
 async function placesOf(pool: Pool, disks: readonly ExaminedDisk[]): Promise<Pick<Evidence, 'lost' | 'shared'>> {
   const known = fileSystems.get(pool) ?? new Map<DiskNumber, string>();
   fileSystems.set(pool, known);
-  for (const { report, fileSystem } of disks) if (fileSystem !== undefined) known.set(report.number, fileSystem);
-  const placed = disks.map((disk) => ({ ...disk, number: disk.report.number, fileSystem: known.get(disk.report.number) }));
-  const system = { number: SYSTEM_DISK, directory: '', zone: undefined, fileSystem: await pool.sealing?.shares.machine?.fileSystem?.() };
+  for (const { report, fileSystem } of disks) {
+    if (fileSystem !== undefined) known.set(report.number, fileSystem);
+  }
+  const placed = disks.map((disk) => ({
+    ...disk,
+    number: disk.report.number,
+    fileSystem: known.get(disk.report.number),
+  }));
+  const system = {
+    number: SYSTEM_DISK,
+    directory: '',
+    zone: undefined,
+    fileSystem: await pool.sealing?.shares.machine?.fileSystem?.(),
+  };
   // A store that this partition has emptied may still hold the blobs that it has borrowed.
   const borrows = pool.namespace.metadataStore.features.has('loans');
   return {
@@ -278,7 +324,11 @@ async function placesOf(pool: Pool, disks: readonly ExaminedDisk[]): Promise<Pic
 }
 
 function unavailableDisks(members: readonly SetMember[]): ReadonlySet<DiskNumber> {
-  return new Set(members.filter(({ disk, member }) => disk === undefined || member.state === 'failed').map(({ member }) => member.number));
+  return new Set(
+    members
+      .filter(({ disk, member }) => disk === undefined || member.state === 'failed')
+      .map(({ member }) => member.number),
+  );
 }
 
 function examine(
@@ -293,7 +343,12 @@ function examine(
   return {
     report,
     readOnly: each.readOnly || answer?.fileSystem?.readOnly === true,
-    unanswered: probe?.outcome === 'failed' ? probe.error.message : probe?.outcome === 'late' ? 'it did not answer in time' : undefined,
+    unanswered:
+      probe?.outcome === 'failed'
+        ? probe.error.message
+        : probe?.outcome === 'late'
+          ? 'it did not answer in time'
+          : undefined,
     harmfulSetting: answer?.harmfulSetting,
     emptied: emptied.has(member.number),
     directory: report.path,
@@ -308,7 +363,9 @@ function diskReport(each: ProbedMember, endangered: boolean, counted: CountedCon
   const usedBytes = capacity === undefined ? 0 : capacity.totalBytes - capacity.freeBytes;
   // A witness has no shards. An offline disk still has those that the index lists.
   const content =
-    member.role === 'data' && counted !== undefined ? (counted.disks.get(member.number) ?? { shards: 0, bytes: 0 }) : undefined;
+    member.role === 'data' && counted !== undefined
+      ? (counted.disks.get(member.number) ?? { shards: 0, bytes: 0 })
+      : undefined;
   return {
     path: disk?.directory ?? member.directory,
     id: member.id,
@@ -326,7 +383,8 @@ function diskReport(each: ProbedMember, endangered: boolean, counted: CountedCon
     shards: content?.shards ?? null,
     shard_bytes: content?.bytes ?? null,
     reserve_bytes: reservedBytes,
-    other_bytes: content === undefined || capacity === undefined ? null : Math.max(0, usedBytes - content.bytes - reservedBytes),
+    other_bytes:
+      content === undefined || capacity === undefined ? null : Math.max(0, usedBytes - content.bytes - reservedBytes),
     level: content === undefined || capacity === undefined ? null : diskLevel(content.bytes, capacity.freeBytes),
     counted_at: content === undefined ? null : (counted?.countedAt ?? null),
     errors,
@@ -338,7 +396,14 @@ function lastCount({ jobs }: Pool): CountReport | null {
   if (found === undefined) return null;
   // Earlier versions did not count damaged rows.
   const { whole, blobs, endangeredBlobs, outBlobs, damagedRows = 0, countedAt } = found;
-  return { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt };
+  return {
+    whole,
+    blobs,
+    endangered_blobs: endangeredBlobs,
+    out_blobs: outBlobs,
+    damaged_rows: damagedRows,
+    counted_at: countedAt,
+  };
 }
 
 function voterReports(pool: Pool): VoterReport[] {
@@ -366,14 +431,18 @@ function emptiedDisks(pool: Pool, counted: CountedContents | undefined): Readonl
   const last = pool.jobs.isActive('drain') ? undefined : pool.jobs.history('drain')[0];
   const drained = new Set((last?.result as DrainResult | null | undefined)?.emptyDisks);
   // A draining disk still receives new data while too few other disks are online.
-  const filledAgain = (number: DiskNumber): boolean => counted?.disks.has(number) === true && counted.beganAt > (last?.finishedAt ?? 0);
-  // An offline disk receives nothing, so a count made since it went offline is enough, even while other disks are draining.
+  const filledAgain = (number: DiskNumber): boolean =>
+    counted?.disks.has(number) === true && counted.beganAt > (last?.finishedAt ?? 0);
+  // An offline disk receives nothing, so a count made since it went offline is enough, even while other disks are
+  // draining.
   const holdsNothing = (number: DiskNumber): boolean =>
     pool.diskSet.disk(number) === undefined &&
     counted?.offlineDisks.has(number) === true &&
     !counted.disks.has(number) &&
     counted.damagedRows === 0;
-  return new Set(drainingDisks(pool).filter((number) => (drained.has(number) && !filledAgain(number)) || holdsNothing(number)));
+  return new Set(
+    drainingDisks(pool).filter((number) => (drained.has(number) && !filledAgain(number)) || holdsNothing(number)),
+  );
 }
 
 /** If the row cannot be read, assume that recovery kept data. */
@@ -405,49 +474,65 @@ function notes(
   keptUnknown: boolean,
 ): string[] {
   const found = [...pool.settingsStore.notices, ...indexRisks(pool.diskSet.membership)];
-  if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
-  if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
+  if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) {
+    found.push('The pool was mounted read-only.');
+  }
+  if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED) {
     found.push(
       `The pool can be opened for writing only ${plural(EPOCH_MAX - pool.log.epoch, 'more time')}. Copy its files to a new pool before then.`,
     );
-  if (tooManyFiles === true)
+  }
+  if (tooManyFiles === true) {
     found.push(
       'Too many files are open for a takeover. Until some are closed, a daemon crash ends the mount and "ostraka restart" is refused.',
     );
-  if (endsBecause !== undefined)
+  }
+  if (endsBecause !== undefined) {
     found.push(
       `The mount cannot survive a daemon crash or restart: ${endsBecause}. Free space in /dev/shm, then unmount the pool and mount it again.`,
     );
-  if (audit !== undefined && audit.dropped > 0)
+  }
+  if (audit !== undefined && audit.dropped > 0) {
     found.push(
       `The audit log has dropped ${plural(audit.dropped, 'line')} since the daemon started. The system disk was full, slow or failing.`,
     );
-  if (pool.namespace.gate.undecided)
+  }
+  if (pool.namespace.gate.undecided) {
     found.push(
       'The index was restored from an earlier state, and may lack newer files, locks and holds. No data from before that is freed, and ' +
         `nothing expires, until you accept it. If nothing is missing, ${pool.log.external === undefined ? 'unmount the pool' : 'stop all nodes'} and run "ostraka recover --discard-unknown".`,
     );
-  else if (keptUnknown)
+  } else if (keptUnknown) {
     found.push(
       'Recovery kept data that belongs to no file. If no files are missing, unmount the pool and delete it with "ostraka recover --discard-unknown".',
     );
+  }
   const doubt = pool.namespace.metadataStore.clockWatch.doubt();
   if (doubt !== undefined) found.push(`The date is in doubt: ${failureText(doubt)}`);
   const sites = pool.namespace.objects.buckets
     .all()
     .filter(({ settings }) => settings.has(WEBSITE_SETTING) && !settings.has(PRIVATE_FILES_SETTING));
-  if (sites.length > 0)
+  if (sites.length > 0) {
     found.push(
       `${plural(sites.length, 'website ignores', 'websites ignore')} the modes of files. "ostraka website show" lists the private ones, and "ostraka website private-files" decides.`,
     );
+  }
   found.push(...drainMessages(pool, emptied));
   return found;
 }
 
-export async function reportSnapshots({ namespace: { snapshots } }: Pool, scheduler: SnapshotScheduler): Promise<SnapshotsStatus> {
+export async function reportSnapshots(
+  { namespace: { snapshots } }: Pool,
+  scheduler: SnapshotScheduler,
+): Promise<SnapshotsStatus> {
   const schedule = await scheduler.schedule().catch(ignoreFailure);
   const isSet = schedule !== undefined && activePeriods(schedule).length > 0;
-  return { count: snapshots.all().length, bytes: snapshots.savedBytes, deleting: snapshots.deleting, schedule: isSet ? schedule : null };
+  return {
+    count: snapshots.all().length,
+    bytes: snapshots.savedBytes,
+    deleting: snapshots.deleting,
+    schedule: isSet ? schedule : null,
+  };
 }
 
 /** Reports what remains to be written before the pool is closed. */

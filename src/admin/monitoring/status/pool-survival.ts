@@ -6,14 +6,23 @@ import type { CodeContent } from '../../../engine/durability/survey/code-tally.j
 import type { ClassRow } from '../../../metadata/index/schema/class-rows.js';
 import type { CountedContents } from '../../../pool/jobs/disk-contents.js';
 import { describeNeed, disksOfClass } from '../../../pool/members/class-disks.js';
-import { copiesOn, FailureDomains, indexSpread, newBlobsOn, spareOfNewBlobs, type Spread } from '../../../pool/members/survival.js';
+import {
+  copiesOn,
+  FailureDomains,
+  indexSpread,
+  newBlobsOn,
+  spareOfNewBlobs,
+  type Spread,
+} from '../../../pool/members/survival.js';
 import { mayVote } from '../../../pool/members/voter-placement.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { Survival, SurvivalDetails } from '../api/class-report.js';
 import type { DamagedBlobs } from '../health/known-damage.js';
 import type { ClassFacts } from '../health/verdict.js';
 
-/** In the groups of `Evidence.shared`, this number stands for the system disk, which has a share of the key for secrets. */
+/**
+ * In the groups of `Evidence.shared`, this number stands for the system disk, which has a share of the key for secrets.
+ */
 export const SYSTEM_DISK = 0;
 
 export interface Evidence {
@@ -31,7 +40,9 @@ export interface Evidence {
 
 export class PoolSurvival {
   readonly #isKnown: boolean;
-  /** Such a pool, like the demo, survives no loss of hardware. Its figures count directories, and every report says so. */
+  /**
+   * Such a pool, like the demo, survives no loss of hardware. Its figures count directories, and every report says so.
+   */
   readonly #isOnOneDevice: boolean;
   readonly #domains: FailureDomains;
 
@@ -42,15 +53,22 @@ export class PoolSurvival {
     const { members } = pool.diskSet.membership;
     const { features } = pool.namespace.metadataStore;
     const data = members.filter(({ role }) => role === 'data');
-    this.#isOnOneDevice = data.length > 1 && evidence.shared.some((group) => data.every(({ number }) => group.includes(number)));
-    this.#domains = new FailureDomains([...members, { number: SYSTEM_DISK, zone: undefined }], this.#isOnOneDevice ? [] : evidence.shared);
+    this.#isOnOneDevice =
+      data.length > 1 && evidence.shared.some((group) => data.every(({ number }) => group.includes(number)));
+    this.#domains = new FailureDomains(
+      [...members, { number: SYSTEM_DISK, zone: undefined }],
+      this.#isOnOneDevice ? [] : evidence.shared,
+    );
     // In any other pool, every blob was written with the one code that the pool has ever had.
     const needsCount = features.has('classes') || features.has('loans') || pool.namespace.gate.undecided;
     this.#isKnown = evidence.borrowedLack !== undefined && (!needsCount || evidence.counted !== undefined);
   }
 
   get index(): Survival {
-    const survives = Math.min(this.#domains.survived([indexSpread(this.pool.diskSet.membership)]), this.#secrets(this.#domains, []));
+    const survives = Math.min(
+      this.#domains.survived([indexSpread(this.pool.diskSet.membership)]),
+      this.#secrets(this.#domains, []),
+    );
     return { survives, survives_now: Math.min(survives, this.#indexNow(this.#domains)) };
   }
 
@@ -90,7 +108,7 @@ export class PoolSurvival {
   /** Describes whatever has less parity than its class calls for. */
   *shortfalls(): Generator<string> {
     const { defined } = this.pool.namespace.classes;
-const { membership } = this.pool.diskSet;
+    const { membership } = this.pool.diskSet;
     const losses = (count: number): string => (count === 0 ? 'no lost disk' : `only ${plural(count, 'lost disk')}`);
     const moved = this.pool.namespace.metadataStore.features.has('loans')
       ? '. Data of a moved bucket follows the class of its new partition'
@@ -98,13 +116,16 @@ const { membership } = this.pool.diskSet;
     const remedy = `Run "ostraka class convert ${membership.poolName} --watch"${moved}`;
     for (const row of defined.all()) {
       const least = Math.min(...this.codesOf(row).map(({ m }) => m));
-      if (least < row.m) yield `Some data is not converted to ${describeNeed(defined, row)} yet, and survives ${losses(least)}. ${remedy}`;
+      if (least < row.m) {
+        yield `Some data is not converted to ${describeNeed(defined, row)} yet, and survives ${losses(least)}. ${remedy}`;
+      }
     }
     const { spare } = indexSpread(membership);
     // A pool with stores may have no further place for a vote. Its status has a note about that.
     const canRise = this.pool.log.external !== undefined || membership.members.every(mayVote);
-    if (canRise && defined.areUsed && defined.all().some(({ m }) => m > spare))
+    if (canRise && defined.areUsed && defined.all().some(({ m }) => m > spare)) {
       yield `The index survives ${losses(spare)}. It gains copies as soon as the pool is writable and enough disks are online`;
+    }
   }
 
   #usedBy(row: ClassRow): readonly CodeContent[] {
@@ -116,15 +137,26 @@ const { membership } = this.pool.diskSet;
     const { members } = this.pool.diskSet.membership;
     const targets = disksOfClass(this.pool.namespace.classes.defined, row, members);
     // Without a count, a disk that is leaving may still hold shards.
-    const isHolder = ({ role, state }: Member): boolean => role === 'data' && state !== 'active' && this.evidence.counted === undefined;
+    const isHolder = ({ role, state }: Member): boolean =>
+      role === 'data' && state !== 'active' && this.evidence.counted === undefined;
     const anywhere = copiesOn(members.filter(({ role }) => role === 'data')).disks;
     return [
-      { ...newBlobsOn(targets, row), disks: copiesOn([...this.#withoutReplaced(targets, row), ...members.filter(isHolder)]).disks },
-      ...codes.map((code) => ({ ...code, disks: code.isBorrowed ? anywhere : code.disks, spare: code.m - lacking(code) })),
+      {
+        ...newBlobsOn(targets, row),
+        disks: copiesOn([...this.#withoutReplaced(targets, row), ...members.filter(isHolder)]).disks,
+      },
+      ...codes.map((code) => ({
+        ...code,
+        disks: code.isBorrowed ? anywhere : code.disks,
+        spare: code.m - lacking(code),
+      })),
     ];
   }
 
-  /** Leaves out the dead disks whose place in new blobs the others take. The count tells which older blobs still have shards on them. */
+  /**
+   * Leaves out the dead disks whose place in new blobs the others take. The count tells which older blobs still have
+   * shards on them.
+   */
   #withoutReplaced(targets: readonly Member[], row: ClassRow): readonly Member[] {
     const { counted, lost } = this.evidence;
     if (counted === undefined || counted.damagedRows > 0) return targets;
@@ -139,7 +171,8 @@ const { membership } = this.pool.diskSet;
   #classNow(row: ClassRow, domains: FailureDomains): number {
     if (!this.#isKnown) return 0;
     const { damaged, borrowedLack = 0, lost } = this.evidence;
-    const lacking = (code: CodeContent): number => (code.isBorrowed ? borrowedLack : damaged.endangered > 0 ? code.lacking : 0);
+    const lacking = (code: CodeContent): number =>
+      code.isBorrowed ? borrowedLack : damaged.endangered > 0 ? code.lacking : 0;
     const spreads = this.#spreads(row, this.#usedBy(row), lacking);
     // This covers the damage that was found after the count. It already allows for the lost disks.
     const spare = damaged.spare.get(row.number) ?? Infinity;
@@ -150,7 +183,9 @@ const { membership } = this.pool.diskSet;
   #indexNow(domains: FailureDomains): number {
     const { log, diskSet } = this.pool;
     const healthy = indexSpread(diskSet.membership);
-    if (log.external !== undefined) return domains.survived([healthy, ...log.external.checkpointHolders.map((stores) => copiesOn(stores))]);
+    if (log.external !== undefined) {
+      return domains.survived([healthy, ...log.external.checkpointHolders.map((stores) => copiesOn(stores))]);
+    }
     const online = log.voters().filter(({ state }) => state === 'online');
     const current = online.filter(({ syncedPosition }) => !log.writable || syncedPosition >= log.durablePosition);
     const missing = [...healthy.disks].filter((disk) => !online.some(({ number }) => number === disk));
@@ -167,9 +202,13 @@ const { membership } = this.pool.diskSet;
     const { sealing, diskSet } = this.pool;
     if (sealing?.shares.machine === undefined || sealing.shares.keys.size === 0) return Infinity;
     const data = diskSet.membership.members.filter(({ role }) => role === 'data');
-    const witnesses = diskSet.members().flatMap(({ member, disk }) => (member.role === 'witness' && disk !== undefined ? member : []));
+    const witnesses = diskSet
+      .members()
+      .flatMap(({ member, disk }) => (member.role === 'witness' && disk !== undefined ? member : []));
     return Math.max(
-      ...[{ number: SYSTEM_DISK }, ...witnesses].map((other) => domains.survived([copiesOn([...data, other], data.length)], lost)),
+      ...[{ number: SYSTEM_DISK }, ...witnesses].map((other) =>
+        domains.survived([copiesOn([...data, other], data.length)], lost),
+      ),
     );
   }
 }

@@ -9,11 +9,18 @@ import { STATUS_QUOTAS_MAX } from '../limits.js';
 
 type QuotaSource = Pick<MetadataStore, 'quotas' | 'ownerQuotas' | 'buckets'>;
 
-export function figuresOf({ bytesMax, inodesMax }: Pick<QuotaRow, 'bytesMax' | 'inodesMax'>, { bytes, inodes }: Usage): QuotaFigures {
+export function figuresOf(
+  { bytesMax, inodesMax }: Pick<QuotaRow, 'bytesMax' | 'inodesMax'>,
+  { bytes, inodes }: Usage,
+): QuotaFigures {
   return { bytes_used: bytes, bytes_limit: bytesMax ?? null, inodes_used: inodes, inodes_limit: inodesMax ?? null };
 }
 
-function described(holder: Pick<QuotaUsage, 'kind' | 'name' | 'id'>, counts: boolean, figures: QuotaFigures): QuotaUsage {
+function described(
+  holder: Pick<QuotaUsage, 'kind' | 'name' | 'id'>,
+  counts: boolean,
+  figures: QuotaFigures,
+): QuotaUsage {
   return { ...holder, state: counts ? 'counting' : 'active', ...figures, nearly_full: isNearlyFull(figures) };
 }
 
@@ -21,8 +28,14 @@ function described(holder: Pick<QuotaUsage, 'kind' | 'name' | 'id'>, counts: boo
 export function quotaUsage({ quotas, ownerQuotas, buckets }: QuotaSource, scope: 'localUsage' | 'usage'): QuotaUsage[] {
   const ofDirectories = quotas.all().flatMap(([directory, row]) => {
     const bucket = buckets.get(directory)?.name;
-    const holder = { kind: bucket === undefined ? 'directory' : 'bucket', name: bucket ?? String(directory), id: directory } as const;
-    return row.state === 'clearing' ? [] : described(holder, row.state === 'counting', figuresOf(row, quotas.totalUsage(directory, row)));
+    const holder = {
+      kind: bucket === undefined ? 'directory' : 'bucket',
+      name: bucket ?? String(directory),
+      id: directory,
+    } as const;
+    return row.state === 'clearing'
+      ? []
+      : described(holder, row.state === 'counting', figuresOf(row, quotas.totalUsage(directory, row)));
   });
   const ofOwners = [...ownerQuotas.rows].map(([owner, row]) => {
     const { kind, name } = parseOwnerId(owner);
@@ -36,5 +49,11 @@ export function quotaUsage({ quotas, ownerQuotas, buckets }: QuotaSource, scope:
 export function reportQuotas(source: QuotaSource): { readonly quotas?: QuotasStatus } {
   const all = quotaUsage(source, 'usage').sort((a, b) => usedShare(b) - usedShare(a));
   if (all.length === 0) return {};
-  return { quotas: { count: all.length, nearly_full: all.filter(isNearlyFull).length, fullest: all.slice(0, STATUS_QUOTAS_MAX) } };
+  return {
+    quotas: {
+      count: all.length,
+      nearly_full: all.filter(isNearlyFull).length,
+      fullest: all.slice(0, STATUS_QUOTAS_MAX),
+    },
+  };
 }

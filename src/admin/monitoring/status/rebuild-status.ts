@@ -9,7 +9,12 @@ import type { DiskFacts } from '../health/verdict.js';
 
 type Reported = DiskFacts & { readonly report: DiskReport };
 
-export function withRebuild<T extends Reported>(disk: T, pool: Pool, counted: CountedContents | undefined, clock: Pick<Clock, 'now'>): T {
+export function withRebuild<T extends Reported>(
+  disk: T,
+  pool: Pool,
+  counted: CountedContents | undefined,
+  clock: Pick<Clock, 'now'>,
+): T {
   const { report } = disk;
   const rebuild = report.role === 'data' ? pool.deadDisks.rebuildOf(report.number, counted) : undefined;
   if (rebuild === undefined) return disk;
@@ -22,7 +27,9 @@ function outlookOf({ state, leftMs = 0, reason }: Rebuild): string {
   if (reason !== undefined) return `Its shards cannot be rebuilt on the other disks, because ${reason}`;
   if (state === 'off') return 'Its shards are not rebuilt without a command, because the setting rebuild-after is off';
   if (state === 'rebuilding') return 'Its shards are being rebuilt on the other disks';
-  if (state === 'rebuilt') return 'Its shards have been rebuilt on the other disks. Reconnect it, replace it, or run "ostraka disk remove"';
+  if (state === 'rebuilt') {
+    return 'Its shards have been rebuilt on the other disks. Reconnect it, replace it, or run "ostraka disk remove"';
+  }
   const leftSeconds = leftMs < 60_000 ? Math.ceil(leftMs / 1000) : 60 * Math.ceil(leftMs / 60_000);
   return `Unless it returns within ${spanText(leftSeconds)}, its shards are rebuilt on the other disks if they have the room`;
 }

@@ -14,13 +14,18 @@ export function withUnusableSpace(
   membership: Membership | undefined,
   classes?: { all(): readonly Layout[]; groupOf(disk: number): string },
 ): Pick<StatusReport, 'warnings' | 'unusable_bytes'> {
-  const disks = examined.flatMap(({ directory, fileSystem, zone, report: { role, number, size_bytes: totalBytes } }) => {
-    const active = membership?.members.find((member) => member.number === number)?.state === 'active';
-    return role === 'data' ? { directory, fileSystem, zone, totalBytes, freeBytes: 0, active, group: classes?.groupOf(number) ?? '' } : [];
-  });
-  if (membership === undefined || disks.some(({ active, totalBytes }) => active && totalBytes === 0))
+  const disks = examined.flatMap(
+    ({ directory, fileSystem, zone, report: { role, number, size_bytes: totalBytes } }) => {
+      const active = membership?.members.find((member) => member.number === number)?.state === 'active';
+      return role === 'data'
+        ? { directory, fileSystem, zone, totalBytes, freeBytes: 0, active, group: classes?.groupOf(number) ?? '' }
+        : [];
+    },
+  );
+  if (membership === undefined || disks.some(({ active, totalBytes }) => active && totalBytes === 0)) {
     return { warnings, unusable_bytes: null };
+  }
   const forecast = new Forecast(disks);
-const layouts = classes?.all() ?? [{ ...membership, group: '' }];
+  const layouts = classes?.all() ?? [{ ...membership, group: '' }];
   return { warnings: [...warnings, ...forecast.warnings(layouts)], unusable_bytes: forecast.unusableBytes(layouts) };
 }

@@ -17,7 +17,14 @@ import { existingPath, KEY_FILE, LIMIT, ownCredentials, refuseKey, unlock } from
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey, warnOfService } from './warnings.js';
 
-const INTERVALS: Readonly<Record<string, string>> = { hour: '1h', hourly: '1h', day: '1d', daily: '1d', week: '1w', weekly: '1w' };
+const INTERVALS: Readonly<Record<string, string>> = {
+  hour: '1h',
+  hourly: '1h',
+  day: '1d',
+  daily: '1d',
+  week: '1w',
+  weekly: '1w',
+};
 
 function parseEvery(text: string, option: string): number | undefined {
   const word = text.trim().toLowerCase();
@@ -34,33 +41,51 @@ function parseParity(text: string, option: string): number {
   return percent <= 50 ? percent : invalid(option, text, 'Give a whole number from 0 to 50, or off.');
 }
 
-const parseVerifyEvery = (text: string, option: string): number => (text.trim() === '0' ? 0 : (parseEvery(text, option) ?? 0));
+const parseVerifyEvery = (text: string, option: string): number =>
+  text.trim() === '0' ? 0 : (parseEvery(text, option) ?? 0);
 
 /** The daemon knows only a present mount. A later one would hide the backup. */
 async function refuseMountpoint(session: Session, address: string): Promise<void> {
   const mountpoint = session.remote || !isDirectoryAddress(address) ? undefined : await lastMountpoint(session);
-  if (mountpoint && liesIn((await (await pathResolver())(address)).path, mountpoint))
-    refuse('EINVAL', `the directory of the backup is inside the pool's mount point ${mountpoint}`, 'Choose a directory on another disk.');
+  if (mountpoint && liesIn((await (await pathResolver())(address)).path, mountpoint)) {
+    refuse(
+      'EINVAL',
+      `the directory of the backup is inside the pool's mount point ${mountpoint}`,
+      'Choose a directory on another disk.',
+    );
+  }
 }
 
 /** Returns the fields of the request that open the repository, or create it. */
-async function repositoryFields(session: Session, client: Client, address: string, file: string | undefined, unencrypted: boolean) {
+async function repositoryFields(
+  session: Session,
+  client: Client,
+  address: string,
+  file: string | undefined,
+  unencrypted: boolean,
+) {
   const credentials = ownCredentials(session, address);
-  if (credentials?.sessionToken !== undefined)
+  if (credentials?.sessionToken !== undefined) {
     session.output.warning('the keys in the environment are temporary, so the backup will fail once they expire.');
+  }
   const { header } = await client.request({ verb: 'backup-header', address, credentials });
   if (header !== null) {
-    if (unencrypted !== (header.slots.length === 0))
+    if (unencrypted !== (header.slots.length === 0)) {
       refuse(
         'EINVAL',
         `the backup at this address is ${unencrypted ? '' : 'not '}encrypted`,
         unencrypted ? 'Give its key, or another prefix.' : 'Give --unencrypted, or another prefix.',
       );
+    }
     return { credentials, key: await unlock(session, header, file) };
   }
   const { newRepositoryKey } = await import('../../../copies/backup/repository/keys.js');
   const typed = async () => (await readNewSecret(session, undefined, '--backup-key-file', { directories: [] })).secret;
-  const secret = unencrypted ? 'unencrypted' : isTyped(session, file) ? await typed() : await readKeyFile(session, file);
+  const secret = unencrypted
+    ? 'unencrypted'
+    : isTyped(session, file)
+      ? await typed()
+      : await readKeyFile(session, file);
   return { credentials, ...(await newRepositoryKey({ clock: systemClock, random: systemRandom }, secret)) };
 }
 
@@ -68,11 +93,13 @@ async function repositoryFields(session: Session, client: Client, address: strin
 async function warnOfPartitions({ folders, output, pool, remote }: Session): Promise<void> {
   const cluster = remote ? undefined : (await readDefinition(folders, pool)).cluster?.name;
   const isPartition = (name: string): boolean => name.replace(/\.\d+$/, '') === cluster || name === cluster;
-  const others = cluster === undefined ? [] : (await definedPools(folders)).filter((name) => name !== pool && isPartition(name));
-  if (others.length > 0)
+  const others =
+    cluster === undefined ? [] : (await definedPools(folders)).filter((name) => name !== pool && isPartition(name));
+  if (others.length > 0) {
     output.warning(
       `this backup covers one partition of the cluster. Each of these needs its own: ${others.join(', ')}. One backup with --all covers them all.`,
     );
+  }
 }
 
 export const add = remoteCommand('add', "define a backup to a directory, an S3 store or another machine's pool", {
@@ -86,8 +113,14 @@ export const add = remoteCommand('add', "define a backup to a directory, an S3 s
       parse: normaliseDestination,
     },
     '--path <DIR>': 'copy only this directory; the default is the entire pool',
-    '--every <DURATION>': { about: 'run it at this interval, such as 1h; by default it runs only on request', parse: parseEvery },
-    '--keep <COUNTS>': { about: 'the points to keep, such as hourly=24,daily=30; the default is all', parse: parseKeep },
+    '--every <DURATION>': {
+      about: 'run it at this interval, such as 1h; by default it runs only on request',
+      parse: parseEvery,
+    },
+    '--keep <COUNTS>': {
+      about: 'the points to keep, such as hourly=24,daily=30; the default is all',
+      parse: parseKeep,
+    },
     '--parity <PERCENT>': {
       about: 'the parity with which a repository repairs itself: 5 to 50 in steps of 5, or off; the default is 5',
       parse: parseParity,
@@ -128,13 +161,21 @@ first point of each, and the newest.`,
   const { backup: name, to: address, backupKeyFile: file, unencrypted = false, every, keep, limit } = given;
   const { accounts = false, expireOthers = false, replace = false, parity, verifyEvery } = given;
   checkBackupName(name);
-  if (isSshAddress(address)) refuseKey(file);
-  else if (file === undefined && !unencrypted && !output.interactive)
-    refuse('EINVAL', 'a backup to a repository needs a key', 'Give --backup-key-file FILE, or decline encryption with --unencrypted.');
+  if (isSshAddress(address)) {
+    refuseKey(file);
+  } else if (file === undefined && !unencrypted && !output.interactive) {
+    refuse(
+      'EINVAL',
+      'a backup to a repository needs a key',
+      'Give --backup-key-file FILE, or decline encryption with --unencrypted.',
+    );
+  }
   await refuseMountpoint(session, address);
   const { answer, key, unmounted } = await session.open(async (client, opened) => {
     const path = await existingPath(session, client, given.path);
-    const repository = isSshAddress(address) ? undefined : await repositoryFields(session, client, address, file, unencrypted);
+    const repository = isSshAddress(address)
+      ? undefined
+      : await repositoryFields(session, client, address, file, unencrypted);
     const request = {
       verb: 'backup-add',
       name,
@@ -153,11 +194,21 @@ first point of each, and the newest.`,
     return { ...opened, key: repository?.key, answer: await client.request(request) };
   });
   const { warnings = [], recovery, ...report } = answer;
-  if (report.cluster_target === undefined) output.line(`Backup "${name}" copies ${report.path} of pool "${pool}" to ${report.target}.`);
-  else output.line(`Backup "${name}" copies all partitions of cluster "${pool}", also later ones, to ${report.cluster_target}.`);
+  if (report.cluster_target === undefined) {
+    output.line(`Backup "${name}" copies ${report.path} of pool "${pool}" to ${report.target}.`);
+  } else {
+    output.line(
+      `Backup "${name}" copies all partitions of cluster "${pool}", also later ones, to ${report.cluster_target}.`,
+    );
+  }
   if (every === undefined || unmounted) output.line(`Run it with: ostraka backup run ${pool} ${name}`);
-  if (every !== undefined)
-    output.line(unmounted ? 'Its schedule runs only while the pool is mounted or served.' : 'Its first run begins in a few seconds.');
+  if (every !== undefined) {
+    output.line(
+      unmounted
+        ? 'Its schedule runs only while the pool is mounted or served.'
+        : 'Its first run begins in a few seconds.',
+    );
+  }
   output.line();
   // A daemon of an earlier release gives no facts for the sheet.
   output.result({ pool, ...report, warnings, recovery_sheet: recovery && printSheet(session, name, recovery) });

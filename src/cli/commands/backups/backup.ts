@@ -20,7 +20,10 @@ const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
 
 const run = remoteCommand('run', 'run a backup now', {
   span: 'each',
-  takes: { ...BACKUP, '--force': "over ssh, replace the other directory's own files or changes; a snapshot there keeps them" },
+  takes: {
+    ...BACKUP,
+    '--force': "over ssh, replace the other directory's own files or changes; a snapshot there keeps them",
+  },
   help: `
 A run takes a snapshot, and sends what has changed since the last run. If it is
 interrupted, the next run continues where it stopped. It then verifies the copy,
@@ -33,7 +36,14 @@ is 10 if the copy lacks files, which the command names.`,
     return outcomeOf(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
   });
   const result = must(ran, 'it has run');
-  const { at, sent_bytes: sent, is_full: isFull, resumed, expired_points: expired, repaired_objects: repaired = 0 } = result;
+  const {
+    at,
+    sent_bytes: sent,
+    is_full: isFull,
+    resumed,
+    expired_points: expired,
+    repaired_objects: repaired = 0,
+  } = result;
   const details = present(
     `sent ${formatBytes(sent)}`,
     resumed ? 'continuing an interrupted transfer' : isFull ? 'a full copy' : 'only the changes',
@@ -78,13 +88,20 @@ restore. The status then shows that, and the next run sends the data again.`,
     notes = [],
   } = must(checked, 'it has checked');
   const verdict =
-    problems.length > 0 ? `has ${plural(problems.length, 'problem')}` : quick ? 'has all its objects, whose data was not read' : 'restores';
+    problems.length > 0
+      ? `has ${plural(problems.length, 'problem')}`
+      : quick
+        ? 'has all its objects, whose data was not read'
+        : 'restores';
   output.warnings(notes);
   output.lines(problems);
-  for (const { point, incomplete } of damaged)
+  for (const { point, incomplete } of damaged) {
     if (incomplete !== undefined) output.lines([`Point ${point} lacks data of:`, ...incompleteLines(incomplete)]);
+  }
   if (repaired > 0) output.line(`Repaired ${plural(repaired, 'object')} in the repository.`);
-  output.line(`Backup "${name}" ${verdict}. The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.`);
+  output.line(
+    `Backup "${name}" ${verdict}. The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.`,
+  );
   output.result({ pool, name, ...checked });
   if (problems.length > 0) process.exitCode = exitCodes.found.code;
 });

@@ -12,7 +12,11 @@ import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
 
 export const changeKey = remoteCommand('change-key', 'replace the key or passphrase of a backup', {
   span: 'defines',
-  takes: { '<POOL>': 'the pool', '<BACKUP>': 'the backup', '--new-key-file <FILE>': 'the new key or passphrase; - means standard input' },
+  takes: {
+    '<POOL>': 'the pool',
+    '<BACKUP>': 'the backup',
+    '--new-key-file <FILE>': 'the new key or passphrase; - means standard input',
+  },
   help: `
 The new key opens all points, and nothing is sent again. The old key is not
 needed. If the command is interrupted, keep both keys, and run it again.
@@ -27,17 +31,24 @@ backup at another address.`,
   const slotKey = await deriveSlotKey(systemRandom, secret);
   const { recovery, old_key_opens: oldKeyOpens } = await session.send({ verb: 'backup-change-key', name, slotKey });
   output.line(`The new key opens all points of backup "${name}". Replace its recovery sheet.`);
-  if (oldKeyOpens)
+  if (oldKeyOpens) {
     output.warning(
       'the old key still opens the backup, because the store does not let its header be deleted. A run deletes it once Object Lock and the credentials allow that.',
     );
-  output.lines(['Anyone who has the old key and an old copy of the header can still read all points, also later ones.', '']);
+  }
+  output.lines([
+    'Anyone who has the old key and an old copy of the header can still read all points, also later ones.',
+    '',
+  ]);
   output.result({ pool, name, old_key_opens: oldKeyOpens, recovery_sheet: printSheet(session, name, recovery) });
   await warnOfKeyFile(session, file, recovery.address);
 });
 
 export const testKey = command('test-key', 'test whether a key opens a backup, and print its fingerprint', {
-  takes: { '--from <ADDRESS>': { about: 'a directory or an s3:// address', required: true, parse: normaliseDestination }, ...KEY_FILE },
+  takes: {
+    '--from <ADDRESS>': { about: 'a directory or an s3:// address', required: true, parse: normaliseDestination },
+    ...KEY_FILE,
+  },
   help: `
 The command needs no pool, and reads only the backup's header. Compare the
 fingerprint with that on the recovery sheet.`,

@@ -17,7 +17,9 @@ import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
 
 function stateOf(backup: BackupReport): string {
   const { running, last_failure: failure, overdue, last_good: good, damage } = backup;
-  if (running !== null) return running.fraction === null ? running.step : `${running.step} ${Math.floor(running.fraction * 100)} %`;
+  if (running !== null) {
+    return running.fraction === null ? running.step : `${running.step} ${Math.floor(running.fraction * 100)} %`;
+  }
   if (damage) return 'damaged';
   if (isAtRisk(backup)) return 'at risk';
   return failure !== null ? 'failed' : overdue ? 'overdue' : good === null ? 'new' : 'ok';
@@ -39,25 +41,41 @@ function backupRow(backup: BackupReport): Cell[] {
 }
 
 function mirrorRow({ path, source, state_at: at, received_at: received, transfer }: MirrorReport): Cell[] {
-  return [path, source?.path, at === null ? null : formatTime(at), received === null ? null : formatSince(received), transfer];
+  return [
+    path,
+    source?.path,
+    at === null ? null : formatTime(at),
+    received === null ? null : formatSince(received),
+    transfer,
+  ];
 }
 
 function printCopies({ output, pool }: Session, { backups, replicas }: CopiesReport): void {
-  if (backups.length > 0)
+  if (backups.length > 0) {
     output.table(['BACKUP', 'PATH', 'EVERY', 'KEEP', 'LAST COPY', 'READ BACK', 'STATE', 'TO'], backups.map(backupRow));
-  else output.line('There are no backups. Define one with "ostraka backup add".');
-  for (const { name, last_failure: failure } of backups)
+  } else {
+    output.line('There are no backups. Define one with "ostraka backup add".');
+  }
+  for (const { name, last_failure: failure } of backups) {
     if (failure !== null) output.line(`Backup "${name}" failed ${formatSince(failure.at)}: ${failure.message}`);
+  }
   for (const backup of backups) output.lines(backupWarnings(backup, pool));
   if (replicas.length === 0) return;
   output.line();
   output.table(['MIRROR', 'SOURCE', 'STATE OF', 'RECEIVED', 'TRANSFER'], replicas.map(mirrorRow));
-  for (const { path, failure } of replicas) if (failure !== null) output.line(`${path} cannot apply its changes: ${failure}`);
+  for (const { path, failure } of replicas) {
+    if (failure !== null) output.line(`${path} cannot apply its changes: ${failure}`);
+  }
 }
 
 /** This process contacts the destination itself, so a new machine needs no pool yet. */
 async function pointsAt(session: Session, address: string, file: string | undefined): Promise<PointReport[]> {
-  const options = { clock: systemClock, random: systemRandom, gauge: new Meter(systemClock), signal: new AbortController().signal };
+  const options = {
+    clock: systemClock,
+    random: systemRandom,
+    gauge: new Meter(systemClock),
+    signal: new AbortController().signal,
+  };
   if (isSshAddress(address)) {
     refuseKey(file);
     return withDestination({ address }, options, (destination) => destination.points());
@@ -66,13 +84,15 @@ async function pointsAt(session: Session, address: string, file: string | undefi
   const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const found = await findRepository({ ...options, address, credentials });
   const key = await unlock(session, found.header, file);
-  if (found.address !== address)
+  if (found.address !== address) {
     session.output.note(
       'This is the backup of a cluster, and these are the points of partition 0. For another, add /partition-N to the path of the address.',
     );
+  }
   return withDestination({ address: found.address, credentials, key }, options, async (destination) => {
-    for (const point of (await destination.unreadablePoints?.()) ?? [])
+    for (const point of (await destination.unreadablePoints?.()) ?? []) {
       session.output.warning(`the record of point ${point} is missing or damaged.`);
+    }
     return destination.points();
   });
 }
@@ -86,7 +106,11 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
   takes: {
     '[NAME]': 'the pool',
     '[BACKUP]': "list the points at this backup's destination",
-    '--from <ADDRESS>': { about: 'list the points at this address, without any pool', parse: normaliseDestination, local: true },
+    '--from <ADDRESS>': {
+      about: 'list the points at this address, without any pool',
+      parse: normaliseDestination,
+      local: true,
+    },
     ...KEY_FILE,
   },
   examples: ['photos', 'photos cloud', '--from s3://backups/nas --backup-key-file key'],
@@ -94,7 +118,12 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
   const { output, pool } = session;
   if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');
   if (from !== undefined && name !== undefined) session.usage('give either a backup or --from');
-  const points = from !== undefined ? await pointsAt(session, from, file) : name === undefined ? undefined : await pointsOf(session, name);
+  const points =
+    from !== undefined
+      ? await pointsAt(session, from, file)
+      : name === undefined
+        ? undefined
+        : await pointsOf(session, name);
   if (points === undefined) return printCopies(session, await session.ask({ verb: 'backup-list' }));
   const row = ({ point, at, files, bytes, added_bytes: added, pool: source, damaged }: PointReport): Cell[] => [
     point,

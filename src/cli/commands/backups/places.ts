@@ -13,9 +13,13 @@ import { invalid } from '../../shared/parameters.js';
 import { inPool, lastMountpoint } from '../../shared/path-on-pool.js';
 import { targetNames } from '../pools/snapshot-paths.js';
 
-export const KEY_FILE = { '--backup-key-file <FILE>': 'the key or passphrase of the repository; - means standard input' } as const;
+export const KEY_FILE = {
+  '--backup-key-file <FILE>': 'the key or passphrase of the repository; - means standard input',
+} as const;
 
-export const LIMIT = { '--limit <RATE>': { about: 'transfer at most this many bytes a second, such as 5M', parse: parseLimit } } as const;
+export const LIMIT = {
+  '--limit <RATE>': { about: 'transfer at most this many bytes a second, such as 5M', parse: parseLimit },
+} as const;
 
 function parseLimit(text: string, option: string): number | undefined {
   const rate = parseRate(text);
@@ -40,11 +44,25 @@ export async function newPath(session: Session, client: Client, text: string): P
   return `/${(await targetNames(text, await mountpointOf(session, client), !session.remote)).join('/')}`;
 }
 
-/** A running daemon does not see this command's environment, so the keys in it are passed on. A profile takes precedence. */
+/**
+ * A running daemon does not see this command's environment, so the keys in it are passed on. A profile takes
+ * precedence.
+ */
 export function ownCredentials({ remote }: Session, address: string): StoreCredentials | undefined {
-  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_SESSION_TOKEN: sessionToken } = process.env;
-  if (remote || !address.startsWith('s3://') || !accessKeyId || !secretAccessKey || parseStoreAddress(address).profile !== undefined)
+  const {
+    AWS_ACCESS_KEY_ID: accessKeyId,
+    AWS_SECRET_ACCESS_KEY: secretAccessKey,
+    AWS_SESSION_TOKEN: sessionToken,
+  } = process.env;
+  if (
+    remote ||
+    !address.startsWith('s3://') ||
+    !accessKeyId ||
+    !secretAccessKey ||
+    parseStoreAddress(address).profile !== undefined
+  ) {
     return undefined;
+  }
   return { accessKeyId, secretAccessKey, sessionToken: sessionToken || undefined };
 }
 
@@ -54,21 +72,29 @@ export async function unlock(
   header: RepositoryHeader | null | undefined,
   file: string | undefined,
 ): Promise<RepositoryKey> {
-  if (header === null || header === undefined)
-    return refuse('ENOENT', 'there is no backup at this address', 'Check the address. If it is on a disk, see that the disk is mounted.');
+  if (header === null || header === undefined) {
+    return refuse(
+      'ENOENT',
+      'there is no backup at this address',
+      'Check the address. If it is on a disk, see that the disk is mounted.',
+    );
+  }
   const { unlockRepository } = await import('../../../copies/backup/repository/keys.js');
   if (!isTyped(session, file)) return unlockRepository(header, await readKeyFile(session, file));
   if (header.slots.length === 0) return unlockRepository(header, undefined);
-  if (!session.output.interactive) refuse('ENOKEY', 'the backup is encrypted', 'Give its key with --backup-key-file FILE.');
+  if (!session.output.interactive) {
+    refuse('ENOKEY', 'the backup is encrypted', 'Give its key with --backup-key-file FILE.');
+  }
   return unlockRepository(header, await askPassphrase(session, 'Passphrase of the backup: '));
 }
 
 /** @throws OperatingError EINVAL if a key was given for another pool */
 export function refuseKey(file: string | undefined): void {
-  if (file !== undefined)
+  if (file !== undefined) {
     refuse(
       'EINVAL',
       '--backup-key-file belongs only with an s3:// address or a directory',
       'ssh encrypts the transfer. To encrypt the copy, encrypt the other pool.',
     );
+  }
 }

@@ -22,9 +22,15 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
       required: true,
     },
     '--into <DIR>': { about: 'a new or empty directory', required: true },
-    '--at <TIME>': { about: 'the newest point that is not later, such as "2031-05-17 14:30" or "2 days ago"', parse: parseAt },
+    '--at <TIME>': {
+      about: 'the newest point that is not later, such as "2031-05-17 14:30" or "2 days ago"',
+      parse: parseAt,
+    },
     '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
-    '--source <ID>': { about: 'take the points of this pool, if the repository has those of several', conflicts: ['point'] },
+    '--source <ID>': {
+      about: 'take the points of this pool, if the repository has those of several',
+      conflicts: ['point'],
+    },
     '--path <PATH>': 'only this directory or file, from the top of what was copied',
     ...KEY_FILE,
     ...LIMIT,
@@ -45,38 +51,44 @@ which opens them to no new user and can be deleted again.`,
     'photos --from vault --into old --at "2 days ago"',
     'photos --from vault --into old --path 2024/a.jpg',
   ],
-}).action(async (session, { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, exact, ...given }) => {
-  const { output, pool } = session;
-  const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
-  if (address !== undefined && isSshAddress(address)) refuseKey(file);
-  const { received } = await session.open(async (client) => {
-    const request = {
-      verb: 'backup-restore',
-      into: await newPath(session, client, given.into),
-      path,
-      at,
-      point,
-      source,
-      limit,
-      accounts,
-      exact,
-    } as const;
-    if (address === undefined || isSshAddress(address)) await client.request({ ...request, ...(address ? { address } : { name: from }) });
-    else {
-      const credentials = ownCredentials(session, address);
-      const { header } = await client.request({ verb: 'backup-header', address, credentials });
-      await client.request({ ...request, address, credentials, key: await unlock(session, header, file) });
-    }
-    return outcomeOf(client, progressBar(output));
-  });
-  const result = must(received, 'it has restored');
-  output.warnings(result.notes);
-  const kept = result.snapshot === '' ? '' : ` Snapshot "${result.snapshot}" keeps it too.`;
-  output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}.${kept}`);
-  reportIncomplete(
-    output,
-    result.incomplete,
-    'All other files are restored. A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. An earlier point or another backup may have it. Until you repair or delete them, the backups of this pool lack them too.',
-  );
-  output.result({ pool, ...result });
-});
+}).action(
+  async (
+    session,
+    { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, exact, ...given },
+  ) => {
+    const { output, pool } = session;
+    const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
+    if (address !== undefined && isSshAddress(address)) refuseKey(file);
+    const { received } = await session.open(async (client) => {
+      const request = {
+        verb: 'backup-restore',
+        into: await newPath(session, client, given.into),
+        path,
+        at,
+        point,
+        source,
+        limit,
+        accounts,
+        exact,
+      } as const;
+      if (address === undefined || isSshAddress(address)) {
+        await client.request({ ...request, ...(address ? { address } : { name: from }) });
+      } else {
+        const credentials = ownCredentials(session, address);
+        const { header } = await client.request({ verb: 'backup-header', address, credentials });
+        await client.request({ ...request, address, credentials, key: await unlock(session, header, file) });
+      }
+      return outcomeOf(client, progressBar(output));
+    });
+    const result = must(received, 'it has restored');
+    output.warnings(result.notes);
+    const kept = result.snapshot === '' ? '' : ` Snapshot "${result.snapshot}" keeps it too.`;
+    output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}.${kept}`);
+    reportIncomplete(
+      output,
+      result.incomplete,
+      'All other files are restored. A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. An earlier point or another backup may have it. Until you repair or delete them, the backups of this pool lack them too.',
+    );
+    output.result({ pool, ...result });
+  },
+);

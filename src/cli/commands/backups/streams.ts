@@ -1,4 +1,6 @@
-/** `ostraka send`, `ostraka receive` and `ostraka backup serve`: the commands whose standard streams carry a transfer. */
+/**
+ * `ostraka send`, `ostraka receive` and `ostraka backup serve`: the commands whose standard streams carry a transfer.
+ */
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
@@ -35,22 +37,36 @@ its base. "ostraka backup" does all of this on a schedule.`,
   examples: ['photos mon > mon.stream', 'photos tue --since mon | ssh vault ostraka receive tank --into a'],
 }).action(async (session, { snapshot, since, path, resume, accounts = false, plain = false }) => {
   const { output, pool } = session;
-  if (snapshot !== undefined && resume !== undefined) session.usage('give either a snapshot or --resume, whose token names one');
+  if (snapshot !== undefined && resume !== undefined) {
+    session.usage('give either a snapshot or --resume, whose token names one');
+  }
   output.refuseBinaryOnTerminal('Redirect the stream to a file, or pipe it to "ostraka receive".');
   const { sent } = await session.open(async (client) => {
-    await client.request({ verb: 'send', snapshot, since, path: await existingPath(session, client, path), resume, accounts, plain });
+    await client.request({
+      verb: 'send',
+      snapshot,
+      since,
+      path: await existingPath(session, client, path),
+      resume,
+      accounts,
+      plain,
+    });
     return exchange(client, { to: process.stdout }, progressBar(output));
   });
   const result = must(sent, 'it has sent');
   reportIncomplete(output, result.incomplete, 'The stream has all other files.');
-  if (output.wantsJson) output.note(JSON.stringify({ pool, ...result }));
-  else if (process.stderr.isTTY) output.note(`Sent ${formatBytes(result.sent_bytes)} of snapshot "${result.snapshot}".`);
+  if (output.wantsJson) {
+    output.note(JSON.stringify({ pool, ...result }));
+  } else if (process.stderr.isTTY) {
+    output.note(`Sent ${formatBytes(result.sent_bytes)} of snapshot "${result.snapshot}".`);
+  }
 });
 
 function needInput({ keyFile }: Session, hint: string): void {
   if (process.stdin.isTTY) refuse('EINVAL', 'standard input is a terminal', hint);
-  if (keyFile === STANDARD_INPUT)
+  if (keyFile === STANDARD_INPUT) {
     refuse('EINVAL', 'standard input carries the stream, so it cannot hold the key too', 'Give --key-file FILE.');
+  }
 }
 
 export const receive = command('receive', 'apply a stream to a read-only copy in a pool', {
@@ -60,8 +76,14 @@ export const receive = command('receive', 'apply a stream to a read-only copy in
     '--into <DIR>': { about: 'the directory of the copy; it is made if it is missing', required: true },
     '--force': "replace the directory's own files or changes; a snapshot keeps them",
     '--accounts': 'accept the S3 users, keys and policies in the stream',
-    '--abort': { about: 'discard an interrupted transfer, and read no stream', conflicts: ['force', 'accounts', 'token'] },
-    '--token': { about: 'print the token for "ostraka send --resume", and read no stream', conflicts: ['force', 'accounts'] },
+    '--abort': {
+      about: 'discard an interrupted transfer, and read no stream',
+      conflicts: ['force', 'accounts', 'token'],
+    },
+    '--token': {
+      about: 'print the token for "ostraka send --resume", and read no stream',
+      conflicts: ['force', 'accounts'],
+    },
   },
   help: `
 The stream comes from standard input. The directory shows its old state until
@@ -74,13 +96,17 @@ truncated, altered, out of order or from another tree.`,
   examples: ['tank --into photos < mon.stream', 'tank --into photos --abort'],
 }).action(async (session, { into: given, force = false, accounts = false, abort, token }) => {
   const { output, pool } = session;
-  if (!abort && !token) needInput(session, 'Pipe the stream of "ostraka send" to this command, or redirect it from a file.');
+  if (!abort && !token) {
+    needInput(session, 'Pipe the stream of "ostraka send" to this command, or redirect it from a file.');
+  }
   const options = { quiet: token === true };
   await session.open(async (client) => {
     const into = await newPath(session, client, given);
     if (abort) {
       const { aborted } = await client.request({ verb: 'receive-abort', into });
-      output.line(aborted ? `Discarded the interrupted transfer into ${into}.` : `${into} has no interrupted transfer.`);
+      output.line(
+        aborted ? `Discarded the interrupted transfer into ${into}.` : `${into} has no interrupted transfer.`,
+      );
       return output.result({ pool, into, aborted });
     }
     if (token) {
@@ -90,11 +116,17 @@ truncated, altered, out of order or from another tree.`,
     }
     const input = fstatSync(0);
     await client.request({ verb: 'receive', into, force, accounts, bytes: input.isFile() ? input.size : undefined });
-    const { received } = await exchange(client, { from: process.stdin }, progressBar(output)).catch(refusesTransfer(STREAM_FAULTS));
+    const { received } = await exchange(client, { from: process.stdin }, progressBar(output)).catch(
+      refusesTransfer(STREAM_FAULTS),
+    );
     const result = must(received, 'it has received');
     output.warnings(result.notes);
     output.line(`${into} now has the state of ${formatTime(result.state_at)}. Snapshot "${result.snapshot}" keeps it.`);
-    reportIncomplete(output, result.incomplete, 'Their missing ranges fail with EIO. Once the sender has them again, send the whole tree.');
+    reportIncomplete(
+      output,
+      result.incomplete,
+      'Their missing ranges fail with EIO. Once the sender has them again, send the whole tree.',
+    );
     return output.result({ pool, ...result });
   }, options);
 });
@@ -104,7 +136,10 @@ export const serve = command('serve', "answer another machine's backup; ssh runs
   takes: {
     '<POOL>': 'the pool',
     '--into <DIR>': 'confine the source to this directory',
-    '--keep <COUNTS>': { about: 'the states to keep, such as daily=30, whatever the source asks for', parse: parseKeep },
+    '--keep <COUNTS>': {
+      about: 'the states to keep, such as daily=30, whatever the source asks for',
+      parse: parseKeep,
+    },
     '--accounts': "let a confined source write this pool's S3 users, keys and policies",
   },
   help: `
@@ -122,8 +157,20 @@ Example:
   const isConfined = into !== undefined || requested !== undefined;
   const work = async (client: Client): Promise<void> => {
     // What a key reaches must not depend on the directory in which sshd starts the command.
-    const confinedTo = into?.startsWith('/') === true ? await existingPath(session, client, into) : isConfined ? (into ?? '/') : undefined;
-    await client.request({ verb: 'backup-serve', pool: session.pool, into: confinedTo, keep, accounts, client: peer?.split(' ')[0] });
+    const confinedTo =
+      into?.startsWith('/') === true
+        ? await existingPath(session, client, into)
+        : isConfined
+          ? (into ?? '/')
+          : undefined;
+    await client.request({
+      verb: 'backup-serve',
+      pool: session.pool,
+      into: confinedTo,
+      keep,
+      accounts,
+      client: peer?.split(' ')[0],
+    });
     await exchange(client, { from: process.stdin, to: process.stdout });
   };
   await session.open(work, { showsProgress: false });

@@ -32,7 +32,10 @@ export function progressBar(output: Output): Show {
     else if (done > rate.doneBytes) rate.advance(done - rate.doneBytes);
     const moves = step === 'sending' || step === 'receiving' || step === 'checking';
     const amount = formatBytes(done) + (total === null ? '' : ` of ${formatBytes(total)}`);
-    const details = present(moves && amount, moves && rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`);
+    const details = present(
+      moves && amount,
+      moves && rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`,
+    );
     output.progress(step, { fraction: fraction ?? undefined, secondsLeft, details });
   };
 }
@@ -70,7 +73,7 @@ function untilChange(pipe: BytePipe): Promise<void> {
       resolve();
     };
     const timer = setTimeout(done, IDLE_MS);
-const stop = pipe.watch(done);
+    const stop = pipe.watch(done);
   });
 }
 
@@ -82,12 +85,14 @@ export async function exchange(
 ): Promise<Outcome> {
   const input = new BytePipe();
   let unreadable: OperatingError | undefined;
-  if (from === undefined) input.end();
-  else
+  if (from === undefined) {
+    input.end();
+  } else {
     void input.fill(from).then((failure) => {
       unreadable = failure;
       input.end();
     });
+  }
   try {
     for (let hasRoom = true, written: Promise<unknown> = Promise.resolve(); ;) {
       const pieces: Buffer[] = hasRoom ? input.take(CONTROL_LINE_BYTES_MAX) : [];
@@ -95,14 +100,16 @@ export async function exchange(
       const answer = await client.request({ verb: 'stream-exchange', data, ends: input.isDone, waits: input.isDone });
       // The next piece is fetched while this one is written.
       const failure = await written;
-      if (failure instanceof OperatingError)
+      if (failure instanceof OperatingError) {
         throw new OperatingError(
           failure.code,
           `the stream cannot be written: ${failure.code === 'EPIPE' ? 'its reader has exited' : failure.message}`,
         );
+      }
       if (answer.ended && answer.data === undefined) break;
-      if (answer.data !== undefined && to !== undefined)
+      if (answer.data !== undefined && to !== undefined) {
         written = writeAll(to, answer.data).catch((thrown: unknown) => asOperatingError(thrown));
+      }
       show?.(answer.progress);
       hasRoom = answer.has_room;
       if (hasRoom && answer.data === undefined && input.bytes === 0 && !input.isDone) await untilChange(input);

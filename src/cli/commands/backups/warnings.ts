@@ -14,10 +14,21 @@ import type { Session } from '../../shared/command.js';
 import { assignment, unitNames } from '../mounting/service-units.js';
 import { readText, unitFolder } from '../mounting/system.js';
 
-export async function warnOfKeyFile({ folders, output, pool, remote }: Session, file: string | undefined, address: string): Promise<void> {
-  if (remote || file === undefined || file === STANDARD_INPUT || (await stat(file).catch(ignoreFailure))?.isFile() !== true) return;
+export async function warnOfKeyFile(
+  { folders, output, pool, remote }: Session,
+  file: string | undefined,
+  address: string,
+): Promise<void> {
+  if (
+    remote ||
+    file === undefined ||
+    file === STANDARD_INPUT ||
+    (await stat(file).catch(ignoreFailure))?.isFile() !== true
+  ) {
+    return;
+  }
   const resolver = await pathResolver();
-const mounts = await mountTable();
+  const mounts = await mountTable();
   const { path } = await resolver(file);
   const device = mountOf(mounts, path)?.device;
   const holdsKey = async (place: string): Promise<boolean> => {
@@ -27,35 +38,50 @@ const mounts = await mountTable();
   };
   const { directories, mountpoint } = placesOf(await readDefinition(folders, pool));
   const mounted = mounts.filter((each) => each.mountpoint === mountpoint).map((each) => each.mountpoint);
-  if ((await Promise.all([...mounted, ...directories].map(holdsKey))).includes(true))
+  if ((await Promise.all([...mounted, ...directories].map(holdsKey))).includes(true)) {
     output.warning(
       'the key file is inside the pool or on one of its disks, and would be lost with it. Keep a copy away from this machine.',
     );
-  if (await holdsKey(address))
-    output.warning("the key file is on the backup's own disk, so anyone who has that disk can read the backup. Keep the key elsewhere.");
+  }
+  if (await holdsKey(address)) {
+    output.warning(
+      "the key file is on the backup's own disk, so anyone who has that disk can read the backup. Keep the key elsewhere.",
+    );
+  }
 }
 
 export function warnOfReplacedKey({ output }: Session, key: RepositoryKey | undefined, current: string | null): void {
-  if (key?.slot !== undefined && current !== null && slotFingerprint(key.slot) !== current)
+  if (key?.slot !== undefined && current !== null && slotFingerprint(key.slot) !== current) {
     output.warning(
       `this key was replaced by the one with the fingerprint ${current}, and may stop working. If you lack that one, run "ostraka backup change-key".`,
     );
+  }
 }
 
 /** @param units the text of the pool's service and of its drop-ins, which is empty if there is none */
 export function serviceWarnings(variables: Recovery['variables'], units: string): string[] {
-  const lacking = variables.filter(({ name, value }) => !units.includes(value === null ? name : assignment(name, value)));
+  const lacking = variables.filter(
+    ({ name, value }) => !units.includes(value === null ? name : assignment(name, value)),
+  );
   const service = units === '' ? 'a service or a mount at boot would lack' : "the pool's service does not set";
   return lacking.map(({ name, value }) => {
     const remedy =
-      value === null ? 'Add the backup again with the keys in the environment' : 'Run "ostraka systemd install" while it is set';
+      value === null
+        ? 'Add the backup again with the keys in the environment'
+        : 'Run "ostraka systemd install" while it is set';
     return `the backup relies on the variable ${name}, which ${service}. ${remedy}.`;
   });
 }
 
-export async function warnOfService({ folders, output, pool, remote }: Session, { variables }: Recovery): Promise<void> {
+export async function warnOfService(
+  { folders, output, pool, remote }: Session,
+  { variables }: Recovery,
+): Promise<void> {
   if (remote || variables.length === 0) return;
-  const unit = join(unitFolder(undefined), unitNames((await readDefinition(folders, pool)).cluster?.name ?? pool).service);
+  const unit = join(
+    unitFolder(undefined),
+    unitNames((await readDefinition(folders, pool)).cluster?.name ?? pool).service,
+  );
   const dropIns = (await readdir(`${unit}.d`).catch(orElse([]))).map((name) => join(`${unit}.d`, name));
   output.warnings(serviceWarnings(variables, (await Promise.all([unit, ...dropIns].map(readText))).join('')));
 }

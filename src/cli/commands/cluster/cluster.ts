@@ -16,7 +16,13 @@ import { placingNode } from '../../../cluster/registry/replica-placer.js';
 import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
 import { checkCode, defaultCode, describeZoneLoss } from '../../../pool/config/code.js';
 import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
-import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed } from '../../../pool/config/s3-settings.js';
+import {
+  checkCertificate,
+  DEFAULT_LISTEN,
+  DEFAULT_REGION,
+  formatListen,
+  isExposed,
+} from '../../../pool/config/s3-settings.js';
 import { findHost, knownHosts, storePool, type Host } from '../../../cluster/hosts/host.js';
 import { parseStoreDisks, checkZone } from '../../../pool/members/store-disks.js';
 import { launchDaemon, SERVE } from '../../../pool/process/launch.js';
@@ -66,7 +72,10 @@ const MOVE_LIMIT_MS = 10 * 60_000;
 const init = command('init', 'create a cluster in an existing etcd and existing S3 stores', {
   takes: {
     '<NAME>': "the cluster's name: letters, digits, dots, dashes and underscores",
-    '--disk <STORE...>': { about: 'the stores that hold the data, each as s3://BUCKET/PREFIX?endpoint=URL', required: true },
+    '--disk <STORE...>': {
+      about: 'the stores that hold the data, each as s3://BUCKET/PREFIX?endpoint=URL',
+      required: true,
+    },
     '--zone <LABEL...>': 'the zone of each store, in their order; stores in a zone can fail together',
     '--code <K+M>': 'the number of data and parity shards (default: by the number of stores, 2+1 for three)',
     '--partitions <COUNT>': { about: 'the number of partitions over which the buckets are spread', default: '1' },
@@ -93,8 +102,9 @@ Example:
   checkCode(code, zones);
   const partitions = inRange(given.partitions, '--partitions', 1, PARTITIONS_MAX);
   const leaseSeconds = leaseSecondsOf(given.lease);
-  if (!given.encrypt && given.keyFile !== undefined)
+  if (!given.encrypt && given.keyFile !== undefined) {
     refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
+  }
   const recoveryKey = newRecoveryKey(systemRandom);
   const secrets = given.encrypt && (() => firstSecrets(context, recoveryKey, []));
   const { createCluster } = await import('../../../cluster/node/membership.js');
@@ -104,17 +114,26 @@ Example:
     createCluster(kv, { name, partitions, leaseSeconds, code, disks, secrets, progress }),
   );
   const warnings = [...etcdWarnings(etcd), ...found];
-const notes = [describeZoneLoss(code, zones)];
+  const notes = [describeZoneLoss(code, zones)];
   output.warnings(warnings);
   output.line(
     `Cluster "${name}" is ready: ${plural(disks.length, 'store')}, code ${formatCode(code)}, ${plural(partitions, 'partition')}.`,
   );
   for (const note of notes) output.paragraph(note);
-  const keyFile = given.keyFile === undefined || given.keyFile === '-' ? '' : ` --key-file ${shellWord(resolve(given.keyFile))}`;
+  const keyFile =
+    given.keyFile === undefined || given.keyFile === '-' ? '' : ` --key-file ${shellWord(resolve(given.keyFile))}`;
   output.line(`On each machine, run: ostraka cluster join ${name} ${formatEtcdOptions(etcd)}${keyFile}`);
   if (secrets !== undefined) printRecoveryKey(output, recoveryKey);
   const stores = disks.map(({ address, zone }) => ({ address, zone: zone ?? null }));
-  output.result({ name, code: formatCode(code), partitions, stores, warnings, notes, ...(secrets && { recovery_key: recoveryKey }) });
+  output.result({
+    name,
+    code: formatCode(code),
+    partitions,
+    stores,
+    warnings,
+    notes,
+    ...(secrets && { recovery_key: recoveryKey }),
+  });
 });
 
 const join = command('join', 'make this machine a node of a cluster, and start it', {
@@ -124,7 +143,10 @@ const join = command('join', 'make this machine a node of a cluster, and start i
       about: `where the other nodes reach this one (default: port ${PEER_PORT} of the address that reaches etcd)`,
       parse: parseAdvertised,
     },
-    '--peer-listen <ADDRESS:PORT>': { about: 'where to listen for the other nodes (default: as advertised)', parse: parsePeerListen },
+    '--peer-listen <ADDRESS:PORT>': {
+      about: 'where to listen for the other nodes (default: as advertised)',
+      parse: parsePeerListen,
+    },
     ...NODE_OPTIONS,
     '--invite-file <FILE>': {
       about: 'join as a host, with the invitation in this file; - means standard input',
@@ -154,47 +176,82 @@ Example:
     --disk /mnt/{a,b,c} --listen :9000
   ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400 \\
     --zone h1 --listen 0.0.0.0:9000`,
-}).action(async ({ context, folders, output, pool: name, usage }, { advertise, peerListen, start = true, ...given }) => {
-  if ((given.etcd ?? given.inviteFile) === undefined) usage("required option '--etcd <URL,...>' or '--invite-file <FILE>' not specified");
-  const existing = etcdSettingsOf(given);
-  if (given.inviteFile !== undefined) return joinInvited(context, given.inviteFile, { ...given, advertise });
-  if ((given.disk ?? given.diskCode ?? given.replace) !== undefined) usage('--disk, --disk-code and --replace need --invite-file');
-  const etcd = must(existing, '--etcd is given');
-  const earlier = await findDefinition(folders, name);
-  const node = given.node ?? earlier?.cluster?.node.name ?? hostname();
-  if (!isPoolName(node))
-    refuse('EINVAL', `"${node}" is not a valid name for a node`, 'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.');
-  if (given.zone !== undefined) checkZone(given.zone);
-  const listening = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
-  await checkCertificate(listening);
-  const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
-  const keyFile = given.rememberKeyFile && (await pathToRemember(context.keyFile));
-  const { joinCluster } = await import('../../../cluster/node/membership.js');
-  const advertised = await withEtcd({ name, etcd }, async (kv) => {
-    const own = earlier?.cluster?.node;
-    const known = own && (await readRegistry(kv)).nodes.get(own.name);
-    const { host, port } = advertise ?? known ?? { host: await addressTowards(etcd.endpoints), port: PEER_PORT };
-    const listen = peerListen ?? (advertise === undefined && known !== undefined ? own?.listen : undefined) ?? { host, port };
-    await joinCluster(folders, kv, { cluster: name, etcd, name: node, listen, zone: given.zone ?? known?.zone, host, port });
-    return { host, port };
-  });
-  const definition = await changeDefinition(folders, name, (before) => ({
-    ...before,
-    s3: keepsS3 ? before.s3 : { ...listening, region: DEFAULT_REGION, signatureV2: false },
-    ...(keyFile !== undefined && before.encryption !== undefined && { encryption: { keyFile } }),
-  }));
-  const warnings = etcdWarnings(etcd);
-  if (!keepsS3 && isExposed(listening)) warnings.push('S3 is served over plain HTTP. Use --cert and --key for HTTPS.');
-  output.warnings(warnings);
-  output.line(`This machine has joined cluster "${name}" as node "${node}", at ${formatListen(advertised)}.`);
-  const keys = start ? await unlockPool(context, definition) : undefined;
-  await beginAction(context, name, 'cluster-join', { node, ...advertised })('ok');
-  const launch = { folders, pool: name, mountpoint: undefined, work: SERVE, mountOptions: '', keys, foreground: false };
-  const launched = start ? await launchDaemon({ ...launch, progress: (text) => output.note(text) }) : undefined;
-  if (launched === undefined) output.line(`Start the node with: ostraka serve ${name}`);
-  else output.line(launched.endpoint === undefined ? 'The node is running.' : `The node serves S3 at ${launched.endpoint}`);
-  output.result({ name, node, started: start, endpoint: launched?.endpoint ?? null, warnings });
-});
+}).action(
+  async ({ context, folders, output, pool: name, usage }, { advertise, peerListen, start = true, ...given }) => {
+    if ((given.etcd ?? given.inviteFile) === undefined) {
+      usage("required option '--etcd <URL,...>' or '--invite-file <FILE>' not specified");
+    }
+    const existing = etcdSettingsOf(given);
+    if (given.inviteFile !== undefined) return joinInvited(context, given.inviteFile, { ...given, advertise });
+    if ((given.disk ?? given.diskCode ?? given.replace) !== undefined) {
+      usage('--disk, --disk-code and --replace need --invite-file');
+    }
+    const etcd = must(existing, '--etcd is given');
+    const earlier = await findDefinition(folders, name);
+    const node = given.node ?? earlier?.cluster?.node.name ?? hostname();
+    if (!isPoolName(node)) {
+      refuse(
+        'EINVAL',
+        `"${node}" is not a valid name for a node`,
+        'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.',
+      );
+    }
+    if (given.zone !== undefined) checkZone(given.zone);
+    const listening = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
+    await checkCertificate(listening);
+    const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
+    const keyFile = given.rememberKeyFile && (await pathToRemember(context.keyFile));
+    const { joinCluster } = await import('../../../cluster/node/membership.js');
+    const advertised = await withEtcd({ name, etcd }, async (kv) => {
+      const own = earlier?.cluster?.node;
+      const known = own && (await readRegistry(kv)).nodes.get(own.name);
+      const { host, port } = advertise ?? known ?? { host: await addressTowards(etcd.endpoints), port: PEER_PORT };
+      const listen = peerListen ??
+        (advertise === undefined && known !== undefined ? own?.listen : undefined) ?? { host, port };
+      await joinCluster(folders, kv, {
+        cluster: name,
+        etcd,
+        name: node,
+        listen,
+        zone: given.zone ?? known?.zone,
+        host,
+        port,
+      });
+      return { host, port };
+    });
+    const definition = await changeDefinition(folders, name, (before) => ({
+      ...before,
+      s3: keepsS3 ? before.s3 : { ...listening, region: DEFAULT_REGION, signatureV2: false },
+      ...(keyFile !== undefined && before.encryption !== undefined && { encryption: { keyFile } }),
+    }));
+    const warnings = etcdWarnings(etcd);
+    if (!keepsS3 && isExposed(listening)) {
+      warnings.push('S3 is served over plain HTTP. Use --cert and --key for HTTPS.');
+    }
+    output.warnings(warnings);
+    output.line(`This machine has joined cluster "${name}" as node "${node}", at ${formatListen(advertised)}.`);
+    const keys = start ? await unlockPool(context, definition) : undefined;
+    await beginAction(context, name, 'cluster-join', { node, ...advertised })('ok');
+    const launch = {
+      folders,
+      pool: name,
+      mountpoint: undefined,
+      work: SERVE,
+      mountOptions: '',
+      keys,
+      foreground: false,
+    };
+    const launched = start ? await launchDaemon({ ...launch, progress: (text) => output.note(text) }) : undefined;
+    if (launched === undefined) {
+      output.line(`Start the node with: ostraka serve ${name}`);
+    } else {
+      output.line(
+        launched.endpoint === undefined ? 'The node is running.' : `The node serves S3 at ${launched.endpoint}`,
+      );
+    }
+    output.result({ name, node, started: start, endpoint: launched?.endpoint ?? null, warnings });
+  },
+);
 
 const move = command('move', 'make another node the leader of a partition, without failed requests', {
   takes: {
@@ -218,8 +275,15 @@ chosen node then leads the partition whenever it is running, until --auto.`,
     await preferNode(kv, partition, to);
     await beginAction(context, target.name, 'cluster-move', { partition, node: to })('ok');
     if (to !== undefined) await awaitLeader(output, kv, partition, to);
-    output.line(auto ? `The cluster chooses the leader of partition ${partition}.` : `Node "${to}" leads partition ${partition}.`);
-    output.result({ name: target.name, partition, from: registry.leaders.get(partition)?.node ?? null, to: to ?? null });
+    output.line(
+      auto ? `The cluster chooses the leader of partition ${partition}.` : `Node "${to}" leads partition ${partition}.`,
+    );
+    output.result({
+      name: target.name,
+      partition,
+      from: registry.leaders.get(partition)?.node ?? null,
+      to: to ?? null,
+    });
   });
 });
 
@@ -228,27 +292,42 @@ function partitionOf({ config }: Registry, { own }: FoundCluster, text: string |
   const { partitions } = config;
   if (text === undefined && (partitions === 1 || (own?.partition ?? 0) > 0)) return own?.partition ?? 0;
   if (text !== undefined && /^\d+$/.test(text) && Number(text) < partitions) return Number(text);
-  throw new OperatingError('EINVAL', text === undefined ? 'the cluster has several partitions' : `the cluster has no partition "${text}"`, {
-    hint: `Give --partition with a number from 0 to ${partitions - 1}.`,
-  });
+  throw new OperatingError(
+    'EINVAL',
+    text === undefined ? 'the cluster has several partitions' : `the cluster has no partition "${text}"`,
+    {
+      hint: `Give --partition with a number from 0 to ${partitions - 1}.`,
+    },
+  );
 }
 
 function checkRunning(registry: Registry, node: string): void {
   checkNode(registry, node);
-  if (!registry.alive.has(node))
+  if (!registry.alive.has(node)) {
     refuse('ENOTCONN', `node "${node}" is not running`, `Start it there with: ostraka serve ${registry.config.name}`);
+  }
 }
 
 async function awaitLeader(output: Output, kv: KeyValueStore, partition: number, node: string): Promise<void> {
-  for (const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS; systemClock.monotonicMs() < endMs; await systemClock.sleep(POLL_MS)) {
+  for (
+    const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
+    systemClock.monotonicMs() < endMs;
+    await systemClock.sleep(POLL_MS)
+  ) {
     const registry = await readRegistry(kv);
     const leader = registry.leaders.get(partition);
     if (leader?.node === node && leader.pid !== null) return;
     checkRunning(registry, node);
-    if (registry.preferred.get(partition) !== node) refuse('ECANCELED', 'another command has moved the partition meanwhile');
+    if (registry.preferred.get(partition) !== node) {
+      refuse('ECANCELED', 'another command has moved the partition meanwhile');
+    }
     const isCurrent = isUpToDate(registry, node, partition);
     const state =
-      leader?.node === node ? 'the new leader is starting' : isCurrent ? 'the old leader is finishing' : 'the node is catching up';
+      leader?.node === node
+        ? 'the new leader is starting'
+        : isCurrent
+          ? 'the old leader is finishing'
+          : 'the node is catching up';
     output.progress('Moving', { state });
   }
   throw new OperatingError('ETIMEDOUT', `node "${node}" has not taken over partition ${partition} yet`, {
@@ -277,7 +356,9 @@ This command then makes it forget the cluster.`,
   if (host !== undefined) return forget(context, host, given);
   const target = await findCluster(folders, pool, given);
   const node =
-    given.node ?? target.own?.node.name ?? refuse('EINVAL', 'this machine is not a node', 'Name the node to remove with --node.');
+    given.node ??
+    target.own?.node.name ??
+    refuse('EINVAL', 'this machine is not a node', 'Name the node to remove with --node.');
   if (node === target.own?.node.name) await removeSelf(context, target, given.force === true);
   else await removeOther(context, target, node);
   output.line(`Node "${node}" has left cluster "${target.name}".`);
@@ -285,23 +366,32 @@ This command then makes it forget the cluster.`,
 });
 
 /** The other hosts are not told. `cluster retire` is what takes a host's store and member of etcd out of a cluster. */
-async function forget(context: Context, host: Host, given: { node: string | undefined; force: true | undefined }): Promise<void> {
+async function forget(
+  context: Context,
+  host: Host,
+  given: { node: string | undefined; force: true | undefined },
+): Promise<void> {
   const { folders, output } = context;
-const { cluster, name, id } = host;
+  const { cluster, name, id } = host;
   const isRemoved = (await knownHosts(host))?.hosts.some((each) => each.id === id && each.state === 'removed') === true;
-  if ((given.node ?? name) !== name || !(isRemoved || given.force))
+  if ((given.node ?? name) !== name || !(isRemoved || given.force)) {
     refuse(
       'EBUSY',
       `"${given.node ?? name}" cannot leave as a mere node`,
       `On another host, run: ostraka cluster retire ${cluster} --host ${given.node ?? name}`,
     );
+  }
   if ((await findDefinition(folders, cluster)) !== undefined) await refuseNodeMounts(folders, cluster);
   await stopHost(host, true);
   await beginAction(context, cluster, 'cluster-leave', { node: name })('ok');
   await (await import('../../../cluster/node/membership.js')).forgetCluster(folders, cluster, !isRemoved);
   await (await import('../../../cluster/hosts/set-up.js')).forgetHost(host);
-  if (!isRemoved) output.warning('the other hosts may still count on this one. Unless it was retired, replace it as a dead host.');
-  output.line(`This machine has forgotten cluster "${cluster}". To empty its disks, run: ostraka destroy ${storePool(cluster)}`);
+  if (!isRemoved) {
+    output.warning('the other hosts may still count on this one. Unless it was retired, replace it as a dead host.');
+  }
+  output.line(
+    `This machine has forgotten cluster "${cluster}". To empty its disks, run: ostraka destroy ${storePool(cluster)}`,
+  );
   output.result({ name: cluster, node: name });
 }
 
@@ -333,21 +423,42 @@ async function removeSelf(context: Context, target: FoundCluster, force: boolean
     await stopNode(context, target.name);
   }
   await beginAction(context, target.name, 'cluster-leave', { node: node.name })('ok');
-  await (await import('../../../cluster/node/membership.js')).forgetCluster(folders, target.name, whyKept !== undefined);
-  if (whyKept !== undefined) output.warning(`this machine's replicas stay in ${folders.state}, because ${whyKept}. Delete them later.`);
+  await (
+    await import('../../../cluster/node/membership.js')
+  ).forgetCluster(folders, target.name, whyKept !== undefined);
+  if (whyKept !== undefined) {
+    output.warning(`this machine's replicas stay in ${folders.state}, because ${whyKept}. Delete them later.`);
+  }
 }
 
-/** Waits for the running nodes that take over the replicas of a node that has left. Returns the reason if those are still needed. */
-async function awaitSuccessors(output: Output, kv: KeyValueStore, before: Registry, node: string): Promise<string | undefined> {
-  for (const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS; systemClock.monotonicMs() < endMs; await systemClock.sleep(POLL_MS)) {
+/**
+ * Waits for the running nodes that take over the replicas of a node that has left. Returns the reason if those are
+ * still needed.
+ */
+async function awaitSuccessors(
+  output: Output,
+  kv: KeyValueStore,
+  before: Registry,
+  node: string,
+): Promise<string | undefined> {
+  for (
+    const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
+    systemClock.monotonicMs() < endMs;
+    await systemClock.sleep(POLL_MS)
+  ) {
     const now = await readRegistry(kv);
     if (now.rollback !== undefined) return 'the cluster is halted, and its recovery may need them';
     // A command that is repeated no longer knows which holders are new.
-    const isNew = (name: string, partition: number): boolean => !before.nodes.has(node) || !holdersOf(before, partition).includes(name);
+    const isNew = (name: string, partition: number): boolean =>
+      !before.nodes.has(node) || !holdersOf(before, partition).includes(name);
     const waiting = partitionsOf(now.config).filter(
       (partition) =>
-        (now.placement.holders[partition]?.includes(node) === true && !now.nodes.has(node) && placingNode(now) !== undefined) ||
-        holdersOf(now, partition).some((name) => isNew(name, partition) && now.alive.has(name) && !isUpToDate(now, name, partition)),
+        (now.placement.holders[partition]?.includes(node) === true &&
+          !now.nodes.has(node) &&
+          placingNode(now) !== undefined) ||
+        holdersOf(now, partition).some(
+          (name) => isNew(name, partition) && now.alive.has(name) && !isUpToDate(now, name, partition),
+        ),
     );
     if (waiting.length === 0) return undefined;
     output.progress('Leaving', { state: `other nodes are loading ${plural(waiting.length, 'partition')}` });

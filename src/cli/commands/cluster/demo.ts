@@ -8,7 +8,14 @@ import { promisify } from 'node:util';
 import type { NewKeyReport, KeyReport } from '../../../admin/accounts/reports.js';
 import type { LoginReport } from '../../../admin/api/host.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, allSettled, refuse } from '../../../base/errors.js';
+import {
+  asOperatingError,
+  crashOnBug,
+  ignoreFailure,
+  OperatingError,
+  allSettled,
+  refuse,
+} from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
 import { DEFAULT_REGION, parseListen } from '../../../pool/config/s3-settings.js';
@@ -46,7 +53,16 @@ class DemoHost {
   /** The options of `cluster create` and `cluster join`. */
   get options(): string[] {
     const advertised = `127.0.0.1:${this.firstPort + 10 + 10 * this.number}`;
-    return ['--node', this.name, '--advertise', advertised, '--listen', this.address('s3'), '--disk', join(this.folder, 'disk')];
+    return [
+      '--node',
+      this.name,
+      '--advertise',
+      advertised,
+      '--listen',
+      this.address('s3'),
+      '--disk',
+      join(this.folder, 'disk'),
+    ];
   }
 
   async prepare(): Promise<void> {
@@ -54,7 +70,11 @@ class DemoHost {
       (name) => `export OSTRAKA_${name.toUpperCase()}_DIR=${shellWord(join(this.folder, name))}\n`,
     );
     await mkdir(join(this.folder, 'disk'), { recursive: true, mode: 0o700 });
-    await writeFile(this.command, `#!/bin/sh\n${exports.join('')}exec ${ownCommand().map(shellWord).join(' ')} "$@"\n`, { mode: 0o700 });
+    await writeFile(
+      this.command,
+      `#!/bin/sh\n${exports.join('')}exec ${ownCommand().map(shellWord).join(' ')} "$@"\n`,
+      { mode: 0o700 },
+    );
   }
 
   /** Runs a command, and returns its JSON output. @throws OperatingError with the command's message */
@@ -83,14 +103,24 @@ interface Started {
   readonly link: string;
 }
 
-export const clusterDemo = command('demo-cluster', 'run a cluster of three nodes on this machine until Ctrl-C; the first run creates it', {
-  takes: {
-    '[DIRECTORY]': 'where it keeps its data (default: ~/.local/share/ostraka/cluster)',
-    '--port <PORT>': { about: `at the first run: the first of the ${PORT_SPAN} ports that it may use`, default: USUAL_PORT },
+export const clusterDemo = command(
+  'demo-cluster',
+  'run a cluster of three nodes on this machine until Ctrl-C; the first run creates it',
+  {
+    takes: {
+      '[DIRECTORY]': 'where it keeps its data (default: ~/.local/share/ostraka/cluster)',
+      '--port <PORT>': {
+        about: `at the first run: the first of the ${PORT_SPAN} ports that it may use`,
+        default: USUAL_PORT,
+      },
+    },
+    examples: ['/tmp/cluster'],
   },
-  examples: ['/tmp/cluster'],
-}).action(async ({ output }, { directory, port }) => {
-  const root = directory === undefined ? join(userFolder('XDG_DATA_HOME', '.local/share'), 'ostraka', 'cluster') : resolve(directory);
+).action(async ({ output }, { directory, port }) => {
+  const root =
+    directory === undefined
+      ? join(userFolder('XDG_DATA_HOME', '.local/share'), 'ostraka', 'cluster')
+      : resolve(directory);
   const hosts = await prepare(root, parseListen(port).port);
   const interrupted = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => interrupted.abort());
@@ -102,8 +132,9 @@ export const clusterDemo = command('demo-cluster', 'run a cluster of three nodes
   } finally {
     output.note('Stopping the cluster…');
     // A node hands its partitions over while etcd still has its majority.
-    for (const words of [['stop'], ['cluster', 'stop']])
+    for (const words of [['stop'], ['cluster', 'stop']]) {
       await Promise.all(hosts.map((host) => host.run(...words, DEMO_CLUSTER).catch(ignoreFailure)));
+    }
   }
   output.line(`The cluster has stopped. Its data is in ${root}.`);
 });
@@ -114,8 +145,13 @@ async function prepare(root: string, wantedPort: number): Promise<Hosts> {
   const port = Number((await readFile(file, 'utf8').catch(ignoreFailure)) ?? wantedPort);
   if (!(port > 0 && port + PORT_SPAN <= PORT_MAX)) refuse('EINVAL', `--port must be from 1 to ${PORT_MAX - PORT_SPAN}`);
   const hosts = [new DemoHost(root, 1, port), new DemoHost(root, 2, port), new DemoHost(root, 3, port)] as const;
-  if (await exists(join(hosts[0].folder, 'node')))
-    refuse('EEXIST', `${root} holds the demo of an earlier release`, 'Run it with that release, or give another directory.');
+  if (await exists(join(hosts[0].folder, 'node'))) {
+    refuse(
+      'EEXIST',
+      `${root} holds the demo of an earlier release`,
+      'Run it with that release, or give another directory.',
+    );
+  }
   for (let each = port; each < port + PORT_SPAN; each++) await checkFree(each, await exists(file));
   try {
     await mkdir(root, { recursive: true, mode: 0o700 });
@@ -134,14 +170,18 @@ async function checkFree(port: number, hasRun: boolean): Promise<void> {
     await once(server.close(), 'close');
   } catch (error) {
     throw new OperatingError(asOperatingError(error).code, `port ${port} cannot be used`, {
-      hint: hasRun ? 'The demo may be running already. Stop the program that uses the port.' : 'Choose other ports with --port.',
+      hint: hasRun
+        ? 'The demo may be running already. Stop the program that uses the port.'
+        : 'Choose other ports with --port.',
     });
   }
 }
 
 /** Waits for all hosts, also if one fails, so that nothing starts after the demo has begun to stop. */
 async function onAll(hosts: Hosts, step: (host: DemoHost) => Promise<unknown>): Promise<void> {
-  for (const outcome of await allSettled(hosts.map(step))) if (outcome.status === 'rejected') throw outcome.reason;
+  for (const outcome of await allSettled(hosts.map(step))) {
+    if (outcome.status === 'rejected') throw outcome.reason;
+  }
 }
 
 async function start(output: Output, root: string, hosts: Hosts, interrupted: AbortSignal): Promise<Started> {
@@ -155,7 +195,12 @@ async function start(output: Output, root: string, hosts: Hosts, interrupted: Ab
     announce('Creating the cluster…');
     // After an interruption, etcd may need the hosts that have joined.
     await onAll(hosts, (host) => host.run('cluster', 'start', DEMO_CLUSTER, '--no-wait').catch(ignoreFailure));
-    const { invite_file: file } = await first.run<{ invite_file: string }>('cluster', 'create', DEMO_CLUSTER, ...first.options);
+    const { invite_file: file } = await first.run<{ invite_file: string }>(
+      'cluster',
+      'create',
+      DEMO_CLUSTER,
+      ...first.options,
+    );
     for (const host of others) {
       announce(`Joining ${host.name}…`);
       await host.run('cluster', 'join', DEMO_CLUSTER, '--invite-file', file, ...host.options);
@@ -165,8 +210,9 @@ async function start(output: Output, root: string, hosts: Hosts, interrupted: Ab
   announce('Starting the hosts…');
   await onAll(hosts, (host) => host.run('cluster', 'start', DEMO_CLUSTER));
   // The secret of an earlier key cannot be shown again.
-  for (const { user, access_key: id } of await first.run<KeyReport[]>('key', 'list', DEMO_CLUSTER))
+  for (const { user, access_key: id } of await first.run<KeyReport[]>('key', 'list', DEMO_CLUSTER)) {
     if (user === DEMO) await first.run('key', 'delete', DEMO_CLUSTER, id);
+  }
   const key = await first.run<NewKeyReport>('key', 'create', DEMO_CLUSTER, DEMO, '--admin');
   const buckets = await first.run<{ bucket: string }[]>('bucket', 'list', DEMO_CLUSTER);
   if (!buckets.some(({ bucket }) => bucket === DEMO)) await first.run('bucket', 'create', DEMO_CLUSTER, DEMO);
@@ -186,7 +232,9 @@ function print(output: Output, hosts: Hosts, { key, link }: Started): void {
   suggest(link);
   output.line();
   output.line('Try this in another terminal:');
-  suggest(`export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${DEFAULT_REGION}`);
+  suggest(
+    `export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${DEFAULT_REGION}`,
+  );
   suggest(`aws s3 cp /etc/os-release s3://${DEMO}/ --endpoint-url http://${first.address('s3')}`);
   output.line('  Then take a host away (any one may fail), and read through another:');
   suggest(`${shellWord(first.command)} cluster stop ${DEMO_CLUSTER}`);

@@ -1,4 +1,6 @@
-/** The options with which a command is told how to reach etcd, and the connection that they or a definition describe. */
+/**
+ * The options with which a command is told how to reach etcd, and the connection that they or a definition describe.
+ */
 import { resolve } from 'node:path';
 import { refuse } from '../../../base/errors.js';
 import { isLoopbackHost } from '../../../base/net/proxies.js';
@@ -39,13 +41,18 @@ function collect(text: string, earlier: readonly string[] = []): string[] {
  * Parses a URL that names only a server. The scheme may be omitted.
  * @throws OperatingError EINVAL; the message never quotes a password
  */
-export function parseServerUrl(text: string, option: string, usual: { readonly scheme: string; readonly port: number }): URL {
+export function parseServerUrl(
+  text: string,
+  option: string,
+  usual: { readonly scheme: string; readonly port: number },
+): URL {
   const complete = text.includes('://') ? text : `${usual.scheme}://${text}`;
   const url = URL.canParse(complete) ? new URL(complete) : undefined;
   const hint = `Give a host and a port, such as https://10.0.0.1:${usual.port}.`;
   if (text.includes('@')) refuse('EINVAL', `a URL for ${option} must not contain a user or a password`, hint);
-  if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/` || url.port === '0')
+  if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/` || url.port === '0') {
     invalid(option, text, hint);
+  }
   if (!/:\d+\/?$/.test(complete)) url.port = String(usual.port);
   return url;
 }
@@ -54,46 +61,74 @@ export function parseServerUrl(text: string, option: string, usual: { readonly s
 export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
   const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout } = given;
   if (etcd === undefined) {
-    if ((etcdCa ?? etcdCert ?? etcdKey ?? etcdUser ?? etcdPasswordFile ?? etcdTimeout) !== undefined)
+    if ((etcdCa ?? etcdCert ?? etcdKey ?? etcdUser ?? etcdPasswordFile ?? etcdTimeout) !== undefined) {
       refuse('EINVAL', 'the options for etcd need --etcd');
+    }
     return undefined;
   }
-  if ((etcdCert === undefined) !== (etcdKey === undefined)) refuse('EINVAL', '--etcd-cert and --etcd-key must be given together');
-  if ((etcdUser === undefined) !== (etcdPasswordFile === undefined))
+  if ((etcdCert === undefined) !== (etcdKey === undefined)) {
+    refuse('EINVAL', '--etcd-cert and --etcd-key must be given together');
+  }
+  if ((etcdUser === undefined) !== (etcdPasswordFile === undefined)) {
     refuse('EINVAL', '--etcd-user and --etcd-password-file must be given together');
+  }
   const usesTls = (etcdCa ?? etcdCert) !== undefined;
-  const urls = etcd.map((text) => parseServerUrl(text, '--etcd', { scheme: usesTls ? 'https' : 'http', port: ETCD_PORT }));
+  const urls = etcd.map((text) =>
+    parseServerUrl(text, '--etcd', { scheme: usesTls ? 'https' : 'http', port: ETCD_PORT }),
+  );
   const schemes = new Set(urls.map(({ protocol }) => protocol));
-  if (schemes.size !== 1) refuse('EINVAL', schemes.size === 0 ? '--etcd names no URL' : 'the URLs for --etcd mix http and https');
+  if (schemes.size !== 1) {
+    refuse('EINVAL', schemes.size === 0 ? '--etcd names no URL' : 'the URLs for --etcd mix http and https');
+  }
   if (usesTls && schemes.has('http:')) refuse('EINVAL', 'certificates for etcd need URLs that begin with https://');
   return {
     endpoints: [...new Set(urls.map(({ origin }) => origin))],
     ...(etcdCa !== undefined && { caFile: resolve(etcdCa) }),
     ...(etcdCert !== undefined && etcdKey !== undefined && { certFile: resolve(etcdCert), keyFile: resolve(etcdKey) }),
-    ...(etcdUser !== undefined && etcdPasswordFile !== undefined && { user: etcdUser, passwordFile: resolve(etcdPasswordFile) }),
+    ...(etcdUser !== undefined &&
+      etcdPasswordFile !== undefined && { user: etcdUser, passwordFile: resolve(etcdPasswordFile) }),
     ...(etcdTimeout !== undefined && { timeoutSeconds: timeoutSecondsOf(etcdTimeout) }),
   };
 }
 
-/** Parses the members of a further etcd. It gets the password of the first, and so must use TLS if that does. @throws OperatingError EINVAL */
+/**
+ * Parses the members of a further etcd. It gets the password of the first, and so must use TLS if that does.
+ * @throws OperatingError EINVAL
+ */
 export function memberUrls(text: string, first: EtcdSettings): string[] {
   const scheme = first.endpoints.some((url) => url.startsWith('https:')) ? 'https' : 'http';
   const urls = collect(text).map((each) => parseServerUrl(each, '--members', { scheme, port: ETCD_PORT }));
-  if (urls.length === 0 || urls.some(({ protocol }) => protocol !== `${scheme}:`))
+  if (urls.length === 0 || urls.some(({ protocol }) => protocol !== `${scheme}:`)) {
     invalid('--members', text, `Give URLs that begin with ${scheme}://, as those of the first etcd do.`);
+  }
   return [...new Set(urls.map(({ origin }) => origin))];
 }
 
 function timeoutSecondsOf(text: string): number {
   const { usual, max } = ETCD_TIMEOUT_SECONDS;
   const seconds = Math.ceil((parseDuration(text) ?? 0) / 1000);
-  return seconds >= usual && seconds <= max ? seconds : invalid('--etcd-timeout', text, `Give a time from ${usual}s to ${max}s.`);
+  return seconds >= usual && seconds <= max
+    ? seconds
+    : invalid('--etcd-timeout', text, `Give a time from ${usual}s to ${max}s.`);
 }
 
 /** Returns the options that lead to these settings, as they are typed in a shell. */
-export function formatEtcdOptions({ endpoints, caFile, certFile, keyFile, user, passwordFile, timeoutSeconds }: EtcdSettings): string {
+export function formatEtcdOptions({
+  endpoints,
+  caFile,
+  certFile,
+  keyFile,
+  user,
+  passwordFile,
+  timeoutSeconds,
+}: EtcdSettings): string {
   const values = {
-    '': endpoints.join(','), '-ca': caFile, '-cert': certFile, '-key': keyFile, '-user': user, '-password-file': passwordFile,
+    '': endpoints.join(','),
+    '-ca': caFile,
+    '-cert': certFile,
+    '-key': keyFile,
+    '-user': user,
+    '-password-file': passwordFile,
     '-timeout': timeoutSeconds === undefined ? undefined : `${timeoutSeconds}s`,
   };
   const typed = (word: string): string => (/^[\w/:,.+-]+$/.test(word) ? word : shellWord(word));
@@ -106,7 +141,9 @@ export function formatEtcdOptions({ endpoints, caFile, certFile, keyFile, user, 
 export function etcdWarnings({ endpoints, certFile, user }: EtcdSettings): string[] {
   const urls = endpoints.map((url) => new URL(url)).filter(({ hostname }) => !isLoopbackHost(hostname));
   if (urls.every(({ protocol }) => protocol === 'https:' && (certFile ?? user) !== undefined)) return [];
-  return ['etcd is used without TLS or without authentication. Any client that can reach it controls the cluster and its data.'];
+  return [
+    'etcd is used without TLS or without authentication. Any client that can reach it controls the cluster and its data.',
+  ];
 }
 
 /** A cluster, as a command has found it. */
@@ -117,17 +154,27 @@ export interface FoundCluster {
   readonly own: ClusterSettings | undefined;
 }
 
-/** @param name the cluster, or one of its partitions @throws OperatingError ENOENT if this machine does not know how to reach it */
+/**
+ * @param name the cluster, or one of its partitions
+ * @throws OperatingError ENOENT if this machine does not know how to reach it
+ */
 export async function findCluster(folders: Folders, name: string, given: EtcdArguments): Promise<FoundCluster> {
   const own = (await findDefinition(folders, name))?.cluster;
   // A host has no node until enough others have joined.
   const host = own === undefined ? await findHost(folders, name) : undefined;
   const etcd = etcdSettingsOf(given) ?? own?.etcd ?? (host && etcdSettings(host));
   if (etcd !== undefined) return { name: own?.name ?? name, etcd, own };
-  return refuse('ENOENT', `this machine is not a node of a cluster named "${name}"`, 'Give --etcd, or run the command on a node.');
+  return refuse(
+    'ENOENT',
+    `this machine is not a node of a cluster named "${name}"`,
+    'Give --etcd, or run the command on a node.',
+  );
 }
 
-export async function withEtcd<T>({ name, etcd }: Pick<FoundCluster, 'name' | 'etcd'>, use: (kv: KeyValueStore) => Promise<T>): Promise<T> {
+export async function withEtcd<T>(
+  { name, etcd }: Pick<FoundCluster, 'name' | 'etcd'>,
+  use: (kv: KeyValueStore) => Promise<T>,
+): Promise<T> {
   checkPoolName(name);
   const kv = await (await import('../../../cluster/etcd/connect.js')).connectEtcd(etcd, name, {});
   try {

@@ -19,7 +19,9 @@ Each node uses the certificates and the user that it has for the first etcd.
 Running nodes follow a change of the members within seconds.`,
   examples: ['big second --members h4,h5,h6'],
 }).action(async ({ context, folders, output, pool }, { label, members, lost = false, ...given }) => {
-  if (!isPoolName(label)) refuse('EINVAL', 'the label is not valid', 'Give 1 to 63 letters, digits, dots, dashes and underscores.');
+  if (!isPoolName(label)) {
+    refuse('EINVAL', 'the label is not valid', 'Give 1 to 63 letters, digits, dots, dashes and underscores.');
+  }
   const target = await findCluster(folders, pool, given);
   const endpoints = memberUrls(members, target.etcd);
   const { setLogEtcd } = await import('../../../cluster/node/growth/log-etcds.js');

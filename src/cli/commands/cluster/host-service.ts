@@ -1,4 +1,7 @@
-/** `ostraka cluster start` and `stop`, and the supervisor of a host, which runs under systemd if that does, and otherwise under a keeper. */
+/**
+ * `ostraka cluster start` and `stop`, and the supervisor of a host, which runs under systemd if that does, and
+ * otherwise under a keeper.
+ */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
@@ -23,26 +26,32 @@ const POLL_MS = 100;
 const supervisorCommand = ({ cluster, id }: Host): string[] => [...ownCommand(), 'cluster-host', id, cluster];
 const unitPath = ({ cluster }: Host): string => join(unitFolder(undefined), hostUnitName(cluster));
 
-/** Several hosts with directories of their own, as in the demo, would share the unit's name. A user's services end with the session. */
+/**
+ * Several hosts with directories of their own, as in the demo, would share the unit's name. A user's services end with
+ * the session.
+ */
 const usesSystemd = async (): Promise<boolean> => ownUid() === 0 && !process.env.OSTRAKA_CONFIG_DIR && isManaged();
 
 /** Starts whatever of the host does not run. Resolves with whether it will also start at boot. */
 export async function startHost(context: Context, host: Host): Promise<boolean> {
   const running = await findProcess(host, 'host');
-const isService = await usesSystemd();
+  const isService = await usesSystemd();
   if (running !== undefined) signalProcess(running, 'SIGUSR2');
   if (isService) {
     const options = await unitOptions(context, storePool(host.cluster), undefined, { options: [], scrub: 'off' });
     await replaceFile(unitPath(host), hostUnit(host.cluster, { ...options, command: supervisorCommand(host) }), 0o644);
     await systemctl(['daemon-reload']);
     await systemctl(['enable', '--now', hostUnitName(host.cluster)]);
-  } else if (running === undefined) await startProcess(host, 'host', [...KEEPER, ...supervisorCommand(host)]);
+  } else if (running === undefined) {
+    await startProcess(host, 'host', [...KEEPER, ...supervisorCommand(host)]);
+  }
   for (
     const endMs = systemClock.monotonicMs() + STALLED_MS;
     (await findProcess(host, 'host')) === undefined;
     await systemClock.sleep(POLL_MS)
-  )
+  ) {
     if (systemClock.monotonicMs() > endMs) refuse('EIO', 'the host has not started', `See ${logOf(host, 'host')}.`);
+  }
   return isService;
 }
 
@@ -56,7 +65,11 @@ export async function stopHost(host: Host, forGood = false): Promise<void> {
   await (await import('../../../cluster/hosts/supervisor.js')).stopServices(host);
 }
 
-export async function withConnection<T>({ output }: Context, host: Host, use: (connection: Connection) => Promise<T>): Promise<T> {
+export async function withConnection<T>(
+  { output }: Context,
+  host: Host,
+  use: (connection: Connection) => Promise<T>,
+): Promise<T> {
   const { Connection } = await import('../../../cluster/hosts/connection.js');
   const connection = await Connection.open(host, (state) => output.progress('Waiting', { state }));
   return use(connection).finally(() => {
@@ -80,17 +93,24 @@ of its hosts run.`,
   const host = await readHost(folders, pool);
   const known = await knownHosts(host);
   refuseRemoved(host, known);
-  if (known === undefined && host.plan === undefined)
+  if (known === undefined && host.plan === undefined) {
     refuse('EINVAL', 'this host has not finished joining', 'Repeat "ostraka cluster join".');
-  if (newEtcd && known !== undefined)
-    await withConnection(context, host, async (connection) => (await import('../../../cluster/hosts/set-up.js')).refoundEtcd(connection, known));
+  }
+  if (newEtcd && known !== undefined) {
+    await withConnection(context, host, async (connection) =>
+      (await import('../../../cluster/hosts/set-up.js')).refoundEtcd(connection, known),
+    );
+  }
   await startHost(context, host);
-  if (wait)
+  if (wait) {
     await withConnection(context, host, async (connection) => {
       let withNodes = false;
       await connection.until(async () => void (withNodes = (await findRegistry(connection.kv)) !== undefined));
-      await (await import('../../../cluster/hosts/readiness.js')).awaitServices(connection, { withNodes, ignoresEtcd: true });
+      await (
+        await import('../../../cluster/hosts/readiness.js')
+      ).awaitServices(connection, { withNodes, ignoresEtcd: true });
     });
+  }
   output.line(`Host "${host.name}" of cluster "${pool}" is ${wait ? 'running' : 'starting'}.`);
   output.result({ name: pool, host: host.name });
 });
@@ -106,16 +126,21 @@ export const stop = command('stop', "stop this host's node, store and etcd", {
   output.result({ name: pool, host: host.name });
 });
 
-export const clusterHost = command('cluster-host', 'supervise the services of a host; "ostraka cluster start" runs this', {
-  takes: { '<ID>': "the host's id, by which other commands know this process", '<NAME>': 'the cluster' },
-  examples: ['ID big'],
-}).action(async ({ folders, pool }, { id }) => {
+export const clusterHost = command(
+  'cluster-host',
+  'supervise the services of a host; "ostraka cluster start" runs this',
+  {
+    takes: { '<ID>': "the host's id, by which other commands know this process", '<NAME>': 'the cluster' },
+    examples: ['ID big'],
+  },
+).action(async ({ folders, pool }, { id }) => {
   const host = await readHost(folders, pool);
   if (host.id !== id) refuse('EINVAL', 'this host has another id', `Run: ostraka cluster start ${pool}`);
   const [{ superviseHost }, { stderrLog }] = await Promise.all([
     import('../../../cluster/hosts/supervisor.js'),
     import('../../../pool/process/logger.js'),
   ]);
-  const ready = () => serviceManagerOf(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
+  const ready = () =>
+    serviceManagerOf(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
   await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), ready);
 });

@@ -1,4 +1,7 @@
-/** `ostraka cluster create`, `invite`, `retire`, and `join` with an invitation: the commands of a cluster that runs its own etcd and stores. */
+/**
+ * `ostraka cluster create`, `invite`, `retire`, and `join` with an invitation: the commands of a cluster that runs its
+ * own etcd and stores.
+ */
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
 import { refuse } from '../../../base/errors.js';
@@ -9,7 +12,13 @@ import { formatCode, parseCode, type Code } from '../../../base/values/code.js';
 import { activeHosts, type HostList } from '../../../cluster/registry/hosts.js';
 import { checkCode, defaultCode } from '../../../pool/config/code.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
-import { checkCertificate, DEFAULT_LISTEN, formatListen, isExposed, parseListen } from '../../../pool/config/s3-settings.js';
+import {
+  checkCertificate,
+  DEFAULT_LISTEN,
+  formatListen,
+  isExposed,
+  parseListen,
+} from '../../../pool/config/s3-settings.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { invite as issueInvitation, parseInvitation } from '../../../cluster/hosts/admission.js';
 import { PORT_OFFSETS, readHost, storePool, updateFile } from '../../../cluster/hosts/host.js';
@@ -29,7 +38,10 @@ const INVITATION_SECONDS = 3600;
 const DISKS = 'an empty directory on each disk of this host';
 export const STORE_OPTIONS = {
   '--disk <DIR...>': DISKS,
-  '--disk-code <K+M>': { about: "the code across this host's disks (default: by their number, 2+1 for three)", parse: parseCode },
+  '--disk-code <K+M>': {
+    about: "the code across this host's disks (default: by their number, 2+1 for three)",
+    parse: parseCode,
+  },
 } as const;
 
 type HostOptions = Given<typeof NODE_OPTIONS & typeof STORE_OPTIONS> & {
@@ -39,32 +51,56 @@ type HostOptions = Given<typeof NODE_OPTIONS & typeof STORE_OPTIONS> & {
 async function wantedHost(cluster: string, given: HostOptions): Promise<WantedHost> {
   const { advertise, disk, diskCode } = given;
   if (advertise === undefined || disk === undefined) refuse('EINVAL', 'a host needs --advertise and --disk');
-  if (disk.some((each) => each === '' || isStoreAddress(each)))
-    refuse('EINVAL', '--disk takes local directories here', '"ostraka cluster init" creates a cluster on existing stores.');
+  if (disk.some((each) => each === '' || isStoreAddress(each))) {
+    refuse(
+      'EINVAL',
+      '--disk takes local directories here',
+      '"ostraka cluster init" creates a cluster on existing stores.',
+    );
+  }
   // The address becomes a part of the host's certificate.
   const { host, port } = parseListen(formatListen(advertise));
-  if (port + PORT_OFFSETS.etcdPeers > 65_535) invalid('--advertise', formatListen(advertise), 'A host needs five ports in a row.');
+  if (port + PORT_OFFSETS.etcdPeers > 65_535) {
+    invalid('--advertise', formatListen(advertise), 'A host needs five ports in a row.');
+  }
   const name = given.node ?? (isIP(host) === 0 ? (host.split('.')[0] ?? host) : host.replaceAll(':', '-'));
-  if (!isPoolName(name))
-    refuse('EINVAL', `"${name}" is not a valid name for a host`, 'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.');
+  if (!isPoolName(name)) {
+    refuse(
+      'EINVAL',
+      `"${name}" is not a valid name for a host`,
+      'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.',
+    );
+  }
   const s3 = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
   await checkCertificate(s3);
   return { cluster, name, host, port, s3, disks: disk.map((each) => resolve(each)), diskCode };
 }
 
 function warningsOf({ s3 }: WantedHost, store: { readonly warnings: readonly string[] }): string[] {
-  return [...store.warnings, ...(isExposed(s3) ? ['S3 is served over plain HTTP. Use --cert and --key for HTTPS.'] : [])];
+  return [
+    ...store.warnings,
+    ...(isExposed(s3) ? ['S3 is served over plain HTTP. Use --cert and --key for HTTPS.'] : []),
+  ];
 }
 
 const bootNote = (cluster: string, isService: boolean): string =>
-  isService ? 'This host starts at every boot.' : `No unit of systemd runs this host. After a boot, run: ostraka cluster start ${cluster}`;
+  isService
+    ? 'This host starts at every boot.'
+    : `No unit of systemd runs this host. After a boot, run: ostraka cluster start ${cluster}`;
 
 /** Says what both levels of parity cost and survive, if all hosts are like this one. */
-export function describeProtection(hosts: number, across: Code, within: Code): { overhead: number; hostsMayFail: number; lines: string[] } {
+export function describeProtection(
+  hosts: number,
+  across: Code,
+  within: Code,
+): { overhead: number; hostsMayFail: number; lines: string[] } {
   const overhead = ((across.k + across.m) / across.k) * ((within.k + within.m) / within.k);
   const hostsMayFail = Math.min(across.m, ((hosts >= MEMBERS_MAX ? MEMBERS_MAX : HOSTS_MIN) - 1) / 2);
   const codes = `Code ${formatCode(across)} across the hosts and ${formatCode(within)} across the disks of each`;
-  const disks = within.m === 0 ? 'A host fails with any of its disks.' : `So may ${plural(within.m, 'disk')} in each of the others.`;
+  const disks =
+    within.m === 0
+      ? 'A host fails with any of its disks.'
+      : `So may ${plural(within.m, 'disk')} in each of the others.`;
   const limit = hostsMayFail < across.m ? ' etcd needs the majority of its members, so it sets that limit.' : '';
   const lines = [
     `${codes}: 1 TB of data takes ${overhead.toFixed(2)} TB, so ${Math.round(100 / overhead)} % of the space is usable.`,
@@ -81,35 +117,50 @@ function nextLine({ cluster, host, port, s3, disks }: WantedHost): string {
   return `ssh ${host} ostraka cluster invite ${cluster} | ostraka cluster join ${cluster} --invite-file - ${options}`;
 }
 
-export const create = command('create', 'make this machine the first host of a new cluster, with its own etcd and stores', {
-  takes: {
-    '<NAME>': "the cluster's name: letters, digits, dots, dashes and underscores",
-    '--advertise <HOST>': {
-      about: `the name or address at which the other hosts reach this one; HOST:PORT moves its five ports from ${PEER_PORT}`,
-      parse: parseAdvertised,
-      required: true,
+export const create = command(
+  'create',
+  'make this machine the first host of a new cluster, with its own etcd and stores',
+  {
+    takes: {
+      '<NAME>': "the cluster's name: letters, digits, dots, dashes and underscores",
+      '--advertise <HOST>': {
+        about: `the name or address at which the other hosts reach this one; HOST:PORT moves its five ports from ${PEER_PORT}`,
+        parse: parseAdvertised,
+        required: true,
+      },
+      ...STORE_OPTIONS,
+      '--hosts <COUNT>': {
+        about: 'the cluster begins to serve when this many hosts have joined',
+        default: String(HOSTS_MIN),
+      },
+      '--code <K+M>': {
+        about: 'the code across the hosts (default: by their number, 2+1 for three)',
+        parse: parseCode,
+      },
+      '--partitions <COUNT>': 'the number of partitions over which the buckets are spread (default: one for each host)',
+      ...LEASE_OPTION,
+      ...NODE_OPTIONS,
     },
-    ...STORE_OPTIONS,
-    '--hosts <COUNT>': { about: 'the cluster begins to serve when this many hosts have joined', default: String(HOSTS_MIN) },
-    '--code <K+M>': { about: 'the code across the hosts (default: by their number, 2+1 for three)', parse: parseCode },
-    '--partitions <COUNT>': 'the number of partitions over which the buckets are spread (default: one for each host)',
-    ...LEASE_OPTION,
-    ...NODE_OPTIONS,
-  },
-  help: `
+    help: `
 It makes the certificates, creates the pool NAME-store on the disks, starts
 that and etcd, and prints the command for the next host. etcd and openssl must
 be installed. If the command is interrupted, repeat it.`,
-  examples: ['big --advertise h1 --disk /mnt/{a,b,c} --hosts 3'],
-}).action(async ({ context, folders, output, pool: name }, given) => {
+    examples: ['big --advertise h1 --disk /mnt/{a,b,c} --hosts 3'],
+  },
+).action(async ({ context, folders, output, pool: name }, given) => {
   const hosts = inRange(given.hosts, '--hosts', HOSTS_MIN, POOL_DISKS_MAX - 1);
   const code = given.code ?? defaultCode(hosts);
-  if (code.k + code.m > hosts)
-    refuse('EINVAL', `code ${formatCode(code)} needs ${code.k + code.m} hosts`, 'Raise --hosts, or choose a smaller code.');
+  if (code.k + code.m > hosts) {
+    refuse(
+      'EINVAL',
+      `code ${formatCode(code)} needs ${code.k + code.m} hosts`,
+      'Raise --hosts, or choose a smaller code.',
+    );
+  }
   checkCode(code, Array.from({ length: hosts }));
   const partitions = inRange(given.partitions ?? String(hosts), '--partitions', 1, PARTITIONS_MAX);
   const wanted = await wantedHost(name, given);
-const plan = { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) };
+  const plan = { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) };
   const { prepareFounder, foundCluster } = await import('../../../cluster/hosts/set-up.js');
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
   const isService = await startHost(context, host);
@@ -118,7 +169,7 @@ const plan = { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(
   const expires = nowSeconds() + INVITATION_SECONDS;
   await updateFile(host.files.invitation, `${await issueInvitation(host, expires)}\n`);
   const warnings = warningsOf(wanted, store);
-const next = nextLine(wanted);
+  const next = nextLine(wanted);
   const { overhead, hostsMayFail, lines } = describeProtection(hosts, code, parseCode(store.code));
   output.warnings(warnings);
   output.line(`Cluster "${name}" has its first host, "${host.name}". It serves once it has ${hosts}.`);
@@ -127,7 +178,12 @@ const next = nextLine(wanted);
     `On each further host, run this, with its own name for HOST. Without ssh, copy ${host.files.invitation} there before ${formatTime(expires)}, and give that file.`,
   );
   output.line(`  ${next}`);
-  const protection = { disk_code: store.code, overhead, hosts_may_fail: hostsMayFail, disks_may_fail: parseCode(store.code).m };
+  const protection = {
+    disk_code: store.code,
+    overhead,
+    hosts_may_fail: hostsMayFail,
+    disks_may_fail: parseCode(store.code).m,
+  };
   output.result({
     name,
     host: host.name,
@@ -142,14 +198,17 @@ const next = nextLine(wanted);
 });
 
 export const invite = command('invite', 'print an invitation with which machines can join as hosts', {
-  takes: { '<NAME>': 'the cluster', '--expires <DURATION>': { about: 'how long it is valid', default: '1h', parse: parseSeconds } },
+  takes: {
+    '<NAME>': 'the cluster',
+    '--expires <DURATION>': { about: 'how long it is valid', default: '1h', parse: parseSeconds },
+  },
   help: `
 Anyone who has the invitation and can reach this host may join until it
 expires, and then controls the cluster.`,
   examples: ['big >invitation'],
 }).action(async ({ context, folders, output, pool }, given) => {
   const host = await readHost(folders, pool);
-const expires = nowSeconds() + given.expires;
+  const expires = nowSeconds() + given.expires;
   const invitation = await issueInvitation(host, expires);
   await beginAction(context, storePool(pool), 'cluster-invite', { expires })('ok');
   output.line(invitation);
@@ -168,26 +227,43 @@ export async function joinInvited(
   const { prepareJoiner, enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');
   const { host, store } = await prepareJoiner(folders, wanted, invitation);
   const warnings = warningsOf(wanted, store);
-  const [isService, serves, list] = await withConnection(session, host, async (connection): Promise<[boolean, boolean, HostList]> => {
-    await enlist(connection, store, given.replace);
-    const started = await startHost(session, host);
-    const joining = { warn: (texts: readonly string[]) => warnings.push(...texts), force: given.force === true };
-    return [started, await completeJoin(connection, joining), (await connection.hosts()).list];
-  });
-  await beginAction(session, serves ? name : storePool(name), 'cluster-join', { node: host.name, replaces: given.replace })('ok');
+  const [isService, serves, list] = await withConnection(
+    session,
+    host,
+    async (connection): Promise<[boolean, boolean, HostList]> => {
+      await enlist(connection, store, given.replace);
+      const started = await startHost(session, host);
+      const joining = { warn: (texts: readonly string[]) => warnings.push(...texts), force: given.force === true };
+      return [started, await completeJoin(connection, joining), (await connection.hosts()).list];
+    },
+  );
+  await beginAction(session, serves ? name : storePool(name), 'cluster-join', {
+    node: host.name,
+    replaces: given.replace,
+  })('ok');
   const hosts = activeHosts(list).length;
   const endpoint = serves ? `${host.s3.tls ? 'https' : 'http'}://${formatListen(host.s3)}` : null;
   output.warnings(warnings);
   output.line(`This machine is host "${host.name}" of cluster "${name}".`);
-  if (given.replace !== undefined)
+  if (given.replace !== undefined) {
     output.line(`It has replaced "${given.replace}", which is shut out.${serves ? ' Redundancy is back.' : ''}`);
+  }
   output.line(
     serves
       ? `The cluster has ${hosts} hosts, and this one serves S3 at ${endpoint}`
       : `The cluster waits for ${plural(list.plan.hosts - hosts, 'more host')}.`,
   );
   output.paragraph(bootNote(name, isService));
-  output.result({ name, node: host.name, started: true, endpoint, hosts, replaced: given.replace ?? null, service: isService, warnings });
+  output.result({
+    name,
+    node: host.name,
+    started: true,
+    endpoint,
+    hosts,
+    replaced: given.replace ?? null,
+    service: isService,
+    warnings,
+  });
 }
 
 export const retire = command('retire', "move a host's data to the other hosts, and shut it out", {
@@ -207,9 +283,10 @@ one with "cluster join --replace".`,
   await withConnection(context, await readHost(folders, pool), (connection) => retireHost(connection, name, dead));
   await beginAction(context, pool, 'cluster-retire', { host: name, dead })('ok');
   output.line(`Host "${name}" has left cluster "${pool}", and is shut out.`);
-  if (!dead)
+  if (!dead) {
     output.paragraph(
       `To use that machine again, run "ostraka cluster leave ${pool} --force" and "ostraka destroy ${storePool(pool)}" on it.`,
     );
+  }
   output.result({ name: pool, host: name });
 });

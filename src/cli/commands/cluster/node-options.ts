@@ -22,13 +22,23 @@ export const NODE_OPTIONS = {
 } as const;
 
 export const LEASE_OPTION = {
-  '--lease <DURATION>': { about: 'the longest that a silent leader keeps its partitions', default: `${LEASE_SECONDS.usual}s` },
+  '--lease <DURATION>': {
+    about: 'the longest that a silent leader keeps its partitions',
+    default: `${LEASE_SECONDS.usual}s`,
+  },
 } as const;
 
 export const leaseSecondsOf = (text: string): number =>
   inRange(text, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, (parseDuration(text) ?? 0) / 1000, ' of seconds');
 
-export function inRange(text: string, option: string, min: number, max: number, value = parseCount(text), unit = ''): number {
+export function inRange(
+  text: string,
+  option: string,
+  min: number,
+  max: number,
+  value = parseCount(text),
+  unit = '',
+): number {
   if (value !== undefined && Number.isInteger(value) && value >= min && value <= max) return value;
   return invalid(option, text, `Give a whole number${unit} from ${min} to ${max}.`);
 }
@@ -36,11 +46,15 @@ export function inRange(text: string, option: string, min: number, max: number, 
 /** @throws OperatingError EINVAL */
 export function parseAdvertised(advertise: string): Address {
   const url = parseServerUrl(advertise, '--advertise', { scheme: 'https', port: PEER_PORT });
-  const advertised = { host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)) };
-  if (['0.0.0.0', '::'].includes(advertised.host))
+  const advertised = {
+    host: url.hostname.replace(/^\[|\]$/g, ''),
+    port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)),
+  };
+  if (['0.0.0.0', '::'].includes(advertised.host)) {
     throw new OperatingError('EINVAL', 'other nodes cannot connect to a wildcard address', {
       hint: "Advertise this machine's own address, and give the wildcard with --peer-listen.",
     });
+  }
   return advertised;
 }
 
@@ -65,7 +79,8 @@ async function sourceAddress({ hostname, port }: URL): Promise<string> {
 }
 
 /**
- * Returns the address from which this machine reaches these servers. It is a loopback address only if all of them are on this machine.
+ * Returns the address from which this machine reaches these servers. It is a loopback address only if all of them are
+ * on this machine.
  * @throws OperatingError EINVAL if it has no route to any
  */
 export async function addressTowards(urls: readonly string[]): Promise<string> {

@@ -24,7 +24,9 @@ const LEADERS_LIMIT_MS = 120_000;
 
 function parseTotal(text: string): number {
   const total = parseCount(text) ?? 0;
-  return total >= 1 && total <= PARTITIONS_MAX ? total : invalid('--total', text, `Give a whole number from 1 to ${PARTITIONS_MAX}.`);
+  return total >= 1 && total <= PARTITIONS_MAX
+    ? total
+    : invalid('--total', text, `Give a whole number from 1 to ${PARTITIONS_MAX}.`);
 }
 
 async function awaitLeaders(kv: KeyValueStore): Promise<void> {
@@ -34,8 +36,13 @@ async function awaitLeaders(kv: KeyValueStore): Promise<void> {
     const waiting = partitionsOf(config).find((each) => (leaders.get(each)?.pid ?? null) === null);
     if (waiting === undefined) return;
     if (alive.size === 0) refuse('ENOTCONN', 'no node is running', `On each node, run: ostraka serve ${config.name}`);
-    if (systemClock.monotonicMs() > endMs)
-      refuse('ETIMEDOUT', `partition ${waiting} has no leader yet`, `See "ostraka cluster status ${config.name}" and the nodes' logs.`);
+    if (systemClock.monotonicMs() > endMs) {
+      refuse(
+        'ETIMEDOUT',
+        `partition ${waiting} has no leader yet`,
+        `See "ostraka cluster status ${config.name}" and the nodes' logs.`,
+      );
+    }
   }
 }
 
@@ -50,7 +57,10 @@ async function withoutBackup(context: Context, name: string): Promise<string[]> 
 const add = command('add', 'add a partition to a running cluster', {
   takes: {
     '<NAME>': 'the cluster',
-    '--total <COUNT>': { about: 'add partitions until the cluster has this many (default: one more)', parse: parseTotal },
+    '--total <COUNT>': {
+      about: 'add partitions until the cluster has this many (default: one more)',
+      parse: parseTotal,
+    },
     '--log-etcd <LABEL>': 'keep their logs in this further etcd, which "cluster etcd set" has added',
   },
   help: `
@@ -61,8 +71,9 @@ partition cannot be removed. An interrupted command can be repeated, and with
   examples: ['big', 'big --total 8 --log-etcd second'],
 }).action(async ({ context, folders, output, pool }, given) => {
   const cluster = (await findDefinition(folders, pool))?.cluster;
-  if (cluster === undefined)
+  if (cluster === undefined) {
     return refuse('ENOENT', `this machine is not a node of a cluster named "${pool}"`, 'Run the command on a node.');
+  }
   const { name } = cluster;
   const clusterKeys = await unlockPool(context, await readDefinition(folders, name));
   const { addPartition } = await import('../../../cluster/node/growth/add-partition.js');
@@ -72,7 +83,9 @@ partition cannot be removed. An interrupted command can be repeated, and with
     const total = given.total ?? partitions + Number(isFinished);
     if (total < partitions) refuse('EINVAL', `the cluster has ${partitions} partitions, and none can be removed`);
     const added = partitionsOf({ partitions: total }).slice(partitions);
-    for (const taken of added.map((each) => partitionName(name, each))) if (await findDefinition(folders, taken)) throw nameTaken(taken);
+    for (const taken of added.map((each) => partitionName(name, each))) {
+      if (await findDefinition(folders, taken)) throw nameTaken(taken);
+    }
     let warnings: string[] = [];
     await awaitLeaders(kv);
     for (const each of added) {
@@ -84,8 +97,11 @@ partition cannot be removed. An interrupted command can be repeated, and with
     if (added.length > 0) warnings.push(...(await withoutBackup(context, name)));
     output.warnings(warnings);
     output.line(`Cluster "${name}" has ${plural(total, 'partition')}.`);
-    if (added.length > 0)
-      output.paragraph('On each node that runs under systemd, repeat "ostraka systemd install", so that its scrub covers all.');
+    if (added.length > 0) {
+      output.paragraph(
+        'On each node that runs under systemd, repeat "ostraka systemd install", so that its scrub covers all.',
+      );
+    }
     output.result({ name, partitions: total, added, warnings });
   });
 });

@@ -3,7 +3,10 @@ import { remoteCommand } from '../../shared/command.js';
 import { SCOPES } from '../../../pool/config/cluster-settings.js';
 
 export const scope = remoteCommand('scope', "show or change whether a cluster's name means all partitions", {
-  takes: { '<NAME>': 'the cluster', '[SCOPE]': { about: 'all partitions, or only one, which is partition 0', choices: SCOPES } },
+  takes: {
+    '<NAME>': 'the cluster',
+    '[SCOPE]': { about: 'all partitions, or only one, which is partition 0', choices: SCOPES },
+  },
   help: `
 With "all", a command with the cluster's name covers every partition, and NAME.0
 is partition 0. Its JSON then has an entry for each partition, so check your

@@ -1,7 +1,12 @@
 /** `ostraka cluster status`: shows etcd, the hosts, the nodes and the partitions. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import { OperatingError, asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
-import type { ClusterReport, EtcdReport, HostReport, PartitionReport } from '../../../admin/monitoring/api/cluster-report.js';
+import type {
+  ClusterReport,
+  EtcdReport,
+  HostReport,
+  PartitionReport,
+} from '../../../admin/monitoring/api/cluster-report.js';
 import { readClusterReport, readEtcdReports } from '../../../cluster/registry/report.js';
 import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
@@ -31,12 +36,19 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
   const host = remote ? undefined : await findHost(folders, pool);
   if (host !== undefined) refuseRemoved(host, await knownHosts(host));
   const target = remote ? undefined : await findCluster(folders, pool, given);
-  const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(failsCheck(check));
+  const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(
+    failsCheck(check),
+  );
   const answers = await Promise.all(
     report.partitions.map(async (partition): Promise<PartitionHealth> => {
-      if (!partition.ready) return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
-      const answer = remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
-      if (answer instanceof OperatingError) return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
+      if (!partition.ready) {
+        return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
+      }
+      const answer =
+        remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
+      if (answer instanceof OperatingError) {
+        return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
+      }
       const problems = answer?.problems.map(({ message }) => message) ?? [];
       const { health = 'unknown', used_bytes = null, backups = null, replicas = null, targets = null } = answer ?? {};
       return { ...partition, health, problems, used_bytes, backups, replicas, targets };
@@ -114,12 +126,17 @@ function printHosts(output: Output, hosts: readonly HostReport[]): void {
   const rows = hosts.flatMap(({ name, online, leaving, code, disks }) =>
     disks.map(({ path, state, size_bytes: size, used_bytes: used }, at) => [
       ...(at > 0 ? ['', '', ''] : [name, `${onlineWord(output, online)}${leaving ? ' (leaving)' : ''}`, code]),
-      path, state === 'online' ? state : output.colours.yellow(state), formatSize(size), formatSize(used),
+      path,
+      state === 'online' ? state : output.colours.yellow(state),
+      formatSize(size),
+      formatSize(used),
     ]),
   );
   output.line();
   output.table(['HOST', 'STATE', 'CODE', 'DISK', 'DISK STATE', 'SIZE', 'USED'], rows, [5, 6]);
-  for (const { name, problems } of hosts) for (const problem of problems) output.paragraph(output.colours.yellow(`${name}: ${problem}`));
+  for (const { name, problems } of hosts) {
+    for (const problem of problems) output.paragraph(output.colours.yellow(`${name}: ${problem}`));
+  }
 }
 
 function print(output: Output, report: ClusterReport, partitions: readonly PartitionHealth[]): void {
@@ -131,24 +148,31 @@ function print(output: Output, report: ClusterReport, partitions: readonly Parti
     const state = report.halted && online ? red(halted ? 'halted' : 'saving') : onlineWord(output, online);
     return [name, state, zone, address, endpoint, leads.join(',') || '-'];
   });
-  if (nodes.length === 0) output.line(`No node has joined yet. On each machine, run: ostraka cluster join ${report.name} …`);
-  else output.table(['NODE', 'STATE', 'ZONE', 'ADDRESS', 'S3', 'LEADS'], nodes);
+  if (nodes.length === 0) {
+    output.line(`No node has joined yet. On each machine, run: ostraka cluster join ${report.name} …`);
+  } else {
+    output.table(['NODE', 'STATE', 'ZONE', 'ADDRESS', 'S3', 'LEADS'], nodes);
+  }
   output.line();
-  const rows = partitions.map(({ number, pool, leader, ready, preferred, holders, health, used_bytes: used, log_etcd: etcd }) => {
-    const led = leader === null ? red('none') : `${leader}${ready ? '' : ' (starting)'}`;
-    const replicas = holders.map(({ node, state }) => (state === 'current' ? node : yellow(`${node} (${state})`)));
-    return [
-      etcd === undefined ? number : `${number} (${etcd})`,
-      pool,
-      led,
-      preferred,
-      replicas.join(', ') || '-',
-      formatSize(used),
-      healthWord(output, health),
-    ];
-  });
+  const rows = partitions.map(
+    ({ number, pool, leader, ready, preferred, holders, health, used_bytes: used, log_etcd: etcd }) => {
+      const led = leader === null ? red('none') : `${leader}${ready ? '' : ' (starting)'}`;
+      const replicas = holders.map(({ node, state }) => (state === 'current' ? node : yellow(`${node} (${state})`)));
+      return [
+        etcd === undefined ? number : `${number} (${etcd})`,
+        pool,
+        led,
+        preferred,
+        replicas.join(', ') || '-',
+        formatSize(used),
+        healthWord(output, health),
+      ];
+    },
+  );
   output.table(['PARTITION', 'POOL', 'LEADER', 'PREFERRED', 'REPLICAS', 'USED', 'HEALTH'], rows, [5]);
   for (const partition of partitions) printCopies(output, partition, `${partition.pool}, `);
   for (const problem of report.problems) output.paragraph(yellow(problem));
-  for (const { pool, problems } of partitions) for (const problem of problems) output.paragraph(yellow(`${pool}: ${problem}`));
+  for (const { pool, problems } of partitions) {
+    for (const problem of problems) output.paragraph(yellow(`${pool}: ${problem}`));
+  }
 }

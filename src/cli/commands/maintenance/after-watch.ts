@@ -1,4 +1,7 @@
-/** What the commands with `--watch` share: they wait for all partitions of a cluster, and end with what the pool now survives (I15). */
+/**
+ * What the commands with `--watch` share: they wait for all partitions of a cluster, and end with what the pool now
+ * survives (I15).
+ */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -30,7 +33,9 @@ export async function awaitEmpty(context: Context, client: Client, disks: readon
   await finishInOtherPartitions(context, await requestStatus(client), 'drain', async (other, partition) => {
     // A store may have another number there.
     const all = (await requestStatus(other)).disks.filter(({ role, path }) => role === 'data' && isStoreAddress(path));
-    const own = stores.flatMap((store) => all.find(({ path }) => storesOverlap(path, siblingAddress(store.path, partition))) ?? []);
+    const own = stores.flatMap(
+      (store) => all.find(({ path }) => storesOverlap(path, siblingAddress(store.path, partition))) ?? [],
+    );
     await watchDrain(context, other, own);
   });
 }
@@ -39,8 +44,12 @@ async function watchDrain({ output }: Context, client: Client, disks: readonly N
   const answer = await watchJob(output, client, 'drain');
   refuseFailed(answer);
   const inUse = disks.find(({ number }) => answer.job.result?.emptyDisks.includes(number) !== true);
-  if (inUse !== undefined)
-    throw new OperatingError('ECANCELED', `the drain of disk ${inUse.number} has ended before the disk was found empty`);
+  if (inUse !== undefined) {
+    throw new OperatingError(
+      'ECANCELED',
+      `the drain of disk ${inUse.number} has ended before the disk was found empty`,
+    );
+  }
 }
 
 /**
@@ -54,7 +63,7 @@ export async function finishInOtherPartitions(
   watch?: (client: Client, partition: number) => Promise<void>,
 ): Promise<void> {
   let failure: OperatingError | undefined;
-  for (const [partition, name] of otherPartitions(status))
+  for (const [partition, name] of otherPartitions(status)) {
     await withPool(context, name, kind, async (client) => {
       context.output.note(`Waiting for the ${kind} of pool "${name}"…`);
       // A run that ended before the change proves nothing.
@@ -64,6 +73,7 @@ export async function finishInOtherPartitions(
       const { code, message, hint } = asOperatingError(thrown);
       failure ??= new OperatingError(code, `pool "${name}": ${message}`, { hint });
     });
+  }
   if (failure !== undefined) throw failure;
 }
 
@@ -78,7 +88,10 @@ async function countedStatus({ output }: Context, client: Client): Promise<Statu
   return status;
 }
 
-/** In a cluster, it also names each partition that survives less. It prints nothing for a token that may not read the status. */
+/**
+ * In a cluster, it also names each partition that survives less. It prints nothing for a token that may not read the
+ * status.
+ */
 export async function printSurvival(context: Context, client: Client): Promise<void> {
   const { output } = context;
   const own = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);

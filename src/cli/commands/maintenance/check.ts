@@ -2,7 +2,12 @@
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { AnswerOf, Client } from '../../../admin/operations.js';
 import { plural } from '../../../base/plural.js';
-import { describeItem, PART_NAMES, type MetadataPart, type MetadataReport } from '../../../engine/durability/metadata/report.js';
+import {
+  describeItem,
+  PART_NAMES,
+  type MetadataPart,
+  type MetadataReport,
+} from '../../../engine/durability/metadata/report.js';
 import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
 import type { ProblemCode } from '../../../admin/monitoring/api/status-report.js';
 import type { CheckResult, FindingList } from '../../../pool/jobs/check-job.js';
@@ -15,7 +20,9 @@ import { POOL } from '../../shared/parameters.js';
 import { requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
 import type { Work } from '../../shared/with-pool.js';
 
-/** Problems with which the check could not examine the whole pool, or that no service of the pool resolves by itself. */
+/**
+ * Problems with which the check could not examine the whole pool, or that no service of the pool resolves by itself.
+ */
 const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
   'disks-missing',
   'disk-offline',
@@ -69,19 +76,28 @@ Example:
 }).action(async ({ output, pool, open }, { repair, dryRun, data, quick }) => {
   const repairs = repair === true && !dryRun;
   const work: Work<number> = async (client) => {
-    await requestJob(client, 'check', 'start', { depth: data ? 'frames' : quick ? 'none' : 'headers', repair: repairs, says: repairs });
-    const result = resultOf(await watchJob(output, client, 'check', repairs ? repairPrinter(client, output) : undefined));
+    await requestJob(client, 'check', 'start', {
+      depth: data ? 'frames' : quick ? 'none' : 'headers',
+      repair: repairs,
+      says: repairs,
+    });
+    const result = resultOf(
+      await watchJob(output, client, 'check', repairs ? repairPrinter(client, output) : undefined),
+    );
     const found = await all(client, 'found');
-const repaired = await all(client, 'repaired');
+    const repaired = await all(client, 'repaired');
     const left = repairs ? await all(client, 'left') : found;
     const unverified = result.metadata?.unverified ?? 0;
     const { health, problems } = await requestStatus(client);
-    output.result({ ...result, findings: found, repairs: repaired, findings_left: left, health, problems }, RELEASED_JOB_FIELDS);
+    output.result(
+      { ...result, findings: found, repairs: repaired, findings_left: left, health, problems },
+      RELEASED_JOB_FIELDS,
+    );
     // Damaged metadata is printed with the other findings.
     if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);
-    if (result.total === 0 && unverified === 0 && health === 'good')
+    if (result.total === 0 && unverified === 0 && health === 'good') {
       output.line(output.colours.green(`Pool "${pool}" has no faults. Checked ${scopeOf(result)}.`));
-    else {
+    } else {
       print(output, pool, result, { found, repaired, left }, repairs ? 'none' : repair ? 'would' : 'could');
       printHealth(output, { health, problems });
     }
@@ -92,16 +108,23 @@ const repaired = await all(client, 'repaired');
 });
 
 type Finding = AnswerOf<'findings'>['findings'][number];
-/** How the repair of a finding is mentioned: not at all once it is made, as a possibility, or as the plan of a dry run. */
+/**
+ * How the repair of a finding is mentioned: not at all once it is made, as a possibility, or as the plan of a dry run.
+ */
 type Mention = 'none' | 'could' | 'would';
 
-/** Returns a function that prints the planned repairs. The daemon waits until they have been fetched before it makes them. */
+/**
+ * Returns a function that prints the planned repairs. The daemon waits until they have been fetched before it makes
+ * them.
+ */
 function repairPrinter(client: Client, output: Output): () => Promise<void> {
   let printed = 0;
   return async () => {
     const steps = await all(client, 'steps', printed);
     printed += steps.length;
-    for (const step of steps) output.remark(`repairing ${step.code}: ${step.message}${where(step)}: ${step.repair ?? ''}`);
+    for (const step of steps) {
+      output.remark(`repairing ${step.code}: ${step.message}${where(step)}: ${step.repair ?? ''}`);
+    }
   };
 }
 
@@ -127,21 +150,26 @@ function print(
   mention: Mention,
 ): void {
   const { colours } = output;
-const { found, repaired, left } = lists;
-const scope = scopeOf(result);
-  if (result.total === 0) return output.line(`Checked ${scope}. The check found no new fault, but the pool has problems:`);
+  const { found, repaired, left } = lists;
+  const scope = scopeOf(result);
+  if (result.total === 0) {
+    return output.line(`Checked ${scope}. The check found no new fault, but the pool has problems:`);
+  }
   for (const finding of found) printFinding(output, finding, mention);
   if (result.total > found.length) output.line(`… and ${result.total - found.length} more.`);
   if (repaired.length > 0) output.lines(['', colours.bold('Repaired:')]);
   for (const finding of repaired) output.line(`  ${finding.message}${where(finding)}: ${finding.repair ?? ''}.`);
   output.line();
-  output.line(`Checked ${scope}. Faults: ${result.total} found, ${plural(result.repaired, 'repair')} made, ${result.left} left.`);
+  output.line(
+    `Checked ${scope}. Faults: ${result.total} found, ${plural(result.repaired, 'repair')} made, ${result.left} left.`,
+  );
   if (mention === 'none' && left.length > 0) {
     output.line(colours.red('These faults remain and need your attention:'));
     for (const finding of left) printFinding(output, finding, 'none');
   }
-  if (mention === 'could' && found.some(({ repair }) => repair !== undefined))
+  if (mention === 'could' && found.some(({ repair }) => repair !== undefined)) {
     output.line(`To make these repairs, run: ostraka unmount ${name}; ostraka check ${name} --repair`);
+  }
 }
 
 function printFinding(output: Output, finding: Finding, repair: Mention): void {
@@ -157,7 +185,10 @@ function where({ paths }: Finding): string {
   return paths.length === 0 ? '' : ` (${typedPaths(paths).join(', ')})`;
 }
 
-/** For example "Metadata verified: 5 index replicas, 1 working replica, 5 logs, 6 superblocks, 6 lineage records, 3 index backups." */
+/**
+ * For example "Metadata verified: 5 index replicas, 1 working replica, 5 logs, 6 superblocks, 6 lineage records, 3
+ * index backups."
+ */
 function verifiedText({ verified }: MetadataReport): string {
   const parts = (Object.keys(PART_NAMES) as MetadataPart[]).map((part) => plural(verified[part], PART_NAMES[part]));
   return `Metadata verified: ${parts.join(', ')}.`;
@@ -167,7 +198,11 @@ function verifiedText({ verified }: MetadataReport): string {
  * Prints the totals and the problems that scrub or check found in the pool's metadata.
  * @param states only problems in these states are listed
  */
-export function printMetadata(output: Output, report: MetadataReport, states: readonly Exclude<AuditState, 'verified'>[]): void {
+export function printMetadata(
+  output: Output,
+  report: MetadataReport,
+  states: readonly Exclude<AuditState, 'verified'>[],
+): void {
   const { colours } = output;
   output.line(verifiedText(report));
   const shown = report.problems.filter(({ state }) => state !== 'verified' && states.includes(state));

@@ -1,4 +1,7 @@
-/** `ostraka class`: defines storage classes, gives them to files and directories, and controls the job that converts their data. */
+/**
+ * `ostraka class`: defines storage classes, gives them to files and directories, and controls the job that converts
+ * their data.
+ */
 import type { Place } from '../../../admin/api/paths.js';
 import type { PathClass } from '../../../admin/classes/operations.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
@@ -49,7 +52,10 @@ x-amz-storage-class. Existing data is converted while the pool stays in use.`,
     takes: {
       ...POOL,
       '<CLASS>': 'the name of the class: letters, digits, dashes and underscores, in any case',
-      '--code <K+M>': { about: 'the number of data and parity shards', parse: (text: string) => formatCode(parseCode(text)) },
+      '--code <K+M>': {
+        about: 'the number of data and parity shards',
+        parse: (text: string) => formatCode(parseCode(text)),
+      },
       '--compression <SETTING>': { about: 'off, zstd, or zstd:LEVEL', parse: parseCompression },
       '--disks <GROUP>': 'the group of disks that holds its data (see "ostraka disk group"), or all',
       '--watch': 'show progress until existing data is converted',
@@ -71,7 +77,10 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
       output.warnings(change.warnings);
       output.line(`The class ${change.name} ${change.created ? 'is defined' : 'now has'}: ${classText(change)}.`);
       if (change.created) output.line(`Use it with: ostraka class set PATH ${change.name}`);
-      const converting = await followConversion(context, client, pool, change.converting && !change.created, { watch, unmounted });
+      const converting = await followConversion(context, client, pool, change.converting && !change.created, {
+        watch,
+        unmounted,
+      });
       output.result({ ...change, converting });
     }),
   ),
@@ -82,7 +91,8 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
   }).action(async ({ output, pool, read }) => {
     const report = await read(requestStatus);
     const classes =
-      report.classes ?? refuse('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);
+      report.classes ??
+      refuse('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);
     output.result(classes);
     printClassTable(output, classes);
     output.line();
@@ -120,7 +130,9 @@ A file keeps its class when it is renamed or linked.`,
     withPath(context, pool, path, 'class-show', async ({ client, place, isDirectory }) => {
       const found = await client.request({ verb: 'class-show', ...place });
       const converting = (isDirectory ?? found.is_directory) ? undefined : found.converting;
-      output.line(`${path}: ${found.class.name} (${classText(found.class)})${converting ? '; it awaits conversion' : ''}`);
+      output.line(
+        `${path}: ${found.class.name} (${classText(found.class)})${converting ? '; it awaits conversion' : ''}`,
+      );
       output.result({ path, class: found.class, converting });
     }),
   ),
@@ -153,14 +165,17 @@ again after a day, or with the next change made with "ostraka class".
 If the pool is not mounted, the command opens it and waits for the end.`,
     examples: ['photos --watch', 'photos --rate 50M', 'photos --pause'],
   }).action(async ({ context, output, pool, remote, open }, given) => {
-    const [action = 'start', other] = (['status', 'pause', 'resume', 'cancel'] as const).filter((control) => given[control]);
+    const [action = 'start', other] = (['status', 'pause', 'resume', 'cancel'] as const).filter(
+      (control) => given[control],
+    );
     if (other !== undefined) refuse('EINVAL', `--${action} and --${other} exclude each other`);
     await open(async (client, opened) => {
       // A daemon of an earlier version refuses this request, and says what to do.
       if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
       const wasActive = isActive((await requestJob(client, 'convert', 'status')).job);
-      if (!wasActive && (given.pause ?? given.resume))
+      if (!wasActive && (given.pause ?? given.resume)) {
         refuse('ENOENT', 'no conversion is running', `Start one with: ostraka class convert ${pool}`);
+      }
       if (action === 'start' && !wasActive) await client.request({ verb: 'class-search' });
       const waits = (given.status && given.watch) ?? waitsFor(given, opened);
       await controlJob(output, client, 'convert', { ...given, waits }, (answer) => printConversion(output, answer));
@@ -188,7 +203,9 @@ async function applied(output: Output, client: Client, place: Place, first: Path
   let found = first;
   for (; found.applying; found = await client.request({ verb: 'class-show', ...place })) {
     const { job } = await requestJob(client, 'convert', 'status');
-    if (job.state === 'failed') refuse('EIO', `the class has not reached all files: ${job.message ?? ''}`, 'The daemon keeps trying.');
+    if (job.state === 'failed') {
+      refuse('EIO', `the class has not reached all files: ${job.message ?? ''}`, 'The daemon keeps trying.');
+    }
     if (found !== first) output.progress('class set', { details: [`${found.visited - first.visited} entries`] });
     await systemClock.sleep(POLL_MS);
   }
@@ -198,10 +215,17 @@ async function applied(output: Output, client: Client, place: Place, first: Path
 function printConversion(output: Output, { job }: JobOf<'convert'>): void {
   const { result } = job;
   if (isActive(job)) return;
-  if (job.state === 'idle') output.line('Nothing has been converted yet.');
-  else if (job.state !== 'done' || result === null) output.line(`convert: ${lastRunText(jobReport(job))}`);
-  else if (result.bytes === 0) output.line('All data matches its class.');
-  else output.line(`All data matches its class; ${formatBytes(result.bytes)} of ${plural(result.files, 'file')} were converted.`);
+  if (job.state === 'idle') {
+    output.line('Nothing has been converted yet.');
+  } else if (job.state !== 'done' || result === null) {
+    output.line(`convert: ${lastRunText(jobReport(job))}`);
+  } else if (result.bytes === 0) {
+    output.line('All data matches its class.');
+  } else {
+    output.line(
+      `All data matches its class; ${formatBytes(result.bytes)} of ${plural(result.files, 'file')} were converted.`,
+    );
+  }
 }
 
 interface Waiting {
@@ -209,18 +233,29 @@ interface Waiting {
   readonly unmounted: boolean;
 }
 
-/** Follows up a change of the classes, and returns true if data still waits to be converted. It never waits for a paused conversion. */
-export async function followConversion(context: Context, client: Client, pool: string, converts: boolean, how: Waiting): Promise<boolean> {
+/**
+ * Follows up a change of the classes, and returns true if data still waits to be converted. It never waits for a paused
+ * conversion.
+ */
+export async function followConversion(
+  context: Context,
+  client: Client,
+  pool: string,
+  converts: boolean,
+  how: Waiting,
+): Promise<boolean> {
   if (!converts) {
     if (how.watch) await printSurvival(context, client);
     return false;
   }
   const { output } = context;
-const waits = how.watch ?? how.unmounted;
+  const waits = how.watch ?? how.unmounted;
   const isPaused = (await requestJob(client, 'convert', 'status')).job.state === 'paused';
-  if (isPaused) output.line(`The conversion of existing data is paused. Resume it with: ostraka class convert ${pool} --resume`);
-  else if (!waits) output.line(`Existing data is converted in the background. Watch it with: ostraka class convert ${pool} --watch`);
-  else {
+  if (isPaused) {
+    output.line(`The conversion of existing data is paused. Resume it with: ostraka class convert ${pool} --resume`);
+  } else if (!waits) {
+    output.line(`Existing data is converted in the background. Watch it with: ostraka class convert ${pool} --watch`);
+  } else {
     const answer = await watchJob(output, client, 'convert');
     refuseFailed(answer);
     printConversion(output, answer);

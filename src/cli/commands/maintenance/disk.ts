@@ -1,4 +1,7 @@
-/** `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, groups them, and takes them offline for planned work. */
+/**
+ * `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, groups them, and takes them offline
+ * for planned work.
+ */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DiskAnswer } from '../../../admin/disks/operations.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -76,8 +79,13 @@ The disk receives new data at once. To move some of the existing data to it, run
 "ostraka rebalance".`,
     examples: ['photos /mnt/g', "photos 's3://shards/photos?endpoint=https://s3.example.com'"],
   }).action(async ({ context, output, pool, send }, { dir, zone = null, group, dryRun }) => {
-    if (dryRun)
-      return printSpacePreview(output, pool, await send({ verb: 'disk-preview', directory: serverPlace(context, dir), zone, group }));
+    if (dryRun) {
+      return printSpacePreview(
+        output,
+        pool,
+        await send({ verb: 'disk-preview', directory: serverPlace(context, dir), zone, group }),
+      );
+    }
     const answer = warned(output, await send({ verb: 'disk-add', directory: serverPlace(context, dir), zone, group }));
     const { disk: added } = answer;
     output.result(answer);
@@ -114,15 +122,20 @@ Examples:
       const answer = warned(output, await client.request({ verb: 'disk-drain', disk: which, on: !cancel, priority }));
       const { number, role } = answer.disk;
       const name = diskText(answer.disk);
-      if (cancel) output.line(`${name} is in use again.`);
-      else if (role === 'witness')
+      if (cancel) {
+        output.line(`${name} is in use again.`);
+      } else if (role === 'witness') {
         output.line(`${name} is a witness: it holds no data. Remove it with: ostraka disk remove ${pool} ${number}`);
-      else if (waitsFor({ watch }, opened)) {
+      } else if (waitsFor({ watch }, opened)) {
         await awaitEmpty(context, client, [answer.disk]);
         await printSurvival(context, client);
-        if (answer.disk.voter) output.line(`${name} is still a voter, so leave it connected until you have removed it.`);
+        if (answer.disk.voter) {
+          output.line(`${name} is still a voter, so leave it connected until you have removed it.`);
+        }
         output.line(emptyText(pool, answer.disk));
-      } else output.line(`${name} is being drained. Watch it with: ostraka disk drain ${pool} ${number} --watch`);
+      } else {
+        output.line(`${name} is being drained. Watch it with: ostraka disk drain ${pool} ${number} --watch`);
+      }
       output.result(answer);
     }),
   ),
@@ -179,7 +192,8 @@ directory again, empty it first.`,
     examples: ['photos /mnt/b', 'photos 3 --force'],
   }).action(async ({ output, pool, open }, { disk: which, force = false }) => {
     const answer = await open(async (client, { unmounted }) => {
-      const remove = async (): Promise<DiskAnswer> => warned(output, await client.request({ verb: 'disk-remove', disk: which, force }));
+      const remove = async (): Promise<DiskAnswer> =>
+        warned(output, await client.request({ verb: 'disk-remove', disk: which, force }));
       const first = await remove();
       if (first.gone || !unmounted) return first;
       // Without a mount, the job runs only while this command keeps the pool open.
@@ -189,8 +203,11 @@ directory again, empty it first.`,
     });
     const later = `It leaves the pool when its shards are rebuilt. Watch the progress with: ostraka heal ${pool} --watch`;
     output.result(answer);
-    if (answer.gone) output.line(`${diskText(answer.disk)} is no longer a disk of pool "${pool}" and can be unplugged.`);
-    else output.line(`${diskText(answer.disk)} is declared failed. ${later}`);
+    if (answer.gone) {
+      output.line(`${diskText(answer.disk)} is no longer a disk of pool "${pool}" and can be unplugged.`);
+    } else {
+      output.line(`${diskText(answer.disk)} is declared failed. ${later}`);
+    }
   }),
   remoteCommand('clear', 'reset the error count of a disk, or of all disks', {
     takes: { ...POOL, '[DISK]': `${DISK_ARGUMENT} (default: all disks)` },
@@ -203,7 +220,9 @@ as a loose cable. The command repairs nothing.`,
     const answer = await open((client) => client.request({ verb: 'disk-clear', disk: which }));
     const cleared = answer.disks.filter(({ cleared_errors: errors }) => errors > 0);
     output.result(answer);
-    for (const each of cleared) output.line(`${diskText(each)} had ${plural(each.cleared_errors, 'error')}. Its count is now 0.`);
+    for (const each of cleared) {
+      output.line(`${diskText(each)} had ${plural(each.cleared_errors, 'error')}. Its count is now 0.`);
+    }
     if (cleared.length === 0) output.line('There were no errors to clear.');
   }),
   remoteCommand('group', 'put disks into a group, for storage classes', {
@@ -224,9 +243,13 @@ that a disk holds for its former group is converted.`,
     parseGroup(group);
     await open(async (client, { unmounted }) => {
       const change = await client.request({ verb: 'class-group', group, disks });
-      const which = change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
+      const which =
+        change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
       output.line(`${which} in ${change.group === null ? 'no group' : `the group "${change.group}"`}.`);
-      output.result({ ...change, converting: await followConversion(context, client, pool, change.converting, { watch, unmounted }) });
+      output.result({
+        ...change,
+        converting: await followConversion(context, client, pool, change.converting, { watch, unmounted }),
+      });
     });
   }),
   remoteCommand('offline', 'stop using a disk, for planned work on it', {
@@ -244,8 +267,11 @@ Example:
   ostraka disk offline photos /mnt/c
   umount /mnt/c`,
   }).action(async ({ output, pool, open }, given) => {
-    const tick = (): void => output.progress('offline', { message: 'syncing, and checking that every blob can be read without the disk' });
-    const answer = await open((client) => ticking(PROGRESS_MS, client.request({ verb: 'offline', disk: given.disk }), tick));
+    const tick = (): void =>
+      output.progress('offline', { message: 'syncing, and checking that every blob can be read without the disk' });
+    const answer = await open((client) =>
+      ticking(PROGRESS_MS, client.request({ verb: 'offline', disk: given.disk }), tick),
+    );
     const { disk: found, changed, warnings } = answer;
     output.result(warned(output, { disk: found, changed, warnings }));
     output.line(`${diskText(found)} ${changed ? 'is' : 'was already'} offline.`);
@@ -270,10 +296,15 @@ Example:
       await printSurvival(context, client);
       return { answer, heal: job };
     });
-    if (!answer.disk.present)
-      throw new OperatingError('ENODEV', `disk ${answer.disk.number} cannot be used yet: ${answer.disk.reason ?? 'it cannot be found'}`, {
-        hint: 'Connect it and mount its file system. The pool then uses it automatically.',
-      });
+    if (!answer.disk.present) {
+      throw new OperatingError(
+        'ENODEV',
+        `disk ${answer.disk.number} cannot be used yet: ${answer.disk.reason ?? 'it cannot be found'}`,
+        {
+          hint: 'Connect it and mount its file system. The pool then uses it automatically.',
+        },
+      );
+    }
     const changed = answer.changed || ended;
     output.result({ disk: answer.disk, changed, healed: heal === undefined ? null : heal.state === 'done' });
     output.line(`${diskText(answer.disk)} ${changed ? 'is' : 'was already'} online.`);
@@ -316,22 +347,53 @@ function print(output: Output, { disks, voters }: StatusReport): void {
     const { path, state, errors, hasSpace } = diskCells(output, each);
     const voter = voters.find((other) => other.path === each.path);
     const vote = !each.voter ? '-' : voter === undefined || voter.state === 'unknown' ? 'yes' : voter.state;
-    const known = [each.size_bytes, each.used_bytes, role === 'data' && shards !== null ? each.reserve_bytes : null, each.free_bytes];
+    const known = [
+      each.size_bytes,
+      each.used_bytes,
+      role === 'data' && shards !== null ? each.reserve_bytes : null,
+      each.free_bytes,
+    ];
     const [size, used, reserve, free] = hasSpace ? known.map(formatSize) : [];
-    const space = [size, used, formatSize(shards), reserve, formatSize(each.other_bytes), free, formatLevel(each.level)];
+    const space = [
+      size,
+      used,
+      formatSize(shards),
+      reserve,
+      formatSize(each.other_bytes),
+      free,
+      formatLevel(each.level),
+    ];
     return [number, path, state, vote, ...space, errors, zone, id.slice(0, 8), ...(hasGroups ? [group] : [])];
   });
-  const head = ['NUMBER', 'DISK', 'STATE', 'VOTER', 'SIZE', 'USED', 'SHARDS', 'RESERVE', 'OTHER', 'FREE', 'LEVEL', 'ERRORS', 'ZONE', 'ID'];
+  const head = [
+    'NUMBER',
+    'DISK',
+    'STATE',
+    'VOTER',
+    'SIZE',
+    'USED',
+    'SHARDS',
+    'RESERVE',
+    'OTHER',
+    'FREE',
+    'LEVEL',
+    'ERRORS',
+    'ZONE',
+    'ID',
+  ];
   output.table(present(...head, hasGroups && 'GROUP'), rows, [0, 4, 5, 6, 7, 8, 9, 10, 11]);
   const devices = disks.flatMap(({ number, hardware }) => {
     const { device, model, serial } = hardware ?? {};
     const smart = smartState(hardware);
-    const shown = smart === null || smart === 'passed' ? smart : output.colours.red([smart, ...smartFindings(hardware)].join(', '));
+    const shown =
+      smart === null || smart === 'passed' ? smart : output.colours.red([smart, ...smartFindings(hardware)].join(', '));
     return (model ?? serial ?? smart) ? [[number, device, model, serial, shown]] : [];
   });
   if (devices.length > 0) {
     output.line();
     output.table(['NUMBER', 'DEVICE', 'MODEL', 'SERIAL', 'SMART'], devices, [0]);
   }
-  for (const { path, reason } of disks) if (reason !== null) output.paragraph(`${path}: ${reason}`);
+  for (const { path, reason } of disks) {
+    if (reason !== null) output.paragraph(`${path}: ${reason}`);
+  }
 }

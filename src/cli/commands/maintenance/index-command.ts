@@ -57,8 +57,9 @@ cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
   }).action(async ({ context, folders, pool }, { file, yes = false, ignoreLocks }) => {
     if (yes && !ignoreLocks) await refuseLockedPool(context, pool, 'index import');
     const definition = await readDefinition(folders, pool);
-    if (definition.cluster === undefined || !file.startsWith(CHECKPOINT))
+    if (definition.cluster === undefined || !file.startsWith(CHECKPOINT)) {
       return recoverFrom(context, { kind: 'import', path: resolve(file) }, yes);
+    }
     const { findCheckpoint } = await import('../../../cluster/node/partition/checkpoint-file.js');
     return recoverFrom(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
   }),
@@ -91,14 +92,19 @@ index backup to the other disks.`,
     examples: ['photos --disks ssd', 'photos --disks all'],
   }).action(async ({ output, open }, { disks }) => {
     const tick = (): void => output.progress('index place', { message: 'copying the index to its new voters' });
-    const answer = await open((client) => ticking(PROGRESS_MS, client.request({ verb: 'index-place', group: disks }), tick));
+    const answer = await open((client) =>
+      ticking(PROGRESS_MS, client.request({ verb: 'index-place', group: disks }), tick),
+    );
     output.line(`The index is on ${answer.voters.join(', ')}.`);
     if (answer.group === null) output.line('From now on, any disk may take a vote.');
     output.result(answer);
   }),
 ]);
 
-/** The daemon writes a temporary file, which is unlinked before it is read. It therefore disappears however this process ends. */
+/**
+ * The daemon writes a temporary file, which is unlinked before it is read. It therefore disappears however this process
+ * ends.
+ */
 async function exportToStandardOutput({ folders, output, pool: name, read }: Session): Promise<void> {
   const hint = `Give a file name, as in: ostraka index export ${name} ${name}.ostraka`;
   if (output.wantsJson) refuse('EINVAL', 'standard output cannot take both the export and JSON', hint);

@@ -1,4 +1,7 @@
-/** `ostraka scrub`, `heal` and `rebalance`: start, watch and control the jobs that keep the shards of a pool intact and evenly spread. */
+/**
+ * `ostraka scrub`, `heal` and `rebalance`: start, watch and control the jobs that keep the shards of a pool intact and
+ * evenly spread.
+ */
 import { InvalidArgumentError } from 'commander';
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
@@ -102,12 +105,18 @@ Examples:
       }
       const waits = watching || waitsFor(controls, opened);
       const onAccepted = (): boolean => (watching = waits);
-      await controlJob(output, client, 'scrub', { ...controls, ...options, waits, follows: controls.watch, onAccepted }, async (answer) => {
-        printScrub(output, answer, !(await hidesNames(context, pool)));
-        output.line();
-        if (waits) await printSurvival(context, client);
-        return printHealth(output, await requestHealth(client));
-      });
+      await controlJob(
+        output,
+        client,
+        'scrub',
+        { ...controls, ...options, waits, follows: controls.watch, onAccepted },
+        async (answer) => {
+          printScrub(output, answer, !(await hidesNames(context, pool)));
+          output.line();
+          if (waits) await printSurvival(context, client);
+          return printHealth(output, await requestHealth(client));
+        },
+      );
     });
   await attempt(given).catch(async (error: unknown) => {
     // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
@@ -130,16 +139,23 @@ async function nextDaemon({ folders }: Context, name: string): Promise<boolean> 
   return false;
 }
 
-/** The output of the scheduled scrub goes to the systemd journal, which must not hold the names in an encrypted pool (I13). */
+/**
+ * The output of the scheduled scrub goes to the systemd journal, which must not hold the names in an encrypted pool
+ * (I13).
+ */
 async function hidesNames({ folders, remote }: Context, name: string): Promise<boolean> {
   if (process.env.JOURNAL_STREAM === undefined || process.stdout.isTTY) return false;
   return remote !== undefined || (await readDefinition(folders, name)).encryption !== undefined;
 }
 
 function printScrub(output: Output, { job, history }: JobOf<'scrub'>, showsNames: boolean): void {
-  if (job.state === 'idle') output.line('This pool has never been scrubbed.');
-  else if (!isActive(job) && job.result !== null) printResult(output, job.result, job.state === 'done', showsNames);
-  else if (!isActive(job)) output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
+  if (job.state === 'idle') {
+    output.line('This pool has never been scrubbed.');
+  } else if (!isActive(job) && job.result !== null) {
+    printResult(output, job.result, job.state === 'done', showsNames);
+  } else if (!isActive(job)) {
+    output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
+  }
   if (history.length === 0) return;
   const rows = history.map(({ startedAt, finishedAt, doneBytes, doneItems, message, outcome, result }) => {
     const counts = [result?.badRecords, result?.missingRecords, result?.repairedRecords, result?.unreferencedRecords];
@@ -153,7 +169,12 @@ function printScrub(output: Output, { job, history }: JobOf<'scrub'>, showsNames
     ];
   });
   output.line();
-  output.table(['FINISHED', 'TOOK', 'READ', 'RECORDS', 'BAD', 'MISSING', 'REPAIRED', 'LEFT OVER', 'OUTCOME'], rows, [2, 3, 4, 5, 6, 7], 8);
+  output.table(
+    ['FINISHED', 'TOOK', 'READ', 'RECORDS', 'BAD', 'MISSING', 'REPAIRED', 'LEFT OVER', 'OUTCOME'],
+    rows,
+    [2, 3, 4, 5, 6, 7],
+    8,
+  );
 }
 
 /** @param clean the scrub read everything and left no damage */
@@ -164,34 +185,46 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
     `${plural(found.disks, 'disk')} read: ${formatBytes(found.bytes)} in ${plural(found.records, 'record')} of ${plural(found.segments, 'segment')}, every frame verified.`,
   );
   const damaged = found.badRecords + found.missingRecords;
-  if (damaged === 0)
-    output.line(clean ? colours.green('No record is damaged or missing.') : 'The records that were read match their checksums.');
-  else {
+  if (damaged === 0) {
+    output.line(
+      clean ? colours.green('No record is damaged or missing.') : 'The records that were read match their checksums.',
+    );
+  } else {
     const text = `${plural(found.badRecords, 'record was', 'records were')} damaged and ${found.missingRecords} missing; ${plural(found.repairedRecords, 'is', 'are')} repaired.`;
     output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));
   }
   // The result of a scrub by an earlier version has no such fields.
-  if (found.comparedBlobs > 0)
+  if (found.comparedBlobs > 0) {
     output.line(
       `Parity was compared with data in ${plural(found.comparedBlobs, 'blob')} without digests; ${plural(found.wrongShards, 'shard was', 'shards were')} identified as wrong.`,
     );
+  }
   if (found.inconsistentBlobs > 0) {
     output.line(
       colours.red(
         `In ${plural(found.inconsistentBlobs, 'blob')} parity and data disagree beyond repair. These files may have wrong content:`,
       ),
     );
-    for (const path of showsNames ? typedPaths(found.inconsistentFiles) : ['(not shown, because the pool is encrypted)'])
+    for (const path of showsNames
+      ? typedPaths(found.inconsistentFiles)
+      : ['(not shown, because the pool is encrypted)']) {
       output.line(`  ${path}`);
+    }
     output.line('"ostraka check" lists all such files. Reading the affected parts fails with EIO.');
-    output.line('Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".');
+    output.line(
+      'Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".',
+    );
   }
-  if (found.unreferencedRecords > 0)
+  if (found.unreferencedRecords > 0) {
     output.line(
       `${plural(found.unreferencedRecords, 'record belongs', 'records belong')} to no file. The space is freed once the daemon has confirmed that.`,
     );
-  if (found.strayBytes > 0)
-    output.line(`${formatBytes(found.strayBytes)} could not be parsed as records: damaged data, or writes torn by a power cut.`);
+  }
+  if (found.strayBytes > 0) {
+    output.line(
+      `${formatBytes(found.strayBytes)} could not be parsed as records: damaged data, or writes torn by a power cut.`,
+    );
+  }
   for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was skipped: ${reason}`));
 }
 
@@ -223,7 +256,9 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
     return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
       const status = waits && job.state === 'done' ? await requestStatus(client).catch(unless('EACCES')) : undefined;
       // The name of a cluster stands for all its partitions.
-      if (status !== undefined && status.cluster?.name === status.pool) await finishInOtherPartitions(context, status, 'heal');
+      if (status !== undefined && status.cluster?.name === status.pool) {
+        await finishInOtherPartitions(context, status, 'heal');
+      }
       if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
       if (job.state === 'cancelled') output.line('The heal was cancelled.');
       // While a heal runs, `result` is that of the previous one.
@@ -235,14 +270,17 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
 );
 
 /**
- * Removes the failed disks that a heal has emptied, and returns a sentence about each. The daemon does that too, but only at its next
- * periodic attempt. A command on another machine leaves it to the daemon, because its token need not allow it.
+ * Removes the failed disks that a heal has emptied, and returns a sentence about each. The daemon does that too, but
+ * only at its next periodic attempt. A command on another machine leaves it to the daemon, because its token need not
+ * allow it.
  */
 export async function removeRebuiltDisks({ output, remote }: Context, client: Client): Promise<string[]> {
   const removed: string[] = [];
-  for (const disk of remote ? [] : (await requestStatus(client)).disks)
-    if (disk.state === 'failed' && (await remove(client, output, disk)))
+  for (const disk of remote ? [] : (await requestStatus(client)).disks) {
+    if (disk.state === 'failed' && (await remove(client, output, disk))) {
       removed.push(`Disk ${disk.number} (${disk.path}) has left the pool, because all of its shards are rebuilt.`);
+    }
+  }
   return removed;
 }
 

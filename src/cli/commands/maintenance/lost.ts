@@ -1,4 +1,7 @@
-/** `ostraka lost`: lists the files that have lost data, and puts that data back or gives it up. It works on locked files too. */
+/**
+ * `ostraka lost`: lists the files that have lost data, and puts that data back or gives it up. It works on locked files
+ * too.
+ */
 import type { ListedLoss, LostList } from '../../../admin/lost/reports.js';
 import type { Client } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
@@ -14,10 +17,16 @@ import { outcomeOf, progressBar, reportIncomplete } from '../backups/transfers.j
 
 const FILE_HELP = 'the ID or the path that "lost list" shows';
 
-export const lost = noun('lost', 'list the files that have lost data, and put it back or give it up', { examples: ['list photos'] }).of([
+export const lost = noun('lost', 'list the files that have lost data, and put it back or give it up', {
+  examples: ['list photos'],
+}).of([
   remoteCommand('list', 'list the files that have lost data', {
     span: 'each',
-    takes: { ...POOL, '--given-up': 'list the files whose lost data was given up', '--all': 'do not cut a long list off' },
+    takes: {
+      ...POOL,
+      '--given-up': 'list the files whose lost data was given up',
+      '--all': 'do not cut a long list off',
+    },
     help: `
 The list includes older versions, and files that only a snapshot has. It shows
 the damage that is known; "ostraka scrub" finds all of it.`,
@@ -47,18 +56,24 @@ compares it with the file's size, readable bytes, ETag and checksums.
 --from also covers data that was given up. Run "ostraka scrub" first, so that
 all damage is known. The exit code is 10 if files are left, which it names.`,
     examples: ['photos --from cloud', 'photos /records/tax.pdf /backup/tax.pdf'],
-  }).action(async ({ context, output, pool, open, usage }, { unverified = false, from, file: named = '', ...given }) => {
-    if (from === undefined ? given.copy === undefined : named !== '') usage('give either a file and its copy, or --from');
-    if (from !== undefined) return fromBackup({ output, pool, open }, from, unverified);
-    const copy = serverPath(context, given.copy ?? '');
-    const result = await open(async (client) => {
-      const file = await findFile(client, named);
-      output.note('Comparing the copy with the file…');
-      return client.request({ verb: 'lost-put-back', file, copy, unverified });
-    });
-    output.line(`Put back ${formatBytes(result.bytes)}, verified by: ${['size', 'readable bytes', ...result.verified_by].join(', ')}.`);
-    output.result({ pool, ...result });
-  }),
+  }).action(
+    async ({ context, output, pool, open, usage }, { unverified = false, from, file: named = '', ...given }) => {
+      if (from === undefined ? given.copy === undefined : named !== '') {
+        usage('give either a file and its copy, or --from');
+      }
+      if (from !== undefined) return fromBackup({ output, pool, open }, from, unverified);
+      const copy = serverPath(context, given.copy ?? '');
+      const result = await open(async (client) => {
+        const file = await findFile(client, named);
+        output.note('Comparing the copy with the file…');
+        return client.request({ verb: 'lost-put-back', file, copy, unverified });
+      });
+      output.line(
+        `Put back ${formatBytes(result.bytes)}, verified by: ${['size', 'readable bytes', ...result.verified_by].join(', ')}.`,
+      );
+      output.result({ pool, ...result });
+    },
+  ),
   remoteCommand('give-up', 'accept that the lost data of a file is gone, even if it is locked', {
     span: 'found',
     takes: { ...POOL, '[FILE]': FILE_HELP, '--all': 'give up the lost data of all files', '--yes': 'make the change' },
@@ -73,7 +88,8 @@ still be put back later. All disks must be online or replaced.`,
     const total = { files: 0, bytes: 0 };
     await open(async (client) => {
       for (let more = true; more;) {
-        const page = file === undefined ? await listed(client, false) : { files: [await findFile(client, file)], more: false };
+        const page =
+          file === undefined ? await listed(client, false) : { files: [await findFile(client, file)], more: false };
         if (page.files.length === 0) return;
         output.note(`Saving what can be read of ${plural(page.files.length, 'file')}…`);
         total.bytes += (await client.request({ verb: 'lost-give-up', files: page.files.map(idOf) })).bytes;
@@ -98,8 +114,11 @@ async function fromBackup(
   const result = must(outcome.put_back, 'it has put data back');
   const { files, bytes, incomplete, notes } = result;
   output.warnings(notes);
-  if (bytes === 0 && incomplete === undefined) output.line('No file is known to have lost data. "ostraka scrub" finds all damage.');
-  else output.line(`Put back ${formatBytes(bytes)} from backup "${name}", which repairs ${plural(files, 'file')}.`);
+  if (bytes === 0 && incomplete === undefined) {
+    output.line('No file is known to have lost data. "ostraka scrub" finds all damage.');
+  } else {
+    output.line(`Put back ${formatBytes(bytes)} from backup "${name}", which repairs ${plural(files, 'file')}.`);
+  }
   reportIncomplete(output, incomplete, 'Try another backup, or a copy of each file.');
   output.result({ pool, name, ...result });
 }

@@ -1,4 +1,7 @@
-/** `ostraka recover`: makes a pool writable again after it has lost most of its voters, or a cluster after it has lost its etcd. */
+/**
+ * `ostraka recover`: makes a pool writable again after it has lost most of its voters, or a cluster after it has lost
+ * its etcd.
+ */
 import { join, resolve } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -39,7 +42,10 @@ export const recover = command(
     takes: {
       '<NAME>': 'the pool; it must not be mounted',
       '--from-index-backup <FILE|latest>': 'restore this index backup or export, or the newest one on the disks',
-      '--from-snapshot <FILE|latest>': { about: 'another name for --from-index-backup', conflicts: ['fromIndexBackup'] },
+      '--from-snapshot <FILE|latest>': {
+        about: 'another name for --from-index-backup',
+        conflicts: ['fromIndexBackup'],
+      },
       '--discard-unknown': { about: 'accept an earlier recovery, and delete the data that it kept', span: 'each' },
       '--yes': 'make the change; without this option, only show the plan',
       '--disk <ADDRESS...>': 'for a cluster that this machine has not joined: stores, as given to "cluster init"',
@@ -77,32 +83,49 @@ For a cluster:
 
   ostraka recover big --etcd h4,h5,h6 --yes`,
   },
-).action(async ({ context, folders, pool }, { fromSnapshot, fromIndexBackup = fromSnapshot, discardUnknown, yes = false, ...given }) => {
-  const definition = await findDefinition(folders, pool);
-  const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
-  if (hasOptions && definition !== undefined && definition.cluster === undefined)
-    refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
-  if (hasOptions && (discardUnknown || fromIndexBackup !== undefined))
-    refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-index-backup');
-  if (discardUnknown) return discard(context, yes);
-  if (hasOptions || definition?.cluster !== undefined) {
-    if (fromIndexBackup === undefined) return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
-    throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-index-backup', {
-      hint: 'To return a partition to an index backup or export, use "ostraka index import".',
-    });
-  }
-  if (fromIndexBackup === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
-  return recoverFrom(context, fromIndexBackup === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromIndexBackup) }, yes);
-});
+).action(
+  async (
+    { context, folders, pool },
+    { fromSnapshot, fromIndexBackup = fromSnapshot, discardUnknown, yes = false, ...given },
+  ) => {
+    const definition = await findDefinition(folders, pool);
+    const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
+    if (hasOptions && definition !== undefined && definition.cluster === undefined) {
+      refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
+    }
+    if (hasOptions && (discardUnknown || fromIndexBackup !== undefined)) {
+      refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-index-backup');
+    }
+    if (discardUnknown) return discard(context, yes);
+    if (hasOptions || definition?.cluster !== undefined) {
+      if (fromIndexBackup === undefined) {
+        return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
+      }
+      throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-index-backup', {
+        hint: 'To return a partition to an index backup or export, use "ostraka index import".',
+      });
+    }
+    if (fromIndexBackup === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
+    return recoverFrom(
+      context,
+      fromIndexBackup === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromIndexBackup) },
+      yes,
+    );
+  },
+);
 
 async function discard({ context, folders, output, pool }: Session, yes: boolean): Promise<void> {
   const definition = await takePool(context);
-  if (await hasUsed(folders, pool, 'locks')) output.warning('this data may include the content of locked files that the index has lost.');
+  if (await hasUsed(folders, pool, 'locks')) {
+    output.warning('this data may include the content of locked files that the index has lost.');
+  }
   if (!yes) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
   const kept = await withAccess(context, definition, (access) =>
     audited(context, pool, 'discard-unknown', {}, () => discardUnknownData({ ...access, progress: quiet })),
   );
-  output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
+  output.line(
+    kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.',
+  );
   output.result({ pool, discarded: kept });
 }
 
@@ -123,11 +146,17 @@ async function takePool({ folders, pool: name, title }: Session): Promise<PoolDe
 type Access = Omit<RecoveryOptions, 'source' | 'progress'>;
 
 /** Unlocks the pool. If it is a partition of a cluster, this process leads it during `work`. */
-async function withAccess<T>(context: Context, definition: PoolDefinition, work: (access: Access) => Promise<T>): Promise<T> {
+async function withAccess<T>(
+  context: Context,
+  definition: PoolDefinition,
+  work: (access: Access) => Promise<T>,
+): Promise<T> {
   const { folders } = context;
   const keys = await unlockToOpen(context, definition);
   if (definition.cluster === undefined) return work({ folders, definition, keys, log: quiet });
-  const lead = await (await import('../../../cluster/node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, quiet);
+  const lead = await (
+    await import('../../../cluster/node/partition/lead-offline.js')
+  ).leadDefinedPartition(folders, definition, keys, quiet);
   return work({ folders, definition, keys, log: quiet, environment: lead.environment }).finally(() => lead.release());
 }
 
@@ -135,7 +164,11 @@ async function withAccess<T>(context: Context, definition: PoolDefinition, work:
 type TemporaryExport = (keys: Access['keys'], use: (path: string) => Promise<void>) => Promise<void>;
 
 /** Plans a recovery and prints the plan. With `yes` it also carries it out. `index import` uses this too. */
-export async function recoverFrom(context: Session, source: RecoverySource | TemporaryExport, yes: boolean): Promise<void> {
+export async function recoverFrom(
+  context: Session,
+  source: RecoverySource | TemporaryExport,
+  yes: boolean,
+): Promise<void> {
   const definition = await takePool(context);
   await learnDescriptorLimit();
   checkDescriptorLimit(descriptorLimit(), definition.members.length);
@@ -154,9 +187,12 @@ async function recoverWith(context: Context, access: Access, source: RecoverySou
   const plan = await recovery.plan();
   printPlan(output, plan);
   for (const warning of plan.warnings) output.warning(`${warning}.`);
-  if (await hasUsed(folders, name, 'locks'))
+  if (await hasUsed(folders, name, 'locks')) {
     output.warning('locks that were set after that position are lost, and so are newer locked files.');
-  if (await hasUsed(folders, name, 'snapshots')) output.warning('snapshots and holds that were made after that position are lost.');
+  }
+  if (await hasUsed(folders, name, 'snapshots')) {
+    output.warning('snapshots and holds that were made after that position are lost.');
+  }
   if (!yes) {
     await recovery.forget();
     output.result(recoveryDocument(name, plan, undefined));
@@ -164,10 +200,16 @@ async function recoverWith(context: Context, access: Access, source: RecoverySou
   }
   // Reading a large index takes minutes, and the pool may have been mounted in the meantime.
   await refuseMountedPool(folders, await readDefinition(folders, name));
-  const report = await audited(context, name, source.kind === 'import' ? 'index-import' : 'recover', { source }, async (started) => {
-    await started();
-    return recovery.carryOut();
-  });
+  const report = await audited(
+    context,
+    name,
+    source.kind === 'import' ? 'index-import' : 'recover',
+    { source },
+    async (started) => {
+      await started();
+      return recovery.carryOut();
+    },
+  );
   await recovery.forget();
   await printReport(output, name, report, listPathOf(folders, name, keys));
   output.result(recoveryDocument(name, plan, report));
@@ -190,13 +232,13 @@ const resultDocument = (report: Pick<RecoveryReport, 'lostFiles'> | undefined): 
 
 function stepPrinter(output: Output): RecoveryOptions['progress'] {
   let last = '';
-let counters = new Progress(systemClock);
+  let counters = new Progress(systemClock);
   return (step, work) => {
     const begins = step !== last;
     if (begins) {
-last = step;
-counters = new Progress(systemClock);
-}
+      last = step;
+      counters = new Progress(systemClock);
+    }
     if (work === undefined) {
       if (begins) output.note(step);
       return;
@@ -207,7 +249,10 @@ counters = new Progress(systemClock);
   };
 }
 
-function printPlan(output: Output, { from, about, rows, voters, newVoters, givenUp, givenUpPaths }: RecoveryPlan): void {
+function printPlan(
+  output: Output,
+  { from, about, rows, voters, newVoters, givenUp, givenUpPaths }: RecoveryPlan,
+): void {
   output.line(
     `The index comes from ${from}: ${plural(rows, 'row')}, dated ${about.created}, log position ${about.position} of epoch ${about.epoch}.`,
   );
@@ -215,7 +260,9 @@ function printPlan(output: Output, { from, about, rows, voters, newVoters, given
   for (const voter of voters) output.line(`  ${voter}`);
   output.line('What may be lost:');
   output.line('  - all changes after that position: newer files will be missing, and deleted files will reappear;');
-  output.line('  - data that has been freed since then: the affected files are listed at the end, and reading them fails with EIO.');
+  output.line(
+    '  - data that has been freed since then: the affected files are listed at the end, and reading them fails with EIO.',
+  );
   if (givenUp > 0) {
     output.line(
       `${plural(givenUp, 'known change')} will be discarded, starting with one that needs data from the missing disks. This affects:`,
@@ -224,18 +271,29 @@ function printPlan(output: Output, { from, about, rows, voters, newVoters, given
     if (givenUpPaths.length > SHOWN_FILES) output.line(`  and ${givenUpPaths.length - SHOWN_FILES} more`);
   }
   if (newVoters) {
-    output.line('The available disks become the new voters. If the missing disks return, connect them together with the others.');
+    output.line(
+      'The available disks become the new voters. If the missing disks return, connect them together with the others.',
+    );
     output.line('Never mount the pool from those disks alone: they would continue the old history.');
   }
-  output.line('Data that belongs to no file is kept, and nothing expires, until you accept the result with --discard-unknown.');
+  output.line(
+    'Data that belongs to no file is kept, and nothing expires, until you accept the result with --discard-unknown.',
+  );
 }
 
-/** Returns the file for the names of the lost files. An encrypted pool has no such file (I13), so all names are printed. */
+/**
+ * Returns the file for the names of the lost files. An encrypted pool has no such file (I13), so all names are printed.
+ */
 function listPathOf({ state }: Folders, pool: string, keys: Access['keys']): string | undefined {
   return keys === undefined ? join(state, `recover-${pool}-lost-files.txt`) : undefined;
 }
 
-async function printReport(output: Output, name: string, report: RecoveryReport, listPath: string | undefined): Promise<void> {
+async function printReport(
+  output: Output,
+  name: string,
+  report: RecoveryReport,
+  listPath: string | undefined,
+): Promise<void> {
   const { colours } = output;
   output.line();
   output.line(colours.green(`Pool "${name}" can be mounted again.`));
@@ -243,7 +301,9 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
     `Restored ${plural(report.rows, 'row')}. Found ${plural(report.blobs, 'blob')} and ${plural(report.records, 'record')} on the disks; ${plural(report.movedShards, 'shard')} had moved.`,
   );
   await printLosses(output, name, report, listPath);
-  output.line(`Until you accept this state, deleting older files frees no space: ostraka recover ${name} --discard-unknown --yes`);
+  output.line(
+    `Until you accept this state, deleting older files frees no space: ostraka recover ${name} --discard-unknown --yes`,
+  );
 }
 
 /** Prints what a recovery could not restore. */
@@ -254,15 +314,24 @@ async function printLosses(
   listPath: string | undefined,
 ): Promise<void> {
   const { colours } = output;
-  if (report.endangeredBlobs > 0)
-    output.line(`${plural(report.endangeredBlobs, 'blob lacks', 'blobs lack')} shards; heal rebuilds them when the pool is mounted.`);
-  if (report.waitingBlobs > 0) output.line(`${plural(report.waitingBlobs, 'blob')} cannot be read until more disks are back.`);
-  if (report.unknownBlobs > 0)
+  if (report.endangeredBlobs > 0) {
+    output.line(
+      `${plural(report.endangeredBlobs, 'blob lacks', 'blobs lack')} shards; heal rebuilds them when the pool is mounted.`,
+    );
+  }
+  if (report.waitingBlobs > 0) {
+    output.line(`${plural(report.waitingBlobs, 'blob')} cannot be read until more disks are back.`);
+  }
+  if (report.unknownBlobs > 0) {
     output.line(
       `Data that is newer than that index belongs to no file: about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). It is kept. To delete it, run: ostraka recover ${name} --discard-unknown --yes`,
     );
-  if (report.setAside !== undefined && report.setAside.length > 0)
-    output.line(`The old logs are kept at ${report.setAside.join(', ')}. Delete them once you have checked your files.`);
+  }
+  if (report.setAside !== undefined && report.setAside.length > 0) {
+    output.line(
+      `The old logs are kept at ${report.setAside.join(', ')}. Delete them once you have checked your files.`,
+    );
+  }
   if (report.lostBlobCount === 0) return output.line('No file has lost data.');
   const paths = typedPaths(report.lostFiles);
   output.line(
@@ -282,18 +351,25 @@ async function refuseRunning({ name, etcd, own }: FoundCluster): Promise<void> {
   if (own === undefined || own.etcd.endpoints.join() === etcd.endpoints.join()) return;
   const { findRegistry } = await import('../../../cluster/registry/registry.js');
   const registry = await withEtcd({ name, etcd: own.etcd }, findRegistry).catch(ignoreFailure);
-  if (registry !== undefined && registry.alive.size > 0)
+  if (registry !== undefined && registry.alive.size > 0) {
     throw new OperatingError('EBUSY', `cluster "${name}" is still running on its earlier etcd`, {
       hint: `Run "ostraka stop ${name}" on these nodes: ${[...registry.alive.keys()].join(', ')}`,
     });
+  }
 }
 
 /** Restores a cluster whose etcd is lost or was rolled back. */
-async function recoverWithoutEtcd(context: Context, target: FoundCluster, disk: readonly string[], yes: boolean): Promise<void> {
+async function recoverWithoutEtcd(
+  context: Context,
+  target: FoundCluster,
+  disk: readonly string[],
+  yes: boolean,
+): Promise<void> {
   const { folders, output } = context;
   const { name } = target;
-  if (target.own === undefined && disk.length === 0)
+  if (target.own === undefined && disk.length === 0) {
     refuse('EINVAL', `this machine does not know the stores of cluster "${name}"`, 'Give them with --disk.');
+  }
   const { parseStoreDisks } = await import('../../../pool/members/store-disks.js');
   const { takeLocalLock } = await import('../../../cluster/node/partition/local-lock.js');
   const { planClusterRecovery, recoverCluster } = await import('../../../cluster/node/partition/recover-cluster.js');
@@ -303,14 +379,23 @@ async function recoverWithoutEtcd(context: Context, target: FoundCluster, disk: 
     await refuseRunning(target);
     const lock = await takeLocalLock(folders, name, 'node').catch((thrown: unknown) => {
       if (!(thrown instanceof OperatingError) || thrown.code !== 'EBUSY') throw thrown;
-      throw new OperatingError('EBUSY', "this machine's node is running", { hint: `Run "ostraka stop ${name}" on every node first.` });
+      throw new OperatingError('EBUSY', "this machine's node is running", {
+        hint: `Run "ostraka stop ${name}" on every node first.`,
+      });
     });
     try {
       const plans = await planClusterRecovery({
-        folders, name, kv, disks, log: () => undefined, progress: stepPrinter(output),
+        folders,
+        name,
+        kv,
+        disks,
+        log: () => undefined,
+        progress: stepPrinter(output),
         unlock: async (definition, lists) => {
           if (definition.encryption !== undefined) return (await unlockSlots(context, definition, lists)).keys;
-          if (context.keyFile !== undefined) refuse('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
+          if (context.keyFile !== undefined) {
+            refuse('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
+          }
           return undefined;
         },
       });
@@ -351,29 +436,40 @@ function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void
     const { missed, forked } = plan.source;
     const { missing, membership } = plan.recovery.found;
     output.line(`Partition ${partition}: ${describeSource(plan)}.`);
-    if (forked)
+    if (forked) {
       output.warning(
         `partition ${partition} was led again before the rollback was noticed, and has two histories. The longer one is restored. ` +
           `To list the checkpoints of both afterwards, run: ostraka index import ${plan.recovery.found.definition.name} checkpoint:`,
       );
-    if (missed !== undefined)
+    }
+    if (missed !== undefined) {
       output.warning(
         `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. A node that holds its replica may ` +
           (rolledBack
             ? 'have that. Start it, and wait until "ostraka cluster status" shows it as halted.'
             : 'have that. Recover on that node.'),
       );
+    }
     for (const reason of plan.source.damaged) output.warning(`partition ${partition}: ${reason}`);
     for (const reason of missing) output.warning(`a store cannot be read: ${reason}`);
-    if (missing.length > membership.m)
+    if (missing.length > membership.m) {
       output.warning(`the ${missing.length} missing stores may hold a newer checkpoint of partition ${partition}.`);
+    }
   }
   output.line('What may be lost:');
-  output.line('  - all changes after these positions: newer objects, locks and users will be missing, and deleted ones will reappear;');
-  output.line('  - data that has been freed since then: the affected files are listed at the end, and reading them fails;');
+  output.line(
+    '  - all changes after these positions: newer objects, locks and users will be missing, and deleted ones will reappear;',
+  );
+  output.line(
+    '  - data that has been freed since then: the affected files are listed at the end, and reading them fails;',
+  );
   output.line(`  - ${rolledBack ? 'recent changes to ' : ''}the list of nodes, and the cluster's S3 settings.`);
-  if (!rolledBack) output.line('A node that holds a replica may show later positions. Recover on the node with the latest.');
-  output.line('Every node must be stopped, and the lost etcd must never be started again. Data that belongs to no file is kept.');
+  if (!rolledBack) {
+    output.line('A node that holds a replica may show later positions. Recover on the node with the latest.');
+  }
+  output.line(
+    'Every node must be stopped, and the lost etcd must never be started again. Data that belongs to no file is kept.',
+  );
 }
 
 const isRollback = (plans: readonly PartitionPlan[]): boolean => plans.some(({ rolledBack }) => rolledBack);
@@ -389,19 +485,28 @@ async function printClusterReport(
     const recovery = plans[partition]?.recovery;
     const pool = recovery?.found.definition.name ?? name;
     output.line();
-    output.line(`Partition ${partition} has ${plural(report.buckets.length, 'bucket')} and ${plural(report.blobs, 'blob')}.`);
+    output.line(
+      `Partition ${partition} has ${plural(report.buckets.length, 'bucket')} and ${plural(report.blobs, 'blob')}.`,
+    );
     await printLosses(output, pool, report, listPathOf(folders, pool, recovery?.keys));
   }
-  for (const { bucket, partition } of recovered.shadowed)
-    output.warning(`bucket "${bucket}" of partition ${partition} is hidden by one of the same name in another partition.`);
+  for (const { bucket, partition } of recovered.shadowed) {
+    output.warning(
+      `bucket "${bucket}" of partition ${partition} is hidden by one of the same name in another partition.`,
+    );
+  }
   output.line();
   output.line(
     'Until you accept this state, nothing expires, and deleting older data frees no space. To accept it, stop all nodes and run:',
   );
-  for (const { recovery } of plans) output.line(`  ostraka recover ${recovery.found.definition.name} --discard-unknown --yes`);
+  for (const { recovery } of plans) {
+    output.line(`  ostraka recover ${recovery.found.definition.name} --discard-unknown --yes`);
+  }
   output.line(output.colours.green(`Cluster "${name}" is restored.`));
   if (isRollback(plans)) {
-    output.line(`Start every node with "ostraka serve ${name}". One that joined after etcd's snapshot must join again.`);
+    output.line(
+      `Start every node with "ostraka serve ${name}". One that joined after etcd's snapshot must join again.`,
+    );
     output.warning(
       'the nodes, the alert receivers and the S3 settings, such as the block on public access, are those of the snapshot. Check them.',
     );
@@ -411,10 +516,16 @@ async function printClusterReport(
   output.warning(
     'the S3 settings, such as the region and the block on public access, have their defaults. Set them with "ostraka s3 enable".',
   );
-  output.warning('the cluster has no alert receivers. Repeat "ostraka alert add --all" and "ostraka snapshot schedule --all".');
+  output.warning(
+    'the cluster has no alert receivers. Repeat "ostraka alert add --all" and "ostraka snapshot schedule --all".',
+  );
 }
 
-function clusterDocument(cluster: string, plans: readonly PartitionPlan[], recovered: RecoveredCluster | undefined): unknown {
+function clusterDocument(
+  cluster: string,
+  plans: readonly PartitionPlan[],
+  recovered: RecoveredCluster | undefined,
+): unknown {
   const partitions = plans.map((plan, number) => {
     const { kind, point, damaged, missed, forked } = plan.source;
     const { definition, missing } = plan.recovery.found;

@@ -25,7 +25,12 @@ import {
 } from '../../../admin/monitoring/alerts/receivers.js';
 import { sendTest } from '../../../admin/monitoring/alerts/send.js';
 import { missingText } from '../../../admin/monitoring/api/cluster-text.js';
-import { SEVERITIES, type AlertTest, type DeliveryReport, type ReceiverReport } from '../../../admin/monitoring/api/event-report.js';
+import {
+  SEVERITIES,
+  type AlertTest,
+  type DeliveryReport,
+  type ReceiverReport,
+} from '../../../admin/monitoring/api/event-report.js';
 import { readEventState } from '../../../admin/monitoring/events/event-store.js';
 import { readSecretFile } from '../../keys/read-secret.js';
 import { audited } from '../../shared/audited.js';
@@ -45,7 +50,10 @@ const TARGETS = {
   '--format <FORMAT>': { about: "the form of a webhook's request", choices: WEBHOOK_FORMATS },
 } as const;
 
-const OWNER = { ...POOL, '--all': 'in a cluster: use the list of receivers that all partitions and nodes share' } as const;
+const OWNER = {
+  ...POOL,
+  '--all': 'in a cluster: use the list of receivers that all partitions and nodes share',
+} as const;
 
 export const alert = noun('alert', 'send mail, call a webhook or run a command when a pool has trouble', {
   examples: ['add photos --mail root', 'test photos'],
@@ -81,29 +89,37 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     if (wanted.type === 'command') await checkCommand(context, definition, wanted.target);
     const format = wanted.type === 'webhook' ? (given.format ?? formatFor(wanted.target)) : undefined;
     const receiver = await (all ? addToCluster : addToPool)(context, { ...wanted, format, level });
-    output.line(`Added receiver ${receiver.id}: ${receiver.type} ${receiver.receiver}${format ? `, format ${format}` : ''}`);
+    output.line(
+      `Added receiver ${receiver.id}: ${receiver.type} ${receiver.receiver}${format ? `, format ${format}` : ''}`,
+    );
     output.line(`Try it: ostraka alert test ${pool} ${receiver.id}${all ? ' --all' : ''}`);
     output.result(receiver);
   }),
   command('list', 'show the receivers, and whether alerts reach them', { span: 'own', takes: OWNER }).action(
     async ({ context, output }, given) => {
       const all = await (given.all ? listOfCluster : listOfPool)(context);
-      const rows = all.map(({ id, type, format, receiver, level, pending, failures, error, delivered_at: deliveredAt, dropped }) => {
-        const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
-        const text = error === null ? last : output.colours.red(`failed ${plural(failures, 'time')}: ${error}`);
-        return [
-          id,
-          format === null ? type : `${type} (${format})`,
-          receiver,
-          level,
-          pending,
-          dropped > 0 ? `${text}; ${dropped} dropped` : text,
-        ];
-      });
+      const rows = all.map(
+        ({ id, type, format, receiver, level, pending, failures, error, delivered_at: deliveredAt, dropped }) => {
+          const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
+          const text = error === null ? last : output.colours.red(`failed ${plural(failures, 'time')}: ${error}`);
+          return [
+            id,
+            format === null ? type : `${type} (${format})`,
+            receiver,
+            level,
+            pending,
+            dropped > 0 ? `${text}; ${dropped} dropped` : text,
+          ];
+        },
+      );
       output.result(all);
-      if (rows.length === 0)
-        output.paragraph(`The pool has no alert receivers. Add one with "ostraka alert add${given.all ? ' --all' : ''}".`);
-      else output.table(['ID', 'TYPE', 'RECEIVER', 'LEVEL', 'PENDING', 'STATE'], rows, [0, 4], 5);
+      if (rows.length === 0) {
+        output.paragraph(
+          `The pool has no alert receivers. Add one with "ostraka alert add${given.all ? ' --all' : ''}".`,
+        );
+      } else {
+        output.table(['ID', 'TYPE', 'RECEIVER', 'LEVEL', 'PENDING', 'STATE'], rows, [0, 4], 5);
+      }
     },
   ),
   command('remove', 'remove a receiver', {
@@ -114,7 +130,9 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     await readDefinition(folders, pool);
     const receiver = all
       ? await withCluster(context, (client) => client.request({ verb: 'alert-remove-all', id }))
-      : receiverReport(await audited(context, pool, 'alert-remove', { id }, () => changeReceivers(folders, pool, removing(id))));
+      : receiverReport(
+          await audited(context, pool, 'alert-remove', { id }, () => changeReceivers(folders, pool, removing(id))),
+        );
     await storeOnDisks(context);
     output.line(`Removed receiver ${id}: ${receiver.type} ${receiver.receiver}`);
     output.result(receiver);
@@ -136,8 +154,9 @@ With --all, every node sends one.`,
     const failed = results.filter(({ error }) => error !== null).length;
     if (failed > 0) refuse('EIO', `the test message did not reach ${plural(failed, 'receiver')}`);
   }),
-  // This is the ExecStopPost= command of a pool's service. It records a failure and exits at once, because systemd starts the next
-  // daemon only afterwards. A second process delivers the alert, and the unit's KillMode=process lets it live on.
+  // This is the ExecStopPost= command of a pool's service. It records a failure and exits at once, because systemd
+  // starts the next daemon only afterwards. A second process delivers the alert, and the unit's KillMode=process lets
+  // it live on.
   command('service-ended', "report the failure of a pool's service; its systemd unit runs this", {
     takes: { ...POOL, '--deliver': 'deliver the pending alerts, unless a daemon does' },
     help: `
@@ -146,7 +165,8 @@ Example:
   }).action(async ({ folders, output, pool }, { deliver }) => {
     const log: Log = (_level, message) => output.warning(message);
     const failed = !deliver && (process.env.SERVICE_RESULT ?? 'success') !== 'success';
-    const recorded = failed && (await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log));
+    const recorded =
+      failed && (await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log));
     if (recorded && (await readReceivers(folders, pool)).length > 0) await startDelivery();
     if (deliver) await deliverWithoutDaemon(folders, await readDefinition(folders, pool), log);
     output.result({ recorded });
@@ -191,7 +211,10 @@ function addToCluster({ context, output }: Session, wanted: NewReceiver): Promis
 async function listOfPool({ context, folders, pool }: Session): Promise<Listed> {
   const state = await readEventState(folders, await readDefinition(folders, pool));
   await noteOwnPart(context);
-  return (await readReceivers(folders, pool)).map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
+  return (await readReceivers(folders, pool)).map((receiver) => ({
+    ...receiverReport(receiver),
+    ...deliveryReport(state, receiver),
+  }));
 }
 
 async function listOfCluster({ context, output }: Session): Promise<Listed> {
@@ -204,7 +227,7 @@ async function testPool({ context, folders, pool }: Session, id: number | undefi
   const results = await askDaemon(context, pool, { verb: 'alert-test', id }).catch(warnIfOld(context));
   if (results !== undefined) return results;
   const definition = await readDefinition(folders, pool);
-const { signal } = new AbortController();
+  const { signal } = new AbortController();
   return audited(context, pool, 'alert-test', { id }, async () =>
     sendTest(chooseReceivers(await readReceivers(folders, pool), id), definition, 'unknown', signal),
   );
@@ -242,11 +265,17 @@ async function checkCommand({ output }: Context, { lastMountpoint }: PoolDefinit
   const found = await stat(path).catch(ignoreFailure);
   const hint = 'Give the path of a program or script, without arguments.';
   if (found === undefined) throw new OperatingError('ENOENT', 'the command does not exist', { path, hint });
-  if (!found.isFile() || !(await access(path, constants.X_OK).then(() => true, orElse(false))))
+  if (!found.isFile() || !(await access(path, constants.X_OK).then(() => true, orElse(false)))) {
     throw new OperatingError('EINVAL', 'the command is not an executable file', { path, hint });
-  if (lastMountpoint !== null && (await realpath(path).catch(orElse(path))).startsWith(`${lastMountpoint}/`))
-    throw new OperatingError('EINVAL', 'the command is on the pool, so it could not report that the pool has failed', { path });
-  if ((found.mode & 0o002) !== 0) output.warning("any user can change this command, and it runs with the daemon's rights.");
+  }
+  if (lastMountpoint !== null && (await realpath(path).catch(orElse(path))).startsWith(`${lastMountpoint}/`)) {
+    throw new OperatingError('EINVAL', 'the command is on the pool, so it could not report that the pool has failed', {
+      path,
+    });
+  }
+  if ((found.mode & 0o002) !== 0) {
+    output.warning("any user can change this command, and it runs with the daemon's rights.");
+  }
 }
 
 async function targetOf({
@@ -256,8 +285,9 @@ async function targetOf({
   command,
   format,
 }: Given<typeof TARGETS>): Promise<Pick<Receiver, 'type' | 'target'>> {
-  if ([mail, webhook, webhookFile, command].filter((given) => given !== undefined).length !== 1)
+  if ([mail, webhook, webhookFile, command].filter((given) => given !== undefined).length !== 1) {
     refuse('EINVAL', 'give exactly one of --mail, --webhook, --webhook-file and --command');
+  }
   if (format !== undefined && (mail ?? command) !== undefined) refuse('EINVAL', '--format applies only to a webhook');
   if (mail !== undefined) return { type: 'mail', target: mail };
   if (command !== undefined) return { type: 'command', target: resolve(command) };
@@ -268,6 +298,8 @@ async function targetOf({
 function warnIfOld({ output, pool, remote }: Session): (error: unknown) => undefined {
   return (error) => {
     if (remote || !isErrno(error, 'EPROTO')) throw error;
-    output.warning(`the running daemon is of an earlier version, and sends no alerts to this receiver. Run "ostraka restart ${pool}".`);
+    output.warning(
+      `the running daemon is of an earlier version, and sends no alerts to this receiver. Run "ostraka restart ${pool}".`,
+    );
   };
 }

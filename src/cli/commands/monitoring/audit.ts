@@ -36,7 +36,10 @@ export const audit = remoteCommand('audit', "search a pool's log of S3 requests 
     '--bucket <BUCKET>': 'only lines about this bucket',
     '--prefix <TEXT>': 'only lines about keys that begin with this text',
     '--operation <OPERATION>': 'only this operation, such as PutObject or key-create',
-    '--address <ADDRESS>': { about: 'only requests from this address or network, such as 192.0.2.0/24', parse: addressMatcher },
+    '--address <ADDRESS>': {
+      about: 'only requests from this address or network, such as 192.0.2.0/24',
+      parse: addressMatcher,
+    },
     '--request-id <ID>': 'only this request',
     '--denied': 'only what was denied',
     '--failed': 'only what did not succeed, for any reason',
@@ -58,11 +61,13 @@ and time, or a duration before now. The setting audit-size limits the log.`,
 }).action(async ({ context, output, pool, remote }, { since, until, all, partition, ...given }) => {
   const now = nowMs();
   const [sinceMs, untilMs] = [since, until].map((text) => (text === undefined ? undefined : parsePast(text, now)));
-  if (sinceMs !== undefined && untilMs !== undefined && sinceMs >= untilMs)
+  if (sinceMs !== undefined && untilMs !== undefined && sinceMs >= untilMs) {
     refuse('EINVAL', '--since must be earlier than --until', 'A date without a time means the start of that day.');
+  }
   const options = { ...given, sinceMs, untilMs };
-  if (all || partition !== undefined)
+  if (all || partition !== undefined) {
     return withCluster(context, (client) => searchRemotely(output, clusterPages(output, client, partition), options));
+  }
   await noteOwnPart(context);
   await (remote ? searchRemotely(output, poolPages(remote(pool)), options) : searchFiles(context, pool, options));
 });
@@ -71,8 +76,9 @@ function addressMatcher(text: string): (address: string) => boolean {
   const familyOf = (address: string): 'ipv4' | 'ipv6' => (isIP(address) === 4 ? 'ipv4' : 'ipv6');
   const [, network = '', bits] = /^([^/%]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const bitsMax = isIP(network) === 4 ? 32 : 128;
-  if (isIP(network) === 0 || Number(bits ?? 0) > bitsMax)
+  if (isIP(network) === 0 || Number(bits ?? 0) > bitsMax) {
     refuse('EINVAL', `"${text}" is not an IP address or network`, 'Write 192.0.2.7, 192.0.2.0/24 or 2001:db8::/32.');
+  }
   const list = new BlockList();
   list.addSubnet(network, Number(bits ?? bitsMax), familyOf(network));
   return (address) => isIP(address) !== 0 && list.check(address, familyOf(address));
@@ -81,19 +87,31 @@ function addressMatcher(text: string): (address: string) => boolean {
 async function searchFiles(context: Context, name: string, options: SearchOptions): Promise<void> {
   const { folders, output } = context;
   const keys = await unlockPool(context, await readDefinition(folders, name));
-  const search = new AuditSearch(poolPaths(folders, name).audit, options, systemClock, cipherFor('audit', { keys, random: systemRandom }));
+  const search = new AuditSearch(
+    poolPaths(folders, name).audit,
+    options,
+    systemClock,
+    cipherFor('audit', { keys, random: systemRandom }),
+  );
   const follows = options.follow === true;
   let printed = 0;
-let dropped = 0;
+  let dropped = 0;
   const warnOfDropped = (): void => {
-    if (search.dropped > dropped)
-      output.warning(`the daemon dropped ${plural(search.dropped - dropped, 'line')} in the part of the log that was searched.`);
+    if (search.dropped > dropped) {
+      output.warning(
+        `the daemon dropped ${plural(search.dropped - dropped, 'line')} in the part of the log that was searched.`,
+      );
+    }
     dropped = search.dropped;
   };
   for await (const lines of search.batches()) {
-    if (!output.wantsJson) output.lines(lines.flatMap(describe));
-    else if (follows) for (const line of lines) output.jsonLine(line);
-    else output.jsonItems(lines, printed, false);
+    if (!output.wantsJson) {
+      output.lines(lines.flatMap(describe));
+    } else if (follows) {
+      for (const line of lines) output.jsonLine(line);
+    } else {
+      output.jsonItems(lines, printed, false);
+    }
     printed += lines.length;
     if (follows) warnOfDropped();
     await output.drained();
@@ -101,17 +119,26 @@ let dropped = 0;
   }
   output.jsonItems([], printed, true);
   warnOfDropped();
-  if (search.damaged > 0) output.warning(`skipped ${plural(search.damaged, 'damaged line')}. A crash or a full disk can cut a line short.`);
+  if (search.damaged > 0) {
+    output.warning(`skipped ${plural(search.damaged, 'damaged line')}. A crash or a full disk can cut a line short.`);
+  }
 }
 
-type Pages<Cursor> = (filter: ControlRequest<'audit-search'>['filter'], from: Cursor | undefined) => Promise<Page<Cursor>>;
+type Pages<Cursor> = (
+  filter: ControlRequest<'audit-search'>['filter'],
+  from: Cursor | undefined,
+) => Promise<Page<Cursor>>;
 type Page<Cursor> = Omit<AuditPage, 'next'> & { readonly next: Cursor | null };
 
 function poolPages(client: Client): Pages<AuditPositions> {
   return (filter, from) => client.request({ verb: 'audit-search', filter, from });
 }
 
-function clusterPages(output: Output, client: Client, partition: number | undefined): Pages<NonNullable<ClusterAudit['next']>> {
+function clusterPages(
+  output: Output,
+  client: Client,
+  partition: number | undefined,
+): Pages<NonNullable<ClusterAudit['next']>> {
   return async (filter, from) => {
     const page = await client.request({ verb: 'audit-search-all', partition, filter, from });
     warnOfMissing(output, page.missing);
@@ -121,16 +148,40 @@ function clusterPages(output: Output, client: Client, partition: number | undefi
 
 /** The daemon tests the conditions that it knows, and the command the others. */
 async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, options: SearchOptions): Promise<void> {
-  const { sinceMs, untilMs = Infinity, user, accessKey, bucket, prefix, operation, denied, failed, admin, last = Infinity } = options;
-  const filter = { sinceMs: sinceMs && Math.max(0, Math.ceil(sinceMs)), user, accessKey, bucket, prefix, operation, denied, failed, admin };
+  const {
+    sinceMs,
+    untilMs = Infinity,
+    user,
+    accessKey,
+    bucket,
+    prefix,
+    operation,
+    denied,
+    failed,
+    admin,
+    last = Infinity,
+  } = options;
+  const filter = {
+    sinceMs: sinceMs && Math.max(0, Math.ceil(sinceMs)),
+    user,
+    accessKey,
+    bucket,
+    prefix,
+    operation,
+    denied,
+    failed,
+    admin,
+  };
   const found: FoundLine[] = [];
   let hasGaps = false;
   for (let from: Cursor | null | undefined; from !== null && found.length < last;) {
     const page: Page<Cursor> = await pages(filter, from);
     found.push(...page.items.filter((line) => Date.parse(line.time) < untilMs && matches(options, line)));
-    if (found.length > REMOTE_LINES_MAX) refuse('E2BIG', `more than ${REMOTE_LINES_MAX} lines match`, 'Narrow the search, or give --last.');
+    if (found.length > REMOTE_LINES_MAX) {
+      refuse('E2BIG', `more than ${REMOTE_LINES_MAX} lines match`, 'Narrow the search, or give --last.');
+    }
     from = page.next;
-hasGaps = hasGaps || page.has_gaps;
+    hasGaps = hasGaps || page.has_gaps;
     if (from !== null) output.progress('searching', { details: [plural(found.length, 'line')] });
   }
   const lines = found.slice(0, last).reverse();
@@ -146,7 +197,9 @@ function word(value: unknown): string {
 }
 
 function labelled(fields: Readonly<Record<string, unknown>>): string[] {
-  return Object.entries(fields).flatMap(([name, value]) => (value === undefined ? [] : [`${word(name)}=${word(value)}`]));
+  return Object.entries(fields).flatMap(([name, value]) =>
+    value === undefined ? [] : [`${word(name)}=${word(value)}`],
+  );
 }
 
 /** Returns the line as text, followed by one line for each key of a DeleteObjects. */
@@ -163,7 +216,15 @@ function describe(line: FoundLine & { readonly node?: unknown; readonly partitio
     ...(typeof bucket === 'string' ? [word(typeof key === 'string' ? `${bucket}/${key}` : bucket)] : []),
     ...labelled({ sudo_user: line.sudo_user, claimed_key: line.claimed_key, role, version, source }),
     ...labelled(fieldsOf(line.details)),
-    ...labelled({ status, error, reason, dropped, unauthenticated: line.unauthenticated, node: line.node, partition: line.partition }),
+    ...labelled({
+      status,
+      error,
+      reason,
+      dropped,
+      unauthenticated: line.unauthenticated,
+      node: line.node,
+      partition: line.partition,
+    }),
   ];
   return [
     columns.join(' '),

@@ -25,8 +25,13 @@ export function printDoctor(output: Output, pool: string, { points, open }: Doct
     output.line();
   }
   const dismissed = points.filter(({ state }) => state === 'dismissed').length;
-  if (open === 0) output.line(`No point is open${dismissed === 0 ? '' : `, and ${plural(dismissed, 'is', 'are')} dismissed`}.`);
-  else output.line(`${plural(open, 'point is', 'points are')} open. To accept one as it is: ostraka doctor ${pool} --dismiss POINT`);
+  if (open === 0) {
+    output.line(`No point is open${dismissed === 0 ? '' : `, and ${plural(dismissed, 'is', 'are')} dismissed`}.`);
+  } else {
+    output.line(
+      `${plural(open, 'point is', 'points are')} open. To accept one as it is: ostraka doctor ${pool} --dismiss POINT`,
+    );
+  }
 }
 
 export const doctor = remoteCommand('doctor', "show what could still lose a pool's files, and what to do about it", {
@@ -43,18 +48,26 @@ and not by a setting alone. The exit code is 7 while a point is open, unless an
 option has changed one.`,
   examples: ['photos', 'photos --dismiss off-site'],
 }).action(async ({ output, pool, partitions, open }, { dismiss = [], undismiss = [] }) => {
-  const changes = [...dismiss.map((id) => ({ id, dismissed: true })), ...undismiss.map((id) => ({ id, dismissed: false }))];
+  const changes = [
+    ...dismiss.map((id) => ({ id, dismissed: true })),
+    ...undismiss.map((id) => ({ id, dismissed: false })),
+  ];
   const report = await open(
     async (client) => {
       let answer = await client.request({ verb: 'doctor' }).catch((thrown: unknown) => {
-        if (isErrno(thrown, 'EPROTO')) refuse('ENOTSUP', 'the running daemon is of an earlier version', `Run "ostraka restart ${pool}".`);
+        if (isErrno(thrown, 'EPROTO')) {
+          refuse('ENOTSUP', 'the running daemon is of an earlier version', `Run "ostraka restart ${pool}".`);
+        }
         throw thrown;
       });
       const named = /\.(\d+)$/.exec(pool)?.[1] ?? (partitions === 'one' ? 0 : undefined);
       const partition = answer.points.find((point) => point.partition === Number(named))?.partition;
-      const own = (): Point[] => answer.points.filter((point) => partition === undefined || point.partition === partition);
+      const own = (): Point[] =>
+        answer.points.filter((point) => partition === undefined || point.partition === partition);
       const unknown = changes.find(({ id }) => !own().some((point) => point.id === id && point.state !== 'covered'));
-      if (unknown !== undefined) refuse('ENOENT', `the point "${unknown.id}" is not open`, `"ostraka doctor ${pool}" lists the points.`);
+      if (unknown !== undefined) {
+        refuse('ENOENT', `the point "${unknown.id}" is not open`, `"ostraka doctor ${pool}" lists the points.`);
+      }
       for (const change of changes) answer = await client.request({ verb: 'doctor-dismiss', ...change, partition });
       return doctorReport(own());
     },

@@ -1,4 +1,7 @@
-/** `ostraka events`: prints the event history of a pool. It reads the history's file, so it needs no daemon and outlives a restart. */
+/**
+ * `ostraka events`: prints the event history of a pool. It reads the history's file, so it needs no daemon and outlives
+ * a restart.
+ */
 import { stat } from 'node:fs/promises';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -37,10 +40,19 @@ damage and its repair, jobs, low space, an overdue scrub and changes of health.
 The pool need not be running. "ostraka alert" delivers events as they happen.`,
   examples: ['photos', 'photos --last 10 --follow'],
 }).action(async ({ context, folders, output, pool, remote }, { last = Infinity, follow = false, all, partition }) => {
-  if (all || partition !== undefined)
-    return withCluster(context, (client) => show(output, clusterEvents(output, client, partition), last, follow, CLUSTER_POLL_MS));
+  if (all || partition !== undefined) {
+    return withCluster(context, (client) =>
+      show(output, clusterEvents(output, client, partition), last, follow, CLUSTER_POLL_MS),
+    );
+  }
   await noteOwnPart(context);
-  await show(output, remote ? askedEvents(remote(pool)) : await storedEvents(folders, pool), last, follow, FOLLOW_POLL_MS);
+  await show(
+    output,
+    remote ? askedEvents(remote(pool)) : await storedEvents(folders, pool),
+    last,
+    follow,
+    FOLLOW_POLL_MS,
+  );
 });
 
 async function show(output: Output, next: NewEvents, last: number, follow: boolean, pollMs: number): Promise<void> {
@@ -71,7 +83,7 @@ async function storedEvents(folders: Folders, name: string): Promise<NewEvents> 
     // A history that has begun again has new ids.
     const after = known?.since === state.since ? lastEventId(known) : 0;
     version = current;
-known = state;
+    known = state;
     return state.events.filter(({ id }) => id > after);
   };
 }
@@ -89,7 +101,8 @@ function askedEvents(client: Client): NewEvents {
 /** A node that gives no answer is named once, and its events follow when it is back. */
 function clusterEvents(output: Output, client: Client, partition: number | undefined): NewEvents {
   let known: Omit<ClusterEvents, 'items'> = { next: {}, missing: [] };
-  const isNew = (one: Missing): boolean => !known.missing.some((each) => each.node === one.node && each.partition === one.partition);
+  const isNew = (one: Missing): boolean =>
+    !known.missing.some((each) => each.node === one.node && each.partition === one.partition);
   const next: NewEvents = async () => {
     const { items, ...rest } = await client.request({ verb: 'events-all', partition, after: known.next });
     warnOfMissing(output, rest.missing.filter(isNew));
@@ -102,7 +115,8 @@ function clusterEvents(output: Output, client: Client, partition: number | undef
 function print(output: Output, event: EventReport | (EventReport & Place)): void {
   const { red, yellow, green } = output.colours;
   const { time, severity, message, resolves } = event;
-  const [colour, word] = resolves !== null ? [green, 'resolved'] : [{ info: String, warning: yellow, critical: red }[severity], severity];
+  const [colour, word] =
+    resolves !== null ? [green, 'resolved'] : [{ info: String, warning: yellow, critical: red }[severity], severity];
   const place = 'node' in event ? `${placeText(event)}: ` : '';
   if (output.wantsJson) output.jsonLine(event);
   else output.line(`${formatTime(time)}  ${colour(word.padEnd(SEVERITY_COLUMNS))}  ${place}${message}`);

@@ -7,7 +7,13 @@ import { formatDuration, formatMicroseconds, parseDuration } from '../../../base
 import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { definedPools, definitionPath, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
-import { trafficReport, type Rate, type Rates, type TrafficReport, type TrafficSample } from '../../../admin/monitoring/api/traffic-report.js';
+import {
+  trafficReport,
+  type Rate,
+  type Rates,
+  type TrafficReport,
+  type TrafficSample,
+} from '../../../admin/monitoring/api/traffic-report.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { exitCodeOf } from '../../shared/exit-codes.js';
@@ -53,23 +59,31 @@ and background jobs, but not SQLite's I/O on the replicas of the index.
 
 With --json and an interval, each report is one line.`,
   examples: ['', 'photos 5', 'photos 1s 10 --json'],
-}).action(async ({ context }, { pool, interval, count }) => report(context, await scheduleOf(context, present(pool, interval, count))));
+}).action(async ({ context }, { pool, interval, count }) =>
+  report(context, await scheduleOf(context, present(pool, interval, count))),
+);
 
 /** The first word is the interval if it begins like a number and no pool has that name. */
 async function scheduleOf({ folders, remote }: Context, words: readonly string[]): Promise<Schedule> {
   const [first] = words;
   const isPool =
-    first !== undefined && (!/^\d/.test(first) || (!remote && isPoolName(first) && (await exists(definitionPath(folders, first)))));
+    first !== undefined &&
+    (!/^\d/.test(first) || (!remote && isPoolName(first) && (await exists(definitionPath(folders, first)))));
   const [interval, times, surplus] = isPool ? words.slice(1) : words;
   const pool = isPool ? first : undefined;
   if (interval === undefined) return { pool, intervalMs: 0, count: 1 };
   const intervalMs = parseDuration(interval);
   if (remote && surplus !== undefined) refuse('EINVAL', 'give at most a pool, an interval and a count');
-  if (!remote && (surplus !== undefined || (intervalMs === undefined && !isPool))) await readDefinition(folders, interval);
-  if (intervalMs === undefined || intervalMs < INTERVAL_MS_MIN || intervalMs > INTERVAL_MS_MAX)
+  if (!remote && (surplus !== undefined || (intervalMs === undefined && !isPool))) {
+    await readDefinition(folders, interval);
+  }
+  if (intervalMs === undefined || intervalMs < INTERVAL_MS_MIN || intervalMs > INTERVAL_MS_MAX) {
     refuse('EINVAL', `"${interval}" is not a valid interval`, 'Give a time from 100ms to 1d, such as 5 or 1min.');
+  }
   const count = times === undefined ? Infinity : parseCount(times);
-  if (count === undefined || count < 1) refuse('EINVAL', `"${times ?? ''}" is not a valid count`, 'Give a whole number, 1 or more.');
+  if (count === undefined || count < 1) {
+    refuse('EINVAL', `"${times ?? ''}" is not a valid count`, 'Give a whole number, 1 or more.');
+  }
   return { pool, intervalMs, count };
 }
 
@@ -77,13 +91,14 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
   const { output } = context;
   const previous = new Map<string, TrafficSample>();
   const warned = new Set<string>();
-  const names = pool !== undefined ? [pool] : context.remote && (await allPools(context, true)).map((each) => each.pool);
+  const names =
+    pool !== undefined ? [pool] : context.remote && (await allPools(context, true)).map((each) => each.pool);
   let dueMs = systemClock.monotonicMs();
   for (let done = 0; done < count && !output.readerGone; done++) {
     if (done > 0) await systemClock.sleep(Math.max(0, dueMs - systemClock.monotonicMs()));
     const reports: TrafficReport[] = [];
     let failed = false;
-    for (const name of names ?? (await definedPools(context.folders)))
+    for (const name of names ?? (await definedPools(context.folders))) {
       try {
         const now = await sample(context, name, pool !== undefined);
         if (now === undefined) continue;
@@ -96,10 +111,13 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
         if (pool !== undefined && !restarts) throw error;
         failed = true;
         if (!restarts) process.exitCode = exitCodeOf(error);
-        const why = restarts ? 'its daemon is starting or stopping.' : `${error.message}. ${error.hint ?? ''}`.trimEnd();
+        const why = restarts
+          ? 'its daemon is starting or stopping.'
+          : `${error.message}. ${error.hint ?? ''}`.trimEnd();
         if (!warned.has(name + error.code)) output.warning(`no report for pool "${name}": ${why}`);
         warned.add(name + error.code);
       }
+    }
     // The reports keep to their schedule, but a late one is not followed at once by the next.
     dueMs = Math.max(dueMs + intervalMs, systemClock.monotonicMs() + intervalMs / 2);
     const document = { time: systemClock.now().seconds, pools: reports };
@@ -135,7 +153,10 @@ function shortPath(path: string): string {
 
 function cells({ read, write, sync }: Rates): string[] {
   const latency = ({ mean_latency_us: us }: Rate): string => (us === null ? '-' : formatMicroseconds(us));
-  return [...[read, write].flatMap((rate) => [perSecond(rate), formatBytes(rate.bytes_per_second), latency(rate)]), perSecond(sync)];
+  return [
+    ...[read, write].flatMap((rate) => [perSecond(rate), formatBytes(rate.bytes_per_second), latency(rate)]),
+    perSecond(sync),
+  ];
 }
 
 function print(output: Output, reports: readonly TrafficReport[], first: boolean): void {
@@ -143,7 +164,10 @@ function print(output: Output, reports: readonly TrafficReport[], first: boolean
     if (!first || index > 0) output.line();
     const period = seconds < 10 ? `${seconds.toFixed(1)} s` : formatDuration(seconds);
     output.line(`${pool}: ${sinceStart ? `the ${period} since its daemon started` : `the last ${period}`}`);
-    const rows = disks.map((disk) => [`${disk.number} ${disk.present ? shortPath(disk.path) : '(offline)'}`, ...cells(disk)]);
+    const rows = disks.map((disk) => [
+      `${disk.number} ${disk.present ? shortPath(disk.path) : '(offline)'}`,
+      ...cells(disk),
+    ]);
     const head = ['DISK', 'R/S', 'READ/S', 'R-LAT', 'W/S', 'WRITE/S', 'W-LAT', 'S/S'];
     output.table(head, frontEnd === null ? rows : [['mount', ...cells(frontEnd)], ...rows], [1, 2, 3, 4, 5, 6, 7]);
   }

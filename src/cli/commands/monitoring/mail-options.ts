@@ -10,7 +10,10 @@ export const MAIL = {
   '--mail <ADDRESS>': "send mail, through the system's sendmail unless --smtp is given",
   '--smtp <SERVER>': 'the mail server, as [USER@]HOST[:PORT]; the default port is 587',
   '--smtp-password-file <FILE>': "read the user's password from this file instead of asking",
-  '--smtp-security <MODE>': { about: 'by default tls on port 465, none on this machine, and otherwise starttls', choices: SMTP_SECURITIES },
+  '--smtp-security <MODE>': {
+    about: 'by default tls on port 465, none on this machine, and otherwise starttls',
+    choices: SMTP_SECURITIES,
+  },
   '--mail-from <ADDRESS>': 'the sender, with --smtp; by default the user, or else the recipient',
 } as const;
 
@@ -19,8 +22,11 @@ const TLS_PORT = 465;
 
 /** No message quotes the text, which may hold a password. @throws OperatingError EINVAL */
 export function parseSmtpServer(text: string, security?: SmtpServer['security']): SmtpServer {
-  const [, scheme, user, host, port] = /^(?:(smtps?):\/\/)?(?:(.+)@)?(\[.+\]|[^:@/]+)(?::(\d{1,5}))?\/?$/i.exec(text.trim()) ?? [];
-  if (user?.includes(':') === true) refuse('EINVAL', 'other users could see a password in --smtp', 'Give it with --smtp-password-file.');
+  const [, scheme, user, host, port] =
+    /^(?:(smtps?):\/\/)?(?:(.+)@)?(\[.+\]|[^:@/]+)(?::(\d{1,5}))?\/?$/i.exec(text.trim()) ?? [];
+  if (user?.includes(':') === true) {
+    refuse('EINVAL', 'other users could see a password in --smtp', 'Give it with --smtp-password-file.');
+  }
   const isTls = security === 'tls' || scheme?.toLowerCase() === 'smtps';
   let address: Pick<SmtpServer, 'host' | 'port'> | undefined;
   try {
@@ -28,7 +34,9 @@ export function parseSmtpServer(text: string, security?: SmtpServer['security'])
   } catch (thrown) {
     if (!isErrno(thrown, 'EINVAL')) throw thrown;
   }
-  if (address === undefined || address.port === 0) refuse('EINVAL', 'the value of --smtp is not valid', 'Give [USER@]HOST[:PORT].');
+  if (address === undefined || address.port === 0) {
+    refuse('EINVAL', 'the value of --smtp is not valid', 'Give [USER@]HOST[:PORT].');
+  }
   const usual = isTls || address.port === TLS_PORT ? 'tls' : isOwnMachine(address.host) ? 'none' : 'starttls';
   return { ...address, security: security ?? usual, user: scheme === undefined ? user : user?.replaceAll('%40', '@') };
 }
@@ -36,8 +44,14 @@ export function parseSmtpServer(text: string, security?: SmtpServer['security'])
 /** @throws OperatingError EINVAL */
 export async function smtpOf(context: KeyContext, given: Given<typeof MAIL>): Promise<SmtpServer | undefined> {
   const { smtp, smtpPasswordFile: file, smtpSecurity, mailFrom: from } = given;
-  if (smtp === undefined) return (file ?? smtpSecurity ?? from) === undefined ? undefined : refuse('EINVAL', 'this option needs --smtp');
+  if (smtp === undefined) {
+    return (file ?? smtpSecurity ?? from) === undefined ? undefined : refuse('EINVAL', 'this option needs --smtp');
+  }
   const server = parseSmtpServer(smtp, smtpSecurity);
   const hasAccount = (server.user ?? file) !== undefined;
-  return { ...server, from, password: hasAccount ? await readPassword(context, file, '--smtp-password-file', 'once') : undefined };
+  return {
+    ...server,
+    from,
+    password: hasAccount ? await readPassword(context, file, '--smtp-password-file', 'once') : undefined,
+  };
 }

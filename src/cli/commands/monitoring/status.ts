@@ -19,7 +19,15 @@ import { remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord, allPools, statusOf } from '../../shared/health.js';
 import type { Output, Labelled } from '../../shared/output.js';
-import { uploadsText, classFields, printClassTable, printCopies, diskCells, scheduleText, countText } from '../reports.js';
+import {
+  uploadsText,
+  classFields,
+  printClassTable,
+  printCopies,
+  diskCells,
+  scheduleText,
+  countText,
+} from '../reports.js';
 import { formatSize, formatLevel, present, formatSince } from '../../shared/values.js';
 import { describeJob, lastRunText } from '../../shared/watch-job.js';
 import { ALL_PARTITIONS, withCluster } from '../whole-cluster.js';
@@ -54,10 +62,14 @@ It is 7 for any other health, and if no pool is known.`,
   }
   // With --check, a cluster or another machine that gives no answer counts as unhealthy.
   const mayBeDown =
-    check && pool !== undefined && !remote ? (await readDefinition(folders, pool)).cluster !== undefined : check && remote !== undefined;
+    check && pool !== undefined && !remote
+      ? (await readDefinition(folders, pool)).cluster !== undefined
+      : check && remote !== undefined;
   const fetched = pool === undefined ? allPools(context, true) : statusOf(context, pool).then((report) => [report]);
   const reports = await fetched.catch(failsCheck(mayBeDown));
-  if (check && !(reports.length > 0 && reports.every(({ health }) => health === 'good'))) process.exitCode ??= exitCodes.found.code;
+  if (check && !(reports.length > 0 && reports.every(({ health }) => health === 'good'))) {
+    process.exitCode ??= exitCodes.found.code;
+  }
   output.result(pool === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
   if (output.wantsJson) return;
   if (reports.length === 0) output.paragraph(`No pools are defined. ${NO_POOLS}`);
@@ -81,9 +93,11 @@ const clusterStatus = (session: Session): Promise<ClusterStatus> =>
   withCluster(session, (client) => client.request({ verb: 'status-all' }));
 
 function printCluster(output: Output, whole: ClusterStatus): void {
-  const rows = whole.partitions.map(({ pool, leader, health, used_bytes: used, objects, snapshots, disks_may_fail: survives }) => {
-    return [pool, leader, formatSize(used), objects, snapshots, healthWord(output, health), survives];
-  });
+  const rows = whole.partitions.map(
+    ({ pool, leader, health, used_bytes: used, objects, snapshots, disks_may_fail: survives }) => {
+      return [pool, leader, formatSize(used), objects, snapshots, healthWord(output, health), survives];
+    },
+  );
   output.table(['PARTITION', 'LEADER', 'USED', 'OBJECTS', 'SNAPSHOTS', 'HEALTH', 'SURVIVES'], rows, [2, 3, 4, 6]);
   output.line();
   const saved = whole.partitions.reduce((sum, each) => sum + (each.dedup_saved_bytes ?? 0), 0);
@@ -92,29 +106,42 @@ function printCluster(output: Output, whole: ClusterStatus): void {
   output.line(`Health of all partitions and nodes: ${healthWord(output, whole.health)}.`);
 }
 
-export const list = remoteCommand('list', 'show the pools known on this machine, mounted or not', { takes: {}, examples: [''] }).action(
-  async ({ context, folders, output }) => {
-    const pools = (await allPools(context, false)).map(({ pool, state, work, code, disks, mountpoint, s3, health }) => {
-      const data = disks.filter(({ role }) => role === 'data');
-      return { pool, state, work, code, disks: data.length, mountpoint, endpoint: s3?.endpoint ?? null, health };
-    });
-    const rows = pools.map((each) => [each.pool, workText(each), each.code, each.disks, each.mountpoint, healthWord(output, each.health)]);
-    output.result(pools);
-    if (pools.length === 0) output.paragraph(`No pools are defined in ${folders.config}. ${NO_POOLS}`);
-    else output.table(['POOL', 'STATE', 'CODE', 'DISKS', 'MOUNTED AT', 'HEALTH'], rows, [3]);
-  },
-);
+export const list = remoteCommand('list', 'show the pools known on this machine, mounted or not', {
+  takes: {},
+  examples: [''],
+}).action(async ({ context, folders, output }) => {
+  const pools = (await allPools(context, false)).map(({ pool, state, work, code, disks, mountpoint, s3, health }) => {
+    const data = disks.filter(({ role }) => role === 'data');
+    return { pool, state, work, code, disks: data.length, mountpoint, endpoint: s3?.endpoint ?? null, health };
+  });
+  const rows = pools.map((each) => [
+    each.pool,
+    workText(each),
+    each.code,
+    each.disks,
+    each.mountpoint,
+    healthWord(output, each.health),
+  ]);
+  output.result(pools);
+  if (pools.length === 0) output.paragraph(`No pools are defined in ${folders.config}. ${NO_POOLS}`);
+  else output.table(['POOL', 'STATE', 'CODE', 'DISKS', 'MOUNTED AT', 'HEALTH'], rows, [3]);
+});
 
 const NO_POOLS = 'Create one with "ostraka init", or add an existing one with "ostraka import".';
 
-const workText = ({ state, work }: Pick<StatusReport, 'state' | 'work'>): string => (work === null ? state : `${state} (${work} running)`);
+const workText = ({ state, work }: Pick<StatusReport, 'state' | 'work'>): string =>
+  work === null ? state : `${state} (${work} running)`;
 
 function stateText(report: StatusReport): string {
   const { state, mountpoint } = report;
   if (state === 'mounted') return `mounted at ${mountpoint ?? '?'}`;
   if (state === 'served') return 'served without a mount';
-  if (state === 'read-only') return mountpoint === null ? 'read-only, served without a mount' : `read-only, mounted at ${mountpoint}`;
-  if (state === 'dead') return `its daemon died; the mount at ${mountpoint ?? '?'} is cleaned up by the next "ostraka mount"`;
+  if (state === 'read-only') {
+    return mountpoint === null ? 'read-only, served without a mount' : `read-only, mounted at ${mountpoint}`;
+  }
+  if (state === 'dead') {
+    return `its daemon died; the mount at ${mountpoint ?? '?'} is cleaned up by the next "ostraka mount"`;
+  }
   return workText(report);
 }
 
@@ -125,13 +152,15 @@ function print(output: Output, report: StatusReport): void {
     pool: colours.bold(report.pool),
     state: stateText(report),
     health: report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health),
-    cluster: cluster && `${cluster.name}, partition ${cluster.partition} of ${cluster.partitions}, led by ${cluster.leader ?? 'no node'}`,
+    cluster:
+      cluster &&
+      `${cluster.name}, partition ${cluster.partition} of ${cluster.partitions}, led by ${cluster.leader ?? 'no node'}`,
     code: report.code,
     encrypted: report.encrypted && 'yes',
     ...(s3 && s3Fields(s3)),
     console: web && (web.url ?? `enabled for ${web.listen}, not running${web.error === null ? '' : `: ${web.error}`}`),
   });
-  if (log !== null)
+  if (log !== null) {
     output.fields({
       space: `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
       usage: report.space && spaceUseText(report.space),
@@ -147,6 +176,7 @@ function print(output: Output, report: StatusReport): void {
       log: `position ${log.position}, durable to ${log.durable_position}, epoch ${log.epoch}`,
       daemon: `process ${report.daemon_pid ?? '?'}`,
     });
+  }
   printCopies(output, report);
   printJobs(output, report.jobs);
   for (const message of messages) output.field('', colours.yellow(message));
@@ -156,7 +186,9 @@ function print(output: Output, report: StatusReport): void {
     output.line();
   }
   printDisks(output, report);
-  const unreported = report.disks.filter(({ reason }) => reason !== null && !messages.some((message) => message.includes(reason)));
+  const unreported = report.disks.filter(
+    ({ reason }) => reason !== null && !messages.some((message) => message.includes(reason)),
+  );
   const footer = [
     ...unreported.map(({ path, reason }) => `${path}: ${reason ?? ''}`),
     ...report.warnings.map((warning) => `${colours.yellow('warning:')} ${warning}`),
@@ -173,9 +205,31 @@ function printDisks(output: Output, { disks, voters, log }: StatusReport): void 
     const vote = voter === 'unknown' ? 'yes' : voter && output.colours[voter === 'online' ? 'green' : 'red'](voter);
     const used = hasSpace && disk.role === 'data' && log !== null ? disk.used_bytes : null;
     const sizes = [used, disk.shard_bytes, hasSpace ? disk.free_bytes : null].map(formatSize);
-    return [disk.number, path, state, ...sizes, formatLevel(disk.level), errors, vote, disk.zone, ...(hasGroups ? [disk.group] : [])];
+    return [
+      disk.number,
+      path,
+      state,
+      ...sizes,
+      formatLevel(disk.level),
+      errors,
+      vote,
+      disk.zone,
+      ...(hasGroups ? [disk.group] : []),
+    ];
   });
-  const head = present('#', 'DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE', hasGroups && 'GROUP');
+  const head = present(
+    '#',
+    'DISK',
+    'STATE',
+    'USED',
+    'SHARDS',
+    'FREE',
+    'LEVEL',
+    'ERRORS',
+    'VOTER',
+    'ZONE',
+    hasGroups && 'GROUP',
+  );
   output.table(head, rows, [0, 3, 4, 5, 6, 7]);
 }
 
@@ -188,14 +242,27 @@ function workersText({ wanted, pids, replaced }: NonNullable<S3Report['workers']
 }
 
 /** Limits that have their defaults are left out. */
-export function s3Fields({ endpoint, listen, compat, limits, trusted_proxies: proxies, load, website, workers }: S3Report): Labelled {
+export function s3Fields({
+  endpoint,
+  listen,
+  compat,
+  limits,
+  trusted_proxies: proxies,
+  load,
+  website,
+  workers,
+}: S3Report): Labelled {
   const defaults = resolveLimits();
   return {
     s3: endpoint ?? `enabled for ${listen}, not running`,
     websites:
-      website && (website.sites ?? `enabled for ${website.listen}, not running${website.error === null ? '' : `: ${website.error}`}`),
+      website &&
+      (website.sites ??
+        `enabled for ${website.listen}, not running${website.error === null ? '' : `: ${website.error}`}`),
     's3 compat': compat,
-    's3 limits': countsText(LIMIT_NAMES.filter((name) => limits[name] !== defaults[name]).map((name) => [name, limits[name]])),
+    's3 limits': countsText(
+      LIMIT_NAMES.filter((name) => limits[name] !== defaults[name]).map((name) => [name, limits[name]]),
+    ),
     's3 proxies': proxies.length > 0 && proxies.join(', '),
     's3 load': load && `${plural(load.connections, 'connection')}, ${plural(load.requests, 'request')} in flight`,
     's3 workers': workers && workersText(workers),
@@ -215,7 +282,9 @@ function dedupText({ dedup, jobs }: StatusReport): string | undefined {
   const { enabled = false, saved_bytes: saved = null, counted_at: countedAt = null } = dedup ?? {};
   const job = jobs.find(({ kind }) => kind === 'dedup');
   const parts = present(
-    saved !== null && countedAt !== null && `shared data saves ${formatBytes(saved)}, counted ${formatSince(countedAt)}`,
+    saved !== null &&
+      countedAt !== null &&
+      `shared data saves ${formatBytes(saved)}, counted ${formatSince(countedAt)}`,
     job !== undefined && isActive(job) && `current run: ${describeJob(jobOf(job))}`,
     job?.state === 'failed' && `the last run failed: ${job.message ?? ''}`,
   );
@@ -238,13 +307,22 @@ function snapshotFields({ snapshots }: StatusReport): Labelled {
 
 function endangeredText({ colours }: Output, { endangered_blobs: blobs, problems }: StatusReport): string {
   if (blobs > 0) return colours.red(`${plural(blobs, 'blob lacks', 'blobs lack')} shards`);
-  return problems.some(({ code }) => code === 'disks-missing') ? colours.red('every blob with a shard on an unavailable disk') : 'nothing';
+  return problems.some(({ code }) => code === 'disks-missing')
+    ? colours.red('every blob with a shard on an unavailable disk')
+    : 'nothing';
 }
 
 function lastCountText(report: StatusReport): string {
   const count = report.last_count;
   if (count === null) return 'not yet ("ostraka heal" counts all blobs)';
-  const { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt } = count;
+  const {
+    whole,
+    blobs,
+    endangered_blobs: endangeredBlobs,
+    out_blobs: outBlobs,
+    damaged_rows: damagedRows,
+    counted_at: countedAt,
+  } = count;
   // An old count must not contradict what is known now.
   if (whole && report.health !== 'good') return `${plural(blobs, 'blob')}, ${formatSince(countedAt)}`;
   return countText({ whole, blobs, endangeredBlobs, outBlobs, damagedRows, countedAt });
@@ -261,17 +339,31 @@ function printJobs(output: Output, jobs: readonly JobReport[]): void {
 
 const BARS = ' ▁▂▃▄▅▆▇█';
 
-/** Draws a histogram in one line, with a character for each power of two from 1 µs. A non-empty bucket is always visible. */
+/**
+ * Draws a histogram in one line, with a character for each power of two from 1 µs. A non-empty bucket is always
+ * visible.
+ */
 export function histogramText(histogram: readonly number[]): string {
   const most = Math.max(...histogram, 1);
-  return histogram.map((count) => BARS[count === 0 ? 0 : Math.max(1, Math.round((count / most) * (BARS.length - 1)))]).join('');
+  return histogram
+    .map((count) => BARS[count === 0 ? 0 : Math.max(1, Math.round((count / most) * (BARS.length - 1)))])
+    .join('');
 }
 
 /** Prints what `--verbose` adds: the FUSE connection, and the count and latency of each operation. */
 function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): void {
   output.line();
   if (frontEnd === null) return output.line('Not mounted: no requests are served.');
-  const { binding, protocol, flags, flags_left: unused, requests, under_way: underWay, failures, loop_stalls: stalls } = frontEnd;
+  const {
+    binding,
+    protocol,
+    flags,
+    flags_left: unused,
+    requests,
+    under_way: underWay,
+    failures,
+    loop_stalls: stalls,
+  } = frontEnd;
   const refused = frontEnd.refused_replies + frontEnd.refused_notifications;
   const others = `${plural(frontEnd.interrupts, 'interrupt')}; ${plural(frontEnd.open_files, 'open file')}`;
   output.fields({
@@ -284,9 +376,15 @@ function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): void {
     refused: refused > 0 && output.colours.red(`${plural(refused, 'message')} to the kernel, which is a bug`),
   });
   output.line();
-  const rows = [...frontEnd.operations, { ...frontEnd.loop_delay, operation: 'event loop delay', failures: null }].map((each) => {
-    const durations = [each.p50_us, each.p99_us, each.max_us].map(formatMicroseconds);
-    return [each.operation, each.count, each.failures, ...durations, histogramText(each.histogram)];
-  });
-  output.table(['OPERATION', 'COUNT', 'FAILED', 'P50', 'P99', 'LONGEST', 'HISTOGRAM (1, 2, 4 … µs)'], rows, [1, 2, 3, 4, 5]);
+  const rows = [...frontEnd.operations, { ...frontEnd.loop_delay, operation: 'event loop delay', failures: null }].map(
+    (each) => {
+      const durations = [each.p50_us, each.p99_us, each.max_us].map(formatMicroseconds);
+      return [each.operation, each.count, each.failures, ...durations, histogramText(each.histogram)];
+    },
+  );
+  output.table(
+    ['OPERATION', 'COUNT', 'FAILED', 'P50', 'P99', 'LONGEST', 'HISTOGRAM (1, 2, 4 … µs)'],
+    rows,
+    [1, 2, 3, 4, 5],
+  );
 }

@@ -5,7 +5,10 @@ import { formatTime } from '../../shared/values.js';
 
 export const tasks = remoteCommand('tasks', 'list the background tasks of a pool', {
   span: 'each',
-  takes: { ...POOL, '--trust-clock': 'accept the date that the clock shows, so that objects expire and locks end by it' },
+  takes: {
+    ...POOL,
+    '--trust-clock': 'accept the date that the clock shows, so that objects expire and locks end by it',
+  },
   help: `
 A task is idle, running, failing, held or stopped. A failing task is retried.
 A task is held while the pool is read-only, a recovery is undecided, or the
@@ -22,6 +25,7 @@ date is in doubt. "ostraka status" judges the health.`,
     state,
     at === null ? '-' : formatTime(at),
   ]);
-  for (const reason of new Set(items.flatMap((task) => task.reason ?? [])))
+  for (const reason of new Set(items.flatMap((task) => task.reason ?? []))) {
     output.paragraph(`${items.flatMap((task) => (task.reason === reason ? task.name : [])).join(', ')}: ${reason}`);
+  }
 });

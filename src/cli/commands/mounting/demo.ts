@@ -1,4 +1,7 @@
-/** `ostraka demo`, which `npm start` runs: mounts a pool of six directories in the user's data directory and serves S3, until Ctrl-C. */
+/**
+ * `ostraka demo`, which `npm start` runs: mounts a pool of six directories in the user's data directory and serves S3,
+ * until Ctrl-C.
+ */
 import { lstat, mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -14,7 +17,12 @@ import { isErrno, crashOnBug, OperatingError, asOperatingError, ignoreFailure } 
 import { shellWord } from '../../../base/printable.js';
 import type { ConsoleSettings } from '../../../pool/config/console-settings.js';
 import { ownUid, type Folders, poolPaths } from '../../../pool/config/folders.js';
-import { readDefinition, storeS3Settings, storeConsoleSettings, findDefinition } from '../../../pool/config/pool-definition.js';
+import {
+  readDefinition,
+  storeS3Settings,
+  storeConsoleSettings,
+  findDefinition,
+} from '../../../pool/config/pool-definition.js';
 import { DEFAULT_REGION, type S3Settings, parseListen } from '../../../pool/config/s3-settings.js';
 import type { S3Report } from '../../../admin/monitoring/api/server-report.js';
 import { createPool } from '../../../pool/offline/create-pool.js';
@@ -29,7 +37,11 @@ const DEMO = 'demo';
 const DISKS = 6;
 
 const consoleSettings = (port: number): ConsoleSettings => ({ host: '127.0.0.1', port });
-const s3Settings = (port: number): S3Settings => ({ ...consoleSettings(port), region: DEFAULT_REGION, signatureV2: false });
+const s3Settings = (port: number): S3Settings => ({
+  ...consoleSettings(port),
+  region: DEFAULT_REGION,
+  signatureV2: false,
+});
 
 export const demo = command('demo', 'mount a demo pool of six directories until Ctrl-C; the first run creates it', {
   takes: {
@@ -40,12 +52,13 @@ export const demo = command('demo', 'mount a demo pool of six directories until 
   examples: ['/tmp/ostraka'],
 }).action(async ({ context, folders, output }, given) => {
   const port = parseListen(given.port).port;
-const consolePort = parseListen(given.consolePort).port;
+  const consolePort = parseListen(given.consolePort).port;
   const disks = await preparePool(context);
   await forgetPorts(folders, port, consolePort);
   const mountpoint = given.mountpoint === undefined ? join(homedir(), 'ostraka') : resolve(given.mountpoint);
   await mkdir(mountpoint, { recursive: true }).catch((error: NodeJS.ErrnoException) => {
-    // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in the way.
+    // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in
+    // the way.
     if (error.code !== 'ENOTCONN' && error.code !== 'EEXIST') throw error;
   });
   const launched = await mountPool(context, DEMO, mountpoint, [], 'foreground with log file');
@@ -59,8 +72,12 @@ const consolePort = parseListen(given.consolePort).port;
   const [drive, disk, away] = [mountpoint, disks[1] ?? '', `${disks[1] ?? ''}.gone`].map(shellWord);
   const suggest = (...commands: string[]): void => output.lines(commands.map((text) => `    ${cyan(text)}`));
   output.line();
-  output.paragraph(bold(`Pool "${DEMO}" is mounted at ${mountpoint}, with code 4+2 over six directories in ${parent(disks)}.`));
-  output.paragraph('This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.');
+  output.paragraph(
+    bold(`Pool "${DEMO}" is mounted at ${mountpoint}, with code 4+2 over six directories in ${parent(disks)}.`),
+  );
+  output.paragraph(
+    'This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.',
+  );
   output.line();
   if (link !== undefined) {
     output.line(`Open the console with this link. It works once; "${ostraka} console login ${DEMO}" prints another.`);
@@ -74,7 +91,9 @@ const consolePort = parseListen(given.consolePort).port;
   if (typeof s3?.server?.endpoint === 'string') {
     const { server, key, bucket } = s3;
     output.line(`  Or store a file through S3, and find it in the mount:`);
-    suggest(`export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${server.region}`);
+    suggest(
+      `export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${server.region}`,
+    );
     suggest(`aws s3 cp /etc/os-release s3://${bucket.bucket}/ --endpoint-url ${server.endpoint}`);
     suggest(`cat ${shellWord(join(mountpoint, bucket.path ?? '', 'os-release'))}`);
   }
@@ -89,15 +108,26 @@ const consolePort = parseListen(given.consolePort).port;
 async function forgetPorts(folders: Folders, s3Port: number, consolePort: number): Promise<void> {
   const definition = await readDefinition(folders, DEMO);
   await refuseMountedPool(folders, definition);
-  if ([s3Port, 0].some((each) => isDeepStrictEqual(definition.s3, s3Settings(each)))) await storeS3Settings(folders, DEMO, undefined);
-  if ([consolePort, 0].some((each) => isDeepStrictEqual(definition.console, consoleSettings(each))))
+  if ([s3Port, 0].some((each) => isDeepStrictEqual(definition.s3, s3Settings(each)))) {
+    await storeS3Settings(folders, DEMO, undefined);
+  }
+  if ([consolePort, 0].some((each) => isDeepStrictEqual(definition.console, consoleSettings(each)))) {
     await storeConsoleSettings(folders, DEMO, undefined);
+  }
 }
 
 /** The mount is still of use if this fails, as it does on a read-only pool. */
-async function prepare<T>({ folders, output }: Context, what: string, start: (client: Client) => Promise<T>): Promise<T | undefined> {
-  const warn = (error: unknown): undefined => void output.warning(`${what} could not be set up: ${asOperatingError(error).message}`);
-  return closing(await ControlClient.connect(poolPaths(folders, DEMO).socket), (client) => client && start(client).catch(warn));
+async function prepare<T>(
+  { folders, output }: Context,
+  what: string,
+  start: (client: Client) => Promise<T>,
+): Promise<T | undefined> {
+  const warn = (error: unknown): undefined =>
+    void output.warning(`${what} could not be set up: ${asOperatingError(error).message}`);
+  return closing(
+    await ControlClient.connect(poolPaths(folders, DEMO).socket),
+    (client) => client && start(client).catch(warn),
+  );
 }
 
 /** Starts a server on `port` or, if that is taken, on a port that the kernel chooses. */
@@ -109,21 +139,33 @@ function onFreePort<T>(port: number, enable: (port: number) => Promise<T>): Prom
 }
 
 /** Sets up a server on the loopback address, a bucket, and a new key. */
-async function startS3(client: Client, port: number): Promise<{ server: S3Report | null; key: NewKeyReport; bucket: BucketReport }> {
+async function startS3(
+  client: Client,
+  port: number,
+): Promise<{ server: S3Report | null; key: NewKeyReport; bucket: BucketReport }> {
   const server =
-    (await requestStatus(client)).s3 ?? (await onFreePort(port, (at) => client.request({ verb: 's3', settings: s3Settings(at) })));
+    (await requestStatus(client)).s3 ??
+    (await onFreePort(port, (at) => client.request({ verb: 's3', settings: s3Settings(at) })));
   // The secret of an earlier key cannot be shown again.
-  for (const { user, access_key: id } of await allPages(client, 'key-list'))
+  for (const { user, access_key: id } of await allPages(client, 'key-list')) {
     if (user === DEMO) await client.request({ verb: 'key-delete', id });
-  const key = await client.request({ verb: 'key-create', user: DEMO, admin: true, uid: ownUid(), gid: process.getegid?.() });
+  }
+  const key = await client.request({
+    verb: 'key-create',
+    user: DEMO,
+    admin: true,
+    uid: ownUid(),
+    gid: process.getegid?.(),
+  });
   const found = (await allPages(client, 'bucket-list')).find((each) => each.bucket === DEMO);
   return { server, key, bucket: found ?? (await client.request({ verb: 'bucket-create', name: DEMO, owner: DEMO })) };
 }
 
 /** Returns a sign-in link. */
 async function startConsole(client: Client, port: number): Promise<string> {
-  if ((await requestStatus(client)).console === null)
+  if ((await requestStatus(client)).console === null) {
     await onFreePort(port, (at) => client.request({ verb: 'console', settings: consoleSettings(at) }));
+  }
   return (await client.request({ verb: 'console-login' })).url;
 }
 
@@ -145,7 +187,9 @@ async function preparePool({ folders, output }: Context): Promise<string[]> {
     output.line(`The demo pool was found in ${parent(disks)}.`);
     return disks;
   }
-  for (const disk of disks) if (!there.includes(disk)) await mkdir(disk, { recursive: true });
+  for (const disk of disks) {
+    if (!there.includes(disk)) await mkdir(disk, { recursive: true });
+  }
   await createPool({ folders, name: DEMO, disks, code: { k: 4, m: 2 }, witnesses: [], zones: [] });
   output.line(`Created pool "${DEMO}" with six directories in ${parent(disks)}.`);
   return disks;
@@ -153,14 +197,16 @@ async function preparePool({ folders, output }: Context): Promise<string[]> {
 
 async function existing(paths: readonly string[]): Promise<string[]> {
   const found: string[] = [];
-  for (const path of paths)
+  for (const path of paths) {
     try {
       await lstat(path);
       found.push(path);
     } catch (error) {
       crashOnBug(error);
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') {
         throw new OperatingError('EIO', `cannot examine ${path}`, { path, cause: error });
+      }
     }
+  }
   return found;
 }

@@ -1,6 +1,7 @@
 /**
- * `ostraka install-helper`: writes the programs that mount(8) and umount(8) run for the file system type "ostraka", which the kernel shows
- * as "fuse.ostraka". They are short shell scripts that call the hidden verbs of `mount-helper.ts`.
+ * `ostraka install-helper`: writes the programs that mount(8) and umount(8) run for the file system type "ostraka",
+ * which the kernel shows as "fuse.ostraka". They are short shell scripts that call the hidden verbs of
+ * `mount-helper.ts`.
  */
 import { readFile, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -35,11 +36,12 @@ export async function installHelpers(folder: string): Promise<string[]> {
     const path = join(folder, name);
     const owner = await ownerOf(path);
     if (owner === 'package') continue;
-    if (owner === 'other')
+    if (owner === 'other') {
       throw new OperatingError('EEXIST', 'this file was not written by Ostraka', {
         path,
         hint: 'Remove it, or choose another directory with --dir.',
       });
+    }
     const what = verb === 'mount-helper' ? 'mount(8) and fstab(5)' : 'umount(8)';
     const text = `#!/bin/sh\n${MARK}: the helper for ${what}. "ostraka install-helper --remove" removes it.\nexec ${ownCommand().map(shellWord).join(' ')} ${verb} "$@"\n`;
     await replaceFile(path, text, 0o755);
@@ -74,7 +76,10 @@ export const installHelper = command(
   'install-helper',
   'install the helpers that mount(8), umount(8) and /etc/fstab need ("ostraka systemd install" does this too)',
   {
-    takes: { '--dir <DIR>': { about: 'the directory for the helpers', default: HELPER_FOLDER }, '--remove': 'remove the helpers' },
+    takes: {
+      '--dir <DIR>': { about: 'the directory for the helpers', default: HELPER_FOLDER },
+      '--remove': 'remove the helpers',
+    },
     help: `
 Example:
   ostraka install-helper
@@ -83,8 +88,9 @@ Example:
   },
 ).action(async ({ output }, { dir, remove }) => {
   const folder = resolve(dir);
-  if ((await ownerOf(join(folder, 'mount.ostraka'))) === 'package')
+  if ((await ownerOf(join(folder, 'mount.ostraka'))) === 'package') {
     output.note(`The helpers in ${folder} belong to the Debian package, and stay as they are.`);
+  }
   const [removed, written] = remove ? [await removeHelpers(folder), []] : [[], await installHelpers(folder)];
   output.lines([...removed.map((path) => `removed ${path}`), ...written.map((path) => `wrote ${path}`)]);
   output.result({ written, removed });

@@ -4,11 +4,12 @@
  *   mount.ostraka NAME DIR [-fnsv] [-o OPTIONS] [-t TYPE] [-N NAMESPACE]
  *   umount.ostraka DIR [-flnrv] [-t TYPE] [-N NAMESPACE]
  *
- * Mounting returns when the mount is usable, and unmounting when everything is durable. Both exit with 32 on failure, as mount(8) does.
+ * Mounting returns when the mount is usable, and unmounting when everything is durable. Both exit with 32 on failure,
+ * as mount(8) does.
  *
- * umount(8) calls the helper only when it consults the mount table: when systemd stops a mount unit (`umount -c`), and for fstab lines with
- * user-space options (`x-…`, `_netdev`). Otherwise it gets the type "fuse" from statfs(2) and unmounts by itself. The daemon notices that,
- * makes everything durable and exits.
+ * umount(8) calls the helper only when it consults the mount table: when systemd stops a mount unit (`umount -c`), and
+ * for fstab lines with user-space options (`x-…`, `_netdev`). Otherwise it gets the type "fuse" from statfs(2) and
+ * unmounts by itself. The daemon notices that, makes everything durable and exits.
  *
  * `mount -o remount` changes only the kernel's flags. A pool that was mounted read-only stays so until it is unmounted.
  */
@@ -33,7 +34,8 @@ import { fstabLines } from '../../../pool/config/fstab.js';
 /** mount(8): "mount failure". */
 const EXIT_MOUNT_FAILED = 32;
 /** Options that only concern mount(8), such as which users may mount. It passes the options that they imply. */
-const MOUNT_ONLY_OPTION = /^(user|users|nouser|owner|group|nogroup|noowner|(user|uhelper|helper|comment|loop|offset)=.*|[xX]-.*)$/;
+const MOUNT_ONLY_OPTION =
+  /^(user|users|nouser|owner|group|nogroup|noowner|(user|uhelper|helper|comment|loop|offset)=.*|[xX]-.*)$/;
 /** The options that the kernel can change on an existing mount. */
 const REMOUNTABLE = /^(ro|rw|(no)?(exec|atime|suid|dev))$/;
 
@@ -53,21 +55,37 @@ async function poolOf({ folders }: Context, source: string): Promise<string> {
   return source.includes('/') && (await definedPools(folders)).includes(last) ? last : source;
 }
 
-/** Changes the kernel's mount flags. mount(8) also passes all other options, from fstab or the current mount, and these are ignored. */
-async function remount({ folders, output }: Context, pool: string, directory: string, names: readonly string[]): Promise<void> {
+/**
+ * Changes the kernel's mount flags. mount(8) also passes all other options, from fstab or the current mount, and these
+ * are ignored.
+ */
+async function remount(
+  { folders, output }: Context,
+  pool: string,
+  directory: string,
+  names: readonly string[],
+): Promise<void> {
   const changed = names.filter((name) => REMOUNTABLE.test(name));
   const last = changed.filter((name) => name === 'ro' || name === 'rw').at(-1);
   const { state } = await poolStatus(folders, await readDefinition(folders, pool));
-  if (last === 'rw' && state === 'read-only')
+  if (last === 'rw' && state === 'read-only') {
     throw new OperatingError('EROFS', `pool "${pool}" was mounted read-only, or has no majority of voters`, {
       path: directory,
       hint: `"ostraka status ${pool}" shows the reason. Unmount the pool and mount it again.`,
     });
+  }
   output.warnings(mountOptionWarnings(names.filter(isKnownMountOption), { root: mayMount(), byMount8: true }));
   // A remount clears every flag that is not listed.
   const flags = (await mountsAt(directory)).at(-1)?.flags.split(',');
   const kept = ['nosuid', 'nodev'].filter((flag) => flags?.includes(flag) !== false);
-  await runProgram('mount', ['-i', '--options-mode', 'ignore', '-o', ['remount', ...kept, ...changed].join(','), resolve(directory)]);
+  await runProgram('mount', [
+    '-i',
+    '--options-mode',
+    'ignore',
+    '-o',
+    ['remount', ...kept, ...changed].join(','),
+    resolve(directory),
+  ]);
 }
 
 async function helpUnmount(context: Context, directory: string, lazy: boolean): Promise<void> {
@@ -107,7 +125,13 @@ Example:
 );
 
 export const unmountHelper = command('unmount-helper', 'the helper that umount(8) runs for the type fuse.ostraka', {
-  takes: { '<DIR>': '', '-l': 'detach now, even if files are open', '-f': 'the same as -l', ...IGNORED, '-r': 'ignored' },
+  takes: {
+    '<DIR>': '',
+    '-l': 'detach now, even if files are open',
+    '-f': 'the same as -l',
+    ...IGNORED,
+    '-r': 'ignored',
+  },
   help: `
 Example:
   umount /srv/photos`,
@@ -115,8 +139,8 @@ Example:
 
 /**
  * Returns those of `suid` and `dev` that the calling mount(8) was given, and that no later option turned off again.
- * mount(8) regards them as the defaults, and removes them before it calls a helper. A pool is nosuid and nodev unless root asks
- * otherwise, so the helper looks where mount(8) found them: on its command line and in fstab(5).
+ * mount(8) regards them as the defaults, and removes them before it calls a helper. A pool is nosuid and nodev unless
+ * root asks otherwise, so the helper looks where mount(8) found them: on its command line and in fstab(5).
  * @param passed the options that the helper received
  */
 async function withheldOptions(pool: string, directory: string, passed: readonly string[]): Promise<string[]> {
@@ -141,7 +165,8 @@ async function withheldOptions(pool: string, directory: string, passed: readonly
 async function fstabOptions(file: string, pool: string, directory: string): Promise<readonly string[]> {
   const physical = await pathResolver();
   const { path } = await physical(directory);
-  for (const { source, mountpoint, options } of fstabLines(await readText(file)))
+  for (const { source, mountpoint, options } of fstabLines(await readText(file))) {
     if (source === pool && (await physical(mountpoint)).path === path) return options;
+  }
   return [];
 }

@@ -1,4 +1,7 @@
-/** `ostraka mount` and `serve`: start the daemon of a pool. They return when it is usable or, in the foreground, when it exits. */
+/**
+ * `ostraka mount` and `serve`: start the daemon of a pool. They return when it is usable or, in the foreground, when it
+ * exits.
+ */
 import { readdir, stat } from 'node:fs/promises';
 import { join, relative, resolve, sep } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
@@ -6,7 +9,12 @@ import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError, asOperatingError, ignoreFailure } from '../../../base/errors.js';
 import { shellWord } from '../../../base/printable.js';
 import type { Folders } from '../../../pool/config/folders.js';
-import { mountOptionNames, parseMountOptions, mountOptionWarnings, splitMountOptions } from '../../../pool/config/mount-options.js';
+import {
+  mountOptionNames,
+  parseMountOptions,
+  mountOptionWarnings,
+  splitMountOptions,
+} from '../../../pool/config/mount-options.js';
 import { readDefinition, definedPools, definitionPath, findDefinition } from '../../../pool/config/pool-definition.js';
 import { BINDINGS } from '../../../frontend/api/mount.js';
 import { mountsAt, mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
@@ -35,10 +43,14 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
 }).action(async ({ context, output, pool }, { mountpoint, foreground, options, binding }) => {
   const lists = present(...options, binding !== undefined && `binding=${binding}`);
   // This process becomes the daemon, so that the service manager watches it directly. That returns only on failure.
-  if (isService(foreground)) throw await becomeDaemon(await checkMount(context, pool, mountpoint, lists, unlockService));
+  if (isService(foreground)) {
+    throw await becomeDaemon(await checkMount(context, pool, mountpoint, lists, unlockService));
+  }
   const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
   if (foreground) return waitInForeground(launched);
-  output.line(`Pool "${pool}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`);
+  output.line(
+    `Pool "${pool}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`,
+  );
   if (launched.endpoint !== undefined) output.line(`It serves S3 at ${launched.endpoint}`);
 });
 
@@ -57,24 +69,31 @@ Example:
 }).action(async ({ context, folders, output, pool }, { foreground = false }) => {
   const definition = await readDefinition(folders, pool);
   const { cluster } = definition;
-  if (cluster !== undefined && cluster.partition !== 0)
+  if (cluster !== undefined && cluster.partition !== 0) {
     throw new OperatingError('EINVAL', `pool "${pool}" is a partition, which the node of its cluster serves`, {
       hint: `Start the node with: ostraka serve ${cluster.name}`,
     });
+  }
   await refuseMountedPool(folders, definition, { staysOpen: true });
   const keys = await (isService(foreground) ? unlockService : unlockPool)(context, definition);
   const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
   if (isService(foreground)) throw await becomeDaemon(daemon);
   const launched = await launchDaemon({ ...daemon, foreground, progress: (text) => output.remark(text) });
   const { readOnlyReason = null, endpoint = null } = launched;
-  const warnings = present(...launched.messages, endpoint === null && `S3 is not enabled yet. Run: ostraka s3 enable ${pool}`);
+  const warnings = present(
+    ...launched.messages,
+    endpoint === null && `S3 is not enabled yet. Run: ostraka s3 enable ${pool}`,
+  );
   warnOfStart(output, { ...launched, messages: warnings });
-  output.line(endpoint === null ? `Pool "${pool}" is running without a mount.` : `Pool "${pool}" serves S3 at ${endpoint}`);
+  output.line(
+    endpoint === null ? `Pool "${pool}" is running without a mount.` : `Pool "${pool}" serves S3 at ${endpoint}`,
+  );
   output.result({ pool, endpoint, read_only: readOnlyReason !== null, read_only_reason: readOnlyReason, warnings });
   if (foreground) await waitInForeground(launched);
 });
 
-const isService = (foreground = false): boolean => foreground && serviceManagerOf(process.env, process.pid) !== undefined;
+const isService = (foreground = false): boolean =>
+  foreground && serviceManagerOf(process.env, process.pid) !== undefined;
 
 interface CheckedMount {
   readonly folders: Folders;
@@ -88,7 +107,10 @@ function optionWarnings(lists: readonly string[]): string[] {
   return mountOptionWarnings(lists, { root: mayMount(), byMount8: false });
 }
 
-/** Checks the options, the pool's state and the mount point before a daemon is started, and then unlocks an encrypted pool. */
+/**
+ * Checks the options, the pool's state and the mount point before a daemon is started, and then unlocks an encrypted
+ * pool.
+ */
 export async function checkMount(
   context: Context,
   pool: string,
@@ -101,7 +123,8 @@ export async function checkMount(
   context.keyFile ??= keyFile;
   for (const warning of optionWarnings(optionLists)) output.warning(warning);
   const definition = await readDefinition(folders, pool);
-  // A symbolic link may lead to the dead or waiting mount of an earlier daemon, which only the mount table can identify.
+  // A symbolic link may lead to the dead or waiting mount of an earlier daemon, which only the mount table can
+  // identify.
   const { path: target } = await (await pathResolver())(resolve(mountpoint));
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
@@ -114,7 +137,10 @@ export async function checkMount(
   return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(','), keys };
 }
 
-/** Checks the arguments, starts the daemon and prints its warnings and the JSON result. Resolves when the mount is usable. */
+/**
+ * Checks the arguments, starts the daemon and prints its warnings and the JSON result. Resolves when the mount is
+ * usable.
+ */
 export async function mountPool(
   context: Context,
   name: string,
@@ -150,12 +176,15 @@ async function refuseOverDisks(folders: Folders, path: string, physical: string)
     // A damaged definition must not keep other pools from being mounted.
     const definition = await findDefinition(folders, name).catch(ignoreFailure);
     // Paths are compared as text, because resolving a path on a hung disk would hang too.
-    const hidden = definition?.members.find(({ directory }) => inside.some((above) => join(directory, sep).startsWith(above)));
-    if (hidden !== undefined)
+    const hidden = definition?.members.find(({ directory }) =>
+      inside.some((above) => join(directory, sep).startsWith(above)),
+    );
+    if (hidden !== undefined) {
       throw new OperatingError('EBUSY', `the mount would hide ${hidden.directory}, a disk of pool "${name}"`, {
         path,
         hint: `Choose a mount point that contains no disks. If that pool no longer exists, remove ${definitionPath(folders, name)}.`,
       });
+    }
   }
 }
 
@@ -167,10 +196,13 @@ async function holdsFiles(path: string): Promise<boolean> {
   if ((await mountTable()).some(({ mountpoint }) => mountpoint.startsWith(join(path, sep)))) return true;
   const directories = [path];
   for (const directory of directories) {
-    const entries = await readdir(directory, { withFileTypes: true }).catch(directory === path ? undefined : ignoreFailure);
+    const entries = await readdir(directory, { withFileTypes: true }).catch(
+      directory === path ? undefined : ignoreFailure,
+    );
     if (entries === undefined) return true;
-    for (const entry of entries)
+    for (const entry of entries) {
       if (!entry.isDirectory() || directories.push(join(directory, entry.name)) > EMPTY_DIRECTORIES_MAX) return true;
+    }
   }
   return false;
 }
@@ -182,30 +214,41 @@ async function refuseBoundDirectories(path: string): Promise<void> {
   if (holder === undefined) return;
   const inside = join(holder.root, relative(holder.mountpoint, path), sep);
   const bound = table.find(({ device, root }) => device === holder.device && root.startsWith(inside));
-  if (bound !== undefined)
+  if (bound !== undefined) {
     throw new OperatingError('EBUSY', `${bound.mountpoint} is a bind mount of a directory that the pool would cover`, {
       path,
       hint: 'Unmount it, and bind it again after the pool is mounted.',
     });
+  }
 }
 
-/** Requires a directory without files on which nothing is mounted. A dead daemon's mount is accepted, because the new daemon removes it. */
+/**
+ * Requires a directory without files on which nothing is mounted. A dead daemon's mount is accepted, because the new
+ * daemon removes it.
+ */
 async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   if (await isStaleMount(path)) return;
   const mounted = (await mountsAt(path)).at(-1);
-  if (mounted !== undefined)
+  if (mounted !== undefined) {
     throw new OperatingError('EBUSY', `another file system is already mounted here (${mounted.type})`, {
       path,
       hint: 'Choose another mount point, or unmount that first.',
     });
+  }
   const hint = 'Give an empty directory.';
   try {
-    if (!(await stat(path)).isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path, hint });
+    if (!(await stat(path)).isDirectory()) {
+      throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path, hint });
+    }
     if (nonEmpty) return;
     if (!(await holdsFiles(path))) return await refuseBoundDirectories(path);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT')
-      throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${shellWord(path)}` });
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
+      throw new OperatingError('ENOENT', 'the mount point does not exist', {
+        path,
+        hint: `Create it first: mkdir -p ${shellWord(path)}`,
+      });
+    }
     throw asOperatingError(error, { path });
   }
   throw new OperatingError('ENOTEMPTY', 'the mount point is not empty', {
@@ -222,9 +265,10 @@ export async function waitInForeground(launched: Launched): Promise<void> {
   const stop = (): void => launched.stop();
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGHUP', stop);
   const how = await launched.ended;
-  if (how !== 0)
+  if (how !== 0) {
     throw new OperatingError('EIO', `the daemon exited with ${how}`, {
       path: launched.logPath,
       hint: `See its ${launched.logPath === undefined ? 'messages above' : 'log'} for the cause. The next mount recovers the pool.`,
     });
+  }
 }

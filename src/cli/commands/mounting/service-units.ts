@@ -1,9 +1,10 @@
 /**
- * Generates the units that `ostraka systemd install` writes (the pool's service, a scrub service and its timer), and the fstab(5) line that
- * can replace them. These are pure functions; `systemd.ts` writes and removes the files.
+ * Generates the units that `ostraka systemd install` writes (the pool's service, a scrub service and its timer), and
+ * the fstab(5) line that can replace them. These are pure functions; `systemd.ts` writes and removes the files.
  *
- * The pool's service must have no setting that gives it a mount namespace of its own (ProtectSystem=, PrivateTmp=, PrivateDevices=,
- * ReadOnlyPaths= and others), or no other process would see the mount. test/long/operations/systemd.test.ts checks this.
+ * The pool's service must have no setting that gives it a mount namespace of its own (ProtectSystem=, PrivateTmp=,
+ * PrivateDevices=, ReadOnlyPaths= and others), or no other process would see the mount.
+ * test/long/operations/systemd.test.ts checks this.
  */
 import { Buffer } from 'node:buffer';
 import { dirname } from 'node:path';
@@ -40,7 +41,10 @@ export interface UnitOptions {
   readonly folders: readonly string[];
   /** Program and first arguments of the `ostraka` command. */
   readonly command: readonly string[];
-  /** The environment variables that select Ostraka's directories and the credentials and authorities of outgoing connections. */
+  /**
+   * The environment variables that select Ostraka's directories and the credentials and authorities of outgoing
+   * connections.
+   */
   readonly environment: Readonly<Record<string, string>>;
   /** When to scrub, as a calendar event of systemd.time(7). */
   readonly scrubCalendar: string;
@@ -59,7 +63,11 @@ export interface Unit {
 
 /** Returns the names of a pool's units. */
 export function unitNames(pool: string): { readonly service: string; readonly scrub: string; readonly timer: string } {
-  return { service: `ostraka@${pool}.service`, scrub: `ostraka-scrub@${pool}.service`, timer: `ostraka-scrub@${pool}.timer` };
+  return {
+    service: `ostraka@${pool}.service`,
+    scrub: `ostraka-scrub@${pool}.service`,
+    timer: `ostraka-scrub@${pool}.timer`,
+  };
 }
 
 /** Returns all units of a pool, with the pool's service first. */
@@ -97,7 +105,10 @@ export function mountUnitName(path: string): string {
   return `${escaped.join('')}.mount`;
 }
 
-/** Formats a list of paths. systemd removes quotes here but does not interpret escapes, so paths that would need them are omitted. */
+/**
+ * Formats a list of paths. systemd removes quotes here but does not interpret escapes, so paths that would need them
+ * are omitted.
+ */
 function pathList(paths: readonly string[]): string {
   const words = [...new Set(paths)].filter((path) => !/["\n]/.test(path)).map((path) => path.replaceAll('%', '%%'));
   return words.map((path) => (/[\s']/.test(path) ? `"${path}"` : path)).join(' ');
@@ -129,10 +140,14 @@ const CONTAINER_ENGINES = ['docker', 'containerd', 'podman', 'podman-restart'];
 /** Distributions have different names for Samba's service. */
 const FILE_SERVERS = ['smbd', 'smb', 'nfs-ganesha'];
 
-/** Returns the services that start after the pool is mounted, and stop before it. Their sockets start too early to wait for it. */
+/**
+ * Returns the services that start after the pool is mounted, and stop before it. Their sockets start too early to wait
+ * for it.
+ */
 function laterServices({ mountpoint, stores, partitions, onNfs }: UnitOptions): string[] {
   if (mountpoint === undefined) return [];
-  // A store or etcd may itself run in a container, and systemd starts the NFS server before it mounts anything over NFS.
+  // A store or etcd may itself run in a container, and systemd starts the NFS server before it mounts anything over
+  // NFS.
   const engines = stores === true || partitions !== undefined ? [] : CONTAINER_ENGINES;
   return [...engines, ...FILE_SERVERS, ...(onNfs === true ? [] : ['nfs-server'])].map((name) => `${name}.service`);
 }
@@ -150,7 +165,9 @@ function credentialLines({ pool, key }: UnitOptions): string[] {
   return [
     '# With this empty default, systemd runs the command even if the file of the credential is missing.',
     `SetCredential=${name}:\\n`,
-    ...(key.credential === undefined ? [] : [`LoadCredentialEncrypted=${name}:${key.credential.replaceAll('%', '%%')}`]),
+    ...(key.credential === undefined
+      ? []
+      : [`LoadCredentialEncrypted=${name}:${key.credential.replaceAll('%', '%%')}`]),
   ];
 }
 
@@ -163,12 +180,13 @@ function keyArguments({ key }: UnitOptions): string[] {
  * @param network the daemon may serve S3, which can be enabled while it runs
  */
 function hardening(user: boolean, network: boolean): string[] {
-  if (user)
+  if (user) {
     return [
       '# A user mounts through the setuid program fusermount3, so NoNewPrivileges= and the settings that imply it cannot be used.',
       'UMask=0077',
       'LimitCORE=0',
     ];
+  }
   return [
     '# Do not add settings that imply a mount namespace (ProtectSystem=, PrivateTmp=, ReadOnlyPaths= and the like): no other',
     '# process would see the mount. MemoryDenyWriteExecute= would stop the JavaScript engine.',
@@ -201,7 +219,13 @@ function hardening(user: boolean, network: boolean): string[] {
 function serviceText(options: UnitOptions): string {
   const { pool, mountpoint, mountOptions, command, user } = options;
   const verb = mountpoint === undefined ? ['serve', pool] : ['mount', pool, mountpoint];
-  const start = [...command, ...verb, '--foreground', ...(mountOptions === '' ? [] : ['-o', mountOptions]), ...keyArguments(options)];
+  const start = [
+    ...command,
+    ...verb,
+    '--foreground',
+    ...(mountOptions === '' ? [] : ['-o', mountOptions]),
+    ...keyArguments(options),
+  ];
   return lines(
     head(options, 'The service'),
     '[Unit]',
@@ -209,9 +233,16 @@ function serviceText(options: UnitOptions): string {
     '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
     '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
-    mountpoint !== undefined && ['# These would otherwise use the bare mount point.', `Before=${laterServices(options).join(' ')}`],
-    options.partitions && ['# A node hands its partitions over while a local member of etcd still runs.', 'After=etcd.service'],
-    !options.stores && '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
+    mountpoint !== undefined && [
+      '# These would otherwise use the bare mount point.',
+      `Before=${laterServices(options).join(' ')}`,
+    ],
+    options.partitions && [
+      '# A node hands its partitions over while a local member of etcd still runs.',
+      'After=etcd.service',
+    ],
+    !options.stores &&
+      '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
     '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
     'StartLimitIntervalSec=10min',
     'StartLimitBurst=5',
@@ -319,7 +350,9 @@ function scrubText(options: UnitOptions): string {
       ? `ExecStart=${commandLine([...command, 'scrub', pool, ...flags, ...keyArguments(options)])}`
       : [
           '# Each node scrubs the partitions that it leads. Damage in one does not keep the others from being scrubbed, and raises an alert.',
-          ...options.partitions.map((each) => `ExecStart=-${commandLine([...command, 'scrub', each, ...flags, '--if-leader'])}`),
+          ...options.partitions.map(
+            (each) => `ExecStart=-${commandLine([...command, 'scrub', each, ...flags, '--if-leader'])}`,
+          ),
         ],
     `# Stopping this unit does not stop the scrub of a mounted pool. Use "ostraka scrub ${pool} --pause" for that.`,
     'TimeoutStartSec=infinity',

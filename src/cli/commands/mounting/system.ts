@@ -22,7 +22,9 @@ export function runProgram(program: string, args: readonly string[], hint?: stri
   return new Promise((done, reject) => {
     const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'] });
     let stderr = '';
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr = (stderr + text).slice(-STDERR_CHARACTERS_MAX)));
+    child.stderr
+      .setEncoding('utf8')
+      .on('data', (text: string) => (stderr = (stderr + text).slice(-STDERR_CHARACTERS_MAX)));
     child.on('error', (error) => reject(asOperatingError(error, { path: program })));
     child.on('close', (code, signal) => {
       const cause = stderr.trim().replace(/\s*\n\s*/g, ' ') || `it exited with ${code ?? signal ?? '?'}`;
@@ -34,7 +36,9 @@ export function runProgram(program: string, args: readonly string[], hint?: stri
 
 /** Returns the words that run this installation of `ostraka`. */
 export function ownCommand(): string[] {
-  return isDebianPackage ? [DEBIAN_COMMAND] : [process.execPath, fileURLToPath(new URL('../../main.js', import.meta.url))];
+  return isDebianPackage
+    ? [DEBIAN_COMMAND]
+    : [process.execPath, fileURLToPath(new URL('../../main.js', import.meta.url))];
 }
 
 export async function replaceFile(path: string, text: string, mode: number): Promise<void> {
@@ -70,8 +74,9 @@ export function fstabEntries(text: string): Map<string, readonly string[]> {
 }
 
 /**
- * Returns the mount points that are mounted or listed in fstab, except the root, on the way to each disk and to each symbolic link that
- * leads there. If a disk has none, its own directory is returned: it may be a plain directory, or a mount point that another program manages.
+ * Returns the mount points that are mounted or listed in fstab, except the root, on the way to each disk and to each
+ * symbolic link that leads there. If a disk has none, its own directory is returned: it may be a plain directory, or a
+ * mount point that another program manages.
  */
 export function mountsToWaitFor(
   disks: readonly PhysicalPath[],

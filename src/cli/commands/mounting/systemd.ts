@@ -1,4 +1,7 @@
-/** `ostraka systemd`: installs and removes the units with which systemd mounts a pool at boot, restarts its daemon and scrubs it. */
+/**
+ * `ostraka systemd`: installs and removes the units with which systemd mounts a pool at boot, restarts its daemon and
+ * scrubs it.
+ */
 import { readFile, rm, stat } from 'node:fs/promises';
 import { resolve, dirname, isAbsolute, join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
@@ -10,7 +13,12 @@ import { partitionName } from '../../../pool/config/partition-name.js';
 import { connectionVariables, secretVariables } from '../../../pool/config/connection-variables.js';
 import { ownUid, type Folders } from '../../../pool/config/folders.js';
 import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../pool/config/mount-options.js';
-import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
+import {
+  checkPoolName,
+  definedPools,
+  readDefinition,
+  type PoolDefinition,
+} from '../../../pool/config/pool-definition.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
 import { credentialName } from '../../keys/key-context.js';
@@ -31,9 +39,13 @@ const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RU
 /** The setting `scrub-interval` then starts the scrubs, if anything does. */
 const isNoScrub = (calendar: string): boolean => calendar.trim().toLowerCase() === 'off';
 
-export const systemd = noun('systemd', 'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly', {
-  examples: ['install photos /srv/photos --enable'],
-}).of([
+export const systemd = noun(
+  'systemd',
+  'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly',
+  {
+    examples: ['install photos /srv/photos --enable'],
+  },
+).of([
   command('install', "write the units for a pool and its scrub; run it again after the pool's disks change", {
     takes: {
       ...POOL,
@@ -42,8 +54,12 @@ export const systemd = noun('systemd', 'run a pool as a service that is mounted 
       '-o, --options <OPT,...>': { about: 'mount options, as for "ostraka mount"', collect: append, default: [] },
       '--print': 'print the units instead of writing them',
       '--enable': 'start the service now and at every boot',
-      '--unit-dir <DIR>': 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
-      '--scrub <CALENDAR>': { about: 'when to scrub, as a calendar event of systemd.time(7), or off', default: 'monthly' },
+      '--unit-dir <DIR>':
+        'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
+      '--scrub <CALENDAR>': {
+        about: 'when to scrub, as a calendar event of systemd.time(7), or off',
+        default: 'monthly',
+      },
       '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
     },
     help: `
@@ -55,10 +71,12 @@ Example:
   systemctl status ostraka@photos
   journalctl -u ostraka@photos`,
   }).action(async ({ context, output, pool }, { mountpoint, serve, print, enable = false, unitDir, ...given }) => {
-    if (!serve && mountpoint === undefined)
+    if (!serve && mountpoint === undefined) {
       refuse('EINVAL', 'no mount point is given', 'Give MOUNTPOINT, or --serve to run the pool without a mount.');
-    if (serve && (mountpoint !== undefined || given.options.length > 0))
+    }
+    if (serve && (mountpoint !== undefined || given.options.length > 0)) {
       refuse('EINVAL', '--serve takes no mount point and no mount options', 'A mounted pool serves S3 too.');
+    }
     warnOfOptions(context, given.options, false);
     const options = await unitOptions(context, pool, mountpoint, given);
     const folder = unitFolder(unitDir);
@@ -81,23 +99,33 @@ Example:
     const helpers = ownUid() === 0 && unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
     for (const path of helpers) output.line(`wrote ${path}`);
     const entries = await fstab(await pathResolver());
-    for (const path of options.diskMounts)
-      if (entries.get(path)?.includes('nofail') === false)
+    for (const path of options.diskMounts) {
+      if (entries.get(path)?.includes('nofail') === false) {
         output.warning(
           `${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`,
         );
+      }
+    }
     if (!hasTimer && (await exists(join(folder, timer)))) {
       if (await isManaged()) await systemctl(['disable', '--now', timer]);
       await rm(join(folder, timer));
     }
     const start = ['enable', '--now', service, ...(hasTimer ? [timer] : [])];
-    if (await isManaged()) await systemctl(['daemon-reload']);
-    else if (enable)
-      refuse('ENOTCONN', 'systemd is not running, so nothing was enabled', 'The units were written. Enable them once systemd is running.');
+    if (await isManaged()) {
+      await systemctl(['daemon-reload']);
+    } else if (enable) {
+      refuse(
+        'ENOTCONN',
+        'systemd is not running, so nothing was enabled',
+        'The units were written. Enable them once systemd is running.',
+      );
+    }
     if (enable) {
       await systemctl(start);
       output.line(`Pool "${pool}" is ${serve ? 'served' : `mounted at ${options.mountpoint}`}, now and at every boot.`);
-    } else output.line(`Start it now and at every boot: systemctl ${[...scope(), ...start].join(' ')}`);
+    } else {
+      output.line(`Start it now and at every boot: systemctl ${[...scope(), ...start].join(' ')}`);
+    }
     output.result({ ...result, written: [...units.map(({ path }) => path), ...helpers], enabled: enable });
   }),
   command('uninstall', "stop the service, unmount the pool and remove its units; the pool's data is kept", {
@@ -124,10 +152,16 @@ Example:
 /** Returns the environment of the units. Keys stay out, because every user can read a unit. */
 function unitEnvironment({ output }: Context, hasStores: boolean): Record<string, string> {
   const { env } = process;
-  if (hasStores && env.AWS_SECRET_ACCESS_KEY)
-    output.warning('the service will not get the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Put them into ~/.aws/credentials.');
-  for (const name of secretVariables(env))
-    output.warning(`the service will not get ${name}, which holds a password. Put it into an EnvironmentFile with "systemctl edit".`);
+  if (hasStores && env.AWS_SECRET_ACCESS_KEY) {
+    output.warning(
+      'the service will not get the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Put them into ~/.aws/credentials.',
+    );
+  }
+  for (const name of secretVariables(env)) {
+    output.warning(
+      `the service will not get ${name}, which holds a password. Put it into an EnvironmentFile with "systemctl edit".`,
+    );
+  }
   const folders = FOLDER_VARIABLES.flatMap((name) => (env[name] ? [[name, resolve(env[name])] as const] : []));
   // Backups, targets and alerts can be added while the service runs, so every pool gets these.
   return { ...Object.fromEntries(folders), ...connectionVariables(env) };
@@ -154,7 +188,7 @@ export async function unitOptions(
   const disks = await Promise.all(places.filter((place) => !isStoreAddress(place)).map(physical));
   const table = await mountTable();
   const mounted = new Set(table.map((each) => each.mountpoint));
-const listed = await fstab(physical);
+  const listed = await fstab(physical);
   // The file system of the key is wanted like those of the disks.
   const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
   const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
@@ -185,27 +219,44 @@ const listed = await fstab(physical);
   };
 }
 
-/** Returns the pools of a cluster, or undefined for any other pool. @throws OperatingError EINVAL unless the unit would run the node */
+/**
+ * Returns the pools of a cluster, or undefined for any other pool.
+ * @throws OperatingError EINVAL unless the unit would run the node
+ */
 async function partitionPools(
   folders: Folders,
   { cluster }: PoolDefinition,
   mountpoint: string | undefined,
 ): Promise<string[] | undefined> {
   if (cluster === undefined) return undefined;
-  if (cluster.partition !== 0 || mountpoint !== undefined)
-    throw new OperatingError('EINVAL', 'the service of a cluster runs its node, for all partitions and without a mount point', {
-      hint: `Run: ostraka systemd install ${cluster.name} --serve`,
-    });
+  if (cluster.partition !== 0 || mountpoint !== undefined) {
+    throw new OperatingError(
+      'EINVAL',
+      'the service of a cluster runs its node, for all partitions and without a mount point',
+      {
+        hint: `Run: ostraka systemd install ${cluster.name} --serve`,
+      },
+    );
+  }
   const defined = await definedPools(folders);
-const pools = [cluster.name];
-  while (defined.includes(partitionName(cluster.name, pools.length))) pools.push(partitionName(cluster.name, pools.length));
+  const pools = [cluster.name];
+  while (defined.includes(partitionName(cluster.name, pools.length))) {
+    pools.push(partitionName(cluster.name, pools.length));
+  }
   return pools;
 }
 
-/** Returns the options of each mount point in fstab(5). systemd names a mount unit after the path without symbolic links. */
-async function fstab(physical: (path: string) => Promise<PhysicalPath>): Promise<ReadonlyMap<string, readonly string[]>> {
+/**
+ * Returns the options of each mount point in fstab(5). systemd names a mount unit after the path without symbolic
+ * links.
+ */
+async function fstab(
+  physical: (path: string) => Promise<PhysicalPath>,
+): Promise<ReadonlyMap<string, readonly string[]>> {
   const entries = [...fstabEntries(await readText('/etc/fstab'))].filter(([path]) => isAbsolute(path));
-  return new Map(await Promise.all(entries.map(async ([path, options]) => [(await physical(path)).path, options] as const)));
+  return new Map(
+    await Promise.all(entries.map(async ([path, options]) => [(await physical(path)).path, options] as const)),
+  );
 }
 
 async function checkDirectory(path: string): Promise<void> {
@@ -226,15 +277,20 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
   const folder = unitFolder(unitDir);
   const { service, scrub, timer } = unitNames(name);
   const there: string[] = [];
-  for (const unit of [timer, scrub, service]) if (await stat(join(folder, unit)).catch(ignoreFailure)) there.push(unit);
-  if (there.length === 0)
+  for (const unit of [timer, scrub, service]) {
+    if (await stat(join(folder, unit)).catch(ignoreFailure)) there.push(unit);
+  }
+  if (there.length === 0) {
     throw new OperatingError('ENOENT', `no units of pool "${name}" are installed`, {
       path: folder,
       hint: 'If they are in another directory, give it with --unit-dir.',
     });
+  }
   const managed = await isManaged();
   // The timer goes first, so that it cannot start a unit that was just stopped.
-  if (managed) for (const unit of there) await systemctl(unit === scrub ? ['stop', unit] : ['disable', '--now', unit]);
+  if (managed) {
+    for (const unit of there) await systemctl(unit === scrub ? ['stop', unit] : ['disable', '--now', unit]);
+  }
   for (const unit of there) {
     await rm(join(folder, unit), { force: true });
     output.line(`removed ${join(folder, unit)}`);
@@ -255,14 +311,23 @@ function scope(): string[] {
 
 export function systemctl(args: readonly string[]): Promise<void> {
   const units = args.filter((word) => word.includes('@')).flatMap((unit) => ['-u', unit]);
-  return runProgram('systemctl', [...scope(), ...args], `For details, run: ${['journalctl', ...scope(), '-e', ...units].join(' ')}`);
+  return runProgram(
+    'systemctl',
+    [...scope(), ...args],
+    `For details, run: ${['journalctl', ...scope(), '-e', ...units].join(' ')}`,
+  );
 }
 
 /**
- * Decides how the units get the key of an encrypted pool, and verifies a given key file. Returns undefined for a pool without encryption.
+ * Decides how the units get the key of an encrypted pool, and verifies a given key file. Returns undefined for a pool
+ * without encryption.
  * @param credential the file of an encrypted systemd credential
  */
-async function unitKeyOf(context: Context, definition: PoolDefinition, credential?: string): Promise<UnitKey | undefined> {
+async function unitKeyOf(
+  context: Context,
+  definition: PoolDefinition,
+  credential?: string,
+): Promise<UnitKey | undefined> {
   const { name, encryption } = definition;
   if (encryption === undefined) {
     if (context.keyFile === undefined && credential === undefined) return undefined;
@@ -272,7 +337,9 @@ async function unitKeyOf(context: Context, definition: PoolDefinition, credentia
     const path = resolve(credential);
     if (context.keyFile !== undefined) refuse('EINVAL', 'give either a key file or a credential, not both');
     // systemd neither unquotes nor unescapes this setting.
-    if (/[\p{Cc}\\]|\s$/u.test(path)) throw new OperatingError('EINVAL', 'a unit cannot name a credential with this path', { path });
+    if (/[\p{Cc}\\]|\s$/u.test(path)) {
+      throw new OperatingError('EINVAL', 'a unit cannot name a credential with this path', { path });
+    }
     if (!(await exists(path))) throw new OperatingError('ENOENT', 'the credential does not exist', { path });
     return { credential: path };
   }
@@ -307,9 +374,14 @@ export async function checkScrubCalendar(text: string): Promise<number | undefin
   const event = zone !== undefined && (await isTimeZone(zone)) ? beforeZone : text;
   const nowMs = systemClock.now().seconds * 1000;
   const verdict = checkCalendar(event, nowMs);
-  if (verdict !== 'valid')
-    throw new OperatingError('EINVAL', `"${text}" ${verdict === 'never' ? 'matches no future day' : 'is not a calendar event'}`, {
-      hint: 'Give weekly, monthly, quarterly, or an event of systemd.time(7) such as "Sun *-*-1..7 03:00".',
-    });
+  if (verdict !== 'valid') {
+    throw new OperatingError(
+      'EINVAL',
+      `"${text}" ${verdict === 'never' ? 'matches no future day' : 'is not a calendar event'}`,
+      {
+        hint: 'Give weekly, monthly, quarterly, or an event of systemd.time(7) such as "Sun *-*-1..7 03:00".',
+      },
+    );
+  }
   return shortestGapDays(event, nowMs);
 }

@@ -1,7 +1,13 @@
 /** `ostraka unmount` and `restart`: end the daemon of a pool, or replace it with the installed version. */
 import type { StopProgress } from '../../../admin/api/host.js';
 import { reachNodeMount } from '../../../admin/client/node-mount-client.js';
-import { runs, waitForExit, cleanDeadMount, refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
+import {
+  runs,
+  waitForExit,
+  cleanDeadMount,
+  refuseOpenPool,
+  refuseWaitingMount,
+} from '../../../admin/client/pool-status.js';
 import { ControlClient, reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { OperatingError, orElse, ignoreFailure, refuse } from '../../../base/errors.js';
@@ -32,7 +38,8 @@ export const unmount = command(
   {
     takes: {
       '<NAME|MOUNTPOINT>': 'the pool, or where it is mounted',
-      '--lazy': 'unmount even if files are open: the mount disappears at once, and files that are still open after ten seconds fail',
+      '--lazy':
+        'unmount even if files are open: the mount disappears at once, and files that are still open after ten seconds fail',
     },
     examples: ['photos', '/srv/photos'],
   },
@@ -44,7 +51,9 @@ export const unmount = command(
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
 export function unmountPool(context: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
   const { name, cluster } = definition;
-  return cluster === undefined ? stopDaemon(context, definition, lazy) : unmountOnNode(context, name, cluster.name, lazy);
+  return cluster === undefined
+    ? stopDaemon(context, definition, lazy)
+    : unmountOnNode(context, name, cluster.name, lazy);
 }
 
 /** Stops the daemon that answers on the pool's socket. In a cluster, that is the node. */
@@ -53,7 +62,9 @@ async function stopDaemon({ folders, output }: Context, definition: PoolDefiniti
   const client = await reachDaemon(folders, definition);
   if (client === undefined) {
     if (await cleanDeadMount(definition)) {
-      output.line(`The daemon of pool "${definition.name}" had died. Its stale mount at ${definition.lastMountpoint ?? '?'} was removed.`);
+      output.line(
+        `The daemon of pool "${definition.name}" had died. Its stale mount at ${definition.lastMountpoint ?? '?'} was removed.`,
+      );
       output.result({ ...pool, daemon_died: true, durable: false, stalled_disks: [] });
       return;
     }
@@ -66,30 +77,34 @@ async function stopDaemon({ folders, output }: Context, definition: PoolDefiniti
   let printed = '';
   const note = (progress: StopProgress): void => {
     if (progressText(progress) !== printed) {
-printed = progressText(progress);
-output.note(printed);
-}
+      printed = progressText(progress);
+      output.note(printed);
+    }
   };
   // The poll fails if the daemon has exited, or is too old to know this request.
   const poll = (): unknown => observer?.request({ verb: 'stop-progress' }).then(note, ignoreFailure);
   // A daemon of format version 1 answers with the pid alone.
   const stopped = await closing(client, async () => {
-    const answer = await closing(observer, () => ticking(PROGRESS_INTERVAL_MS, client.request({ verb: 'stop', lazy }), poll));
+    const answer = await closing(observer, () =>
+      ticking(PROGRESS_INTERVAL_MS, client.request({ verb: 'stop', lazy }), poll),
+    );
     await client.ended();
     await waitForExit(answer.pid);
     return answer;
   });
   const { served, durable = true, stalled_disks: stalled = [] } = stopped;
-  for (const disk of stalled)
+  for (const disk of stalled) {
     output.warning(
       `disk ${disk} did not answer, and the pool was closed without it. The next mount brings it up to date. ` +
         'Its file system may stay busy until it answers again.',
     );
-  if (!durable)
+  }
+  if (!durable) {
     output.warning(
       'the latest changes are not durable, because too few voters were left to store them. They are kept in memory, and a reboot may lose them: ' +
         'bring the disks back and mount the pool again first.',
     );
+  }
   output.line(`Pool "${definition.name}" is ${served ? 'stopped' : 'unmounted'}.`);
   output.result({ ...pool, ...(served && { mountpoint: null }), daemon_died: false, durable, stalled_disks: stalled });
 }
@@ -106,13 +121,23 @@ function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }
   return `${doing}…${left.length === 0 ? '' : ` left: ${left.join(', ')}`}${late}`;
 }
 
-/** Unmounts a partition, and leaves the node running. A file's changes are durable when it is closed, so nothing is left to sync. */
-async function unmountOnNode({ folders, output }: Context, pool: string, cluster: string, lazy: boolean): Promise<void> {
+/**
+ * Unmounts a partition, and leaves the node running. A file's changes are durable when it is closed, so nothing is left
+ * to sync.
+ */
+async function unmountOnNode(
+  { folders, output }: Context,
+  pool: string,
+  cluster: string,
+  lazy: boolean,
+): Promise<void> {
   const result = { pool, durable: true, stalled_disks: [] };
   const client = await reachNodeMount(folders, pool);
   if (client === undefined) {
     for (const { type, source, mountpoint } of await mountTable()) {
-      if (type !== MOUNT_TYPE || source !== pool || (await cleanStaleMount(mountpoint).catch(orElse(0))) === 0) continue;
+      if (type !== MOUNT_TYPE || source !== pool || (await cleanStaleMount(mountpoint).catch(orElse(0))) === 0) {
+        continue;
+      }
       output.line(`The daemon of the mount of pool "${pool}" had died. Its stale mount at ${mountpoint} was removed.`);
       output.result({ ...result, mountpoint, daemon_died: true, durable: false });
       return;
@@ -145,7 +170,9 @@ three seconds to finish.`,
   const startMs = systemClock.monotonicMs();
   const mountsBefore = await mountIds(pool);
   const { pid, served } = await withDaemon(folders, definition, async (client) => {
-    if (client === undefined) refuse('ENOTCONN', `pool "${pool}" is not mounted`, `"ostraka ${mount}" starts the installed version.`);
+    if (client === undefined) {
+      refuse('ENOTCONN', `pool "${pool}" is not mounted`, `"ostraka ${mount}" starts the installed version.`);
+    }
     const answer = await client.request({ verb: 'restart', command: daemonCommand() });
     await client.ended();
     return answer;
@@ -163,15 +190,20 @@ three seconds to finish.`,
   const seconds = Math.round(systemClock.monotonicMs() - startMs) / 1000;
   // The kernel may reuse the id of an old mount, but not while a program still has a file open there.
   const remounted = mountsBefore.length > 0 && !(await mountIds(pool)).some((id) => mountsBefore.includes(id));
-  if (remounted)
-    output.warning(`the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`);
+  if (remounted) {
+    output.warning(
+      `the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`,
+    );
+  }
   output.line(`Restarted the daemon of pool "${pool}" in ${seconds.toFixed(1)} s.`);
   output.result({ pool, seconds, remounted });
 });
 
 /** Returns whether the daemon at this socket has finished starting. */
 async function serves(socket: string): Promise<boolean> {
-  const status = await closing(await ControlClient.connect(socket), (client) => client?.request({ verb: 'status' }).catch(ignoreFailure));
+  const status = await closing(await ControlClient.connect(socket), (client) =>
+    client?.request({ verb: 'status' }).catch(ignoreFailure),
+  );
   if (status === undefined || status.starting === true) return false;
   const { front_end: frontEnd, mountpoint, work, s3, cluster } = status;
   const s3Starts = s3?.endpoint === null && s3.error === null;

@@ -10,8 +10,9 @@ import { withPool } from '../../shared/with-pool.js';
 
 export async function findSnapshot(client: Client, name: string): Promise<ListedSnapshot | undefined> {
   let found: ListedSnapshot | undefined;
-  for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false }))
+  for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false })) {
     found ??= items.find((each) => each.name === name);
+  }
   return found;
 }
 
@@ -24,27 +25,34 @@ export async function counterpart(session: Session, client: Client, name: string
   if (siblings.length < 2) return name;
   const own = await findSnapshot(client, name);
   let other: ListedSnapshot | undefined;
-  for (const sibling of siblings) if (sibling !== pool) other ??= await withPool(session, sibling, title, (its) => findSnapshot(its, name));
+  for (const sibling of siblings) {
+    if (sibling !== pool) other ??= await withPool(session, sibling, title, (its) => findSnapshot(its, name));
+  }
   if (other === undefined) return name;
   if (own !== undefined) return near(output, own, other);
   const { scheduled, existed } = await client.request({ verb: 'snapshot-at', time: other.created_at });
   if (!existed) return name;
-  if (!other.scheduled || scheduled === null)
+  if (!other.scheduled || scheduled === null) {
     refuse(
       'ENODATA',
       `this partition has no snapshot "${name}", so its files are left out`,
       'Name the partition, such as NAME.1, with one of its own snapshots. "ostraka snapshot list" shows them.',
     );
+  }
   output.note(`Its schedule has named that snapshot "${scheduled.name}".`);
   return near(output, scheduled, other);
 }
 
-/** A move keeps its keys in the source for long enough only if the partitions take their snapshots at about the same time. */
+/**
+ * A move keeps its keys in the source for long enough only if the partitions take their snapshots at about the same
+ * time.
+ */
 function near(output: Output, own: SnapshotReport, other: SnapshotReport): string {
   const seconds = Math.abs(own.created_at - other.created_at);
-  if (seconds * 1000 > SNAPSHOT_GAP_MS)
+  if (seconds * 1000 > SNAPSHOT_GAP_MS) {
     output.warning(
       `another partition took its snapshot ${seconds} s apart. If keys moved in between, both lack them, and an earlier snapshot has them.`,
     );
+  }
   return own.name;
 }

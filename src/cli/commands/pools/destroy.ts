@@ -1,6 +1,11 @@
 /** `ostraka destroy`: shows what it will remove, asks for the pool's name, and deletes the pool. */
 import { join } from 'node:path';
-import { destroyLeftovers, destroyPool, type DestroyPlan, type DestroyResult } from '../../../admin/offline/destroy-pool.js';
+import {
+  destroyLeftovers,
+  destroyPool,
+  type DestroyPlan,
+  type DestroyResult,
+} from '../../../admin/offline/destroy-pool.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
@@ -61,7 +66,11 @@ cleans a disk that was removed from a pool.`,
       const seconds = (systemClock.monotonicMs() - startMs) / 1000;
       // The first files give no usable estimate.
       const secondsLeft = seconds < 1 ? null : (seconds / done) * (total - done);
-      output.progress('destroy', { fraction: done / total, secondsLeft, details: [`${done} of ${plural(total, 'file')}`] });
+      output.progress('destroy', {
+        fraction: done / total,
+        secondsLeft,
+        details: [`${done} of ${plural(total, 'file')}`],
+      });
     },
   };
   const result = await (disk === undefined ? destroyPool(options) : destroyLeftovers(options, disk.map(resolvePlace)));
@@ -69,7 +78,11 @@ cleans a disk that was removed from a pool.`,
   await record('ok');
   const boot = disk === undefined ? await bootEntries(name) : { units: [], fstab_lines: [] };
   output.result({ ...result, ...boot });
-  output.line(disk === undefined ? `Pool "${name}" was destroyed.` : `Cleaned ${plural(result.disks.length, 'disk')} of pool "${name}".`);
+  output.line(
+    disk === undefined
+      ? `Pool "${name}" was destroyed.`
+      : `Cleaned ${plural(result.disks.length, 'disk')} of pool "${name}".`,
+  );
   showRemains(output, result, boot);
 });
 
@@ -77,24 +90,37 @@ cleans a disk that was removed from a pool.`,
 function showPlan(output: Output, { pool, resumed, disks, skipped }: DestroyPlan, entire: boolean): void {
   if (resumed) output.note('An earlier "ostraka destroy" was interrupted.');
   output.note(
-    entire ? `This permanently deletes pool "${pool}" and all files in it:` : `This permanently deletes files of pool "${pool}":`,
+    entire
+      ? `This permanently deletes pool "${pool}" and all files in it:`
+      : `This permanently deletes files of pool "${pool}":`,
   );
-  for (const { number, path, role, files } of disks)
+  for (const { number, path, role, files } of disks) {
     output.note(`  ${role === 'data' ? 'disk' : 'witness'} ${number}: ${plural(files, 'file')} in ${path}`);
+  }
   if (entire) output.note('  its definition, journal, working replica, logs and run files');
   if (skipped.length > 0) output.note('Not touched:');
   for (const { number, path, reason } of skipped) output.note(`  disk ${number} (${path}): ${reason}`);
 }
 
 function refuseOtherName(name: string, given: string): void {
-  if (given !== name) refuse('EINVAL', `"${given}" is not the pool's name, so nothing was removed`, `Its name is "${name}".`);
+  if (given !== name) {
+    refuse('EINVAL', `"${given}" is not the pool's name, so nothing was removed`, `Its name is "${name}".`);
+  }
 }
 
 /** @throws OperatingError EINVAL without a terminal; ECANCELED at the end of the input */
 async function askName(output: Output, name: string): Promise<string> {
-  if (!output.interactive)
-    refuse('EINVAL', "there is no terminal to ask for the pool's name, so nothing was removed", `To confirm, add: --confirm ${name}`);
-  return (await output.ask("Type the pool's name to confirm: ")) ?? refuse('ECANCELED', 'no name was typed, so nothing was removed');
+  if (!output.interactive) {
+    refuse(
+      'EINVAL',
+      "there is no terminal to ask for the pool's name, so nothing was removed",
+      `To confirm, add: --confirm ${name}`,
+    );
+  }
+  return (
+    (await output.ask("Type the pool's name to confirm: ")) ??
+    refuse('ECANCELED', 'no name was typed, so nothing was removed')
+  );
 }
 
 /** Returns the numbers of the lines of an fstab(5) that mount a pool. */
@@ -107,18 +133,25 @@ export function fstabLinesOf(text: string, pool: string): number[] {
 
 async function bootEntries(name: string): Promise<BootEntries> {
   const units: string[] = [];
-  for (const path of Object.values(unitNames(name)).map((unit) => join(unitFolder(undefined), unit)))
+  for (const path of Object.values(unitNames(name)).map((unit) => join(unitFolder(undefined), unit))) {
     if (await exists(path)) units.push(path);
+  }
   return { units, fstab_lines: fstabLinesOf(await readText('/etc/fstab'), name) };
 }
 
-function showRemains(output: Output, { pool, name_on_disks: onDisks, skipped, kept }: DestroyResult, boot: BootEntries): void {
+function showRemains(
+  output: Output,
+  { pool, name_on_disks: onDisks, skipped, kept }: DestroyResult,
+  boot: BootEntries,
+): void {
   if (kept.length > 0) output.line('These are not Ostraka\'s, and were kept. "ostraka init" needs empty directories.');
   for (const path of kept.slice(0, KEPT_SHOWN_MAX)) output.line(`  ${path}`);
   if (kept.length > KEPT_SHOWN_MAX) output.line(`  and ${kept.length - KEPT_SHOWN_MAX} more`);
   const missing = skipped.filter((disk) => disk.missing);
   for (const { number, path } of missing) output.warning(`disk ${number} (${path}) may still hold files of the pool.`);
   if (missing.length > 0) output.note(`When such a disk is back, clean it with: ostraka destroy ${onDisks} --disk DIR`);
-  if (boot.units.length > 0) output.warning(`the pool's units are still installed. Run: ostraka systemd uninstall ${pool}`);
+  if (boot.units.length > 0) {
+    output.warning(`the pool's units are still installed. Run: ostraka systemd uninstall ${pool}`);
+  }
   for (const line of boot.fstab_lines) output.warning(`line ${line} of /etc/fstab still mounts the pool. Remove it.`);
 }

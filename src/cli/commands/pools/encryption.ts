@@ -1,6 +1,6 @@
 /**
- * `ostraka encryption`: shows and changes the keys of an encrypted pool. A change first unlocks the pool and prepares the new slot, and only
- * then contacts or starts the daemon. A wrong key therefore changes nothing.
+ * `ostraka encryption`: shows and changes the keys of an encrypted pool. A change first unlocks the pool and prepares
+ * the new slot, and only then contacts or starts the daemon. A wrong key therefore changes nothing.
  */
 import type { Command } from 'commander';
 import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../keys/unlock.js';
@@ -24,7 +24,12 @@ import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatMoment } from '../../../base/values/moment.js';
 import type { Folders } from '../../../pool/config/folders.js';
-import { changeDefinition, readDefinition, type PoolDefinition, definitionPath } from '../../../pool/config/pool-definition.js';
+import {
+  changeDefinition,
+  readDefinition,
+  type PoolDefinition,
+  definitionPath,
+} from '../../../pool/config/pool-definition.js';
 import type { Superblock } from '../../../data/disk/identity/superblock.js';
 import { unlockSlots } from '../../keys/find-key.js';
 import {
@@ -48,7 +53,9 @@ const CIPHER = 'aes-256-gcm';
 const KEYS_MAX = KEY_SLOTS_MAX - 1;
 /** The options whose value is the next word. */
 const TAKE_VALUE = new Set(['--key-file', '--new-key-file', '--slot']);
-const NEW_KEY = { '--new-key-file <FILE>': 'the file with the new key; without it, the command asks for a passphrase' } as const;
+const NEW_KEY = {
+  '--new-key-file <FILE>': 'the file with the new key; without it, the command asks for a passphrase',
+} as const;
 
 export const encryption = noun('encryption', 'show and change the keys of an encrypted pool', {
   help: `
@@ -56,26 +63,34 @@ The pool's name may also come before the command. A change needs a valid key,
 works whether or not the pool is mounted, and rewrites no data.`,
   examples: ['status photos', 'change-passphrase photos'],
 }).of([
-  command('status', 'list the key slots; needs no key', { takes: POOL }).action(({ context, pool }) => showEncryption(context, pool)),
+  command('status', 'list the key slots; needs no key', { takes: POOL }).action(({ context, pool }) =>
+    showEncryption(context, pool),
+  ),
   command('add-key', 'add a passphrase or a key file', {
     takes: { ...POOL, ...NEW_KEY },
     examples: ['photos --new-key-file /etc/ostraka/photos.key'],
   }).action(async ({ context }, { newKeyFile }) => {
     refuseTwoInputs(context, newKeyFile);
     const keyring = await begin(context);
-    if (keyring.list.slots.length >= KEYS_MAX) refuse('EINVAL', `a pool has at most ${KEYS_MAX} keys`, 'Remove one first.');
+    if (keyring.list.slots.length >= KEYS_MAX) {
+      refuse('EINVAL', `a pool has at most ${KEYS_MAX} keys`, 'Remove one first.');
+    }
     await change(keyring, 'add-key', { add: await readNewSlot(keyring, newKeyFile) });
   }),
   command('remove-key', 'remove a key; the last one cannot be removed', {
-    takes: { ...POOL, '[SLOT]': { about: 'the number of the slot (default: the slot of the key that you give)', parse: parseSlot } },
+    takes: {
+      ...POOL,
+      '[SLOT]': { about: 'the number of the slot (default: the slot of the key that you give)', parse: parseSlot },
+    },
     examples: ['photos 3'],
   }).action(async ({ context, pool }, { slot }) => {
     const keyring = await begin(context, slot === undefined);
     const remove = slot === undefined ? keyring.slot : slotNumbered(keyring, slot);
-    if (keyring.list.slots.length === 1)
+    if (keyring.list.slots.length === 1) {
       throw new OperatingError('EBUSY', `slot ${remove.number} holds the last key of pool "${pool}"`, {
         hint: 'Without it, all data would be lost. Add another key first.',
       });
+    }
     await change(keyring, 'remove-key', { remove });
   }),
   command('change-passphrase', 'replace a passphrase or a key file with a new one', {
@@ -89,11 +104,18 @@ works whether or not the pool is mounted, and rewrites no data.`,
     refuseTwoInputs(context, newKeyFile);
     const keyring = await begin(context, slot === undefined);
     const remove = slot === undefined ? slotToReplace(keyring) : slotNumbered(keyring, slot);
-    if (remove?.kind === 'recovery')
-      refuse('EINVAL', `slot ${remove.number} holds the recovery key`, `Run: ostraka encryption replace-recovery-key ${pool}`);
+    if (remove?.kind === 'recovery') {
+      refuse(
+        'EINVAL',
+        `slot ${remove.number} holds the recovery key`,
+        `Run: ostraka encryption replace-recovery-key ${pool}`,
+      );
+    }
     await change(keyring, 'change-passphrase', { add: await readNewSlot(keyring, newKeyFile), remove });
   }),
-  command('replace-recovery-key', 'print a new recovery key, and remove the old one', { takes: POOL }).action(replaceRecoveryKey),
+  command('replace-recovery-key', 'print a new recovery key, and remove the old one', { takes: POOL }).action(
+    replaceRecoveryKey,
+  ),
   command('remember-key-file', 'make all commands on this machine use the file of --key-file', {
     takes: POOL,
     examples: ['photos --key-file photos.key'],
@@ -106,30 +128,43 @@ works whether or not the pool is mounted, and rewrites no data.`,
     output.line(`Commands now unlock pool "${pool}" with ${keyFile}.`);
     output.result({ pool, key_file: keyFile });
   }),
-  command('forget-key-file', 'stop using the remembered key file', { takes: POOL }).action(async ({ context, folders, output, pool }) => {
-    await readEncrypted(context, pool);
-    await changeDefinition(folders, pool, (known) => ({ ...known, encryption: {} }));
-    await beginAction(context, pool, 'encryption-forget-key-file')('ok');
-    output.line(`The definition of pool "${pool}" names no key file. The file itself still unlocks the pool.`);
-    output.result({ pool, key_file: null });
-  }),
+  command('forget-key-file', 'stop using the remembered key file', { takes: POOL }).action(
+    async ({ context, folders, output, pool }) => {
+      await readEncrypted(context, pool);
+      await changeDefinition(folders, pool, (known) => ({ ...known, encryption: {} }));
+      await beginAction(context, pool, 'encryption-forget-key-file')('ok');
+      output.line(`The definition of pool "${pool}" names no key file. The file itself still unlocks the pool.`);
+      output.result({ pool, key_file: null });
+    },
+  ),
 ]);
 
 function parseSlot(text: string): number {
   if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
-  return refuse('EINVAL', `"${text}" is not the number of a key slot`, '"ostraka encryption status NAME" lists the slots.');
+  return refuse(
+    'EINVAL',
+    `"${text}" is not the number of a key slot`,
+    '"ostraka encryption status NAME" lists the slots.',
+  );
 }
 
 /**
  * Rewrites `POOL COMMAND …` as `COMMAND POOL …`, the order of all other verbs.
  * @param words the command line, from "encryption" on
  */
-export async function withCommandFirst(program: Command, folders: Folders, words: readonly string[]): Promise<string[]> {
-  const names = program.commands.find((each) => each.name() === 'encryption')?.commands.map((each) => each.name()) ?? [];
+export async function withCommandFirst(
+  program: Command,
+  folders: Folders,
+  words: readonly string[],
+): Promise<string[]> {
+  const names =
+    program.commands.find((each) => each.name() === 'encryption')?.commands.map((each) => each.name()) ?? [];
   const [first, second] = [...words.entries()].filter(
     ([at, word]) => at > 0 && !word.startsWith('-') && !TAKE_VALUE.has(words[at - 1] ?? ''),
   );
-  if (first === undefined || second === undefined || !names.includes(second[1]) || first[1] === 'help') return [...words];
+  if (first === undefined || second === undefined || !names.includes(second[1]) || first[1] === 'help') {
+    return [...words];
+  }
   // A pool may have the name of a command.
   if (names.includes(first[1]) && !(await exists(definitionPath(folders, first[1])))) return [...words];
   return words.toSpliced(second[0], 1).toSpliced(1, 0, second[1]);
@@ -165,9 +200,13 @@ async function showEncryption({ folders, output }: Context, name: string): Promi
     return [number, kind, formatMoment(Date.parse(created)), derivation];
   });
   output.table(['SLOT', 'KIND', 'CREATED', 'DERIVATION'], rows);
-  for (const { number, path, state } of disks)
-    if (state === 'absent') output.warning(`disk ${number} is absent, and may hold older key slots: ${path}`);
-    else if (state !== 'current') output.warning(`the key slots of disk ${number} are ${state}. Run: ostraka check ${name} --repair`);
+  for (const { number, path, state } of disks) {
+    if (state === 'absent') {
+      output.warning(`disk ${number} is absent, and may hold older key slots: ${path}`);
+    } else if (state !== 'current') {
+      output.warning(`the key slots of disk ${number} are ${state}. Run: ostraka check ${name} --repair`);
+    }
+  }
   const reports = slots.map(({ number, kind, created, argon2id: cost }) => {
     const [bytes, passes] = cost === undefined ? [null, null] : [cost.memoryKiB * 1024, cost.passes];
     return { number, kind, created, derivation: cost === undefined ? 'hkdf' : 'argon2id', memory_bytes: bytes, passes };
@@ -195,7 +234,12 @@ async function begin(context: Session, selectsSlot = false): Promise<Keyring> {
   const definition = await readEncrypted(context, context.pool);
   const lists = slotListsOf(await readEncryptedDisks(context.folders, definition));
   const unlocked = await unlockSlots(context, selectsSlot ? { ...definition, encryption: {} } : definition, lists);
-  return { ...unlocked, context, definition, list: must(newestAuthentic(unlocked.keys, definition.poolId, lists), 'it was unlocked') };
+  return {
+    ...unlocked,
+    context,
+    definition,
+    list: must(newestAuthentic(unlocked.keys, definition.poolId, lists), 'it was unlocked'),
+  };
 }
 
 function slotNumbered({ definition, list }: Keyring, number: number): KeySlot {
@@ -207,7 +251,10 @@ function slotNumbered({ definition, list }: Keyring, number: number): KeySlot {
 }
 
 function newSlot({ keys, definition, list }: Keyring, key: Omit<NewSlot, 'number'>): Promise<KeySlot> {
-  return createSlot({ clock: systemClock, random: systemRandom }, keys, definition.poolId, { ...key, number: list.lastNumber + 1 });
+  return createSlot({ clock: systemClock, random: systemRandom }, keys, definition.poolId, {
+    ...key,
+    number: list.lastNumber + 1,
+  });
 }
 
 /** A key in two slots would still work after one of them was removed, so a key that the pool has is refused. */
@@ -220,8 +267,9 @@ async function readNewSlot(keyring: Keyring, file: string | undefined): Promise<
 }
 
 function refuseTwoInputs(context: Context, newKeyFile: string | undefined): void {
-  if (context.keyFile === STANDARD_INPUT && newKeyFile === STANDARD_INPUT && !isTyped(context, STANDARD_INPUT))
+  if (context.keyFile === STANDARD_INPUT && newKeyFile === STANDARD_INPUT && !isTyped(context, STANDARD_INPUT)) {
     refuse('EINVAL', 'only one of the two keys can come from standard input', 'Give a file for the other.');
+  }
 }
 
 /** Has the daemon replace the slots `from` with `to`, unless another command has changed them. */
@@ -234,14 +282,24 @@ async function send(
 ): Promise<AnswerOf<'encryption-change'>> {
   const current = await client.request({ verb: 'encryption-slots' });
   const added = to.filter((slot) => !from.includes(slot));
-  if (current.slots.map(slotText).join() !== from.map(slotText).join() || added.some(({ number }) => number <= current.lastNumber))
+  if (
+    current.slots.map(slotText).join() !== from.map(slotText).join() ||
+    added.some(({ number }) => number <= current.lastNumber)
+  ) {
     refuse('EBUSY', 'another command has changed the keys in the meantime', 'Run the command again.');
-  const content = { lastNumber: Math.max(current.lastNumber, list.lastNumber, ...to.map(({ number }) => number)), slots: [...to] };
+  }
+  const content = {
+    lastNumber: Math.max(current.lastNumber, list.lastNumber, ...to.map(({ number }) => number)),
+    slots: [...to],
+  };
   const proof = proveChange(keys, current.mac, content);
   return client.request({ verb: 'encryption-change', action, base: current.mac, ...content, proof });
 }
 
-function warnOfOutdated({ output }: Context, { outdated_disks: disks, removed_slots: removed }: AnswerOf<'encryption-change'>): void {
+function warnOfOutdated(
+  { output }: Context,
+  { outdated_disks: disks, removed_slots: removed }: AnswerOf<'encryption-change'>,
+): void {
   if (disks.length === 0) return;
   const risk = removed.length === 0 ? '' : ' Until then, the removed key can still recover the master key from there.';
   output.warning(
@@ -253,26 +311,38 @@ function warnOfOutdated({ output }: Context, { outdated_disks: disks, removed_sl
 async function warnOfRemembered({ context, definition }: Keyring, removed: KeySlot): Promise<void> {
   const path = definition.encryption?.keyFile;
   const secret = path === undefined ? undefined : await readSecretFile(path).catch(ignoreFailure);
-  if (secret !== undefined && (await openSlot(removed, definition.poolId, secret)) !== undefined)
+  if (secret !== undefined && (await openSlot(removed, definition.poolId, secret)) !== undefined) {
     context.output.warning(
       `the remembered key file ${path ?? ''} no longer unlocks the pool. Run: ostraka encryption remember-key-file ${definition.name} --key-file FILE`,
     );
+  }
 }
 
 /** Makes one atomic change, and reports it. */
-async function change(keyring: Keyring, action: SlotAction, { add, remove }: { add?: KeySlot; remove?: KeySlot }): Promise<void> {
+async function change(
+  keyring: Keyring,
+  action: SlotAction,
+  { add, remove }: { add?: KeySlot; remove?: KeySlot },
+): Promise<void> {
   const { context, definition, list } = keyring;
   const slots = [...list.slots.filter(({ number }) => number !== remove?.number), ...(add === undefined ? [] : [add])];
-  const answer = await context.open((client) => send(keyring, client, action, list.slots, slots), { showsProgress: false });
+  const answer = await context.open((client) => send(keyring, client, action, list.slots, slots), {
+    showsProgress: false,
+  });
   warnOfOutdated(context, answer);
   if (remove !== undefined) {
     await warnOfRemembered(keyring, remove);
     context.output.line(`Removed the key in slot ${remove.number} from pool "${definition.name}".`);
   }
   if (add !== undefined) context.output.line(`The new key of pool "${definition.name}" is in slot ${add.number}.`);
-  if (slots.every(({ kind }) => kind === 'recovery')) context.output.warning('only the recovery key unlocks the pool now.');
-  if (remove?.kind === 'recovery' && !slots.some(({ kind }) => kind === 'recovery'))
-    context.output.warning(`the pool has no recovery key now. To get one, run: ostraka encryption replace-recovery-key ${definition.name}`);
+  if (slots.every(({ kind }) => kind === 'recovery')) {
+    context.output.warning('only the recovery key unlocks the pool now.');
+  }
+  if (remove?.kind === 'recovery' && !slots.some(({ kind }) => kind === 'recovery')) {
+    context.output.warning(
+      `the pool has no recovery key now. To get one, run: ostraka encryption replace-recovery-key ${definition.name}`,
+    );
+  }
   context.output.result({ pool: definition.name, ...answer });
 }
 
@@ -292,7 +362,9 @@ async function replaceRecoveryKey({ context, output, pool: name }: Session): Pro
   const action = 'replace-recovery-key';
   const keyring = await begin(context);
   const { slots } = keyring.list;
-  if (slots.length >= KEY_SLOTS_MAX) refuse('EINVAL', 'no key slot is free for the new recovery key', 'Remove a key first.');
+  if (slots.length >= KEY_SLOTS_MAX) {
+    refuse('EINVAL', 'no key slot is free for the new recovery key', 'Remove a key first.');
+  }
   const recoveryKey = newRecoveryKey(systemRandom);
   const slot = await newSlot(keyring, { kind: 'recovery', secret: new Secret(recoveryKey) });
   const old = slots.filter(({ kind }) => kind === 'recovery');

@@ -1,4 +1,7 @@
-/** `ostraka init` and `import`: create a pool from empty directories, or register an existing one from what is on its disks. */
+/**
+ * `ostraka init` and `import`: create a pool from empty directories, or register an existing one from what is on its
+ * disks.
+ */
 import { slotListsOf } from '../../keys/unlock.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
 import { systemRandom } from '../../../base/async/clock.js';
@@ -12,7 +15,14 @@ import { notEncrypted } from '../../../pool/key-check.js';
 import { parseGroup } from '../../../pool/members/class-disks.js';
 import { type NewEncryption, createPool, previewPool } from '../../../pool/offline/create-pool.js';
 import { unlockSlots } from '../../keys/find-key.js';
-import { checkKeyFilePlace, REMEMBER_HELP, pathToRemember, firstSecrets, placesOf, printRecoveryKey } from '../../keys/read-secret.js';
+import {
+  checkKeyFilePlace,
+  REMEMBER_HELP,
+  pathToRemember,
+  firstSecrets,
+  placesOf,
+  printRecoveryKey,
+} from '../../keys/read-secret.js';
 import { beginAction } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import type { Work } from '../../shared/with-pool.js';
@@ -25,7 +35,8 @@ export const init = command('init', 'create a pool from empty directories, each 
     '--code <K+M>':
       'the number of data and parity shards; the pool survives the loss of M disks (default: by the number of disks, 4+2 for six)',
     '--witness <DIR...>': 'small directories on other devices that store the index but no shards',
-    '--zone <DIR=LABEL...>': 'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob',
+    '--zone <DIR=LABEL...>':
+      'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob',
     '--group <DIR=GROUP...>': 'put a disk in a group, to which storage classes can be confined',
     '--encrypt': 'encrypt everything that the pool stores',
     '--key-file <FILE>': 'with --encrypt: the file that holds the key or passphrase; - means standard input',
@@ -48,14 +59,20 @@ Example:
   ostraka init wide --disk 's3://shards/wide?endpoint=https://'{a,b,c}.example \\
     --zone a b c --witness /mnt/{x,y,z}/wide`,
 }).action(
-  async ({ context, folders, output, pool: name, open }, { disk: disks, witness: witnesses = [], zone: zones = [], encrypt, ...given }) => {
+  async (
+    { context, folders, output, pool: name, open },
+    { disk: disks, witness: witnesses = [], zone: zones = [], encrypt, ...given },
+  ) => {
     const groups = parseGroupAssignments(given.group ?? [], disks);
     const code = given.code === undefined ? undefined : parseCode(given.code);
-    if (!encrypt && (given.keyFile ?? given.rememberKeyFile) !== undefined)
+    if (!encrypt && (given.keyFile ?? given.rememberKeyFile) !== undefined) {
       refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted pool.');
+    }
     const layout = { folders, name, disks, code, witnesses, zones };
     if (given.dryRun) {
-      const groupOf = disks.map((_, index) => [...groups].findLast(([, numbers]) => numbers.includes(String(index + 1)))?.[0] ?? '');
+      const groupOf = disks.map(
+        (_, index) => [...groups].findLast(([, numbers]) => numbers.includes(String(index + 1)))?.[0] ?? '',
+      );
       return printSpacePreview(output, name, await previewPool(layout, groupOf));
     }
     const recoveryKey = newRecoveryKey(systemRandom);
@@ -65,37 +82,58 @@ Example:
     };
     const { definition, membership, keys, warnings, notes } = await createPool({ ...layout, encryption });
     if (keys !== undefined) context.unlocked = { poolId: definition.poolId, keys };
-    await beginAction(context, name, 'init', { code: definition.code, directories: placesOf(definition).directories })('ok');
+    await beginAction(context, name, 'init', { code: definition.code, directories: placesOf(definition).directories })(
+      'ok',
+    );
     output.warnings(warnings);
     output.lines(notes);
     const data = membership.members.filter(({ role }) => role === 'data').length;
     const voters = membership.members.filter(({ voter }) => voter).length;
-    output.line(`Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`);
+    output.line(
+      `Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`,
+    );
     output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
     if (keys !== undefined) printRecoveryKey(output, recoveryKey);
     const assignGroups: Work<void> = async (client) => {
       for (const [group, numbers] of groups) await client.request({ verb: 'class-group', group, disks: numbers });
     };
-    if (groups.size > 0)
+    if (groups.size > 0) {
       await open(assignGroups, { showsProgress: false }).catch((error: unknown) => {
-        output.warning(`the groups were not stored: ${asOperatingError(error).message}. Set them with "ostraka disk group".`);
+        output.warning(
+          `the groups were not stored: ${asOperatingError(error).message}. Set them with "ostraka disk group".`,
+        );
       });
-    output.result({ ...definitionReport(definition), voters, warnings, notes, ...(keys !== undefined && { recovery_key: recoveryKey }) });
+    }
+    output.result({
+      ...definitionReport(definition),
+      voters,
+      warnings,
+      notes,
+      ...(keys !== undefined && { recovery_key: recoveryKey }),
+    });
   },
 );
 
-export const register = command('import', 'register an existing pool on this machine, such as one moved from another machine', {
-  takes: {
-    '--disk <DIR...>': { about: "the pool's disks, stores and witnesses", required: true },
-    '--name <NAME>': "the pool's name on this machine (default: the name stored on its disks)",
-    '--remember-key-file': REMEMBER_HELP,
-    '--force': 'import the pool even if more disks are missing than its code tolerates',
+export const register = command(
+  'import',
+  'register an existing pool on this machine, such as one moved from another machine',
+  {
+    takes: {
+      '--disk <DIR...>': { about: "the pool's disks, stores and witnesses", required: true },
+      '--name <NAME>': "the pool's name on this machine (default: the name stored on its disks)",
+      '--remember-key-file': REMEMBER_HELP,
+      '--force': 'import the pool even if more disks are missing than its code tolerates',
+    },
+    examples: ['--disk /mnt/a /mnt/b /mnt/c'],
   },
-  examples: ['--disk /mnt/a /mnt/b /mnt/c'],
-}).action(async ({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile, force }) => {
+).action(async ({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile, force }) => {
   const keyFile = rememberKeyFile && (await pathToRemember(context.keyFile));
   const { definition, missing } = await importPool({
-    folders, directories, name: wanted, keyFile, force,
+    folders,
+    directories,
+    name: wanted,
+    keyFile,
+    force,
     verifyKey: async (pool, superblocks) => {
       if (pool.encryption !== undefined) await unlockSlots(context, pool, slotListsOf(superblocks));
       else if (context.keyFile !== undefined) throw notEncrypted(pool);
@@ -104,11 +142,16 @@ export const register = command('import', 'register an existing pool on this mac
   });
   const { name, code, members, settings } = definition;
   await beginAction(context, name, 'import', { directories: placesOf(definition).directories })('ok');
-  for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
+  for (const directory of missing) {
+    output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
+  }
   output.line(`Imported pool "${name}" (${code}, ${plural(members.length, 'member')}).`);
   output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${name}`);
-  if (Object.keys(settings).length === 0)
-    output.line('A setting that was only in a lost pool definition, where version 0.1.0 kept all of them, has its default again.');
+  if (Object.keys(settings).length === 0) {
+    output.line(
+      'A setting that was only in a lost pool definition, where version 0.1.0 kept all of them, has its default again.',
+    );
+  }
   output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
   output.result({ ...definitionReport(definition), missing });
 });
@@ -129,13 +172,14 @@ function parseGroupAssignments(given: readonly string[], disks: readonly string[
     const at = text.lastIndexOf('=');
     if (at < 0) refuse('EINVAL', `"${text}" is not a valid group assignment`, 'Give DIR=GROUP.');
     const path = resolvePlace(text.slice(0, at));
-const group = parseGroup(text.slice(at + 1));
+    const group = parseGroup(text.slice(at + 1));
     const number = disks.findIndex((disk) => resolvePlace(disk) === path) + 1;
-    if (number === 0)
+    if (number === 0) {
       throw new OperatingError('EINVAL', 'a group is given for a directory that is not a disk of this pool', {
         path,
         hint: 'Give the directory as it is given with --disk.',
       });
+    }
     if (group !== '') groups.set(group, [...(groups.get(group) ?? []), String(number)]);
   }
   return groups;

@@ -17,7 +17,8 @@ type SetRequest = Extract<ControlRequest, { verb: 'lock-set' }>;
 
 type Totals = Pick<LockStep, 'changed' | 'unchanged' | 'refused' | 'refusal'>;
 
-const BYPASS_HINT = 'Add --bypass-governance to shorten or clear a retention in governance mode, or to turn it into compliance mode.';
+const BYPASS_HINT =
+  'Add --bypass-governance to shorten or clear a retention in governance mode, or to turn it into compliance mode.';
 
 export const lock = remoteCommand('lock', 'protect a file or a tree from any change until a time, or show its lock', {
   span: 'found',
@@ -28,7 +29,8 @@ export const lock = remoteCommand('lock', 'protect a file or a tree from any cha
     '--compliance': 'with --until: use compliance mode, which cannot be undone',
     '--clear': { about: 'remove the retention', conflicts: ['until', 'compliance'] },
     '--legal-hold <STATE>': { about: 'turn the legal hold on or off', choices: ['on', 'off'] },
-    '--bypass-governance': 'allow a retention in governance mode to be shortened, cleared or turned into compliance mode',
+    '--bypass-governance':
+      'allow a retention in governance mode to be shortened, cleared or turned into compliance mode',
   },
   help: `
 Without options, the command shows the lock of PATH. A locked file cannot be
@@ -53,27 +55,44 @@ until the end. A legal hold lasts until it is turned off.`,
   ],
 }).action(async ({ context, output }, { pool: named, path, until, compliance, clear, legalHold, bypassGovernance }) => {
   if (until === undefined && compliance) refuse('EINVAL', '--compliance needs --until');
-  if (until === undefined && !clear && bypassGovernance) refuse('EINVAL', '--bypass-governance needs --until or --clear');
+  if (until === undefined && !clear && bypassGovernance) {
+    refuse('EINVAL', '--bypass-governance needs --until or --clear');
+  }
   const changes = (until ?? clear ?? legalHold) !== undefined;
   const wanted: SetRequest['lock'] = {
-    ...(until !== undefined && { retention: { mode: compliance ? 'compliance' : 'governance', untilMs: parseEnd(until, nowMs()) } }),
+    ...(until !== undefined && {
+      retention: { mode: compliance ? 'compliance' : 'governance', untilMs: parseEnd(until, nowMs()) },
+    }),
     ...(clear && { retention: null }),
     ...(legalHold && { legalHold: legalHold === 'on' }),
     bypassGovernance,
   };
-  await withPath(context, named, path, changes ? 'lock-set' : 'lock-show', async ({ client, pool, place, path: absolute }) => {
-    const before = await client.request({ verb: 'lock-show', ...place });
-    const name = changes && named === undefined ? await nameOf(path) : undefined;
-    const totals = changes ? await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before) : undefined;
-    const report = changes ? await client.request({ verb: 'lock-show', ...place }) : before;
-    if (totals !== undefined && totals.refused > 0) {
-      const message = `the lock of ${plural(totals.refused, 'entry', 'entries')} was not changed: ${totals.refusal ?? ''}`;
-      const hint = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.${bypassGovernance ? '' : ` ${BYPASS_HINT}`}`;
-      throw new OperatingError('EPERM', message, { path, hint });
-    }
-    print(output, path, report, totals);
-    output.result({ pool, path: absolute, ...report, ...(totals && { changed: totals.changed, unchanged: totals.unchanged }) });
-  });
+  await withPath(
+    context,
+    named,
+    path,
+    changes ? 'lock-set' : 'lock-show',
+    async ({ client, pool, place, path: absolute }) => {
+      const before = await client.request({ verb: 'lock-show', ...place });
+      const name = changes && named === undefined ? await nameOf(path) : undefined;
+      const totals = changes
+        ? await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before)
+        : undefined;
+      const report = changes ? await client.request({ verb: 'lock-show', ...place }) : before;
+      if (totals !== undefined && totals.refused > 0) {
+        const message = `the lock of ${plural(totals.refused, 'entry', 'entries')} was not changed: ${totals.refusal ?? ''}`;
+        const hint = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.${bypassGovernance ? '' : ` ${BYPASS_HINT}`}`;
+        throw new OperatingError('EPERM', message, { path, hint });
+      }
+      print(output, path, report, totals);
+      output.result({
+        pool,
+        path: absolute,
+        ...report,
+        ...(totals && { changed: totals.changed, unchanged: totals.unchanged }),
+      });
+    },
+  );
 });
 
 /** Returns the directory and the name that `path` leads to. A file with several names is recorded under this one. */
@@ -88,10 +107,17 @@ async function nameOf(path: string): Promise<SetRequest['name']> {
   }
 }
 
-async function change(output: Output, client: Client, path: string, request: SetRequest, before: LockReport): Promise<Totals> {
+async function change(
+  output: Output,
+  client: Client,
+  path: string,
+  request: SetRequest,
+  before: LockReport,
+): Promise<Totals> {
   let step = await client.request(request).catch((error: unknown) => {
     if (!isErrno(error, 'EPERM')) throw error;
-    const hint = before.retention?.mode === 'compliance' ? 'To extend it, give a later time and --compliance.' : BYPASS_HINT;
+    const hint =
+      before.retention?.mode === 'compliance' ? 'To extend it, give a later time and --compliance.' : BYPASS_HINT;
     throw new OperatingError('EPERM', asOperatingError(error).message, { path, hint });
   });
   let { changed, unchanged, refused, refusal, found } = step;
@@ -121,6 +147,9 @@ function print(output: Output, path: string, report: LockReport, totals: Totals 
   if (report.immutable) output.line('  immutable (chattr +i)');
   if (report.append_only) output.line('  append-only (chattr +a)');
   if (report.holds_locks) output.line(`  It holds entries that are locked ${formatLockEnd(belowUntil)}.`);
-  if (totals !== undefined)
-    output.line(`Changed ${plural(totals.changed, 'lock')}${totals.unchanged > 0 ? `; ${totals.unchanged} needed no change` : ''}.`);
+  if (totals !== undefined) {
+    output.line(
+      `Changed ${plural(totals.changed, 'lock')}${totals.unchanged > 0 ? `; ${totals.unchanged} needed no change` : ''}.`,
+    );
+  }
 }

@@ -11,7 +11,11 @@ const HOLDER = { replacesPath: true, span: 'first' } as const;
 export const HOLDERS = {
   '--bucket <BUCKET>': { about: 'a bucket of POOL, in place of DIR', ...HOLDER, conflicts: ['user', 'uid', 'gid'] },
   '--user <USER>': { about: 'an S3 user of POOL', ...HOLDER, conflicts: ['uid', 'gid'] },
-  '--uid <UID>': { about: 'the owner of files in POOL: a number, or the name of a Unix user', ...HOLDER, conflicts: ['gid'] },
+  '--uid <UID>': {
+    about: 'the owner of files in POOL: a number, or the name of a Unix user',
+    ...HOLDER,
+    conflicts: ['gid'],
+  },
   '--gid <GID>': { about: 'the group of files in POOL: a number, or the name of a Unix group', ...HOLDER },
 } as const;
 
@@ -26,8 +30,12 @@ export interface Holder {
 async function unixId({ remote }: Context, kind: 'uid' | 'gid', text: string): Promise<number> {
   const option = `--${kind}`;
   if (/^\s*[-+]?\d*\s*$/.test(text)) return parseOwnerId(text, option);
-  if (remote !== undefined) invalid(option, text, 'With --endpoint, give a number: the other machine may have other names.');
-  const found = await promisify(execFile)('getent', [kind === 'uid' ? 'passwd' : 'group', '--', text]).catch(ignoreFailure);
+  if (remote !== undefined) {
+    invalid(option, text, 'With --endpoint, give a number: the other machine may have other names.');
+  }
+  const found = await promisify(execFile)('getent', [kind === 'uid' ? 'passwd' : 'group', '--', text]).catch(
+    ignoreFailure,
+  );
   const id = found?.stdout.split(':')[2];
   if (id !== undefined) return parseOwnerId(id, option);
   const hint = kind === 'uid' ? 'Give the uid as a number, or use --user for an S3 user.' : 'Give the gid as a number.';

@@ -1,4 +1,7 @@
-/** `ostraka quota`: sets, shows and clears limits on the bytes and inodes of a directory tree, a bucket, an S3 user, a uid or a gid. */
+/**
+ * `ostraka quota`: sets, shows and clears limits on the bytes and inodes of a directory tree, a bucket, an S3 user, a
+ * uid or a gid.
+ */
 import type { Client } from '../../../admin/operations.js';
 import { allPages, directoryQuotas } from '../../../admin/paging.js';
 import type { QuotaReport } from '../../../admin/quotas/operations.js';
@@ -22,7 +25,10 @@ import { HOLDERS, holderOf, type Holder } from './quota-holders.js';
 const POLL_MS = 200;
 
 /** Returns the parser of a limit, for which null means none. */
-function limit(parse: (text: string) => number | undefined, hint: string): (text: string, option: string) => number | null {
+function limit(
+  parse: (text: string) => number | undefined,
+  hint: string,
+): (text: string, option: string) => number | null {
   return (text, option) => (isUnlimited(text) ? null : (parse(text) ?? invalid(option, text, hint)));
 }
 
@@ -35,8 +41,11 @@ interface Limits {
 
 const DIR = { '[DIR]': 'a directory on a mounted pool or in POOL' } as const;
 
-export const quota = noun('quota', 'limit the bytes and inodes of a directory tree, a bucket, an S3 user, a uid or a gid', {
-  help: `
+export const quota = noun(
+  'quota',
+  'limit the bytes and inodes of a directory tree, a bucket, an S3 user, a uid or a gid',
+  {
+    help: `
 A quota limits the bytes, the inodes or both. Bytes are counted without holes
 and before redundancy. Every file, directory and symbolic link is one inode.
 Older versions and the parts of uploads count too.
@@ -50,8 +59,9 @@ Quotas can be nested and combined, and all that cover a file apply to it. The
 root of the mount can have a quota too.
 
 Usage is always exact, even after a crash. "ostraka check" verifies it.`,
-  examples: ['set /srv/photos/raw --bytes 10G --inodes 100000', 'set photos --user ann --bytes 50G'],
-}).of([
+    examples: ['set /srv/photos/raw --bytes 10G --inodes 100000', 'set photos --user ann --bytes 50G'],
+  },
+).of([
   remoteCommand('set', 'set or change the limits of a directory tree, a bucket, an S3 user, a uid or a gid', {
     span: 'found',
     takes: {
@@ -92,21 +102,33 @@ hard link from one quota into another also fails with EXDEV.`,
       'photos --uid 1000 --bytes 50G',
     ],
   }).action(async ({ context, output }, { pool, dir = '', bytes, inodes, wait = true, ...given }) => {
-    if (bytes === undefined && inodes === undefined) refuse('EINVAL', 'no limit is given', 'Give --bytes, --inodes, or both.');
+    if (bytes === undefined && inodes === undefined) {
+      refuse('EINVAL', 'no limit is given', 'Give --bytes, --inodes, or both.');
+    }
     const holder = await holderOf(context, given);
-const limits = { bytes, inodes };
-    const set = await (holder === undefined ? setDirectory(context, pool, dir, limits, wait) : setHolder(context, holder, limits, wait));
+    const limits = { bytes, inodes };
+    const set = await (holder === undefined
+      ? setDirectory(context, pool, dir, limits, wait)
+      : setHolder(context, holder, limits, wait));
     if (output.wantsJson) output.json(set);
     else print(output, [set], '');
   }),
-  remoteCommand('show', 'show the quotas of the directories around a path, innermost first, or that of a bucket or an owner', {
-    span: 'found',
-    takes: { ...ON_POOL, '[DIR]': 'a directory or file on a mounted pool or in POOL', ...HOLDERS },
-    examples: ['/srv/photos/raw', 'photos --user ann'],
-  }).action(async ({ context, output }, { pool, dir = '', ...given }) => {
+  remoteCommand(
+    'show',
+    'show the quotas of the directories around a path, innermost first, or that of a bucket or an owner',
+    {
+      span: 'found',
+      takes: { ...ON_POOL, '[DIR]': 'a directory or file on a mounted pool or in POOL', ...HOLDERS },
+      examples: ['/srv/photos/raw', 'photos --user ann'],
+    },
+  ).action(async ({ context, output }, { pool, dir = '', ...given }) => {
     const holder = await holderOf(context, given);
     if (holder !== undefined) {
-      print(output, await context.read((client) => usageOf(client, holder)), `There is no quota for ${holder.kind} ${holder.name}.`);
+      print(
+        output,
+        await context.read((client) => usageOf(client, holder)),
+        `There is no quota for ${holder.kind} ${holder.name}.`,
+      );
       return;
     }
     const { quotas } = await withPath(context, pool, dir, 'quota-show', ({ client, place }) =>
@@ -119,11 +141,15 @@ const limits = { bytes, inodes };
     takes: { '[NAME]': 'the pool', '--all': 'with --json: add the quotas that have no path, as the table does' },
     examples: ['photos', 'photos --all --json'],
   }).action(async ({ context, output, remote, title }, { pool, all: wantsAll = !output.wantsJson }) => {
-    const read = async (client: Client): Promise<readonly Shown[]> => (wantsAll ? all(client, output) : directoryQuotas(client));
+    const read = async (client: Client): Promise<readonly Shown[]> =>
+      wantsAll ? all(client, output) : directoryQuotas(client);
     const found: Shown[] = [];
     const isShown = ({ mountpoint }: StatusReport): boolean => mountpoint !== null || remote !== undefined;
-    for (const name of pool === undefined ? (await allPools(context, true)).filter(isShown).map((each) => each.pool) : [pool])
+    for (const name of pool === undefined
+      ? (await allPools(context, true)).filter(isShown).map((each) => each.pool)
+      : [pool]) {
       found.push(...(await withPool(context, name, title, read, { quiet: true })));
+    }
     print(output, found, 'There are no quotas. Create one with "ostraka quota set".');
   }),
   remoteCommand('clear', 'remove a quota; the files are not affected', {
@@ -142,10 +168,20 @@ const limits = { bytes, inodes };
   }),
 ]);
 
-function setDirectory(session: Session, pool: string | undefined, dir: string, limits: Limits, wait: boolean): Promise<QuotaReport> {
+function setDirectory(
+  session: Session,
+  pool: string | undefined,
+  dir: string,
+  limits: Limits,
+  wait: boolean,
+): Promise<QuotaReport> {
   return withPath(session, pool, dir, 'quota-set', async ({ client, place, isDirectory }) => {
-    if (isDirectory === false)
-      throw new OperatingError('ENOTDIR', `${dir} is not a directory`, { path: dir, hint: 'Only a directory can have a quota.' });
+    if (isDirectory === false) {
+      throw new OperatingError('ENOTDIR', `${dir} is not a directory`, {
+        path: dir,
+        hint: 'Only a directory can have a quota.',
+      });
+    }
     // The directory's own quota is the innermost one.
     let [own] = (await client.request({ verb: 'quota-set', ...place, ...limits })).quotas;
     for (const ino = place.ino ?? own?.directory; own !== undefined && own.directory === ino;) {
@@ -175,9 +211,11 @@ function setHolder({ open, output }: Session, holder: Holder, limits: Limits, wa
 }
 
 async function clearHolder({ send, output, pool }: Session, { kind, name, fields }: Holder): Promise<void> {
-  if (kind === 'bucket') await send({ verb: 'quota-clear', bucket: name });
-  else if (!(await send({ verb: 'quota-owner-clear', ...fields })).cleared)
+  if (kind === 'bucket') {
+    await send({ verb: 'quota-clear', bucket: name });
+  } else if (!(await send({ verb: 'quota-owner-clear', ...fields })).cleared) {
     refuse('ENOENT', `${kind} ${name} has no quota`, '"ostraka quota list" shows all quotas.');
+  }
   output.line(`Removed the quota of ${kind} ${name}.`);
   output.result({ pool, kind, name });
 }
@@ -202,7 +240,11 @@ function print(output: Output, quotas: readonly Shown[], empty: string): void {
     return [format(used), format(max), used >= max ? output.colours.red(share) : share];
   };
   const holder = (each: Shown): string =>
-    'kind' in each ? `${each.kind} ${each.name}` : each.bucket === undefined ? each.path : `${each.path} (bucket ${each.bucket})`;
+    'kind' in each
+      ? `${each.kind} ${each.name}`
+      : each.bucket === undefined
+        ? each.path
+        : `${each.path} (bucket ${each.bucket})`;
   const state = (each: Shown): string => {
     if (each.state !== 'active' || !isNearlyFull(each)) return each.state;
     return usedShare(each) >= 1 ? output.colours.red('full') : output.colours.yellow('nearly full');
@@ -214,5 +256,11 @@ function print(output: Output, quotas: readonly Shown[], empty: string): void {
     state(each),
   ];
   const first = quotas.some((each) => 'kind' in each) ? 'QUOTA' : 'DIRECTORY';
-  output.list(quotas, empty, [first, 'BYTES', 'LIMIT', 'USED', 'INODES', 'LIMIT', 'USED', 'STATE'], rowOf, [1, 2, 3, 4, 5, 6]);
+  output.list(
+    quotas,
+    empty,
+    [first, 'BYTES', 'LIMIT', 'USED', 'INODES', 'LIMIT', 'USED', 'STATE'],
+    rowOf,
+    [1, 2, 3, 4, 5, 6],
+  );
 }

@@ -19,15 +19,18 @@ interface SnapshotPath {
   readonly path: string[];
 }
 
-export const rollback = remoteCommand('rollback', 'return the pool or a directory to a snapshot, and remove what is newer', {
-  span: 'found',
-  takes: {
-    '<POOL>': 'the pool',
-    '<SNAPSHOT>': 'the snapshot',
-    '--path <DIR>': 'roll back only this directory; the default is the entire pool',
-    '-y, --yes': 'do not ask',
-  },
-  help: `
+export const rollback = remoteCommand(
+  'rollback',
+  'return the pool or a directory to a snapshot, and remove what is newer',
+  {
+    span: 'found',
+    takes: {
+      '<POOL>': 'the pool',
+      '<SNAPSHOT>': 'the snapshot',
+      '--path <DIR>': 'roll back only this directory; the default is the entire pool',
+      '-y, --yes': 'do not ask',
+    },
+    help: `
 The command counts what has changed, and asks. It then takes a snapshot of the
 present, named before-rollback-TIME, so that a rollback to that one undoes it.
 
@@ -37,8 +40,9 @@ copied. Stop the programs that write to the directory first.
 
 A locked file stays. It is listed, like every path that still differs, and the
 exit code is then 1. If the command is interrupted, run it again.`,
-  examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
-}).action(({ context, output, pool, remote, open }, { snapshot, path: given, yes }) =>
+    examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
+  },
+).action(({ context, output, pool, remote, open }, { snapshot, path: given, yes }) =>
   open(async (client) => {
     const mountpoint = (remote ? null : (await requestStatus(client)).mountpoint) ?? (await lastMountpoint(context));
     const name = await counterpart(context, client, snapshot);
@@ -52,7 +56,19 @@ exit code is then 1. If the command is interrupted, run it again.`,
     const only = target.path.length === 0 ? '' : ` --path ${shellWord(target.path.join('/'))}`;
     const own = context.partitions === 'one' && !/\.\d+$/.test(pool) ? `${pool}.0` : pool;
     output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);
-    output.result({ pool, snapshot: name, path, present, restored, removed, moved, failed, omitted, failures, omissions });
+    output.result({
+      pool,
+      snapshot: name,
+      path,
+      present,
+      restored,
+      removed,
+      moved,
+      failed,
+      omitted,
+      failures,
+      omissions,
+    });
     if (failed === 0) return;
     output.warning(`${plural(failed, 'path')} could not be rolled back.`);
     process.exitCode = exitCodes.failed.code;
@@ -64,8 +80,11 @@ async function confirm(output: Output, client: Client, target: SnapshotPath, wha
   let counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   for await (const { state, done } of taskPages(client, { verb: 'snapshot-rollback-summary', ...target })) {
     counts = state;
-    if (!done)
-      output.progress('comparing', { details: [plural(state.added + state.changed + state.removed + state.renamed, 'difference')] });
+    if (!done) {
+      output.progress('comparing', {
+        details: [plural(state.added + state.changed + state.removed + state.renamed, 'difference')],
+      });
+    }
   }
   output.note(`This returns ${what} to snapshot "${target.name}". It will:`);
   output.note(`  remove ${plural(counts.added, 'newer path')}`);
@@ -73,8 +92,12 @@ async function confirm(output: Output, client: Client, target: SnapshotPath, wha
   output.note(`  bring back ${plural(counts.removed, 'removed path')}`);
   output.note(`  move back ${plural(counts.renamed, 'renamed path')}`);
   output.note('Buckets and their versions are rolled back too. A new snapshot keeps the present state.');
-  if (!output.interactive) refuse('EINVAL', 'there is no terminal to ask, so nothing was changed', 'To confirm, add --yes.');
-  if (!/^y(es)?$/i.test((await output.ask('Roll back? [y/N] '))?.trim() ?? '')) refuse('ECANCELED', 'nothing was changed');
+  if (!output.interactive) {
+    refuse('EINVAL', 'there is no terminal to ask, so nothing was changed', 'To confirm, add --yes.');
+  }
+  if (!/^y(es)?$/i.test((await output.ask('Roll back? [y/N] '))?.trim() ?? '')) {
+    refuse('ECANCELED', 'nothing was changed');
+  }
 }
 
 const totalsText = ({ restored, removed, moved }: RollbackState): string[] => [
@@ -90,7 +113,7 @@ async function rollBack(
 ): Promise<{ state: RollbackState; failures: RollbackItem[]; omissions: RollbackItem[] }> {
   const startMs = systemClock.monotonicMs();
   const failures: RollbackItem[] = [];
-const omissions: RollbackItem[] = [];
+  const omissions: RollbackItem[] = [];
   let state: RollbackState = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
   try {
     for await (const page of taskPages(client, { verb: 'snapshot-rollback', ...target })) {
@@ -103,7 +126,8 @@ const omissions: RollbackItem[] = [];
       const { fraction } = state;
       const seconds = (systemClock.monotonicMs() - startMs) / 1000;
       // The estimate does not know the files below new directories, so it can end before the work does.
-      const known = fraction > 0 && fraction < 1 ? { fraction, secondsLeft: (seconds / fraction) * (1 - fraction) } : {};
+      const known =
+        fraction > 0 && fraction < 1 ? { fraction, secondsLeft: (seconds / fraction) * (1 - fraction) } : {};
       if (!page.done) output.progress('rollback', { ...known, details: totalsText(state) });
     }
   } catch (thrown) {

@@ -39,17 +39,24 @@ ${settingKeys.map(settingHelp).join('\n')}`,
   const shown = words.filter((text) => !text.includes('=')).map((text) => settingKey(text));
   let changed = parseChanges(changes, {});
   // Only the daemon knows the defaults of the caches.
-  if (changes.some((text) => text.endsWith('=default')) && CACHE_FIELDS.some((field) => field in changed))
+  if (changes.some((text) => text.endsWith('=default')) && CACHE_FIELDS.some((field) => field in changed)) {
     changed = parseChanges(changes, (await exchange(context, {})).defaults ?? {});
+  }
   const { settings: stored, defaults = {}, warnings = [] } = await exchange(context, changed);
   output.warnings(warnings);
   const values = effectiveSettings({ ...defaults, ...stored });
   const keys = shown.length > 0 ? shown : settingKeys;
   // Each setting appears as text under the name that is typed, and as a plain value under a name that ends in its unit.
-  output.result({ ...settingsByName(keys, values), ...Object.fromEntries(keys.map(({ field }) => [field, values[field]])) });
+  output.result({
+    ...settingsByName(keys, values),
+    ...Object.fromEntries(keys.map(({ field }) => [field, values[field]])),
+  });
   const rows = keys.map((key) => [key.key, key.format(values), key.format(effectiveSettings(defaults)), key.summary]);
-  if (shown.length === 1) output.line(shown[0]?.format(values));
-  else if (changes.length === 0 || shown.length > 0) output.table(['SETTING', 'VALUE', 'DEFAULT', 'MEANING'], rows, [], 3);
+  if (shown.length === 1) {
+    output.line(shown[0]?.format(values));
+  } else if (changes.length === 0 || shown.length > 0) {
+    output.table(['SETTING', 'VALUE', 'DEFAULT', 'MEANING'], rows, [], 3);
+  }
 });
 
 function settingHelp({ key, alias, summary, values }: SettingKey): string {
@@ -62,15 +69,15 @@ function parseChanges(changes: readonly string[], defaults: StoredSettings): Sto
   for (const text of changes) {
     const at = text.indexOf('=');
     const key = settingKey(text.slice(0, at));
-const value = text.slice(at + 1);
+    const value = text.slice(at + 1);
     Object.assign(changed, key.parse(value === 'default' ? key.format(effectiveSettings(defaults)) : value));
   }
   return changed;
 }
 
 /**
- * Stores the changes, if any, on the disks, and returns all settings that were set. If the disks cannot be used, the pool
- * definition takes their place and a warning is printed.
+ * Stores the changes, if any, on the disks, and returns all settings that were set. If the disks cannot be used, the
+ * pool definition takes their place and a warning is printed.
  * @throws OperatingError if a mounted pool refuses the change
  */
 async function exchange(
@@ -97,7 +104,7 @@ async function exchange(
   const pool = { mounted: false, reached: false };
   const work: Work<AnswerOf<'settings'>> = (client, { unmounted }) => {
     pool.reached = true;
-pool.mounted = !unmounted;
+    pool.mounted = !unmounted;
     return client.request(request);
   };
   let answer: AnswerOf<'settings'>;
@@ -108,7 +115,9 @@ pool.mounted = !unmounted;
     const { code, message } = asOperatingError(thrown);
     const needsKey = definition.encryption !== undefined || context.keyFile !== undefined;
     // A missing or wrong key must change nothing.
-    if (needsKey && !pool.reached && context.unlocked === undefined && code !== 'ENXIO' && code !== 'EBUSY') throw thrown;
+    if (needsKey && !pool.reached && context.unlocked === undefined && code !== 'ENXIO' && code !== 'EBUSY') {
+      throw thrown;
+    }
     const settings = await keepLocally();
     const problem = `the settings could not be ${changes ? 'stored on' : 'read from'} the disks: ${message}`;
     const consequence = changes

@@ -22,11 +22,14 @@ export async function sourceNames(text: string, mountpoint: string | undefined, 
 export async function targetNames(text: string, mountpoint: string | undefined, isLocal = true): Promise<string[]> {
   const { names, mounted } = await inPool(text, mountpoint);
   const [first] = names;
-  if (first === CONTROL_NAME) throw new OperatingError('EINVAL', `nothing can be restored into ${CONTROL_NAME}`, { path: text });
+  if (first === CONTROL_NAME) {
+    throw new OperatingError('EINVAL', `nothing can be restored into ${CONTROL_NAME}`, { path: text });
+  }
   // The user who writes "--to /tmp/old" expects the machine's /tmp, and would not find the files in the pool's.
-  if (isLocal && !mounted && isAbsolute(text) && first !== undefined && (await exists(`/${first}`)))
+  if (isLocal && !mounted && isAbsolute(text) && first !== undefined && (await exists(`/${first}`))) {
     throw new OperatingError('EINVAL', `${text} is outside the pool`, {
       hint: `To copy files out of the pool, use cp on ${CONTROL_NAME}/${SNAPSHOTS_NAME}. For that path inside the pool, omit the first slash.`,
     });
+  }
   return names;
 }

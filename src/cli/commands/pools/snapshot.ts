@@ -2,7 +2,13 @@
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
-import type { DifferenceReport, RestoreFailure, RestoreOmission, DeletionState, ListedSnapshot } from '../../../admin/snapshots/reports.js';
+import type {
+  DifferenceReport,
+  RestoreFailure,
+  RestoreOmission,
+  DeletionState,
+  ListedSnapshot,
+} from '../../../admin/snapshots/reports.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
@@ -10,7 +16,13 @@ import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../engine/durability/jobs/progress.js';
 import type { RestoreProgress } from '../../../engine/namespace/api/snapshots.js';
-import { NO_SCHEDULE, PERIODS, timeName, type Schedule, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
+import {
+  NO_SCHEDULE,
+  PERIODS,
+  timeName,
+  type Schedule,
+  type ScheduleChange,
+} from '../../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
@@ -70,9 +82,12 @@ redundancy. Data that several snapshots hold is counted for none of them.
 "ostraka status" shows what they all hold together.`,
   }).action(async ({ context, output, read }, { all }) => {
     const found = all ? await listAll(context) : await read((client) => listSnapshots(output, client));
-    if (!all) output.list(found, 'There are no snapshots. Take one with "ostraka snapshot create".', HEADINGS, rowOf, [2]);
-    if (found.some(({ freed_bytes: freed }) => freed === null))
+    if (!all) {
+      output.list(found, 'There are no snapshots. Take one with "ostraka snapshot create".', HEADINGS, rowOf, [2]);
+    }
+    if (found.some(({ freed_bytes: freed }) => freed === null)) {
       output.warning('the space of some snapshots could not be counted. Run "ostraka check".');
+    }
   }),
   remoteCommand('diff', 'list what changed since a snapshot, or between two', {
     span: 'found',
@@ -87,7 +102,9 @@ has two lines. The files in a renamed directory have none. A changed file with
 hard links has a line for each name.`,
     examples: ['photos monday', 'photos monday tuesday | grep ^removed'],
   }).action(({ context, output, read }, { a, b }) =>
-    read(async (client) => diff(output, client, await counterpart(context, client, a), b && (await counterpart(context, client, b)))),
+    read(async (client) =>
+      diff(output, client, await counterpart(context, client, a), b && (await counterpart(context, client, b))),
+    ),
   ),
   remoteCommand('restore', 'put a file or a tree from a snapshot back into the pool', {
     span: 'found',
@@ -124,9 +141,18 @@ the exit code is then 1. If the command is interrupted, run it again.`,
       const request = { verb: 'snapshot-restore', name, path, to, oldPermissions, omissions: true } as const;
       const { failures, omissions, ...totals } = await restore(output, client, request);
       output.line(`Restored ${totalsText(totals).join(', ')}, at ${[mounted ?? '', ...to].join('/') || '/'}.`);
-      output.result({ pool, snapshot: name, path: `/${path.join('/')}`, to: `/${to.join('/')}`, ...totals, failures, omissions });
-      if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl'))
+      output.result({
+        pool,
+        snapshot: name,
+        path: `/${path.join('/')}`,
+        to: `/${to.join('/')}`,
+        ...totals,
+        failures,
+        omissions,
+      });
+      if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl')) {
         output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
+      }
       if (context.siblings !== undefined && omissions.some(({ kind }) => kind === 'part')) {
         output.warning('To get all keys in one place, create a bucket, and give --to /BUCKET.');
         process.exitCode ??= exitCodes.incomplete.code;
@@ -149,10 +175,11 @@ If it is interrupted after the snapshot has disappeared, the daemon frees the
 rest in the background, or at its next start.`,
     examples: ['photos monday'],
   }).action(async ({ context, output, pool, open }, { snapshot: name, all }) => {
-    if (all)
+    if (all) {
       return whereFound(context, name, 'is deleted', async (client) => ({
         freed_bytes: (await deleteSnapshot(output, client, name)).done_bytes,
       }));
+    }
     const { done_bytes: freed } = await open((client) => deleteSnapshot(output, client, name));
     output.line(`Deleted snapshot "${name}", which freed ${formatBytes(freed)}.`);
     output.result({ pool, name, freed_bytes: freed });
@@ -171,10 +198,11 @@ even if the pool is full. A hold can be extended, but NEVER shortened.
 TIME is a date, a date and time, or a duration from now.`,
     examples: ['photos monday --until 30d', 'photos monday --until "2031-05-17 14:30"'],
   }).action(async ({ context, output, ask }, { snapshot: name, until, all }) => {
-    if (all)
+    if (all) {
       return whereFound(context, name, `is held until ${formatTime(until)}`, (client) =>
         client.request({ verb: 'snapshot-hold', name, until }),
       );
+    }
     await ask({ verb: 'snapshot-hold', name, until });
     output.line(`Snapshot "${name}" is held until ${formatTime(until)}.`);
   }),
@@ -208,16 +236,25 @@ a count deletes snapshots at once. --off keeps them all.`,
     const counts = given.off ? NO_SCHEDULE : wanted.length === 0 ? undefined : Object.fromEntries(wanted);
     if (given.all) return scheduleAll(context, counts);
     const request = { verb: 'snapshot-schedule', counts } as const;
-    const { schedule, failure, unmounted } = await open(async (client, opened) => ({ ...opened, ...(await client.request(request)) }), {
-      quiet: request,
-    });
+    const { schedule, failure, unmounted } = await open(
+      async (client, opened) => ({ ...opened, ...(await client.request(request)) }),
+      {
+        quiet: request,
+      },
+    );
     printSchedule(output, { pool, ...schedule, failure }, counts !== undefined);
     output.result({ pool, ...schedule });
-    if (scheduleText(schedule) !== '' && unmounted) output.note('The schedule runs only while the pool is mounted or served.');
+    if (scheduleText(schedule) !== '' && unmounted) {
+      output.note('The schedule runs only while the pool is mounted or served.');
+    }
   }),
 ]);
 
-function printSchedule(output: Output, report: Schedule & { pool: string; failure: string | null }, changed: boolean): void {
+function printSchedule(
+  output: Output,
+  report: Schedule & { pool: string; failure: string | null },
+  changed: boolean,
+): void {
   const { pool, failure, ...schedule } = report;
   const text = scheduleText(schedule);
   output.line(text === '' ? `Pool "${pool}" has no snapshot schedule.` : `Pool "${pool}" keeps ${text} snapshots.`);
@@ -228,7 +265,9 @@ function printSchedule(output: Output, report: Schedule & { pool: string; failur
 
 async function scheduleAll(session: Session, counts: ScheduleChange | undefined): Promise<void> {
   // The default comes first, so that a partition that is added meanwhile gets the change in one way or the other.
-  if (counts !== undefined) await partitionPools(session).then(() => session.send({ verb: 'snapshot-schedule-default', counts }));
+  if (counts !== undefined) {
+    await partitionPools(session).then(() => session.send({ verb: 'snapshot-schedule-default', counts }));
+  }
   const reports = await inPartitions(session, async (client) => {
     const { schedule, failure } = await client.request({ verb: 'snapshot-schedule', counts });
     return { ...schedule, failure };
@@ -248,7 +287,10 @@ async function listAll({ context, output }: Session): Promise<ListedSnapshot[]> 
   return lists.flatMap(({ snapshots }) => snapshots);
 }
 
-/** Changes a snapshot in the partitions that have it. One that was added later has none, and a command that failed can be repeated. */
+/**
+ * Changes a snapshot in the partitions that have it. One that was added later has none, and a command that failed can
+ * be repeated.
+ */
 async function whereFound(
   { context, output }: Session,
   name: string,
@@ -259,7 +301,9 @@ async function whereFound(
     const found = (await findSnapshot(client, name)) !== undefined;
     return { name, found, ...(found && (await work(client))) };
   });
-  output.lines(results.map(({ pool, found }) => `Snapshot "${name}" of pool "${pool}" ${found ? outcome : 'does not exist'}.`));
+  output.lines(
+    results.map(({ pool, found }) => `Snapshot "${name}" of pool "${pool}" ${found ? outcome : 'does not exist'}.`),
+  );
   if (!results.some(({ found }) => found)) process.exitCode ??= exitCodes.missing.code;
 }
 
@@ -289,7 +333,9 @@ async function listSnapshots(output: Output, client: Client): Promise<ListedSnap
     progress.totalItems = total;
     progress.advance(0, items.length);
     const details = [`${found.length} of ${plural(total, 'snapshot')}`];
-    if (!done) output.progress('counting', { fraction: found.length / total, secondsLeft: progress.secondsLeft, details });
+    if (!done) {
+      output.progress('counting', { fraction: found.length / total, secondsLeft: progress.secondsLeft, details });
+    }
   }
   return found;
 }
@@ -371,13 +417,18 @@ async function restore(
     }
   } catch (thrown) {
     const { code, message, path, hint } = asOperatingError(thrown);
-    if (code === 'ENOENT' && hint === undefined && totals.files === 0)
-      throw new OperatingError(code, message, { path: `/${request.path.join('/')}`, hint: "That is the path from the pool's root." });
-    if ((code === 'EISDIR' || code === 'ENOTDIR') && hint === undefined && totals.files === 0)
+    if (code === 'ENOENT' && hint === undefined && totals.files === 0) {
+      throw new OperatingError(code, message, {
+        path: `/${request.path.join('/')}`,
+        hint: "That is the path from the pool's root.",
+      });
+    }
+    if ((code === 'EISDIR' || code === 'ENOTDIR') && hint === undefined && totals.files === 0) {
       throw new OperatingError(code, message, {
         path: `/${request.to.join('/')}`,
         hint: 'Give another path with --to, including the last name.',
       });
+    }
     if (totals.files === 0) throw thrown;
     throw new OperatingError(code, `the restore is incomplete: ${message}`, {
       path,

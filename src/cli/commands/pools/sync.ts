@@ -1,7 +1,7 @@
 /**
- * `ostraka sync`: returns when all earlier writes are durable. sync(2) and syncfs(2) do not wait for a FUSE file system, so the command
- * calls fsync through the mount on each file that is open for writing. The daemon cannot do that, because it would wait for itself. The
- * command then asks the daemon to make everything durable.
+ * `ostraka sync`: returns when all earlier writes are durable. sync(2) and syncfs(2) do not wait for a FUSE file
+ * system, so the command calls fsync through the mount on each file that is open for writing. The daemon cannot do
+ * that, because it would wait for itself. The command then asks the daemon to make everything durable.
  */
 import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs';
@@ -22,27 +22,28 @@ import { withDaemon } from '../../shared/with-pool.js';
 const FSYNCS_IN_FLIGHT = 4;
 const PROGRESS_INTERVAL_MS = 1000;
 
-export const sync = command('sync', 'wait until everything written so far is durable on the disks', { span: 'each', takes: POOL }).action(
-  async ({ folders, output, pool }) => {
-    const definition = await readDefinition(folders, pool);
-    await withDaemon(folders, definition, async (client) => {
-      if (client === undefined) {
-        await refuseOpenPool(definition);
-        // The hint makes no promise about a killed daemon: its last changes become durable at the next mount.
-        throw new OperatingError('ENOTCONN', `pool "${pool}" is not mounted, and nothing was synced`, {
-          hint: 'Everything written before "ostraka unmount" returned is already durable.',
-        });
-      }
-      const { mountpoint, paths } = await client.request({ verb: 'writers' });
-      const [first, ...others] = mountpoint === null ? [] : await fsyncAll(output, mountpoint, paths);
-      await client.request({ verb: 'sync' });
-      for (const { path = '', message } of others) output.warning(`${path}: ${message}`);
-      if (first !== undefined) throw first;
-    });
-    output.line(`Everything written to pool "${pool}" so far is durable.`);
-    output.result({ pool: definition.name, durable: true });
-  },
-);
+export const sync = command('sync', 'wait until everything written so far is durable on the disks', {
+  span: 'each',
+  takes: POOL,
+}).action(async ({ folders, output, pool }) => {
+  const definition = await readDefinition(folders, pool);
+  await withDaemon(folders, definition, async (client) => {
+    if (client === undefined) {
+      await refuseOpenPool(definition);
+      // The hint makes no promise about a killed daemon: its last changes become durable at the next mount.
+      throw new OperatingError('ENOTCONN', `pool "${pool}" is not mounted, and nothing was synced`, {
+        hint: 'Everything written before "ostraka unmount" returned is already durable.',
+      });
+    }
+    const { mountpoint, paths } = await client.request({ verb: 'writers' });
+    const [first, ...others] = mountpoint === null ? [] : await fsyncAll(output, mountpoint, paths);
+    await client.request({ verb: 'sync' });
+    for (const { path = '', message } of others) output.warning(`${path}: ${message}`);
+    if (first !== undefined) throw first;
+  });
+  output.line(`Everything written to pool "${pool}" so far is durable.`);
+  output.result({ pool: definition.name, durable: true });
+});
 
 /**
  * Syncs all the files, even if some fail, and resolves with the failures.
@@ -55,15 +56,21 @@ async function fsyncAll(output: Output, mountpoint: string, paths: readonly stri
   progress.totalItems = paths.length;
   const work = async (): Promise<void> => {
     for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
-      await fsyncFile(Buffer.concat([Buffer.from(mountpoint + '/'), Buffer.from(path, 'latin1')])).catch((error: unknown) => {
-        failures.push(asOperatingError(error));
-      });
+      await fsyncFile(Buffer.concat([Buffer.from(mountpoint + '/'), Buffer.from(path, 'latin1')])).catch(
+        (error: unknown) => {
+          failures.push(asOperatingError(error));
+        },
+      );
       progress.advance(0, 1);
     }
   };
   await ticking(PROGRESS_INTERVAL_MS, Promise.all(Array.from({ length: FSYNCS_IN_FLIGHT }, work)), () => {
     const { doneItems: done, secondsLeft } = progress;
-    output.progress('sync', { fraction: done / paths.length, secondsLeft, details: [`${done} of ${plural(paths.length, 'file')}`] });
+    output.progress('sync', {
+      fraction: done / paths.length,
+      secondsLeft,
+      details: [`${done} of ${plural(paths.length, 'file')}`],
+    });
   });
   return failures;
 }
@@ -75,7 +82,8 @@ async function fsyncFile(name: Buffer): Promise<void> {
     file = await open(name, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   } catch (error) {
     const { code, message } = asOperatingError(error);
-    // The file was unlinked or renamed in the meantime. This name no longer needs its content, and the daemon's sync covers the rename.
+    // The file was unlinked or renamed in the meantime. This name no longer needs its content, and the daemon's sync
+    // covers the rename.
     if (code === 'ENOENT' || code === 'ELOOP') return;
     throw new OperatingError(code, `the latest writes to a file that is still open may not be durable: ${message}`, {
       path,

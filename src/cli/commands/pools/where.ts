@@ -15,10 +15,17 @@ const SHOWN_MAX = 40;
 
 export const where = remoteCommand('where', 'show which disks a file is on, shard by shard', {
   span: 'found',
-  takes: { ...ON_POOL, '<FILE>': 'a file on a mounted pool or in POOL', '--json': 'print all blobs as JSON with stable field names' },
+  takes: {
+    ...ON_POOL,
+    '<FILE>': 'a file on a mounted pool or in POOL',
+    '--json': 'print all blobs as JSON with stable field names',
+  },
   examples: ['/srv/photos/film.mkv', 'photos /film.mkv'],
 }).action(async ({ context, output }, { pool: named, file }) => {
-  const found = await withPath(context, named, file, 'where', async ({ client, pool, place }) => ({ pool, ...(await ask(client, place)) }));
+  const found = await withPath(context, named, file, 'where', async ({ client, pool, place }) => ({
+    pool,
+    ...(await ask(client, place)),
+  }));
   output.result({ file, ...found, compression_ratio: compressionRatio(...sizesOf(found.blobs)) });
   print(output, file, found);
 });
@@ -30,20 +37,34 @@ async function ask(client: Client, place: Place): Promise<Omit<WhereAnswer, 'nex
   let merged: WhereAnswer | undefined;
   for (let from: number | null = 0; from !== null;) {
     const page: WhereAnswer = await client.request({ verb: 'where', ...place, from });
-    for (const each of page.blobs) blobs.set(each.blob, { ...each, file_bytes: each.file_bytes + (blobs.get(each.blob)?.file_bytes ?? 0) });
+    for (const each of page.blobs) {
+      blobs.set(each.blob, { ...each, file_bytes: each.file_bytes + (blobs.get(each.blob)?.file_bytes ?? 0) });
+    }
     for (const { number, path } of page.disks) disks.set(number, path);
-    merged = { ...page, extents: page.extents + (merged?.extents ?? 0), inline_bytes: page.inline_bytes + (merged?.inline_bytes ?? 0) };
+    merged = {
+      ...page,
+      extents: page.extents + (merged?.extents ?? 0),
+      inline_bytes: page.inline_bytes + (merged?.inline_bytes ?? 0),
+    };
     from = page.next;
   }
   const { size = 0, pending_bytes = 0, extents = 0, inline_bytes = 0 } = merged ?? {};
   const sorted = [...disks].sort(([a], [b]) => a - b).map(([number, path]) => ({ number, path }));
-  return { class: merged?.class, size, pending_bytes, extents, inline_bytes, blobs: [...blobs.values()], disks: sorted };
+  return {
+    class: merged?.class,
+    size,
+    pending_bytes,
+    extents,
+    inline_bytes,
+    blobs: [...blobs.values()],
+    disks: sorted,
+  };
 }
 
 /** Returns the size of the file's data in these blobs, and its share of their stored size. */
 function sizesOf(blobs: readonly BlobPlace[]): [fileBytes: number, storedBytes: number] {
   let fileBytes = 0;
-let storedBytes = 0;
+  let storedBytes = 0;
   for (const { file_bytes: bytes, content_bytes: content = 1, stored_bytes: stored = 1 } of blobs) {
     fileBytes += bytes;
     storedBytes += content === 0 ? bytes : (bytes * stored) / content;
@@ -64,9 +85,15 @@ function print(output: Output, file: string, { blobs, disks, ...found }: Omit<Wh
   const parts = [`${formatBytes(found.size)} in ${plural(found.extents, 'extent')}`];
   if (blobs.length > 0) parts.push(`${plural(blobs.length, 'blob')} (${codes})`);
   if (blobs.some(({ compressed }) => compressed)) parts.push(formatCompressed(...sizesOf(blobs)));
-  const others = [...new Set(blobs.flatMap((each) => (each.class === found.class ? [] : (each.class ?? []))))].join(', ');
-  if (found.class !== undefined) parts.push(`class ${found.class}${others === '' ? '' : `, with data still in ${others}`}`);
-  for (const lender of new Set(blobs.flatMap((each) => each.lender ?? []))) parts.push(`data stored by partition ${lender}`);
+  const others = [...new Set(blobs.flatMap((each) => (each.class === found.class ? [] : (each.class ?? []))))].join(
+    ', ',
+  );
+  if (found.class !== undefined) {
+    parts.push(`class ${found.class}${others === '' ? '' : `, with data still in ${others}`}`);
+  }
+  for (const lender of new Set(blobs.flatMap((each) => each.lender ?? []))) {
+    parts.push(`data stored by partition ${lender}`);
+  }
   if (found.inline_bytes > 0) parts.push(`${formatBytes(found.inline_bytes)} in the index itself, on every voter`);
   if (found.pending_bytes > 0) parts.push(`${formatBytes(found.pending_bytes)} not committed yet`);
   output.line(`${output.colours.bold(file)}: ${parts.join('; ')}`);
@@ -78,9 +105,15 @@ function print(output: Output, file: string, { blobs, disks, ...found }: Omit<Wh
     formatBytes(each.file_bytes),
     ...disks.map(({ number }) => shardText(each, number)),
   ];
-  output.table(['BLOB', 'FILE DATA', ...disks.map(({ number }) => `DISK ${number}`)], blobs.slice(0, SHOWN_MAX).map(rowOf), [0, 1]);
+  output.table(
+    ['BLOB', 'FILE DATA', ...disks.map(({ number }) => `DISK ${number}`)],
+    blobs.slice(0, SHOWN_MAX).map(rowOf),
+    [0, 1],
+  );
   if (blobs.length > SHOWN_MAX) output.line(`… and ${blobs.length - SHOWN_MAX} more; --json lists all of them`);
   output.line();
   for (const { number, path } of disks) output.line(`disk ${number}: ${path}`);
-  if (missing > 0) output.line(output.colours.red(`${plural(missing, 'shard is', 'shards are')} missing and waiting to be rebuilt`));
+  if (missing > 0) {
+    output.line(output.colours.red(`${plural(missing, 'shard is', 'shards are')} missing and waiting to be rebuilt`));
+  }
 }

@@ -48,11 +48,15 @@ const isEmpty = (change: object): boolean => Object.values(change).every((value)
 const switchUser = (name: 'disable' | 'enable', description: string): Declared =>
   remoteCommand(name, description, { takes: { ...POOL, '<USER>': 'the user' }, examples: ['photos alice'] }).action(
     async ({ output, ask }, { user }) => {
-      output.line(`The user "${user}" is ${stateOf(await ask({ verb: 'user-set', name: user, disabled: name === 'disable' }))}.`);
+      output.line(
+        `The user "${user}" is ${stateOf(await ask({ verb: 'user-set', name: user, disabled: name === 'disable' }))}.`,
+      );
     },
   );
 
-export const user = noun('user', 'manage the users of the S3 API', { examples: ['create photos alice --policy read-only'] }).of([
+export const user = noun('user', 'manage the users of the S3 API', {
+  examples: ['create photos alice --policy read-only'],
+}).of([
   remoteCommand('create', 'create a user', {
     takes: { ...POOL, ...NEW_USER },
     help: `
@@ -64,7 +68,10 @@ By default, the user's files belong to the owner of the pool's daemon. If that
 is root, they belong to uid and gid 65534 (nobody).`,
     examples: ['photos alice --policy read-only', 'photos bob --group staff --uid 1001'],
   }).action(async ({ output, ask }, given) => {
-    printUser(output, await ask({ verb: 'user-create', name: given.user, ...userChange(given), reuseName: given.reuseName }));
+    printUser(
+      output,
+      await ask({ verb: 'user-create', name: given.user, ...userChange(given), reuseName: given.reuseName }),
+    );
   }),
   remoteCommand('import', 'import the users, groups, policies and service accounts of MinIO', {
     takes: {
@@ -84,14 +91,17 @@ It can be repeated, and deletes nothing.`,
     examples: ['photos old-iam-info.zip --dry-run', 'photos old-iam-info.zip --root-user minioadmin'],
   }).action(async ({ output, ask }, { archive: file, rootUser, replace, disableMissing, dryRun, uid, gid }) => {
     const archive = (await readBytes(file, 'zip archive', IAM_ARCHIVE_BYTES_MAX)).toString('base64');
-    const tick = (): void => output.progress('import', { message: 'going through the policies, groups, users and keys' });
+    const tick = (): void =>
+      output.progress('import', { message: 'going through the policies, groups, users and keys' });
     const importing = ask({ verb: 'user-import', archive, rootUser, replace, disableMissing, dryRun, uid, gid });
     const { counts, missing = [], skipped, warnings, omitted } = await ticking(PROGRESS_MS, importing, tick);
     output.warnings(warnings);
     const rows = counts.map((each) => [each.kind, each.created, each.replaced, each.unchanged, each.skipped]);
     output.table(['KIND', 'CREATED', 'REPLACED', 'UNCHANGED', 'LEFT OUT'], rows, [1, 2, 3, 4]);
     if (skipped.length > 0) output.lines(['', 'Left out:', ...skipped]);
-    if (missing.length > 0) output.lines(['', ...missing, 'If MinIO has revoked these, repeat the command with --disable-missing.']);
+    if (missing.length > 0) {
+      output.lines(['', ...missing, 'If MinIO has revoked these, repeat the command with --disable-missing.']);
+    }
     if (omitted > 0) output.line(`The report has no room for ${plural(omitted, 'more note')}.`);
     if (dryRun === true) output.remark('This was a dry run, so nothing was changed.');
     if (skipped.length + missing.length > 0) process.exitCode = exitCodes.failed.code;
@@ -149,9 +159,15 @@ function printLists(output: Output, lists: Readonly<Record<string, readonly stri
 }
 
 /** @param holder such as `user "alice"` */
-function warnOfMissing(output: Output, holder: string, { missing_groups: groups, missing_policies: policies }: MissingReport): void {
+function warnOfMissing(
+  output: Output,
+  holder: string,
+  { missing_groups: groups, missing_policies: policies }: MissingReport,
+): void {
   const warn = (kind: string, name: string, undo: string): void => {
-    output.warning(`the ${holder} is refused everything, because the ${kind} "${name}" is missing; create it again, or use "${undo}"`);
+    output.warning(
+      `the ${holder} is refused everything, because the ${kind} "${name}" is missing; create it again, or use "${undo}"`,
+    );
   };
   for (const name of groups) warn('group', name, 'ostraka group remove');
   for (const name of policies) warn('policy', name, 'ostraka policy detach');
@@ -160,14 +176,19 @@ function warnOfMissing(output: Output, holder: string, { missing_groups: groups,
 const EXAMPLE_KEY = 'K7QW2M4ZP3XA5TB6NDRC';
 const KEY = { ...POOL, '<ACCESS_KEY>': 'the key, as "ostraka key list" shows it' } as const;
 const EXPIRES = {
-  '--expires <TIME>': { about: 'when the new key expires: a duration such as 90d, or a date (default: never)', parse: parseExpiry },
+  '--expires <TIME>': {
+    about: 'when the new key expires: a duration such as 90d, or a date (default: never)',
+    parse: parseExpiry,
+  },
 } as const;
 
 const switchKey = (name: 'disable' | 'enable', description: string): Declared =>
   remoteCommand(name, description, { takes: KEY, examples: [`photos ${EXAMPLE_KEY}`] }).action(
     async ({ output, ask }, { access_key: id }) => {
       const found = await ask({ verb: 'key-set', id, disabled: name === 'disable' });
-      output.line(`The access key ${id} of user "${found.user}" ${found.state === 'active' ? 'is enabled' : validity(found)}.`);
+      output.line(
+        `The access key ${id} of user "${found.user}" ${found.state === 'active' ? 'is enabled' : validity(found)}.`,
+      );
     },
   );
 
@@ -194,18 +215,33 @@ another server.`,
       'photos app --access-key app --secret-file secret.txt',
     ],
   }).action(async ({ output, ask }, { user, reuseName, expires, accessKey, secretFile, ...given }) => {
-    const secretKey = secretFile === undefined ? undefined : (await readDocument(secretFile, 'secret')).replace(/[\r\n]+$/, '');
-    const made = await ask({ verb: 'key-create', user, ...userChange(given), reuseName, expires, accessKey, secretKey });
+    const secretKey =
+      secretFile === undefined ? undefined : (await readDocument(secretFile, 'secret')).replace(/[\r\n]+$/, '');
+    const made = await ask({
+      verb: 'key-create',
+      user,
+      ...userChange(given),
+      reuseName,
+      expires,
+      accessKey,
+      secretKey,
+    });
     printNewKey(output, made, secretKey === undefined);
   }),
-  remoteCommand('list', 'list the access keys, without their secrets', { takes: POOL }).action(async ({ output, read }) => {
-    const all = await read((client) => allPages(client, 'key-list'));
-    all.sort((a, b) => (a.user === b.user ? a.created_at - b.created_at : a.user < b.user ? -1 : 1));
-    const head = ['USER', 'ACCESS KEY', 'ADMIN', 'UID', 'GID', 'CREATED', 'STATE', 'EXPIRES'];
-    output.list(all, noneYet('access keys', 'key'), head, keyRow, [3, 4]);
-  }),
+  remoteCommand('list', 'list the access keys, without their secrets', { takes: POOL }).action(
+    async ({ output, read }) => {
+      const all = await read((client) => allPages(client, 'key-list'));
+      all.sort((a, b) => (a.user === b.user ? a.created_at - b.created_at : a.user < b.user ? -1 : 1));
+      const head = ['USER', 'ACCESS KEY', 'ADMIN', 'UID', 'GID', 'CREATED', 'STATE', 'EXPIRES'];
+      output.list(all, noneYet('access keys', 'key'), head, keyRow, [3, 4]);
+    },
+  ),
   remoteCommand('rotate', 'create a new key for the same user, and let the old one expire', {
-    takes: { ...KEY, '--grace <DURATION>': { about: 'how long the old key still works', default: '1d', parse: parseSeconds }, ...EXPIRES },
+    takes: {
+      ...KEY,
+      '--grace <DURATION>': { about: 'how long the old key still works', default: '1d', parse: parseSeconds },
+      ...EXPIRES,
+    },
     help: `
 Both keys work during the grace period, so that clients can be switched to the
 new one. With --grace 0, the old key is refused at once. The new key expires
@@ -230,18 +266,34 @@ function validity({ state, expires_at: expires }: KeyReport): string {
   if (state === 'disabled') return 'is disabled';
   if (state === 'secret-lost') return 'is refused, because its secret is lost';
   if (state === 'user-disabled') return 'is refused while its user is disabled';
-  return expires === null ? 'never expires' : `${state === 'expired' ? 'expired' : 'expires'} at ${formatTime(expires)}`;
+  return expires === null
+    ? 'never expires'
+    : `${state === 'expired' ? 'expired' : 'expires'} at ${formatTime(expires)}`;
 }
 
 function printNewKey(output: Output, key: NewKeyReport, hasNewSecret = true): void {
-  const access = [...key.policies.map((name) => `policy ${name}`), ...key.groups.map((name) => `group ${name}`)].join(', ');
+  const access = [...key.policies.map((name) => `policy ${name}`), ...key.groups.map((name) => `group ${name}`)].join(
+    ', ',
+  );
   output.line(`access_key: ${key.access_key}`);
   if (hasNewSecret) output.line(`secret_key: ${key.secret_key}`);
   output.remark(`${hasNewSecret ? 'The secret is not shown again. ' : ''}The key ${validity(key)}.`);
-  output.remark(`User "${key.user}" has ${access || 'no policy'}, and stores files as uid ${key.uid} and gid ${key.gid}.`);
+  output.remark(
+    `User "${key.user}" has ${access || 'no policy'}, and stores files as uid ${key.uid} and gid ${key.gid}.`,
+  );
 }
 
-function keyRow({ user, access_key: id, admin, uid, gid, created_at: created, state, expires_at: expires, restricted }: KeyReport): Cell[] {
+function keyRow({
+  user,
+  access_key: id,
+  admin,
+  uid,
+  gid,
+  created_at: created,
+  state,
+  expires_at: expires,
+  restricted,
+}: KeyReport): Cell[] {
   return [
     user,
     id,
@@ -254,7 +306,9 @@ function keyRow({ user, access_key: id, admin, uid, gid, created_at: created, st
   ];
 }
 
-export const group = noun('group', 'manage groups of S3 users', { examples: ['create photos staff alice bob --policy read-write'] }).of([
+export const group = noun('group', 'manage groups of S3 users', {
+  examples: ['create photos staff alice bob --policy read-write'],
+}).of([
   remoteCommand('create', 'create a group', {
     takes: {
       ...POOL,
@@ -270,7 +324,13 @@ export const group = noun('group', 'manage groups of S3 users', { examples: ['cr
   remoteCommand('list', 'list the groups', { takes: POOL }).action(async ({ output, read }) => {
     const all = await read((client) => allPages(client, 'group-list'));
     const head = ['GROUP', 'MEMBERS', 'POLICIES'];
-    output.list(all, noneYet('groups', 'group'), head, (each) => [each.group, each.member_count, formatNames(each.policies)], [1]);
+    output.list(
+      all,
+      noneYet('groups', 'group'),
+      head,
+      (each) => [each.group, each.member_count, formatNames(each.policies)],
+      [1],
+    );
     for (const each of all) warnOfMissing(output, `group "${each.group}"`, each);
   }),
   remoteCommand('show', "show a group's policies, members and roles", {
@@ -311,11 +371,17 @@ const ROLE_OPTIONS = {
   '--trust-user <USER>': repeated('let this user assume the role'),
   '--trust-group <GROUP>': names('let the members of this group assume the role'),
   '--trust-policy <FILE>': "say who may assume the role with a provider's token; '' removes the policy",
-  '--max-session <DURATION>': { about: 'the longest session, from 15m to 12h (a new role has 1h)', parse: parseSeconds },
+  '--max-session <DURATION>': {
+    about: 'the longest session, from 15m to 12h (a new role has 1h)',
+    parse: parseSeconds,
+  },
 } as const;
 
-async function roleChange(given: Given<typeof ROLE_OPTIONS>): Promise<Omit<ControlRequest<'role-create'>, 'verb' | 'name'>> {
-  const trustPolicy = given.trustPolicy && ((await readDocument(given.trustPolicy)) || refuse('EINVAL', 'the trust policy is empty'));
+async function roleChange(
+  given: Given<typeof ROLE_OPTIONS>,
+): Promise<Omit<ControlRequest<'role-create'>, 'verb' | 'name'>> {
+  const trustPolicy =
+    given.trustPolicy && ((await readDocument(given.trustPolicy)) || refuse('EINVAL', 'the trust policy is empty'));
   return {
     policies: given.policy,
     trustUsers: given.trustUser,
@@ -339,7 +405,12 @@ credentials. They have the role's policies instead of the user's.`,
   ),
   remoteCommand('list', 'list the roles', { takes: POOL }).action(async ({ output, read }) => {
     const all = await read((client) => allPages(client, 'role-list'));
-    output.list(all, noneYet('roles', 'role'), ['ROLE', 'SESSION', 'POLICIES', 'TRUSTED USERS', 'TRUSTED GROUPS'], roleRow);
+    output.list(
+      all,
+      noneYet('roles', 'role'),
+      ['ROLE', 'SESSION', 'POLICIES', 'TRUSTED USERS', 'TRUSTED GROUPS'],
+      roleRow,
+    );
     for (const each of all) warnOfMissing(output, `role "${each.role}"`, each);
   }),
   remoteCommand('show', "show a role's ARN, policies and trusted users", {
@@ -372,13 +443,22 @@ Options that are not given keep their values. "ostraka policy detach" undoes
   }),
 ]);
 
-function roleRow({ role, max_session_seconds: seconds, policies, trusted_users: users, trusted_groups: groups }: RoleReport): string[] {
+function roleRow({
+  role,
+  max_session_seconds: seconds,
+  policies,
+  trusted_users: users,
+  trusted_groups: groups,
+}: RoleReport): string[] {
   return [role, formatDuration(seconds), ...[policies, users, groups].map(formatNames)];
 }
 
 function printRole(output: Output, report: RoleReport): void {
   const { role, arn, policies, max_session_seconds: seconds } = report;
-  const trusted = [...report.trusted_users.map((name) => `user ${name}`), ...report.trusted_groups.map((name) => `group ${name}`)];
+  const trusted = [
+    ...report.trusted_users.map((name) => `user ${name}`),
+    ...report.trusted_groups.map((name) => `group ${name}`),
+  ];
   output.fields({
     role,
     arn,
@@ -386,6 +466,8 @@ function printRole(output: Output, report: RoleReport): void {
     trusts: formatNames(trusted),
     session: `at most ${formatDuration(seconds)}`,
   });
-  if (report.trust_policy !== undefined) output.lines(['', 'Trust policy:', ...report.trust_policy.trimEnd().split(/\r?\n/)]);
+  if (report.trust_policy !== undefined) {
+    output.lines(['', 'Trust policy:', ...report.trust_policy.trimEnd().split(/\r?\n/)]);
+  }
   warnOfMissing(output, `role "${role}"`, report);
 }

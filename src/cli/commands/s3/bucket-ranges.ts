@@ -8,7 +8,14 @@ import { invalid, POOL } from '../../shared/parameters.js';
 
 const POLL_MS = 250;
 /** These failures end when a leader or etcd returns, so the command waits for this long before it reports them. */
-const PASSING: ReadonlySet<string> = new Set<ErrnoName>(['EAGAIN', 'ECONNRESET', 'ENOTCONN', 'ESTALE', 'EPIPE', 'EROFS']);
+const PASSING: ReadonlySet<string> = new Set<ErrnoName>([
+  'EAGAIN',
+  'ECONNRESET',
+  'ENOTCONN',
+  'ESTALE',
+  'EPIPE',
+  'EROFS',
+]);
 const PATIENCE_MS = 120_000;
 
 const TAKES = {
@@ -20,7 +27,10 @@ const TAKES = {
 
 /** Accepts 2, and the name of that partition's pool, such as big.2. */
 function parsePartition(text: string, option: string): number {
-  return Number(/^(?:[a-z].*\.)?(\d{1,5})$/i.exec(text.trim())?.[1] ?? invalid(option, text, 'Give the number of a partition, such as 2.'));
+  return Number(
+    /^(?:[a-z].*\.)?(\d{1,5})$/i.exec(text.trim())?.[1] ??
+      invalid(option, text, 'Give the number of a partition, such as 2.'),
+  );
 }
 
 export function rangeLines({ ranges, move }: Omit<RangesReport, 'bucket'>): string[] {
@@ -28,37 +38,46 @@ export function rangeLines({ ranges, move }: Omit<RangesReport, 'bucket'>): stri
     `${start === '' && end === null ? 'all' : 'the'} keys${start === '' ? '' : ` from ${JSON.stringify(start)}`}${end === null ? '' : ` before ${JSON.stringify(end)}`}`;
   const lines = ranges.map((range) => `Partition ${range.partition} has ${keys(range)}.`);
   if (move === null) return lines;
-  return [...lines, `Partition ${move.to} is receiving ${keys(move)}${move.error === null ? '' : `, but ${move.error.message}`}.`];
+  return [
+    ...lines,
+    `Partition ${move.to} is receiving ${keys(move)}${move.error === null ? '' : `, but ${move.error.message}`}.`,
+  ];
 }
 
 async function untilMoved({ output, pool, read }: Session, started: RangesReport): Promise<RangesReport> {
   const name = started.bucket;
   let report = started;
-let goodMs = systemClock.monotonicMs();
+  let goodMs = systemClock.monotonicMs();
   while (report.move !== null) {
     await systemClock.sleep(POLL_MS);
     const answer = await read((client) => client.request({ verb: 'bucket-ranges', name })).catch(asOperatingError);
     const error = answer instanceof Error ? answer : (report = answer).move?.error;
-    if (!error) goodMs = systemClock.monotonicMs();
-    else if (!PASSING.has(error.code) || systemClock.monotonicMs() > goodMs + PATIENCE_MS)
+    if (!error) {
+      goodMs = systemClock.monotonicMs();
+    } else if (!PASSING.has(error.code) || systemClock.monotonicMs() > goodMs + PATIENCE_MS) {
       refuse(
         'EIO',
         `the move is held up: ${error.message}`,
         `It continues when it can; see "ostraka bucket show ${pool} ${name}". Another move replaces it.`,
       );
-    if (report.move !== null)
+    }
+    if (report.move !== null) {
       output.progress('Moving', { details: [plural(report.move.files, 'object')], message: error?.message ?? null });
+    }
   }
   return report;
 }
 
 async function finish(session: Session, started: RangesReport, waits: boolean): Promise<void> {
   const { output, pool } = session;
-const to = started.move?.to;
+  const to = started.move?.to;
   const report = waits ? await untilMoved(session, started) : started;
   for (const line of rangeLines(report)) output.line(line);
-  if (to !== undefined)
-    output.remark(`Snapshots and backups belong to a partition. From now on, only those of partition ${to} cover the keys that move.`);
+  if (to !== undefined) {
+    output.remark(
+      `Snapshots and backups belong to a partition. From now on, only those of partition ${to} cover the keys that move.`,
+    );
+  }
   output.result({ pool, ...report });
 }
 

@@ -31,7 +31,10 @@ const BUCKET = { ...POOL, '<BUCKET>': 'the name of the bucket' } as const;
 const VERSIONING = {
   '--versioning': 'keep the old version when a file is changed or deleted',
   '--object-lock': 'enable Object Lock and versioning; this cannot be undone',
-  '--retention <DURATION|none>': { about: 'lock each new version for this long, such as 30d or 7y', parse: parsePeriod },
+  '--retention <DURATION|none>': {
+    about: 'lock each new version for this long, such as 30d or 7y',
+    parse: parsePeriod,
+  },
   '--compliance': 'with --retention: lock in compliance mode, which no user can lift (default: governance mode)',
   '--bypass <USERS>': {
     about: 'the users who may weaken locks (default: admins, if this command enables Object Lock)',
@@ -39,7 +42,9 @@ const VERSIONING = {
   },
 } as const;
 
-export const bucket = noun('bucket', 'manage the buckets of the S3 API', { examples: ['create photos backups --owner backup'] }).of([
+export const bucket = noun('bucket', 'manage the buckets of the S3 API', {
+  examples: ['create photos backups --owner backup'],
+}).of([
   remoteCommand('create', 'create a bucket, or publish an existing directory as one', {
     takes: {
       ...BUCKET,
@@ -69,7 +74,9 @@ Buckets cannot be nested.`,
       return client.request({ verb: 'bucket-create', name, directory, owner, uid, gid, versioning });
     });
     output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
-    if (made.owner === null) output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
+    if (made.owner === null) {
+      output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
+    }
     printVersioning(output, made);
     output.result({ pool, ...made });
   }),
@@ -85,7 +92,10 @@ Buckets cannot be nested.`,
       '--acls': 'apply ACLs, also in a bucket from MinIO',
       '--no-acls': 'ignore all ACLs, as MinIO does',
       ...VERSIONING,
-      '--suspend-versioning': { about: 'make no further versions; the existing ones stay', conflicts: ['versioning', 'objectLock'] },
+      '--suspend-versioning': {
+        about: 'make no further versions; the existing ones stay',
+        conflicts: ['versioning', 'objectLock'],
+      },
     },
     help: `
 Options that are not given keep their values. Versioning can be suspended but
@@ -101,14 +111,24 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
   }).action(async ({ output, ask, usage }, { bucket: name, private: isPrivate, acls, ...given }) => {
     const versioning = versioningOf(given);
     const owner = typeof given.owner === 'boolean' ? null : given.owner;
-    const policy = typeof given.policy === 'string' ? await readDocument(given.policy) : given.policy === false ? null : undefined;
-    if ([versioning, owner, policy, isPrivate, acls].every((each) => each === undefined))
+    const policy =
+      typeof given.policy === 'string' ? await readDocument(given.policy) : given.policy === false ? null : undefined;
+    if ([versioning, owner, policy, isPrivate, acls].every((each) => each === undefined)) {
       usage('give an option to change, such as --versioning');
+    }
     const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate, acls });
-    if (owner !== undefined) output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
-    if (policy !== undefined) output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
-    if (isPrivate !== undefined) output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
-    if (acls !== undefined) output.line(acls ? 'ACLs apply, including those that were stored earlier.' : 'ACLs are ignored.');
+    if (owner !== undefined) {
+      output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
+    }
+    if (policy !== undefined) {
+      output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
+    }
+    if (isPrivate !== undefined) {
+      output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
+    }
+    if (acls !== undefined) {
+      output.line(acls ? 'ACLs apply, including those that were stored earlier.' : 'ACLs are ignored.');
+    }
     if (policy !== undefined || isPrivate !== undefined || acls !== undefined) output.line(EXPOSURES[changed.public]);
     if (versioning !== undefined) printVersioning(output, changed);
   }),
@@ -120,8 +140,17 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
     const { path, owner, ownership, policy } = found;
     const [versioning, lock] = versioningCells(found);
     const grants = found.acl.map(({ grantee, permission }) => `${permission} for ${grantee}`);
-    output.fields({ bucket: name, directory: path ?? '?', owner: owner ?? '-', versioning, lock, uploads: uploadsText(found.uploads) });
-    for (const line of rangeLines({ ranges: found.ranges ?? [], move: found.move ?? null })) output.field('range', line);
+    output.fields({
+      bucket: name,
+      directory: path ?? '?',
+      owner: owner ?? '-',
+      versioning,
+      lock,
+      uploads: uploadsText(found.uploads),
+    });
+    for (const line of rangeLines({ ranges: found.ranges ?? [], move: found.move ?? null })) {
+      output.field('range', line);
+    }
     output.field('public', `${found.public}. ${EXPOSURES[found.public]}`);
     output.field('blocks', formatNames(found.public_access_blocks));
     output.field('ownership', ownership ?? '-');
@@ -129,15 +158,18 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
     if (found.acls_ignored === true) output.field('new acls', 'ignored');
     output.field('policy', policy === null ? '-' : 'as follows');
     if (policy !== null) output.fileText(policy.replaceAll('\r\n', '\n').trimEnd());
-    if (found.policy_unreadable)
-      output.warning('the policy cannot be read, so every request is refused; use "ostraka bucket set" with --policy or --no-policy');
+    if (found.policy_unreadable) {
+      output.warning(
+        'the policy cannot be read, so every request is refused; use "ostraka bucket set" with --policy or --no-policy',
+      );
+    }
   }),
-  remoteCommand('list', 'list the buckets with their directories, versioning, Object Lock and public access', { takes: POOL }).action(
-    async ({ output, read }) => {
-      const head = ['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK', 'PUBLIC'];
-      output.list(await read((client) => allPages(client, 'bucket-list')), noneYet('buckets', 'bucket'), head, rowOf);
-    },
-  ),
+  remoteCommand('list', 'list the buckets with their directories, versioning, Object Lock and public access', {
+    takes: POOL,
+  }).action(async ({ output, read }) => {
+    const head = ['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK', 'PUBLIC'];
+    output.list(await read((client) => allPages(client, 'bucket-list')), noneYet('buckets', 'bucket'), head, rowOf);
+  }),
   ...rangeCommands,
   remoteCommand('delete', 'remove a bucket; no file is deleted', {
     takes: { ...BUCKET, '--keep-files': 'keep the directory and everything in it' },
@@ -149,7 +181,9 @@ multipart uploads are aborted.`,
   }).action(async ({ output, pool, send }, { bucket: name, keepFiles = false }) => {
     const gone = await send({ verb: 'bucket-delete', name, keepFiles });
     const kept = keepFiles || gone.published;
-    output.line(`Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`);
+    output.line(
+      `Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`,
+    );
     output.result({ pool, ...gone, files_kept: kept });
   }),
 ]);
@@ -164,13 +198,16 @@ async function locate({ context, pool, remote }: Session, client: Client, path: 
     if (found !== undefined && found.dev === root?.dev) return found.ino;
   }
   const place = mountpoint ?? (await lastMountpoint(context));
-  if (place !== undefined && `${resolve(path)}/`.startsWith(`${place}/`)) return resolve(path).slice(place.length) || '/';
+  if (place !== undefined && `${resolve(path)}/`.startsWith(`${place}/`)) {
+    return resolve(path).slice(place.length) || '/';
+  }
   const inside = posix.normalize(path);
   // Outside the mount, "." and ".." must not be taken for the root of the pool.
-  if (/^\.\.?(\/|$)/.test(inside))
+  if (/^\.\.?(\/|$)/.test(inside)) {
     throw new OperatingError('EINVAL', `${remote ? path : resolve(path)} is not in a mount of pool "${pool}"`, {
       hint: "Give a path in the pool's mount, or a path from the root of the pool.",
     });
+  }
   return inside;
 }
 
@@ -186,14 +223,23 @@ function parsePeriod(text: string, option: string): { count: number; unit: 'days
   if (/^(none|off)$/i.test(text.trim())) return null;
   // A number without a unit would count seconds.
   const days = /[a-z]/i.test(text) ? (parseDuration(text) ?? NaN) / DAY_MS : NaN;
-  if (!Number.isInteger(days) || days < 1 || days > DEFAULT_RETENTION_MAX.days)
-    invalid(option, text, `Give whole days from 1d to ${DEFAULT_RETENTION_MAX.years}y, such as 30d, 6w or 7y, or give "none".`);
+  if (!Number.isInteger(days) || days < 1 || days > DEFAULT_RETENTION_MAX.days) {
+    invalid(
+      option,
+      text,
+      `Give whole days from 1d to ${DEFAULT_RETENTION_MAX.years}y, such as 30d, 6w or 7y, or give "none".`,
+    );
+  }
   // Years include their leap days.
-  return days % 365 === 0 && /\d\s*y/i.test(text) ? { count: days / 365, unit: 'years' } : { count: days, unit: 'days' };
+  return days % 365 === 0 && /\d\s*y/i.test(text)
+    ? { count: days / 365, unit: 'years' }
+    : { count: days, unit: 'days' };
 }
 
 /** Returns undefined if none of the options is given. @throws OperatingError EINVAL */
-function versioningOf(given: Given<typeof VERSIONING> & { readonly suspendVersioning?: boolean }): VersioningRequest | undefined {
+function versioningOf(
+  given: Given<typeof VERSIONING> & { readonly suspendVersioning?: boolean },
+): VersioningRequest | undefined {
   const { versioning, suspendVersioning, objectLock, retention, compliance, bypass } = given;
   if (compliance && !retention) refuse('EINVAL', '--compliance needs a period', 'Add one, as in --retention 30d.');
   const change: VersioningRequest = {

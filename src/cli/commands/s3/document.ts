@@ -30,11 +30,13 @@ export async function readDocument(
   what = 'policy',
   bytesMax: number = ACCOUNT_LIMITS.policyBytes,
 ): Promise<string> {
-  if (file === undefined && process.stdin.isTTY)
+  if (file === undefined && process.stdin.isTTY) {
     refuse('EINVAL', `no ${what} document was given`, 'Name a file, or give - to type the document.');
+  }
   const data = await readBytes(file, what, bytesMax);
   const path = pathOf(file);
-  if (!isUtf8(data) || data.includes(0))
+  if (!isUtf8(data) || data.includes(0)) {
     throw new OperatingError('EINVAL', `the ${what} is not text in UTF-8`, path === undefined ? {} : { path });
+  }
   return new TextDecoder().decode(data);
 }

@@ -55,7 +55,9 @@ export const lifecycle = noun('lifecycle', 'expire objects, or change their stor
   }).action(async ({ output, pool, read }, { bucket: name }) => {
     const buckets: LifecycleReport[] = [];
     await read(async (client) => {
-      for (const bucket of await bucketsOf(client, name)) buckets.push(await client.request({ verb: 'lifecycle-show', bucket }));
+      for (const bucket of await bucketsOf(client, name)) {
+        buckets.push(await client.request({ verb: 'lifecycle-show', bucket }));
+      }
     });
     output.result({ pool, buckets });
     if (buckets.length === 0) output.line('No bucket has lifecycle rules.');
@@ -88,7 +90,7 @@ exist already. They take effect within a minute: try --dry-run first.`,
     ],
   }).action(async ({ output, ask, read }, { bucket, rule, file, ...given }) => {
     const dryRun = dryRunOf(given);
-const change = await documentOf(rule, file, given);
+    const change = await documentOf(rule, file, given);
     if (dryRun === undefined) printRules(output, await ask({ verb: 'lifecycle-set', bucket, ...change }));
     else await read((client) => run(output, client, bucket, { ...dryRun, ...change }));
   }),
@@ -110,9 +112,11 @@ lists what they would do. They take effect within a minute of this command.`,
     if (all === (name !== undefined)) refuse('EINVAL', 'give either the name of a bucket or --all');
     const buckets: LifecycleReport[] = [];
     await open(async (client) => {
-      for (const bucket of await bucketsOf(client, name))
-        if ((await client.request({ verb: 'lifecycle-show', bucket })).held === true)
+      for (const bucket of await bucketsOf(client, name)) {
+        if ((await client.request({ verb: 'lifecycle-show', bucket })).held === true) {
           buckets.push(await client.request({ verb: 'lifecycle-confirm', bucket }));
+        }
+      }
     });
     output.result({ pool, buckets });
     for (const report of buckets) printRules(output, report);
@@ -141,12 +145,15 @@ async function documentOf(
   file: string | undefined,
   given: RuleArguments,
 ): Promise<{ document: string; merge: boolean }> {
-  const describesRule = Object.keys(given).some((name) => !['pool', 'dryRun', 'at', 'json', 'keyFile', 'endpoint'].includes(name));
+  const describesRule = Object.keys(given).some(
+    (name) => !['pool', 'dryRun', 'at', 'json', 'keyFile', 'endpoint'].includes(name),
+  );
   if (file === undefined && id) return { document: JSON.stringify({ Rules: [ruleOf(id, given)] }), merge: true };
-  if (file === undefined || id !== undefined || describesRule)
+  if (file === undefined || id !== undefined || describesRule) {
     throw new OperatingError('EINVAL', 'give either the name of a rule with its options, or --file', {
       hint: 'For example: ostraka lifecycle set POOL BUCKET old-logs --prefix logs/ --expire 90d',
     });
+  }
   // Indentation is not stored, so a document may be larger than the settings.
   return { document: await readDocument(file, 'lifecycle configuration', 2 * BUCKET_SETTINGS_BYTES_MAX), merge: false };
 }
@@ -156,16 +163,29 @@ async function bucketsOf(client: Client, bucket: string | undefined): Promise<re
 }
 
 function printRules(output: Output, { bucket, rules, held, last_pass: last }: LifecycleReport): void {
-  output.line(`Bucket "${bucket}" has ${rules.length === 0 ? 'no lifecycle rules.' : `${plural(rules.length, 'lifecycle rule')}:`}`);
+  output.line(
+    `Bucket "${bucket}" has ${rules.length === 0 ? 'no lifecycle rules.' : `${plural(rules.length, 'lifecycle rule')}:`}`,
+  );
   for (const rule of rules) {
     output.line(`  ${rule.ID}${rule.Status === 'Enabled' ? '' : ' (disabled)'}: ${selectionText(rule)}`);
     for (const text of actionTexts(rule)) output.line(`    ${text}`);
   }
-  if (held === true) output.line(`The ${heldText(bucket)}.`);
-  else if (last !== null && rules.length > 0) output.line(`The last pass ended at ${formatTime(last.ended_at)}: ${totalsText(last)}.`);
+  if (held === true) {
+    output.line(`The ${heldText(bucket)}.`);
+  } else if (last !== null && rules.length > 0) {
+    output.line(`The last pass ended at ${formatTime(last.ended_at)}: ${totalsText(last)}.`);
+  }
 }
 
-function totalsText({ examined, expired, removed, removed_markers: markers, transitioned, aborted, failed }: LifecycleTotals): string {
+function totalsText({
+  examined,
+  expired,
+  removed,
+  removed_markers: markers,
+  transitioned,
+  aborted,
+  failed,
+}: LifecycleTotals): string {
   const counts = [
     [expired, `${plural(expired, 'object')} deleted`],
     [removed, `${plural(removed, 'noncurrent version')} removed`],
@@ -179,18 +199,24 @@ function totalsText({ examined, expired, removed, removed_markers: markers, tran
 }
 
 function actionLine({ bucket, action, key, id, rule, storage_class: target, error }: LifecycleAction): string {
-  const details = [id === null ? [] : `id ${id}`, `rule ${rule}`, target === null ? [] : `to ${target}`].flat().join(', ');
+  const details = [id === null ? [] : `id ${id}`, `rule ${rule}`, target === null ? [] : `to ${target}`]
+    .flat()
+    .join(', ');
   return `${(error === null ? action : 'failed').padEnd(13)}  ${bucket}/${key}  (${details})${error === null ? '' : `: ${error}`}`;
 }
 
 async function run(output: Output, client: Client, name: string | undefined, dryRun: DryRun): Promise<void> {
   // A daemon of an older release refuses `withUploads`, and expires no uploads without a rule.
-  const all = name === undefined ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(unless('EPROTO')) : undefined;
+  const all =
+    name === undefined
+      ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(unless('EPROTO'))
+      : undefined;
   const totals = noTotals();
   let count = 0;
   for (const bucket of all ?? (await bucketsOf(client, name))) {
-    if ((await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreFailure))?.held === true)
+    if ((await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreFailure))?.held === true) {
       output.warnings([`The ${heldText(bucket)}.`]);
+    }
     for (let step = await client.request({ verb: 'lifecycle-run', bucket, dryRun }); ;) {
       output.jsonItems(step.actions, count, false);
       output.lines(step.actions.map(actionLine));
@@ -204,7 +230,9 @@ async function run(output: Output, client: Client, name: string | undefined, dry
     }
   }
   output.jsonItems([], count, true);
-  output.line(`${dryRun === undefined ? 'Done' : 'Dry run, nothing was changed. The result would be'}: ${totalsText(totals)}.`);
+  output.line(
+    `${dryRun === undefined ? 'Done' : 'Dry run, nothing was changed. The result would be'}: ${totalsText(totals)}.`,
+  );
   if (totals.failed > 0) process.exitCode = exitCodes.failed.code;
 }
 
@@ -220,7 +248,9 @@ function momentOf(option: string, text: string): Moment {
 
 function split(option: string, text: string, separator: RegExp, example: string): [string, string] {
   const at = text.search(separator);
-  return at < 1 ? invalid(option, text, `Give it as in ${option} ${example}.`) : [text.slice(0, at), text.slice(at + 1)];
+  return at < 1
+    ? invalid(option, text, `Give it as in ${option} ${example}.`)
+    : [text.slice(0, at), text.slice(at + 1)];
 }
 
 function sizeOf(option: string, text: string | undefined): number | undefined {
@@ -237,7 +267,9 @@ function filterOfOptions({ prefix, tag = [], largerThan, smallerThan }: RuleArgu
     ObjectSizeLessThan: sizeOf('--smaller-than', smallerThan),
   };
   const count = Object.values(conditions).filter((value) => value !== undefined).length + Tags.length;
-  return count > 1 ? { And: { ...conditions, Tags: Tags.length > 0 ? Tags : undefined } } : { ...conditions, Tag: Tags[0] };
+  return count > 1
+    ? { And: { ...conditions, Tags: Tags.length > 0 ? Tags : undefined } }
+    : { ...conditions, Tag: Tags[0] };
 }
 
 /** The daemon validates the result. @throws OperatingError EINVAL */
@@ -245,11 +277,14 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
   const { expire, expireMarkers, expireNoncurrent, keepNoncurrent, abortUploads } = options;
   const moves = (option: string, texts: readonly string[] | undefined): [string, string][] | undefined =>
     texts?.map((text) => split(option, text, /[:=]/, '30d:ARCHIVE'));
-  if (keepNoncurrent !== undefined && !/^\s*\d+\s*$/.test(keepNoncurrent)) invalid('--keep-noncurrent', keepNoncurrent, 'Give a number.');
-  if (keepNoncurrent !== undefined && expireNoncurrent === undefined && options.transitionNoncurrent !== undefined)
+  if (keepNoncurrent !== undefined && !/^\s*\d+\s*$/.test(keepNoncurrent)) {
+    invalid('--keep-noncurrent', keepNoncurrent, 'Give a number.');
+  }
+  if (keepNoncurrent !== undefined && expireNoncurrent === undefined && options.transitionNoncurrent !== undefined) {
     throw new OperatingError('EINVAL', '--keep-noncurrent would remove the other versions before they are moved', {
       hint: 'Omit it to keep all versions, or add --expire-noncurrent AGE.',
     });
+  }
   const older = {
     NoncurrentDays: expireNoncurrent === undefined ? undefined : daysOf('--expire-noncurrent', expireNoncurrent),
     NewerNoncurrentVersions: keepNoncurrent === undefined ? undefined : Number(keepNoncurrent),
@@ -259,16 +294,19 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
     Status: options.disabled ? 'Disabled' : 'Enabled',
     Filter: filterOfOptions(options),
     // An expiry removes lone delete markers too.
-    Expiration: expire !== undefined ? momentOf('--expire', expire) : expireMarkers && { ExpiredObjectDeleteMarker: true },
+    Expiration:
+      expire !== undefined ? momentOf('--expire', expire) : expireMarkers && { ExpiredObjectDeleteMarker: true },
     Transitions: moves('--transition', options.transition)?.map(([age, StorageClass]) => ({
       ...momentOf('--transition', age),
       StorageClass,
     })),
     NoncurrentVersionExpiration: (expireNoncurrent ?? keepNoncurrent) === undefined ? undefined : older,
-    NoncurrentVersionTransitions: moves('--transition-noncurrent', options.transitionNoncurrent)?.map(([age, StorageClass]) => ({
-      NoncurrentDays: daysOf('--transition-noncurrent', age),
-      StorageClass,
-    })),
+    NoncurrentVersionTransitions: moves('--transition-noncurrent', options.transitionNoncurrent)?.map(
+      ([age, StorageClass]) => ({
+        NoncurrentDays: daysOf('--transition-noncurrent', age),
+        StorageClass,
+      }),
+    ),
     AbortIncompleteMultipartUpload:
       abortUploads === undefined ? undefined : { DaysAfterInitiation: daysOf('--abort-uploads', abortUploads) },
   };
@@ -285,10 +323,13 @@ function selectionText(rule: Rule): string {
   return parts.join(', ') || 'all objects';
 }
 
-const when = ({ Days = 0, Date }: Moment): string => (Date === undefined ? `after ${plural(Days, 'day')}` : `from ${Date.slice(0, 10)} on`);
+const when = ({ Days = 0, Date }: Moment): string =>
+  Date === undefined ? `after ${plural(Days, 'day')}` : `from ${Date.slice(0, 10)} on`;
 
 function whenNoncurrent({ NoncurrentDays: Days, NewerNoncurrentVersions: kept }: Noncurrent): string {
-  return [Days === undefined ? [] : when({ Days }), kept === undefined ? [] : `except the newest ${kept}`].flat().join(', ');
+  return [Days === undefined ? [] : when({ Days }), kept === undefined ? [] : `except the newest ${kept}`]
+    .flat()
+    .join(', ');
 }
 
 function actionTexts(rule: Rule): string[] {
@@ -296,7 +337,9 @@ function actionTexts(rule: Rule): string[] {
   return [
     rule.Transitions?.map((move) => `move to ${move.StorageClass} ${when(move)}`) ?? [],
     (expiry.Days ?? expiry.Date) === undefined ? [] : `delete ${when(expiry)}`,
-    rule.NoncurrentVersionTransitions?.map((move) => `move noncurrent versions to ${move.StorageClass} ${whenNoncurrent(move)}`) ?? [],
+    rule.NoncurrentVersionTransitions?.map(
+      (move) => `move noncurrent versions to ${move.StorageClass} ${whenNoncurrent(move)}`,
+    ) ?? [],
     older === undefined ? [] : `remove noncurrent versions ${whenNoncurrent(older)}`,
     expiry.ExpiredObjectDeleteMarker === true ? 'remove delete markers without versions' : [],
     abort === undefined ? [] : `abort uploads ${when({ Days: abort.DaysAfterInitiation })}`,

@@ -57,19 +57,22 @@ async function watched(client: Client, output: Output, buckets: readonly string[
     const whole = fractionOf(runs);
     if (whole !== null) first ??= { fraction: whole, atMs: systemClock.monotonicMs() };
     const gained = (whole ?? 0) - (first?.fraction ?? 0);
-const seconds = (systemClock.monotonicMs() - (first?.atMs ?? 0)) / 1000;
+    const seconds = (systemClock.monotonicMs() - (first?.atMs ?? 0)) / 1000;
     const versions = sum(runs, (run) => run.done_versions);
-    output.progress(active.length > 0 && active.every(({ state }) => state === 'verifying') ? 'verifying' : 'migrating', {
-      fraction: whole ?? fractionOf(active) ?? undefined,
-      secondsLeft: whole !== null && gained > 0 && seconds > 2 ? Math.round(((1 - whole) / gained) * seconds) : null,
-      details: present(
-        runs.length > 1 && `${runs.filter((run) => !isRunning(run)).length} of ${runs.length} buckets done`,
-        plural(versions, 'version'),
-        formatBytes(bytes),
-        rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`,
-      ),
-      message: active.map(({ bucket }) => bucket).join(', '),
-    });
+    output.progress(
+      active.length > 0 && active.every(({ state }) => state === 'verifying') ? 'verifying' : 'migrating',
+      {
+        fraction: whole ?? fractionOf(active) ?? undefined,
+        secondsLeft: whole !== null && gained > 0 && seconds > 2 ? Math.round(((1 - whole) / gained) * seconds) : null,
+        details: present(
+          runs.length > 1 && `${runs.filter((run) => !isRunning(run)).length} of ${runs.length} buckets done`,
+          plural(versions, 'version'),
+          formatBytes(bytes),
+          rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`,
+        ),
+        message: active.map(({ bucket }) => bucket).join(', '),
+      },
+    );
   }
 }
 
@@ -85,40 +88,64 @@ async function problemsOf(client: Client, { id, failures, left_out: leftOut }: M
 
 function verdictOf(runs: readonly Migration[], refused: readonly Refused[]): readonly [text: string, code: number] {
   const has = (...states: readonly Migration['state'][]): boolean => runs.some(({ state }) => states.includes(state));
-  if (refused.length > 0 || has('failed', 'interrupted')) return [`The migration is not finished. ${AGAIN}`, exitCodes.failed.code];
+  if (refused.length > 0 || has('failed', 'interrupted')) {
+    return [`The migration is not finished. ${AGAIN}`, exitCodes.failed.code];
+  }
   if (runs.some(isRunning)) return ['The migration is running. Add --watch to follow it.', exitCodes.ok.code];
-  if (runs.some((run) => run.dry_run))
+  if (runs.some((run) => run.dry_run)) {
     return ['This was a dry run, which has changed nothing.', exitCodes[has('incomplete') ? 'incomplete' : 'ok'].code];
+  }
   const copied = `that the source lists in ${runs.length === 1 ? 'this bucket' : `these ${runs.length} buckets`} was copied and verified.`;
   if (has('incomplete')) return [`Everything else ${copied}`, exitCodes.incomplete.code];
   return [runs.length === 0 ? 'There is no bucket to show.' : `Everything ${copied}`, exitCodes.ok.code];
 }
 
-async function report({ output, pool }: Session, client: Client, runs: readonly Migration[], refused: readonly Refused[]): Promise<void> {
+async function report(
+  { output, pool }: Session,
+  client: Client,
+  runs: readonly Migration[],
+  refused: readonly Refused[],
+): Promise<void> {
   output.endProgress();
-  if (runs.some((run) => run.from_minio)) for (const line of await minioDifferences(client, pool)) output.line(line);
+  if (runs.some((run) => run.from_minio)) {
+    for (const line of await minioDifferences(client, pool)) output.line(line);
+  }
   const buckets: (Migration & { readonly problems: readonly Problem[] })[] = [];
   for (const run of runs) buckets.push({ ...run, problems: await problemsOf(client, run) });
   const rows = runs.map((run) => [
-    run.bucket, run.dry_run && run.state === 'complete' ? 'dry run' : run.state, run.total_versions, run.copied_versions,
-    formatBytes(run.copied_bytes), run.updated_versions + run.changed_settings, run.removed_versions, run.left_out, run.failures,
+    run.bucket,
+    run.dry_run && run.state === 'complete' ? 'dry run' : run.state,
+    run.total_versions,
+    run.copied_versions,
+    formatBytes(run.copied_bytes),
+    run.updated_versions + run.changed_settings,
+    run.removed_versions,
+    run.left_out,
+    run.failures,
   ]);
-  if (rows.length > 0)
+  if (rows.length > 0) {
     output.table(
       ['BUCKET', 'STATE', 'VERSIONS', 'COPIED', 'SIZE', 'UPDATED', 'REMOVED', 'LEFT OUT', 'FAILED'],
       rows,
       [2, 3, 4, 5, 6, 7, 8],
     );
+  }
   for (const { bucket, reason } of refused) output.line(`Failed: ${bucket}: ${reason}`);
   for (const { bucket, error, problems, failures, left_out: leftOut, unverified_versions: unverified } of buckets) {
-    for (const { key, version, reason, failed } of problems)
+    for (const { key, version, reason, failed } of problems) {
       output.line(
         `${failed ? 'Failed' : 'Left out'}: ${bucket}${key === null ? '' : `/${key}`}${version === null ? '' : ` (version ${version})`}: ${reason}`,
       );
+    }
     const unlisted = failures + leftOut - problems.length;
-    if (unlisted > 0) output.line(`${bucket}: the daemon has no details of ${plural(unlisted, 'problem')}. Another run lists them.`);
-    if (unverified > 0)
-      output.line(`${bucket}: the source has no checksum of ${plural(unverified, 'version')}, so only the length was checked.`);
+    if (unlisted > 0) {
+      output.line(`${bucket}: the daemon has no details of ${plural(unlisted, 'problem')}. Another run lists them.`);
+    }
+    if (unverified > 0) {
+      output.line(
+        `${bucket}: the source has no checksum of ${plural(unverified, 'version')}, so only the length was checked.`,
+      );
+    }
     if (error !== null) output.line(`Failed: ${bucket}: ${error}`);
   }
   const [text, code] = verdictOf(runs, refused);
@@ -129,10 +156,14 @@ async function report({ output, pool }: Session, client: Client, runs: readonly 
 }
 
 /** If the only bucket is refused, or the source cannot be used at all, that is the command's error. */
-async function start(client: Client, request: Start, buckets: readonly string[]): Promise<{ begun: Migration[]; refused: Refused[] }> {
+async function start(
+  client: Client,
+  request: Start,
+  buckets: readonly string[],
+): Promise<{ begun: Migration[]; refused: Refused[] }> {
   const begun = new Array<Migration>();
-const refused = new Array<Refused>();
-  for (const bucket of buckets)
+  const refused = new Array<Refused>();
+  for (const bucket of buckets) {
     try {
       begun.push(await client.request({ ...request, bucket }));
     } catch (thrown) {
@@ -140,10 +171,14 @@ const refused = new Array<Refused>();
       if (buckets.length === 1 || ['ENOTCONN', 'ECONNRESET', 'EROFS'].includes(code)) throw thrown;
       refused.push({ bucket, reason: hint === undefined ? message : `${message}. ${hint}` });
     }
+  }
   return { begun, refused };
 }
 
-/** A restart forgets a dry run, and a run's record goes with its bucket. The result of another run must not stand in for it. */
+/**
+ * A restart forgets a dry run, and a run's record goes with its bucket. The result of another run must not stand in for
+ * it.
+ */
 function lost(begun: readonly Migration[], runs: readonly Migration[]): Refused[] {
   const ids = new Set(runs.map(({ id }) => id));
   return begun
@@ -182,48 +217,69 @@ were left out, and 1 if something has failed that another run may copy.`,
     'tank --from http://minio:9000 --bucket logs --delete',
     'tank',
   ],
-}).action(async (session, { from: url, profile, region, ca, bucket: chosen, dryRun = false, watch = false, cancel, ...given }) => {
-  const { output } = session;
-  if (
-    url === undefined &&
-    (profile ?? region ?? ca ?? given.delete ?? given.recopy ?? given.newAddress ?? (dryRun || undefined)) !== undefined
-  )
-    session.usage("this needs the option '--from <URL>'");
-  if (cancel) {
-    const { cancelled } = await session.ask({ verb: 'migrate-cancel', buckets: chosen });
-    return output.line(
-      cancelled.length === 0 ? 'No migration is running.' : `Ended the migration of ${plural(cancelled.length, 'bucket')}.`,
-    );
-  }
-  if (url === undefined)
-    return session.read(async (client) =>
-      report(session, client, await (watch ? watched(client, output, chosen) : lastRuns(client, chosen)), []),
-    );
-  const from = normaliseSource(url);
-  if (ca !== undefined && from.startsWith('http:')) refuse('EINVAL', '--ca needs a source with https://');
-  // A running daemon sees neither this command's environment nor its home. Another machine uses its own profile.
-  const keys = session.remote ? { profile } : await ownKeys(session, { from, profile, region });
-  const access = { from, region, ...keys, ca: ca === undefined ? undefined : await readAuthorities(ca) };
-  return session.open(async (client, { unmounted }) => {
-    const wanted = async (): Promise<readonly string[]> => chosen ?? (await client.request({ verb: 'migrate-buckets', ...access })).buckets;
-    const buckets = new Set(await wanted());
-    const options = { dryRun, delete: given.delete === true, recopy: given.recopy, newAddress: given.newAddress === true };
-    const { begun, refused } = await start(client, { verb: 'migrate-start', ...access, ...options }, [...buckets]);
-    const started = begun.map(({ bucket }) => bucket);
-    const runs = await (watch || dryRun || unmounted ? watched(client, output, started) : lastRuns(client, started));
-    const isDone = runs.every(({ state }) => state === 'complete' || state === 'incomplete');
-    const added = isDone ? (await wanted()).filter((name) => !buckets.has(name)) : [];
-    const late = added.map((bucket) => ({ bucket, reason: 'it was created at the source during the run' }));
-    await report(session, client, runs, [...refused, ...lost(begun, runs), ...late]);
-  });
-});
+}).action(
+  async (
+    session,
+    { from: url, profile, region, ca, bucket: chosen, dryRun = false, watch = false, cancel, ...given },
+  ) => {
+    const { output } = session;
+    if (
+      url === undefined &&
+      (profile ?? region ?? ca ?? given.delete ?? given.recopy ?? given.newAddress ?? (dryRun || undefined)) !==
+        undefined
+    ) {
+      session.usage("this needs the option '--from <URL>'");
+    }
+    if (cancel) {
+      const { cancelled } = await session.ask({ verb: 'migrate-cancel', buckets: chosen });
+      return output.line(
+        cancelled.length === 0
+          ? 'No migration is running.'
+          : `Ended the migration of ${plural(cancelled.length, 'bucket')}.`,
+      );
+    }
+    if (url === undefined) {
+      return session.read(async (client) =>
+        report(session, client, await (watch ? watched(client, output, chosen) : lastRuns(client, chosen)), []),
+      );
+    }
+    const from = normaliseSource(url);
+    if (ca !== undefined && from.startsWith('http:')) refuse('EINVAL', '--ca needs a source with https://');
+    // A running daemon sees neither this command's environment nor its home. Another machine uses its own profile.
+    const keys = session.remote ? { profile } : await ownKeys(session, { from, profile, region });
+    const access = { from, region, ...keys, ca: ca === undefined ? undefined : await readAuthorities(ca) };
+    return session.open(async (client, { unmounted }) => {
+      const wanted = async (): Promise<readonly string[]> =>
+        chosen ?? (await client.request({ verb: 'migrate-buckets', ...access })).buckets;
+      const buckets = new Set(await wanted());
+      const options = {
+        dryRun,
+        delete: given.delete === true,
+        recopy: given.recopy,
+        newAddress: given.newAddress === true,
+      };
+      const { begun, refused } = await start(client, { verb: 'migrate-start', ...access, ...options }, [...buckets]);
+      const started = begun.map(({ bucket }) => bucket);
+      const runs = await (watch || dryRun || unmounted ? watched(client, output, started) : lastRuns(client, started));
+      const isDone = runs.every(({ state }) => state === 'complete' || state === 'incomplete');
+      const added = isDone ? (await wanted()).filter((name) => !buckets.has(name)) : [];
+      const late = added.map((bucket) => ({ bucket, reason: 'it was created at the source during the run' }));
+      await report(session, client, runs, [...refused, ...lost(begun, runs), ...late]);
+    });
+  },
+);
 
-async function ownKeys({ output }: Session, access: SourceAccess): Promise<Pick<SourceAccess, 'credentials' | 'profile'>> {
+async function ownKeys(
+  { output }: Session,
+  access: SourceAccess,
+): Promise<Pick<SourceAccess, 'credentials' | 'profile'>> {
   const credentials = await keysOf(access, systemClock);
   if (credentials.sessionToken === undefined) return { credentials };
   const profile = access.profile ?? (process.env.AWS_PROFILE || 'default');
   const isRenewable = credentials.expiresSeconds !== undefined && PROFILE_NAME.test(profile);
-  const fate = isRenewable ? `The daemon renews them if it can use the profile "${profile}" too` : 'If they expire, run the command again';
+  const fate = isRenewable
+    ? `The daemon renews them if it can use the profile "${profile}" too`
+    : 'If they expire, run the command again';
   output.warning(`the keys for the source are temporary. ${fate}.`);
   return { credentials, profile: isRenewable ? profile : undefined };
 }

@@ -11,7 +11,9 @@ export async function minioDifferences(client: Client, pool: string): Promise<st
   return [
     `Clients of MinIO ${s3 ? 'will' : 'may'} notice these differences:`,
     `  Requests must be signed for ${s3 ? `the region ${s3.region}` : "the server's region"}.`,
-    ...(s3?.signature_v2 === true ? [] : ['  Signature Version 2, with which boto3 presigns URLs by default, is refused.']),
+    ...(s3?.signature_v2 === true
+      ? []
+      : ['  Signature Version 2, with which boto3 presigns URLs by default, is refused.']),
     '  A web page can use only the buckets whose CORS rules allow its origin.',
     '  A leading slash is part of a key, so "/a" does not find what MinIO has stored as "a".',
     '  In a new bucket, an upload with a public ACL is public.',

@@ -49,11 +49,17 @@ attached.`,
     output.warnings(stored.warnings ?? []);
     output.line(`Stored the policy "${stored.policy}". ${attachments(stored)}`);
   }),
-  remoteCommand('list', 'list the built-in and the stored policies', { takes: POOL }).action(async ({ output, read }) => {
-    const all = await read((client) => allPages(client, 'policy-list'));
-    const rowOf = (each: PolicyReport): Cell[] => [each.policy, each.built_in ? 'built-in' : 'stored', each.attachment_count];
-    output.list(all, noneYet('policies', 'policy'), ['POLICY', 'KIND', 'ATTACHED'], rowOf, [2]);
-  }),
+  remoteCommand('list', 'list the built-in and the stored policies', { takes: POOL }).action(
+    async ({ output, read }) => {
+      const all = await read((client) => allPages(client, 'policy-list'));
+      const rowOf = (each: PolicyReport): Cell[] => [
+        each.policy,
+        each.built_in ? 'built-in' : 'stored',
+        each.attachment_count,
+      ];
+      output.list(all, noneYet('policies', 'policy'), ['POLICY', 'KIND', 'ATTACHED'], rowOf, [2]);
+    },
+  ),
   remoteCommand('show', "print a policy's document", {
     takes: { ...POOL, '<POLICY>': 'the policy' },
     help: `

@@ -1,4 +1,7 @@
-/** `ostraka s3` and `ostraka console`: turn the two servers of a pool on and off, and give access to the console and its metrics. */
+/**
+ * `ostraka s3` and `ostraka console`: turn the two servers of a pool on and off, and give access to the console and its
+ * metrics.
+ */
 import { resolve } from 'node:path';
 import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import type { ControlRequest, AnswerOf } from '../../../admin/operations.js';
@@ -24,7 +27,12 @@ import { LINK_SECONDS } from '../../../frontend/console/api/limits.js';
 import { digestOf, newSecret } from '../../../frontend/console/api/secrets.js';
 import { LIMIT_NAMES, limitMax, resolveLimits, type LimitName } from '../../../frontend/s3/api/load.js';
 import { parseNetwork } from '../../../frontend/s3/policy/scalars.js';
-import { s3Report, type S3Report, type ConsoleReport, consoleReport } from '../../../admin/monitoring/api/server-report.js';
+import {
+  s3Report,
+  type S3Report,
+  type ConsoleReport,
+  consoleReport,
+} from '../../../admin/monitoring/api/server-report.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { audited } from '../../shared/audited.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
@@ -39,7 +47,9 @@ export const TLS = {
   '--cert <FILE>': 'serve HTTPS with this certificate chain, in PEM; it is reloaded when it changes',
   '--key <FILE>': "the certificate's private key, in PEM",
 } as const;
-const PROXIES = { '--trusted-proxy <CIDR>': repeated('believe X-Forwarded-For and X-Forwarded-Proto from these addresses') } as const;
+const PROXIES = {
+  '--trusted-proxy <CIDR>': repeated('believe X-Forwarded-For and X-Forwarded-Proto from these addresses'),
+} as const;
 
 export const s3 = noun('s3', 'turn the S3 API of a pool on or off', {
   help: `
@@ -75,7 +85,11 @@ and "failures" are counted each second. A limit for an address, for a key or for
 anonymous requests keeps its proportion to the total unless you give it.
 
 ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).join('\n')}`,
-    examples: ['photos', 'photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key', 'photos --limit key-rate=500 --trusted-proxy 127.0.0.1'],
+    examples: [
+      'photos',
+      'photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key',
+      'photos --limit key-rate=500 --trusted-proxy 127.0.0.1',
+    ],
   }).action(
     async (
       { context, output, pool },
@@ -95,15 +109,22 @@ ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).jo
       await checkCertificate(settings);
       const report = await configureS3(context, settings);
       reportEnabled(context, settings, report, 'read the data and replay requests');
-      if (typeof report?.endpoint === 'string') output.line(`Pool "${pool}" serves S3 at ${report.endpoint}`);
-      else output.paragraph(`S3 is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
+      if (typeof report?.endpoint === 'string') {
+        output.line(`Pool "${pool}" serves S3 at ${report.endpoint}`);
+      } else {
+        output.paragraph(
+          `S3 is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`,
+        );
+      }
     },
   ),
-  command('disable', 'stop serving S3; buckets, keys and files are kept', { takes: POOL }).action(async ({ context, output, pool }) => {
-    await configureS3(context, undefined);
-    output.line(`S3 is disabled for pool "${pool}".`);
-    output.result({ pool, enabled: false });
-  }),
+  command('disable', 'stop serving S3; buckets, keys and files are kept', { takes: POOL }).action(
+    async ({ context, output, pool }) => {
+      await configureS3(context, undefined);
+      output.line(`S3 is disabled for pool "${pool}".`);
+      output.result({ pool, enabled: false });
+    },
+  ),
 ]);
 
 export const webConsole = noun('console', "serve a pool's web console, metrics and health check", {
@@ -135,8 +156,14 @@ options. A change of them ends all sessions.`,
     reportEnabled(context, settings, report, 'read files and keys, and take over a session');
     if (typeof report?.url === 'string') {
       output.line(`Pool "${pool}" serves its console at ${report.url}`);
-      output.line(`Sign in with the link from "ostraka console login ${pool}", or run "ostraka console password ${pool}".`);
-    } else output.paragraph(`The console is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
+      output.line(
+        `Sign in with the link from "ostraka console login ${pool}", or run "ostraka console password ${pool}".`,
+      );
+    } else {
+      output.paragraph(
+        `The console is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`,
+      );
+    }
   }),
   command('disable', 'stop serving the console, and revoke the token for /metrics', { takes: POOL }).action(
     async ({ context, output, pool }) => {
@@ -168,9 +195,13 @@ file, and manage disks and users. S3 users sign in with their keys instead.`,
 A pool has one such account, and each call replaces it. That ends the sessions
 which began with the old password.`,
   }).action(async ({ context, output, pool, ask }, { user: name, passwordFile, remove }) => {
-    const operator = remove ? undefined : { name, password: await readPassword(context, passwordFile, '--password-file', 'twice') };
+    const operator = remove
+      ? undefined
+      : { name, password: await readPassword(context, passwordFile, '--password-file', 'twice') };
     await ask({ verb: 'console-password', operator });
-    output.line(remove ? `Pool "${pool}" has no password for its console.` : `The operator signs in to the console as "${name}".`);
+    output.line(
+      remove ? `Pool "${pool}" has no password for its console.` : `The operator signs in to the console as "${name}".`,
+    );
   }),
   command('token', 'print a new bearer token for /metrics', {
     takes: POOL,
@@ -180,7 +211,9 @@ new token replaces the previous one, and is shown only once.`,
     examples: ['photos > /etc/prometheus/ostraka.token'],
   }).action(async ({ context, folders, output, pool }) => {
     const settings = (await readDefinition(folders, pool)).console;
-    if (settings === undefined) refuse('EINVAL', `the console of pool "${pool}" is not enabled`, `Run "ostraka console enable ${pool}".`);
+    if (settings === undefined) {
+      refuse('EINVAL', `the console of pool "${pool}" is not enabled`, `Run "ostraka console enable ${pool}".`);
+    }
     const token = newSecret(systemRandom);
     await configureConsole(context, { ...settings, metricsTokenSha256: digestOf(token) });
     output.line(token);
@@ -189,7 +222,12 @@ new token replaces the previous one, and is shown only once.`,
 ]);
 
 /** @param risk what others can do to a server without TLS */
-export function reportEnabled({ output, pool }: Session, settings: Listening, report: object | null, risk: string): void {
+export function reportEnabled(
+  { output, pool }: Session,
+  settings: Listening,
+  report: object | null,
+  risk: string,
+): void {
   const warnings = present(
     isExposed(settings) && `this is plain HTTP, so others on the network can ${risk}. Use --cert and --key for HTTPS.`,
   );
@@ -204,7 +242,10 @@ async function configureS3(session: Session, settings: S3Settings | undefined): 
   return (await configure(session, { verb: 's3', settings }, store, settings !== undefined)) ?? s3Report(settings);
 }
 
-async function configureConsole(session: Session, settings: ConsoleSettings | undefined): Promise<ConsoleReport | null> {
+async function configureConsole(
+  session: Session,
+  settings: ConsoleSettings | undefined,
+): Promise<ConsoleReport | null> {
   const store = (): Promise<void> => storeConsoleSettings(session.folders, session.pool, settings);
   return (await configure(session, { verb: 'console', settings }, store)) ?? consoleReport(settings);
 }
@@ -219,20 +260,25 @@ export async function configure<R extends ControlRequest<'s3' | 'console' | 'web
   const answer = await askDaemon(context, pool, request);
   if (answer !== undefined) return answer;
   const { verb, settings } = request;
-const definition = await readDefinition(folders, pool);
+  const definition = await readDefinition(folders, pool);
   if (definition.cluster !== undefined && needsNode) throw nodeNotRunning(pool, definition.cluster);
   await refuseWaitingMount(definition);
   await refuseOpenPool(definition);
   await audited(context, pool, `${verb}-${settings === undefined ? 'disable' : 'enable'}`, { settings }, store);
-  // A daemon reads the settings after it opens its socket. One that has started meanwhile either sees them or is found here.
+  // A daemon reads the settings after it opens its socket. One that has started meanwhile either sees them or is found
+  // here.
   return askDaemon(context, pool, request);
 }
 
 /** @throws OperatingError EINVAL */
 export function listeningOf({ listen, cert, key }: Given<typeof TLS> & { readonly listen: string }): Listening {
-  if ((cert === undefined) !== (key === undefined))
+  if ((cert === undefined) !== (key === undefined)) {
     refuse('EINVAL', '--cert and --key must be given together', 'If one file holds both, give it twice.');
-  return { ...parseListen(listen), ...(cert !== undefined && key !== undefined && { tls: { cert: resolve(cert), key: resolve(key) } }) };
+  }
+  return {
+    ...parseListen(listen),
+    ...(cert !== undefined && key !== undefined && { tls: { cert: resolve(cert), key: resolve(key) } }),
+  };
 }
 
 /** Parses arguments of the form NAME=COUNT. @throws OperatingError EINVAL */
@@ -241,9 +287,13 @@ export function parseLimits(texts: readonly string[]): Partial<Record<LimitName,
   for (const text of texts) {
     const [, given = '', value = ''] = /^([^=]*)=(.*)$/.exec(text) ?? [];
     const name = LIMIT_NAMES.find((each) => spelled(each) === spelled(given.trim().toLowerCase()));
-    if (name === undefined) invalid('--limit', text, `Give NAME=COUNT, where NAME is one of ${LIMIT_NAMES.map(spelled).join(', ')}.`);
+    if (name === undefined) {
+      invalid('--limit', text, `Give NAME=COUNT, where NAME is one of ${LIMIT_NAMES.map(spelled).join(', ')}.`);
+    }
     const count = parseCount(value) ?? 0;
-    if (count < 1 || count > limitMax(name)) invalid('--limit', text, `Give ${spelled(name)} a count from 1 to ${limitMax(name)}.`);
+    if (count < 1 || count > limitMax(name)) {
+      invalid('--limit', text, `Give ${spelled(name)} a count from 1 to ${limitMax(name)}.`);
+    }
     limits[name] = count;
   }
   return limits;
@@ -263,7 +313,9 @@ function parseCompat(text: string): boolean {
 
 function parseWorkers(text: string): number {
   const count = parseCount(text) ?? 0;
-  return count >= 1 && count <= WORKERS_MAX ? count : invalid('--workers', text, `Give a number from 1 to ${WORKERS_MAX}.`);
+  return count >= 1 && count <= WORKERS_MAX
+    ? count
+    : invalid('--workers', text, `Give a number from 1 to ${WORKERS_MAX}.`);
 }
 
 export function parseProxy(text: string): string {

@@ -1,4 +1,7 @@
-/** `ostraka share FILE`: prints a presigned URL for a file in a bucket. The daemon signs it, so the command never has the secret. */
+/**
+ * `ostraka share FILE`: prints a presigned URL for a file in a bucket. The daemon signs it, so the command never has
+ * the secret.
+ */
 import { realpath, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import type { ShareReport } from '../../../admin/access/reports.js';
@@ -17,7 +20,10 @@ export const share = remoteCommand('share', 'print a URL from which a file can b
     '<FILE>': 'a file in a bucket, on a mounted pool or in POOL, or s3://BUCKET/KEY',
     '--expires <DURATION>': { about: 'how long the URL works, at most 7d', default: '1h', parse: parseLifetime },
     '--user <USER>': "sign with a key of this user (default: the bucket's owner)",
-    '--access-key <KEY>': { about: "sign with this key (default: the user's key that lasts longest)", conflicts: ['user'] },
+    '--access-key <KEY>': {
+      about: "sign with this key (default: the user's key that lasts longest)",
+      conflicts: ['user'],
+    },
     '--endpoint <URL>': 'the address at which others reach the S3 server',
   },
   help: `
@@ -29,32 +35,47 @@ revokes it. Only the URL goes to standard output.`,
     '/srv/photos/albums/2031.zip --endpoint https://s3.example.com',
     's3://albums/2031.zip --pool photos --user links',
   ],
-}).action(async ({ context, output, read, usage }, { pool: named, file, expires: seconds, user, accessKey, endpoint }) => {
-  if (endpoint?.includes('@')) usage("option '--endpoint <URL>' takes no user name or password");
-  const sign = (client: Client, place: ObjectPlace): Promise<ShareReport> =>
-    client.request({ verb: 'share', ...place, seconds, user, accessKey, endpoint });
-  const [, bucket, key = ''] = /^s3:\/\/([^/]*)\/?(.*)$/s.exec(file) ?? [];
-  if (bucket !== undefined && named === undefined) usage("s3://BUCKET/KEY needs the argument POOL or option '--pool <NAME>'");
-  const local = named === undefined ? await regularFile(file) : undefined;
-  const shared =
-    bucket !== undefined
-      ? { pool: named, ...(await read((client) => sign(client, { bucket, key }))) }
-      : await withPath(context, named, local ? dirname(local.path) : file, 'share', async ({ client, pool, place }) => {
-          client.path = local?.path;
-          const inDirectory = local && { name: basename(local.path), file: local.ino };
-          return { pool, ...(await sign(client, await client.request({ verb: 'share-locate', ...place, ...inDirectory }))) };
-        });
-  output.result(shared);
-  output.line(shared.url);
-  output.warnings(shared.warnings);
-  output.note(`The URL expires at ${formatTime(shared.expires_at)}, and is signed by user "${shared.user}".`);
-  output.note('To revoke it earlier, rename the file, or disable the key for all of its clients:');
-  output.note(`  ostraka key disable ${shared.pool} ${shared.access_key}`);
-});
+}).action(
+  async ({ context, output, read, usage }, { pool: named, file, expires: seconds, user, accessKey, endpoint }) => {
+    if (endpoint?.includes('@')) usage("option '--endpoint <URL>' takes no user name or password");
+    const sign = (client: Client, place: ObjectPlace): Promise<ShareReport> =>
+      client.request({ verb: 'share', ...place, seconds, user, accessKey, endpoint });
+    const [, bucket, key = ''] = /^s3:\/\/([^/]*)\/?(.*)$/s.exec(file) ?? [];
+    if (bucket !== undefined && named === undefined) {
+      usage("s3://BUCKET/KEY needs the argument POOL or option '--pool <NAME>'");
+    }
+    const local = named === undefined ? await regularFile(file) : undefined;
+    const shared =
+      bucket !== undefined
+        ? { pool: named, ...(await read((client) => sign(client, { bucket, key }))) }
+        : await withPath(
+            context,
+            named,
+            local ? dirname(local.path) : file,
+            'share',
+            async ({ client, pool, place }) => {
+              client.path = local?.path;
+              const inDirectory = local && { name: basename(local.path), file: local.ino };
+              return {
+                pool,
+                ...(await sign(client, await client.request({ verb: 'share-locate', ...place, ...inDirectory }))),
+              };
+            },
+          );
+    output.result(shared);
+    output.line(shared.url);
+    output.warnings(shared.warnings);
+    output.note(`The URL expires at ${formatTime(shared.expires_at)}, and is signed by user "${shared.user}".`);
+    output.note('To revoke it earlier, rename the file, or disable the key for all of its clients:');
+    output.note(`  ostraka key disable ${shared.pool} ${shared.access_key}`);
+  },
+);
 
 function parseLifetime(text: string, option: string): number {
   const seconds = parseSeconds(text, option);
-  return seconds >= 1 && seconds <= PRESIGNED_SECONDS_MAX ? seconds : invalid(option, text, 'A URL can last from 1s to 7d.');
+  return seconds >= 1 && seconds <= PRESIGNED_SECONDS_MAX
+    ? seconds
+    : invalid(option, text, 'A URL can last from 1s to 7d.');
 }
 
 /** Follows symbolic links to a file of this machine. */
@@ -62,6 +83,8 @@ async function regularFile(file: string): Promise<{ readonly path: string; reado
   const [path, found] = await Promise.all([realpath(file), stat(file)]).catch((error: unknown) => {
     throw asOperatingError(error, { path: file });
   });
-  if (found.isDirectory()) refuse('EINVAL', `${file} is a directory`, 'A URL gives one file. Share an archive of the directory.');
+  if (found.isDirectory()) {
+    refuse('EINVAL', `${file} is a directory`, 'A URL gives one file. Share an archive of the directory.');
+  }
   return found.isFile() ? { path, ino: found.ino } : refuse('EINVAL', `${file} is not a regular file`);
 }

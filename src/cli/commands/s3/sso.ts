@@ -35,7 +35,9 @@ const OPTIONS = {
 /** A value may contain "=", as the name of an LDAP group does. */
 function parseMapping(text: string): { value: string; group: string } {
   const [, value, group] = /^(.+)=([^=]+)$/s.exec(text) ?? [];
-  return value !== undefined && group !== undefined ? { value, group } : invalid('--map-group', text, 'Write VALUE=GROUP.');
+  return value !== undefined && group !== undefined
+    ? { value, group }
+    : invalid('--map-group', text, 'Write VALUE=GROUP.');
 }
 
 /** An empty name stands for an empty file, which removes the setting. */
@@ -47,7 +49,15 @@ async function readOption(file: string | undefined, what: string): Promise<strin
 async function settingsOf(given: Given<typeof OPTIONS>): Promise<Omit<ControlRequest<'sso-edit'>, 'verb' | 'name'>> {
   const { label, nameClaim, groupsClaim, policyClaim, allowHttp, console, clientAuth, uid, gid } = given;
   return {
-    label, nameClaim, groupsClaim, policyClaim, allowHttp, console, clientAuth, uid, gid,
+    label,
+    nameClaim,
+    groupsClaim,
+    policyClaim,
+    allowHttp,
+    console,
+    clientAuth,
+    uid,
+    gid,
     scopes: given.scope,
     audiences: given.audience,
     groupMap: given.mapGroup?.filter((text) => text !== '').map(parseMapping),
@@ -66,7 +76,9 @@ function printProvider(output: Output, report: ProviderReport): void {
     client: `${report.client_id} (${report.has_secret ? 'with' : 'without'} a secret)`,
     audiences: formatNames(report.audiences),
     scopes: formatNames(report.scopes),
-    claims: formatNames(Object.entries(claims).flatMap(([use, claim]) => (claim === '' ? [] : [`${use} from "${claim}"`]))),
+    claims: formatNames(
+      Object.entries(claims).flatMap(([use, claim]) => (claim === '' ? [] : [`${use} from "${claim}"`])),
+    ),
     mapped: formatNames(report.group_map.map(({ value, group }) => `${value}=${group}`)),
     admins: formatNames(report.admin_groups),
     console: report.console ? `"Sign in with ${report.label}"` : 'not offered',
@@ -77,9 +89,16 @@ function printTest(output: Output, { issuer, key_count: keys, person, warnings }
   output.line(`${issuer} answers, and publishes ${plural(keys, 'key')}.`);
   if (person !== null) {
     const groups = formatNames(person.groups);
-const policies = formatNames(person.policies);
-const claims = formatNames(person.claims);
-    output.fields({ person: person.name, user: person.user, groups, policies, admin: person.administrator ? 'yes' : 'no', claims });
+    const policies = formatNames(person.policies);
+    const claims = formatNames(person.claims);
+    output.fields({
+      person: person.name,
+      user: person.user,
+      groups,
+      policies,
+      admin: person.administrator ? 'yes' : 'no',
+      claims,
+    });
   }
   output.warnings(warnings);
 }
@@ -124,8 +143,11 @@ redirect URI.`,
     output.list(items, none, ['PROVIDER', 'CLIENT', 'CONSOLE', 'ADMIN GROUPS', 'ARN'], (each) => {
       return [each.provider, each.client_id, each.console ? 'yes' : 'no', formatNames(each.admin_groups), each.arn];
     });
-    for (const { provider, secrets_readable: isReadable } of items)
-      if (!isReadable) output.warning(`the secrets of the provider "${provider}" cannot be read; remove it and add it again`);
+    for (const { provider, secrets_readable: isReadable } of items) {
+      if (!isReadable) {
+        output.warning(`the secrets of the provider "${provider}" cannot be read; remove it and add it again`);
+      }
+    }
   }),
   remoteCommand('set', 'change a provider', {
     takes: { ...PROVIDER, '--client-id <ID>': 'the client that you have registered at the provider', ...OPTIONS },
@@ -136,7 +158,9 @@ groups apply at once to those who have signed in.`,
     examples: ['photos corp --admin-group storage-admins', "photos corp --policy-claim ''"],
   }).action(async ({ output, ask, usage }, given) => {
     const change = { ...(await settingsOf(given)), clientId: given.clientId, adminGroups: given.adminGroup };
-    if (Object.values(change).every((value) => value === undefined)) usage('give an option to change, such as --secret-file');
+    if (Object.values(change).every((value) => value === undefined)) {
+      usage('give an option to change, such as --secret-file');
+    }
     printProvider(output, await ask({ verb: 'sso-set', name: given.provider, ...change }));
   }),
   remoteCommand('test', 'check that a provider answers, and what a token would get', {

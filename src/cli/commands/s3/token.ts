@@ -4,14 +4,19 @@ import { noun, remoteCommand } from '../../shared/command.js';
 import { POOL, names, parseExpiry } from '../../shared/parameters.js';
 import { noneYet, formatDay, formatNames } from '../../shared/values.js';
 
-export const token = noun('token', 'manage the tokens of the admin API', { examples: ['create photos ansible --expires 30d'] }).of([
+export const token = noun('token', 'manage the tokens of the admin API', {
+  examples: ['create photos ansible --expires 30d'],
+}).of([
   remoteCommand('create', 'create a token, and print it', {
     takes: {
       ...POOL,
       '<LABEL>': 'a name of your choice',
       '--scope <OPERATION,...>': names('allow only these operations'),
       '--read-only': 'refuse all changes, and access to the contents of files',
-      '--expires <TIME>': { about: 'when the token expires: a duration such as 30d, or a date (default: never)', parse: parseExpiry },
+      '--expires <TIME>': {
+        about: 'when the token expires: a duration such as 30d, or a date (default: never)',
+        parse: parseExpiry,
+      },
     },
     help: `
 The token is printed only once, alone on standard output. It gives access to the
@@ -23,16 +28,25 @@ name a path or a command on the server, or change who can reach or unlock the
 pool, such as disk-add, stop and token-create. A scope must have their own
 names. A token that may call token-create can obtain every other right.`,
     examples: ['photos monitor --read-only', "photos ansible --scope 'user-*,key-*,bucket-*'"],
-  }).action(async ({ folders, output, pool, remote, ask }, { label: name, scope = ['*'], readOnly = false, expires }) => {
-    output.line((await ask({ verb: 'token-create', name, scope, readOnly, expires })).token);
-    output.note('The token is not shown again.');
-    if (!remote && (await readDefinition(folders, pool)).console === undefined)
-      output.note(`The console serves the admin API, and is not enabled. Run: ostraka console enable ${pool}`);
-  }),
+  }).action(
+    async ({ folders, output, pool, remote, ask }, { label: name, scope = ['*'], readOnly = false, expires }) => {
+      output.line((await ask({ verb: 'token-create', name, scope, readOnly, expires })).token);
+      output.note('The token is not shown again.');
+      if (!remote && (await readDefinition(folders, pool)).console === undefined) {
+        output.note(`The console serves the admin API, and is not enabled. Run: ostraka console enable ${pool}`);
+      }
+    },
+  ),
   remoteCommand('list', 'list the tokens, without their secrets', { takes: POOL }).action(async ({ output, send }) => {
     const { items } = await send({ verb: 'token-list' });
     output.list(items, noneYet('tokens', 'token'), ['TOKEN', 'READ-ONLY', 'CREATED', 'EXPIRES', 'SCOPE'], (each) => {
-      return [each.name, each.read_only ? 'yes' : 'no', formatDay(each.created_at), formatDay(each.expires_at), formatNames(each.scope)];
+      return [
+        each.name,
+        each.read_only ? 'yes' : 'no',
+        formatDay(each.created_at),
+        formatDay(each.expires_at),
+        formatNames(each.scope),
+      ];
     });
   }),
   remoteCommand('delete', 'revoke a token', {

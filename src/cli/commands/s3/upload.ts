@@ -13,7 +13,11 @@ import { nowSeconds, formatTime } from '../../shared/values.js';
 
 export const upload = noun('upload', 'list and abort unfinished multipart uploads', { examples: ['list photos'] }).of([
   remoteCommand('list', 'list the unfinished uploads of a bucket, or of all buckets', {
-    takes: { ...POOL, '[BUCKET]': 'the bucket (default: all buckets)', '--prefix <PREFIX>': 'only the uploads whose keys begin with this' },
+    takes: {
+      ...POOL,
+      '[BUCKET]': 'the bucket (default: all buckets)',
+      '--prefix <PREFIX>': 'only the uploads whose keys begin with this',
+    },
     help: `
 The parts of an unfinished upload take space and count in quotas, although no
 listing of objects shows them. The setting upload-expiry aborts idle uploads.`,
@@ -22,9 +26,16 @@ listing of objects shows them. The setting upload-expiry aborts idle uploads.`,
     const uploads: UploadReport[] = [];
     await read(async (client) => {
       const buckets = name === undefined ? (await allPages(client, 'bucket-list')).map(({ bucket }) => bucket) : [name];
-      for (const bucket of buckets) for await (const each of uploadsOf(client, bucket, prefix)) uploads.push(each);
+      for (const bucket of buckets) {
+        for await (const each of uploadsOf(client, bucket, prefix)) uploads.push(each);
+      }
     });
-    output.list(uploads, 'There are no unfinished uploads.', ['OBJECT', 'ID', 'SIZE', 'PARTS', 'USER', 'STARTED', 'LAST ACTIVE'], rowOf);
+    output.list(
+      uploads,
+      'There are no unfinished uploads.',
+      ['OBJECT', 'ID', 'SIZE', 'PARTS', 'USER', 'STARTED', 'LAST ACTIVE'],
+      rowOf,
+    );
   }),
   remoteCommand('abort', 'abort uploads and free their parts', {
     takes: {
@@ -40,8 +51,9 @@ Give the id of one upload, --idle or --all. The parts are deleted, and a client
 that is still sending them has to start again.`,
     examples: ['photos backups --idle 2d', 'photos backups --prefix db/ --all'],
   }).action(async ({ output, open }, { bucket, id: wanted, prefix = '', idle: idleMs, all }) => {
-    if ([wanted, idleMs, all].filter((given) => given !== undefined).length !== 1)
+    if ([wanted, idleMs, all].filter((given) => given !== undefined).length !== 1) {
       refuse('EINVAL', 'give either the id of an upload, --idle or --all');
+    }
     const aborted: UploadReport[] = [];
     await open(async (client) => {
       const idleSince = idleMs === undefined ? Infinity : nowSeconds() - Math.floor(idleMs / 1000);
@@ -56,8 +68,9 @@ that is still sending them has to start again.`,
         }
       }
     });
-    if (wanted !== undefined && aborted.length === 0)
+    if (wanted !== undefined && aborted.length === 0) {
       refuse('ENOENT', `the bucket "${bucket}" has no upload "${wanted}"`, '"ostraka upload list" shows the ids.');
+    }
     const bytes = aborted.reduce((sum, each) => sum + each.bytes, 0);
     output.result(aborted);
     output.line(`Done: ${plural(aborted.length, 'upload')} aborted, with ${formatBytes(bytes)} in parts.`);
@@ -77,6 +90,15 @@ async function* uploadsOf(client: Client, bucket: string, prefix: string): Async
   }
 }
 
-function rowOf({ bucket, id, started_at: started, active_at: active, initiator, parts, bytes, key }: UploadReport): Cell[] {
+function rowOf({
+  bucket,
+  id,
+  started_at: started,
+  active_at: active,
+  initiator,
+  parts,
+  bytes,
+  key,
+}: UploadReport): Cell[] {
   return [`${bucket}/${key}`, id, formatBytes(bytes), parts, initiator, formatTime(started), formatTime(active)];
 }

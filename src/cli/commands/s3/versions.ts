@@ -30,45 +30,62 @@ it are listed. A restored version becomes a new version, so nothing is lost.`,
     '/srv/photos/docs/plan.odt --restore 00000000000004d2',
     '/srv/photos/docs/plan.odt --restore null --to ~/old.odt',
   ],
-}).action(async ({ context, output, usage }, { pool: named, file, restore, to, delete: removed, bypassGovernance = false }) => {
-  if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
-  if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
-  const local = named === undefined ? await splitPath(file) : undefined;
-  const verb = removed !== undefined ? 'version-delete' : restore !== undefined && to === undefined ? 'version-restore' : 'version-list';
-  await withPath(context, named, local?.directory ?? file, verb, async ({ client, pool, place: { ino = ROOT_INO }, path }) => {
-    const rest = local?.rest ?? path.slice(1);
-    const place = await client.request({ verb: 'version-locate', ino, rest });
-    const subject = { file, pool, ...place };
-    if (restore !== undefined && to !== undefined) {
-      const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
-      output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
-      output.result({ ...subject, restored: restore, to: copy });
-    } else if (restore !== undefined) {
-      const version = await client.request({ verb: 'version-restore', ...place, id: restore });
-      output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
-      output.result({ ...subject, restored: restore, version });
-    } else if (removed !== undefined) {
-      await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
-      output.line(`Deleted version ${removed} of ${file}.`);
-      output.result({ ...subject, deleted: removed });
-    } else {
-      const all = await versionsAt(client, place);
-      if (all.length === 0 && (local?.rest ?? place.key) !== '')
-        throw new OperatingError('ENOENT', `${file} has no versions in the bucket "${place.bucket}"`, {
-          hint: 'Give its directory to list the versions of all files there.',
-        });
-      output.result({ ...subject, versions: all });
-      print(output, place.key, all);
-    }
-  });
-});
+}).action(
+  async ({ context, output, usage }, { pool: named, file, restore, to, delete: removed, bypassGovernance = false }) => {
+    if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
+    if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
+    const local = named === undefined ? await splitPath(file) : undefined;
+    const verb =
+      removed !== undefined
+        ? 'version-delete'
+        : restore !== undefined && to === undefined
+          ? 'version-restore'
+          : 'version-list';
+    await withPath(
+      context,
+      named,
+      local?.directory ?? file,
+      verb,
+      async ({ client, pool, place: { ino = ROOT_INO }, path }) => {
+        const rest = local?.rest ?? path.slice(1);
+        const place = await client.request({ verb: 'version-locate', ino, rest });
+        const subject = { file, pool, ...place };
+        if (restore !== undefined && to !== undefined) {
+          const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
+          output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
+          output.result({ ...subject, restored: restore, to: copy });
+        } else if (restore !== undefined) {
+          const version = await client.request({ verb: 'version-restore', ...place, id: restore });
+          output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
+          output.result({ ...subject, restored: restore, version });
+        } else if (removed !== undefined) {
+          await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
+          output.line(`Deleted version ${removed} of ${file}.`);
+          output.result({ ...subject, deleted: removed });
+        } else {
+          const all = await versionsAt(client, place);
+          if (all.length === 0 && (local?.rest ?? place.key) !== '') {
+            throw new OperatingError('ENOENT', `${file} has no versions in the bucket "${place.bucket}"`, {
+              hint: 'Give its directory to list the versions of all files there.',
+            });
+          }
+          output.result({ ...subject, versions: all });
+          print(output, place.key, all);
+        }
+      },
+    );
+  },
+);
 
 type VersionName = ObjectPlace & { readonly id: string };
 
-/** Splits a path into its last directory that exists and the names below that. Symbolic links are followed as far as they lead. */
+/**
+ * Splits a path into its last directory that exists and the names below that. Symbolic links are followed as far as
+ * they lead.
+ */
 async function splitPath(file: string): Promise<{ directory: string; rest: string }> {
   const names: string[] = [];
-  for (let path = file; ; path = dirname(path))
+  for (let path = file; ; path = dirname(path)) {
     try {
       const real = await realpath(path);
       if ((await stat(real)).isDirectory()) return { directory: real, rest: names.join('/') };
@@ -79,6 +96,7 @@ async function splitPath(file: string): Promise<{ directory: string; rest: strin
       if (!isMissing || ['', '.', '..'].includes(basename(path))) throw error;
       names.unshift(basename(path));
     }
+  }
 }
 
 async function fetchAll(client: Client, place: ObjectPlace, below: boolean): Promise<VersionReport[]> {
@@ -121,8 +139,16 @@ function print(output: Output, key: string, versions: readonly VersionReport[]):
   else output.table(['VERSION', ...(isTree ? ['FILE'] : []), 'MODIFIED', 'SIZE', 'NOTES'], rows, [isTree ? 3 : 2]);
 }
 
-/** Writes a version to a new file, which may be on any file system, and returns its path. A failure removes the file. */
-async function copyOut(output: Output, client: Client, version: VersionName, to: string, name: string): Promise<string> {
+/**
+ * Writes a version to a new file, which may be on any file system, and returns its path. A failure removes the file.
+ */
+async function copyOut(
+  output: Output,
+  client: Client,
+  version: VersionName,
+  to: string,
+  name: string,
+): Promise<string> {
   const read = (from: number): Promise<VersionPiece> => client.request({ verb: 'version-read', ...version, from });
   const first = await read(0);
   const path = (await stat(to).catch(ignoreFailure))?.isDirectory() === true ? join(to, name) : to;
@@ -143,15 +169,25 @@ async function copyOut(output: Output, client: Client, version: VersionName, to:
   }
 }
 
-async function fill(output: Output, target: FileHandle, first: VersionPiece, read: (from: number) => Promise<VersionPiece>): Promise<void> {
+async function fill(
+  output: Output,
+  target: FileHandle,
+  first: VersionPiece,
+  read: (from: number) => Promise<VersionPiece>,
+): Promise<void> {
   const { size, etag, modified } = first;
   for (let at = 0; at < size;) {
     const piece = at === 0 ? first : await read(at);
     if (piece.etag !== etag || piece.size !== size) refuse('ESTALE', 'the file changed while it was copied');
     const data = Buffer.from(piece.data, 'base64');
     // Leaving out the zeros keeps a sparse file sparse.
-    if (!data.some((byte) => byte !== 0)) at += data.length;
-    else for (const start = at; at < start + data.length;) at += (await target.write(data, at - start, undefined, at)).bytesWritten;
+    if (!data.some((byte) => byte !== 0)) {
+      at += data.length;
+    } else {
+      for (const start = at; at < start + data.length;) {
+        at += (await target.write(data, at - start, undefined, at)).bytesWritten;
+      }
+    }
     output.progress('Restoring', { fraction: at / size, details: [`${formatBytes(at)} of ${formatBytes(size)}`] });
   }
   await target.truncate(size);

@@ -2,7 +2,12 @@
 import type { WebsiteReport } from '../../../admin/websites/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { readDefinition, storeWebsiteSettings } from '../../../pool/config/pool-definition.js';
-import { checkCertificate, DEFAULT_WEBSITE_LISTEN, parseDomain, type WebsiteSettings } from '../../../pool/config/s3-settings.js';
+import {
+  checkCertificate,
+  DEFAULT_WEBSITE_LISTEN,
+  parseDomain,
+  type WebsiteSettings,
+} from '../../../pool/config/s3-settings.js';
 import { WEBSITE_XML_BYTES_MAX } from '../../../frontend/s3/protocol/limits.js';
 import { websiteServerReport, type WebsiteServerReport } from '../../../admin/monitoring/api/server-report.js';
 import { command, noun, remoteCommand, type Session } from '../../shared/command.js';
@@ -15,7 +20,10 @@ const BUCKET = { ...POOL, '<BUCKET>': 'the bucket' } as const;
 const SITE = {
   '--index <NAME>': 'the page of each folder (default: index.html)',
   '--error <KEY>': 'the page for a key that is missing or private',
-  '--redirect-to <HOST>': { about: 'redirect every request to this host, or to https://HOST', conflicts: ['index', 'error'] },
+  '--redirect-to <HOST>': {
+    about: 'redirect every request to this host, or to https://HOST',
+    conflicts: ['index', 'error'],
+  },
   '--file <FILE>': {
     about: 'take the configuration from a JSON document; - is standard input',
     conflicts: ['index', 'error', 'redirectTo'],
@@ -40,24 +48,36 @@ apply. Each call replaces all earlier options.`,
   }).action(async ({ context, folders, output, pool }, { domain, ...given }) => {
     const settings = { ...listeningOf(given), ...(domain !== undefined && { domain: parseDomain(domain) }) };
     await checkCertificate(settings);
-    if ((await readDefinition(folders, pool)).s3 === undefined)
+    if ((await readDefinition(folders, pool)).s3 === undefined) {
       refuse('EINVAL', `S3 is not enabled for pool "${pool}"`, `Run "ostraka s3 enable ${pool}" first.`);
+    }
     const report = await configureServer(context, settings);
     reportEnabled(context, settings, report, 'read and change the pages on their way');
-    if (typeof report?.sites === 'string') output.line(`Pool "${pool}" serves websites at ${report.sites}`);
-    else output.paragraph(`Websites are enabled for pool "${pool}". They start with "ostraka mount" or "ostraka serve ${pool}".`);
+    if (typeof report?.sites === 'string') {
+      output.line(`Pool "${pool}" serves websites at ${report.sites}`);
+    } else {
+      output.paragraph(
+        `Websites are enabled for pool "${pool}". They start with "ostraka mount" or "ostraka serve ${pool}".`,
+      );
+    }
   }),
-  command('disable', 'stop serving websites; their configurations are kept', { takes: POOL }).action(async ({ context, output, pool }) => {
-    await configureServer(context, undefined);
-    output.line(`Websites are disabled for pool "${pool}".`);
-    output.result({ pool, enabled: false });
-  }),
+  command('disable', 'stop serving websites; their configurations are kept', { takes: POOL }).action(
+    async ({ context, output, pool }) => {
+      await configureServer(context, undefined);
+      output.line(`Websites are disabled for pool "${pool}".`);
+      output.result({ pool, enabled: false });
+    },
+  ),
   remoteCommand('set', 'make a bucket a website, or replace its configuration', {
     takes: { ...BUCKET, ...SITE },
     help: `
 Visitors get only the objects that the bucket's policy or ACLs let anyone read.
 Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
-    examples: ['photos blog --error 404.html', 'photos www.example.org --redirect-to example.org', 'photos blog --file website.json'],
+    examples: [
+      'photos blog --error 404.html',
+      'photos www.example.org --redirect-to example.org',
+      'photos blog --file website.json',
+    ],
   }).action(async ({ output, ask }, { bucket, ...given }) => {
     print(output, await ask({ verb: 'website-set', bucket, document: await documentOf(given) }));
   }),
@@ -73,8 +93,9 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
   }).action(async ({ output, pool, read }, { bucket: name }) => {
     const buckets: WebsiteReport[] = [];
     await read(async (client) => {
-      for (const bucket of name === undefined ? await client.request({ verb: 'website-list' }) : [name])
+      for (const bucket of name === undefined ? await client.request({ verb: 'website-list' }) : [name]) {
         buckets.push(await client.request({ verb: 'website-show', bucket }));
+      }
     });
     output.result({ pool, buckets });
     if (buckets.length === 0) output.line('No bucket is a website.');
@@ -88,25 +109,32 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
   }),
 ]);
 
-async function configureServer(session: Session, settings: WebsiteSettings | undefined): Promise<WebsiteServerReport | null> {
+async function configureServer(
+  session: Session,
+  settings: WebsiteSettings | undefined,
+): Promise<WebsiteServerReport | null> {
   const store = (): Promise<void> => storeWebsiteSettings(session.folders, session.pool, settings);
   return (await configure(session, { verb: 'website', settings }, store)) ?? websiteServerReport(settings);
 }
 
 async function documentOf({ index = 'index.html', error, redirectTo, file }: Given<typeof SITE>): Promise<string> {
   if (file !== undefined) return readDocument(file, 'website configuration', WEBSITE_XML_BYTES_MAX);
-  if (redirectTo === undefined)
+  if (redirectTo === undefined) {
     return JSON.stringify({
       IndexDocument: { Suffix: index },
       ErrorDocument: error === undefined ? undefined : { Key: error.replace(/^\//, '') },
     });
+  }
   const [, protocol, HostName] =
     /^(?:(https?):\/\/)?([^/].*?)\/?$/i.exec(redirectTo) ??
     invalid('--redirect-to', redirectTo, 'Give a host, such as https://example.org.');
   return JSON.stringify({ RedirectAllRequestsTo: { HostName, Protocol: protocol?.toLowerCase() } });
 }
 
-function print(output: Output, { bucket, website: site, private: isPrivate, private_files: files }: WebsiteReport): void {
+function print(
+  output: Output,
+  { bucket, website: site, private: isPrivate, private_files: files }: WebsiteReport,
+): void {
   output.line(`Bucket "${bucket}" is ${site === null ? 'not a website.' : 'a website:'}`);
   if (site === null) return;
   const { RedirectAllRequestsTo: all, IndexDocument: index, ErrorDocument: error, RoutingRules: rules = [] } = site;
@@ -114,16 +142,24 @@ function print(output: Output, { bucket, website: site, private: isPrivate, priv
     Object.entries(values)
       .map(([name, value]) => `${name} "${String(value)}"`)
       .join(', ');
-  if (all !== undefined) output.line(`  redirects to ${all.Protocol === undefined ? '' : `${all.Protocol}://`}${all.HostName}`);
+  if (all !== undefined) {
+    output.line(`  redirects to ${all.Protocol === undefined ? '' : `${all.Protocol}://`}${all.HostName}`);
+  }
   if (index !== undefined) output.line(`  index document: ${index.Suffix}`);
   if (error !== undefined) output.line(`  error document: ${error.Key}`);
-  for (const { Condition, Redirect } of rules) output.line(`  rule: ${fields(Condition) || 'any request'}: ${fields(Redirect)}`);
-  if (isPrivate && all === undefined) output.line('  The bucket is private. Visitors need a policy that lets anyone read its objects.');
+  for (const { Condition, Redirect } of rules) {
+    output.line(`  rule: ${fields(Condition) || 'any request'}: ${fields(Redirect)}`);
+  }
+  if (isPrivate && all === undefined) {
+    output.line('  The bucket is private. Visitors need a policy that lets anyone read its objects.');
+  }
   if (files === undefined || (files.keys.length === 0 && (files.complete || !files.served))) return;
   const named = [...files.keys, ...(files.complete ? [] : ['perhaps some that were not examined'])].join(', ');
-  if (files.served)
+  if (files.served) {
     output.warning(
       `the website also serves files that other users may not read in the mount: ${named}. "ostraka website private-files" can refuse them`,
     );
-  else output.line(`  Visitors do not get the files that other users may not read in the mount: ${named}`);
+  } else {
+    output.line(`  Visitors do not get the files that other users may not read in the mount: ${named}`);
+  }
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the pool that the directories of `ostraka server` hold, or creates it. One superblock among them, even a damaged one, rules a new
- * pool out. So does any sign that an empty directory stands where a volume belongs.
+ * Finds the pool that the directories of `ostraka server` hold, or creates it. One superblock among them, even a
+ * damaged one, rules a new pool out. So does any sign that an empty directory stands where a volume belongs.
  */
 import { mkdir, readdir, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -41,19 +41,24 @@ export interface WantedPool {
 /** Expands MinIO's {1...4}, and the shell's {1..4} and {a,b} where no shell has. @throws OperatingError EINVAL */
 export function expandDirectories(words: readonly string[]): string[] {
   const left = [...words];
-const found: string[] = [];
+  const found: string[] = [];
   for (let word = left.shift(); word !== undefined; word = left.shift()) {
-    if (/^\w+:\/\//.test(word))
+    if (/^\w+:\/\//.test(word)) {
       refuse(
         'EINVAL',
         'this command takes only local directories',
         'See "ostraka init" for stores, and "ostraka cluster" for several machines.',
       );
+    }
     if (word === '') refuse('EINVAL', 'the name of a directory is empty');
     const [braces, from, to, list] = /\{(?:(\d+)\.{2,3}(\d+)|([^{}]*,[^{}]*))\}/.exec(word) ?? [];
     const count = from === undefined ? (list?.split(',').length ?? 1) : Number(to) - Number(from) + 1;
-    if (count < 1 || found.length + left.length + count > POOL_DISKS_MAX) refuse('EINVAL', `give 1 to ${POOL_DISKS_MAX} directories`);
-    const items = list?.split(',') ?? Array.from({ length: count }, (_, at) => String(Number(from) + at).padStart(from?.length ?? 0, '0'));
+    if (count < 1 || found.length + left.length + count > POOL_DISKS_MAX) {
+      refuse('EINVAL', `give 1 to ${POOL_DISKS_MAX} directories`);
+    }
+    const items =
+      list?.split(',') ??
+      Array.from({ length: count }, (_, at) => String(Number(from) + at).padStart(from?.length ?? 0, '0'));
     if (braces === undefined) found.push(resolve(word));
     else left.unshift(...items.map((item) => word.replace(braces, () => item)));
   }
@@ -61,23 +66,34 @@ const found: string[] = [];
 }
 
 async function refuseMinio(directories: readonly string[]): Promise<void> {
-  for (const disk of directories)
-    if ((await readdir(disk).catch(orElse<string[]>([]))).includes('.minio.sys'))
-      throw new OperatingError('ENOTEMPTY', 'this directory holds the data of a MinIO server, which only MinIO can read', {
-        disk,
-        hint: 'Nothing was changed. Start this server on empty directories, keep MinIO running, and copy its buckets with "ostraka migrate".',
-      });
+  for (const disk of directories) {
+    if ((await readdir(disk).catch(orElse<string[]>([]))).includes('.minio.sys')) {
+      throw new OperatingError(
+        'ENOTEMPTY',
+        'this directory holds the data of a MinIO server, which only MinIO can read',
+        {
+          disk,
+          hint: 'Nothing was changed. Start this server on empty directories, keep MinIO running, and copy its buckets with "ostraka migrate".',
+        },
+      );
+    }
+  }
 }
 
-const ownState = (): string | undefined => (process.env.OSTRAKA_STATE_DIR ? resolve(process.env.OSTRAKA_STATE_DIR) : undefined);
+const ownState = (): string | undefined =>
+  process.env.OSTRAKA_STATE_DIR ? resolve(process.env.OSTRAKA_STATE_DIR) : undefined;
 
 async function create(
   { folders, output }: Context,
   { directories, name = DEFAULT_NAME, code, witness = [] }: WantedPool,
 ): Promise<PoolDefinition> {
   const all = [...directories, ...witness];
-  const known = await Promise.all((await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)));
-  const earlier = known.find((each) => each?.name === name || each?.members.some(({ directory }) => all.includes(directory)));
+  const known = await Promise.all(
+    (await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)),
+  );
+  const earlier = known.find(
+    (each) => each?.name === name || each?.members.some(({ directory }) => all.includes(directory)),
+  );
   if (earlier !== undefined) {
     const isHere = earlier.members.some(({ directory }) => all.includes(directory));
     throw new OperatingError(
@@ -91,8 +107,11 @@ async function create(
   await refuseBareDirectories(all);
   const made: string[] = [];
   try {
-    for (const directory of all)
-      if (!(await exists(directory)) && (await exists(dirname(directory)))) await mkdir(directory).then(() => made.push(directory));
+    for (const directory of all) {
+      if (!(await exists(directory)) && (await exists(dirname(directory)))) {
+        await mkdir(directory).then(() => made.push(directory));
+      }
+    }
     const server = { stateFolder: ownState() ?? join(directories[0] ?? '', STATE_DIRECTORY) };
     const { definition, warnings, notes } = await createPool({
       folders,
@@ -115,21 +134,31 @@ async function create(
   }
 }
 
-async function adopt({ folders, output }: Context, wanted: WantedPool, { membership, found }: FoundPool): Promise<PoolDefinition> {
+async function adopt(
+  { folders, output }: Context,
+  wanted: WantedPool,
+  { membership, found }: FoundPool,
+): Promise<PoolDefinition> {
   // A copy of a disk from another time must not keep the others from being served.
   const foreign = await findForeignDisks(placeOpener(), membership.poolId, [...found.values()]);
   for (const [disk, { message }] of foreign) output.warning(`${disk} is not used: ${message}`);
   const directories = [...found.values()].filter((directory) => !foreign.has(directory));
-  const known = await Promise.all((await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)));
+  const known = await Promise.all(
+    (await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)),
+  );
   const same = known.find(
-    (each) => each?.poolId === membership.poolId && each.members.some(({ directory }) => directories.includes(directory)),
+    (each) =>
+      each?.poolId === membership.poolId && each.members.some(({ directory }) => directories.includes(directory)),
   );
   const disks = dataPlaces(membership.members).filter((directory) => directories.includes(directory));
   const stateFolder = ownState() ?? (await newestState(disks)) ?? join(disks[0] ?? '', STATE_DIRECTORY);
   const { definition } = await importPool({ folders, directories, name: wanted.name ?? same?.name, stateFolder });
-  if (wanted.code !== undefined && formatCode(wanted.code) !== definition.code)
+  if (wanted.code !== undefined && formatCode(wanted.code) !== definition.code) {
     output.warning(`the pool keeps its code ${definition.code}. "ostraka class" changes it.`);
-  if (definition.server !== undefined || definition.s3 !== undefined || definition.lastMountpoint !== null) return definition;
+  }
+  if (definition.server !== undefined || definition.s3 !== undefined || definition.lastMountpoint !== null) {
+    return definition;
+  }
   // `init` or `import` has only just defined the pool. Its state directory stays, because it may hold a witness.
   await changeDefinition(folders, definition.name, (now) => ({ ...now, server: { stateFolder: folders.state } }));
   return readDefinition(folders, definition.name);
@@ -143,15 +172,25 @@ export async function serverPool(context: Context, wanted: WantedPool): Promise<
   await refuseMinio(all);
   const { pools, failures } = await findPools(placeOpener(), all);
   const isUnfinished = async ({ found }: FoundPool): Promise<boolean> =>
-    (await Promise.all([...found.values()].map((directory) => withDirectory(placeOpener(), directory, isMarked)))).every(Boolean);
+    (
+      await Promise.all([...found.values()].map((directory) => withDirectory(placeOpener(), directory, isMarked)))
+    ).every(Boolean);
   const [pool, other] = pools;
   if (other !== undefined) {
-    const places = pools.map(({ membership, found }) => `"${membership.poolName}" in ${[...found.values()].join(', ')}`);
-    refuse('EINVAL', `the directories belong to ${pools.length} pools: ${places.join('; ')}`, 'Give those of one pool.');
+    const places = pools.map(
+      ({ membership, found }) => `"${membership.poolName}" in ${[...found.values()].join(', ')}`,
+    );
+    refuse(
+      'EINVAL',
+      `the directories belong to ${pools.length} pools: ${places.join('; ')}`,
+      'Give those of one pool.',
+    );
   }
   if (pool === undefined || (await isUnfinished(pool))) {
     // Creating the pool words a directory that cannot be entered.
-    for (const { error } of failures) if (!['ENOENT', 'EACCES'].includes(error.code)) throw error;
+    for (const { error } of failures) {
+      if (!['ENOENT', 'EACCES'].includes(error.code)) throw error;
+    }
     return create(context, wanted);
   }
   const definition = await adopt(context, wanted, pool);

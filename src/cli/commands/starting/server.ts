@@ -1,4 +1,7 @@
-/** `ostraka server`: creates or opens a pool, and serves S3 and the console in the foreground. It may be the first process of a container. */
+/**
+ * `ostraka server`: creates or opens a pool, and serves S3 and the console in the foreground. It may be the first
+ * process of a container.
+ */
 import { resolve } from 'node:path';
 import { checkOperator } from '../../../admin/access/operator-account.js';
 import { ROOT_USER } from '../../../admin/accounts/root.js';
@@ -35,7 +38,7 @@ interface Root {
 
 async function variable(session: Session, name: string): Promise<string | undefined> {
   const value = process.env[name];
-const file = process.env[`${name}_FILE`];
+  const file = process.env[`${name}_FILE`];
   if (!file) return value || undefined;
   if (value) refuse('EINVAL', `both ${name} and ${name}_FILE are set`, 'Set one of them.');
   return readPassword(session, file, `${name}_FILE`, 'once');
@@ -44,15 +47,27 @@ const file = process.env[`${name}_FILE`];
 /** Also removes the variables, so that neither the daemon nor a program that it runs gets them. */
 async function takeRoot(session: Session): Promise<Root> {
   const user = (await variable(session, 'OSTRAKA_ROOT_USER')) ?? (await variable(session, 'MINIO_ROOT_USER'));
-const password = (await variable(session, 'OSTRAKA_ROOT_PASSWORD')) ?? (await variable(session, 'MINIO_ROOT_PASSWORD'));
+  const password =
+    (await variable(session, 'OSTRAKA_ROOT_PASSWORD')) ?? (await variable(session, 'MINIO_ROOT_PASSWORD'));
   for (const prefix of PREFIXES) Reflect.deleteProperty(process.env, `${prefix}_ROOT_PASSWORD`);
-  if (user === undefined || password === undefined)
-    refuse('EINVAL', 'the server has no default credentials', 'Set OSTRAKA_ROOT_USER and OSTRAKA_ROOT_PASSWORD, or their _FILE forms.');
+  if (user === undefined || password === undefined) {
+    refuse(
+      'EINVAL',
+      'the server has no default credentials',
+      'Set OSTRAKA_ROOT_USER and OSTRAKA_ROOT_PASSWORD, or their _FILE forms.',
+    );
+  }
   checkOperator(user, password);
   return { user, password };
 }
 
-async function startServing({ output }: Session, client: Client, root: Root, options: ServerOptions, buckets: readonly string[]) {
+async function startServing(
+  { output }: Session,
+  client: Client,
+  root: Root,
+  options: ServerOptions,
+  buckets: readonly string[],
+) {
   const started = await client.request({ verb: 'server-start', ...root, options }).catch((thrown: unknown) => {
     const { code, message, path, hint } = asOperatingError(thrown);
     throw new OperatingError(code, message, {
@@ -61,23 +76,35 @@ async function startServing({ output }: Session, client: Client, root: Root, opt
     });
   });
   const warnings = [...started.warnings];
-  for (const name of buckets)
+  for (const name of buckets) {
     await client
       .request({ verb: 'bucket-show', name })
       .catch((thrown: unknown) => {
         if (!isErrno(thrown, 'ENOENT')) throw thrown;
         return client.request({ verb: 'bucket-create', name, owner: ROOT_USER });
       })
-      .catch((thrown: unknown) => warnings.push(`the bucket "${name}" was not created: ${asOperatingError(thrown).message}`));
+      .catch((thrown: unknown) =>
+        warnings.push(`the bucket "${name}" was not created: ${asOperatingError(thrown).message}`),
+      );
+  }
   const { pool, s3, console, mountpoint, health } = await requestStatus(client);
-  if ([s3?.endpoint, console?.url].some((url, at) => url?.startsWith('http:') === true && isExposed(at ? options.console : options.listen)))
-    warnings.push('this is plain HTTP, so others on the network can read the data and the password. Use --cert and --key for HTTPS.');
+  if (
+    [s3?.endpoint, console?.url].some(
+      (url, at) => url?.startsWith('http:') === true && isExposed(at ? options.console : options.listen),
+    )
+  ) {
+    warnings.push(
+      'this is plain HTTP, so others on the network can read the data and the password. Use --cert and --key for HTTPS.',
+    );
+  }
   output.warnings(warnings);
   output.line(`Pool "${pool}" is ${health}.${mountpoint === null ? '' : ` It is mounted at ${mountpoint}.`}`);
   output.line(`S3:      ${s3?.endpoint ?? ''}`);
   output.line(`Console: ${console?.url ?? ''}`);
   output.line(`The console and "ostraka doctor ${pool}" show what could still lose your files.`);
-  if (output.wantsJson) output.jsonLine({ pool, endpoint: s3?.endpoint, console: console?.url, mountpoint, health, warnings });
+  if (output.wantsJson) {
+    output.jsonLine({ pool, endpoint: s3?.endpoint, console: console?.url, mountpoint, health, warnings });
+  }
 }
 
 export const server = command('server', 'create or open a pool in these directories, and serve S3 and the console', {
@@ -112,7 +139,7 @@ Example:
   // The first process of a container gets no signal for which it has no handler.
   for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(name, () => stopping.abort());
   const root = await takeRoot(session);
-const buckets = given.bucket ?? [];
+  const buckets = given.bucket ?? [];
   const { tls, ...listen } = listeningOf({ ...given, listen: given.listen ?? given.address ?? s3Listen() });
   const options = {
     listen,
@@ -123,7 +150,7 @@ const buckets = given.bucket ?? [];
   for (const name of buckets) checkBucketName(name);
   if (given.name !== undefined) checkPoolName(given.name);
   const directories = expandDirectories(given.dir);
-const witness = expandDirectories(given.witness ?? []);
+  const witness = expandDirectories(given.witness ?? []);
   const definition = await serverPool(session, { ...given, directories, witness });
   const { name: pool } = definition;
   const folders = await foldersOfPool(session.folders, pool);
@@ -131,18 +158,39 @@ const witness = expandDirectories(given.witness ?? []);
   await refuseMountedPool(folders, definition, { staysOpen: true });
   const daemon =
     given.mount === undefined
-      ? { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys: await unlockPool(context, definition) }
+      ? {
+          folders,
+          pool,
+          mountpoint: undefined,
+          work: SERVE,
+          mountOptions: '',
+          keys: await unlockPool(context, definition),
+        }
       : await checkMount(context, pool, resolve(given.mount), []);
   // The daemon starts the servers that its definition has, and the old addresses may be taken by now.
-  if (definition.s3 !== undefined) await changeDefinition(folders, pool, (now) => ({ ...now, ...withServerOptions(now, options) }));
+  if (definition.s3 !== undefined) {
+    await changeDefinition(folders, pool, (now) => ({ ...now, ...withServerOptions(now, options) }));
+  }
   const progress = (text: string): void => session.output.remark(text);
   let launched: Launched | undefined;
   try {
     stopping.signal.throwIfAborted();
-    launched = await launchDaemon({ ...daemon, foreground: true, logsToOutput: true, signal: stopping.signal, progress });
+    launched = await launchDaemon({
+      ...daemon,
+      foreground: true,
+      logsToOutput: true,
+      signal: stopping.signal,
+      progress,
+    });
     warnOfStart(session.output, launched);
     await withDaemon(folders, definition, (client) =>
-      startServing(session, client ?? refuse('ECONNRESET', 'the daemon exited right after it started'), root, options, buckets),
+      startServing(
+        session,
+        client ?? refuse('ECONNRESET', 'the daemon exited right after it started'),
+        root,
+        options,
+        buckets,
+      ),
     );
   } catch (error) {
     launched?.stop();
@@ -154,16 +202,22 @@ const witness = expandDirectories(given.witness ?? []);
   if (launched !== undefined) await waitInForeground(launched);
 });
 
-export const serverHealth = command('server-health', 'exit with 0 while a pool of this machine serves S3 and is not failing', {
-  takes: {},
-  examples: [''],
-}).action(async ({ context, folders, output }) => {
+export const serverHealth = command(
+  'server-health',
+  'exit with 0 while a pool of this machine serves S3 and is not failing',
+  {
+    takes: {},
+    examples: [''],
+  },
+).action(async ({ context, folders, output }) => {
   const pools = await definedPools(folders);
   const ask = async (name: string): Promise<boolean> => {
     const status = (await readDefinition(folders, name)).s3 && (await askDaemon(context, name, { verb: 'status' }));
     return typeof status?.s3?.endpoint === 'string' && status.health !== 'failing';
   };
-  const answers = await Promise.all(pools.map((name) => within(systemClock, HEALTH_MS, ask(name).catch(ignoreFailure))));
+  const answers = await Promise.all(
+    pools.map((name) => within(systemClock, HEALTH_MS, ask(name).catch(ignoreFailure))),
+  );
   const serving = answers.includes(true);
   output.line(serving ? 'ok' : 'failing');
   output.result({ serving });

@@ -1,4 +1,7 @@
-/** Turns the answers of `ostraka setup` into ordinary commands. It leaves out what is done already, so a failed run can be repeated. */
+/**
+ * Turns the answers of `ostraka setup` into ordinary commands. It leaves out what is done already, so a failed run can
+ * be repeated.
+ */
 import { join, resolve } from 'node:path';
 import { poolStatus } from '../../../admin/client/pool-status.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
@@ -49,7 +52,10 @@ async function newKey(file: string): Promise<Command[]> {
   return [run('sh', '-c', `${script} && sync ${shellWord(file)} ${shellWord(join(file, '..'))}`)];
 }
 
-async function poolStep({ folders, keyFile }: Context, { name, existing, disk = [], code, encrypt }: Answers): Promise<Step> {
+async function poolStep(
+  { folders, keyFile }: Context,
+  { name, existing, disk = [], code, encrypt }: Answers,
+): Promise<Step> {
   if (keyFile !== undefined && existing === undefined && !encrypt) refuse('EINVAL', '--key-file needs --encrypt');
   const key = encrypt && resolve(keyFile ?? join(folders.config, `${name}.key`));
   const encryption = key === undefined ? [] : ['--encrypt', '--key-file', key, '--remember-key-file'];
@@ -60,24 +66,32 @@ async function poolStep({ folders, keyFile }: Context, { name, existing, disk = 
   return { title: 'Create the pool', commands: existing === undefined ? commands : [], isEssential: true };
 }
 
-async function mountStep({ folders, output, keyFile }: Context, { name, existing, mount, boot }: Answers): Promise<Step> {
+async function mountStep(
+  { folders, output, keyFile }: Context,
+  { name, existing, mount, boot }: Answers,
+): Promise<Step> {
   const status = existing && (await poolStatus(folders, existing));
   const runs = status !== undefined && status.state !== 'unmounted' && status.state !== 'dead';
-  if (runs && status.mountpoint !== mount)
+  if (runs && status.mountpoint !== mount) {
     refuse(
       'EBUSY',
       `pool "${name}" is ${status.mountpoint === null ? 'served without a mount' : `mounted at ${status.mountpoint}`}`,
       `Run "ostraka stop ${name}" first.`,
     );
+  }
   const key = option('--key-file', existing && keyFile);
-const directory = (await exists(mount)) ? [] : [run('mkdir', '-p', mount)];
+  const directory = (await exists(mount)) ? [] : [run('mkdir', '-p', mount)];
   const isInFstab = fstabLinesOf(await readText('/etc/fstab'), name).length > 0;
   if (!boot || isInFstab || !(await isManaged())) {
     if (boot && !isInFstab) output.warning('systemd is not running, so the pool will not be mounted at boot.');
-    return { title: 'Mount it', commands: runs ? [] : [...directory, ostraka('mount', name, mount, ...key)], isEssential: true };
+    return {
+      title: 'Mount it',
+      commands: runs ? [] : [...directory, ostraka('mount', name, mount, ...key)],
+      isEssential: true,
+    };
   }
   const { service } = unitNames(name);
-const isRoot = ownUid() === 0;
+  const isRoot = ownUid() === 0;
   const folder = unitFolder(undefined);
   const isEnabled = (
     await Promise.all(['multi-user', 'default'].map((each) => exists(join(folder, `${each}.target.wants`, service))))
@@ -95,18 +109,26 @@ const isRoot = ownUid() === 0;
 function snapshotStep({ name, snapshots }: Answers): Step {
   const counts = snapshots === undefined || isOff(snapshots) ? undefined : parseKeep(snapshots);
   const words =
-    counts === undefined ? ['--off'] : PERIODS.flatMap((period) => (counts[period] > 0 ? [`--${period}`, String(counts[period])] : []));
-  return { title: 'Take snapshots', commands: snapshots === undefined ? [] : [ostraka('snapshot', 'schedule', name, ...words)] };
+    counts === undefined
+      ? ['--off']
+      : PERIODS.flatMap((period) => (counts[period] > 0 ? [`--${period}`, String(counts[period])] : []));
+  return {
+    title: 'Take snapshots',
+    commands: snapshots === undefined ? [] : [ostraka('snapshot', 'schedule', name, ...words)],
+  };
 }
 
 async function alertStep(context: Context, answers: Answers): Promise<Step> {
   const { name, mail, smtp, smtpPasswordFile, smtpSecurity, mailFrom, webhook, webhookFile } = answers;
   const url = webhookFile === undefined ? webhook : await readPassword(context, webhookFile, '--webhook-file', 'once');
   // The earlier receiver is removed first, so this must not fail later.
-  if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile)))
+  if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile))) {
     refuse('ENOENT', `${smtpPasswordFile} does not exist`, 'Nothing was changed.');
+  }
   // The receiver of a failed run may have the wrong password.
-  const earlier = (await readReceivers(context.folders, name)).filter(({ target }) => target === mail || target === url);
+  const earlier = (await readReceivers(context.folders, name)).filter(
+    ({ target }) => target === mail || target === url,
+  );
   const server = [
     ...option('--smtp', smtp),
     ...option('--smtp-password-file', smtpPasswordFile),
@@ -114,12 +136,23 @@ async function alertStep(context: Context, answers: Answers): Promise<Step> {
   ];
   const file = webhookFile === undefined || webhookFile === '-' ? undefined : webhookFile;
   const added = [
-    ...(mail === undefined ? [] : [ostraka('alert', 'add', name, '--mail', mail, ...server, ...option('--mail-from', mailFrom))]),
+    ...(mail === undefined
+      ? []
+      : [ostraka('alert', 'add', name, '--mail', mail, ...server, ...option('--mail-from', mailFrom))]),
     ...(url === undefined
       ? []
-      : [{ ...ostraka('alert', 'add', name, '--webhook-file', file ?? '-'), input: file === undefined ? url : undefined }]),
+      : [
+          {
+            ...ostraka('alert', 'add', name, '--webhook-file', file ?? '-'),
+            input: file === undefined ? url : undefined,
+          },
+        ]),
   ];
-  const commands = [...earlier.map(({ id }) => ostraka('alert', 'remove', name, String(id))), ...added, ostraka('alert', 'test', name)];
+  const commands = [
+    ...earlier.map(({ id }) => ostraka('alert', 'remove', name, String(id))),
+    ...added,
+    ostraka('alert', 'test', name),
+  ];
   return { title: 'Send alerts, and test them', commands: added.length === 0 ? [] : commands };
 }
 
@@ -129,15 +162,24 @@ async function keyForBackup(address: string, file: string): Promise<Command[]> {
   if (commands.length === 0) return [];
   const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const options = { address, clock: systemClock, random: systemRandom, signal: AbortSignal.timeout(PROBE_MS) };
-  if ((await findRepository(options).catch(ignoreFailure))?.header !== undefined)
-    refuse('ENOKEY', `${address} holds a backup already, and ${file} does not exist`, 'Give its key with --backup-key-file.');
+  if ((await findRepository(options).catch(ignoreFailure))?.header !== undefined) {
+    refuse(
+      'ENOKEY',
+      `${address} holds a backup already, and ${file} does not exist`,
+      'Give its key with --backup-key-file.',
+    );
+  }
   return commands;
 }
 
 /** It never changes a backup, because another retention would delete its points. */
-async function backupStep({ folders }: Context, { name, backup, backupKeyFile }: Answers, present: Present['backups']): Promise<Step> {
+async function backupStep(
+  { folders }: Context,
+  { name, backup, backupKeyFile }: Answers,
+  present: Present['backups'],
+): Promise<Step> {
   const title = 'Back up every day';
-const address = backup === undefined ? undefined : normaliseDestination(backup);
+  const address = backup === undefined ? undefined : normaliseDestination(backup);
   if (address === undefined || present.some(({ target }) => target === address)) return { title, commands: [] };
   if (isSshAddress(address)) refuseKey(backupKeyFile);
   const key = isSshAddress(address) ? undefined : resolve(backupKeyFile ?? join(folders.config, `${name}.backup-key`));
@@ -159,7 +201,10 @@ const address = backup === undefined ? undefined : normaliseDestination(backup);
   return { title, commands: [...(key === undefined ? [] : await keyForBackup(address, key)), add] };
 }
 
-function consoleStep({ output }: Context, { name, existing, console: listen, consolePasswordFile: file, yes }: Answers): Step {
+function consoleStep(
+  { output }: Context,
+  { name, existing, console: listen, consolePasswordFile: file, yes }: Answers,
+): Step {
   // The command replaces all options, so it repeats those that the console has.
   const { tls, domains = [], trustedProxies = [] } = existing?.console ?? {};
   const kept = [
@@ -181,7 +226,10 @@ export async function planOf(context: Context, answers: Answers, backups: Presen
   const steps = [
     await poolStep(context, answers),
     await mountStep(context, answers),
-    { title: 'Verify all data regularly', commands: scrub === undefined ? [] : [ostraka('settings', name, `scrub-interval=${scrub}`)] },
+    {
+      title: 'Verify all data regularly',
+      commands: scrub === undefined ? [] : [ostraka('settings', name, `scrub-interval=${scrub}`)],
+    },
     snapshotStep(answers),
     await alertStep(context, answers),
     await backupStep(context, answers, backups),

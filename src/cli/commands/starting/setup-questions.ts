@@ -6,7 +6,12 @@ import { parseCode } from '../../../base/values/code.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
 import { parseKeep } from '../../../copies/backup/retention.js';
 import { DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js';
-import { checkPoolName, dataPlaces, findDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
+import {
+  checkPoolName,
+  dataPlaces,
+  findDefinition,
+  type PoolDefinition,
+} from '../../../pool/config/pool-definition.js';
 import { parseListen } from '../../../pool/config/s3-settings.js';
 import { settingKey } from '../../../pool/config/settings.js';
 import { checkTarget } from '../../../admin/monitoring/alerts/receivers.js';
@@ -52,13 +57,20 @@ export type Answers = Given<typeof SETUP_OPTIONS> & {
 export const isOff = (text: string): boolean => /^(off|no|none|n)$/i.test(text.trim());
 
 /** Resolves with the option if it was given, and otherwise asks until `check` accepts the answer. */
-type Settle = <T>(given: string | undefined, question: string, usual: string, check: (text: string) => T | Promise<T>) => Promise<T>;
+type Settle = <T>(
+  given: string | undefined,
+  question: string,
+  usual: string,
+  check: (text: string) => T | Promise<T>,
+) => Promise<T>;
 
 function settler({ output }: Context, asks: boolean): Settle {
   return async (given, question, usual, check) => {
     if (given !== undefined || !asks) return check(given ?? usual);
     for (;;) {
-      const answer = (await output.ask(`${question}${usual === '' ? '' : ` [${usual}]`}: `)) ?? refuse('ECANCELED', 'nothing was changed');
+      const answer =
+        (await output.ask(`${question}${usual === '' ? '' : ` [${usual}]`}: `)) ??
+        refuse('ECANCELED', 'nothing was changed');
       try {
         return await check(answer || usual);
       } catch (thrown) {
@@ -84,9 +96,15 @@ const unlessOff =
   (text: string): string | undefined =>
     text === '' || isOff(text) ? undefined : checked(check)(text);
 
-async function checkDisks({ folders, output }: Context, name: string, words: readonly string[], code?: string): Promise<string[]> {
-  if (words.length === 0)
+async function checkDisks(
+  { folders, output }: Context,
+  name: string,
+  words: readonly string[],
+  code?: string,
+): Promise<string[]> {
+  if (words.length === 0) {
     refuse('EINVAL', 'a new pool needs disks', 'Give one empty directory on each disk, such as /mnt/a /mnt/b /mnt/c.');
+  }
   const disks = expandDirectories(words);
   await refuseBareDirectories(disks);
   const layout = { folders, name, disks, code: code === undefined ? code : parseCode(code), witnesses: [], zones: [] };
@@ -95,33 +113,63 @@ async function checkDisks({ folders, output }: Context, name: string, words: rea
     disks.map(() => ''),
   );
   const chosen = codes.find((each) => each.chosen);
-  if (chosen !== undefined)
+  if (chosen !== undefined) {
     output.note(
       `Code ${chosen.code} gives ${formatSize(chosen.usable_bytes)}, and has parity for ${plural(parseCode(chosen.code).m, 'lost disk')}.`,
     );
+  }
   output.warnings(warnings);
   return disks;
 }
 
-function checkExisting({ name, members, cluster, encryption }: PoolDefinition, { disk, encrypt }: Given<typeof SETUP_OPTIONS>): void {
-  if (cluster !== undefined) refuse('EINVAL', `"${name}" is a cluster`, `"ostraka doctor ${name}" shows what it lacks.`);
-  if (disk !== undefined && expandDirectories(disk).some((each) => !dataPlaces(members).includes(each)))
-    refuse('EEXIST', `pool "${name}" exists, and has other disks`, 'Choose another name, or add disks with "ostraka disk add".');
+function checkExisting(
+  { name, members, cluster, encryption }: PoolDefinition,
+  { disk, encrypt }: Given<typeof SETUP_OPTIONS>,
+): void {
+  if (cluster !== undefined) {
+    refuse('EINVAL', `"${name}" is a cluster`, `"ostraka doctor ${name}" shows what it lacks.`);
+  }
+  if (disk !== undefined && expandDirectories(disk).some((each) => !dataPlaces(members).includes(each))) {
+    refuse(
+      'EEXIST',
+      `pool "${name}" exists, and has other disks`,
+      'Choose another name, or add disks with "ostraka disk add".',
+    );
+  }
   if (encrypt && encryption === undefined) refuse('EINVAL', `pool "${name}" exists, and cannot be encrypted later`);
 }
 
-async function alertAnswers(settle: Settle, given: Given<typeof SETUP_OPTIONS>, isNeeded: boolean): Promise<Partial<Answers>> {
-  if (!given.alert && (given.mail ?? given.webhookFile) !== undefined) refuse('EINVAL', '--no-alert cannot be combined with a receiver');
+async function alertAnswers(
+  settle: Settle,
+  given: Given<typeof SETUP_OPTIONS>,
+  isNeeded: boolean,
+): Promise<Partial<Answers>> {
+  if (!given.alert && (given.mail ?? given.webhookFile) !== undefined) {
+    refuse('EINVAL', '--no-alert cannot be combined with a receiver');
+  }
   if (given.mail === undefined && given.smtp !== undefined) refuse('EINVAL', '--smtp needs --mail');
   if (!given.alert || (given.mail === undefined && (given.webhookFile !== undefined || !isNeeded))) return {};
-  const target = await settle(given.mail, 'Where should alerts go? A mail address, the URL of a webhook, or "none"', '', (text) => {
-    if (text === '') refuse('EINVAL', 'a pool that warns nobody can lose disks unnoticed', 'Give --mail, --webhook-file or --no-alert.');
-    const type = given.mail === undefined && /^https?:/i.test(text) ? 'webhook' : 'mail';
-    return unlessOff(() => checkTarget({ type, target: text }))(text);
-  });
+  const target = await settle(
+    given.mail,
+    'Where should alerts go? A mail address, the URL of a webhook, or "none"',
+    '',
+    (text) => {
+      if (text === '') {
+        refuse(
+          'EINVAL',
+          'a pool that warns nobody can lose disks unnoticed',
+          'Give --mail, --webhook-file or --no-alert.',
+        );
+      }
+      const type = given.mail === undefined && /^https?:/i.test(text) ? 'webhook' : 'mail';
+      return unlessOff(() => checkTarget({ type, target: text }))(text);
+    },
+  );
   if (target === undefined || /^https?:/i.test(target)) return { mail: undefined, webhook: target };
   const question = 'The mail server, as [USER@]HOST[:PORT], or "sendmail" for that of this machine';
-  const smtp = await settle(given.smtp, question, 'sendmail', (text) => (text === 'sendmail' ? undefined : checked(parseSmtpServer)(text)));
+  const smtp = await settle(given.smtp, question, 'sendmail', (text) =>
+    text === 'sendmail' ? undefined : checked(parseSmtpServer)(text),
+  );
   return { mail: target, smtp };
 }
 
@@ -148,9 +196,14 @@ export async function answersOf(
   const question = 'Its disks: one empty directory on each, separated by spaces';
   const disk = existing
     ? []
-    : await (given.disk ? disksOf(given.disk) : settle(undefined, question, '', (text) => disksOf(text.match(/\S+/g) ?? [])));
-  const encrypt = !existing && (await settle(given.encrypt && 'yes', 'Encrypt it? That cannot be changed later', 'no', yesOrNo));
-  const mount = await settle(given.mount, 'Its mount point', existing?.lastMountpoint ?? `/srv/${name}`, (text) => resolve(text));
+    : await (given.disk
+        ? disksOf(given.disk)
+        : settle(undefined, question, '', (text) => disksOf(text.match(/\S+/g) ?? [])));
+  const encrypt =
+    !existing && (await settle(given.encrypt && 'yes', 'Encrypt it? That cannot be changed later', 'no', yesOrNo));
+  const mount = await settle(given.mount, 'Its mount point', existing?.lastMountpoint ?? `/srv/${name}`, (text) =>
+    resolve(text),
+  );
   const unlessPresent = <T>(option: string | undefined, isPresent: boolean | undefined, ask: () => Promise<T>) =>
     option === undefined && isPresent === true ? undefined : ask();
   const snapshots = await unlessPresent(given.snapshots, has?.snapshots, () =>
@@ -160,12 +213,29 @@ export async function answersOf(
   if (scrub !== undefined) settingKey('scrub-interval').parse(scrub);
   const alert = await alertAnswers(settle, given, has?.alerts !== true);
   const backup = await unlessPresent(given.backup, Boolean(has?.backups.length), () =>
-    settle(given.backup, 'Back up daily to a directory, an ssh:// or s3:// address, or "none"', 'none', unlessOff(normaliseDestination)),
+    settle(
+      given.backup,
+      'Back up daily to a directory, an ssh:// or s3:// address, or "none"',
+      'none',
+      unlessOff(normaliseDestination),
+    ),
   );
   if (backup === undefined && given.backupKeyFile !== undefined) refuse('EINVAL', '--backup-key-file needs --backup');
   const usual = given.yes && given.consolePasswordFile === undefined ? 'none' : DEFAULT_CONSOLE_LISTEN;
   const console = await unlessPresent(given.console, existing?.console !== undefined, () =>
     settle(given.console, 'The address of the web console, or "none"', usual, unlessOff(parseListen)),
   );
-  return { ...given, name, existing, disk, encrypt: encrypt || undefined, mount, snapshots, scrub, ...alert, backup, console };
+  return {
+    ...given,
+    name,
+    existing,
+    disk,
+    encrypt: encrypt || undefined,
+    mount,
+    snapshots,
+    scrub,
+    ...alert,
+    backup,
+    console,
+  };
 }

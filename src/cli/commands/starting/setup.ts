@@ -1,4 +1,7 @@
-/** `ostraka setup`: asks a few questions, shows the plan as ordinary commands, and runs each of them as a process of its own. */
+/**
+ * `ostraka setup`: asks a few questions, shows the plan as ordinary commands, and runs each of them as a process of its
+ * own.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
@@ -37,7 +40,9 @@ async function inspect(session: Session, { name }: PoolDefinition): Promise<Pres
 /** The command has the terminal, so it can ask for a password. With `--json`, its output goes to standard error. */
 async function succeeds(output: Output, { words: [program = '', ...rest], input }: Command): Promise<boolean> {
   const [path = '', ...words] = [...(program === 'ostraka' ? ownCommand() : [program]), ...rest];
-  const child = spawn(path, words, { stdio: [input === undefined ? 'inherit' : 'pipe', output.wantsJson ? 2 : 'inherit', 'inherit'] });
+  const child = spawn(path, words, {
+    stdio: [input === undefined ? 'inherit' : 'pipe', output.wantsJson ? 2 : 'inherit', 'inherit'],
+  });
   child.stdin?.on('error', () => undefined).end(input);
   const ending = await once(child, 'exit').catch((thrown: unknown) => output.error(asOperatingError(thrown, { path })));
   return ending?.[0] === 0;
@@ -46,7 +51,7 @@ async function succeeds(output: Output, { words: [program = '', ...rest], input 
 /** Resolves with the titles of the steps that failed or were not reached. */
 async function carryOut(output: Output, steps: readonly Step[]): Promise<string[]> {
   const undone: string[] = [];
-  for (const [at, { title, commands, isEssential }] of steps.entries())
+  for (const [at, { title, commands, isEssential }] of steps.entries()) {
     for (const each of commands) {
       output.remark('');
       output.remark(output.colours.cyan(`$ ${lineOf(each)}`));
@@ -55,6 +60,7 @@ async function carryOut(output: Output, steps: readonly Step[]): Promise<string[
       undone.push(title);
       break;
     }
+  }
   return undone;
 }
 
@@ -76,14 +82,20 @@ For a pool that exists, it adds what is missing. Run it again after a failure.`,
     return present;
   });
   const pool = answers.name;
-const steps = await planOf(session, answers, backups);
+  const steps = await planOf(session, answers, backups);
   const plan = steps.map(({ title, commands }) => ({ title, commands: commands.map(lineOf) }));
   output.remark('');
-  for (const { title, commands } of plan) for (const line of [`# ${title}`, ...commands, '']) output.remark(line);
+  for (const { title, commands } of plan) {
+    for (const line of [`# ${title}`, ...commands, '']) output.remark(line);
+  }
   if (given.dryRun) return output.result({ pool, dry_run: true, plan });
   if (steps.length > 0 && given.yes === undefined) {
-    if (!output.interactive) refuse('EINVAL', 'there is no terminal on which to confirm the plan, so nothing was changed', 'Add --yes.');
-    if (!/^y(es)?$/i.test((await output.ask('Run these commands? (yes/no) ')) ?? '')) refuse('ECANCELED', 'nothing was changed');
+    if (!output.interactive) {
+      refuse('EINVAL', 'there is no terminal on which to confirm the plan, so nothing was changed', 'Add --yes.');
+    }
+    if (!/^y(es)?$/i.test((await output.ask('Run these commands? (yes/no) ')) ?? '')) {
+      refuse('ECANCELED', 'nothing was changed');
+    }
   }
   const undone = await carryOut(output, steps);
   const doctor = await askDaemon(session, pool, { verb: 'doctor' }).catch(ignoreFailure);
@@ -92,10 +104,11 @@ const steps = await planOf(session, answers, backups);
     printDoctor(output, pool, doctor, true);
   }
   output.result({ pool, dry_run: false, plan, undone, doctor: doctor ?? null });
-  if (undone.length > 0)
+  if (undone.length > 0) {
     refuse(
       'ECANCELED',
       `these steps are not done: ${undone.join('; ')}`,
       'Correct the cause, and run "ostraka setup" again with the same answers.',
     );
+  }
 });

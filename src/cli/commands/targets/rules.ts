@@ -28,7 +28,8 @@ const EVENT_WORDS = new Map([
   ['all', 's3:*'],
 ]);
 
-const eventOf = (word: string): string => EVENT_WORDS.get(word.toLowerCase()) ?? (word.startsWith('s3:') ? word : `s3:${word}`);
+const eventOf = (word: string): string =>
+  EVENT_WORDS.get(word.toLowerCase()) ?? (word.startsWith('s3:') ? word : `s3:${word}`);
 
 function printRules(output: Output, kind: Kind, reports: readonly Report[]): void {
   const rows = reports.flatMap((report) =>
@@ -43,7 +44,9 @@ function listAndRemove(kind: Kind) {
     remoteCommand('list|show', 'show the rules of a bucket, or of all buckets', {
       takes: { ...POOL, '[BUCKET]': 'the bucket' },
       examples: ['photos', 'photos site'],
-    }).action(async ({ output, ask }, { bucket }) => printRules(output, kind, (await ask({ verb: 'rules-list', bucket })).items)),
+    }).action(async ({ output, ask }, { bucket }) =>
+      printRules(output, kind, (await ask({ verb: 'rules-list', bucket })).items),
+    ),
     remoteCommand('remove|delete', 'remove a rule, or all rules of a bucket', {
       takes: { ...POOL, '<BUCKET>': 'the bucket', '[RULE]': 'the name of the rule', '--all': 'remove all rules' },
       help: '\nThe changes that wait for the target already are still delivered.',
@@ -69,7 +72,10 @@ By default, the rule selects the events created, removed and expired. Changes
 through the mount raise events too, when a file is closed, renamed or deleted.`,
     examples: ['photos site indexer', 'photos site indexer --event put --prefix raw/'],
   }).action(
-    async ({ output, ask }, { bucket, target, id = target, prefix = '', suffix = '', event = ['created', 'removed', 'expired'] }) => {
+    async (
+      { output, ask },
+      { bucket, target, id = target, prefix = '', suffix = '', event = ['created', 'removed', 'expired'] },
+    ) => {
       const rule = { id, target, prefix, suffix, events: event.map(eventOf) };
       printRules(output, 'notification', [await ask({ verb: 'notification-set', bucket, rule })]);
     },
@@ -100,8 +106,20 @@ lock. The permanent deletion of a version is never replicated.
 "ostraka target list" shows how far the target is behind.`,
     examples: ['photos site far', 'photos site far --prefix raw/ --new-only'],
   }).action(async ({ output, ask }, { bucket, target, id = target, prefix = '', tag = [], ...given }) => {
-    const switches = { enabled: !given.disabled, existing: !given.newOnly, delete_markers: !given.skipDeleteMarkers && tag.length === 0 };
-    const rule = { id, target, prefix, tags: tag.map(tagOf), priority: 0, storage_class: given.storageClass, ...switches };
+    const switches = {
+      enabled: !given.disabled,
+      existing: !given.newOnly,
+      delete_markers: !given.skipDeleteMarkers && tag.length === 0,
+    };
+    const rule = {
+      id,
+      target,
+      prefix,
+      tags: tag.map(tagOf),
+      priority: 0,
+      storage_class: given.storageClass,
+      ...switches,
+    };
     printRules(output, 'replication', [await ask({ verb: 'replication-set', bucket, rule })]);
   }),
   ...listAndRemove('replication'),

@@ -36,14 +36,16 @@ type AccessFields = Omit<ControlRequest<'target-add'>, 'verb' | 'name' | 'bucket
 
 async function accessOf(session: Session, given: Given<typeof ACCESS>): Promise<AccessFields> {
   const { webhook, webhookFile, nats, s3, tokenFile, batch, subject, jetstream } = given;
-  if ([webhook, webhookFile, nats, s3].filter((each) => each !== undefined).length !== 1)
+  if ([webhook, webhookFile, nats, s3].filter((each) => each !== undefined).length !== 1) {
     refuse('EINVAL', 'give one of --webhook, --webhook-file, --nats and --s3');
+  }
   const read = async (file: string | undefined): Promise<string | undefined> =>
     file && withoutByteOrderMark((await readKeyFile(session, file)).reveal().toString()).trim();
   const url = webhook ?? nats ?? s3 ?? (await read(webhookFile)) ?? '';
   const credentials = s3 === undefined ? undefined : ownCredentials(session, s3);
-  if (credentials?.sessionToken !== undefined)
+  if (credentials?.sessionToken !== undefined) {
     session.output.warning('the keys in the environment are temporary, so the replication will fail once they expire.');
+  }
   const ca = given.ca === undefined || session.remote ? given.ca : resolve(given.ca);
   const kind = s3 !== undefined ? 's3' : nats !== undefined ? 'nats' : 'webhook';
   return { kind, url, token: await read(tokenFile), ca, batch, subject, jetstream, credentials };
@@ -54,7 +56,10 @@ const add = remoteCommand('add', 'define a webhook, a NATS server or an S3 serve
     ...TARGET,
     ...ACCESS,
     '--bucket <BUCKET,...>': names('allow only these buckets to use the target'),
-    '--backlog <COUNT>': { about: `the most changes that wait for the target (default: ${BACKLOG_DEFAULT})`, parse: parseCount },
+    '--backlog <COUNT>': {
+      about: `the most changes that wait for the target (default: ${BACKLOG_DEFAULT})`,
+      parse: parseCount,
+    },
     '--replace': 'change an existing target, and keep its backlog; give all its options again',
   },
   help: `
@@ -79,11 +84,16 @@ secret URL with --webhook-file.`,
     const report = await client.request({ verb: 'target-add', name, ...access, buckets, backlog, replace });
     const tested = client.request({ verb: 'target-test', name, connectOnly: true }).then(({ warnings }) => warnings);
     output.warnings(
-      await tested.catch((thrown: unknown) => [`the target was added, but its test failed: ${asOperatingError(thrown).message}`]),
+      await tested.catch((thrown: unknown) => [
+        `the target was added, but its test failed: ${asOperatingError(thrown).message}`,
+      ]),
     );
     output.line(`Target "${name}" is ${report.address}. Its ARN is ${report.arn}.`);
-    if (report.used_by.length === 0)
-      output.line(`Use it with: ostraka ${access.kind === 's3' ? 'replication' : 'notification'} add ${pool} BUCKET ${name}`);
+    if (report.used_by.length === 0) {
+      output.line(
+        `Use it with: ostraka ${access.kind === 's3' ? 'replication' : 'notification'} add ${pool} BUCKET ${name}`,
+      );
+    }
     if (unmounted) output.line('It receives changes only while the pool is mounted or served.');
     output.result({ pool, ...report });
   });
@@ -104,16 +114,24 @@ export const target = noun('target', 'manage the servers that receive notificati
         return [each.name, each.kind, each.backlog, lag, formatNames(each.used_by), each.address];
       },
     );
-    for (const each of items)
-      for (const text of [behindText(each), refusedText(each), lacksText(each), each.dropped > 0 ? droppedText(each) : undefined])
+    for (const each of items) {
+      for (const text of [
+        behindText(each),
+        refusedText(each),
+        lacksText(each),
+        each.dropped > 0 ? droppedText(each) : undefined,
+      ]) {
         if (text !== undefined) output.paragraph(text);
+      }
+    }
   }),
-  remoteCommand('test', 'contact a target, and send it a test event', { takes: TARGET, examples: ['photos indexer'] }).action(
-    async ({ output, ask }, { target: name }) => {
-      output.warnings((await ask({ verb: 'target-test', name, connectOnly: false })).warnings);
-      output.line(`Target "${name}" has answered.`);
-    },
-  ),
+  remoteCommand('test', 'contact a target, and send it a test event', {
+    takes: TARGET,
+    examples: ['photos indexer'],
+  }).action(async ({ output, ask }, { target: name }) => {
+    output.warnings((await ask({ verb: 'target-test', name, connectOnly: false })).warnings);
+    output.line(`Target "${name}" has answered.`);
+  }),
   remoteCommand('resync', 'copy the versions that an S3 target lacks', {
     takes: { ...TARGET, '--all': 'also send the versions that were copied before, or received as copies' },
     help: `
@@ -126,13 +144,18 @@ has lost data, give --all. "ostraka target list" shows the progress.`,
     output.line(`The bucket of target "${name}" is scanned while the pool is mounted or served.`);
   }),
   remoteCommand('clear', 'discard the backlog, and reset the counts of lost changes', {
-    takes: { ...TARGET, '--oldest <COUNT>': { about: 'discard only this many, such as one that the target refuses', parse: parseCount } },
+    takes: {
+      ...TARGET,
+      '--oldest <COUNT>': { about: 'discard only this many, such as one that the target refuses', parse: parseCount },
+    },
     help: `
 The events that are discarded are lost. While a rule names an S3 target, that
 keeps its counts, and a scan queues the versions that it lacks again.`,
     examples: ['photos indexer --oldest 1', 'photos indexer --oldest 0'],
   }).action(async ({ output, ask }, { target: name, oldest }) => {
-    output.line(`Discarded ${plural((await ask({ verb: 'target-clear', name, oldest })).discarded, 'change')} of target "${name}".`);
+    output.line(
+      `Discarded ${plural((await ask({ verb: 'target-clear', name, oldest })).discarded, 'change')} of target "${name}".`,
+    );
   }),
   remoteCommand('remove|delete', 'remove a target', {
     takes: { ...TARGET, '--force': 'remove it although rules name it, and discard its backlog' },
@@ -142,10 +165,20 @@ keeps its counts, and a scan queues the versions that it lacks again.`,
     const report = force
       ? undefined
       : (await read((client) => client.request({ verb: 'target-list' }))).items.find((each) => each.name === name);
-    if (report !== undefined && report.used_by.length > 0)
-      refuse('EBUSY', `the target is used by ${formatNames(report.used_by)}`, 'Remove the rules that name it first, or give --force.');
-    if (report !== undefined && report.backlog > 0)
-      refuse('EBUSY', `${plural(report.backlog, 'change waits', 'changes wait')} for the target`, 'To discard the backlog, give --force.');
+    if (report !== undefined && report.used_by.length > 0) {
+      refuse(
+        'EBUSY',
+        `the target is used by ${formatNames(report.used_by)}`,
+        'Remove the rules that name it first, or give --force.',
+      );
+    }
+    if (report !== undefined && report.backlog > 0) {
+      refuse(
+        'EBUSY',
+        `${plural(report.backlog, 'change waits', 'changes wait')} for the target`,
+        'To discard the backlog, give --force.',
+      );
+    }
     await ask({ verb: 'target-remove', name, force });
     output.line(`Removed the target "${name}".`);
   }),

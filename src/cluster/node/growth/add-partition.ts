@@ -1,9 +1,11 @@
 /**
  * Adds a partition to a running cluster.
  *
- *   take its leader's key ─▶ erase an interrupted attempt ─▶ create it, marked as unfinished ─▶ raise the count in etcd ─▶ clear the marks
+ *   take its leader's key ─▶ erase an interrupted attempt ─▶ create it, marked as unfinished ─▶ raise the count in etcd
+ *   ─▶ clear the marks
  *
- * The key fences the command as it would a leader. A leader clears the marks too, so a partition whose stores are all marked has no data.
+ * The key fences the command as it would a leader. A leader clears the marks too, so a partition whose stores are all
+ * marked has no data.
  */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
@@ -66,16 +68,29 @@ function checkCluster(registry: Registry, partition: number): void {
 /** The stores keep the numbers that they have in partition 0. */
 function membershipLike({ members: all, k, m, lastNumber }: Membership, name: string, partition: number): Membership {
   const draining = all.find(({ state }) => state === 'draining');
-  if (draining !== undefined) refuse('EBUSY', `store ${draining.number} is being drained`, 'Remove it or cancel the drain first.');
+  if (draining !== undefined) {
+    refuse('EBUSY', `store ${draining.number} is being drained`, 'Remove it or cancel the drain first.');
+  }
   const members = all
     .filter(({ state }) => state === 'active')
     .map((member) => ({
-      ...member, id: newUuid(systemRandom),
-      directory: member.role === 'witness' ? witnessAddress(name, partition) : siblingAddress(member.directory, partition),
+      ...member,
+      id: newUuid(systemRandom),
+      directory:
+        member.role === 'witness' ? witnessAddress(name, partition) : siblingAddress(member.directory, partition),
     }));
   const zones = members.filter(({ role }) => role === 'data').map(({ zone }) => zone);
   checkCode({ k, m }, zones);
-  return { epoch: 0, version: 1, poolId: newUuid(systemRandom), poolName: partitionName(name, partition), k, m, lastNumber, members };
+  return {
+    epoch: 0,
+    version: 1,
+    poolId: newUuid(systemRandom),
+    poolName: partitionName(name, partition),
+    k,
+    m,
+    lastNumber,
+    members,
+  };
 }
 
 /** Records the etcd of the new partition. An interrupted attempt may have chosen another. */
@@ -83,12 +98,13 @@ async function chooseEtcd({ kv, partition, logEtcd }: AddedPartition, leadership
   checkCluster(await readRegistry(kv), partition);
   if (logEtcd !== undefined) {
     const own = namedLogEtcd(await kv.logEtcds?.all(), logEtcd).kv;
-    if (((await findHead(own, partition))?.epoch ?? 0) > 0)
+    if (((await findHead(own, partition))?.epoch ?? 0) > 0) {
       refuse(
         'EEXIST',
         `etcd "${logEtcd}" already holds a partition ${partition} of a cluster of this name`,
         'If the first etcd was rolled back, run "ostraka recover".',
       );
+    }
     await own.transact([], [{ delete: notedStampKey(partition) }]);
   }
   await assignLogEtcd((...request) => leadership.transact(...request), partition, logEtcd);
@@ -105,34 +121,51 @@ async function create(options: AddedPartition, leadership: Leadership): Promise<
   const stores = dataPlaces(membership.members);
   const connect = fencedStores(options.connect ?? connectS3, leadership, systemClock);
   const write: GuardedWrite = (...request) => leadership.transact(...request);
-  for (const address of stores)
-    if (await holdsPartition(connect, address))
-      refuse('EEXIST', `${address} holds a partition that etcd does not know`, `If etcd was rolled back, run "ostraka recover ${name}".`);
+  for (const address of stores) {
+    if (await holdsPartition(connect, address)) {
+      refuse(
+        'EEXIST',
+        `${address} holds a partition that etcd does not know`,
+        `If etcd was rolled back, run "ostraka recover ${name}".`,
+      );
+    }
+  }
   for (const address of stores) await eraseCatalog(connect, address);
   const prefix = partitionPrefix(partition);
   await write([{ delete: prefix, end: prefixEnd(prefix) }]);
   const wanted = { ...options, name, leaseSeconds, connect, partitions: partition + 1 };
   await writePartition(wanted, membership, write);
-  if (JSON.stringify((await readFirst()).members) !== JSON.stringify(first.members))
+  if (JSON.stringify((await readFirst()).members) !== JSON.stringify(first.members)) {
     refuse('EBUSY', 'the stores of the cluster have changed meanwhile', 'Run the command again.');
+  }
   checkCluster(await readRegistry(kv), partition);
-  const fields = { partitions: partition + 1, ...(options.logEtcd !== undefined && { version: CONFIG_VERSION.severalEtcds }) };
+  const fields = {
+    partitions: partition + 1,
+    ...(options.logEtcd !== undefined && { version: CONFIG_VERSION.severalEtcds }),
+  };
   await changeConfig(write, fields, [{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
   await clearMarks(objectOpener(withWitness(wanted, connect, write)), membership).catch(ignoreFailure);
   if (stores.every((address) => parseStoreAddress(address).sizeBytes === undefined)) return [];
-  return ['a new partition may use as much of a store as partition 0, so all of them together may exceed the "size" in its address.'];
+  return [
+    'a new partition may use as much of a store as partition 0, so all of them together may exceed the "size" in its address.',
+  ];
 }
 
 /**
  * Resolves with warnings once the nodes can elect the partition's leader. After a failure it can be repeated.
- * @throws OperatingError EBUSY if the cluster cannot grow now; EEXIST if the stores have this partition; the error of a store or of etcd
+ * @throws OperatingError EBUSY if the cluster cannot grow now; EEXIST if the stores have this partition; the error of a
+ * store or of etcd
  */
 export async function addPartition(options: AddedPartition): Promise<string[]> {
   const { kv, partition } = options;
   const { leaseSeconds } = (await readRegistry(kv)).config;
   const session = await NodeSession.begin(kv, systemClock, COMMAND_AS_LEADER, leaseSeconds);
   try {
-    for (let waitedMs = 0; waitedMs < 1000 * leaseSeconds + LEASE_MARGIN_MS; waitedMs += POLL_MS, await systemClock.sleep(POLL_MS)) {
+    for (
+      let waitedMs = 0;
+      waitedMs < 1000 * leaseSeconds + LEASE_MARGIN_MS;
+      waitedMs += POLL_MS, await systemClock.sleep(POLL_MS)
+    ) {
       checkCluster(await readRegistry(kv), partition);
       const revision = await session.campaign(partition);
       if (revision === undefined) continue;

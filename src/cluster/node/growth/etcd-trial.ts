@@ -14,12 +14,19 @@ const TRIAL_OPERATIONS = 100;
 export async function checkEtcdVersion(kv: KeyValueStore): Promise<void> {
   for (const { url, version } of await kv.endpoints()) {
     const [major = Infinity, minor = Infinity] = version?.split('.').map(Number) ?? [];
-    if (major < ETCD_VERSION_MIN.major || (major === ETCD_VERSION_MIN.major && minor < ETCD_VERSION_MIN.minor))
-      throw new OperatingError('ENOTSUP', `etcd at ${url} has version ${version ?? ''}, and a cluster needs 3.4 or newer`);
+    if (major < ETCD_VERSION_MIN.major || (major === ETCD_VERSION_MIN.major && minor < ETCD_VERSION_MIN.minor)) {
+      throw new OperatingError(
+        'ENOTSUP',
+        `etcd at ${url} has version ${version ?? ''}, and a cluster needs 3.4 or newer`,
+      );
+    }
   }
 }
 
-/** Tries what a node will ask of etcd, and returns warnings. @throws OperatingError if a cluster could not work with this etcd */
+/**
+ * Tries what a node will ask of etcd, and returns warnings.
+ * @throws OperatingError if a cluster could not work with this etcd
+ */
 export async function tryEtcd(kv: KeyValueStore): Promise<string[]> {
   await checkEtcdVersion(kv);
   const lease = await kv.grantLease(TRIAL_LEASE_SECONDS);
@@ -36,6 +43,8 @@ export async function tryEtcd(kv: KeyValueStore): Promise<string[]> {
     return [];
   } catch (thrown) {
     if (!isErrno(thrown, 'EACCES')) throw thrown;
-    return [`this etcd lets only its root role compact the history, which would otherwise fill its quota. ${COMPACTION_HINT}`];
+    return [
+      `this etcd lets only its root role compact the history, which would otherwise fill its quota. ${COMPACTION_HINT}`,
+    ];
   }
 }

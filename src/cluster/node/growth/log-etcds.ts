@@ -28,21 +28,37 @@ export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: W
   const published = (await findRegistry(kv))?.config.partitions ?? 0;
   const client = must(kv.logEtcds, 'it is the client of a cluster').connect(endpoints);
   try {
-    const { values } = await client.transact([], [{ get: CONFIG_KEY }, { get: FENCES_PREFIX, end: prefixEnd(FENCES_PREFIX) }]);
+    const { values } = await client.transact(
+      [],
+      [{ get: CONFIG_KEY }, { get: FENCES_PREFIX, end: prefixEnd(FENCES_PREFIX) }],
+    );
     const [configs = [], fences = []] = values;
     const held = fences.map(({ key }) => Number(key.slice(FENCES_PREFIX.length)));
-    if (configs.length > 0 && held.length === 0 && !lost)
+    if (configs.length > 0 && held.length === 0 && !lost) {
       refuse('EINVAL', 'these members belong to the first etcd of a cluster of this name');
+    }
     const warnings = await tryEtcd(client);
     await changeLogEtcds(unguarded(kv), (records) => {
       const known = records.find((each) => each.name === name);
-      if (known === undefined && records.length >= LOG_ETCDS_MAX) refuse('ENOSPC', `a cluster has at most ${LOG_ETCDS_MAX} further etcds`);
+      if (known === undefined && records.length >= LOG_ETCDS_MAX) {
+        refuse('ENOSPC', `a cluster has at most ${LOG_ETCDS_MAX} further etcds`);
+      }
       const lacking = known?.partitions.find((each) => each < published && !held.includes(each));
-      if (lacking !== undefined && !lost)
-        refuse('EINVAL', `these members lack the log of partition ${lacking}`, `If etcd "${name}" is lost for good, add --lost.`);
+      if (lacking !== undefined && !lost) {
+        refuse(
+          'EINVAL',
+          `these members lack the log of partition ${lacking}`,
+          `If etcd "${name}" is lost for good, add --lost.`,
+        );
+      }
       // A recovery can use the logs of partitions that the first etcd has forgotten.
       const forgotten = held.filter((each) => each >= published && logEtcdOf(records, each) === undefined);
-      const record = { ...known, name, endpoints: [...endpoints], partitions: [...(known?.partitions ?? []), ...forgotten] };
+      const record = {
+        ...known,
+        name,
+        endpoints: [...endpoints],
+        partitions: [...(known?.partitions ?? []), ...forgotten],
+      };
       return known === undefined ? [...records, record] : records.map((each) => (each === known ? record : each));
     });
     return warnings;

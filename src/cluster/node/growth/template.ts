@@ -1,4 +1,7 @@
-/** What a new partition copies from partition 0: the settings, the storage classes, the quotas of owners, the targets, and the backups of the whole cluster. */
+/**
+ * What a new partition copies from partition 0: the settings, the storage classes, the quotas of owners, the targets,
+ * and the backups of the whole cluster.
+ */
 import { Buffer } from 'node:buffer';
 import { type Backup, Definitions } from '../../../copies/backup/definitions.js';
 import { partAddress } from '../../../copies/backup/transfer/part-address.js';
@@ -26,8 +29,12 @@ interface Template {
   readonly schedule?: Uint8Array | undefined;
 }
 
-async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool, withSchedule: boolean): Promise<Template> {
-  // This entry changes nothing. It lets partition 0 notice an etcd that goes back to before the new partition, even if it is idle (I14).
+async function read(
+  { index, namespace, settingsStore, secrets, diskSet }: Pool,
+  withSchedule: boolean,
+): Promise<Template> {
+  // This entry changes nothing. It lets partition 0 notice an etcd that goes back to before the new partition, even if
+  // it is idle (I14).
   await index.transact(async (tx) => {
     const value = await tx.get(settingsRevisionKey());
     if (value === undefined) tx.delete(settingsRevisionKey());
@@ -41,10 +48,20 @@ async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool,
     groups: new Map(diskSet.membership.members.map(({ number }) => [number, defined.groupOf(number)])),
     classes: defined.areUsed ? defined.all() : [],
     quotas: new Map(quotas.map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, { bytesMax, inodesMax }])),
-    targets: namespace.outbox.targets().map(({ name, kind, address, destination, buckets, backlogMax, generation, access }) => ({
-      name, kind, address, destination, buckets, backlogMax, generation,
-      access: secrets.open(access), dropped: 0, failed: 0,
-    })),
+    targets: namespace.outbox
+      .targets()
+      .map(({ name, kind, address, destination, buckets, backlogMax, generation, access }) => ({
+        name,
+        kind,
+        address,
+        destination,
+        buckets,
+        backlogMax,
+        generation,
+        access: secrets.open(access),
+        dropped: 0,
+        failed: 0,
+      })),
     backups: (await new Definitions(index, secrets).all()).filter(
       ({ whole, target }) => whole !== undefined && target.sealed === undefined,
     ),
@@ -59,7 +76,9 @@ async function apply(
 ): Promise<void> {
   const { namespace, secrets, diskSet, index } = pool;
   await pool.changeSettings(settings);
-  for (const { number } of diskSet.membership.members) await namespace.classes.setGroup([number], groups.get(number) ?? '');
+  for (const { number } of diskSet.membership.members) {
+    await namespace.classes.setGroup([number], groups.get(number) ?? '');
+  }
   for (const definition of classes) await namespace.classes.define(definition);
   for (const [owner, limits] of quotas) await namespace.ownerQuotas.set(owner, limits);
   for (const target of targets) {
@@ -78,11 +97,23 @@ async function apply(
     expiresOthers,
     parityPercent,
     verifySeconds,
-  } of backups)
+  } of backups) {
     await new Definitions(index, secrets).put({
-      name, whole, path, everySeconds, keep, limit, accounts, expiresOthers, parityPercent, verifySeconds,
-      target: { ...target, address: partAddress(whole, partition) }, createdSeconds: systemClock.now().seconds, snapshots: [],
+      name,
+      whole,
+      path,
+      everySeconds,
+      keep,
+      limit,
+      accounts,
+      expiresOthers,
+      parityPercent,
+      verifySeconds,
+      target: { ...target, address: partAddress(whole, partition) },
+      createdSeconds: systemClock.now().seconds,
+      snapshots: [],
     });
+  }
   if (schedule !== undefined) await index.transact((tx) => tx.put(scheduleKey(), Buffer.from(schedule)));
   await index.durable();
 }
@@ -91,5 +122,8 @@ export function templatesOf(
   pool: Pool,
   { partition, shared }: { readonly partition: number; readonly shared: SharedWithLeader | undefined },
 ): Templates {
-  return { read: () => read(pool, shared?.scope() === 'all'), apply: (template) => apply(pool, partition, template as Template) };
+  return {
+    read: () => read(pool, shared?.scope() === 'all'),
+    apply: (template) => apply(pool, partition, template as Template),
+  };
 }

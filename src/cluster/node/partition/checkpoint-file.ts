@@ -29,12 +29,19 @@ export async function findCheckpoint(
   const { runs, membership } = await surveyPartition(connectS3, addresses);
   const checkpoints = chainsOf(runs);
   // The end of each history is what an operator looks for.
-  const listed = checkpoints.filter(({ point }) => !checkpoints.some((later) => later.runs.at(-1)?.from?.chain === point.chain));
+  const listed = checkpoints.filter(
+    ({ point }) => !checkpoints.some((later) => later.runs.at(-1)?.from?.chain === point.chain),
+  );
   const checkpoint = checkpoints.find((each) => each.name === name);
-  if (checkpoint === undefined)
-    throw new OperatingError('ENOENT', name === '' ? 'no checkpoint was named' : `pool "${definition.name}" has no checkpoint "${name}"`, {
-      hint: `Its stores have these: ${listed.map(describe).join(', ') || 'none'}`,
-    });
+  if (checkpoint === undefined) {
+    throw new OperatingError(
+      'ENOENT',
+      name === '' ? 'no checkpoint was named' : `pool "${definition.name}" has no checkpoint "${name}"`,
+      {
+        hint: `Its stores have these: ${listed.map(describe).join(', ') || 'none'}`,
+      },
+    );
+  }
   return async (keys, use) => {
     await ensureFolder(folders.state, false);
     const path = join(folders.state, `checkpoint-${definition.name}.ostraka`);

@@ -1,4 +1,7 @@
-/** Sends a request of the console to another partition: a user's with that user's signature, and the operator's as it is. */
+/**
+ * Sends a request of the console to another partition: a user's with that user's signature, and the operator's as it
+ * is.
+ */
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../../base/async/clock.js';
 import type { Peers } from '../../peers/peers.js';
@@ -19,16 +22,37 @@ export interface UserRequest {
   readonly signing: Omit<Signing, 'startSeconds'>;
 }
 
-
 type Sent = Pick<SiteRequest, 'url' | 'headers'>;
 
-function forwardingOf(peers: Peers, pool: ConnectionPool, partition: number, request: SiteRequest, { url, headers }: Sent): Forwarding {
+function forwardingOf(
+  peers: Peers,
+  pool: ConnectionPool,
+  partition: number,
+  request: SiteRequest,
+  { url, headers }: Sent,
+): Forwarding {
   const { method, client, bodyBytes } = request;
   const chunked = bodyBytes === Infinity;
-  const rawHeaders = [...headers, chunked ? ['transfer-encoding', 'chunked'] : ['content-length', String(bodyBytes)]].flat();
-  const streamed: StreamedBody = { chunked, next: () => request.next(), free: () => undefined, interrupt: () => request.interrupt() };
+  const rawHeaders = [
+    ...headers,
+    chunked ? ['transfer-encoding', 'chunked'] : ['content-length', String(bodyBytes)],
+  ].flat();
+  const streamed: StreamedBody = {
+    chunked,
+    next: () => request.next(),
+    free: () => undefined,
+    interrupt: () => request.interrupt(),
+  };
   const body = bodyBytes === 0 ? Buffer.alloc(0) : streamed;
-  const parts = { method, url, rawHeaders, body, envelope: { client }, partition: () => partition, signed: () => undefined };
+  const parts = {
+    method,
+    url,
+    rawHeaders,
+    body,
+    envelope: { client },
+    partition: () => partition,
+    signed: () => undefined,
+  };
   return new Forwarding(peers, pool, parts);
 }
 
@@ -40,7 +64,10 @@ export async function forwardForOperator(
   request: SiteRequest,
   headers: Sent['headers'],
 ): Promise<S3Response> {
-  const forwarding = forwardingOf(peers, pool, partition, request, { url: request.url, headers: new Map(headers).set('host', 'console') });
+  const forwarding = forwardingOf(peers, pool, partition, request, {
+    url: request.url,
+    headers: new Map(headers).set('host', 'console'),
+  });
   try {
     return { ...(await forwarding.send()), close: async () => forwarding.close() };
   } catch (error) {
@@ -50,7 +77,12 @@ export async function forwardForOperator(
 }
 
 /** @throws S3Error */
-export async function forwardForUser(peers: Peers, pool: ConnectionPool, partition: number, wanted: UserRequest): Promise<S3Response> {
+export async function forwardForUser(
+  peers: Peers,
+  pool: ConnectionPool,
+  partition: number,
+  wanted: UserRequest,
+): Promise<S3Response> {
   const { request, target, signing } = wanted;
   // A name in the Host header could be taken for a bucket.
   const given = new Map([...request.headers].filter(([name]) => !NOT_FORWARDED.test(name))).set('host', 'console');
@@ -59,7 +91,9 @@ export async function forwardForUser(peers: Peers, pool: ConnectionPool, partiti
   const close = async (): Promise<void> => forwarding.close();
   try {
     const { status = 200, headers: answered = {}, content } = await forwarding.send();
-    if (content === undefined || (status < 300 && 'accept-ranges' in answered)) return { status, headers: answered, content, close };
+    if (content === undefined || (status < 300 && 'accept-ranges' in answered)) {
+      return { status, headers: answered, content, close };
+    }
     const pieces: Uint8Array[] = [];
     for await (const piece of content) pieces.push(piece);
     return { status, headers: answered, xml: Buffer.concat(pieces).toString(), close };

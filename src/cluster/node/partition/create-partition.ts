@@ -1,4 +1,6 @@
-/** Creates a partition for `ostraka cluster init` or `partition add`: its stores, its witness in etcd, and an empty log. */
+/**
+ * Creates a partition for `ostraka cluster init` or `partition add`: its stores, its witness in etcd, and an empty log.
+ */
 import { must } from '../../../base/assert.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { KeySlot, KeySlotList } from '../../../base/crypto/key-slot-format.js';
@@ -56,7 +58,10 @@ export function partitionAddress(address: string, partition: number, partitions:
   return subAddress(address, `partition-${partition}`, partitions);
 }
 
-/** Returns false if the address is unused, or its creation was not finished. @throws OperatingError ENOTEMPTY if it holds other objects */
+/**
+ * Returns false if the address is unused, or its creation was not finished.
+ * @throws OperatingError ENOTEMPTY if it holds other objects
+ */
 export function holdsPartition(connect: ConnectStore, address: string): Promise<boolean> {
   return withDirectory(objectOpener(connect), address, async (directory) => {
     if ((await directory.list('')).includes(SUPERBLOCK_FILE)) return !(await isMarked(directory));
@@ -68,7 +73,9 @@ export function holdsPartition(connect: ConnectStore, address: string): Promise<
 /** A partition that was never opened has nothing else in a store. */
 export function eraseCatalog(connect: ConnectStore, address: string): Promise<void> {
   return withStore(connect, address, async (client) => {
-    for await (const { objects } of listPages(client, CATALOG_PREFIX)) for (const { key } of objects) await client.delete([key]);
+    for await (const { objects } of listPages(client, CATALOG_PREFIX)) {
+      for (const { key } of objects) await client.delete([key]);
+    }
   });
 }
 
@@ -88,39 +95,72 @@ function guardedBy(kv: KeyValueStore, guard: Condition, refusal: () => Operating
 /** Works like `unpublished` for the keys of one partition, which may be in a further etcd. */
 export async function unpublishedLog({ kv, name, partition }: PartitionInEtcd): Promise<GuardedWrite> {
   const write = unpublished({ kv, name });
-const own = await kv.logEtcds?.of(partition);
+  const own = await kv.logEtcds?.of(partition);
   if (own === undefined) return write;
   const guard = await takeFence(own, partition, newUuid(systemRandom), () => write([]));
-  return guardedBy(own, guard, () => new OperatingError('EBUSY', `another process has taken over partition ${partition}`));
+  return guardedBy(
+    own,
+    guard,
+    () => new OperatingError('EBUSY', `another process has taken over partition ${partition}`),
+  );
 }
 
 function formMembership({ name, partition, partitions, code, disks }: NewPartition): Membership {
   const member = (number: number, role: Member['role'], directory: string, zone: string | undefined): Member => ({
-    number, role, directory, zone, id: newUuid(systemRandom),
+    number,
+    role,
+    directory,
+    zone,
+    id: newUuid(systemRandom),
     state: 'active',
     voter: role === 'witness',
   });
-  const stores = disks.map(({ address, zone }, index) => member(index + 1, 'data', partitionAddress(address, partition, partitions), zone));
+  const stores = disks.map(({ address, zone }, index) =>
+    member(index + 1, 'data', partitionAddress(address, partition, partitions), zone),
+  );
   // The witness is written first, so that it names every store that an interrupted attempt has touched.
   const members = [member(disks.length + 1, 'witness', witnessAddress(name, partition), undefined), ...stores];
   const poolName = partitionName(name, partition);
-  return { epoch: 0, version: 1, poolId: newUuid(systemRandom), poolName, k: code.k, m: code.m, lastNumber: members.length, members };
+  return {
+    epoch: 0,
+    version: 1,
+    poolId: newUuid(systemRandom),
+    poolName,
+    k: code.k,
+    m: code.m,
+    lastNumber: members.length,
+    members,
+  };
 }
 
 type PlacedPartition = Omit<NewPartition, 'code' | 'disks'>;
 
-async function formKeySlots({ clusterKeys, partition, secrets = [] }: PlacedPartition, poolId: Uuid): Promise<KeySlotList | undefined> {
+async function formKeySlots(
+  { clusterKeys, partition, secrets = [] }: PlacedPartition,
+  poolId: Uuid,
+): Promise<KeySlotList | undefined> {
   if (clusterKeys === undefined) return undefined;
   const keys = must(partitionKeys(clusterKeys, partition), 'the cluster is encrypted');
-  const wanted = partition === 0 ? secrets : [{ kind: 'key-file' as const, secret: partitionSecret(clusterKeys, partition) }];
+  const wanted =
+    partition === 0 ? secrets : [{ kind: 'key-file' as const, secret: partitionSecret(clusterKeys, partition) }];
   const slots: KeySlot[] = [];
-  for (const secret of wanted)
-    slots.push(await createSlot({ clock: systemClock, random: systemRandom }, keys, poolId, { ...secret, number: slots.length + 1 }));
+  for (const secret of wanted) {
+    slots.push(
+      await createSlot({ clock: systemClock, random: systemRandom }, keys, poolId, {
+        ...secret,
+        number: slots.length + 1,
+      }),
+    );
+  }
   return signSlots(keys, poolId, { epoch: 0, version: 1, lastNumber: slots.length, slots });
 }
 
 /** Writes the superblocks, which stay marked as unfinished, and the head of an empty log. */
-export async function writePartition(options: PlacedPartition, membership: Membership, write: GuardedWrite): Promise<void> {
+export async function writePartition(
+  options: PlacedPartition,
+  membership: Membership,
+  write: GuardedWrite,
+): Promise<void> {
   const { name, partition, partitions, leaseSeconds, logEtcd, connect = connectS3 } = options;
   const { poolId } = membership;
   await initialiseDisks({
@@ -135,8 +175,8 @@ export async function writePartition(options: PlacedPartition, membership: Membe
 }
 
 /**
- * Creates a partition of a cluster that has no configuration yet, and resolves with its definition. It first removes what an interrupted
- * attempt has left, and after a failure what it has created.
+ * Creates a partition of a cluster that has no configuration yet, and resolves with its definition. It first removes
+ * what an interrupted attempt has left, and after a failure what it has created.
  * @throws OperatingError EEXIST if the cluster exists, or a store is already a disk; the error of a store or of etcd
  */
 export async function createPartition(options: NewPartition): Promise<PoolDefinition> {
@@ -155,7 +195,9 @@ export async function createPartition(options: NewPartition): Promise<PoolDefini
   } catch (error) {
     await abandonPartition(options).catch(ignoreFailure);
     // A store whose superblock was removed again may still have an empty catalog.
-    for (const { role, directory } of written.members) if (role === 'data') await eraseIfEmpty(connect, directory).catch(ignoreFailure);
+    for (const { role, directory } of written.members) {
+      if (role === 'data') await eraseIfEmpty(connect, directory).catch(ignoreFailure);
+    }
     throw error;
   }
 }
@@ -178,15 +220,21 @@ export async function abandonPartition(options: PartitionStores): Promise<void> 
     if (!isErrno(thrown, 'ENOENT')) throw thrown;
   });
   // Only a leader writes the head again, and only a recovery writes a witness with a later epoch.
-  if (head?.modRevision !== head?.createRevision || (found?.membership.epoch ?? 0) > 0)
+  if (head?.modRevision !== head?.createRevision || (found?.membership.epoch ?? 0) > 0) {
     throw new OperatingError('EEXIST', `etcd holds partition ${partition} of an earlier cluster "${name}"`, {
       hint: `Finish its recovery with "ostraka recover ${name}", or choose another name.`,
     });
+  }
   for (const { role, directory } of found?.membership.members ?? []) {
     if (role !== 'data') continue;
     const superblock = await withDirectory(objectOpener(connect), directory, readSuperblock).catch(ignoreFailure);
     // A leader adds features to the superblocks of a partition that it opens.
-    if (superblock?.membership.poolId !== found?.membership.poolId || superblock?.features?.includes('lineage') === true) continue;
+    if (
+      superblock?.membership.poolId !== found?.membership.poolId ||
+      superblock?.features?.includes('lineage') === true
+    ) {
+      continue;
+    }
     await eraseCatalog(connect, directory);
   }
   await write([{ delete: prefix, end: prefixEnd(prefix) }]);

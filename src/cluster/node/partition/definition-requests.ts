@@ -1,6 +1,7 @@
 /**
- * Applies a change of a definition, such as a setting, a class or a backup, to every partition. Partition 0 comes first, because a new
- * partition copies its definitions from there. A command that has failed in some partitions can be repeated.
+ * Applies a change of a definition, such as a setting, a class or a backup, to every partition. Partition 0 comes
+ * first, because a new partition copies its definitions from there. A command that has failed in some partitions can be
+ * repeated.
  */
 import type { AnyRequest, DefinitionRoute, Fields } from '../../../admin/api/operation.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -19,10 +20,10 @@ export async function defineEverywhere(
   { count, ask }: Partitions,
 ): Promise<unknown> {
   const answers = new Array<unknown>();
-const absent = new Array<OperatingError>();
-const failed = new Map<number, OperatingError>();
+  const absent = new Array<OperatingError>();
+  const failed = new Map<number, OperatingError>();
   let request: AnyRequest = { ...given, partitions: 'all' };
-  for (let partition = 0; partition < count(); partition++)
+  for (let partition = 0; partition < count(); partition++) {
     try {
       answers.push(await ask(partition, request));
       if (partition === 0) request = { ...request, ...route.others?.(answers[0]) };
@@ -32,6 +33,7 @@ const failed = new Map<number, OperatingError>();
       else if (partition === 0) throw error;
       else failed.set(partition, error);
     }
+  }
   for (const [partition, { code, message, hint }] of failed) {
     const more = failed.size > 1 ? ` and ${plural(failed.size - 1, 'more partition')}` : '';
     const option = route.repeatsWith === undefined ? '' : `, with ${route.repeatsWith}`;

@@ -1,4 +1,7 @@
-/** The environment in which a partition's leader opens its pool: the log and the witness are in etcd, and all disks are fenced stores. */
+/**
+ * The environment in which a partition's leader opens its pool: the log and the witness are in etcd, and all disks are
+ * fenced stores.
+ */
 import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -60,12 +63,26 @@ function featuresOfNodes(kv: PartitionOnNode['kv']): NodeFeatures {
  * @throws OperatingError ENOENT if etcd does not have the partition; the errors of `HighWaterMarks.check`
  */
 export async function partitionEnvironment(options: PartitionEnvironmentOptions): Promise<PoolEnvironment> {
-  const { folders, definition, kv, leadership, keys, log, workingFailed, whenFull, connect: connectStore = connectS3 } = options;
+  const {
+    folders,
+    definition,
+    kv,
+    leadership,
+    keys,
+    log,
+    workingFailed,
+    whenFull,
+    connect: connectStore = connectS3,
+  } = options;
   const { name, partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   const { poolId } = definition;
   const { membership, place } = await readPartition(kv, name, partition);
-  if (membership.poolId !== poolId) throw new OperatingError('ENOENT', `etcd holds another pool as partition ${partition} of "${name}"`);
-  const { clock, random, chunkCodec, replicas, owner, changeDefinition } = nativeEnvironment(folders, definition, log, { keys });
+  if (membership.poolId !== poolId) {
+    throw new OperatingError('ENOENT', `etcd holds another pool as partition ${partition} of "${name}"`);
+  }
+  const { clock, random, chunkCodec, replicas, owner, changeDefinition } = nativeEnvironment(folders, definition, log, {
+    keys,
+  });
   // The definition may still name stores that have left.
   const stores = dataPlaces([...membership.members, ...definition.members]);
   const addresses = [...new Set(stores)];
@@ -75,21 +92,37 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   const source = { kv, leadership, partition, poolId, clock, seen: await openSeenPoint(options) };
   const marks = await HighWaterMarks.check({ ...source, addresses, membership, connect: fenced });
   const { connect } = marks;
-  const opener = objectOpener(withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)));
+  const opener = objectOpener(
+    withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)),
+  );
   const { logBytesMax = () => LOGS_BYTES_MAX / place.partitions } = options;
   const logEtcd = await kv.logEtcds?.of(partition);
   const nodes = featuresOfNodes(kv);
   let replica: RestorableReplica | undefined;
   const openQuorumLog: OpenQuorumLog = (quorum) =>
     openEtcdLog(quorum, {
-      ...source, connect, marks, whenFull, logBytesMax, logEtcd, log, ciphers: ciphersOf(keys),
+      ...source,
+      connect,
+      marks,
+      whenFull,
+      logBytesMax,
+      logEtcd,
+      log,
+      ciphers: ciphersOf(keys),
       nodesReadIncrements: () => nodes.know('incremental-checkpoints'),
       timeoutFactor: definition.cluster && timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),
       disks: must(quorum.disks, 'a pool passes its disks to the log'),
     });
   return {
-    clock, random, keys, opener, replicas, owner, ...(chunkCodec && { chunkCodec }), ...(changeDefinition && { changeDefinition }),
+    clock,
+    random,
+    keys,
+    opener,
+    replicas,
+    owner,
+    ...(chunkCodec && { chunkCodec }),
+    ...(changeDefinition && { changeDefinition }),
     stripeIo: new MixedStripeIo(new NativeStripeIo(definition.code)),
     makeWitness: undefined,
     nodes,

@@ -1,4 +1,6 @@
-/** Follows a partition's log into the working replica that the partition's daemon opens when this node takes the lead. */
+/**
+ * Follows a partition's log into the working replica that the partition's daemon opens when this node takes the lead.
+ */
 import { join } from 'node:path';
 import type { NodeDependencies } from './node-dependencies.js';
 import { must } from '../../../base/assert.js';
@@ -29,13 +31,21 @@ export interface PartitionOnNode extends Pick<NodeDependencies, 'folders' | 'def
 }
 
 export function ciphersOf(keys: PoolKeys | undefined): Ciphers {
-  return { log: cipherFor('log', { keys, random: systemRandom }), export: cipherFor('export', { keys, random: systemRandom }) };
+  return {
+    log: cipherFor('log', { keys, random: systemRandom }),
+    export: cipherFor('export', { keys, random: systemRandom }),
+  };
 }
 
-const replicaFolder = (folders: Folders, { name, poolId }: PoolDefinition): string => join(poolPaths(folders, name).working, poolId);
+const replicaFolder = (folders: Folders, { name, poolId }: PoolDefinition): string =>
+  join(poolPaths(folders, name).working, poolId);
 
 /** The caller must hold the lock of the replica. */
-export function openSeenPoint({ folders, definition, log }: Pick<PartitionOnNode, 'folders' | 'definition' | 'log'>): Promise<SeenFile> {
+export function openSeenPoint({
+  folders,
+  definition,
+  log,
+}: Pick<PartitionOnNode, 'folders' | 'definition' | 'log'>): Promise<SeenFile> {
   return SeenFile.open(replicaFolder(folders, definition), log);
 }
 
@@ -53,7 +63,8 @@ export async function followPartition(options: PartitionOnNode): Promise<Followe
   const { definition, kv, keys, log, connect = connectS3 } = options;
   const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   // A replica that fails loses its point, and the follower then restores it.
-  const openReplica = async (): Promise<KeptReplica> => (await openPartitionReplica(options, () => undefined)).keepVerified();
+  const openReplica = async (): Promise<KeptReplica> =>
+    (await openPartitionReplica(options, () => undefined)).keepVerified();
   return new Follower({
     kv,
     partition,
@@ -72,13 +83,16 @@ export async function hasPartitionReplica(folders: Folders, definition: PoolDefi
 }
 
 /**
- * Deletes a replica that other nodes have replaced. A registry that was rolled back may claim that wrongly, so the replica is first compared
- * with the log (I14). The caller must hold the lock of the replica.
+ * Deletes a replica that other nodes have replaced. A registry that was rolled back may claim that wrongly, so the
+ * replica is first compared with the log (I14). The caller must hold the lock of the replica.
  * @param isUnneeded is asked last, and must read the registry again
  * @returns false if the replica is needed after all
  * @throws OperatingError EAGAIN if the replica is ahead of the log; the errors of `readCheckedLog`
  */
-export async function deletePartitionReplica(options: PartitionOnNode, isUnneeded: () => Promise<boolean>): Promise<boolean> {
+export async function deletePartitionReplica(
+  options: PartitionOnNode,
+  isUnneeded: () => Promise<boolean>,
+): Promise<boolean> {
   const { folders, definition, kv } = options;
   const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   const replica = await openPartitionReplica(options, () => undefined);
@@ -86,8 +100,9 @@ export async function deletePartitionReplica(options: PartitionOnNode, isUnneede
   await replica.close();
   const seen = await openSeenPoint(options);
   const { head } = await readCheckedLog({ kv, partition, poolId: definition.poolId, seen }).finally(() => seen.saved());
-  if (point !== undefined && compareAdvance(point, logPoint(head.point)) > 0)
+  if (point !== undefined && compareAdvance(point, logPoint(head.point)) > 0) {
     throw new OperatingError('EAGAIN', 'the replica is ahead of the log in etcd');
+  }
   if (!(await isUnneeded())) return false;
   await removeWorkingFiles(replicaFolder(folders, definition));
   return true;

@@ -1,6 +1,7 @@
 /**
- * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other partitions, keeps
- * the bucket map and the accounts in step, and completes the control requests that concern more than this partition.
+ * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other
+ * partitions, keeps the bucket map and the accounts in step, and completes the control requests that concern more than
+ * this partition.
  */
 import type { NodeDependencies } from './node-dependencies.js';
 import type { RestOfCluster } from '../../../admin/api/host.js';
@@ -19,7 +20,13 @@ import { FILES_SERVICE } from '../../files/protocol.js';
 import { BucketClaims } from '../../partitions/bucket-claims.js';
 import { BucketMap } from '../../partitions/bucket-map.js';
 import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../partitions/calls.js';
-import { ACCOUNTS_POLL_MS, COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../partitions/limits.js';
+import {
+  ACCOUNTS_POLL_MS,
+  COPIES_MAX,
+  HANDOVER_DELAY_MS,
+  HANDOVER_POLL_MS,
+  SLOW_WRITE_MS,
+} from '../../partitions/limits.js';
 import { introduceIfNew, type Templates } from '../../partitions/new-partition.js';
 import { remoteSource, sourceMethods, type SourceMethods } from '../../partitions/remote-source.js';
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../partitions/shared-accounts.js';
@@ -30,7 +37,12 @@ import { ConnectionPool } from '../../routing/connection-pool.js';
 import { formatListen, type Listening } from '../../../pool/config/s3-settings.js';
 import type { Signer } from '../../../frontend/console/api/server.js';
 import type { S3Response } from '../../../frontend/s3/api/exchange.js';
-import { Misdirected, type BucketSummary, type OtherPartitions, type PartitionServing } from '../../../frontend/s3/api/partition.js';
+import {
+  Misdirected,
+  type BucketSummary,
+  type OtherPartitions,
+  type PartitionServing,
+} from '../../../frontend/s3/api/partition.js';
 import type { S3Server, S3ServerOptions } from '../../../frontend/s3/api/server.js';
 import type { SiteRequest } from '../../../frontend/s3/api/site.js';
 import { S3Error } from '../../../frontend/s3/protocol/errors.js';
@@ -89,8 +101,14 @@ interface Methods extends SourceMethods {
   usage(nothing: undefined): Promise<PartitionUsage>;
 }
 
-/** Returns undefined if the partition that was asked is the right one, or can find that itself. @throws OperatingError */
-export async function partitionOf({ operation: { route }, request }: Asked, map: Pick<BucketMap, 'lookUp'>): Promise<number | undefined> {
+/**
+ * Returns undefined if the partition that was asked is the right one, or can find that itself.
+ * @throws OperatingError
+ */
+export async function partitionOf(
+  { operation: { route }, request }: Asked,
+  map: Pick<BucketMap, 'lookUp'>,
+): Promise<number | undefined> {
   if (route === 'accounts') return 0;
   const bucket = typeof route === 'object' && 'bucket' in route ? route.bucket(request) : undefined;
   return bucket === undefined ? undefined : map.lookUp(bucket);
@@ -98,7 +116,10 @@ export async function partitionOf({ operation: { route }, request }: Asked, map:
 
 export class PartitionFront implements RestOfCluster, SiteCluster {
   readonly partition: number;
-  /** It carries the requests of the console's operator and of the HTTP API, which go to the node as those of a command do. */
+  /**
+   * It carries the requests of the console's operator and of the HTTP API, which go to the node as those of a command
+   * do.
+   */
   readonly node: ControlRelay;
   readonly shared: SharedWithLeader | undefined;
   /** The daemon sets this. It starts the service for the operator's files, whose code most leaders never need. */
@@ -128,7 +149,8 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     this.partition = leadership.partition;
     this.node = new ControlRelay(
       async (partition) =>
-        (await ControlClient.connect(options.nodeSocket(partition))) ?? refuse('ECONNRESET', 'the node is shutting down'),
+        (await ControlClient.connect(options.nodeSocket(partition))) ??
+        refuse('ECONNRESET', 'the node is shutting down'),
     );
     this.shared = options.shared;
     this.#operatorConnections = new ConnectionPool(peers, OPERATOR_SERVICE);
@@ -156,20 +178,26 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   async attach(parts: OpenPartition): Promise<void> {
     const { leadership, socketOf, log } = this.#options;
     this.#parts = parts;
-const { store, durable } = this.#parts;
-    const copyTemplate = async (): Promise<void> => parts.templates?.apply(await this.#caller.call(0, 'template', undefined));
-    await introduceIfNew(leadership, (partition) => this.#caller.call(partition, 'partitions', undefined), copyTemplate);
+    const { store, durable } = this.#parts;
+    const copyTemplate = async (): Promise<void> =>
+      parts.templates?.apply(await this.#caller.call(0, 'template', undefined));
+    await introduceIfNew(
+      leadership,
+      (partition) => this.#caller.call(partition, 'partitions', undefined),
+      copyTemplate,
+    );
     const claims = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log });
-store.buckets.names = claims;
+    store.buckets.names = claims;
     await claims.reconcile();
     await this.#ranges?.start();
     const notices = new AccountNotices(this.#options.kv, leadership.partition, systemClock);
-    if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, notices, durable);
-    else {
+    if (leadership.partition === 0) {
+      this.#owned = new OwnedAccounts(store.accounts, leadership, notices, durable);
+    } else {
       const copied = new CopiedAccounts(store.accounts, leadership, notices, () =>
         this.#caller.call(0, 'accounts', undefined),
       );
-this.#copied = copied;
+      this.#copied = copied;
       const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
       this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
       void poll();
@@ -187,10 +215,17 @@ this.#copied = copied;
   /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
   async serveMounts(parts: MountedPartition, self: string): Promise<void> {
     const { socketOf, log } = this.#options;
-    this.#files = await serveMounts(parts, { path: socketOf(FILES_SERVICE), self, confirm: () => this.#confirm(), log });
+    this.#files = await serveMounts(parts, {
+      path: socketOf(FILES_SERVICE),
+      self,
+      confirm: () => this.#confirm(),
+      log,
+    });
   }
 
-  /** Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests. */
+  /**
+   * Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests.
+   */
   async startS3(
     options: Listening,
     start: (cluster: Pick<S3ServerOptions, 'partition' | 'others'>) => Promise<S3Server>,
@@ -203,7 +238,13 @@ this.#copied = copied;
   /** Returns what an HTTP server needs to serve the routers. */
   serving(service: string, url: string): PartitionServing {
     const { socketOf, refusal } = this.#options;
-    return { socket: socketOf(service), url, refusal, prepare: (...target) => this.#prepare(...target), confirm: () => this.#confirm() };
+    return {
+      socket: socketOf(service),
+      url,
+      refusal,
+      prepare: (...target) => this.#prepare(...target),
+      confirm: () => this.#confirm(),
+    };
   }
 
   /** Has another partition run a request for the operator's files. @throws OperatingError */
@@ -214,29 +255,48 @@ this.#copied = copied;
 
   /** @throws OperatingError ENOENT unless the cluster has this partition */
   existing(partition: number): number {
-    return partition < this.#options.peers.view.partitions ? partition : refuse('ENOENT', `the cluster has no partition ${partition}`);
+    return partition < this.#options.peers.view.partitions
+      ? partition
+      : refuse('ENOENT', `the cluster has no partition ${partition}`);
   }
 
-  /** Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's. @throws S3Error */
-  async forward(request: SiteRequest, { keyId, web }: Signer, target: RequestUri, region: string): Promise<S3Response | undefined> {
+  /**
+   * Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's.
+   * @throws S3Error
+   */
+  async forward(
+    request: SiteRequest,
+    { keyId, web }: Signer,
+    target: RequestUri,
+    region: string,
+  ): Promise<S3Response | undefined> {
     const { peers, leadership } = this.#options;
     const { accounts, buckets } = must(this.#parts, 'the pool is open').store;
     const isNew = createsBucket(request.method, target) && buckets.get(target.bucket) === undefined;
-    const partition = (await this.ranges.elsewhere(target.bucket, target.key)) ?? (isNew ? await this.#emptiest() : leadership.partition);
+    const partition =
+      (await this.ranges.elsewhere(target.bucket, target.key)) ??
+      (isNew ? await this.#emptiest() : leadership.partition);
     if (partition === leadership.partition) return undefined;
     await request.admit(keyId);
-    const key = web === undefined ? accounts.accessKey(keyId) : { id: web.claims.keyId, secret: web.secret, sessionToken: web.text };
+    const key =
+      web === undefined
+        ? accounts.accessKey(keyId)
+        : { id: web.claims.keyId, secret: web.secret, sessionToken: web.text };
     if (key === undefined) throw new S3Error('InvalidAccessKeyId');
     return forwardForUser(peers, this.#connections, partition, { request, target, signing: { key, region } });
   }
 
   get others(): OtherPartitions {
-    return { exist: async () => this.#others.length > 0, buckets: () => this.#otherBuckets(), source: (name) => this.#source(name) };
+    return {
+      exist: async () => this.#others.length > 0,
+      buckets: () => this.#otherBuckets(),
+      source: (name) => this.#source(name),
+    };
   }
 
   /**
-   * Waits, for a bounded time, until the present writes have ended and no later one is slow. The server keeps serving meanwhile. A download
-   * need not be waited for, because the next leader continues it.
+   * Waits, for a bounded time, until the present writes have ended and no later one is slow. The server keeps serving
+   * meanwhile. A download need not be waited for, because the next leader continues it.
    */
   async outlastSlowWrites(): Promise<void> {
     const askedMs = systemClock.monotonicMs();
@@ -261,33 +321,41 @@ this.#copied = copied;
     this.#operatorConnections.close();
   }
 
-  /** Answers a control request for the entire cluster, as its route says. @param answer answers it from this partition alone */
+  /**
+   * Answers a control request for the entire cluster, as its route says.
+   * @param answer answers it from this partition alone
+   */
   async control(call: Asked, answer: (request: AnyRequest) => Promise<unknown>): Promise<unknown> {
     const { route } = call.operation;
-const request = call.request;
+    const request = call.request;
     const local = (): Promise<unknown> => answer(request);
     if (route === undefined || route === 'stores' || route === 'one' || route === 'each') return local();
     if (route !== 'accounts' && 'definition' in route) {
       if ((request.partitions ?? (this.partition === 0 && this.shared?.scope())) !== 'all') return local();
       return defineEverywhere(route, request, {
         count: () => this.partitions(),
-        ask: (partition, sent) => (partition === this.partition ? this.#confirmed(answer(sent)) : this.ask(partition, sent)),
+        ask: (partition, sent) =>
+          partition === this.partition ? this.#confirmed(answer(sent)) : this.ask(partition, sent),
       });
     }
     if (route !== 'accounts' && 'merge' in route) {
       const answers = [await this.#answerLocally(local)];
       // A partition that is added meanwhile may have copied its definitions before this change.
-      for (let rest = this.#others; rest.length > 0; rest = this.#others.slice(answers.length - 1))
+      for (let rest = this.#others; rest.length > 0; rest = this.#others.slice(answers.length - 1)) {
         answers.push(...(await Promise.all(rest.map((each) => this.#caller.call(each, 'control', request)))));
+      }
       return route.merge(answers, request);
     }
     // A bucket that is created in a partition other than 0 stays there.
-    const places = route !== 'accounts' && route.creates === true && route.bucket(request) !== undefined && this.partition === 0;
+    const places =
+      route !== 'accounts' && route.creates === true && route.bucket(request) !== undefined && this.partition === 0;
     const partition = (await partitionOf(call, this.#map)) ?? (places ? await this.#emptiest() : this.partition);
     if (partition !== this.partition) return this.ask(partition, request);
     return this.#answerLocally(local).catch((thrown: unknown) => {
       // The request concerns another partition's key of a split bucket.
-      if (thrown instanceof Misdirected && route !== 'accounts' && route.creates !== true) return this.ask(thrown.partition, request);
+      if (thrown instanceof Misdirected && route !== 'accounts' && route.creates !== true) {
+        return this.ask(thrown.partition, request);
+      }
       throw thrown;
     });
   }
@@ -308,7 +376,9 @@ const request = call.request;
 
   byLoad(): Promise<number[]> {
     const { view } = this.#options.peers;
-    return this.#map.byLoad(partitionsOf(view).filter((each) => each === this.partition || view.leaderOf(each) !== undefined));
+    return this.#map.byLoad(
+      partitionsOf(view).filter((each) => each === this.partition || view.leaderOf(each) !== undefined),
+    );
   }
 
   /** Returns the partition for a new bucket. */
@@ -326,7 +396,9 @@ const request = call.request;
   }
 
   async otherBuckets(): Promise<string[]> {
-    const lists = await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined).catch(orElse([]))));
+    const lists = await Promise.all(
+      this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined).catch(orElse([]))),
+    );
     return [...new Set(lists.flat().map(({ name }) => name))];
   }
 
@@ -363,9 +435,13 @@ const request = call.request;
   }
 
   async #otherBuckets(): Promise<BucketSummary[]> {
-    const all = (await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))).flat();
+    const all = (
+      await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))
+    ).flat();
     // Each partition of a split bucket has a copy of it.
-    return [...new Map(all.map((bucket) => [bucket.name, bucket])).values()].filter(({ name }) => !this.#parts?.store.buckets.get(name));
+    return [...new Map(all.map((bucket) => [bucket.name, bucket])).values()].filter(
+      ({ name }) => !this.#parts?.store.buckets.get(name),
+    );
   }
 
   async #source(name: string): ReturnType<OtherPartitions['source']> {
@@ -395,7 +471,8 @@ const request = call.request;
       marker: (name) => this.#confirmed(source.marker(name)),
       bySourceId: (name) => this.#confirmed(source.bySourceId(name)),
       open: (name) => this.#confirmed(source.open(name)),
-      accounts: () => this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
+      accounts: () =>
+        this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
       partitions: () => this.#confirmed(Promise.resolve(this.#options.peers.view.partitions)),
       template: () => this.#confirmed(Promise.resolve(templates?.read())),
       openConsole: async () => this.openConsole?.(),

@@ -1,4 +1,7 @@
-/** Finds the newest index of a partition for a recovery: in the stores, in this machine's replica, or in an etcd that was rolled back. */
+/**
+ * Finds the newest index of a partition for a recovery: in the stores, in this machine's replica, or in an etcd that
+ * was rolled back.
+ */
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { catchUp } from '../../log/catch-up.js';
@@ -17,7 +20,8 @@ import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } 
 import { takeLocalLock } from './local-lock.js';
 import type { SurveyedPartition } from './survey-stores.js';
 
-export interface PartitionRecovery extends Pick<PartitionOnNode, 'folders' | 'kv' | 'keys' | 'log'>, Pick<RecoveryOptions, 'progress'> {
+export interface PartitionRecovery
+  extends Pick<PartitionOnNode, 'folders' | 'kv' | 'keys' | 'log'>, Pick<RecoveryOptions, 'progress'> {
   readonly found: SurveyedPartition;
   readonly connect: ConnectStore;
 }
@@ -25,8 +29,8 @@ export interface PartitionRecovery extends Pick<PartitionOnNode, 'folders' | 'kv
 /** Where a partition's index comes from. */
 export interface IndexSource {
   /**
-   * `replica` is this machine's working replica, and `etcd` the same after it has received the log of an etcd that was rolled back.
-   * `empty` means that the partition has never had a checkpoint.
+   * `replica` is this machine's working replica, and `etcd` the same after it has received the log of an etcd that was
+   * rolled back. `empty` means that the partition has never had a checkpoint.
    */
   readonly kind: 'checkpoint' | 'replica' | 'etcd' | 'empty';
   readonly point: LogPoint;
@@ -49,7 +53,10 @@ export interface RolledBackLog {
 /** Positive if `a` is the better source. */
 type Ranking = (a: LogPoint, b: LogPoint) => number;
 
-/** Of two histories, the one with the later epoch may have only just begun. States from before an earlier recovery belong to neither. */
+/**
+ * Of two histories, the one with the later epoch may have only just begun. States from before an earlier recovery
+ * belong to neither.
+ */
 function rankingFor(log: RolledBackLog | undefined): Ranking {
   if (log?.forked !== true) return compareAdvance;
   const length = ({ epoch, position }: LogPoint): number => (epoch > log.head.epoch - EPOCHS_AWAY ? position : 0);
@@ -78,7 +85,11 @@ export async function chooseSource(options: PartitionRecovery, log: RolledBackLo
   const rank = rankingFor(log);
   const known = await reachedPoint(options);
   const latest = [known === undefined ? [] : logPoint(known), log?.head ?? []].flat().sort(rank).at(-1);
-  return { ...source, forked: log?.forked === true, missed: latest !== undefined && rank(latest, source.point) > 0 ? latest : undefined };
+  return {
+    ...source,
+    forked: log?.forked === true,
+    missed: latest !== undefined && rank(latest, source.point) > 0 ? latest : undefined,
+  };
 }
 
 function accessOf({ found, keys, connect }: PartitionRecovery): RunAccess {
@@ -93,12 +104,14 @@ async function bestIntactChain(
   chains: (runs: Run[]) => Chain[] = chainsOf,
 ): Promise<Chain | undefined> {
   const usable = new Set(options.found.runs);
-const verified = new Set<Run>();
+  const verified = new Set<Run>();
   for (;;) {
     const [best] = chains([...usable]).sort((a, b) => rank(logPoint(b.point), logPoint(a.point)));
     const run = best?.runs.find((each) => !verified.has(each));
     if (run === undefined) {
-      const stray = [...usable].find(({ point }) => best === undefined || rank(logPoint(point), logPoint(best.point)) > 0);
+      const stray = [...usable].find(
+        ({ point }) => best === undefined || rank(logPoint(point), logPoint(best.point)) > 0,
+      );
       if (stray !== undefined) damaged.push(`checkpoint ${stray.name} continues one that no store has intact`);
       return best;
     }
@@ -112,7 +125,10 @@ const verified = new Set<Run>();
   }
 }
 
-async function newestSource(options: PartitionRecovery, log: RolledBackLog | undefined): Promise<Omit<IndexSource, 'missed' | 'forked'>> {
+async function newestSource(
+  options: PartitionRecovery,
+  log: RolledBackLog | undefined,
+): Promise<Omit<IndexSource, 'missed' | 'forked'>> {
   const { found, keys } = options;
   checkKeys(found.definition, found.superblocks, keys);
   const damaged: string[] = [];
@@ -123,9 +139,13 @@ async function newestSource(options: PartitionRecovery, log: RolledBackLog | und
   if (checkpoint !== undefined) return { kind: 'checkpoint', point, checkpoint, damaged };
   const obstacles = [...damaged, ...found.missing];
   if (obstacles.length === 0 || found.epoch === 0) return { kind: 'empty', point, checkpoint, damaged };
-  throw new OperatingError('EIO', `partition ${found.place.partition} has no usable checkpoint (${obstacles.join('; ')})`, {
-    hint: 'Bring back its stores, or run the command on a node that has a replica of it.',
-  });
+  throw new OperatingError(
+    'EIO',
+    `partition ${found.place.partition} has no usable checkpoint (${obstacles.join('; ')})`,
+    {
+      hint: 'Bring back its stores, or run the command on a node that has a replica of it.',
+    },
+  );
 }
 
 /** Every leader began with all durable entries, so a replica that is further than a checkpoint continues it. */
@@ -142,7 +162,8 @@ async function newerReplica(
     const replica = await openPartitionReplica({ ...options, definition }, () => undefined);
     try {
       await advanceReplica(options, replica, than, log);
-      const usesLog = log !== undefined && [than, replica.point ?? originPoint].every((other) => rank(log.head, other) > 0);
+      const usesLog =
+        log !== undefined && [than, replica.point ?? originPoint].every((other) => rank(log.head, other) > 0);
       const kind = usesLog && (await applyLog(options, replica, damaged)) ? 'etcd' : 'replica';
       const { point } = replica;
       if (point === undefined || point.epoch === 0 || rank(point, than) <= 0) return undefined;
@@ -157,7 +178,10 @@ async function newerReplica(
   }
 }
 
-/** The replica can stand in for runs that are lost. This applies the intact increments after it, if they lead further than `than`. */
+/**
+ * The replica can stand in for runs that are lost. This applies the intact increments after it, if they lead further
+ * than `than`.
+ */
 async function advanceReplica(
   options: PartitionRecovery,
   replica: RestorableReplica,
@@ -165,8 +189,8 @@ async function advanceReplica(
   log: RolledBackLog | undefined,
 ): Promise<void> {
   const { point } = replica;
-const { found } = options;
-const rank = rankingFor(log);
+  const { found } = options;
+  const rank = rankingFor(log);
   if (point === undefined) return;
   const isFirst = (run: Run): boolean => continuesReplica(run, point, log?.forked === true);
   // A replica with a part of an increment is consistent again only at the end of that one, which may be any that fits.
@@ -175,7 +199,9 @@ const rank = rankingFor(log);
   const least = isPartial ? Math.max(...found.runs.filter(isFirst).map((run) => run.point.position)) : 0;
   const isUseful = ({ point: end }: Chain): boolean => end.position >= least && rank(logPoint(end), than) > 0;
   const chain = await bestIntactChain(options, rank, [], (runs) => chainsOf(runs, isFirst).filter(isUseful));
-  if (chain !== undefined) await applyIncrements({ ...accessOf(options), replica, log: options.log }, chain.runs, point);
+  if (chain !== undefined) {
+    await applyIncrements({ ...accessOf(options), replica, log: options.log }, chain.runs, point);
+  }
 }
 
 /** Brings the replica up to the head of the log in etcd, and returns whether that succeeded. */

@@ -29,7 +29,8 @@ export interface OfflineLead {
 /**
  * Takes the lead of a partition that has no leader.
  * @param closing what else `release` closes, last. It is also closed after a failure.
- * @throws OperatingError EBUSY if the partition has a leader, or this machine's node is running; ESTALE if etcd was rolled back
+ * @throws OperatingError EBUSY if the partition has a leader, or this machine's node is running; ESTALE if etcd was
+ * rolled back
  */
 export async function takeOfflineLead(options: PartitionOnNode, closing: Closing[] = []): Promise<OfflineLead> {
   const { folders, definition, kv } = options;
@@ -41,10 +42,11 @@ export async function takeOfflineLead(options: PartitionOnNode, closing: Closing
     const revision = await session.campaign(partition);
     const rollback = revision === undefined ? (await findRegistry(kv))?.rollback : undefined;
     if (rollback !== undefined) throw rollbackError(rollback);
-    if (revision === undefined)
+    if (revision === undefined) {
       throw new OperatingError('EBUSY', `partition ${partition} of cluster "${name}" has a leader`, {
         hint: `This command needs the cluster to be stopped. Run "ostraka stop ${name}" on every node.`,
       });
+    }
     const lock = await takeLocalLock(folders, definition.name, 'replica');
     closing.push(() => lock.close());
     const leadership = await openLeadership({ kv, partition, revision, clock: systemClock });
@@ -56,7 +58,10 @@ export async function takeOfflineLead(options: PartitionOnNode, closing: Closing
   }
 }
 
-/** Works like `takeOfflineLead`, with a connection to the etcd that the definition names. @param keys the partition's own */
+/**
+ * Works like `takeOfflineLead`, with a connection to the etcd that the definition names.
+ * @param keys the partition's own
+ */
 export async function leadDefinedPartition(
   folders: Folders,
   definition: PoolDefinition,

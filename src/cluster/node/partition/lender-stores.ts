@@ -1,4 +1,7 @@
-/** Reads the stores of other partitions without their leaders. The members come from etcd, and the keys from the cluster's master key. */
+/**
+ * Reads the stores of other partitions without their leaders. The members come from etcd, and the keys from the
+ * cluster's master key.
+ */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import type { Location } from '../../../base/data/location.js';
@@ -42,8 +45,10 @@ export class LenderStores implements OtherStores {
   async sourceOf(partition: number, location: Location): Promise<BlobSource | undefined> {
     const known = this.#about(partition);
     const membership = await known.membership;
-const { keys } = known;
-    if (membership === undefined || location.digests === undefined || isEncrypted(location) !== (keys !== undefined)) return undefined;
+    const { keys } = known;
+    if (membership === undefined || location.digests === undefined || isEncrypted(location) !== (keys !== undefined)) {
+      return undefined;
+    }
     const stores: (string | undefined)[] = [];
     for (const { disk } of location.shards) {
       const member = membership.members.find(({ number }) => number === disk);
@@ -51,13 +56,19 @@ const { keys } = known;
       if (disk !== 0 && member === undefined) return undefined;
       stores.push(member?.state === 'failed' ? undefined : member?.directory);
     }
-    return { pool: membership.poolId, location, stores, timeoutMs: storeTimeoutMs(), key: keys?.derive('blob', new Layout(location).salt) };
+    return {
+      pool: membership.poolId,
+      location,
+      stores,
+      timeoutMs: storeTimeoutMs(),
+      key: keys?.derive('blob', new Layout(location).salt),
+    };
   }
 
   read(source: BlobSource, offset: number, out: Uint8Array): Promise<boolean> {
     const { connect = connectWithPoolTimeout, log } = this.options;
     this.#stores ??= new DirectStores({ connect, clock: systemClock, random: systemRandom, log });
-return this.#stores.read(source, offset, out);
+    return this.#stores.read(source, offset, out);
   }
 
   close(): void {
@@ -67,10 +78,14 @@ return this.#stores.read(source, offset, out);
   #about(partition: number): Known {
     const { kv, name, masterKey } = this.options;
     const last = this.#known.get(partition);
-const nowMs = systemClock.monotonicMs();
+    const nowMs = systemClock.monotonicMs();
     if (last !== undefined && nowMs < last.untilMs) return last;
     const membership = readPartition(kv, name, partition).then((stored) => stored.membership, orElse(last?.membership));
-    const known = { untilMs: nowMs + MEMBERS_KEPT_MS, membership, keys: partitionKeys(masterKey && new PoolKeys(masterKey), partition) };
+    const known = {
+      untilMs: nowMs + MEMBERS_KEPT_MS,
+      membership,
+      keys: partitionKeys(masterKey && new PoolKeys(masterKey), partition),
+    };
     this.#known.set(partition, known);
     return known;
   }

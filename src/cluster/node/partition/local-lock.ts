@@ -1,4 +1,7 @@
-/** Locks that keep two processes of one machine from using the same local files. The kernel releases them when their holder dies. */
+/**
+ * Locks that keep two processes of one machine from using the same local files. The kernel releases them when their
+ * holder dies.
+ */
 import { join } from 'node:path';
 import { openNativeDirectory } from '../../../data/disk/device/native-disk.js';
 import { ensureFolder, type Folders } from '../../../pool/config/folders.js';
@@ -8,10 +11,15 @@ export interface LocalLock {
 }
 
 /**
- * @param what `node` admits one node for a cluster, `replica` one user for a partition's working replica, and `mount` one mount
+ * @param what `node` admits one node for a cluster, `replica` one user for a partition's working replica, and `mount`
+ * one mount
  * @throws OperatingError EBUSY if another process holds the lock
  */
-export async function takeLocalLock({ state }: Folders, pool: string, what: 'node' | 'replica' | 'mount'): Promise<LocalLock> {
+export async function takeLocalLock(
+  { state }: Folders,
+  pool: string,
+  what: 'node' | 'replica' | 'mount',
+): Promise<LocalLock> {
   const path = join(state, 'locks', `${pool}.${what}`);
   await ensureFolder(path, false);
   const directory = await openNativeDirectory(path);

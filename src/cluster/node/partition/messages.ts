@@ -1,4 +1,7 @@
-/** The messages between a node and the daemon of a partition, over Node's IPC channel. The node stops the daemon with SIGTERM. */
+/**
+ * The messages between a node and the daemon of a partition, over Node's IPC channel. The node stops the daemon with
+ * SIGTERM.
+ */
 import * as v from 'valibot';
 import { errorSchema } from '../../../pool/process/error-message.js';
 

@@ -1,4 +1,7 @@
-/** Offers an open partition to the mounts of all nodes, with `/.ostraka` and the `user.ostraka.…` attributes of a local mount. */
+/**
+ * Offers an open partition to the mounts of all nodes, with `/.ostraka` and the `user.ostraka.…` attributes of a local
+ * mount.
+ */
 import { systemClock } from '../../../base/async/clock.js';
 import { serveFiles, type FileServer, type FileServerOptions } from '../../files/file-server.js';
 import { withControl } from '../../../frontend/fuse/mount.js';

@@ -1,4 +1,7 @@
-/** The master keys of an encrypted cluster. The operator's keys unlock partition 0, and its master key yields those of the others. */
+/**
+ * The master keys of an encrypted cluster. The operator's keys unlock partition 0, and its master key yields those of
+ * the others.
+ */
 import { Buffer } from 'node:buffer';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { Secret } from '../../../base/crypto/secret.js';
@@ -13,5 +16,9 @@ export function partitionKeys(clusterKeys: PoolKeys | undefined, partition: numb
 /** Returns the secret of the only key slot of a partition other than 0. */
 export function partitionSecret(clusterKeys: PoolKeys, partition: number): Secret {
   // A secret of this length is always recognised as random, so its slot needs no Argon2id.
-  return new Secret(Buffer.concat([0, 1, 2, 3].map((part) => clusterKeys.derive('partition', Buffer.from(`slot ${partition} ${part}`)))));
+  return new Secret(
+    Buffer.concat(
+      [0, 1, 2, 3].map((part) => clusterKeys.derive('partition', Buffer.from(`slot ${partition} ${part}`))),
+    ),
+  );
 }

@@ -14,7 +14,10 @@ import { isEncrypted, type Superblock } from '../../../data/disk/identity/superb
 import { objectOpener } from '../../../data/disk/object/object-opener.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 
-/** The settings in a partition's superblocks, from which a recovery describes the cluster. `partitions` lacks those that were added later. */
+/**
+ * The settings in a partition's superblocks, from which a recovery describes the cluster. `partitions` lacks those that
+ * were added later.
+ */
 const placeSchema = v.object({
   cluster: v.string(),
   partition: integer(0),
@@ -37,7 +40,9 @@ export interface StoredPartition {
 export function describePartition(superblock: Superblock): StoredPartition {
   const { membership, keySlots, settings } = superblock;
   const place = v.safeParse(placeSchema, settings);
-  if (!place.success) throw new OperatingError('EINVAL', `pool "${membership.poolName}" is not a partition of a cluster`);
+  if (!place.success) {
+    throw new OperatingError('EINVAL', `pool "${membership.poolName}" is not a partition of a cluster`);
+  }
   const definition: PoolDefinition = {
     version: 1,
     name: membership.poolName,
@@ -58,10 +63,18 @@ export interface PartitionInEtcd {
   readonly partition: number;
 }
 
-/** Connects to the partition's witness in etcd, and with `stores` to any other address. Without `write` the witness is read-only. */
-export function withWitness({ kv, name, partition }: PartitionInEtcd, stores: ConnectStore, write?: GuardedWrite): ConnectStore {
+/**
+ * Connects to the partition's witness in etcd, and with `stores` to any other address. Without `write` the witness is
+ * read-only.
+ */
+export function withWitness(
+  { kv, name, partition }: PartitionInEtcd,
+  stores: ConnectStore,
+  write?: GuardedWrite,
+): ConnectStore {
   const witness = witnessAddress(name, partition);
-  return (address) => (address === witness ? Promise.resolve(new WitnessClient(kv, name, partition, write)) : stores(address));
+  return (address) =>
+    address === witness ? Promise.resolve(new WitnessClient(kv, name, partition, write)) : stores(address);
 }
 
 /** Reads a partition's description from etcd alone. @throws OperatingError ENOENT if etcd does not have it */

@@ -1,6 +1,6 @@
 /**
- * Restores a cluster whose etcd is lost or was rolled back, for `ostraka recover`. The configuration is removed first and written last, so
- * no node can start in between.
+ * Restores a cluster whose etcd is lost or was rolled back, for `ostraka recover`. The configuration is removed first
+ * and written last, so no node can start in between.
  */
 import { must } from '../../../base/assert.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
@@ -24,7 +24,13 @@ import { findDefinition, type PoolDefinition, dataPlaces } from '../../../pool/c
 import { connectS3 } from '../../../data/disk/s3/connect.js';
 import type { RecoveryOptions } from '../../../pool/offline/recover-pool.js';
 import { holdsPartition, partitionAddress, unpublished } from './create-partition.js';
-import { chooseSource, reachedPoint, type IndexSource, type PartitionRecovery, type RolledBackLog } from './index-source.js';
+import {
+  chooseSource,
+  reachedPoint,
+  type IndexSource,
+  type PartitionRecovery,
+  type RolledBackLog,
+} from './index-source.js';
 import { takeLocalLock } from './local-lock.js';
 import { partitionKeys } from './partition-keys.js';
 import { recoverPartition, type RecoveredPartition } from './recover-partition.js';
@@ -40,7 +46,9 @@ export interface ClusterRecoveryOptions extends Pick<RecoveryOptions, 'progress'
   readonly name: string;
   /** The etcd that is to hold the cluster. */
   readonly kv: KeyValueStore;
-  /** Stores as they were given to `cluster init`. They are searched besides those that this machine's definitions name. */
+  /**
+   * Stores as they were given to `cluster init`. They are searched besides those that this machine's definitions name.
+   */
   readonly disks: readonly string[];
   /** Returns the keys of partition 0. It is called only for an encrypted cluster. */
   readonly unlock: (definition: PoolDefinition, lists: readonly KeySlotList[]) => Promise<PoolKeys | undefined>;
@@ -69,22 +77,39 @@ async function survey(
 ): Promise<SurveyedPartition> {
   const known = await findDefinition(folders, partitionName(name, partition));
   const defined = known?.cluster === undefined ? [] : dataPlaces(known.members);
-  const found = await surveyPartition(connect, [...defined, ...more, ...disks.map((address) => partitionAddress(address, partition, 1))]);
+  const found = await surveyPartition(connect, [
+    ...defined,
+    ...more,
+    ...disks.map((address) => partitionAddress(address, partition, 1)),
+  ]);
   const { poolId, name: pool } = found.definition;
-  if (found.place.cluster !== name || found.place.partition !== partition)
-    throw new OperatingError('EINVAL', `the stores hold pool "${pool}" of cluster "${found.place.cluster}", not of "${name}"`);
-  if (known !== undefined && known.poolId !== poolId)
+  if (found.place.cluster !== name || found.place.partition !== partition) {
+    throw new OperatingError(
+      'EINVAL',
+      `the stores hold pool "${pool}" of cluster "${found.place.cluster}", not of "${name}"`,
+    );
+  }
+  if (known !== undefined && known.poolId !== poolId) {
     throw new OperatingError('EEXIST', `this machine has another pool named "${pool}" than the stores`);
+  }
   return found;
 }
 
 /** @throws OperatingError if no store has the partition, but one of them cannot tell */
-async function wasAdded(options: ClusterRecoveryOptions, partition: number, addresses: readonly string[]): Promise<boolean> {
+async function wasAdded(
+  options: ClusterRecoveryOptions,
+  partition: number,
+  addresses: readonly string[],
+): Promise<boolean> {
   const { folders, name, connect = connectS3 } = options;
   if ((await findDefinition(folders, partitionName(name, partition)))?.cluster?.name === name) return true;
-  const answers = await Promise.all(addresses.map((address) => holdsPartition(connect, address).catch(asOperatingError)));
+  const answers = await Promise.all(
+    addresses.map((address) => holdsPartition(connect, address).catch(asOperatingError)),
+  );
   if (answers.includes(true)) return true;
-  for (const answer of answers) if (answer instanceof OperatingError) throw answer;
+  for (const answer of answers) {
+    if (answer instanceof OperatingError) throw answer;
+  }
   return false;
 }
 
@@ -92,22 +117,40 @@ async function wasAdded(options: ClusterRecoveryOptions, partition: number, addr
  * Every partition has the stores of partition 0, so those that were added later are looked for there.
  * @param least the number of partitions that etcd knows
  */
-async function surveyAll(options: ClusterRecoveryOptions, first: SurveyedPartition, least: number): Promise<SurveyedPartition[]> {
+async function surveyAll(
+  options: ClusterRecoveryOptions,
+  first: SurveyedPartition,
+  least: number,
+): Promise<SurveyedPartition[]> {
   const readable = dataPlaces(first.membership.members).filter((address) => !first.missingAddresses.includes(address));
   const surveyed = [first];
   for (let partition = 1; ; partition++) {
-    const addresses = readable.map((address) => siblingAddress(address, partition)).filter((address) => !readable.includes(address));
-    if (partition >= Math.max(least, first.place.partitions) && !(await wasAdded(options, partition, addresses))) return surveyed;
+    const addresses = readable
+      .map((address) => siblingAddress(address, partition))
+      .filter((address) => !readable.includes(address));
+    if (partition >= Math.max(least, first.place.partitions) && !(await wasAdded(options, partition, addresses))) {
+      return surveyed;
+    }
     surveyed.push(await survey(options, partition, addresses));
   }
 }
 
-/** @throws OperatingError if the partition's log belongs into a further etcd that is unknown, or that another cluster uses for it */
-async function checkLogEtcd(kv: KeyValueStore, { place: { partition, logEtcd }, definition }: SurveyedPartition): Promise<void> {
+/**
+ * @throws OperatingError if the partition's log belongs into a further etcd that is unknown, or that another cluster
+ * uses for it
+ */
+async function checkLogEtcd(
+  kv: KeyValueStore,
+  { place: { partition, logEtcd }, definition }: SurveyedPartition,
+): Promise<void> {
   if (logEtcd === undefined) return;
   const head = await findHead(namedLogEtcd(await kv.logEtcds?.all(), logEtcd).kv, partition);
-  if (head !== undefined && head.poolId !== definition.poolId && head.epoch > 0)
-    throw new OperatingError('EEXIST', `etcd "${logEtcd}" holds partition ${partition} of another cluster of this name`);
+  if (head !== undefined && head.poolId !== definition.poolId && head.epoch > 0) {
+    throw new OperatingError(
+      'EEXIST',
+      `etcd "${logEtcd}" holds partition ${partition} of another cluster of this name`,
+    );
+  }
 }
 
 /** Returns what etcd has of a partition's log, and whether the stores or this machine know a point that it lacks. */
@@ -128,8 +171,10 @@ async function examineLog(
 }
 
 /**
- * Finds and verifies the newest index of each partition. It changes nothing, except that this machine's replicas may catch up.
- * @throws OperatingError EALREADY if etcd has the cluster and was not rolled back; the errors of `surveyPartition` and `chooseSource`
+ * Finds and verifies the newest index of each partition. It changes nothing, except that this machine's replicas may
+ * catch up.
+ * @throws OperatingError EALREADY if etcd has the cluster and was not rolled back; the errors of `surveyPartition` and
+ * `chooseSource`
  */
 export async function planClusterRecovery(options: ClusterRecoveryOptions): Promise<PartitionPlan[]> {
   const { folders, name, kv, log, progress, connect = connectS3 } = options;
@@ -140,12 +185,23 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
   for (const found of surveyed) await checkLogEtcd(kv, found);
   // A further etcd keeps its logs when the first one is lost.
   const logs = await Promise.all(
-    surveyed.map(async (found) => ((registry ?? found.place.logEtcd) === undefined ? undefined : examineLog(options, found))),
+    surveyed.map(async (found) =>
+      (registry ?? found.place.logEtcd) === undefined ? undefined : examineLog(options, found),
+    ),
   );
-  if (registry?.config.partitions === surveyed.length && registry.rollback === undefined && logs.every((each) => each?.lacks === false))
-    throw new OperatingError('EALREADY', `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`, {
-      hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
-    });
+  if (
+    registry?.config.partitions === surveyed.length &&
+    registry.rollback === undefined &&
+    logs.every((each) => each?.lacks === false)
+  ) {
+    throw new OperatingError(
+      'EALREADY',
+      `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`,
+      {
+        hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
+      },
+    );
+  }
   const known = await findDefinition(folders, name);
   const encryption = known?.encryption ?? first.definition.encryption;
   const lists = first.superblocks.flatMap(({ keySlots }) => keySlots ?? []);
@@ -163,13 +219,18 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
 async function awaitStoppedNodes({ kv, found, progress }: PartitionRecovery): Promise<void> {
   const { cluster, leaseSeconds } = found.place;
   progress('Checking that all nodes have stopped…');
-  for (const endMs = systemClock.monotonicMs() + leaseSeconds * 1000 + LEASE_MARGIN_MS; ; await systemClock.sleep(NODES_POLL_MS)) {
+  for (
+    const endMs = systemClock.monotonicMs() + leaseSeconds * 1000 + LEASE_MARGIN_MS;
+    ;
+    await systemClock.sleep(NODES_POLL_MS)
+  ) {
     const running = [...((await findRegistry(kv))?.alive.keys() ?? [])];
     if (running.length === 0) return;
-    if (systemClock.monotonicMs() > endMs)
+    if (systemClock.monotonicMs() > endMs) {
       throw new OperatingError('EBUSY', `nodes of cluster "${cluster}" are running`, {
         hint: `Run "ostraka stop ${cluster}" on these nodes: ${running.join(', ')}`,
       });
+    }
   }
 }
 
@@ -201,7 +262,9 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
     const { isEmpty, ...recovered } = await recoverPartition(recovery, source);
     partitions.push(recovered);
     // The index of an added partition may be from before it had copied the definitions of partition 0.
-    if (partition >= found.place.partitions && isEmpty) await write([{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
+    if (partition >= found.place.partitions && isEmpty) {
+      await write([{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
+    }
   }
   const { layouts, shadowed } = rebuiltMap(partitions);
   for (const layout of layouts) {
@@ -210,6 +273,10 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
   }
   const wasUpgraded = found.superblocks.some(({ features }) => features?.includes('incremental-checkpoints'));
   const nodesLostSeconds = first.rolledBack || wasUpgraded ? undefined : systemClock.now().seconds;
-  await createConfig(kv, { name, partitions: plans.length, leaseSeconds, encrypted: keys !== undefined, nodesLostSeconds }, systemRandom);
+  await createConfig(
+    kv,
+    { name, partitions: plans.length, leaseSeconds, encrypted: keys !== undefined, nodesLostSeconds },
+    systemRandom,
+  );
   return { partitions, shadowed };
 }

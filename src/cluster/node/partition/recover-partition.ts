@@ -1,7 +1,8 @@
 /**
  * Restores one partition into an etcd that has lost it, or was rolled back.
  *
- *   source (index-source.ts) ─▶ witness and head in etcd, marked as recovering ─▶ lead, in an epoch above any in the stores
+ *   source (index-source.ts) ─▶ witness and head in etcd, marked as recovering ─▶ lead, in an epoch above any in the
+ *   stores
  *     ─▶ locate the blobs ─▶ checkpoint ─▶ clear the mark
  *
  * Nothing is freed, and an interrupted recovery can be repeated from the beginning.
@@ -60,16 +61,23 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   const prefix = partitionPrefix(partition);
   await write([{ delete: prefix, end: prefixEnd(prefix) }]);
   const witness = before.members.find(({ role }) => role === 'witness');
-  if (witness === undefined || epoch >= EPOCH_MAX)
+  if (witness === undefined || epoch >= EPOCH_MAX) {
     throw new OperatingError('EINVAL', `partition ${partition} has no witness or no epoch left`);
+  }
   const features = [...new Set(superblocks.flatMap((each) => each.features ?? []))].sort();
   const lists = superblocks.map(({ keySlots }) => keySlots);
-  await withDirectory(objectOpener(withWitness({ kv, name, partition }, connect, write)), witness.directory, (directory) =>
-    createSuperblock(directory, {
-      ...must(superblocks[0], 'a store was found'),
-      diskId: witness.id, diskNumber: witness.number, features, keySlots: keys && newestAuthentic(keys, poolId, lists),
-      membership: { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true },
-    }),
+  await withDirectory(
+    objectOpener(withWitness({ kv, name, partition }, connect, write)),
+    witness.directory,
+    (directory) =>
+      createSuperblock(directory, {
+        ...must(superblocks[0], 'a store was found'),
+        diskId: witness.id,
+        diskNumber: witness.number,
+        features,
+        keySlots: keys && newestAuthentic(keys, poolId, lists),
+        membership: { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true },
+      }),
   );
   const head: Head = {
     poolId,
@@ -83,12 +91,18 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   await write([{ put: headKey(partition), value: encodeRecord(head) }]);
 }
 
-/** A shard may be found again in a place that a move had vacated. If none is, the search for stranded records frees the place. */
+/**
+ * A shard may be found again in a place that a move had vacated. If none is, the search for stranded records frees the
+ * place.
+ */
 async function keepVacatedPlaces({ index }: Pool): Promise<void> {
-  for await (const rows of pages(index, tableRange(TABLES.free, CHANGE_STEP_ROWS), systemClock))
+  for await (const rows of pages(index, tableRange(TABLES.free, CHANGE_STEP_ROWS), systemClock)) {
     await index.transact((tx) => {
-      for (const { key } of rows) if (parseFreeKey(key).serial !== 0) tx.delete(key);
+      for (const { key } of rows) {
+        if (parseFreeKey(key).serial !== 0) tx.delete(key);
+      }
     });
+  }
 }
 
 async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): Promise<Outcome> {
@@ -105,9 +119,13 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
   const lostFiles = await filesOfBlobs(index, systemClock, located.lostBlobs);
   await finishRestore(index, log.epoch, await hasHadLoans(diskSet));
   await external.checkpoint();
-  await diskSet.changeMembership({ ...diskSet.membership, epoch: log.epoch, recovering: undefined }, () => external.confirm());
+  await diskSet.changeMembership({ ...diskSet.membership, epoch: log.epoch, recovering: undefined }, () =>
+    external.confirm(),
+  );
   const buckets = pool.namespace.objects.buckets.all();
-  const layouts = buckets.flatMap(({ directory }) => pool.namespace.metadataStore.splitBuckets.layoutOf(directory) ?? []);
+  const layouts = buckets.flatMap(
+    ({ directory }) => pool.namespace.metadataStore.splitBuckets.layoutOf(directory) ?? [],
+  );
   const isEmpty = buckets.length === 0 && (await index.scan(tableRange(TABLES.inode, 2))).length < 2;
   return { ...located, lostFiles, layouts, isEmpty, buckets: buckets.map(({ name }) => name) };
 }
@@ -117,12 +135,24 @@ export async function recoverPartition(options: PartitionRecovery, source: Index
   const { found, log, progress } = options;
   const { definition } = found;
   await seedEtcd(options, source);
-  const lead = await takeOfflineLead({ ...options, definition, place: { name: found.place.cluster, partition: found.place.partition } });
+  const lead = await takeOfflineLead({
+    ...options,
+    definition,
+    place: { name: found.place.cluster, partition: found.place.partition },
+  });
   try {
     // This machine may have no definition of the pool.
     const environment = { ...lead.environment, changeDefinition: () => Promise.resolve() };
     const quiet = (): void => undefined;
-    const pool = await openPool({ environment, definition, readOnly: true, restoring: true, log, progress: quiet, onInvalidate: quiet });
+    const pool = await openPool({
+      environment,
+      definition,
+      readOnly: true,
+      restoring: true,
+      log,
+      progress: quiet,
+      onInvalidate: quiet,
+    });
     return await reconcile(pool, progress).finally(() => pool.close());
   } finally {
     await lead.release();

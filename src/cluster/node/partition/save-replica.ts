@@ -1,6 +1,7 @@
 /**
- * Writes a node's replica to the stores as a checkpoint, while the cluster is halted. The replica may be the only copy of the entries that
- * etcd has lost. Once every node has done this, `ostraka recover` finds the newest state on any machine.
+ * Writes a node's replica to the stores as a checkpoint, while the cluster is halted. The replica may be the only copy
+ * of the entries that etcd has lost. Once every node has done this, `ostraka recover` finds the newest state on any
+ * machine.
  */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../../base/errors.js';
@@ -20,11 +21,16 @@ import { surveyPartition } from './survey-stores.js';
 const SERIALS = { first: 2e9, count: 8e9 } as const;
 
 /**
- * Resolves when as many stores have the replica's state as a checkpoint needs. The caller must hold the lock of the replica.
+ * Resolves when as many stores have the replica's state as a checkpoint needs. The caller must hold the lock of the
+ * replica.
  * @param givenUp the stores that a recovery does without; the default is those that the last one lacked
  * @throws OperatingError if too few stores take the checkpoint; their copies stay, and count for the next attempt
  */
-export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal, givenUp?: readonly string[]): Promise<void> {
+export async function saveReplica(
+  options: PartitionOnNode,
+  signal?: AbortSignal,
+  givenUp?: readonly string[],
+): Promise<void> {
   const { definition, kv, keys, log, connect = connectS3 } = options;
   const replica = await openPartitionReplica(options, () => undefined);
   try {
@@ -33,9 +39,14 @@ export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal
     const addresses = dataPlaces(definition.members);
     const { runs, membership, place, missingAddresses } = await surveyPartition(connect, addresses);
     const source = { kv, partition: place.partition, poolId: definition.poolId };
-    const needed = storesNeeded(membership, givenUp ?? (await readLog(source).catch(ignoreFailure))?.head.missingStores);
+    const needed = storesNeeded(
+      membership,
+      givenUp ?? (await readLog(source).catch(ignoreFailure))?.head.missingStores,
+    );
     // A checkpoint of a later epoch may belong to a history that began after the rollback.
-    const covering = chainsOf(runs).filter(({ point: { epoch, position } }) => epoch === point.epoch && position >= point.position);
+    const covering = chainsOf(runs).filter(
+      ({ point: { epoch, position } }) => epoch === point.epoch && position >= point.position,
+    );
     const holders = new Set(
       dataPlaces(membership.members).filter((address) =>
         covering.some((chain) => chain.runs.every(({ stores }) => stores.includes(address))),
@@ -50,7 +61,12 @@ export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal
     let failure = new OperatingError('ENXIO', 'the partition has no store');
     const view = replica.view();
     const written = await writeRun({
-      membership, connect, signal, poolId: definition.poolId, clock: systemClock, ciphers: ciphersOf(keys),
+      membership,
+      connect,
+      signal,
+      poolId: definition.poolId,
+      clock: systemClock,
+      ciphers: ciphersOf(keys),
       content: fullContent(view, systemClock),
       name: runName(point.epoch, SERIALS.first + systemRandom.below(SERIALS.count)),
       // Any m of these may be missing now.
@@ -58,9 +74,16 @@ export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal
       failed: (_, error) => (failure = error),
     }).finally(() => view.close());
     const copies = holders.size + written.stores.length;
-    if (copies < needed)
-      throw new OperatingError(failure.code, `the replica must be in ${plural(needed, 'store')}, and is in ${copies}: ${failure.message}`);
-    log('info', `saved this node's replica of pool ${definition.name}, at entry ${pointText(point)}, as checkpoint ${written.name}`);
+    if (copies < needed) {
+      throw new OperatingError(
+        failure.code,
+        `the replica must be in ${plural(needed, 'store')}, and is in ${copies}: ${failure.message}`,
+      );
+    }
+    log(
+      'info',
+      `saved this node's replica of pool ${definition.name}, at entry ${pointText(point)}, as checkpoint ${written.name}`,
+    );
   } finally {
     await replica.close();
   }

@@ -1,6 +1,7 @@
 /**
- * Keeps the latest point of a partition's log that this node has seen in etcd, in a file beside its replica (I14). The file is overwritten
- * in place and never synced. It thus survives a crash and a reboot, and after a power cut holds an earlier point or none.
+ * Keeps the latest point of a partition's log that this node has seen in etcd, in a file beside its replica (I14). The
+ * file is overwritten in place and never synced. It thus survives a crash and a reboot, and after a power cut holds an
+ * earlier point or none.
  */
 import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs';
@@ -61,7 +62,9 @@ export class SeenFile implements SeenPoint {
       this.#failed = false;
     } catch (thrown) {
       const { message } = asOperatingError(thrown);
-      if (!this.#failed) this.log('warn', `this node cannot record how far the log has reached: ${message}`, { path: this.path });
+      if (!this.#failed) {
+        this.log('warn', `this node cannot record how far the log has reached: ${message}`, { path: this.path });
+      }
       this.#failed = true;
     }
   }

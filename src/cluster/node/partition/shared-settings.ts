@@ -1,6 +1,6 @@
 /**
- * The settings that all nodes share in etcd, so that nothing depends on which of them leads: the S3 settings that decide what a request
- * means or may do, the receivers of alerts, and the snapshot schedule of new partitions.
+ * The settings that all nodes share in etcd, so that nothing depends on which of them leads: the S3 settings that
+ * decide what a request means or may do, the receivers of alerts, and the snapshot schedule of new partitions.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -16,9 +16,20 @@ import { scopeOf } from '../../registry/scope.js';
 import type { WatchedCluster } from '../../registry/watch-cluster.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../../pool/config/s3-settings.js';
 import type { ClusterAlerts } from '../../../admin/monitoring/alerts/event-service.js';
-import { noReceivers, receiverListSchema, type Receiver, type ReceiverEdit, type ReceiverList } from '../../../admin/monitoring/alerts/receivers.js';
+import {
+  noReceivers,
+  receiverListSchema,
+  type Receiver,
+  type ReceiverEdit,
+  type ReceiverList,
+} from '../../../admin/monitoring/alerts/receivers.js';
 import { scheduleReportSchema } from '../../../admin/monitoring/api/status-report.js';
-import { changedSchedule, NO_SCHEDULE, type Schedule, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
+import {
+  changedSchedule,
+  NO_SCHEDULE,
+  type Schedule,
+  type ScheduleChange,
+} from '../../../pool/jobs/snapshot-schedule.js';
 import type { Scope } from '../../../pool/config/cluster-settings.js';
 
 const NAME = 's3';
@@ -37,7 +48,8 @@ export function withSharedSettings(
   { settings }: Pick<Registry, 'settings'>,
 ): S3Settings {
   const stored = settings.get(NAME);
-  const shared = stored === undefined ? { region: DEFAULT_REGION, signatureV2: false } : decodeRecord(sharedSchema, stored);
+  const shared =
+    stored === undefined ? { region: DEFAULT_REGION, signatureV2: false } : decodeRecord(sharedSchema, stored);
   return { host, port, ...(tls && { tls }), ...(trustedProxies && { trustedProxies }), ...shared };
 }
 
@@ -46,7 +58,11 @@ export async function shareSettings(kv: KeyValueStore, settings: S3Settings): Pr
 }
 
 /** Replaces a setting. `edit` runs again if another node has changed the setting meanwhile. */
-async function change<T>(kv: KeyValueStore, name: string, edit: (registry: Registry) => { value: Buffer; result: T }): Promise<T> {
+async function change<T>(
+  kv: KeyValueStore,
+  name: string,
+  edit: (registry: Registry) => { value: Buffer; result: T },
+): Promise<T> {
   for (const key = SETTINGS_PREFIX + name; ;) {
     const registry = await readRegistry(kv);
     const { value, result } = edit(registry);
@@ -57,9 +73,10 @@ async function change<T>(kv: KeyValueStore, name: string, edit: (registry: Regis
 
 function receiverList({ settings }: Registry, keys: PoolKeys | undefined): ReceiverList {
   const stored = settings.get(ALERTS);
-const cipher = cipherFor(ALERTS, { keys, random: systemRandom });
+  const cipher = cipherFor(ALERTS, { keys, random: systemRandom });
   if (stored === undefined) return noReceivers();
-  const value = cipher === undefined ? stored.value : (cipher.unseal(stored.value, Buffer.from(ALERTS)) ?? Buffer.alloc(0));
+  const value =
+    cipher === undefined ? stored.value : (cipher.unseal(stored.value, Buffer.from(ALERTS)) ?? Buffer.alloc(0));
   return decodeRecord(receiverListSchema, { ...stored, value });
 }
 
@@ -68,12 +85,19 @@ export function sharedReceivers(registry: Registry, keys: PoolKeys | undefined):
   return receiverList(registry, keys).receivers.map((receiver) => ({ ...receiver, shared: true }));
 }
 
-export function changeSharedReceivers(kv: KeyValueStore, keys: PoolKeys | undefined, edit: ReceiverEdit): Promise<Receiver> {
+export function changeSharedReceivers(
+  kv: KeyValueStore,
+  keys: PoolKeys | undefined,
+  edit: ReceiverEdit,
+): Promise<Receiver> {
   return change(kv, ALERTS, (registry) => {
     const list = receiverList(registry, keys);
     const result = edit(list);
     const plain = encodeRecord(list);
-    return { result, value: cipherFor(ALERTS, { keys, random: systemRandom })?.seal(plain, Buffer.from(ALERTS)) ?? plain };
+    return {
+      result,
+      value: cipherFor(ALERTS, { keys, random: systemRandom })?.seal(plain, Buffer.from(ALERTS)) ?? plain,
+    };
   });
 }
 

@@ -41,7 +41,10 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
     const found = await readSuperblock(directory);
     const { current } = await readLineage(directory, { poolId: found.membership.poolId, voter: found.diskNumber });
     const segments = (await directory.list(SEGMENT_DIRECTORY)).flatMap((name) => parseSegmentName(name) ?? []);
-    return { superblock: found, epochs: [found.membership.epoch, current?.record.followed?.epoch ?? 0, ...segments.map(segmentEpoch)] };
+    return {
+      superblock: found,
+      epochs: [found.membership.epoch, current?.record.followed?.epoch ?? 0, ...segments.map(segmentEpoch)],
+    };
   });
   const manifests: Manifest[] = [];
   const { point: mark } = await withStore(connect, address, async (client) => {
@@ -77,23 +80,30 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
     const named = stores[0]?.superblock.membership.members ?? [];
     next = dataPlaces(named).filter((address) => !asked.has(address));
   }
-  for (const failure of failures.values()) if (failure.code === 'ENOTSUP') throw failure;
+  for (const failure of failures.values()) {
+    if (failure.code === 'ENOTSUP') throw failure;
+  }
   const [newest] = stores;
   if (newest === undefined) {
     const reasons = [...failures].map(([address, { message }]) => `${address}: ${message}`).join('; ');
-    throw new OperatingError('ENXIO', `no store can be read (${reasons})`, { hint: 'Give the addresses of the stores with --disk.' });
+    throw new OperatingError('ENXIO', `no store can be read (${reasons})`, {
+      hint: 'Give the addresses of the stores with --disk.',
+    });
   }
   const partition = describePartition(newest.superblock);
   const { poolId, members } = partition.membership;
   const other = stores.find(({ superblock }) => superblock.membership.poolId !== poolId);
-  if (other !== undefined) throw new OperatingError('EINVAL', `${other.address} and ${newest.address} belong to different pools`);
+  if (other !== undefined) {
+    throw new OperatingError('EINVAL', `${other.address} and ${newest.address} belong to different pools`);
+  }
   const own = stores.filter(({ address }) => members.some(({ directory }) => directory === address));
   const runs = new Map<string, Run>();
-  for (const { address, manifests } of own)
+  for (const { address, manifests } of own) {
     for (const manifest of manifests) {
       const holders = [...(runs.get(manifest.name)?.stores ?? []), address];
       runs.set(manifest.name, { ...manifest, stores: holders, logBytes: 0, durationMs: 0 });
     }
+  }
   return {
     ...partition,
     superblocks: stores.map(({ superblock }) => superblock),

@@ -1,4 +1,7 @@
-/** Asks the leaders of all partitions for their status. It does not wait for an election, so that one failure cannot hide the rest. */
+/**
+ * Asks the leaders of all partitions for their status. It does not wait for an election, so that one failure cannot
+ * hide the rest.
+ */
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { limitWait } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -25,7 +28,9 @@ async function askLeader(peers: Peers, partition: number): Promise<StatusReport>
   const obstacle = view.failure ?? (view.leaderOf(partition) === undefined ? view.whyLeaderless(partition) : undefined);
   if (obstacle !== undefined) throw obstacle;
   const socket = await peers.attempt(partition, 'control');
-  const cancel = limitWait(clock, STATUS_MS, () => socket.destroy(new OperatingError('ETIMEDOUT', 'its leader took too long')));
+  const cancel = limitWait(clock, STATUS_MS, () =>
+    socket.destroy(new OperatingError('ETIMEDOUT', 'its leader took too long')),
+  );
   try {
     return await ControlClient.over(socket).request({ verb: 'status' });
   } finally {
@@ -45,10 +50,21 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
   const backupsOf = new Map<number, StatusReport['backups']>();
   const statusOf = async (partition: number): Promise<PartitionStatus> => {
     const leader = view.leaderOf(partition)?.name ?? null;
-    const lagging = holderReports(registry, partition).flatMap(({ node, state }) => (state === 'behind' && node !== leader ? node : []));
+    const lagging = holderReports(registry, partition).flatMap(({ node, state }) =>
+      state === 'behind' && node !== leader ? node : [],
+    );
     const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
     try {
-      const { health, problems, used_bytes, dedup, objects, snapshots, backups, disks_may_fail = null } = await askLeader(peers, partition);
+      const {
+        health,
+        problems,
+        used_bytes,
+        dedup,
+        objects,
+        snapshots,
+        backups,
+        disks_may_fail = null,
+      } = await askLeader(peers, partition);
       backupsOf.set(partition, backups);
       return {
         ...place,
@@ -92,7 +108,10 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
     (online ? problems : ['It is offline.', ...problems]).slice(0, PROBLEMS_MAX).map((message) => ({ host, message })),
   );
   const impaired = [...offline, ...full, ...hostProblems, ...partitions.flatMap((each) => each.lagging_nodes)];
-  const found = [...partitions.map(({ health, error }) => (error === null ? health : 'failing')), ...impaired.map(() => 'degraded')];
+  const found = [
+    ...partitions.map(({ health, error }) => (error === null ? health : 'failing')),
+    ...impaired.map(() => 'degraded'),
+  ];
   if (failing > 0) found.push('endangered');
   return {
     cluster: config.name,

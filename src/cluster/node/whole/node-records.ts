@@ -1,4 +1,6 @@
-/** What a node tells the others about itself: the audit logs and the events of the partitions that it leads or has led. */
+/**
+ * What a node tells the others about itself: the audit logs and the events of the partitions that it leads or has led.
+ */
 import type { NodeDependencies } from '../partition/node-dependencies.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { cipherFor } from '../../../base/crypto/message-cipher.js';
@@ -16,7 +18,12 @@ import type { AlertTest, DeliveryReport, EventReport } from '../../../admin/moni
 import type { ClusterEvents } from '../../../admin/monitoring/api/whole-cluster.js';
 import type { AuditFilter } from '../../../admin/monitoring/audit/filter.js';
 import { AuditSearch, type ResumablePage } from '../../../admin/monitoring/audit/search.js';
-import { eventFile, eventsAfter, readEventState, type EventState } from '../../../admin/monitoring/events/event-store.js';
+import {
+  eventFile,
+  eventsAfter,
+  readEventState,
+  type EventState,
+} from '../../../admin/monitoring/events/event-store.js';
 import { partitionKeys } from '../partition/partition-keys.js';
 
 /** Unlike the other services, a node offers this one whatever it leads. */
@@ -51,17 +58,24 @@ export function nodeRecords({ folders, cluster, keys, view }: RecordsOptions, st
   return {
     async partitions() {
       const found: number[] = [];
-      for (const partition of partitionsOf(view)) if (await hasRecords(poolOf(partition))) found.push(partition);
+      for (const partition of partitionsOf(view)) {
+        if (await hasRecords(poolOf(partition))) found.push(partition);
+      }
       return found;
     },
     audit({ partition, filter, from }) {
       const cipher = cipherFor('audit', { keys: partitionKeys(keys, partition), random: systemRandom });
-      return new AuditSearch(poolPaths(folders, poolOf(partition)).audit, filter, systemClock, cipher).resumablePage(from);
+      return new AuditSearch(poolPaths(folders, poolOf(partition)).audit, filter, systemClock, cipher).resumablePage(
+        from,
+      );
     },
     async events({ partition, after, limit }) {
       const state = await stateOf(partition);
       // A history that has begun again has new ids.
-      return { since: state.since, items: eventsAfter(state, after && (after.since === state.since ? after.id : 0), limit) };
+      return {
+        since: state.since,
+        items: eventsAfter(state, after && (after.since === state.since ? after.id : 0), limit),
+      };
     },
     async deliveries({ partition, receivers }) {
       const state = await stateOf(partition);

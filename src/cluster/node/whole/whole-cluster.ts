@@ -1,4 +1,7 @@
-/** Answers the operations that cover a whole cluster. A node that does not answer is named, and does not hide the others (I8). */
+/**
+ * Answers the operations that cover a whole cluster. A node that does not answer is named, and does not hide the others
+ * (I8).
+ */
 import type { Socket } from 'node:net';
 import type { WholeCluster } from '../../../admin/api/host.js';
 import { limitWait, systemClock } from '../../../base/async/clock.js';
@@ -11,10 +14,25 @@ import { partitionsOf, readRegistry } from '../../registry/registry.js';
 import { putScope, scopeOf } from '../../registry/scope.js';
 import { partitionFolders, serviceSocket, type Scope } from '../../../pool/config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../../admin/monitoring/alerts/limits.js';
-import { chooseReceivers, receiverReport, type Receiver, type ReceiverEdit } from '../../../admin/monitoring/alerts/receivers.js';
+import {
+  chooseReceivers,
+  receiverReport,
+  type Receiver,
+  type ReceiverEdit,
+} from '../../../admin/monitoring/alerts/receivers.js';
 import { EVENT_PAGE_MAX, type DeliveryReport } from '../../../admin/monitoring/api/event-report.js';
-import { placeKey, type ClusterAudit, type ClusterAuditRequest, type ClusterEvents } from '../../../admin/monitoring/api/whole-cluster.js';
-import type { ClusterEventsRequest, ClusterStatus, Missing, Place } from '../../../admin/monitoring/api/whole-cluster.js';
+import {
+  placeKey,
+  type ClusterAudit,
+  type ClusterAuditRequest,
+  type ClusterEvents,
+} from '../../../admin/monitoring/api/whole-cluster.js';
+import type {
+  ClusterEventsRequest,
+  ClusterStatus,
+  Missing,
+  Place,
+} from '../../../admin/monitoring/api/whole-cluster.js';
 import { mergePages } from '../../../admin/monitoring/audit/merge-pages.js';
 import type { Schedule, ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import { changeSharedReceivers, changeSharedSchedule, sharedReceivers } from '../partition/shared-settings.js';
@@ -78,15 +96,26 @@ export class WholeClusterService implements WholeCluster {
 
   async events({ partition, after, limit = EVENT_PAGE_MAX }: ClusterEventsRequest): Promise<ClusterEvents> {
     const { items: histories, missing } = await this.#fromPlaces(this.#chosen(partition), (call, place) =>
-      call('events', { partition: place.partition, limit, after: after && (after[placeKey(place)] ?? { since: 0, id: 0 }) }),
+      call('events', {
+        partition: place.partition,
+        limit,
+        after: after && (after[placeKey(place)] ?? { since: 0, id: 0 }),
+      }),
     );
     const all = histories.flatMap(({ items, since, ...place }) => {
       // Each history keeps its order even if a clock has gone back, or the cursor would skip events.
       let order = 0;
-      return items.map((event) => ({ since, order: (order = Math.max(order, event.time)), event: { ...event, ...place } }));
+      return items.map((event) => ({
+        since,
+        order: (order = Math.max(order, event.time)),
+        event: { ...event, ...place },
+      }));
     });
     const passed = all.sort((a, b) => a.order - b.order).slice(0, after && limit);
-    const next = { ...after, ...Object.fromEntries(passed.map(({ since, event }) => [placeKey(event), { since, id: event.id }])) };
+    const next = {
+      ...after,
+      ...Object.fromEntries(passed.map(({ since, event }) => [placeKey(event), { since, id: event.id }])),
+    };
     return { items: passed.slice(-limit).map(({ event }) => event), next, missing };
   }
 
@@ -102,14 +131,22 @@ export class WholeClusterService implements WholeCluster {
       ({ node, partition }) => leading[partition] === node,
       async (call, { partition }) => ({ reports: await call('deliveries', { partition, receivers }) }),
     );
-    for (const [partition, node] of leading.entries())
-      if (node === undefined) missing.push({ node: null, partition, reason: 'it has no leader, so it sends no alerts' });
+    for (const [partition, node] of leading.entries()) {
+      if (node === undefined) {
+        missing.push({ node: null, partition, reason: 'it has no leader, so it sends no alerts' });
+      }
+    }
     const total = (at: number): DeliveryReport => {
-      const all = leaders.flatMap(({ node, reports }) => reports.slice(at, at + 1).map((report) => ({ node, ...report })));
-      const sum = (field: 'pending' | 'failures' | 'dropped'): number => all.reduce((count, each) => count + each[field], 0);
+      const all = leaders.flatMap(({ node, reports }) =>
+        reports.slice(at, at + 1).map((report) => ({ node, ...report })),
+      );
+      const sum = (field: 'pending' | 'failures' | 'dropped'): number =>
+        all.reduce((count, each) => count + each[field], 0);
       const failed = all.find(({ error }) => error !== null);
       return {
-        pending: sum('pending'), failures: sum('failures'), dropped: sum('dropped'),
+        pending: sum('pending'),
+        failures: sum('failures'),
+        dropped: sum('dropped'),
         error: failed === undefined ? null : `on node "${failed.node}", ${failed.error}`,
         delivered_at: Math.max(0, ...all.map((each) => each.delivered_at ?? 0)) || null,
       };
@@ -119,7 +156,9 @@ export class WholeClusterService implements WholeCluster {
 
   async testReceivers(id: number | undefined): ReturnType<WholeCluster['testReceivers']> {
     const receivers = chooseReceivers(await this.#receivers(), id);
-    return this.#fromNodes(async (call, node) => (await call('test', receivers)).map((result) => ({ ...result, node })));
+    return this.#fromNodes(async (call, node) =>
+      (await call('test', receivers)).map((result) => ({ ...result, node })),
+    );
   }
 
   changeSchedule(counts: ScheduleChange): Promise<Schedule> {
@@ -145,12 +184,15 @@ export class WholeClusterService implements WholeCluster {
     const failed: Missing[] = [];
     const { items, missing } = await this.#fromNodes(async (call, node) => {
       const answers: (Place & T)[] = [];
-      for (const place of (await call('partitions', undefined)).map((partition) => ({ node, partition })).filter(isWanted))
+      for (const place of (await call('partitions', undefined))
+        .map((partition) => ({ node, partition }))
+        .filter(isWanted)) {
         try {
           answers.push({ ...place, ...(await ask(call, place)) });
         } catch (thrown) {
           failed.push({ ...place, reason: asOperatingError(thrown).message });
         }
+      }
       return answers;
     }, nodes);
     return { items, missing: [...missing, ...failed] };
@@ -178,7 +220,9 @@ export class WholeClusterService implements WholeCluster {
     const { nodes, alive } = view.registry;
     const address = nodes.get(name) ?? refuse('ENOENT', 'it has left the cluster');
     if (name !== cluster.node.name && !alive.has(name)) refuse('ENOTCONN', 'it is offline');
-    if (alive.has(name) && alive.get(name)?.features === undefined) refuse('ENOTSUP', 'it runs release 0.2.0, and needs an upgrade');
+    if (alive.has(name) && alive.get(name)?.features === undefined) {
+      refuse('ENOTSUP', 'it runs release 0.2.0, and needs an upgrade');
+    }
     return peers.toNode({ ...address, name }, RECORDS_SERVICE);
   }
 }

@@ -1,9 +1,11 @@
 /**
- * The interface of a repository: a prefix of an S3 bucket that holds points in time of a tree. README.md describes the format.
+ * The interface of a repository: a prefix of an S3 bucket that holds points in time of a tree. README.md describes the
+ * format.
  *
- * An address is that of a disk in a store (../../../data/disk/s3/address.ts). Key derivation blocks the thread, so the work is divided. The daemon
- * reads the header (`readRepositoryHeader`). The command makes or opens a key slot (keys.ts), and gives the daemon only the master key, with
- * which the daemon creates or opens the repository (open-repository.ts).
+ * An address is that of a disk in a store (../../../data/disk/s3/address.ts). Key derivation blocks the thread, so the
+ * work is divided. The daemon reads the header (`readRepositoryHeader`). The command makes or opens a key slot
+ * (keys.ts), and gives the daemon only the master key, with which the daemon creates or opens the repository
+ * (open-repository.ts).
  */
 import * as v from 'valibot';
 import type { Clock, Random } from '../../../base/async/clock.js';
@@ -95,7 +97,10 @@ export type Expiring = Pick<Point, 'number'> & Partial<Pick<Point, 'state'>>;
 /** What one check hands to the next. */
 export const findingsSchema = v.object({
   /** The inventory of the packs, their size, and the time of the one that was written last. */
-  run: count, digest: count, bytes: count, modifiedMs: v.number(),
+  run: count,
+  digest: count,
+  bytes: count,
+  modifiedMs: v.number(),
   /** The last pack that was read back. */
   cursor: text,
   /** The packs with damage that is not repaired, and the points that do not restore completely. */
@@ -111,11 +116,14 @@ export interface CheckOptions {
   /** Further packs that must be read. */
   readonly suspects?: readonly string[] | undefined;
   /**
-   * Makes this the check of a run. It continues to read packs back, up to this share of all. At 1 it completes that, and the next check
-   * begins again.
+   * Makes this the check of a run. It continues to read packs back, up to this share of all. At 1 it completes that,
+   * and the next check begins again.
    */
   readonly share?: number | undefined;
-  /** Reads the files of some points from the pool, by the points' numbers. The check sends again what the repository has lost of them. */
+  /**
+   * Reads the files of some points from the pool, by the points' numbers. The check sends again what the repository has
+   * lost of them.
+   */
   readonly sources?: ReadonlyMap<number, ReadRange> | undefined;
   /** Leaves out the points before this number. */
   readonly onlyFrom?: number | undefined;
@@ -146,8 +154,9 @@ export interface Checked {
 }
 
 /**
- * The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a full repository), EBADMSG for an altered or
- * missing object, and EBUSY if another writer has changed the repository meanwhile. `incoming` and `expire` are writers.
+ * The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a full repository),
+ * EBADMSG for an altered or missing object, and EBUSY if another writer has changed the repository meanwhile.
+ * `incoming` and `expire` are writers.
  */
 export interface Repository {
   /** The bytes that this instance has sent and fetched. */
@@ -158,7 +167,9 @@ export interface Repository {
   points(): Promise<Point[]>;
   /** Returns the numbers of the points that should exist, but whose manifests cannot be read. */
   unreadablePoints(): Promise<number[]>;
-  /** Returns the transfer that was interrupted last. `incoming` continues an equal one, and discards it for any other. */
+  /**
+   * Returns the transfer that was interrupted last. `incoming` continues an equal one, and discards it for any other.
+   */
   interrupted(): Promise<Transfer | undefined>;
   /**
    * The transfer fails with ESTALE if it finds its base damaged.
@@ -166,7 +177,8 @@ export interface Repository {
    */
   incoming(transfer: Transfer, options?: IncomingOptions): Promise<Incoming<Point>>;
   /**
-   * Sends a point without a base. `path` lies within the point's tree. For a file, the tree is its directory with that entry alone.
+   * Sends a point without a base. `path` lies within the point's tree. For a file, the tree is its directory with that
+   * entry alone.
    * @throws OperatingError ENOENT or ENOTDIR for the path
    */
   outgoing(point: Point, path?: readonly string[]): Promise<Outgoing>;
@@ -177,8 +189,8 @@ export interface Repository {
   /** Returns those above a path in the point, or undefined if they cannot be read. */
   barriers(point: Point, path: readonly string[]): Promise<Barriers | undefined>;
   /**
-   * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every transfer, also with no
-   * points. With `isThorough`, it frees whatever it can.
+   * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every
+   * transfer, also with no points. With `isThorough`, it frees whatever it can.
    */
   expire(points: readonly Expiring[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
   /** Also repairs what it can. */

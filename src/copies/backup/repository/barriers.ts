@@ -7,13 +7,20 @@ import type { RepositoryDependencies } from './dependencies.js';
 import { decodeAttributes, decodeLink, nameKey, ROW, rowKey } from './rows.js';
 
 /** @throws OperatingError, also if the point lacks the path */
-export async function readBarriers(store: RepositoryDependencies, { root, top }: Tree, path: readonly string[]): Promise<Barriers> {
-  const get = async (key: string): Promise<string | undefined> => (await store.trees.page(root, key, `${key}\0`)).values[0];
+export async function readBarriers(
+  store: RepositoryDependencies,
+  { root, top }: Tree,
+  path: readonly string[],
+): Promise<Barriers> {
+  const get = async (key: string): Promise<string | undefined> =>
+    (await store.trees.page(root, key, `${key}\0`)).values[0];
   const found: string[] = [];
   let id = top;
   for (const name of path) {
     const attributes = decodeAttributes((await get(rowKey(id, ROW.attributes))) ?? '');
-    if (!isOpenMode(attributes.mode) || (await get(rowKey(id, ROW.xattr, ACCESS_ACL))) !== undefined) found.push(barrierOf(attributes));
+    if (!isOpenMode(attributes.mode) || (await get(rowKey(id, ROW.xattr, ACCESS_ACL))) !== undefined) {
+      found.push(barrierOf(attributes));
+    }
     ({ id } = decodeLink(nameKey(id, name), (await get(nameKey(id, name))) ?? ''));
   }
   return found;

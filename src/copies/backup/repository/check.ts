@@ -1,7 +1,7 @@
 /**
- * Finds out which points restore, and repairs what it can. A full check reads all that the points need. The check of a run examines the
- * new packs, compares the listing of the others with its inventory, and reads a share of them. It reads the older trees only if one of
- * these gives it a reason.
+ * Finds out which points restore, and repairs what it can. A full check reads all that the points need. The check of a
+ * run examines the new packs, compares the listing of the others with its inventory, and reads a share of them. It
+ * reads the older trees only if one of these gives it a reason.
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { plural } from '../../../base/plural.js';
@@ -12,7 +12,16 @@ import { headerProblems, repairHeader } from './header.js';
 import { Inventory } from './inventory.js';
 import { expectedPoints, type LogState, recordKey } from './log.js';
 import { Marks } from './marks.js';
-import { coversAll, type ListedPack, listPacks, type PackId, packPrefix, rangeBytes, type Ranges, runOf } from './packs/pack-format.js';
+import {
+  coversAll,
+  type ListedPack,
+  listPacks,
+  type PackId,
+  packPrefix,
+  rangeBytes,
+  type Ranges,
+  runOf,
+} from './packs/pack-format.js';
 import { hasWholeSize } from './packs/pack-reader.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { Repair, type Repaired } from './repair.js';
@@ -20,7 +29,16 @@ import { Repair, type Repaired } from './repair.js';
 /** In the progress, walking a node counts as much as reading this many bytes. */
 const NODE_BYTES = 2048;
 
-const NOTHING_KNOWN: Findings = { run: 0, digest: 0, bytes: 0, modifiedMs: 0, cursor: '', suspects: [], damaged: [], isSettled: true };
+const NOTHING_KNOWN: Findings = {
+  run: 0,
+  digest: 0,
+  bytes: 0,
+  modifiedMs: 0,
+  cursor: '',
+  suspects: [],
+  damaged: [],
+  isSettled: true,
+};
 
 /** The packs that must be read completely, because their indexes do not show their damage. Past the limit, all must. */
 class Suspects {
@@ -62,7 +80,8 @@ export class Check {
     private readonly options: CheckOptions,
   ) {
     const { known = NOTHING_KNOWN, suspects = [] } = options;
-    this.#known = suspects.length === 0 ? known : { ...known, suspects: [...known.suspects, ...suspects], isSettled: false };
+    this.#known =
+      suspects.length === 0 ? known : { ...known, suspects: [...known.suspects, ...suspects], isSettled: false };
     this.#found = { ...this.#known, isSettled: true };
     this.#suspects = new Suspects(this.#known.suspects);
     this.#damage = new DamagedPoints(store);
@@ -81,28 +100,45 @@ export class Check {
     const { objects, log } = this.store;
     const { share, onlyFrom = 0, sources } = this.options;
     const before = objects.traffic.fetchedBytes;
-const known = this.#known;
+    const known = this.#known;
     const state = await log.load();
     const numbers = [...new Set([...expectedPoints(state), ...state.points.keys()])]
       .filter((each) => each >= onlyFrom)
       .sort((a, b) => a - b);
     await this.#repairRecords(state);
     const isAsKnown = await this.#list([...state.points.keys()].at(-1) ?? 0);
-    if (share === undefined) for (const number of numbers) this.#totalBytes += NODE_BYTES * (state.points.get(number)?.tree.nodes ?? 0);
+    if (share === undefined) {
+      for (const number of numbers) this.#totalBytes += NODE_BYTES * (state.points.get(number)?.tree.nodes ?? 0);
+    }
     const isQuiet = isAsKnown && known.isSettled && !known.damaged.some((number) => sources?.has(number));
     await this.#survey(state, numbers, isQuiet ? known.run : 0);
     // What this check has not looked at stays as it was found.
-    if (isQuiet || onlyFrom > 0) for (const id of known.suspects) this.#leftSuspects.add(id);
+    if (isQuiet || onlyFrom > 0) {
+      for (const id of known.suspects) this.#leftSuspects.add(id);
+    }
     if (onlyFrom > 0) this.#found.isSettled &&= known.isSettled;
     const damagedPoints = await this.#judge(state, numbers, isQuiet ? known.damaged : []);
     // The sweep of another writer looks like damage.
     if (damagedPoints.length > 0) await log.assertLast(state.last);
-    this.#found.damaged = [...known.damaged.filter((number) => number < onlyFrom), ...damagedPoints.map(({ number }) => number)];
+    this.#found.damaged = [
+      ...known.damaged.filter((number) => number < onlyFrom),
+      ...damagedPoints.map(({ number }) => number),
+    ];
     const refused = damagedPoints.length === 0 ? [] : [...objects.unreadable.keys()];
     for (const key of refused) this.#report(objects.damage(key, '').message);
     this.#advance(Infinity);
-    const counts = { repaired: this.#repaired, unrepaired: this.#unrepaired, readBytes: objects.traffic.fetchedBytes - before };
-    return { points: numbers.length, damagedPoints, problems: [...this.#problems], mayReturn: refused.length > 0, ...counts };
+    const counts = {
+      repaired: this.#repaired,
+      unrepaired: this.#unrepaired,
+      readBytes: objects.traffic.fetchedBytes - before,
+    };
+    return {
+      points: numbers.length,
+      damagedPoints,
+      problems: [...this.#problems],
+      mayReturn: refused.length > 0,
+      ...counts,
+    };
   }
 
   #report(problem: string): void {
@@ -130,30 +166,38 @@ const known = this.#known;
     const { objects, log } = this.store;
     await objects.tryToWrite(async () => void (this.#repaired += await repairHeader(objects, this.header)));
     for (const problem of await headerProblems(objects, this.header)) this.#reportUnrepaired(problem);
-    const records = [...state.objects].filter(([number]) => number === state.last || state.head?.points.includes(number));
+    const records = [...state.objects].filter(
+      ([number]) => number === state.last || state.head?.points.includes(number),
+    );
     await inParallel(records, REQUESTS_MAX, async ([number, copies]) => {
       const failure = await objects.tryToWrite(async () => (await log.repair(number, copies)) && this.#repaired++);
-      if (failure !== undefined) this.#reportUnrepaired(`the backup's object ${recordKey(number)} has only one good copy: ${failure}`);
+      if (failure !== undefined) {
+        this.#reportUnrepaired(`the backup's object ${recordKey(number)} has only one good copy: ${failure}`);
+      }
     });
   }
 
-  /** Takes the inventory. The check of a run also reads its share, and returns true if the older packs show nothing new. */
+  /**
+   * Takes the inventory. The check of a run also reads its share, and returns true if the older packs show nothing new.
+   */
   async #list(newestRun: number): Promise<boolean> {
     const { objects, packs } = this.store;
     const { share, onlyFrom = 0 } = this.options;
     const known = this.#known;
-const found = this.#found;
+    const found = this.#found;
     const old = new Inventory(known.run);
-const present = new Inventory(newestRun);
+    const present = new Inventory(newestRun);
     const dueBytes = share === undefined ? 0 : share >= 1 ? Infinity : share * known.bytes;
     let isClean = true;
-let modifiedMs = 0;
+    let modifiedMs = 0;
     found.bytes = 0;
-this.#totalBytes = Math.min(dueBytes, known.bytes);
+    this.#totalBytes = Math.min(dueBytes, known.bytes);
     for await (const page of listPacks(objects)) {
       const due = page.filter(({ id, generations }) => {
         const writtenMs = runOf(id) > newestRun ? 0 : Math.max(...generations.map((object) => object.modifiedMs ?? 0));
-        for (const object of generations) for (const inventory of [old, present]) inventory.count(object, 1);
+        for (const object of generations) {
+          for (const inventory of [old, present]) inventory.count(object, 1);
+        }
         modifiedMs = Math.max(modifiedMs, writtenMs);
         found.bytes += bytesOf({ id, generations });
         if (id <= known.cursor) this.#totalBytes = Math.max(0, this.#totalBytes - bytesOf({ id, generations }));
@@ -161,8 +205,9 @@ this.#totalBytes = Math.min(dueBytes, known.bytes);
         // No pack is ever overwritten, so a later time is a reason to read one.
         return (id > known.cursor && id === found.cursor) || (runOf(id) <= known.run && writtenMs > known.modifiedMs);
       });
-      if (share === undefined) for (const { id } of due) this.#suspects.add(id);
-      else
+      if (share === undefined) {
+        for (const { id } of due) this.#suspects.add(id);
+      } else {
         await inParallel(due, INSPECTIONS_MAX, async (pack) => {
           for (const object of pack.generations.slice(-2)) {
             if ((await packs.inspect(object)).isIntact) continue;
@@ -171,6 +216,7 @@ this.#totalBytes = Math.min(dueBytes, known.bytes);
           }
           this.#advance(bytesOf(pack));
         });
+      }
     }
     if (share === undefined) this.#totalBytes = found.bytes;
     else if (old.digest === known.digest && known.isSettled) this.#unchangedRun = known.run;
@@ -189,24 +235,35 @@ this.#totalBytes = Math.min(dueBytes, known.bytes);
   async #survey({ points, head, damaged }: LogState, numbers: readonly number[], afterRun: number): Promise<void> {
     const { store, options } = this;
     const roots = numbers.flatMap((number) => points.get(number)?.tree.root ?? []);
-    const sources = [...(options.sources ?? [])].map(([number, read]) => ({ root: points.get(number)?.tree.root ?? '', read }));
-    const retainedUntilSeconds = [...points.values()].reduce((latest, point) => Math.max(latest, point.retainedUntilSeconds), 0);
+    const sources = [...(options.sources ?? [])].map(([number, read]) => ({
+      root: points.get(number)?.tree.root ?? '',
+      read,
+    }));
+    const retainedUntilSeconds = [...points.values()].reduce(
+      (latest, point) => Math.max(latest, point.retainedUntilSeconds),
+      0,
+    );
     let mayDelete = roots.length === points.size && damaged.length === 0 && head?.checkpoint === undefined;
     const onFailure = (thrown: unknown): undefined => {
       mayDelete = false;
-this.#hasGaps = true;
+      this.#hasGaps = true;
       this.#note(thrown);
     };
     for await (const marks of Marks.passes(store, roots, { onFailure, afterRun })) {
       const unsound = new Set(marks.packs.keys());
-      for await (const page of listPacks(store.objects))
+      for await (const page of listPacks(store.objects)) {
         await inParallel(page, this.#readsAll ? INSPECTIONS_MAX : REQUESTS_MAX, async (pack) => {
           const needed = marks.packs.get(pack.id);
-          if (needed !== undefined && (await this.#isSound(pack, needed, marks.copiesOf(pack.id)))) unsound.delete(pack.id);
+          if (needed !== undefined && (await this.#isSound(pack, needed, marks.copiesOf(pack.id)))) {
+            unsound.delete(pack.id);
+          }
           if (marks.isInPass(pack.id)) this.#advance(bytesOf(pack));
         });
+      }
       this.#hasGaps ||= marks.hasLostRanges;
-      await new Repair(store, { marks, sources, mayDelete, retainedUntilSeconds, onPack: this.#afterRepair }).run([...unsound]);
+      await new Repair(store, { marks, sources, mayDelete, retainedUntilSeconds, onPack: this.#afterRepair }).run([
+        ...unsound,
+      ]);
     }
   }
 
@@ -217,8 +274,12 @@ this.#hasGaps = true;
     if (generations.length < copies) return false;
     if (!reads && runOf(id) <= this.#unchangedRun) return true;
     for (const object of generations.slice(-copies)) {
-      const pack = await (reads ? packs.inspect(object).then((found) => found.isIntact && found.pack) : packs.tryToOpen(object));
-      if (!pack || object.isArchived === true || !hasWholeSize(pack, object) || !coversAll(pack.ranges, needed)) return false;
+      const pack = await (reads
+        ? packs.inspect(object).then((found) => found.isIntact && found.pack)
+        : packs.tryToOpen(object));
+      if (!pack || object.isArchived === true || !hasWholeSize(pack, object) || !coversAll(pack.ranges, needed)) {
+        return false;
+      }
     }
     return true;
   }
@@ -242,14 +303,19 @@ this.#hasGaps = true;
     const damaged: DamagedPoint[] = [];
     for (const number of numbers.toReversed()) {
       const tree = state.points.get(number)?.tree;
-      if (tree === undefined)
+      if (tree === undefined) {
         this.#report(
           `the backup's object ${recordKey(number)}, a point in time, ${state.objects.has(number) ? 'was altered' : 'is missing'}`,
         );
-      const isDamaged = tree === undefined || known.includes(number) || (this.#hasGaps && (await this.#damage.isDamaged(tree.root)));
-      const names = share === undefined ? damaged.length < NAMED_POINTS_MAX : damaged.length === 0 && sources?.has(number) === true;
+      }
+      const isDamaged =
+        tree === undefined || known.includes(number) || (this.#hasGaps && (await this.#damage.isDamaged(tree.root)));
+      const names =
+        share === undefined ? damaged.length < NAMED_POINTS_MAX : damaged.length === 0 && sources?.has(number) === true;
       const walks = tree !== undefined && (isDamaged ? names : share === undefined);
-      const missing = walks ? await this.#damage.filesOf(tree, () => this.#advance(NODE_BYTES)).catch(this.#note) : undefined;
+      const missing = walks
+        ? await this.#damage.filesOf(tree, () => this.#advance(NODE_BYTES)).catch(this.#note)
+        : undefined;
       if (isDamaged || (walks && missing?.count !== 0)) damaged.unshift({ number, missing });
     }
     return damaged;

@@ -27,8 +27,9 @@ export class DamagedPoints {
   #gapOf({ offset, bytes, extent }: Piece): { start: number; end: number } | undefined {
     if (extent === undefined || this.#lacking.size >= DAMAGED_PACKS_MAX) return { start: offset, end: offset + bytes };
     const lacking = this.#lacking.get(extent.pack);
-const own = [extent.offset, extent.offset + bytes];
-    const gaps = lacking === undefined ? [] : subtract(own, subtract(own, lacking)).map((bound) => bound - extent.offset + offset);
+    const own = [extent.offset, extent.offset + bytes];
+    const gaps =
+      lacking === undefined ? [] : subtract(own, subtract(own, lacking)).map((bound) => bound - extent.offset + offset);
     return gaps.length === 0 ? undefined : { start: gaps[0] ?? 0, end: gaps.at(-1) ?? 0 };
   }
 
@@ -41,7 +42,10 @@ const own = [extent.offset, extent.offset + bytes];
     verdict = node === undefined;
     for (const [at, key] of node?.keys.entries() ?? []) {
       const value = node?.values[at] ?? '';
-      verdict ||= node?.height === 0 ? kindOf(key) === ROW.content && !!this.#gapOf(decodePiece(key, value)) : await this.isDamaged(value);
+      verdict ||=
+        node?.height === 0
+          ? kindOf(key) === ROW.content && !!this.#gapOf(decodePiece(key, value))
+          : await this.isDamaged(value);
     }
     if (node?.height !== 0 && this.#verdicts.size < VISITED_MAX) this.#verdicts.set(copyOf(ref), verdict);
     return verdict;
@@ -50,23 +54,28 @@ const own = [extent.offset, extent.offset + bytes];
   /** Walks a point as a restore does. @throws DecodeError if its tree is inconsistent */
   async filesOf(tree: Tree, onNode: () => void): Promise<MissingFiles> {
     const walk = new PointWalk(this.store, tree);
-const damaged = new IdSet();
+    const damaged = new IdSet();
     let nodes = 0;
-let id = 0;
-    for await (const steps of walk.steps())
-      for (const step of steps)
+    let id = 0;
+    for await (const steps of walk.steps()) {
+      for (const step of steps) {
         if (step.kind === 'node') {
           nodes = nodes + 1;
-id = step.id;
+          id = step.id;
           onNode();
-        } else if (step.kind === 'link' && damaged.has(step.id)) walk.noteMissing({ start: 0, end: Number.MAX_SAFE_INTEGER });
-        else if (step.kind === 'piece') {
+        } else if (step.kind === 'link' && damaged.has(step.id)) {
+          walk.noteMissing({ start: 0, end: Number.MAX_SAFE_INTEGER });
+        } else if (step.kind === 'piece') {
           const gap = this.#gapOf(step);
           if (gap === undefined) continue;
           walk.noteMissing(gap);
           damaged.add(id);
         }
-    if (nodes !== tree.nodes && walk.missing.count === 0) throw new DecodeError(`it has ${tree.nodes} files, but links to ${nodes}`);
+      }
+    }
+    if (nodes !== tree.nodes && walk.missing.count === 0) {
+      throw new DecodeError(`it has ${tree.nodes} files, but links to ${nodes}`);
+    }
     return walk.missing;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Removes points, and frees their space by mark and sweep. README.md says why this is safe beside another writer, and at every crash. Nothing
- * here needs free space before it has deleted what it can.
+ * Removes points, and frees their space by mark and sweep. README.md says why this is safe beside another writer, and
+ * at every crash. Nothing here needs free space before it has deleted what it can.
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { asOperatingError, isErrno, type OperatingError } from '../../../base/errors.js';
@@ -10,14 +10,29 @@ import * as limits from '../limits.js';
 import { expectedPoints, type LogRecord, type LogState, missingPoints, recordKey } from './log.js';
 import { Marks } from './marks.js';
 import type { StoredObject } from './packs/objects.js';
-import { type ListedPack, listPacks, type PackObject, rangeBytes, type Ranges, readsOf, runOf } from './packs/pack-format.js';
+import {
+  type ListedPack,
+  listPacks,
+  type PackObject,
+  rangeBytes,
+  type Ranges,
+  readsOf,
+  runOf,
+} from './packs/pack-format.js';
 import { ignoreDamage } from './packs/pack-reader.js';
 import { PackBuilder } from './packs/pack-writer.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { currentGenerations } from './retention.js';
 
 export class Expiry {
-  readonly #result = { removedPoints: 0, retainedPoints: 0, vanishedPoints: 0, freedBytes: 0, rewrittenBytes: 0, retainedBytes: 0 };
+  readonly #result = {
+    removedPoints: 0,
+    retainedPoints: 0,
+    vanishedPoints: 0,
+    freedBytes: 0,
+    rewrittenBytes: 0,
+    retainedBytes: 0,
+  };
   /** A pack that cannot be rewritten does not hold up the others. */
   #failure: OperatingError | undefined;
 
@@ -32,7 +47,9 @@ export class Expiry {
     let state = await this.#load();
     if (!wasFull && !this.#isDue(state)) return this.#result;
     const [damaged] = state.damaged;
-    if (damaged !== undefined) return { ...this.#result, obstacle: `the backup's object ${recordKey(damaged)} is damaged` };
+    if (damaged !== undefined) {
+      return { ...this.#result, obstacle: `the backup's object ${recordKey(damaged)} is damaged` };
+    }
     if (state.head?.checkpoint?.run !== undefined && (await this.#note(state, {}))) state = await this.#load();
     const obstacle = await this.#sweep(state).catch(async (thrown: unknown) => {
       // The sweep of another writer looks like damage.
@@ -51,7 +68,9 @@ export class Expiry {
     return this.#result;
   }
 
-  /** A sweep deletes the data of a point that it does not see, so it does not take a listing's word that one is gone. */
+  /**
+   * A sweep deletes the data of a point that it does not see, so it does not take a listing's word that one is gone.
+   */
   async #load(): Promise<LogState> {
     const { log, objects } = this.store;
     const state = await log.load();
@@ -61,10 +80,18 @@ export class Expiry {
     return state;
   }
 
-  /** Appends a record, which ends any running transfer but keeps its checkpoint. Returns false if the repository is full. */
+  /**
+   * Appends a record, which ends any running transfer but keeps its checkpoint. Returns false if the repository is
+   * full.
+   */
   async #note(state: LogState, changed: Partial<LogRecord>): Promise<boolean> {
     const { checkpoint, garbage = 'none', sweptSeconds = 0 } = state.head ?? {};
-    const record = { checkpoint: checkpoint && { ...checkpoint, run: undefined }, points: expectedPoints(state), garbage, sweptSeconds };
+    const record = {
+      checkpoint: checkpoint && { ...checkpoint, run: undefined },
+      points: expectedPoints(state),
+      garbage,
+      sweptSeconds,
+    };
     try {
       await this.store.log.append(state.last, { ...record, ...changed });
       return true;
@@ -78,22 +105,32 @@ export class Expiry {
   async #remove(state: LogState, points: readonly Expiring[]): Promise<boolean> {
     const { objects, clock } = this.store;
     const wanted = new Set(
-      points.filter(({ number, state: named }) => state.points.get(number)?.transfer.target.id === named?.id).map(({ number }) => number),
+      points
+        .filter(({ number, state: named }) => state.points.get(number)?.transfer.target.id === named?.id)
+        .map(({ number }) => number),
     );
     const { seconds: retentionSeconds = -Infinity } = objects.protection.retention ?? {};
     const free = new Set(
-      [...wanted].filter((number) => (state.points.get(number)?.finishedSeconds ?? 0) + retentionSeconds < clock.now().seconds),
+      [...wanted].filter(
+        (number) => (state.points.get(number)?.finishedSeconds ?? 0) + retentionSeconds < clock.now().seconds,
+      ),
     );
     this.#result.retainedPoints = wanted.size - free.size;
     if (free.size === 0) return false;
     const kept = expectedPoints(state).filter((number) => state.objects.has(number) && !free.has(number));
     this.#result.vanishedPoints = missingPoints(state).filter((number) => !free.has(number)).length;
     this.#result.removedPoints = missingPoints(state).length - this.#result.vanishedPoints;
-    const isNoted = await this.#note(state, { points: kept, garbage: state.head?.garbage === 'leftovers' ? 'leftovers' : 'expired' });
+    const isNoted = await this.#note(state, {
+      points: kept,
+      garbage: state.head?.garbage === 'leftovers' ? 'leftovers' : 'expired',
+    });
     // The highest number must stay in use.
     const records = [...state.objects].filter(([number]) => free.has(number) && (isNoted || number !== state.last));
-    for (const gone of await inParallel(records, limits.REQUESTS_MAX, ([, copies]) => inParallel(copies, 1, (copy) => this.#delete(copy))))
+    for (const gone of await inParallel(records, limits.REQUESTS_MAX, ([, copies]) =>
+      inParallel(copies, 1, (copy) => this.#delete(copy)),
+    )) {
       this.#result[gone.every(Boolean) ? 'removedPoints' : 'retainedPoints']++;
+    }
     return !isNoted;
   }
 
@@ -114,7 +151,11 @@ export class Expiry {
   async #sweep({ head, points, last, objects }: LogState): Promise<void> {
     const { store } = this;
     const checkpoint = head?.checkpoint;
-    const roots = [...[...points.values()].map(({ tree }) => tree.root), checkpoint?.tree.root ?? '', checkpoint?.baseRoot ?? ''];
+    const roots = [
+      ...[...points.values()].map(({ tree }) => tree.root),
+      checkpoint?.tree.root ?? '',
+      checkpoint?.baseRoot ?? '',
+    ];
     // A writer that can still succeed has this run or a later one.
     const activeRun = checkpoint?.run ?? last + 1;
     const superseded = [...objects].flatMap(([number, copies]) => (number < last && !points.has(number) ? copies : []));
@@ -127,22 +168,35 @@ export class Expiry {
           const needed = marks.packs.get(pack.id);
           const first = needed === undefined ? Infinity : await this.#firstSurvivor(pack, marks);
           const generations = pack.generations.filter(({ generation }) => generation >= first);
-          for (const older of pack.generations) if (older.generation < first) await this.#delete(older);
+          for (const older of pack.generations) {
+            if (older.generation < first) await this.#delete(older);
+          }
           const [oldest] = generations;
-          if (needed !== undefined && oldest !== undefined && (await this.#isSparse(oldest, needed).catch(ignoreDamage)))
+          if (
+            needed !== undefined &&
+            oldest !== undefined &&
+            (await this.#isSparse(oldest, needed).catch(ignoreDamage))
+          ) {
             sparse.push({ ...pack, generations });
+          }
         });
       }
       await inParallel(sparse, limits.UPLOADS_MAX, (pack) => this.#rewrite(pack, marks).catch(this.#postpone));
     }
   }
 
-  /** Returns the generation that replaces the older ones. Under Object Lock they stay for weeks, and every sweep would read it again. */
+  /**
+   * Returns the generation that replaces the older ones. Under Object Lock they stay for weeks, and every sweep would
+   * read it again.
+   */
   async #firstSurvivor(pack: ListedPack, marks: Marks): Promise<number> {
     const { packs, objects } = this.store;
     const current = await currentGenerations(this.store, pack, marks);
-    if (current[0] !== pack.generations[0] && objects.protection.retention === undefined)
-      for (const object of current) if (!(await packs.inspect(object)).isIntact) return 0;
+    if (current[0] !== pack.generations[0] && objects.protection.retention === undefined) {
+      for (const object of current) {
+        if (!(await packs.inspect(object)).isIntact) return 0;
+      }
+    }
     return current[0]?.generation ?? 0;
   }
 
@@ -153,7 +207,9 @@ export class Expiry {
   };
 
   async #isSparse(object: PackObject, needed: Ranges): Promise<boolean> {
-    const [share, bytesMin] = this.isThorough ? [limits.THOROUGH_DEAD_SHARE, 0] : [limits.DEAD_SHARE, limits.DEAD_BYTES_MIN];
+    const [share, bytesMin] = this.isThorough
+      ? [limits.THOROUGH_DEAD_SHARE, 0]
+      : [limits.DEAD_SHARE, limits.DEAD_BYTES_MIN];
     const liveBytes = rangeBytes(needed);
     // Most packs are needed in one piece that accounts for their size. Their indexes are not worth a request each.
     const looksFull = needed.length === 2 && needed[0] === 0 && liveBytes > (1 - share) * object.bytes;
@@ -166,16 +222,19 @@ export class Expiry {
     const { packs, sealer } = this.store;
     const [needed = [], pack] = [marks.packs.get(id), await packs.open(generations[0] as PackObject)];
     const builder = new PackBuilder(sealer, pack.frameBytes);
-    for (const extents of readsOf(id, needed))
+    for (const extents of readsOf(id, needed)) {
       for (const data of await packs.readFrom(pack, extents)) {
         builder.append(data);
         await builder.room();
       }
+    }
     const first = (generations.at(-1)?.generation ?? 0) + 1;
     const bytes = await builder.upload(this.store, id, needed, { first, copies: marks.copiesOf(id) });
     this.#result.rewrittenBytes += bytes;
     let deletedBytes = 0;
-    for (const object of generations) if (await this.#delete(object)) deletedBytes += object.bytes;
+    for (const object of generations) {
+      if (await this.#delete(object)) deletedBytes += object.bytes;
+    }
     this.#result.freedBytes -= Math.min(bytes, deletedBytes);
   }
 }

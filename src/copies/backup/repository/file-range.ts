@@ -7,14 +7,21 @@ import type { RepositoryDependencies } from './dependencies.js';
 import * as rows from './rows.js';
 import { ROW, rowKey } from './rows.js';
 
-/** Returns undefined unless the point has all bytes of the range. @throws OperatingError EBADMSG if its tree is damaged */
+/**
+ * Returns undefined unless the point has all bytes of the range.
+ * @throws OperatingError EBADMSG if its tree is damaged
+ */
 export async function readFileRange(
   { trees, packs }: RepositoryDependencies,
   { root, top }: Tree,
   file: MissingFile,
 ): Promise<FileRange | undefined> {
   const { path, version, range: { start, end } = { start: 0, end: 0 } } = file;
-  const findLink = async (from: string, to: string, isMeant: (link: rows.Link) => boolean = () => true): Promise<number> => {
+  const findLink = async (
+    from: string,
+    to: string,
+    isMeant: (link: rows.Link) => boolean = () => true,
+  ): Promise<number> => {
     for await (const row of trees.rows(root, from, to)) {
       const link = rows.decodeLink(...row);
       if (isMeant(link)) return link.id;
@@ -23,12 +30,13 @@ export async function readFileRange(
   };
   let id = top;
   for (const name of path) id &&= await findLink(rows.nameKey(id, name), rows.nameKey(id, `${name}\0`));
-  if (version !== undefined)
+  if (version !== undefined) {
     id &&= await findLink(
       rowKey(id, ROW.version, version.key),
       rowKey(id, ROW.version, `${version.key}\x01`),
       ({ place }) => place.kind === 'version' && place.key === version.key && place.version === version.id,
     );
+  }
   const [attributes] = (await trees.page(root, rowKey(id, ROW.attributes), rowKey(id, ROW.linked))).values;
   if (attributes === undefined) return undefined;
   const extents: Extent[] = [];
@@ -39,7 +47,7 @@ export async function readFileRange(
     if (extent !== undefined) extents.push(extent);
   }
   const found = await packs.readAll(extents);
-const { size, mtime, ctime } = rows.decodeAttributes(attributes);
+  const { size, mtime, ctime } = rows.decodeAttributes(attributes);
   const data = Buffer.concat(extents.flatMap((extent) => found.get(extent) ?? []).map((part) => part.data));
   return data.length === end - start ? { size, mtime, ctime, data } : undefined;
 }

@@ -1,6 +1,7 @@
 /**
- * Reads, writes and repairs the header of a repository. Nothing can be restored without its key slot, so it has two copies. A change of
- * the key writes the next revision under new names. Anyone who can write to the bucket can add such an object, so none may hide an older one.
+ * Reads, writes and repairs the header of a repository. Nothing can be restored without its key slot, so it has two
+ * copies. A change of the key writes the next revision under new names. Anyone who can write to the bucket can add such
+ * an object, so none may hide an older one.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -36,8 +37,12 @@ const lineOf = (header: RepositoryHeader): string => JSON.stringify(v.parse(repo
 const holds = (copy: Copy, header: RepositoryHeader): boolean =>
   copy.damaged === undefined && copy.header !== undefined && lineOf(copy.header) === lineOf(header);
 
-/** The number in the name of a copy, or NaN for another object. A suffix marks the replacement of a copy that could not be deleted. */
-const placeOf = ({ key }: StoredObject): number => Number(/^([1-9]\d{0,8})(-\d+)?$/.exec(key.slice(PREFIX.length))?.[1]);
+/**
+ * The number in the name of a copy, or NaN for another object. A suffix marks the replacement of a copy that could not
+ * be deleted.
+ */
+const placeOf = ({ key }: StoredObject): number =>
+  Number(/^([1-9]\d{0,8})(-\d+)?$/.exec(key.slice(PREFIX.length))?.[1]);
 
 export const revisionOf = ({ slots }: RepositoryHeader): number => Math.max(1, ...slots.map(({ number }) => number));
 const placesOf = (header: RepositoryHeader): [number, number] => [2 * revisionOf(header) - 1, 2 * revisionOf(header)];
@@ -47,29 +52,37 @@ function copyOf(object: StoredObject, content: Buffer | undefined): Copy {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), v.looseObject({ version: integer(1) })), line);
   if (digest !== digestOf(line) || !parsed.success) return { object, damaged: content };
   const header = v.safeParse(repositoryHeaderSchema, parsed.output);
-const { version } = parsed.output;
+  const { version } = parsed.output;
   return { object, version, header: header.success && version <= FORMAT_VERSION ? header.output : undefined };
 }
 
-/** Pieces a header together from two copies that are damaged in different places. The checksum tells which choice is right. */
+/**
+ * Pieces a header together from two copies that are damaged in different places. The checksum tells which choice is
+ * right.
+ */
 function joined({ object, damaged: a }: Copy, b: Buffer | undefined): RepositoryHeader | undefined {
   if (a === undefined || a.length !== b?.length) return undefined;
   const starts = [...a.keys()].filter((at) => a[at] !== b[at] && a[at - 1] === b[at - 1]);
   for (let choice = 0; starts.length <= DIFFERENCES_MAX && choice < 2 ** starts.length; choice++) {
-    const pieces = starts.map((start, at) => ((choice >> at) % 2 === 0 ? a : b).subarray(at === 0 ? 0 : start, starts[at + 1]));
+    const pieces = starts.map((start, at) =>
+      ((choice >> at) % 2 === 0 ? a : b).subarray(at === 0 ? 0 : start, starts[at + 1]),
+    );
     const { header } = copyOf(object, Buffer.concat(pieces));
     if (header !== undefined) return header;
   }
   return undefined;
 }
 
-/** Returns the copies, oldest first. One that the store fails to read counts as damaged if another is intact. @throws OperatingError ENOTSUP */
+/**
+ * Returns the copies, oldest first. One that the store fails to read counts as damaged if another is intact.
+ * @throws OperatingError ENOTSUP
+ */
 async function readCopies(objects: Objects): Promise<Copy[]> {
   const listed = (await objects.list(PREFIX)).filter((object) => placeOf(object) > 0);
   listed.sort((a, b) => (a.modifiedMs ?? 0) - (b.modifiedMs ?? 0) || placeOf(a) - placeOf(b));
   const copies: Copy[] = [];
-const failures: unknown[] = [];
-  for (const object of listed.slice(0, COPIES_MAX))
+  const failures: unknown[] = [];
+  for (const object of listed.slice(0, COPIES_MAX)) {
     try {
       copies.push(copyOf(object, await objects.read(object, 0, Math.min(object.bytes, HEADER_BYTES_MAX))));
     } catch (thrown) {
@@ -77,17 +90,23 @@ const failures: unknown[] = [];
       failures.push(thrown);
       copies.push({ object });
     }
+  }
   const version = copies.find((copy) => copy.version !== undefined)?.version;
   if (version === undefined && failures.length > 0) throw failures[0];
-  if (version !== undefined && version > FORMAT_VERSION)
-    throw objects.failure('ENOTSUP', `the backup has format ${version}, which this release does not know`, 'Upgrade Ostraka.');
+  if (version !== undefined && version > FORMAT_VERSION) {
+    throw objects.failure(
+      'ENOTSUP',
+      `the backup has format ${version}, which this release does not know`,
+      'Upgrade Ostraka.',
+    );
+  }
   const [first, second] = version === undefined ? copies : [];
   return first === undefined ? copies : copies.with(0, { ...first, header: joined(first, second?.damaged) });
 }
 
 /**
- * Returns what a reader without the master key can know: the oldest header, with the slots of all revisions that are still there. Returns
- * undefined if the prefix is empty.
+ * Returns what a reader without the master key can know: the oldest header, with the slots of all revisions that are
+ * still there. Returns undefined if the prefix is empty.
  * @throws OperatingError ENOTEMPTY if it holds something else; EBADMSG; ENOTSUP
  */
 export async function readHeader(objects: Objects): Promise<RepositoryHeader | undefined> {
@@ -96,14 +115,20 @@ export async function readHeader(objects: Objects): Promise<RepositoryHeader | u
   if (first?.slots.length === 0) return first;
   if (first !== undefined) {
     const slots = copies.flatMap(({ header }) => (header?.id === first.id ? header.slots : []));
-    return { ...first, slots: [...new Map(slots.map((slot) => [slotText(slot), slot])).values()].slice(0, KEY_SLOTS_MAX) };
+    return {
+      ...first,
+      slots: [...new Map(slots.map((slot) => [slotText(slot), slot])).values()].slice(0, KEY_SLOTS_MAX),
+    };
   }
-  const hint = 'The pool that makes the backup writes them again in "ostraka backup run", or else in "ostraka backup change-key".';
+  const hint =
+    'The pool that makes the backup writes them again in "ostraka backup run", or else in "ostraka backup change-key".';
   if (copies.length > 0) throw objects.failure('EBADMSG', `the backup's object ${BOTH} are damaged`, hint);
   for await (const page of objects.pages('')) {
     // Consoles show a folder by means of an empty object.
     if (page.every(({ key }) => key === '')) continue;
-    if (page.some(({ key }) => /^log\/\d{10}/.test(key))) throw objects.failure('EBADMSG', `the backup's object ${BOTH} are missing`, hint);
+    if (page.some(({ key }) => /^log\/\d{10}/.test(key))) {
+      throw objects.failure('EBADMSG', `the backup's object ${BOTH} are missing`, hint);
+    }
     throw objects.failure(
       'ENOTEMPTY',
       'the address holds other objects, and no backup',
@@ -114,7 +139,10 @@ export async function readHeader(objects: Objects): Promise<RepositoryHeader | u
 }
 
 /** Returns the copies of the latest revision that was written with this master key. */
-async function currentCopies(objects: Objects, sealer: Sealer): Promise<{ object: StoredObject; header: RepositoryHeader }[]> {
+async function currentCopies(
+  objects: Objects,
+  sealer: Sealer,
+): Promise<{ object: StoredObject; header: RepositoryHeader }[]> {
   const authentic = (await readCopies(objects)).flatMap(({ object, header }) =>
     header?.id === sealer.store && header.keyCheck === sealer.keyCheck(header.slots) ? { object, header } : [],
   );
@@ -130,16 +158,26 @@ export async function headerObjects(objects: Objects, sealer: Sealer): Promise<S
   return (await currentCopies(objects, sealer)).map(({ object }) => object);
 }
 
-/** Writing the same header again completes an interrupted creation. @throws OperatingError EEXIST, or as `readHeader` does */
+/**
+ * Writing the same header again completes an interrupted creation.
+ * @throws OperatingError EEXIST, or as `readHeader` does
+ */
 export async function writeHeader(objects: Objects, header: RepositoryHeader): Promise<void> {
-  const taken = objects.failure('EEXIST', 'the address already holds another backup', 'Give its key, or choose another prefix.');
+  const taken = objects.failure(
+    'EEXIST',
+    'the address already holds another backup',
+    'Give its key, or choose another prefix.',
+  );
   if (lineOf((await readHeader(objects)) ?? header) !== lineOf(header)) throw taken;
-  const present = (await readCopies(objects)).filter((copy) => holds(copy, header)).map(({ object }) => placeOf(object));
-  for (const place of placesOf(header).filter((each) => !present.includes(each)))
+  const present = (await readCopies(objects))
+    .filter((copy) => holds(copy, header))
+    .map(({ object }) => placeOf(object));
+  for (const place of placesOf(header).filter((each) => !present.includes(each))) {
     await writeCopy(objects, `${PREFIX}${place}`, header).catch((thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) throw taken;
       throw thrown;
     });
+  }
 }
 
 function writeCopy(objects: Objects, key: string, header: RepositoryHeader): Promise<void> {
@@ -156,7 +194,10 @@ function remove(objects: Objects, object: StoredObject): Promise<boolean> {
 }
 
 /** Returns the places that lack an intact copy, each with the objects that it has instead. */
-async function gapsOf(objects: Objects, header: RepositoryHeader): Promise<{ key: string; state: string; found: Copy[] }[]> {
+async function gapsOf(
+  objects: Objects,
+  header: RepositoryHeader,
+): Promise<{ key: string; state: string; found: Copy[] }[]> {
   const copies = await readCopies(objects);
   return placesOf(header).flatMap((place) => {
     const found = copies.filter(({ object }) => placeOf(object) === place);
@@ -171,7 +212,9 @@ export async function repairHeader(objects: Objects, header: RepositoryHeader): 
   for (const { key, found } of gaps) {
     const taken = new Set<string>();
     // An intact header with other content may be the only slot of some key, so it stays.
-    for (const copy of found) if (copy.version !== undefined || !(await remove(objects, copy.object))) taken.add(copy.object.key);
+    for (const copy of found) {
+      if (copy.version !== undefined || !(await remove(objects, copy.object))) taken.add(copy.object.key);
+    }
     let free = key;
     for (let spare = 1; taken.has(free); spare++) free = `${key}-${spare}`;
     await writeCopy(objects, free, header);
@@ -181,15 +224,21 @@ export async function repairHeader(objects: Objects, header: RepositoryHeader): 
 
 /** Returns a sentence for each copy that is missing, or is not this header. */
 export async function headerProblems(objects: Objects, header: RepositoryHeader): Promise<string[]> {
-  return (await gapsOf(objects, header)).map(({ key, state }) => `${key}, one of the two copies of the header, is ${state}`);
+  return (await gapsOf(objects, header)).map(
+    ({ key, state }) => `${key}, one of the two copies of the header, is ${state}`,
+  );
 }
 
-/** Deletes the earlier revisions, provided that both copies of this one read back. Returns false if one of them stays. */
+/**
+ * Deletes the earlier revisions, provided that both copies of this one read back. Returns false if one of them stays.
+ */
 export async function removeEarlierHeaders(objects: Objects, header: RepositoryHeader): Promise<boolean> {
   if (revisionOf(header) === 1) return true;
   const earlier = (await objects.list(PREFIX)).filter((object) => placeOf(object) < placesOf(header)[0]);
   if (earlier.length > 0 && (await gapsOf(objects, header)).length > 0) return false;
   let areGone = true;
-  for (const object of earlier) if (!(await remove(objects, object))) areGone = false;
+  for (const object of earlier) {
+    if (!(await remove(objects, object))) areGone = false;
+  }
   return areGone;
 }

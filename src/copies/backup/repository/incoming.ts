@@ -1,6 +1,7 @@
 /**
- * Turns a transfer into a point. Data goes into packs at once. Changed rows gather in memory, and are merged into the tree beside the
- * transfer, one batch at a time. A checkpoint or the manifest is written only when all packs that it refers to are durable.
+ * Turns a transfer into a point. Data goes into packs at once. Changed rows gather in memory, and are merged into the
+ * tree beside the transfer, one batch at a time. A checkpoint or the manifest is written only when all packs that it
+ * refers to are durable.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../../base/assert.js';
@@ -40,35 +41,49 @@ interface Begun {
   /** The first run whose packs the point may need beside those of its base, and until when the latter are retained. */
   readonly firstRun: number;
   readonly retainedUntilSeconds: number;
-  /** The packs that already had this run's number. Numbers repeat in a repository that has returned to an earlier state. */
+  /**
+   * The packs that already had this run's number. Numbers repeat in a repository that has returned to an earlier state.
+   */
   readonly foundBytes: number;
 }
 
 async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
   let sum = 0;
-  for await (const page of objects.pages(prefix)) for (const { bytes } of page) sum += bytes;
+  for await (const page of objects.pages(prefix)) {
+    for (const { bytes } of page) sum += bytes;
+  }
   return sum;
 }
 
 const identityOf = ({ source, base, target }: Transfer): unknown => [source, base?.id, target.id];
 
-export async function beginIncoming(store: RepositoryDependencies, transfer: Transfer, options: IncomingOptions): Promise<Incoming<Point>> {
+export async function beginIncoming(
+  store: RepositoryDependencies,
+  transfer: Transfer,
+  options: IncomingOptions,
+): Promise<Incoming<Point>> {
   const state = await store.log.load();
   const { head, last } = state;
   const points = [...state.points];
-  if (points.some(([, point]) => point.transfer.target.id === transfer.target.id))
+  if (points.some(([, point]) => point.transfer.target.id === transfer.target.id)) {
     throw store.objects.failure('EALREADY', `the backup already has the snapshot "${transfer.target.name}"`);
+  }
   // The ids of nodes are those of one pool.
   const [number, base] =
     points.find(
       ([each, { transfer: known }]) =>
         known.target.id === transfer.base?.id && known.source === transfer.source && head?.points.includes(each),
     ) ?? [];
-  const stale = store.objects.failure('ESTALE', `the backup lacks the snapshot "${transfer.base?.name ?? ''}"`, 'Send a whole copy.');
+  const stale = store.objects.failure(
+    'ESTALE',
+    `the backup lacks the snapshot "${transfer.base?.name ?? ''}"`,
+    'Send a whole copy.',
+  );
   if (transfer.base !== undefined && base === undefined) throw stale;
   const tree = base?.tree ?? { root: '', top: 0, nodes: 0, bytes: 0 };
   const interrupted = head?.checkpoint;
-  const isSame = interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
+  const isSame =
+    interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
   // No check reads a checkpoint, and its packs may have gone since.
   const resumed = isSame && (await isComplete(store, interrupted.tree.root));
   const from = resumed ? interrupted : { baseRoot: tree.root, tree, position: START, node: 0, base: 0, addedBytes: 0 };
@@ -84,7 +99,7 @@ export async function beginIncoming(store: RepositoryDependencies, transfer: Tra
   if (number !== undefined && !present.has(number)) throw stale;
   const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
   const firstRun = resumed ? (number ?? 0) : checkpoint.run;
-const retainedUntilSeconds = base?.retainedUntilSeconds ?? 0;
+  const retainedUntilSeconds = base?.retainedUntilSeconds ?? 0;
   return new StoreIncoming(store, { record, checkpoint, firstRun, retainedUntilSeconds, foundBytes }, options);
 }
 
@@ -122,13 +137,15 @@ class StoreIncoming implements Incoming<Point> {
     const { run, tree, position, node, base } = begun.checkpoint;
     this.#data = new PackWriter(store, run, limits.DATA_FRAME_BYTES);
     this.#treePacks = new PackWriter(store, run, limits.TREE_FRAME_BYTES, limits.METADATA_COPIES);
-    this.#shared = new SharedPieces(store.trees, begun.checkpoint.baseRoot, () => this.#merging.below(1).then(() => this.#tree.root));
+    this.#shared = new SharedPieces(store.trees, begun.checkpoint.baseRoot, () =>
+      this.#merging.below(1).then(() => this.#tree.root),
+    );
     this.position = this.#reached = position;
     this.#tree = tree;
-this.#last = run;
-this.#top = tree.top;
-this.#node = node;
-this.#base = base;
+    this.#last = run;
+    this.#top = tree.top;
+    this.#node = node;
+    this.#base = base;
     this.#saved = { atMs: store.clock.monotonicMs(), position, packs: 0 };
   }
 
@@ -143,7 +160,11 @@ this.#base = base;
   readonly #rethrow = (thrown: unknown): never => {
     const error = this.store.failureOf(thrown);
     if (error.code !== 'EBADMSG' || this.begun.checkpoint.baseRoot === '') throw error;
-    throw this.store.objects.failure('ESTALE', `the base of the transfer is damaged: ${error.message}`, 'Send a whole copy.');
+    throw this.store.objects.failure(
+      'ESTALE',
+      `the base of the transfer is damaged: ${error.message}`,
+      'Send a whole copy.',
+    );
   };
 
   async #add(changes: readonly Change[]): Promise<void> {
@@ -154,27 +175,36 @@ this.#base = base;
       if (isContent(change)) await this.#addContent(change);
       else this.#addStructure(change);
       this.#reached = positionAfter(this.#reached, change);
-      if (change.kind === 'data' && (await this.#data.room()) && this.#isCheckpointDue(++this.#fullPacks)) await this.#save(true);
-      else if (this.#isFull) await this.#save(false);
+      if (change.kind === 'data' && (await this.#data.room()) && this.#isCheckpointDue(++this.#fullPacks)) {
+        await this.#save(true);
+      } else if (this.#isFull) {
+        await this.#save(false);
+      }
     }
     if (this.store.clock.monotonicMs() - this.#saved.atMs > limits.CHECKPOINT_MS) await this.#save(true);
   }
 
   get #isFull(): boolean {
-    return this.#edits.rows.size + this.#edits.cleared.size >= limits.EDITS_MAX || this.#edits.bytes >= limits.EDIT_BYTES_MAX;
+    return (
+      this.#edits.rows.size + this.#edits.cleared.size >= limits.EDITS_MAX || this.#edits.bytes >= limits.EDIT_BYTES_MAX
+    );
   }
 
   #isCheckpointDue(packs: number): boolean {
-    return packs - this.#saved.packs >= Math.min(packs * limits.CHECKPOINT_SHARE, limits.CHECKPOINT_BYTES_MAX / limits.PACK_BYTES);
+    return (
+      packs - this.#saved.packs >=
+      Math.min(packs * limits.CHECKPOINT_SHARE, limits.CHECKPOINT_BYTES_MAX / limits.PACK_BYTES)
+    );
   }
 
   /** Fetches the leaves that `keep` needs at once, instead of one after another. */
   async #prefetch(changes: readonly Change[]): Promise<void> {
     const keys: string[] = [];
     let base = this.#base;
-    for (const change of changes)
+    for (const change of changes) {
       if (change.kind === 'node') base = change.base;
       else if (change.kind === 'keep') keys.push(rows.pieceKey(base, change.offset + 1));
+    }
     await inParallel(
       keys,
       limits.REQUESTS_MAX,
@@ -207,7 +237,7 @@ this.#base = base;
       case 'node':
         this.#clear(change.id, ROW.name);
         this.#node = change.id;
-this.#base = change.base;
+        this.#base = change.base;
         if (change.hasLinks) this.#edits.set(rowKey(change.id, ROW.linked), '');
         if (change.place.kind === 'top') this.#top = change.id;
         else this.#link({ id: change.id, place: change.place });
@@ -232,19 +262,25 @@ this.#base = change.base;
   /** Removes the rows of the base's node up to a kind. */
   #clear(id: NodeId, end: number): void {
     const start = rowKey(id, ROW.attributes);
-    if (this.begun.checkpoint.baseRoot !== '' && (end === ROW.end || !this.#edits.cleared.has(start)))
+    if (this.begun.checkpoint.baseRoot !== '' && (end === ROW.end || !this.#edits.cleared.has(start))) {
       this.#edits.cleared.set(start, rowKey(id, end));
+    }
   }
 
   async #addContent(change: ContentChange): Promise<void> {
     const { offset, bytes } = change;
     if (this.#node === 0 || offset < this.#reached.offset) this.#refuse('content is out of order');
     if (change.kind === 'share') return this.#addShared(change);
-    if (change.kind !== 'keep')
-      return this.#addPiece({ offset, bytes, extent: change.kind === 'data' ? this.#data.append(change.data) : undefined });
+    if (change.kind !== 'keep') {
+      return this.#addPiece({
+        offset,
+        bytes,
+        extent: change.kind === 'data' ? this.#data.append(change.data) : undefined,
+      });
+    }
     if (this.#base === 0) this.#refuse('a file keeps content, but has no base');
     const from = rows.pieceKey(this.#base, offset + 1);
-const to = rowKey(this.#base, ROW.content + 1);
+    const to = rowKey(this.#base, ROW.content + 1);
     for await (const [key, value] of this.store.trees.rows(this.begun.checkpoint.baseRoot, from, to)) {
       const piece = rows.decodePiece(key, value);
       if (piece.offset < offset + bytes) this.#addPiece(rows.slicePiece(piece, offset, offset + bytes));
@@ -265,11 +301,12 @@ const to = rowKey(this.#base, ROW.content + 1);
 
   #addPiece(piece: Piece): void {
     const last = this.#piece;
-const next = piece.extent;
+    const next = piece.extent;
     if (last?.extent !== undefined && last.extent.pack === next?.pack) {
       const bytes = last.bytes + piece.bytes;
-      if (last.offset + last.bytes === piece.offset && last.extent.offset + last.bytes === next.offset)
+      if (last.offset + last.bytes === piece.offset && last.extent.offset + last.bytes === next.offset) {
         return void (this.#piece = { offset: last.offset, bytes, extent: { ...last.extent, bytes } });
+      }
     }
     this.#endPiece();
     this.#piece = piece;
@@ -287,8 +324,8 @@ const next = piece.extent;
     await this.#merging.below(1);
     this.#endPiece();
     const edits = this.#edits;
-const top = this.#top;
-const progress = { position: this.#reached, node: this.#node, base: this.#base };
+    const top = this.#top;
+    const progress = { position: this.#reached, node: this.#node, base: this.#base };
     this.#edits = new Edits();
     this.#shared.clear();
     if (!isCheckpoint) return this.#merging.add(this.#merge(edits, top));
@@ -296,7 +333,9 @@ const progress = { position: this.#reached, node: this.#node, base: this.#base }
     const steps = [() => this.#data.flush(), () => this.#merge(edits, top)];
     this.#merging.add(
       inParallel(steps, steps.length, (step) => step()).then(() =>
-        this.#append({ checkpoint: { ...this.begun.checkpoint, ...progress, tree: this.#tree, addedBytes: this.#addedBytes } }),
+        this.#append({
+          checkpoint: { ...this.begun.checkpoint, ...progress, tree: this.#tree, addedBytes: this.#addedBytes },
+        }),
       ),
     );
   }
@@ -306,9 +345,9 @@ const progress = { position: this.#reached, node: this.#node, base: this.#base }
     this.#merges++;
     const merge = new TreeMerge(this.store, this.#treePacks, edits, (key, value, sign) => {
       if (rows.kindOf(key) === ROW.attributes) {
-nodes = nodes + sign;
-bytes = bytes + sign * rows.sizeOf(value);
-}
+        nodes = nodes + sign;
+        bytes = bytes + sign * rows.sizeOf(value);
+      }
     });
     const root = await merge.into(this.#tree.root).catch(this.store.rethrow);
     await this.#treePacks.flush();
@@ -322,11 +361,10 @@ bytes = bytes + sign * rows.sizeOf(value);
   async #append(changed: Partial<LogRecord>): Promise<void> {
     await this.store.log.append(this.#last, { ...this.begun.record, ...changed });
     this.#last++;
-    if (this.#fullPacks >= (this.#laterRuns.length + 1) * (this.options.prefixPacks ?? limits.PREFIX_PACKS))
-      {
-this.#data.run = this.#last;
-this.#laterRuns.push(this.#data.run);
-}
+    if (this.#fullPacks >= (this.#laterRuns.length + 1) * (this.options.prefixPacks ?? limits.PREFIX_PACKS)) {
+      this.#data.run = this.#last;
+      this.#laterRuns.push(this.#data.run);
+    }
   }
 
   async finish(onProgress?: (fraction: number) => void): Promise<Point> {
@@ -342,14 +380,25 @@ this.#laterRuns.push(this.#data.run);
     this.#endPiece();
     this.#node = ACCOUNTS;
     this.#edits.cleared.set(rowKey(ACCOUNTS, ROW.attributes), rowKey(ACCOUNTS, ROW.end));
-    for (let at = 0; at < (definitions?.length ?? 0); at += limits.TREE_NODE_BYTES)
+    for (let at = 0; at < (definitions?.length ?? 0); at += limits.TREE_NODE_BYTES) {
       this.#edits.set(rows.definitionsKey(at), definitions?.toString('latin1', at, at + limits.TREE_NODE_BYTES));
-    if (accounts !== undefined && accounts.length > 0)
+    }
+    if (accounts !== undefined && accounts.length > 0) {
       this.#addPiece({ offset: 0, bytes: accounts.length, extent: this.#treePacks.append(accounts) });
-    await inParallel([() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))], 2, (step) => step());
+    }
+    await inParallel(
+      [() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))],
+      2,
+      (step) => step(),
+    );
     onProgress?.(0.5);
     await this.#confirmPacks();
-    const retainedUntilSeconds = await retainPoint(this.store, this.#tree.root, this.begun.firstRun, this.begun.retainedUntilSeconds);
+    const retainedUntilSeconds = await retainPoint(
+      this.store,
+      this.#tree.root,
+      this.begun.firstRun,
+      this.begun.retainedUntilSeconds,
+    );
     const point: Manifest = {
       transfer: checkpoint.transfer,
       tree: this.#tree,

@@ -1,6 +1,6 @@
 /**
- * A digest of the keys and sizes of the packs up to a run. If a listing still has the digest that it had when those packs were examined,
- * none of them has gone, and no tree has to be read to know that.
+ * A digest of the keys and sizes of the packs up to a run. If a listing still has the digest that it had when those
+ * packs were examined, none of them has gone, and no tree has to be read to know that.
  */
 import { Buffer } from 'node:buffer';
 import { checksum } from '../../../base/native/checksums.js';
@@ -18,6 +18,8 @@ export class Inventory {
   /** @param sign 1 for an object that exists or is new, and -1 for one that was deleted */
   readonly count = ({ key, bytes, isArchived = false }: StoredObject, sign: 1 | -1): void => {
     if (!key.startsWith('packs/') || key >= runPrefix(this.run + 1)) return;
-    this.digest = (this.digest + MODULUS + sign * checksum(Buffer.from(`${key} ${bytes} ${isArchived}`)).readUIntLE(0, 6)) % MODULUS;
+    this.digest =
+      (this.digest + MODULUS + sign * checksum(Buffer.from(`${key} ${bytes} ${isArchived}`)).readUIntLE(0, 6)) %
+      MODULUS;
   };
 }

@@ -1,8 +1,10 @@
 /**
- * The numbered records of a repository. Each is the manifest of a point, the checkpoint of a transfer, or a note of expiry. A point exists
- * for as long as its record does. Of the other records, only the newest counts. Each record is stored twice.
+ * The numbered records of a repository. Each is the manifest of a point, the checkpoint of a transfer, or a note of
+ * expiry. A point exists for as long as its record does. Of the other records, only the newest counts. Each record is
+ * stored twice.
  *
- * A writer may create only the record that follows the last one it has seen, so of two writers one fails. No lock has to time out.
+ * A writer may create only the record that follows the last one it has seen, so of two writers one fails. No lock has
+ * to time out.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -77,15 +79,17 @@ export interface LogState {
 export const recordKey = (number: number): string => `log/${String(number).padStart(10, '0')}`;
 
 /**
- * Returns the points that the next record must list. A point that the newest record does not list stays unlisted: either its removal has
- * begun, or its manifest has arrived after another writer took over. It can be restored, but is never the base of a transfer.
+ * Returns the points that the next record must list. A point that the newest record does not list stays unlisted:
+ * either its removal has begun, or its manifest has arrived after another writer took over. It can be restored, but is
+ * never the base of a transfer.
  */
 export function expectedPoints({ head, damaged }: LogState): number[] {
   return [...new Set([...(head?.points ?? []), ...damaged])].sort((a, b) => a - b);
 }
 
 /** Returns the points that should exist, but have no record. */
-export const missingPoints = (state: LogState): number[] => expectedPoints(state).filter((number) => !state.objects.has(number));
+export const missingPoints = (state: LogState): number[] =>
+  expectedPoints(state).filter((number) => !state.objects.has(number));
 
 const lastOf = (listed: Listing): number => [...listed.keys()].at(-1) ?? 0;
 
@@ -114,7 +118,10 @@ export class Log {
   }
 
   /** `block` is undefined if the copy is gone, and `content` unless it is authentic. */
-  async #readCopy(number: number, copy: StoredObject): Promise<{ block: Buffer | undefined; content: Buffer | undefined }> {
+  async #readCopy(
+    number: number,
+    copy: StoredObject,
+  ): Promise<{ block: Buffer | undefined; content: Buffer | undefined }> {
     const block = await this.objects.read(copy, 0, Math.min(copy.bytes, BLOCK_BYTES_MAX));
     return { block, content: block && (await this.sealer.openBlock(recordKey(number), block)) };
   }
@@ -141,7 +148,9 @@ export class Log {
     const key = recordKey(number);
     const suffix = Math.max(1, ...copies.map((copy) => Number(copy.key.slice(key.length + 1)))) + 1;
     await this.objects.create(`${key}.${suffix}`, good);
-    for (const { copy, content } of read) if (content === undefined) await this.objects.tryToWrite(() => this.objects.delete(copy));
+    for (const { copy, content } of read) {
+      if (content === undefined) await this.objects.tryToWrite(() => this.objects.delete(copy));
+    }
     return true;
   }
 
@@ -153,24 +162,39 @@ export class Log {
         this.#head = undefined;
       }
       const unknown = [...objects].filter(([number]) => !this.#known.has(number));
-      if ((await inParallel(unknown, REQUESTS_MAX, ([number, copies]) => this.#read(number, copies))).includes(false)) continue;
+      if ((await inParallel(unknown, REQUESTS_MAX, ([number, copies]) => this.#read(number, copies))).includes(false)) {
+        continue;
+      }
       const numbers = [...objects.keys()];
       const points = this.#pointsAmong(numbers);
       const [last = 0, { number: newest = 0, record } = {}] = [numbers.at(-1), this.#head];
-      const damaged = numbers.filter((number) => !this.#known.has(number) && (number > newest || record?.points.includes(number)));
-      return { last, head: record && (newest === last ? record : { ...record, checkpoint: undefined }), points, damaged, objects };
+      const damaged = numbers.filter(
+        (number) => !this.#known.has(number) && (number > newest || record?.points.includes(number)),
+      );
+      return {
+        last,
+        head: record && (newest === last ? record : { ...record, checkpoint: undefined }),
+        points,
+        damaged,
+        objects,
+      };
     }
     throw this.#busy();
   }
 
-  /** It leaves out a manifest that has arrived after its transfer was repeated, because a sweep may have deleted its packs. */
+  /**
+   * It leaves out a manifest that has arrived after its transfer was repeated, because a sweep may have deleted its
+   * packs.
+   */
   #pointsAmong(numbers: readonly number[]): Map<number, Manifest> {
     const listed = new Set(this.#head?.record.points);
     const states = new Set(numbers.map((number) => listed.has(number) && this.#known.get(number)?.transfer.target.id));
     const points = new Map<number, Manifest>();
     for (const number of numbers) {
       const manifest = this.#known.get(number);
-      if (manifest !== undefined && (listed.has(number) || !states.has(manifest.transfer.target.id))) points.set(number, manifest);
+      if (manifest !== undefined && (listed.has(number) || !states.has(manifest.transfer.target.id))) {
+        points.set(number, manifest);
+      }
     }
     return points;
   }
@@ -191,7 +215,7 @@ export class Log {
    */
   async append(last: number, record: LogRecord): Promise<Listing> {
     const number = last + 1;
-const key = recordKey(last + 1);
+    const key = recordKey(last + 1);
     // Some stores ignore the condition of a write.
     await this.assertLast(last);
     const block = await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)));
@@ -203,7 +227,8 @@ const key = recordKey(last + 1);
     await this.objects.tryToWrite(() => this.objects.create(`${key}.2`, [block]));
     const listed = await this.#list();
     if (lastOf(listed) > number) {
-      // Either another writer has continued from this record, or the number was free only because its record had been superseded.
+      // Either another writer has continued from this record, or the number was free only because its record had been
+      // superseded.
       const { head, objects } = await this.load();
       if (head?.points.includes(number) === true) return objects;
       for (const own of objects.get(number) ?? []) await this.objects.delete(own);
@@ -213,7 +238,9 @@ const key = recordKey(last + 1);
     this.#learn(number, record);
     // Under Object Lock, a later sweep deletes them.
     if (this.objects.protection.retention !== undefined) return listed;
-    const superseded = [...listed].filter(([each]) => each < number && this.#known.has(each) && this.#known.get(each) === undefined);
+    const superseded = [...listed].filter(
+      ([each]) => each < number && this.#known.has(each) && this.#known.get(each) === undefined,
+    );
     await inParallel(
       superseded.flatMap(([, copies]) => copies),
       REQUESTS_MAX,

@@ -1,4 +1,7 @@
-/** Finds the ranges of packs that some trees need. If they do not fit in memory, it divides the packs among several passes. */
+/**
+ * Finds the ranges of packs that some trees need. If they do not fit in memory, it divides the packs among several
+ * passes.
+ */
 import { Buffer } from 'node:buffer';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { isErrno } from '../../../base/errors.js';
@@ -57,9 +60,16 @@ export class Marks {
     return id >= this.from && (this.#to === undefined || id < this.#to);
   }
 
-  async #walk(store: RepositoryDependencies, refs: readonly NodeRef[], visited: Set<NodeRef>, options: MarkOptions): Promise<void> {
+  async #walk(
+    store: RepositoryDependencies,
+    refs: readonly NodeRef[],
+    visited: Set<NodeRef>,
+    options: MarkOptions,
+  ): Promise<void> {
     const read = (ref: NodeRef): Promise<TreeNode | undefined> => store.trees.node(ref).catch(options.onFailure);
-    const unknown = refs.filter((ref) => ref !== '' && !visited.has(ref) && runOf(extentOf(ref).pack) > (options.afterRun ?? -1));
+    const unknown = refs.filter(
+      (ref) => ref !== '' && !visited.has(ref) && runOf(extentOf(ref).pack) > (options.afterRun ?? -1),
+    );
     for (let at = 0; at < unknown.length; at += REQUESTS_MAX) {
       await store.pause();
       const some = unknown.slice(at, at + REQUESTS_MAX);
@@ -68,12 +78,15 @@ export class Marks {
         this.#mark(extentOf(ref), true);
         if (node === undefined) continue;
         if (visited.size < (node.height === 0 ? VISITED_MAX / 2 : VISITED_MAX)) visited.add(copyOf(ref));
-        if (node.height > 0) await this.#walk(store, node.values, visited, options);
-        else
+        if (node.height > 0) {
+          await this.#walk(store, node.values, visited, options);
+        } else {
           node.keys.forEach(
             (key, row) =>
-              kindOf(key) === ROW.content && this.#mark(decodePiece(key, node.values[row] ?? '').extent, idOf(key) === ACCOUNTS),
+              kindOf(key) === ROW.content &&
+              this.#mark(decodePiece(key, node.values[row] ?? '').extent, idOf(key) === ACCOUNTS),
           );
+        }
       }
     }
   }
@@ -85,7 +98,7 @@ export class Marks {
     let ranges = this.#packs.get(extent.pack);
     if (ranges === undefined) {
       ranges = [];
-this.#packs.set(extent.pack, ranges);
+      this.#packs.set(extent.pack, ranges);
       this.#count += PACK_MARKS;
     }
     this.#count -= ranges.length / 2;

@@ -24,16 +24,29 @@ import { Sealer } from './packs/sealer.js';
 type Connect = (options: RepositoryOptions) => Promise<VersionedClient>;
 
 const connectStore: Connect = (options) =>
-  isDirectoryAddress(options.address) ? DirectoryClient.open(options) : connectS3(options.address, undefined, options.credentials);
-const connectNew: Connect = (options) => (isDirectoryAddress(options.address) ? DirectoryClient.make(options) : connectStore(options));
+  isDirectoryAddress(options.address)
+    ? DirectoryClient.open(options)
+    : connectS3(options.address, undefined, options.credentials);
+const connectNew: Connect = (options) =>
+  isDirectoryAddress(options.address) ? DirectoryClient.make(options) : connectStore(options);
 
-async function withObjects<T>(options: RepositoryOptions, connect: Connect, use: (objects: Objects) => Promise<T>): Promise<T> {
+async function withObjects<T>(
+  options: RepositoryOptions,
+  connect: Connect,
+  use: (objects: Objects) => Promise<T>,
+): Promise<T> {
   const objects = await Objects.open(await connect(options), options);
   return use(objects).finally(() => objects.close());
 }
 
-/** Returns undefined if the prefix is empty. @throws OperatingError ENOTEMPTY if it holds something else; ENOTSUP for a later format */
-export function readRepositoryHeader(options: RepositoryOptions, connect: Connect = connectStore): Promise<RepositoryHeader | undefined> {
+/**
+ * Returns undefined if the prefix is empty.
+ * @throws OperatingError ENOTEMPTY if it holds something else; ENOTSUP for a later format
+ */
+export function readRepositoryHeader(
+  options: RepositoryOptions,
+  connect: Connect = connectStore,
+): Promise<RepositoryHeader | undefined> {
   return withObjects(options, connect, readHeader);
 }
 
@@ -51,20 +64,30 @@ export async function createRepository(
 /** Gives an empty address the header of the repository at `first`, which the key must open. One key then opens both. */
 export async function createSibling(options: RepositoryOptions, key: RepositoryKey, first: string): Promise<void> {
   const firstOptions = { ...options, address: first };
-  const header = await withObjects(firstOptions, connectStore, (objects) => headerFor(partsOf(objects, options, key), key));
+  const header = await withObjects(firstOptions, connectStore, (objects) =>
+    headerFor(partsOf(objects, options, key), key),
+  );
   await withObjects(options, connectNew, async (objects) => {
-    if (((await readHeader(objects))?.id ?? header.id) !== header.id || (await objects.list('log/')).length === 0)
+    if (((await readHeader(objects))?.id ?? header.id) !== header.id || (await objects.list('log/')).length === 0) {
       await writeHeader(objects, header);
+    }
   });
 }
 
-/** Works like `readRepositoryHeader`, and also finds the repository of partition 0 below the address of a cluster's backup. */
-export async function findRepository(options: RepositoryOptions): Promise<{ header: RepositoryHeader | undefined; address: string }> {
+/**
+ * Works like `readRepositoryHeader`, and also finds the repository of partition 0 below the address of a cluster's
+ * backup.
+ */
+export async function findRepository(
+  options: RepositoryOptions,
+): Promise<{ header: RepositoryHeader | undefined; address: string }> {
   try {
     return { header: await readRepositoryHeader(options), address: options.address };
   } catch (thrown) {
     const address = partAddress(options.address, 0);
-    const header = isErrno(thrown, 'ENOTEMPTY') ? await readRepositoryHeader({ ...options, address }).catch(ignoreFailure) : undefined;
+    const header = isErrno(thrown, 'ENOTEMPTY')
+      ? await readRepositoryHeader({ ...options, address }).catch(ignoreFailure)
+      : undefined;
     if (header === undefined) throw thrown;
     return { header, address };
   }
@@ -75,12 +98,17 @@ export function storeRisks(options: RepositoryOptions): Promise<readonly Risk[]>
   return withObjects(options, connectStore, (objects) => objects.risks());
 }
 
-const partsOf = (objects: Objects, { clock, random, parityPercent }: RepositoryOptions, key: RepositoryKey): RepositoryDependencies =>
-  new RepositoryDependencies(objects, new Sealer(key, random), clock, random, parityPercent);
+const partsOf = (
+  objects: Objects,
+  { clock, random, parityPercent }: RepositoryOptions,
+  key: RepositoryKey,
+): RepositoryDependencies => new RepositoryDependencies(objects, new Sealer(key, random), clock, random, parityPercent);
 
 /** Returns the slot of the key in force, or undefined if the repository is not encrypted. */
 export function readCurrentSlot(options: RepositoryOptions, key: RepositoryKey): Promise<KeySlot | undefined> {
-  return withObjects(options, connectStore, async (objects) => (await headerFor(partsOf(objects, options, key), key)).slots.at(-1));
+  return withObjects(options, connectStore, async (objects) =>
+    (await headerFor(partsOf(objects, options, key), key)).slots.at(-1),
+  );
 }
 
 /** @param record stores the key with its new slot durably */
@@ -94,8 +122,15 @@ export function changeRepositoryKey(
   return withObjects(options, connect, (objects) => changeKey(partsOf(objects, options, key), key, slotKey, record));
 }
 
-/** @throws OperatingError ENOENT if the prefix is empty; EXDEV if it holds another repository than the key's; EACCES for a wrong master key */
-export async function openRepository(options: RepositoryOptions, key: RepositoryKey, connect: Connect = connectStore): Promise<Repository> {
+/**
+ * @throws OperatingError ENOENT if the prefix is empty; EXDEV if it holds another repository than the key's; EACCES for
+ * a wrong master key
+ */
+export async function openRepository(
+  options: RepositoryOptions,
+  key: RepositoryKey,
+  connect: Connect = connectStore,
+): Promise<Repository> {
   const objects = await Objects.open(await connect(options), options);
   try {
     objects.outlastsOutages = true;
@@ -112,8 +147,9 @@ function storeOf(newParts: () => RepositoryDependencies, header: RepositoryHeade
   const { objects, log, rethrow } = store;
   const manifestOf = async ({ number, state }: Point): Promise<Manifest> => {
     const manifest = (await log.load()).points.get(number);
-    if (manifest?.transfer.target.id !== state.id)
+    if (manifest?.transfer.target.id !== state.id) {
       throw objects.failure('ENOENT', `the backup no longer has the point in time "${state.name}"`);
+    }
     return manifest;
   };
   let manifests: ReadonlyMap<number, Manifest> | undefined;

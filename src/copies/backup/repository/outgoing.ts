@@ -7,7 +7,13 @@ import { checksum } from '../../../base/native/checksums.js';
 import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
 import { NO_FILES } from '../../../engine/namespace/api/missing-files.js';
 import type { Outgoing } from '../../../engine/namespace/api/mirrors.js';
-import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption, type ShareChange } from '../../../engine/namespace/api/tree-changes.js';
+import {
+  type Change,
+  CHANGE_DATA_BYTES_MAX,
+  type Position,
+  Resumption,
+  type ShareChange,
+} from '../../../engine/namespace/api/tree-changes.js';
 import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
 import type { Manifest, Tree } from './log.js';
 import type { Found } from './packs/pack-reader.js';
@@ -18,7 +24,10 @@ import { shareFrom, sharingSteps } from './shared-pieces.js';
 
 /** About what a change takes apart from its large fields. */
 const CHANGE_BYTES = 256;
-/** Measuring many small files costs much of their restore, so the manifest's totals serve instead. They count holes and shared data too. */
+/**
+ * Measuring many small files costs much of their restore, so the manifest's totals serve instead. They count holes and
+ * shared data too.
+ */
 const ESTIMATED_NODES_MIN = 10_000;
 
 type Step = WalkStep | ShareChange;
@@ -39,17 +48,33 @@ function transferOf({ source, path, target }: Transfer, names: readonly string[]
   return { source, path: `${path.replace(/\/$/, '')}/${within.toString()}`.slice(0, 8192), target: { ...target, id } };
 }
 
-export async function openOutgoing(store: RepositoryDependencies, { transfer, tree }: Manifest, path: readonly string[]): Promise<Outgoing> {
+export async function openOutgoing(
+  store: RepositoryDependencies,
+  { transfer, tree }: Manifest,
+  path: readonly string[],
+): Promise<Outgoing> {
   // Without its root, nothing of a point is left.
   await store.trees.node(tree.root);
   const isEstimated = path.length === 0 && tree.nodes >= ESTIMATED_NODES_MIN && tree.bytes / tree.nodes < READ_BYTES;
-  return new StoreOutgoing(store, await select(store, tree, path), transferOf(transfer, path), isEstimated ? tree : undefined);
+  return new StoreOutgoing(
+    store,
+    await select(store, tree, path),
+    transferOf(transfer, path),
+    isEstimated ? tree : undefined,
+  );
 }
 
-export async function readAccounts(store: RepositoryDependencies, { tree, hasAccounts }: Manifest): Promise<Buffer | undefined> {
+export async function readAccounts(
+  store: RepositoryDependencies,
+  { tree, hasAccounts }: Manifest,
+): Promise<Buffer | undefined> {
   if (!hasAccounts) return undefined;
   const pieces: Buffer[] = [];
-  for await (const [key, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.content), rowKey(ACCOUNTS, ROW.content + 1))) {
+  for await (const [key, value] of store.trees.rows(
+    tree.root,
+    rowKey(ACCOUNTS, ROW.content),
+    rowKey(ACCOUNTS, ROW.content + 1),
+  )) {
     const { extent } = decodePiece(key, value);
     if (extent !== undefined) pieces.push(await store.packs.readCached(extent));
   }
@@ -58,8 +83,13 @@ export async function readAccounts(store: RepositoryDependencies, { tree, hasAcc
 
 export async function readDefinitions(store: RepositoryDependencies, { tree }: Manifest): Promise<Buffer | undefined> {
   const pieces: Buffer[] = [];
-  for await (const [, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.xattr), rowKey(ACCOUNTS, ROW.xattr + 1)))
+  for await (const [, value] of store.trees.rows(
+    tree.root,
+    rowKey(ACCOUNTS, ROW.xattr),
+    rowKey(ACCOUNTS, ROW.xattr + 1),
+  )) {
     pieces.push(Buffer.from(value, 'latin1'));
+  }
   return pieces.length === 0 ? undefined : Buffer.concat(pieces);
 }
 
@@ -74,7 +104,11 @@ class StoreOutgoing implements Outgoing {
     private readonly totals: Pick<Tree, 'nodes' | 'bytes'> | undefined,
   ) {}
 
-  async *changes(from?: Position, _mayReuse?: boolean, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
+  async *changes(
+    from?: Position,
+    _mayReuse?: boolean,
+    mayShare = false,
+  ): AsyncGenerator<readonly Change[], void, undefined> {
     const ahead: Promise<Change[][]>[] = [];
     const walk = new PointWalk(this.store, this.selection);
     this.missing = walk.missing;
@@ -102,24 +136,32 @@ class StoreOutgoing implements Outgoing {
     const resumption = new Resumption(from);
     const shared = sharingSteps();
     let window: Step[] = [];
-let bytes = 0;
-    for await (const steps of walk.steps())
-      for (const step of mayShare ? steps.flatMap(shared) : steps)
-        for (const part of 'offset' in step ? divide(step, resumption.contentOffset) : resumption.needs(step) ? [step] : []) {
+    let bytes = 0;
+    for await (const steps of walk.steps()) {
+      for (const step of mayShare ? steps.flatMap(shared) : steps) {
+        for (const part of 'offset' in step
+          ? divide(step, resumption.contentOffset)
+          : resumption.needs(step)
+            ? [step]
+            : []) {
           window.push(part);
           bytes += bytesOf(part);
           if (bytes < READ_BYTES && window.length < WINDOW_CHANGES) continue;
           yield window;
           window = [];
-bytes = 0;
+          bytes = 0;
         }
+      }
+    }
     resumption.end();
     if (window.length > 0) yield window;
   }
 
   /** Returns the changes of a window in batches. */
   async #fetch(window: readonly Step[]): Promise<Change[][]> {
-    const found = await this.store.packs.readAll(window.flatMap((step) => (step.kind === 'piece' && step.extent) || []));
+    const found = await this.store.packs.readAll(
+      window.flatMap((step) => (step.kind === 'piece' && step.extent) || []),
+    );
     const batches: Change[][] = [];
     let bytes = Infinity;
     for (const step of window) {
@@ -132,14 +174,17 @@ bytes = 0;
   }
 
   async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
-    if (this.totals !== undefined && (from?.count ?? 0) === 0) return { count: this.totals.nodes, bytes: this.totals.bytes };
+    if (this.totals !== undefined && (from?.count ?? 0) === 0) {
+      return { count: this.totals.nodes, bytes: this.totals.bytes };
+    }
     const total = { count: from?.count ?? 0, bytes: 0 };
     try {
       for await (const window of this.#windows(from, mayShare)) {
         this.store.objects.throwIfAborted(signal);
-        for (const step of window)
+        for (const step of window) {
           if ('offset' in step) total.bytes += bytesOf(step);
           else total.count++;
+        }
       }
     } catch (thrown) {
       throw this.store.failureOf(thrown);
@@ -165,8 +210,10 @@ function contentOf({ offset, bytes, extent }: Piece, found: readonly Found[] = [
 function divide(piece: Extract<Step, { offset: number }>, from: number): Step[] {
   if (piece.kind === 'share') return shareFrom(piece, from);
   const parts: Step[] = [];
-const end = piece.offset + piece.bytes;
+  const end = piece.offset + piece.bytes;
   const bytes = piece.extent === undefined ? piece.bytes : CHANGE_DATA_BYTES_MAX;
-  for (let at = Math.max(from, piece.offset); at < end; at += bytes) parts.push({ kind: 'piece', ...slicePiece(piece, at, at + bytes) });
+  for (let at = Math.max(from, piece.offset); at < end; at += bytes) {
+    parts.push({ kind: 'piece', ...slicePiece(piece, at, at + bytes) });
+  }
   return parts;
 }

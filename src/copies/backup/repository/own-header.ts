@@ -7,46 +7,79 @@ import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { RepositoryHeader, RepositoryKey } from './api.js';
-import { currentHeader, FORMAT_VERSION, headerProblems, readHeader, removeEarlierHeaders, repairHeader, revisionOf } from './header.js';
+import {
+  currentHeader,
+  FORMAT_VERSION,
+  headerProblems,
+  readHeader,
+  removeEarlierHeaders,
+  repairHeader,
+  revisionOf,
+} from './header.js';
 import type { RepositoryDependencies } from './dependencies.js';
 
-function headerWith({ sealer }: RepositoryDependencies, { store }: RepositoryKey, slots: RepositoryHeader['slots']): RepositoryHeader {
+function headerWith(
+  { sealer }: RepositoryDependencies,
+  { store }: RepositoryKey,
+  slots: RepositoryHeader['slots'],
+): RepositoryHeader {
   return { format: 'ostraka-backup', version: FORMAT_VERSION, id: store, keyCheck: sealer.keyCheck(slots), slots };
 }
 
 /**
- * Returns the header in force. If the repository has lost it, but has points that the key opens, the pool's copy takes its place.
+ * Returns the header in force. If the repository has lost it, but has points that the key opens, the pool's copy takes
+ * its place.
  * @throws OperatingError as `openRepository` does
  */
-export async function headerFor(store: RepositoryDependencies, key: RepositoryKey, needsSlot = true): Promise<RepositoryHeader> {
+export async function headerFor(
+  store: RepositoryDependencies,
+  key: RepositoryKey,
+  needsSlot = true,
+): Promise<RepositoryHeader> {
   const { objects, sealer, log } = store;
   const current = await currentHeader(objects, sealer);
   // A copy of the repository from before a change of the key must not bring the old key back unnoticed.
-  if (current !== undefined)
-    return key.slot !== undefined && key.slot.number > revisionOf(current) ? headerWith(store, key, [key.slot]) : current;
+  if (current !== undefined) {
+    return key.slot !== undefined && key.slot.number > revisionOf(current)
+      ? headerWith(store, key, [key.slot])
+      : current;
+  }
   const slots = key.slot === undefined ? [] : [key.slot];
   const canReplace = slots.length > 0 || key.master === undefined || !needsSlot;
   if (canReplace && (await log.load()).points.size > 0) return headerWith(store, key, slots);
   const other = await readHeader(objects);
-  if (other === undefined && isDirectoryAddress(objects.address))
+  if (other === undefined && isDirectoryAddress(objects.address)) {
     throw objects.failure(
       'ENXIO',
       `the directory ${objects.address} is empty, so its disk may not be mounted`,
       'Mount the disk. Nothing was written.',
     );
-  if (other === undefined) throw objects.failure('ENOENT', 'there is no backup at this address', 'Check the bucket and the prefix.');
-  if (other.id !== key.store)
-    throw objects.failure('EXDEV', 'the address now holds another backup', 'Check the address, or remove the backup and add it again.');
+  }
+  if (other === undefined) {
+    throw objects.failure('ENOENT', 'there is no backup at this address', 'Check the bucket and the prefix.');
+  }
+  if (other.id !== key.store) {
+    throw objects.failure(
+      'EXDEV',
+      'the address now holds another backup',
+      'Check the address, or remove the backup and add it again.',
+    );
+  }
   throw objects.failure('EACCES', 'wrong key for this backup, or its header was altered');
 }
 
 /** Deletes the headers of earlier keys, unless the change was interrupted before the pool recorded it. */
-export async function finishKeyChange({ objects }: RepositoryDependencies, key: RepositoryKey, header: RepositoryHeader): Promise<void> {
+export async function finishKeyChange(
+  { objects }: RepositoryDependencies,
+  key: RepositoryKey,
+  header: RepositoryHeader,
+): Promise<void> {
   if (header.slots.some(({ wrapped }) => wrapped === key.slot?.wrapped)) await removeEarlierHeaders(objects, header);
 }
 
 /**
- * Writes the next revision of the header, reads it back, has the pool record it, and only then deletes the earlier ones.
+ * Writes the next revision of the header, reads it back, has the pool record it, and only then deletes the earlier
+ * ones.
  * @throws OperatingError E2BIG if too many earlier keys cannot be deleted
  */
 export async function changeKey(
@@ -58,18 +91,27 @@ export async function changeKey(
   const { objects, sealer } = store;
   const old = await headerFor(store, key, false);
   await finishKeyChange(store, key, old);
-  if (((await readHeader(objects).catch(ignoreFailure))?.slots.length ?? 0) >= KEY_SLOTS_MAX)
+  if (((await readHeader(objects).catch(ignoreFailure))?.slots.length ?? 0) >= KEY_SLOTS_MAX) {
     throw objects.failure(
       'E2BIG',
       `the repository still holds ${KEY_SLOTS_MAX} keys`,
       'Wait until their retention ends, or allow deleting.',
     );
+  }
   const keys = new PoolKeys(Buffer.from(must(key.master, 'the repository is encrypted'), 'hex'));
   const slot = wrapSlot(store, keys, key.store, { ...slotKey, number: revisionOf(old) + 1, kind: 'key-file' });
   const header = headerWith(store, key, [slot]);
   await repairHeader(objects, header);
-  if ((await headerProblems(objects, header)).length > 0 || (await currentHeader(objects, sealer))?.keyCheck !== header.keyCheck)
-    throw objects.failure('EIO', 'the header with the new key does not read back', 'Keep both keys, and run the command again.');
+  if (
+    (await headerProblems(objects, header)).length > 0 ||
+    (await currentHeader(objects, sealer))?.keyCheck !== header.keyCheck
+  ) {
+    throw objects.failure(
+      'EIO',
+      'the header with the new key does not read back',
+      'Keep both keys, and run the command again.',
+    );
+  }
   await record({ ...key, slot });
   return { slot, oldKeyOpens: (await removeEarlierHeaders(objects, header).catch(ignoreFailure)) !== true };
 }

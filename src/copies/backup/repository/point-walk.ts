@@ -1,6 +1,6 @@
 /**
- * Lists a point, or a part of it, as the changes that build it. It reads only the tree, and always gives the same order. A node of the tree
- * that cannot be read costs only the files that have rows in it.
+ * Lists a point, or a part of it, as the changes that build it. It reads only the tree, and always gives the same
+ * order. A node of the tree that cannot be read costs only the files that have rows in it.
  */
 import { Buffer } from 'node:buffer';
 import { inParallel } from '../../../base/async/in-parallel.js';
@@ -26,20 +26,36 @@ export interface Selection {
   readonly isPart?: boolean;
 }
 
-const ownRows = (store: RepositoryDependencies, root: NodeRef, id: NodeId, from = rowKey(id, ROW.attributes)): Promise<Page> =>
-  store.trees.page(root, from, rowKey(id, ROW.name), true);
+const ownRows = (
+  store: RepositoryDependencies,
+  root: NodeRef,
+  id: NodeId,
+  from = rowKey(id, ROW.attributes),
+): Promise<Page> => store.trees.page(root, from, rowKey(id, ROW.name), true);
 
 /** @throws OperatingError ENOENT or ENOTDIR */
-export async function select(store: RepositoryDependencies, { root, top }: Tree, path: readonly string[]): Promise<Selection> {
+export async function select(
+  store: RepositoryDependencies,
+  { root, top }: Tree,
+  path: readonly string[],
+): Promise<Selection> {
   let selection: Selection = { root, top };
   for (const [depth, name] of path.entries()) {
-    const shown = (names: number): string => JSON.stringify(Buffer.from(path.slice(0, names).join('/'), 'latin1').toString());
-    if (selection.only !== undefined) throw store.objects.failure('ENOTDIR', `${shown(depth)} is not a directory in this point in time`);
+    const shown = (names: number): string =>
+      JSON.stringify(Buffer.from(path.slice(0, names).join('/'), 'latin1').toString());
+    if (selection.only !== undefined) {
+      throw store.objects.failure('ENOTDIR', `${shown(depth)} is not a directory in this point in time`);
+    }
     const key = rows.nameKey(selection.top, name);
     const [value] = (await store.trees.page(root, key, `${key}\0`)).values;
     const found = value === undefined ? undefined : rows.decodeLink(key, value);
-    if (found === undefined)
-      throw store.objects.failure('ENOENT', `this point in time has no ${shown(depth + 1)}`, 'Give a path from the top of the backup.');
+    if (found === undefined) {
+      throw store.objects.failure(
+        'ENOENT',
+        `this point in time has no ${shown(depth + 1)}`,
+        'Give a path from the top of the backup.',
+      );
+    }
     const { mode } = rows.decodeAttributes(
       (await store.trees.page(root, rowKey(found.id, ROW.attributes), rowKey(found.id, ROW.linked))).values[0] ?? '',
     );
@@ -52,8 +68,23 @@ const NEVER = { seconds: 0, nanoseconds: 0 };
 const NOTHING = Buffer.alloc(0);
 /** Stands in for a directory whose attributes cannot be read. Only root may enter it. */
 const CLOSED_DIRECTORY: NodeAttributes = {
-  mode: S_IFDIR | 0o700, uid: 0, gid: 0, rdev: 0, size: 0, flags: 0, lockedUntilMs: 0, version: 0, etag: '', storageClass: '',
-  atime: NEVER, mtime: NEVER, ctime: NEVER, btime: undefined, target: NOTHING, object: NOTHING, parts: NOTHING,
+  mode: S_IFDIR | 0o700,
+  uid: 0,
+  gid: 0,
+  rdev: 0,
+  size: 0,
+  flags: 0,
+  lockedUntilMs: 0,
+  version: 0,
+  etag: '',
+  storageClass: '',
+  atime: NEVER,
+  mtime: NEVER,
+  ctime: NEVER,
+  btime: undefined,
+  target: NOTHING,
+  object: NOTHING,
+  parts: NOTHING,
 };
 /** The directory of the files whose names cannot be read. No inode has this number. */
 const NAMELESS: NodeId = 2 ** 40;
@@ -87,7 +118,11 @@ export class PointWalk {
   /** Adds the file whose steps were yielded last to `missing`. */
   noteMissing(range?: MissingFile['range']): void {
     const place = this.#place;
-    this.missing.add({ path: this.#path, ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }), range });
+    this.missing.add({
+      path: this.#path,
+      ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }),
+      range,
+    });
   }
 
   get #path(): readonly string[] {
@@ -113,7 +148,7 @@ export class PointWalk {
       const links: Link[] = [];
       let from: string | undefined = directory.from ?? rowKey(directory.id, ROW.name);
       this.#above = directory.path;
-this.#place = { kind: 'top' };
+      this.#place = { kind: 'top' };
       while (from !== undefined && links.length < ENTRIES_AT_ONCE) {
         const page: Page = await store.trees.page(root, from, rowKey(directory.id, ROW.end), true);
         if (page.isDamaged) this.#noteDamage(directory.id);
@@ -144,8 +179,8 @@ this.#place = { kind: 'top' };
     const { store } = this;
     const { root, top } = this.selection;
     const all = new IdSet();
-const named = new IdSet();
-const name = `lost+found-${extentOf(root).pack.slice(-8)}`;
+    const named = new IdSet();
+    const name = `lost+found-${extentOf(root).pack.slice(-8)}`;
     for await (const { keys, values } of store.trees.readablePages(root, rowKey(rows.ACCOUNTS + 1, 0))) {
       await store.pause();
       for (const [at, key] of keys.entries()) {
@@ -156,16 +191,26 @@ const name = `lost+found-${extentOf(root).pack.slice(-8)}`;
     for (const id of all) {
       if (id === top || named.has(id)) continue;
       const place = { kind: 'name', parent: top, name } as const;
-const stack: Directory[] = [];
-      if (!this.#seen.has(NAMELESS)) yield [{ kind: 'node', id: NAMELESS, place, attributes: CLOSED_DIRECTORY, base: 0, hasLinks: false }];
+      const stack: Directory[] = [];
+      if (!this.#seen.has(NAMELESS)) {
+        yield [{ kind: 'node', id: NAMELESS, place, attributes: CLOSED_DIRECTORY, base: 0, hasLinks: false }];
+      }
       this.#seen.add(NAMELESS);
       this.#above = [name];
-      yield* this.#node(id, { kind: 'name', parent: NAMELESS, name: String(id) }, await ownRows(store, root, id), stack);
+      yield* this.#node(
+        id,
+        { kind: 'name', parent: NAMELESS, name: String(id) },
+        await ownRows(store, root, id),
+        stack,
+      );
       yield* this.#below(stack);
     }
   }
 
-  /** Reads the nodes in the order of the tree, however their names are sorted. It leaves out those that are too large to keep. */
+  /**
+   * Reads the nodes in the order of the tree, however their names are sorted. It leaves out those that are too large to
+   * keep.
+   */
   async #firstPages(links: readonly Link[]): Promise<Map<NodeId, Page>> {
     const pages = new Map<NodeId, Page>();
     await inParallel(
@@ -187,15 +232,21 @@ const stack: Directory[] = [];
       const attributes = rows.decodeAttributes(values[0] ?? '');
       if (next === undefined || rows.kindOf(next) > ROW.xattr) return attributes;
       // Without its ACL, the mode would let more users in.
-      for await (const page of this.store.trees.readablePages(this.selection.root, next, rowKey(id, ROW.content)))
+      for await (const page of this.store.trees.readablePages(this.selection.root, next, rowKey(id, ROW.content))) {
         if (page.isDamaged) return { ...attributes, mode: attributes.mode & ~0o077 };
+      }
       return attributes;
     }
     if (!isDamaged) throw new DecodeError('a link has no file');
     this.noteMissing();
     this.#damaged.add(id);
-    for await (const page of this.store.trees.readablePages(this.selection.root, rowKey(id, ROW.name), rowKey(id, ROW.end)))
+    for await (const page of this.store.trees.readablePages(
+      this.selection.root,
+      rowKey(id, ROW.name),
+      rowKey(id, ROW.end),
+    )) {
       if (page.keys.length > 0) return CLOSED_DIRECTORY;
+    }
     return id === this.selection.top ? CLOSED_DIRECTORY : undefined;
   }
 
@@ -217,27 +268,31 @@ const stack: Directory[] = [];
     if (isFolder || hasLinks) this.#seen.add(id);
     if (isFolder) directories.push({ id, path: this.#path });
     let page = first;
-let end = 0;
-let hasGap = false;
+    let end = 0;
+    let hasGap = false;
     for (let steps: Step[] = [{ kind: 'node', id, place, attributes, base: 0, hasLinks }]; ; steps = []) {
       // What a damaged page may have held must not read as a hole.
       const endGap = (offset: number): void => {
-        if (hasGap && offset > end && isRegular(attributes.mode))
+        if (hasGap && offset > end && isRegular(attributes.mode)) {
           steps.push({ kind: 'piece', offset: end, bytes: offset - end, extent: undefined });
+        }
         hasGap = false;
       };
       hasGap ||= page.isDamaged === true;
-if (hasGap) this.#noteDamage(id);
+      if (hasGap) this.#noteDamage(id);
       for (const [at, key] of page.keys.entries()) {
         const [kind, value = ''] = [rows.kindOf(key), page.values[at]];
-        if (kind === ROW.xattr) steps.push({ kind: 'xattr', name: rows.xattrName(key), value: Buffer.from(value, 'latin1') });
-        else if (kind === ROW.bucket && only === undefined) {
+        if (kind === ROW.xattr) {
+          steps.push({ kind: 'xattr', name: rows.xattrName(key), value: Buffer.from(value, 'latin1') });
+        } else if (kind === ROW.bucket && only === undefined) {
           steps.push({ kind: 'bucket', id, bucket: rows.decodeBucket(value) });
           Object.assign(directories.at(-1) ?? {}, { isBucket: true });
         } else if (kind === ROW.content) {
           const piece = rows.decodePiece(key, value);
           endGap(piece.offset);
-          if (piece.offset < end || (end = piece.offset + piece.bytes) > attributes.size) throw new DecodeError('invalid range of a file');
+          if (piece.offset < end || (end = piece.offset + piece.bytes) > attributes.size) {
+            throw new DecodeError('invalid range of a file');
+          }
           steps.push({ kind: 'piece', ...piece });
         }
       }

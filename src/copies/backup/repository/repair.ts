@@ -1,13 +1,22 @@
 /**
- * Repairs packs. A repair is a new generation, so no tree changes, and every point that shares the data has it again. Its bytes come from
- * the pack's parity and other generations, and what those lack comes from the pool's snapshots.
+ * Repairs packs. A repair is a new generation, so no tree changes, and every point that shares the data has it again.
+ * Its bytes come from the pack's parity and other generations, and what those lack comes from the pool's snapshots.
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
 import type { ReadRange } from '../../../engine/namespace/api/mirrors.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
 import { REPAIR_PIECES_MAX, UPLOADS_MAX } from '../limits.js';
 import type { Marks } from './marks.js';
-import { addRange, coversAll, eachRange, type Extent, type PackId, type Ranges, readsOf, subtract } from './packs/pack-format.js';
+import {
+  addRange,
+  coversAll,
+  eachRange,
+  type Extent,
+  type PackId,
+  type Ranges,
+  readsOf,
+  subtract,
+} from './packs/pack-format.js';
 import { PackBuilder } from './packs/pack-writer.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { decodePiece, idOf, kindOf, ROW } from './rows.js';
@@ -53,7 +62,9 @@ export class Repair {
   async run(ids: readonly PackId[]): Promise<void> {
     for (let left = ids; left.length > 0;) {
       const found = await this.#originals(left);
-      await inParallel([...found], UPLOADS_MAX, async ([id, originals]) => this.options.onPack(id, await this.#repair(id, originals)));
+      await inParallel([...found], UPLOADS_MAX, async ([id, originals]) =>
+        this.options.onPack(id, await this.#repair(id, originals)),
+      );
       left = left.filter((id) => !found.has(id));
     }
   }
@@ -62,18 +73,24 @@ export class Repair {
   async #originals(ids: readonly PackId[]): Promise<Map<PackId, Original[]>> {
     const found = new Map(ids.map((id) => [id, [] as Original[]]));
     let count = 0;
-    for (const { root, read } of this.options.sources)
+    for (const { root, read } of this.options.sources) {
       for await (const { keys, values } of this.store.trees.readablePages(root)) {
         await this.store.pause();
         for (const [at, key] of keys.entries()) {
           const { extent, offset = 0 } = kindOf(key) === ROW.content ? decodePiece(key, values[at] ?? '') : {};
-          if (extent !== undefined && found.get(extent.pack)?.push({ extent, file: idOf(key), offset, read }) !== undefined) count++;
+          if (
+            extent !== undefined &&
+            found.get(extent.pack)?.push({ extent, file: idOf(key), offset, read }) !== undefined
+          ) {
+            count++;
+          }
         }
         for (const id of count > REPAIR_PIECES_MAX ? ids.slice(Math.ceil(found.size / 2), found.size) : []) {
           count -= found.get(id)?.length ?? 0;
           found.delete(id);
         }
       }
+    }
     return found;
   }
 
@@ -84,21 +101,29 @@ export class Repair {
     packs.forget(id);
     const generations = await packs.inspectAll(id);
     const readable: number[] = [];
-    for (const each of generations) for (const [start, end] of eachRange(each.readable)) addRange(readable, start, end);
+    for (const each of generations) {
+      for (const [start, end] of eachRange(each.readable)) addRange(readable, start, end);
+    }
     const lacking = subtract(needed, readable);
     const builder = new PackBuilder(sealer, generations.find(({ pack }) => pack)?.pack?.frameBytes);
-const ranges: number[] = [];
+    const ranges: number[] = [];
     const append = (offset: number, data: Buffer): Promise<void> => {
       builder.append(data);
       addRange(ranges, offset, offset + data.length);
       return builder.room();
     };
     const copyUpTo = async (end: number): Promise<void> => {
-      for (const extents of readsOf(id, subtract(subtract(readable, ranges), [end, Infinity])))
-        for (const extent of extents) for (const { offset, data } of await packs.salvage(generations, extent)) await append(offset, data);
+      for (const extents of readsOf(id, subtract(subtract(readable, ranges), [end, Infinity]))) {
+        for (const extent of extents) {
+          for (const { offset, data } of await packs.salvage(generations, extent)) await append(offset, data);
+        }
+      }
     };
     for (const { extent, file, offset, read } of originals.sort((a, b) => a.extent.offset - b.extent.offset)) {
-      const gaps = subtract(subtract([extent.offset, extent.offset + extent.bytes], readable), [-1, ranges.at(-1) ?? 0]);
+      const gaps = subtract(subtract([extent.offset, extent.offset + extent.bytes], readable), [
+        -1,
+        ranges.at(-1) ?? 0,
+      ]);
       for (const gap of [...readsOf(id, gaps)].flat()) {
         const data = await read(file, offset + gap.offset - extent.offset, gap.bytes);
         if (data !== undefined) await copyUpTo(gap.offset).then(() => append(gap.offset, data));
@@ -106,7 +131,9 @@ const ranges: number[] = [];
     }
     await copyUpTo(Number.MAX_SAFE_INTEGER);
     const left = subtract(needed, ranges);
-    const sound = generations.slice(-copies).filter((each) => each.isIntact && coversAll(each.readable, subtract(needed, left)));
+    const sound = generations
+      .slice(-copies)
+      .filter((each) => each.isIntact && coversAll(each.readable, subtract(needed, left)));
     if (ranges.length === 0 || sound.length === copies) return { lacking, isRewritten: false };
     const failure = await objects.tryToWrite(async () => {
       const first = (generations.at(-1)?.object.generation ?? 0) + 1;
@@ -114,14 +141,18 @@ const ranges: number[] = [];
       const written = (await packs.generationsOf(id)).filter(({ generation }) => generation >= first);
       if (written.length < copies) throw objects.unlisted(`the repaired pack ${id}`);
       for (const object of written) {
-        if (!(await packs.inspect(object)).isIntact) throw objects.damage(object.key, 'does not read back as it was written');
+        if (!(await packs.inspect(object)).isIntact) {
+          throw objects.damage(object.key, 'does not read back as it was written');
+        }
         if (retainedUntilSeconds > this.store.clock.now().seconds) await objects.retain(object, retainedUntilSeconds);
       }
     });
     packs.forget(id);
     if (failure !== undefined) return { lacking, isRewritten: false, failure };
     // A generation that stays is garbage for a sweep.
-    if (mayDelete && left.length === 0) for (const { object } of generations) await objects.tryToWrite(() => objects.delete(object));
+    if (mayDelete && left.length === 0) {
+      for (const { object } of generations) await objects.tryToWrite(() => objects.delete(object));
+    }
     return { lacking: left, isRewritten: true };
   }
 }

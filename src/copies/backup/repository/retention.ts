@@ -1,6 +1,6 @@
 /**
- * Keeps Object Lock effective. A bucket retains each object from its upload on, but a new point needs packs that are much older than its
- * manifest. Their retention is therefore extended before the manifest is written.
+ * Keeps Object Lock effective. A bucket retains each object from its upload on, but a new point needs packs that are
+ * much older than its manifest. Their retention is therefore extended before the manifest is written.
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { headerObjects } from './header.js';
@@ -10,15 +10,24 @@ import { coversAll, type ListedPack, listPacks, type PackObject, runPrefix } fro
 import type { RepositoryDependencies } from './dependencies.js';
 import type { NodeRef } from './tree.js';
 
-/** Returns the newest generations that are authentic and hold the needed ranges, oldest first. If there are too few, it returns all. */
+/**
+ * Returns the newest generations that are authentic and hold the needed ranges, oldest first. If there are too few, it
+ * returns all.
+ */
 export async function currentGenerations(
   { packs }: RepositoryDependencies,
   { id, generations }: ListedPack,
   marks: Marks,
 ): Promise<readonly PackObject[]> {
   const [needed = [], copies, current] = [marks.packs.get(id), marks.copiesOf(id), [] as PackObject[]];
-  for (const generation of generations.length > copies ? generations.toReversed() : [])
-    if (coversAll((await packs.tryToOpen(generation))?.ranges ?? [], needed) && current.unshift(generation) === copies) return current;
+  for (const generation of generations.length > copies ? generations.toReversed() : []) {
+    if (
+      coversAll((await packs.tryToOpen(generation))?.ranges ?? [], needed) &&
+      current.unshift(generation) === copies
+    ) {
+      return current;
+    }
+  }
   return generations;
 }
 
@@ -26,7 +35,12 @@ export async function currentGenerations(
  * Returns until when all that a tree needs is retained, or 0 if the bucket retains nothing.
  * @param knownSeconds until when the packs of runs before `run` are retained
  */
-export async function retainPoint(store: RepositoryDependencies, root: NodeRef, run: number, knownSeconds: number): Promise<number> {
+export async function retainPoint(
+  store: RepositoryDependencies,
+  root: NodeRef,
+  run: number,
+  knownSeconds: number,
+): Promise<number> {
   const { objects } = store;
   const { retention } = objects.protection;
   if (retention === undefined) return 0;
@@ -36,19 +50,23 @@ export async function retainPoint(store: RepositoryDependencies, root: NodeRef, 
   // A repair or a change of the key may have written new copies.
   for (const header of await headerObjects(objects, store.sealer)) await objects.retain(header, untilSeconds);
   if (isKnown) {
-    for await (const page of objects.pages('packs/'))
+    for await (const page of objects.pages('packs/')) {
       await inParallel(
         page.filter(({ key }) => key >= runPrefix(run)),
         REQUESTS_MAX,
         (pack) => objects.retain(pack, knownSeconds),
       );
+    }
     return knownSeconds;
   }
-  for await (const marks of Marks.passes(store, [root]))
-    for await (const page of listPacks(objects))
+  for await (const marks of Marks.passes(store, [root])) {
+    for await (const page of listPacks(objects)) {
       await inParallel(page, REQUESTS_MAX, async (pack) => {
-        if (marks.packs.has(pack.id))
+        if (marks.packs.has(pack.id)) {
           for (const object of await currentGenerations(store, pack, marks)) await objects.retain(object, untilSeconds);
+        }
       });
+    }
+  }
   return untilSeconds;
 }

@@ -1,9 +1,18 @@
-/** The rows of a point's tree. A key is a node's id, the kind of the row, and what tells rows of that kind apart. README.md lists them. */
+/**
+ * The rows of a point's tree. A key is a node's id, the kind of the row, and what tells rows of that kind apart.
+ * README.md lists them.
+ */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import { getAttributes, getBucket, putAttributes, putBucket } from '../../../engine/namespace/api/change-codec.js';
-import type { CarriedBucket, NamePlace, NodeAttributes, NodeId, VersionPlace } from '../../../engine/namespace/api/tree-changes.js';
+import type {
+  CarriedBucket,
+  NamePlace,
+  NodeAttributes,
+  NodeId,
+  VersionPlace,
+} from '../../../engine/namespace/api/tree-changes.js';
 import { type Extent, getExtent, putExtent } from './packs/pack-format.js';
 
 /** The rows before `name` belong to the node itself, and are replaced with it. */
@@ -34,7 +43,7 @@ const readerOf = (value: string): ByteReader => new ByteReader(Buffer.from(value
 /** Returns a number up to 2^53, highest byte first. */
 function numberText(value: number): string {
   const high = Math.floor(value / 2 ** 32);
-const low = value >>> 0;
+  const low = value >>> 0;
   return String.fromCharCode(
     high >>> 16,
     (high >>> 8) & 0xff,
@@ -53,7 +62,8 @@ function numberAt(key: string, start: number): number {
   return value;
 }
 
-export const rowKey = (id: NodeId, kind: number, rest = ''): string => numberText(id) + String.fromCharCode(kind) + rest;
+export const rowKey = (id: NodeId, kind: number, rest = ''): string =>
+  numberText(id) + String.fromCharCode(kind) + rest;
 export const idOf = (key: string): NodeId => numberAt(key, 0);
 export const kindOf = (key: string): number => key.charCodeAt(NUMBER_BYTES);
 export const xattrName = (key: string): string => key.slice(KEY_HEAD_BYTES);
@@ -98,7 +108,7 @@ export function decodePiece(key: string, value: string): Piece {
 /** Returns the part of a piece between two offsets of the file. They must overlap it. */
 export function slicePiece({ offset, bytes, extent }: Piece, from: number, to: number): Piece {
   const start = Math.max(offset, from);
-const end = Math.min(offset + bytes, to);
+  const end = Math.min(offset + bytes, to);
   return {
     offset: start,
     bytes: end - start,
@@ -112,7 +122,9 @@ export const nameKey = (parent: NodeId, name: string): string => rowKey(parent, 
 
 /** Links are sorted as a pool sends them, so a restore reads the packs in the order in which they were written. */
 export function linkKey({ place }: Link): string {
-  return place.kind === 'name' ? nameKey(place.parent, place.name) : rowKey(place.bucket, ROW.version, place.key + numberText(place.order));
+  return place.kind === 'name'
+    ? nameKey(place.parent, place.name)
+    : rowKey(place.bucket, ROW.version, place.key + numberText(place.order));
 }
 
 export function encodeLink({ id, place, deleted }: Link): string {
@@ -123,11 +135,17 @@ export function encodeLink({ id, place, deleted }: Link): string {
 
 export function decodeLink(key: string, value: string): Link {
   const directory = numberAt(key, 0);
-const rest = key.slice(KEY_HEAD_BYTES);
-const reader = readerOf(value);
+  const rest = key.slice(KEY_HEAD_BYTES);
+  const reader = readerOf(value);
   const id = reader.varint();
   if (kindOf(key) === ROW.name) return { id, place: { kind: 'name', parent: directory, name: rest } };
   const order = numberAt(key, key.length - NUMBER_BYTES);
-  const place = { kind: 'version', bucket: directory, key: rest.slice(0, -NUMBER_BYTES), version: reader.varint(), order } as const;
+  const place = {
+    kind: 'version',
+    bucket: directory,
+    key: rest.slice(0, -NUMBER_BYTES),
+    version: reader.varint(),
+    order,
+  } as const;
   return { id, place, deleted: id === 0 ? { seconds: reader.varint(), nanoseconds: reader.varint() } : undefined };
 }

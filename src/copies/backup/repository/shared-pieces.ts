@@ -1,4 +1,7 @@
-/** Converts between `share` changes and pieces. In a repository, files that share data simply have rows with the same extents. */
+/**
+ * Converts between `share` changes and pieces. In a repository, files that share data simply have rows with the same
+ * extents.
+ */
 import { rank } from '../../../base/data/sorted.js';
 import type { NodeId, ShareChange } from '../../../engine/namespace/api/tree-changes.js';
 import { SentRanges } from '../../../engine/history/mirrors/sent-ranges.js';
@@ -20,7 +23,9 @@ export class SharedPieces {
 
   add(node: NodeId, piece: Piece): void {
     const own = this.#unmerged.get(node);
-    if (own === undefined) return void this.#unmerged.set(node, { pieces: [piece], ends: [piece.offset + piece.bytes] });
+    if (own === undefined) {
+      return void this.#unmerged.set(node, { pieces: [piece], ends: [piece.offset + piece.bytes] });
+    }
     own.pieces.push(piece);
     own.ends.push(piece.offset + piece.bytes);
   }
@@ -38,7 +43,9 @@ export class SharedPieces {
       own !== undefined && at >= (own.pieces[0]?.offset ?? 0)
         ? own.pieces[rank(own.ends, at)]
         : await this.#stored(inBase === undefined ? await this.merged() : this.baseRoot, node, at);
-    return piece === undefined || piece.offset > at ? undefined : { ...slicePiece(piece, at, from + bytes), offset: start };
+    return piece === undefined || piece.offset > at
+      ? undefined
+      : { ...slicePiece(piece, at, from + bytes), offset: start };
   }
 
   async #stored(root: NodeRef, node: NodeId, at: number): Promise<Piece | undefined> {
@@ -47,7 +54,10 @@ export class SharedPieces {
   }
 }
 
-/** Returns a function that takes all steps of a walk in order, and replaces the ranges that an earlier piece has had by `share` changes. */
+/**
+ * Returns a function that takes all steps of a walk in order, and replaces the ranges that an earlier piece has had by
+ * `share` changes.
+ */
 export function sharingSteps(): (step: Step) => (Step | ShareChange)[] {
   const sent = new SentRanges<PackId>();
   let node = 0;
@@ -57,7 +67,9 @@ export function sharingSteps(): (step: Step) => (Step | ShareChange)[] {
     return sent
       .divide(step.extent.pack, step.extent.offset, node, step)
       .map(({ offset, bytes, source }) =>
-        source === undefined ? { ...step, ...slicePiece(step, offset, offset + bytes) } : { kind: 'share', offset, bytes, ...source },
+        source === undefined
+          ? { ...step, ...slicePiece(step, offset, offset + bytes) }
+          : { kind: 'share', offset, bytes, ...source },
       );
   };
 }

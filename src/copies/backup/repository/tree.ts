@@ -1,7 +1,7 @@
 /**
- * A copy-on-write B-tree whose nodes are extents of packs. Keys and values have one character for each byte. An item of a branch is the
- * first key of a child, with the child's extent as its value. A merge drops empty nodes and joins changed neighbours, and leaves every other
- * node as it is, however small.
+ * A copy-on-write B-tree whose nodes are extents of packs. Keys and values have one character for each byte. An item of
+ * a branch is the first key of a child, with the child's extent as its value. A merge drops empty nodes and joins
+ * changed neighbours, and leaves every other node as it is, however small.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -51,12 +51,13 @@ const ITEM_HEAD_BYTES = 5;
 const BRANCH_ITEMS_MIN = 4;
 
 export const extentOf = (ref: NodeRef): Extent => getExtent(new ByteReader(Buffer.from(ref, 'latin1')));
-const isSame = (a: readonly string[], b: readonly string[]): boolean => a.length === b.length && a.every((each, at) => each === b[at]);
+const isSame = (a: readonly string[], b: readonly string[]): boolean =>
+  a.length === b.length && a.every((each, at) => each === b[at]);
 
 /** @throws DecodeError */
 function decodeNode(content: Buffer): TreeNode {
   const reader = new ByteReader(content);
-const text = content.toString('latin1');
+  const text = content.toString('latin1');
   const node: TreeNode = { height: reader.u8(), keys: [], values: [] };
   for (let at = 1; at < content.length;) {
     const start = at + ITEM_HEAD_BYTES;
@@ -66,7 +67,7 @@ const text = content.toString('latin1');
     if (end > content.length || key <= (node.keys.at(-1) ?? '')) throw new DecodeError('invalid node of a tree');
     node.keys.push(key);
     at = end;
-node.values.push(text.slice(middle, at));
+    node.values.push(text.slice(middle, at));
   }
   return node;
 }
@@ -104,13 +105,13 @@ export class Trees {
       if (height >= 0 && node.height !== height) throw new DecodeError('invalid height in a tree');
       if (node.height === 0) {
         const start = countBelow(node.keys, from);
-const end = countBelow(node.keys, to);
+        const end = countBelow(node.keys, to);
         return { keys: node.keys.slice(start, end), values: node.values.slice(start, end), next };
       }
       const at = Math.max(1, rank(node.keys, from));
       if ((node.keys[at] ?? to) < to) next = node.keys[at];
       ref = node.values[at - 1] ?? '';
-height = node.height - 1;
+      height = node.height - 1;
     }
   }
 
@@ -123,7 +124,11 @@ height = node.height - 1;
     }
   }
 
-  async *rows(root: NodeRef, from: string, to: string): AsyncGenerator<readonly [key: string, value: string], void, undefined> {
+  async *rows(
+    root: NodeRef,
+    from: string,
+    to: string,
+  ): AsyncGenerator<readonly [key: string, value: string], void, undefined> {
     for (let next: string | undefined = from; next !== undefined;) {
       const page: Page = await this.page(root, next, to);
       for (const [at, key] of page.keys.entries()) yield [key, page.values[at] ?? ''];
@@ -183,7 +188,7 @@ export class TreeMerge {
     const end = countBelow(this.#keys, to);
     for (let old = 0, edit = countBelow(this.#keys, from); old < keys.length || edit < end;) {
       const oldKey = keys[old];
-const editKey = edit < end ? this.#keys[edit] : undefined;
+      const editKey = edit < end ? this.#keys[edit] : undefined;
       const key = oldKey === undefined || (editKey !== undefined && editKey < oldKey) ? (editKey ?? '') : oldKey;
       const before = key === oldKey ? values[old++] : undefined;
       if (key === editKey) edit++;
@@ -198,23 +203,34 @@ const editKey = edit < end ? this.#keys[edit] : undefined;
   }
 
   async #mergeBranch({ height, keys, values }: TreeNode, from: string, to: string | undefined): Promise<Items> {
-    const children = values.map((ref, at) => ({ ref, at, from: at === 0 ? from : (keys[at] ?? ''), to: keys[at + 1] ?? to }));
+    const children = values.map((ref, at) => ({
+      ref,
+      at,
+      from: at === 0 ? from : (keys[at] ?? ''),
+      to: keys[at + 1] ?? to,
+    }));
     const merged = new Map<number, Items | undefined>();
     await inParallel(
       children.filter((child) => this.#touches(child.from, child.to)),
       MERGE_WIDTH,
-      async (child) => merged.set(child.at, await this.#merge(await this.store.trees.node(child.ref), child.from, child.to)),
+      async (child) =>
+        merged.set(child.at, await this.#merge(await this.store.trees.node(child.ref), child.from, child.to)),
     );
     const items: Items = { keys: [], values: [] };
     const neighbours: Items[] = [];
     const writeNeighbours = (): Promise<void> => {
       const all = neighbours.splice(0);
-      return this.#write({ keys: all.flatMap((each) => each.keys), values: all.flatMap((each) => each.values) }, height - 1, items);
+      return this.#write(
+        { keys: all.flatMap((each) => each.keys), values: all.flatMap((each) => each.values) },
+        height - 1,
+        items,
+      );
     };
     for (const { ref, at } of children) {
       const changed = merged.get(at);
-      if (changed !== undefined) neighbours.push(changed);
-      else {
+      if (changed !== undefined) {
+        neighbours.push(changed);
+      } else {
         if (neighbours.length > 0) await writeNeighbours();
         items.keys.push(keys[at] ?? '');
         items.values.push(ref);
@@ -231,14 +247,22 @@ const editKey = edit < end ? this.#keys[edit] : undefined;
     const aim = total / Math.ceil(total / TREE_NODE_BYTES);
     for (let at = 0; at < keys.length;) {
       const first = at;
-const parts = [String.fromCharCode(height)];
+      const parts = [String.fromCharCode(height)];
       for (let bytes = 0; at < keys.length; bytes += bytesOf(at++)) {
-        if (at - first >= (height === 0 ? 1 : BRANCH_ITEMS_MIN) && (bytes >= aim || bytesOf(at) > TREE_NODE_BYTES)) break;
+        if (at - first >= (height === 0 ? 1 : BRANCH_ITEMS_MIN) && (bytes >= aim || bytesOf(at) > TREE_NODE_BYTES)) {
+          break;
+        }
         const [key = '', value = ''] = [keys[at], values[at]];
         const keyBytes = key.length;
-const valueBytes = value.length;
+        const valueBytes = value.length;
         parts.push(
-          String.fromCharCode(keyBytes & 0xff, keyBytes >> 8, valueBytes & 0xff, (valueBytes >> 8) & 0xff, valueBytes >> 16),
+          String.fromCharCode(
+            keyBytes & 0xff,
+            keyBytes >> 8,
+            valueBytes & 0xff,
+            (valueBytes >> 8) & 0xff,
+            valueBytes >> 16,
+          ),
           key,
           value,
         );

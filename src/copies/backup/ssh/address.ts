@@ -1,4 +1,7 @@
-/** The address of a directory in another machine's pool: `ssh://[USER@]HOST[:PORT]/POOL[/DIR]`. No part of it can pass for an option of ssh. */
+/**
+ * The address of a directory in another machine's pool: `ssh://[USER@]HOST[:PORT]/POOL[/DIR]`. No part of it can pass
+ * for an option of ssh.
+ */
 import { Buffer } from 'node:buffer';
 import { refuse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
@@ -34,7 +37,9 @@ export function parseSshAddress(text: string): SshAddress {
   // The other machine's shell sees this word.
   if (!/^[A-Za-z\d][\w.-]{0,62}$/.test(pool)) invalid('has an invalid name of a pool');
   if (path.includes('..')) invalid('must not contain ".."');
-  if (path.some((each) => Buffer.byteLength(each) > NAME_BYTES_MAX)) invalid(`has a name that is longer than ${NAME_BYTES_MAX} bytes`);
+  if (path.some((each) => Buffer.byteLength(each) > NAME_BYTES_MAX)) {
+    invalid(`has a name that is longer than ${NAME_BYTES_MAX} bytes`);
+  }
   return { user, host, port: port === undefined ? undefined : Number(port), pool, path };
 }
 

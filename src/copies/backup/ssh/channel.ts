@@ -1,4 +1,7 @@
-/** Carries the messages of a session and the bytes of its streams in frames: a kind, a length in four bytes, and the content. */
+/**
+ * Carries the messages of a session and the bytes of its streams in frames: a kind, a length in four bytes, and the
+ * content.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { type Clock, limitWait } from '../../../base/async/clock.js';
@@ -16,7 +19,10 @@ const PREFIX_BYTES = 5;
 const MESSAGE_BYTES_MAX = 8 * MiB;
 /** How much of a login script's text an error shows. */
 const QUOTED_BYTES_MAX = 80;
-/** Both ends send something every few seconds. A receiver must notice a sender that has lost power, or its mirror would stay busy. */
+/**
+ * Both ends send something every few seconds. A receiver must notice a sender that has lost power, or its mirror would
+ * stay busy.
+ */
 const SILENCE_MS = 120_000;
 
 /** The two pipes to the other machine. */
@@ -41,7 +47,7 @@ export class Channel<In extends object, Out extends object> {
 
   #frame(kind: number, pieces: readonly Buffer[]): Buffer[] {
     const prefix = Buffer.alloc(PREFIX_BYTES, kind);
-const bytes = lengthOf(pieces);
+    const bytes = lengthOf(pieces);
     prefix.writeUInt32LE(bytes, 1);
     this.sentBytes += PREFIX_BYTES + bytes;
     return [prefix, ...pieces];
@@ -60,12 +66,16 @@ const bytes = lengthOf(pieces);
     return this.output.write(this.#frame(DATA, pieces));
   }
 
-  /** Returns a message, a piece of data, or undefined at the end. @throws OperatingError EPROTO, ETIMEDOUT, ECONNRESET */
+  /**
+   * Returns a message, a piece of data, or undefined at the end.
+   * @throws OperatingError EPROTO, ETIMEDOUT, ECONNRESET
+   */
   async read(): Promise<In | Buffer | undefined> {
     while (this.#dataLeft === 0) {
       const kind = (await this.#next(1))?.[0];
       if (kind === undefined) return undefined;
-      const bytes = kind === MESSAGE || kind === DATA ? (await this.#exactly(PREFIX_BYTES - 1)).readUInt32LE() : Infinity;
+      const bytes =
+        kind === MESSAGE || kind === DATA ? (await this.#exactly(PREFIX_BYTES - 1)).readUInt32LE() : Infinity;
       if (kind === DATA) this.#dataLeft = bytes;
       else if (bytes <= MESSAGE_BYTES_MAX) return this.#parse(await this.#exactly(bytes));
       else this.#refuseText(kind);
@@ -102,7 +112,9 @@ const bytes = lengthOf(pieces);
     const { input, clock } = this;
     if (input.bytes > 0) return (await input.next(bytesMax)).value;
     const silent = (): void =>
-      input.fail(new OperatingError('ETIMEDOUT', `the other machine has sent nothing for ${SILENCE_MS / 1000} seconds`));
+      input.fail(
+        new OperatingError('ETIMEDOUT', `the other machine has sent nothing for ${SILENCE_MS / 1000} seconds`),
+      );
     return (await input.next(bytesMax).finally(limitWait(clock, SILENCE_MS, silent))).value;
   }
 }
@@ -112,5 +124,9 @@ export function connectionLost(): never {
 }
 
 export function unexpected(): never {
-  refuse('EPROTO', 'the other machine has sent an unexpected message', 'Install the same release of Ostraka on both machines.');
+  refuse(
+    'EPROTO',
+    'the other machine has sent an unexpected message',
+    'Install the same release of Ostraka on both machines.',
+  );
 }

@@ -16,7 +16,9 @@ const sentences = v.pipe(v.array(words), v.maxLength(1000));
 const path = v.pipe(v.array(v.pipe(text, v.regex(/^(?!\.\.?$)[^/\0]{1,255}$/))), v.maxLength(2048));
 const whole = integer(0);
 
-/** A state that was just read, and what it lacks. The check of another state skips the intact data that the two share. */
+/**
+ * A state that was just read, and what it lacks. The check of another state skips the intact data that the two share.
+ */
 const checkedStateSchema = v.object({ state: uuid, missing: missingFilesSchema });
 export type CheckedState = Infer<typeof checkedStateSchema>;
 
@@ -69,11 +71,17 @@ const missing = v.optional(missingFilesSchema);
 export const publishedSchema = v.object({ expired: whole, notes: sentences, missing });
 export type Published = Infer<typeof publishedSchema>;
 /** An earlier release answers with the transfer alone. */
-export const openedSchema = v.object({ transfer: transferSchema, definitions: v.optional(text), barriers: v.optional(barriersSchema) });
+export const openedSchema = v.object({
+  transfer: transferSchema,
+  definitions: v.optional(text),
+  barriers: v.optional(barriersSchema),
+});
 export type Opened = Infer<typeof openedSchema>;
 export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });
 export type StateChecked = Infer<typeof checkedSchema>;
 
 const time = v.object({ seconds: v.number(), nanoseconds: whole });
 /** The data is in base64. */
-export const readSchema = v.object({ found: v.optional(v.object({ size: whole, mtime: time, ctime: time, data: text })) });
+export const readSchema = v.object({
+  found: v.optional(v.object({ size: whole, mtime: time, ctime: time, data: text })),
+});

@@ -1,4 +1,7 @@
-/** The calling end of a session with `ostraka backup serve`. It shows the other pool's directory as an `Incoming` or an `Outgoing`. */
+/**
+ * The calling end of a session with `ostraka backup serve`. It shows the other pool's directory as an `Incoming` or an
+ * `Outgoing`.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
@@ -84,7 +87,8 @@ export class Session {
   ): Promise<Outgoing & protocol.Opened & { readonly accounts: Buffer | undefined }> {
     const { transfer, ...more } = await this.#ask({ kind: 'open', state, path, accounts }, protocol.openedSchema);
     const reader = new StreamReader({ next: async () => ({ value: await this.#download() }) });
-    const start = (from: Position, takesShares: boolean): Promise<void> => this.#channel.send({ kind: 'send', from, takesShares });
+    const start = (from: Position, takesShares: boolean): Promise<void> =>
+      this.#channel.send({ kind: 'send', from, takesShares });
     return {
       transfer,
       ...more,
@@ -102,8 +106,9 @@ export class Session {
   }
 
   async readFile(state: Uuid, file: MissingFile): Promise<FileRange | undefined> {
-    if (!(this.#isExtended ??= (await this.hello()).isExtended))
+    if (!(this.#isExtended ??= (await this.hello()).isExtended)) {
       refuse('ENOTSUP', `${this.address.host} cannot send single ranges of files`, 'Upgrade Ostraka there.');
+    }
     const { found } = await this.#ask({ kind: 'read', state, file }, protocol.readSchema);
     await this.options.throttle?.(found?.data.length ?? 0);
     return found && { ...found, data: Buffer.from(found.data, 'base64') };
@@ -151,7 +156,9 @@ export class Session {
       const reply = (await this.#channel.read()) ?? connectionLost();
       if (Buffer.isBuffer(reply) || reply.kind === 'answer') return reply;
       if (reply.kind === 'error') {
-        const { code } = asOperatingError(Object.assign(new Error(), { code: /^E[A-Z\d]+$/.test(reply.code) ? reply.code : 'EIO' }));
+        const { code } = asOperatingError(
+          Object.assign(new Error(), { code: /^E[A-Z\d]+$/.test(reply.code) ? reply.code : 'EIO' }),
+        );
         throw new OperatingError(code, `${this.address.host}: ${reply.message}`, { hint: reply.hint });
       }
       if (!this.#isUploading) this.options.onProgress?.(reply.progress);

@@ -1,4 +1,7 @@
-/** Starts the system's ssh, which runs `ostraka backup serve` on the other machine. ssh_config decides all that the address does not say. */
+/**
+ * Starts the system's ssh, which runs `ostraka backup serve` on the other machine. ssh_config decides all that the
+ * address does not say.
+ */
 import { spawn } from 'node:child_process';
 import { getPriority, setPriority } from 'node:os';
 import type { Clock } from '../../../base/async/clock.js';
@@ -7,7 +10,10 @@ import { BytePipe } from '../transfer/byte-pipe.js';
 import type { SshAddress } from './address.js';
 import type { Connection } from './channel.js';
 
-/** A daemon has nobody to ask, and must notice a dead link. A terminal would alter the bytes, and a master process would outlive the run. */
+/**
+ * A daemon has nobody to ask, and must notice a dead link. A terminal would alter the bytes, and a master process would
+ * outlive the run.
+ */
 const OPTIONS = [
   'BatchMode=yes',
   'ConnectTimeout=30',
@@ -18,7 +24,17 @@ const OPTIONS = [
   'RemoteCommand=none',
 ];
 /** ssh gets nothing else from the environment, which may hold the keys of a store. */
-const INHERITED = ['PATH', 'HOME', 'USER', 'LOGNAME', 'SHELL', 'LANG', 'SSH_AUTH_SOCK', 'KRB5CCNAME', 'XDG_RUNTIME_DIR'];
+const INHERITED = [
+  'PATH',
+  'HOME',
+  'USER',
+  'LOGNAME',
+  'SHELL',
+  'LANG',
+  'SSH_AUTH_SOCK',
+  'KRB5CCNAME',
+  'XDG_RUNTIME_DIR',
+];
 /** How much of the end of the error output a message shows. */
 const ERRORS_CHARACTERS_MAX = 600;
 /** The time that the other machine gets to save its progress and exit. */
@@ -28,26 +44,51 @@ const DRAIN_MS = 1000;
 
 export function sshArguments({ user, host, port, pool }: SshAddress): string[] {
   const place = [...(user === undefined ? [] : ['-l', user]), ...(port === undefined ? [] : ['-p', String(port)])];
-  return ['-T', '-x', '-a', ...OPTIONS.flatMap((option) => ['-o', option]), ...place, '--', host, `ostraka backup serve ${pool}`];
+  return [
+    '-T',
+    '-x',
+    '-a',
+    ...OPTIONS.flatMap((option) => ['-o', option]),
+    ...place,
+    '--',
+    host,
+    `ostraka backup serve ${pool}`,
+  ];
 }
 
 /** ssh exits with 255 if it cannot log in, but also if the link breaks or the other machine's command is killed. */
-export function failureOf({ user, host, port }: SshAddress, status: number | string, errors: string, hasAnswered: boolean): OperatingError {
-  const said = errors.trim().replace(/\s+/g, ' ') || (hasAnswered ? 'the connection was lost' : `it has ended with ${status}`);
-  if (status === 127 && said.startsWith('/usr/bin/env: ') && /\bssh\b/.test(said))
+export function failureOf(
+  { user, host, port }: SshAddress,
+  status: number | string,
+  errors: string,
+  hasAnswered: boolean,
+): OperatingError {
+  const said =
+    errors.trim().replace(/\s+/g, ' ') || (hasAnswered ? 'the connection was lost' : `it has ended with ${status}`);
+  if (status === 127 && said.startsWith('/usr/bin/env: ') && /\bssh\b/.test(said)) {
     return new OperatingError('ENOENT', 'this machine has no program "ssh"', { hint: 'Install the OpenSSH client.' });
-  if (status === 127)
+  }
+  if (status === 127) {
     return new OperatingError('ENOENT', `${host} cannot run ostraka: ${said}`, {
       hint: 'Install Ostraka there, on the PATH of an ssh session.',
     });
+  }
   // The other machine's command has failed before the session or outside it, and has printed an error of its own.
   const [, message, hint] = /^ostraka: (.*)(?:[^]*^ +what to do: (.*))?/m.exec(errors) ?? [];
-  if (message !== undefined) return new OperatingError('ECONNRESET', `${host}: ${message}`, { hint: hint && `On ${host}: ${hint}` });
-  if (status !== 255 || hasAnswered) return new OperatingError('ECONNRESET', `the session with ${host} has ended: ${said}`);
+  if (message !== undefined) {
+    return new OperatingError('ECONNRESET', `${host}: ${message}`, { hint: hint && `On ${host}: ${hint}` });
+  }
+  if (status !== 255 || hasAnswered) {
+    return new OperatingError('ECONNRESET', `the session with ${host} has ended: ${said}`);
+  }
   const login = `ssh ${port === undefined ? '' : `-p ${port} `}${user === undefined ? '' : `${user}@`}${host}`;
-  return new OperatingError(/Permission denied|Host key/i.test(said) ? 'EACCES' : 'EHOSTUNREACH', `ssh to ${host} has failed: ${said}`, {
-    hint: `The user who runs the pool must be able to run "${login}" without any question or password.`,
-  });
+  return new OperatingError(
+    /Permission denied|Host key/i.test(said) ? 'EACCES' : 'EHOSTUNREACH',
+    `ssh to ${host} has failed: ${said}`,
+    {
+      hint: `The user who runs the pool must be able to run "${login}" without any question or password.`,
+    },
+  );
 }
 
 /** The daemon's thread has a raised priority, which its children would inherit. */
@@ -64,10 +105,11 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
   signal.throwIfAborted();
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => INHERITED.includes(name)));
   const input = new BytePipe();
-const output = new BytePipe();
+  const output = new BytePipe();
   let child;
   try {
-    // `spawn` blocks until its program is loaded, so it must not search a PATH that may lead into the pool. Ctrl-C must reach only this process.
+    // `spawn` blocks until its program is loaded, so it must not search a PATH that may lead into the pool. Ctrl-C must
+    // reach only this process.
     child = spawn('/usr/bin/env', ['ssh', ...sshArguments(address)], { env, cwd: '/', detached: true });
   } catch (thrown) {
     throw asOperatingError(thrown);
@@ -86,13 +128,15 @@ const output = new BytePipe();
   };
   signal.addEventListener('abort', abort);
   let errors = '';
-let hasAnswered = false;
+  let hasAnswered = false;
   input.watch(() => (hasAnswered ||= input.bytes > 0));
   // Node makes no streams if it has run out of descriptors.
   const filled = child.pid === undefined ? undefined : input.fill(child.stdout);
   if (child.pid !== undefined) {
     lowerPriority(child.pid);
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_CHARACTERS_MAX)));
+    child.stderr
+      .setEncoding('utf8')
+      .on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_CHARACTERS_MAX)));
     void output.drain(child.stdin);
   }
   void Promise.all([ended, filled]).then(([end]) =>
@@ -106,7 +150,9 @@ let hasAnswered = false;
     await ended;
     cancel();
     signal.removeEventListener('abort', abort);
-    if (child.pid !== undefined) for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy();
+    if (child.pid !== undefined) {
+      for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy();
+    }
   };
   return { input, output, close };
 }

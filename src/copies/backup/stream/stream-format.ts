@@ -1,6 +1,6 @@
 /**
- * Writes and reads streams, whose bytes README.md lays out. Each frame's checksum covers the one before it, so the last is a digest of the
- * whole stream. The reader yields nothing of a frame before its checksum has matched.
+ * Writes and reads streams, whose bytes README.md lays out. Each frame's checksum covers the one before it, so the last
+ * is a digest of the whole stream. The reader yields nothing of a frame before its checksum has matched.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -14,7 +14,9 @@ import { getChange, putChange } from '../../../engine/namespace/api/change-codec
 import type { Change } from '../../../engine/namespace/api/tree-changes.js';
 
 const MAGIC = Buffer.from('OSTRAKA STREAM\n');
-/** A stream has the second version only if it may hold `share` records, so that a reader of the first refuses no other. */
+/**
+ * A stream has the second version only if it may hold `share` records, so that a reader of the first refuses no other.
+ */
 const PLAIN_VERSION = 1;
 const SHARING_VERSION = 2;
 /** The number of a kind is its place in this list. */
@@ -38,22 +40,26 @@ export class StreamWriter {
   #digest: Buffer = Buffer.alloc(CHECKSUM_BYTES);
 
   header(header: StreamHeader, mayShare = false): Buffer[] {
-    return [MAGIC, Buffer.of(mayShare ? SHARING_VERSION : PLAIN_VERSION), ...this.#frame('header', Buffer.from(JSON.stringify(header)))];
+    return [
+      MAGIC,
+      Buffer.of(mayShare ? SHARING_VERSION : PLAIN_VERSION),
+      ...this.#frame('header', Buffer.from(JSON.stringify(header))),
+    ];
   }
 
   changes(changes: readonly Change[]): Buffer[] {
     const pieces: Buffer[] = [];
     let records = new ByteWriter(4 * KiB);
-let data: Buffer[] = [];
-let dataBytes = 0;
+    let data: Buffer[] = [];
+    let dataBytes = 0;
     for (const [at, change] of changes.entries()) {
       putChange(records, change);
       if (change.kind === 'data') [data[data.length], dataBytes] = [change.data, dataBytes + change.bytes];
       if (records.length < RECORDS_BYTES && dataBytes < DATA_BYTES && at < changes.length - 1) continue;
       pieces.push(...this.#frame('changes', records.view(), data.length === 1 ? data[0] : Buffer.concat(data)));
       records = new ByteWriter(4 * KiB);
-data = [];
-dataBytes = 0;
+      data = [];
+      dataBytes = 0;
     }
     return pieces;
   }
@@ -61,8 +67,9 @@ dataBytes = 0;
   /** @param accounts the users, keys and policies, if they travel */
   end(accounts?: Buffer): Buffer[] {
     const pieces: Buffer[] = [];
-    for (let at = 0; accounts !== undefined && at < accounts.length; at += DATA_BYTES)
+    for (let at = 0; accounts !== undefined && at < accounts.length; at += DATA_BYTES) {
       pieces.push(...this.#frame('accounts', accounts.subarray(at, at + DATA_BYTES)));
+    }
     return [...pieces, ...this.#frame('end', Buffer.alloc(0))];
   }
 
@@ -84,7 +91,10 @@ interface Frame {
   readonly data: Buffer;
 }
 
-/** The methods throw an OperatingError: ENODATA if the stream ends early, EBADMSG if it is altered, and ENOTSUP for a later format. */
+/**
+ * The methods throw an OperatingError: ENODATA if the stream ends early, EBADMSG if it is altered, and ENOTSUP for a
+ * later format.
+ */
 export class StreamReader {
   /** The users, keys and policies, once `changes` has ended. It is undefined if the stream has none. */
   accounts: Buffer | undefined;
@@ -97,13 +107,17 @@ export class StreamReader {
   constructor(private readonly source: Pick<AsyncIterator<Buffer>, 'next'>) {}
 
   async header(): Promise<StreamHeader> {
-    for (const byte of MAGIC)
-      if ((await this.#take(1))[0] !== byte) throw new OperatingError('EBADMSG', 'the input is not a stream from "ostraka send"');
+    for (const byte of MAGIC) {
+      if ((await this.#take(1))[0] !== byte) {
+        throw new OperatingError('EBADMSG', 'the input is not a stream from "ostraka send"');
+      }
+    }
     const [version] = await this.#take(1);
-    if (version !== PLAIN_VERSION && version !== SHARING_VERSION)
+    if (version !== PLAIN_VERSION && version !== SHARING_VERSION) {
       throw new OperatingError('ENOTSUP', `the stream has format version ${version ?? 0}`, {
         hint: 'Receive it with a newer release of Ostraka.',
       });
+    }
     const { kind, records } = await this.#frame();
     const header = v.safeParse(v.pipe(text, v.parseJson(), headerSchema), records.toString());
     if (kind !== 'header' || !header.success) throw this.#altered('its header is invalid');
@@ -114,23 +128,30 @@ export class StreamReader {
   async *changes(): AsyncGenerator<Change[], void, undefined> {
     const accounts: Buffer[] = [];
     let accountsBytes = 0;
-    for (let frame = await this.#frame(); frame.kind !== 'end'; frame = await this.#frame())
-      if (frame.kind === 'changes') yield this.#decode(frame);
-      else if (frame.kind === 'accounts' && (accountsBytes += frame.records.length + KiB) <= ACCOUNTS_BYTES_MAX)
+    for (let frame = await this.#frame(); frame.kind !== 'end'; frame = await this.#frame()) {
+      if (frame.kind === 'changes') {
+        yield this.#decode(frame);
+      } else if (frame.kind === 'accounts' && (accountsBytes += frame.records.length + KiB) <= ACCOUNTS_BYTES_MAX) {
         accounts.push(Buffer.from(frame.records));
-      else throw this.#altered(`frame ${this.#number - 1} is out of place`);
+      } else {
+        throw this.#altered(`frame ${this.#number - 1} is out of place`);
+      }
+    }
     if (accounts.length > 0) this.accounts = Buffer.concat(accounts);
   }
 
   /** Follows `changes`, and waits for the end of the source. */
   async checkEnd(): Promise<void> {
-    if (await this.#fill())
-      throw new OperatingError('EBADMSG', 'the input continues after the end of the stream', { hint: 'Receive one stream at a time.' });
+    if (await this.#fill()) {
+      throw new OperatingError('EBADMSG', 'the input continues after the end of the stream', {
+        hint: 'Receive one stream at a time.',
+      });
+    }
   }
 
   #decode({ records, data }: Frame): Change[] {
     const reader = new ByteReader(records);
-const content = new ByteReader(data);
+    const content = new ByteReader(data);
     const changes: Change[] = [];
     try {
       while (reader.remaining > 0) {
@@ -151,18 +172,21 @@ const content = new ByteReader(data);
     const start = this.#offset;
     const prefix = await this.#take(PREFIX_BYTES);
     const kind = FRAME_KINDS[prefix.readUInt8(0)];
-const number = prefix.readBigUInt64LE(1);
+    const number = prefix.readBigUInt64LE(1);
     const recordsBytes = prefix.readUInt32LE(9);
-const dataBytes = prefix.readUInt32LE(13);
-    if (kind === undefined || Math.max(recordsBytes, dataBytes) > SECTION_BYTES_MAX)
+    const dataBytes = prefix.readUInt32LE(13);
+    if (kind === undefined || Math.max(recordsBytes, dataBytes) > SECTION_BYTES_MAX) {
       throw this.#altered(`no frame begins at byte ${start}`);
-    if (number !== BigInt(this.#number))
+    }
+    if (number !== BigInt(this.#number)) {
       throw this.#altered(`frame ${number} stands in the place of frame ${this.#number}, at byte ${start}`);
+    }
     const records = await this.#take(recordsBytes);
-const data = await this.#take(dataBytes);
+    const data = await this.#take(dataBytes);
     this.#digest = checksum(this.#digest, prefix, records, data);
-    if (!this.#digest.equals(await this.#take(CHECKSUM_BYTES)))
+    if (!this.#digest.equals(await this.#take(CHECKSUM_BYTES))) {
       throw this.#altered(`the checksum of frame ${number}, at byte ${start}, does not match`);
+    }
     this.#number++;
     return { kind, records, data };
   }
@@ -184,17 +208,18 @@ const data = await this.#take(dataBytes);
   async #take(bytes: number): Promise<Buffer> {
     let whole: Buffer | undefined;
     for (let at = 0; at < bytes;) {
-      if (!(await this.#fill()))
+      if (!(await this.#fill())) {
         throw new OperatingError(
           'ENODATA',
           this.#offset === 0 ? 'the input is empty' : `the stream is truncated: it ends after ${this.#offset} bytes`,
         );
+      }
       const piece = this.#unread.subarray(0, bytes - at);
       this.#unread = this.#unread.subarray(piece.length);
       this.#offset += piece.length;
       if (piece.length === bytes) return piece;
       whole ??= Buffer.allocUnsafe(bytes);
-at += piece.copy(whole, at);
+      at += piece.copy(whole, at);
     }
     return whole ?? Buffer.alloc(0);
   }

@@ -1,9 +1,10 @@
 /**
  * Carries the S3 accounts of one pool to another: users, groups, roles, stored policies and access keys.
  *
- * An import changes only what earlier imports from the same pool wrote, and what nobody has edited since. It recognises those accounts by
- * their fingerprints in one row of the index. The fingerprints are written before the accounts, so an interrupted import can be repeated.
- * Every other account stays as it is, and the notes say what was left out because of it.
+ * An import changes only what earlier imports from the same pool wrote, and what nobody has edited since. It recognises
+ * those accounts by their fingerprints in one row of the index. The fingerprints are written before the accounts, so an
+ * interrupted import can be repeated. Every other account stays as it is, and the notes say what was left out because
+ * of it.
  */
 import { Buffer } from 'node:buffer';
 import { sha256Of } from '../../../base/crypto/sha256.js';
@@ -14,22 +15,38 @@ import { flag, integer, type Infer } from '../../../base/data/schemas.js';
 import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, importedAccountsKey } from '../../../metadata/index/schema/pool-rows.js';
-import { BUILT_IN_POLICY_NAMES, KEY_ID, type AccountEdit, type Accounts, type AccountView } from '../../../engine/namespace/api/accounts.js';
+import {
+  BUILT_IN_POLICY_NAMES,
+  KEY_ID,
+  type AccountEdit,
+  type Accounts,
+  type AccountView,
+} from '../../../engine/namespace/api/accounts.js';
 import { ACCOUNT_LIMITS as MAX } from '../../../engine/namespace/limits.js';
 
-/** Version 1 has no policies of keys. A release that knows only that would ignore them, so it must refuse an export that has any. */
+/**
+ * Version 1 has no policies of keys. A release that knows only that would ignore them, so it must refuse an export that
+ * has any.
+ */
 const VERSION = 2;
-/** One transaction makes this many changes. Adding a key looks at all keys, so a larger batch would hold up the event loop. */
+/**
+ * One transaction makes this many changes. Adding a key looks at all keys, so a larger batch would hold up the event
+ * loop.
+ */
 const BATCH_CHANGES = 25;
 /** A report has room for this many notes. */
 const NOTES_MAX = 50;
-/** A fingerprint begins with a digest of the sending pool's id, and ends with one of the account. Both are in base64. */
+/**
+ * A fingerprint begins with a digest of the sending pool's id, and ends with one of the account. Both are in base64.
+ */
 const SOURCE_CHARACTERS = 8;
 const ACCOUNT_CHARACTERS = 12;
 
 const name = v.pipe(v.string(), v.regex(/^[\w+=,.@-]{1,64}$/));
-const list = <Item extends v.GenericSchema>(item: Item, most: number): v.GenericSchema<unknown, v.InferOutput<Item>[]> =>
-  v.pipe(v.array(item), v.maxLength(most));
+const list = <Item extends v.GenericSchema>(
+  item: Item,
+  most: number,
+): v.GenericSchema<unknown, v.InferOutput<Item>[]> => v.pipe(v.array(item), v.maxLength(most));
 const names = (most: number): v.GenericSchema<unknown, string[]> =>
   v.pipe(
     list(name, most),
@@ -42,7 +59,10 @@ const ownerId = integer(0, 2 ** 32 - 2);
 const exportSchema = v.object({
   policy: list(v.object({ name, document: v.pipe(v.string(), v.maxBytes(MAX.policyBytes)) }), MAX.policies),
   group: list(v.object({ name, policies }), MAX.groups),
-  user: list(v.object({ name, uid: ownerId, gid: ownerId, policies, groups: names(MAX.groupsOfUser), disabled: flag }), MAX.users),
+  user: list(
+    v.object({ name, uid: ownerId, gid: ownerId, policies, groups: names(MAX.groupsOfUser), disabled: flag }),
+    MAX.users,
+  ),
   key: list(
     v.object({
       name: v.pipe(v.string(), v.regex(KEY_ID)),
@@ -71,13 +91,20 @@ type Kind = keyof Exported;
 type Account<K extends Kind = Kind> = Exported[K][number];
 const KINDS = ['policy', 'group', 'user', 'key', 'role'] as const;
 
-/** Leaves out the ids of roles and the secrets of session tokens, so the sessions of one pool are not valid in the other. */
+/**
+ * Leaves out the ids of roles and the secrets of session tokens, so the sessions of one pool are not valid in the
+ * other.
+ */
 function describe(view: AccountView): Exported {
   const sorted = <T extends { name: string }>(all: T[]): T[] => all.sort((a, b) => (a.name < b.name ? -1 : 1));
   return {
     policy: sorted(view.policies().map(({ name, document }) => ({ name, document }))),
     group: sorted(view.groups().map(({ name, policies }) => ({ name, policies }))),
-    user: sorted(view.users().map(({ name, uid, gid, policies, groups, disabled }) => ({ name, uid, gid, policies, groups, disabled }))),
+    user: sorted(
+      view
+        .users()
+        .map(({ name, uid, gid, policies, groups, disabled }) => ({ name, uid, gid, policies, groups, disabled })),
+    ),
     key: sorted(
       view.accessKeys().map(({ id, secret, user, disabled, expiresSeconds = null, policy }) => ({
         name: id,
@@ -99,8 +126,13 @@ function describe(view: AccountView): Exported {
 /** The result holds the secrets of all access keys. Equal accounts give equal bytes. @throws OperatingError ENOKEY */
 export function exportAccounts(accounts: AccountView): Buffer {
   // The receiver would replace or delete what may be the last copy of these secrets.
-  if (accounts.accessKeys().some(({ unopened }) => unopened !== undefined))
-    refuse('ENOKEY', 'the secrets of some access keys are lost', 'Delete the keys that "ostraka key list" shows as secret-lost.');
+  if (accounts.accessKeys().some(({ unopened }) => unopened !== undefined)) {
+    refuse(
+      'ENOKEY',
+      'the secrets of some access keys are lost',
+      'Delete the keys that "ostraka key list" shows as secret-lost.',
+    );
+  }
   const version = accounts.accessKeys().some(({ policy }) => policy !== undefined) ? VERSION : 1;
   return Buffer.from(JSON.stringify({ version, ...describe(accounts) }));
 }
@@ -109,21 +141,29 @@ export function exportAccounts(accounts: AccountView): Buffer {
 function parse(bytes: Buffer): Exported {
   const json = v.safeParse(v.pipe(v.string(), v.parseJson(), v.looseObject({ version: integer(1) })), bytes.toString());
   if (!json.success) refuse('EBADMSG', 'the accounts in the copy cannot be read');
-  if (json.output.version > VERSION)
+  if (json.output.version > VERSION) {
     refuse('ENOTSUP', 'a newer release wrote the accounts in the copy', 'Upgrade Ostraka on this machine.');
+  }
   const parsed = v.safeParse(exportSchema, json.output, { abortEarly: true });
-  if (!parsed.success)
-    refuse('EBADMSG', `the accounts in the copy have an invalid value at ${v.getDotPath(parsed.issues[0]) ?? 'the top'}`);
-  for (const kind of KINDS)
-    if (new Set(parsed.output[kind].map((account) => account.name)).size < parsed.output[kind].length)
+  if (!parsed.success) {
+    refuse(
+      'EBADMSG',
+      `the accounts in the copy have an invalid value at ${v.getDotPath(parsed.issues[0]) ?? 'the top'}`,
+    );
+  }
+  for (const kind of KINDS) {
+    if (new Set(parsed.output[kind].map((account) => account.name)).size < parsed.output[kind].length) {
       refuse('EBADMSG', `the accounts in the copy name a ${kind} twice`);
+    }
+  }
   return parsed.output;
 }
 
 const digest = (text: string, characters: number): string => sha256Of(text).toString('base64').slice(0, characters);
 const digestOf = (kind: Kind, account: Account): string => digest(kind + JSON.stringify(account), ACCOUNT_CHARACTERS);
 const isSame = (a: Account | undefined, b: Account): boolean => JSON.stringify(a) === JSON.stringify(b);
-const byName = <T extends Account>(all: readonly T[]): Map<string, T> => new Map(all.map((account) => [account.name, account]));
+const byName = <T extends Account>(all: readonly T[]): Map<string, T> =>
+  new Map(all.map((account) => [account.name, account]));
 
 interface Step {
   readonly kind: Kind;
@@ -160,10 +200,15 @@ class Plan {
     const dropGroups = this.#merge('group', groups, (edit, group) => edit.putGroup(group), ownGroups);
     this.#users();
     this.#keys();
-    for (const role of this.#merge('role', this.#roles(), (edit, each) => edit.putRole(each)))
+    for (const role of this.#merge('role', this.#roles(), (edit, each) => edit.putRole(each))) {
       this.steps.push({ kind: 'role', name: role, apply: (edit) => edit.deleteRole(role) });
-    for (const group of dropGroups) this.steps.push({ kind: 'group', name: group, apply: (edit) => edit.deleteGroup(group) });
-    for (const policy of dropPolicies) this.steps.push({ kind: 'policy', name: policy, apply: (edit) => edit.deletePolicy(policy) });
+    }
+    for (const group of dropGroups) {
+      this.steps.push({ kind: 'group', name: group, apply: (edit) => edit.deleteGroup(group) });
+    }
+    for (const policy of dropPolicies) {
+      this.steps.push({ kind: 'policy', name: policy, apply: (edit) => edit.deletePolicy(policy) });
+    }
   }
 
   /**
@@ -183,19 +228,28 @@ class Plan {
       present.delete(account.name);
       if (!isSame(found, account)) {
         if (found !== undefined && (!this.isImported(kind, found) || inUse.has(account.name))) {
-          const why = this.isImported(kind, found) ? "this pool's own accounts use it" : 'it was made or edited in this pool';
-          this.notes.push(`The ${kind} "${account.name}" differs from the sender's and stays as it is, because ${why}.`);
+          const why = this.isImported(kind, found)
+            ? "this pool's own accounts use it"
+            : 'it was made or edited in this pool';
+          this.notes.push(
+            `The ${kind} "${account.name}" differs from the sender's and stays as it is, because ${why}.`,
+          );
           continue;
         }
         this.steps.push({ kind, name: account.name, account, apply: (edit) => put(edit, account) });
       }
       shared[kind]?.add(account.name);
     }
-    return [...present.values()].filter((each) => this.isImported(kind, each) && !inUse.has(each.name)).map((each) => each.name);
+    return [...present.values()]
+      .filter((each) => this.isImported(kind, each) && !inUse.has(each.name))
+      .map((each) => each.name);
   }
 
   /** Another policy of the same name might allow more, and an account without one of its policies might lack a Deny. */
-  #canAttach(outcome: string, { policies, groups = [] }: { policies: readonly string[]; groups?: readonly string[] }): boolean {
+  #canAttach(
+    outcome: string,
+    { policies, groups = [] }: { policies: readonly string[]; groups?: readonly string[] },
+  ): boolean {
     const policy = policies.find((each) => !this.#shared.policy.has(each));
     const group = groups.find((each) => !this.#shared.group.has(each));
     const lacking = policy === undefined ? group && `group "${group}"` : `policy "${policy}"`;
@@ -203,7 +257,10 @@ class Plan {
     return lacking === undefined;
   }
 
-  /** A user that the sender deleted is only disabled, because buckets and ACLs in the mirror and its snapshots may still name it. */
+  /**
+   * A user that the sender deleted is only disabled, because buckets and ACLs in the mirror and its snapshots may still
+   * name it.
+   */
   #users(): void {
     const retired = (user: Account<'user'>): Account<'user'> => ({ ...user, policies: [], groups: [], disabled: true });
     const keys = byName(this.present.key);
@@ -213,12 +270,18 @@ class Plan {
         .map((key) => key.user),
     );
     const present = byName(this.present.user);
-const sent = byName(this.sent.user);
+    const sent = byName(this.sent.user);
     const wanted = this.sent.user.flatMap((user) => {
       const found = present.get(user.name);
       // Two people can have the same name and the same policies. Only a common key shows that they are one.
-      if (found !== undefined && !this.isImported('user', found) && !(isSame(found, user) && provenUsers.has(user.name))) {
-        this.notes.push(`The user "${user.name}" was made or edited in this pool, so it stays as it is and gets no keys from the sender.`);
+      if (
+        found !== undefined &&
+        !this.isImported('user', found) &&
+        !(isSame(found, user) && provenUsers.has(user.name))
+      ) {
+        this.notes.push(
+          `The user "${user.name}" was made or edited in this pool, so it stays as it is and gets no keys from the sender.`,
+        );
         return [];
       }
       return [this.#canAttach(`The user "${user.name}" is not given the sender's access`, user) ? user : retired(user)];
@@ -233,7 +296,9 @@ const sent = byName(this.sent.user);
     const wanted = this.sent.key.filter((key) => this.#shared.user.has(key.user) || isSame(present.get(key.name), key));
     const revoked = this.#merge('key', wanted, (edit, { name: id, secret, user, disabled, expiresSeconds, policy }) => {
       const found = edit.accessKey(id);
-      if (found !== undefined && (found.secret !== secret || found.user !== user || found.policy !== policy)) edit.deleteKey(id);
+      if (found !== undefined && (found.secret !== secret || found.user !== user || found.policy !== policy)) {
+        edit.deleteKey(id);
+      }
       if (edit.accessKey(id) === undefined) edit.addKey({ id, secret, user, policy });
       edit.changeKey(id, { disabled, expiresSeconds: expiresSeconds ?? undefined });
     });
@@ -246,8 +311,9 @@ const sent = byName(this.sent.user);
       .map((role) => {
         const trustedUsers = role.trustedUsers.filter((user) => this.#shared.user.has(user));
         const trustedGroups = role.trustedGroups.filter((group) => this.#shared.group.has(group));
-        if (trustedUsers.length + trustedGroups.length < role.trustedUsers.length + role.trustedGroups.length)
+        if (trustedUsers.length + trustedGroups.length < role.trustedUsers.length + role.trustedGroups.length) {
           this.notes.push(`The role "${role.name}" does not trust the users and groups that differ from the sender's.`);
+        }
         return { ...role, trustedUsers, trustedGroups };
       });
   }
@@ -264,7 +330,11 @@ export interface AccountReceiver {
 async function readFingerprints({ index, secrets = UNSEALED }: AccountReceiver): Promise<string[]> {
   const value = await index.get(importedAccountsKey());
   try {
-    return (value && secrets.open(decodeSetting(value)).match(new RegExp(`.{${SOURCE_CHARACTERS + ACCOUNT_CHARACTERS}}`, 'g'))) ?? [];
+    return (
+      (value &&
+        secrets.open(decodeSetting(value)).match(new RegExp(`.{${SOURCE_CHARACTERS + ACCOUNT_CHARACTERS}}`, 'g'))) ??
+      []
+    );
   } catch (error) {
     if (isErrno(error, 'ENOKEY')) return [];
     throw error;
@@ -278,16 +348,22 @@ async function applySteps(accounts: Accounts, steps: readonly Step[], notes: str
   } catch (thrown) {
     const error = asOperatingError(thrown);
     if (!['EINVAL', 'ENOENT', 'EEXIST', 'EBUSY', 'ENOSPC'].includes(error.code)) throw error;
-    for (const step of steps)
-      if (steps.length > 1) await applySteps(accounts, [step], notes);
-      else
-        notes.push(`The ${step.kind} "${step.name}" could not be ${step.account === undefined ? 'deleted' : 'stored'}: ${error.message}.`);
+    for (const step of steps) {
+      if (steps.length > 1) {
+        await applySteps(accounts, [step], notes);
+      } else {
+        notes.push(
+          `The ${step.kind} "${step.name}" could not be ${step.account === undefined ? 'deleted' : 'stored'}: ${error.message}.`,
+        );
+      }
+    }
   }
 }
 
 /**
- * Makes this pool's copies of another pool's accounts equal to the export, and returns sentences about what it left out. The sender can
- * give itself any S3 access in this way, so the operator of this pool must have asked for it. Calls must not overlap.
+ * Makes this pool's copies of another pool's accounts equal to the export, and returns sentences about what it left
+ * out. The sender can give itself any S3 access in this way, so the operator of this pool must have asked for it. Calls
+ * must not overlap.
  * @param source the id of the sending pool
  * @throws OperatingError EBADMSG or ENOTSUP, and nothing has changed; EROFS
  */
@@ -301,11 +377,15 @@ export async function importAccounts(receiver: AccountReceiver, source: Uuid, by
   if (steps.length > 0) {
     const existing = new Set(KINDS.flatMap((kind) => present[kind].map((account) => digestOf(kind, account))));
     const kept = [...known].filter((fingerprint) => existing.has(fingerprint.slice(SOURCE_CHARACTERS)));
-    const added = steps.flatMap(({ kind, account }) => (account === undefined ? [] : [prefix + digestOf(kind, account)]));
+    const added = steps.flatMap(({ kind, account }) =>
+      account === undefined ? [] : [prefix + digestOf(kind, account)],
+    );
     const sealed = (await secrets.sealer())([...new Set([...kept, ...added])].join(''));
     await index.transact((tx) => tx.put(importedAccountsKey(), encodeSetting(sealed)));
   }
-  for (let at = 0; at < steps.length; at += BATCH_CHANGES) await applySteps(accounts, steps.slice(at, at + BATCH_CHANGES), notes);
+  for (let at = 0; at < steps.length; at += BATCH_CHANGES) {
+    await applySteps(accounts, steps.slice(at, at + BATCH_CHANGES), notes);
+  }
   return notes.length > NOTES_MAX
     ? [...notes.slice(0, NOTES_MAX), `${notes.length - NOTES_MAX} more accounts differ from the sender's.`]
     : notes;
@@ -318,10 +398,12 @@ export async function importAccounts(receiver: AccountReceiver, source: Uuid, by
 export async function ownUsers(receiver: AccountReceiver, source: Uuid, bytes: Buffer | undefined): Promise<string[]> {
   const { accounts } = receiver;
   const known = new Set(await readFingerprints(receiver));
-const prefix = digest(source, SOURCE_CHARACTERS);
+  const prefix = digest(source, SOURCE_CHARACTERS);
   const common = (bytes === undefined ? [] : parse(bytes).key).filter(
     ({ name: id, secret, user }) => accounts.accessKey(id)?.secret === secret && accounts.accessKey(id)?.user === user,
   );
   const proven = new Set(common.map(({ user }) => user));
-  return describe(accounts).user.flatMap((user) => (proven.has(user.name) || known.has(prefix + digestOf('user', user)) ? [] : user.name));
+  return describe(accounts).user.flatMap((user) =>
+    proven.has(user.name) || known.has(prefix + digestOf('user', user)) ? [] : user.name,
+  );
 }

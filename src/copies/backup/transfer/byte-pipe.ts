@@ -7,7 +7,8 @@ import { MiB } from '../../../base/limits.js';
 /** A writer waits above this size. It lets both ends work on a frame of a stream at the same time. */
 const PIPE_BYTES = 2 * MiB;
 
-export const isPieces = (value: unknown): value is Buffer[] => Array.isArray(value) && value.every((each) => Buffer.isBuffer(each));
+export const isPieces = (value: unknown): value is Buffer[] =>
+  Array.isArray(value) && value.every((each) => Buffer.isBuffer(each));
 
 export class BytePipe {
   #pieces: Buffer[] = [];
@@ -68,18 +69,18 @@ export class BytePipe {
   /** @param failure the reader gets it after the bytes that are left */
   end(failure?: OperatingError): void {
     if (!this.#hasEnded) {
-this.#hasEnded = true;
-this.#failure = failure;
-}
+      this.#hasEnded = true;
+      this.#failure = failure;
+    }
     this.#changed();
   }
 
   /** Drops what is left. */
   fail(failure: OperatingError): void {
     this.#pieces = [];
-this.#bytes = 0;
-this.#hasEnded = true;
-this.#failure = this.#failure ?? failure;
+    this.#bytes = 0;
+    this.#hasEnded = true;
+    this.#failure = this.#failure ?? failure;
     this.#changed();
   }
 
@@ -119,8 +120,12 @@ this.#failure = this.#failure ?? failure;
   /** Copies the pipe to a stream, until either has ended. */
   async drain(sink: Writable): Promise<void> {
     sink.on('error', ignoreFailure);
-    for (let next; sink.writable && (next = await this.next().catch(ignoreFailure)) !== undefined && next.done !== true;)
+    for (
+      let next;
+      sink.writable && (next = await this.next().catch(ignoreFailure)) !== undefined && next.done !== true;
+    ) {
       await writeAll(sink, [next.value, ...this.take(PIPE_BYTES / 2)]).catch(ignoreFailure);
+    }
     sink.end();
   }
 }

@@ -35,10 +35,11 @@ export interface Watch {
 
 function amountOf(changes: readonly Change[]): Amount {
   let count = 0;
-let bytes = 0;
-  for (const change of changes)
+  let bytes = 0;
+  for (const change of changes) {
     if (!isContent(change)) count++;
     else if (change.kind === 'data') bytes += change.bytes;
+  }
   return { count, bytes };
 }
 
@@ -70,7 +71,12 @@ export async function readChanges(
 }
 
 /** Completes a transfer, or leaves it ready to be resumed. It closes `incoming` in either case. */
-export async function pump<Result>(outgoing: Outgoing, incoming: Incoming<Result>, step: Step, watch: Watch): Promise<Result> {
+export async function pump<Result>(
+  outgoing: Outgoing,
+  incoming: Incoming<Result>,
+  step: Step,
+  watch: Watch,
+): Promise<Result> {
   const { gauge, signal } = watch;
   try {
     gauge.begin(step);
@@ -93,8 +99,9 @@ export function throttleTo(bytesPerSecond: number, clock: Clock, signal: AbortSi
   let freeMs = clock.monotonicMs();
   return async (bytes) => {
     freeMs = Math.max(freeMs, clock.monotonicMs() - BURST_MS) + (bytes * 1000) / bytesPerSecond;
-    for (const dueMs = freeMs; !signal.aborted && clock.monotonicMs() < dueMs;)
+    for (const dueMs = freeMs; !signal.aborted && clock.monotonicMs() < dueMs;) {
       await clock.sleep(Math.min(BURST_MS, dueMs - clock.monotonicMs()));
+    }
     signal.throwIfAborted();
   };
 }

@@ -18,12 +18,15 @@ export class Retries {
 
   constructor(private readonly options: RetryOptions) {}
 
-  /** Resolves when the next attempt is due, or the signal has aborted. @throws `error` once the outage has lasted too long */
+  /**
+   * Resolves when the next attempt is due, or the signal has aborted.
+   * @throws `error` once the outage has lasted too long
+   */
   async after(error: OperatingError): Promise<void> {
     const { clock, signal, onRetry } = this.options;
     if (clock.monotonicMs() - (this.#sinceMs ??= clock.monotonicMs()) >= OUTAGE_MS_MAX) throw error;
     onRetry?.(error);
     this.#failures++;
-await pause(clock, backoffMs(OUTAGE_BACKOFF, this.#failures), OUTAGE_BACKOFF.firstMs, signal);
+    await pause(clock, backoffMs(OUTAGE_BACKOFF, this.#failures), OUTAGE_BACKOFF.firstMs, signal);
   }
 }

@@ -1,9 +1,9 @@
 /**
- * The I/O interface of one disk. native-disk.ts implements it for real disks, and test/support/simulated/disk.ts for simulated ones. The
- * same conformance suite runs on both.
+ * The I/O interface of one disk. native-disk.ts implements it for real disks, and test/support/simulated/disk.ts for
+ * simulated ones. The same conformance suite runs on both.
  *
- * - Paths are relative to the disk's directory. They are resolved with openat below the directory that was identified when the disk was
- *   opened, so a file system that is later mounted over it is never written.
+ * - Paths are relative to the disk's directory. They are resolved with openat below the directory that was identified
+ *   when the disk was opened, so a file system that is later mounted over it is never written.
  * - A failed call rejects with an OperatingError that names the disk. I/O errors are also counted in `health`.
  * - A failed sync is final. It poisons the file, and every later write or sync on that file rejects with EIO.
  * - No call blocks the event loop.
@@ -29,28 +29,40 @@ export interface DiskFile {
   /** Writes all of `buffers` one after the other at `offset` (pwritev). Short writes are continued or fail. */
   write(offset: number, buffers: readonly Uint8Array[]): Promise<void>;
   /**
-   * Does `write`, `sync` and, if `directory` is given, `list` in one call, which is much cheaper than three. Resolves with the names, each
-   * followed by a slash. A failure poisons the file, as a failed sync does.
+   * Does `write`, `sync` and, if `directory` is given, `list` in one call, which is much cheaper than three. Resolves
+   * with the names, each followed by a slash. A failure poisons the file, as a failed sync does.
    */
   writeSynced(offset: number, buffers: readonly Uint8Array[], directory?: string): Promise<string>;
   /** Reads `bytes` at `offset`. The result is shorter only at the end of the file. */
   read(offset: number, bytes: number): Promise<Buffer>;
-  /** Advises that the range will be read soon. Resolves roughly when it is in the page cache. Read errors show only in the later read. */
+  /**
+   * Advises that the range will be read soon. Resolves roughly when it is in the page cache. Read errors show only in
+   * the later read.
+   */
   prefetch(offset: number, bytes: number): Promise<void>;
   /** Advice: removes the file's clean pages from the page cache, so that the next read comes from the media. */
   dropCache(): Promise<void>;
-  /** Calls fdatasync(2). Rejects with ENOENT if the file was deleted, because its data would vanish with the last handle. */
+  /**
+   * Calls fdatasync(2). Rejects with ENOENT if the file was deleted, because its data would vanish with the last
+   * handle.
+   */
   sync(): Promise<void>;
   size(): Promise<number>;
-  /** The first offset at or after `offset` that the file system does not report as a hole, or the file's size if there is none. */
+  /**
+   * The first offset at or after `offset` that the file system does not report as a hole, or the file's size if there
+   * is none.
+   */
   nextData(offset: number): Promise<number>;
   /**
-   * Allocates space without changing the size (FALLOC_FL_KEEP_SIZE). Resolves with false, and changes nothing, if the file system does not
-   * support it.
+   * Allocates space without changing the size (FALLOC_FL_KEEP_SIZE). Resolves with false, and changes nothing, if the
+   * file system does not support it.
    * @param options `mayGrow` allows extending the file to the end of the range if that is faster
    */
   preallocate(offset: number, bytes: number, options?: { readonly mayGrow: boolean }): Promise<boolean>;
-  /** Frees the range's space (FALLOC_FL_PUNCH_HOLE). Resolves with false, and leaves the data, if the file system does not support it. */
+  /**
+   * Frees the range's space (FALLOC_FL_PUNCH_HOLE). Resolves with false, and leaves the data, if the file system does
+   * not support it.
+   */
   punch(offset: number, bytes: number): Promise<boolean>;
   close(): Promise<void>;
 }
@@ -61,8 +73,8 @@ export interface Capacity {
   /** The space available to unprivileged users (f_bavail). */
   readonly freeBytes: number;
   /**
-   * Identifies the file system, so that disks which share space can be recognised. It is st_dev as text, or "btrfs-" and the UUID. Omitted
-   * if unknown.
+   * Identifies the file system, so that disks which share space can be recognised. It is st_dev as text, or "btrfs-"
+   * and the UUID. Omitted if unknown.
    */
   readonly fileSystem?: string;
 }
@@ -85,11 +97,14 @@ export interface Disk {
   readonly id: Uuid;
   readonly health: DiskHealth;
   /**
-   * Set for a store (../object/). Each call is a request over the network, and a write that has failed may still arrive later. A store
-   * limits its calls by their progress, so callers set no time limit of their own.
+   * Set for a store (../object/). Each call is a request over the network, and a write that has failed may still arrive
+   * later. A store limits its calls by their progress, so callers set no time limit of their own.
    */
   readonly remote?: true;
-  /** Called after a call fails with ENOSPC. It resolves when the reserve has been released, and never rejects. `ReserveFile` sets it. */
+  /**
+   * Called after a call fails with ENOSPC. It resolves when the reserve has been released, and never rejects.
+   * `ReserveFile` sets it.
+   */
   onFull: (() => Promise<void>) | undefined;
   open(path: string, mode?: OpenMode): Promise<DiskFile>;
   /** Lists a directory, unsorted and without . and .. entries. Rejects with ENOENT if it does not exist. */
@@ -106,8 +121,8 @@ export interface Disk {
   /** Calls syncfs(2), which syncs everything written so far to this disk's file system. */
   syncAll(): Promise<void>;
   /**
-   * Checks that `directory` still leads to the same inode and that its superblock still names this disk. Rejects with ENOENT if the disk is
-   * gone, ESTALE if something else is there, or EIO if it is unreadable.
+   * Checks that `directory` still leads to the same inode and that its superblock still names this disk. Rejects with
+   * ENOENT if the disk is gone, ESTALE if something else is there, or EIO if it is unreadable.
    */
   probe(): Promise<void>;
   /** Resolves with EROFS if the file system has stopped accepting writes. It writes nothing. */
@@ -117,9 +132,15 @@ export interface Disk {
   harmfulSetting?(): Promise<OperatingError | undefined>;
   /** Makes a trial write, on a disk that has a cheaper way than the file of trial.ts. */
   tryWriting?(): Promise<void>;
-  /** Returns a path for libraries that open files themselves (SQLite), after checking that it leads into the identified directory. */
+  /**
+   * Returns a path for libraries that open files themselves (SQLite), after checking that it leads into the identified
+   * directory.
+   */
   externalPath(path: string): Promise<string>;
-  /** The I/O since the disk was opened, including stripe I/O but not that of `externalPath`. Simulated disks do not count it. */
+  /**
+   * The I/O since the disk was opened, including stripe I/O but not that of `externalPath`. Simulated disks do not
+   * count it.
+   */
   traffic?(): Traffic;
   /** Releases the lock and all descriptors. */
   close(): Promise<void>;

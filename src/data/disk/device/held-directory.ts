@@ -1,13 +1,20 @@
 /**
- * The directory of a backup, on a disk that may be unplugged or hang at any time. Every path is resolved below a descriptor without following
- * links, so nothing reaches a bare mount point. The calls run on threads of their own, and never on Node's thread pool.
+ * The directory of a backup, on a disk that may be unplugged or hang at any time. Every path is resolved below a
+ * descriptor without following links, so nothing reaches a bare mount point. The calls run on threads of their own, and
+ * never on Node's thread pool.
  */
 import { Buffer } from 'node:buffer';
 import { type Cancel, type Clock, limitWait } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
 import { KiB, MiB } from '../../../base/limits.js';
-import { type DiskHandle, type FileHandle, type NativeIo, nativeIo, type Status } from '../../../base/native/native-io.js';
+import {
+  type DiskHandle,
+  type FileHandle,
+  type NativeIo,
+  nativeIo,
+  type Status,
+} from '../../../base/native/native-io.js';
 import { nativeError } from './native-error.js';
 
 /** A disk that has to spin up, or retries a bad sector, ends some call within this time. */
@@ -22,7 +29,8 @@ const READ_BYTES = [16 * MiB, 128 * KiB, 4 * KiB];
 const PROBES_MAX = 16;
 
 /** Whether the medium or the file system is damaged at this place. */
-export const isUnreadable = (thrown: unknown): boolean => (['EIO', 'EBADMSG', 'ENODATA'] as const).some((code) => isErrno(thrown, code));
+export const isUnreadable = (thrown: unknown): boolean =>
+  (['EIO', 'EBADMSG', 'ENODATA'] as const).some((code) => isErrno(thrown, code));
 
 export class HeldDirectory {
   readonly #disk = nativeIo().createDisk();
@@ -41,7 +49,8 @@ export class HeldDirectory {
   /** @throws OperatingError ENXIO if the directory does not exist */
   static async open(path: string, clock: Clock, signal?: AbortSignal): Promise<HeldDirectory> {
     const held = new HeldDirectory(path, clock);
-    const cancel = (): void => held.close(new OperatingError('ECANCELED', 'the work on the backup was cancelled', { disk: path }));
+    const cancel = (): void =>
+      held.close(new OperatingError('ECANCELED', 'the work on the backup was cancelled', { disk: path }));
     if (nativeIo().hungThreads() >= HUNG_THREADS_MAX) held.#giveUp();
     if (signal?.aborted === true) cancel();
     signal?.addEventListener('abort', cancel);
@@ -52,7 +61,9 @@ export class HeldDirectory {
       held.close();
       if (!isErrno(thrown, 'ENOENT')) throw thrown;
       const hint = 'Mount the disk, or correct the path.';
-      throw new OperatingError('ENXIO', `the directory ${path} does not exist, so its disk may not be mounted`, { hint });
+      throw new OperatingError('ENXIO', `the directory ${path} does not exist, so its disk may not be mounted`, {
+        hint,
+      });
     } finally {
       signal?.removeEventListener('abort', cancel);
     }
@@ -63,7 +74,7 @@ export class HeldDirectory {
     return this.#calls.run(async () => {
       this.#throwIfEnded();
       this.#running++;
-if (this.#running === 1) this.#watch();
+      if (this.#running === 1) this.#watch();
       const result = await start(nativeIo(), this.#disk);
       this.#running--;
       this.#watch();
@@ -91,8 +102,14 @@ if (this.#running === 1) this.#watch();
     return new OperatingError('ENODEV', `the disk of ${this.path} ${what}`, { hint });
   }
 
-  async withFile<T>(path: string, mode: 'read' | 'write' | 'create', use: (file: FileHandle) => Promise<T>): Promise<T> {
-    const file = await this.call<FileHandle>('open', path, (io, disk) => io.openFile(disk, path, mode === 'create', mode !== 'read'));
+  async withFile<T>(
+    path: string,
+    mode: 'read' | 'write' | 'create',
+    use: (file: FileHandle) => Promise<T>,
+  ): Promise<T> {
+    const file = await this.call<FileHandle>('open', path, (io, disk) =>
+      io.openFile(disk, path, mode === 'create', mode !== 'read'),
+    );
     return use(file).finally(() => this.call('close', path, (io) => io.close(file)).catch(ignoreFailure));
   }
 
@@ -114,7 +131,10 @@ if (this.#running === 1) this.#watch();
     });
   }
 
-  /** Reads from the medium, and not from the page cache. Pages that a working disk cannot read are zeros, which parity can repair. */
+  /**
+   * Reads from the medium, and not from the page cache. Pages that a working disk cannot read are zeros, which parity
+   * can repair.
+   */
   read(path: string, offset: number, bytes: number): Promise<Buffer> {
     return this.withFile(path, 'read', async (file) => {
       const pieces: Buffer[] = [];
@@ -132,7 +152,11 @@ if (this.#running === 1) this.#watch();
         }
       };
       await this.call('read', path, (io) => io.dropCache(file));
-      await readRange(offset, Math.min(offset + bytes, await this.call<number>('measure', path, (io) => io.size(file))), READ_BYTES);
+      await readRange(
+        offset,
+        Math.min(offset + bytes, await this.call<number>('measure', path, (io) => io.size(file))),
+        READ_BYTES,
+      );
       return pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);
     });
   }
@@ -140,11 +164,16 @@ if (this.#running === 1) this.#watch();
   /** @throws OperatingError ENODEV */
   async checkMounted(): Promise<void> {
     await this.call('find', '', (io, disk) => io.identityStillAt(disk, this.path)).catch((thrown: unknown) => {
-      throw this.#ended ?? this.#gone(`is no longer mounted, or the directory was moved (${asOperatingError(thrown).code})`);
+      throw (
+        this.#ended ?? this.#gone(`is no longer mounted, or the directory was moved (${asOperatingError(thrown).code})`)
+      );
     });
   }
 
-  /** An unplugged disk stays mounted, and the kernel answers from its caches, so this reads a file. @throws OperatingError ENODEV */
+  /**
+   * An unplugged disk stays mounted, and the kernel answers from its caches, so this reads a file.
+   * @throws OperatingError ENODEV
+   */
   async checkReadable(): Promise<void> {
     await this.checkMounted();
     const failures: OperatingError[] = [];
@@ -155,8 +184,9 @@ if (this.#running === 1) this.#watch();
         return (await this.call<Buffer>('read', name, (io) => io.read(file, 0, 1))).length > 0;
       }).catch(note);
     if (this.#probed !== undefined && (await reads(this.#probed))) return;
-    for (const name of (await this.names('').catch(note))?.slice(0, PROBES_MAX) ?? [])
+    for (const name of (await this.names('').catch(note))?.slice(0, PROBES_MAX) ?? []) {
       if (await reads(name)) return void (this.#probed = name);
+    }
     this.#throwIfEnded();
     if (failures.some(isUnreadable)) throw this.#gone('cannot be read, and may have been unplugged');
   }

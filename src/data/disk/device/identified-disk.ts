@@ -1,4 +1,6 @@
-/** Implements `Disk` for a real directory, which it identifies with a function that the caller supplies, and then locks. */
+/**
+ * Implements `Disk` for a real directory, which it identifies with a function that the caller supplies, and then locks.
+ */
 import type { Uuid } from '../../../base/data/ids.js';
 import type { Traffic } from '../../../base/data/traffic.js';
 import { ignoreFailure, OperatingError, asOperatingError } from '../../../base/errors.js';
@@ -70,24 +72,35 @@ class NativeDisk implements Disk {
   async probe(): Promise<void> {
     await this.native.identityStillAt(this.directory);
     // A file system that was shut down refuses to open a file. `identify` then reports the error.
-    const file = this.identityFile === undefined ? undefined : await this.native.open(this.identityFile).catch(ignoreFailure);
+    const file =
+      this.identityFile === undefined ? undefined : await this.native.open(this.identityFile).catch(ignoreFailure);
     if (file === undefined) await this.#verify();
     else await this.#identity.check(file, this.traffic().write.operations, () => this.#verify());
   }
 
-  /** After an error, newer kernels refuse writes to ext4 without marking it as read-only, so statfs(2) and access(2) cannot tell. */
+  /**
+   * After an error, newer kernels refuse writes to ext4 without marking it as read-only, so statfs(2) and access(2)
+   * cannot tell.
+   */
   async writeRefusal(): Promise<OperatingError | undefined> {
-    const error = await this.native.open(LOCK_FILE, { write: true }).then((file) => file.close().then(() => undefined), asOperatingError);
+    const error = await this.native
+      .open(LOCK_FILE, { write: true })
+      .then((file) => file.close().then(() => undefined), asOperatingError);
     return error?.code === 'EROFS' ? error : undefined;
   }
 
   async #verify(): Promise<void> {
     const id = await this.identify(this.native);
-    if (id !== this.id)
-      throw new OperatingError('ESTALE', `disk ${this.directory} is not the one that was opened: its id is now ${id}, not ${this.id}`, {
-        disk: this.directory,
-        hint: 'Mount the disk that belongs here.',
-      });
+    if (id !== this.id) {
+      throw new OperatingError(
+        'ESTALE',
+        `disk ${this.directory} is not the one that was opened: its id is now ${id}, not ${this.id}`,
+        {
+          disk: this.directory,
+          hint: 'Mount the disk that belongs here.',
+        },
+      );
+    }
   }
 
   externalPath(path: string): Promise<string> {
@@ -111,7 +124,8 @@ export interface NativeDiskOptions extends NativeDirectoryOptions {
 }
 
 /**
- * Opens a directory, identifies it and locks it. This order ensures that nothing is written to a directory that is not the expected disk.
+ * Opens a directory, identifies it and locks it. This order ensures that nothing is written to a directory that is not
+ * the expected disk.
  * @param identify reads and checks the superblock. `probe` calls it again.
  * @throws OperatingError from `identify`, or EBUSY if another process owns the disk.
  */

@@ -1,6 +1,6 @@
 /**
- * Lets the probe of an idle disk work from the kernel's memory, so that the disk can sleep. The kernel may drop the superblock's pages at any
- * time, but keeps the name and the inode of an open file.
+ * Lets the probe of an idle disk work from the kernel's memory, so that the disk can sleep. The kernel may drop the
+ * superblock's pages at any time, but keeps the name and the inode of an open file.
  */
 import { systemClock } from '../../../base/async/clock.js';
 
@@ -15,10 +15,13 @@ interface StampedFile {
 
 export class IdentityCache {
   /** Closing the disk closes the file. */
-  #held: { readonly file: StampedFile; readonly stamp: string; readonly sinceMs: number; readonly settled: boolean } | undefined;
+  #held:
+    | { readonly file: StampedFile; readonly stamp: string; readonly sinceMs: number; readonly settled: boolean }
+    | undefined;
 
   /**
-   * Calls `verify`, unless neither the superblock's size and time nor the number of writes to the disk have changed since it last succeeded.
+   * Calls `verify`, unless neither the superblock's size and time nor the number of writes to the disk have changed
+   * since it last succeeded.
    * @param file the superblock, just opened by its name; this method takes it over
    */
   async check(file: StampedFile, writes: number, verify: () => Promise<void>): Promise<void> {

@@ -3,7 +3,9 @@ import type { Buffer } from 'node:buffer';
 import { asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { Disk, DiskFile } from './disk.js';
 
-/** These errors concern one file: it is unreadable, corrupt or gone. Any other error concerns the disk or this machine. */
+/**
+ * These errors concern one file: it is unreadable, corrupt or gone. Any other error concerns the disk or this machine.
+ */
 const DAMAGE: ReadonlySet<ErrnoName> = new Set(['EIO', 'EBADMSG', 'ENODATA', 'ENOENT']);
 
 /** Returns the message of an error that means that a file is damaged. @throws any other error */
@@ -19,7 +21,11 @@ export interface Inspection {
   readonly rewrite: () => Promise<void>;
 }
 
-export async function withFile<T>(disk: Pick<Disk, 'open'>, path: string, use: (file: DiskFile) => Promise<T>): Promise<T> {
+export async function withFile<T>(
+  disk: Pick<Disk, 'open'>,
+  path: string,
+  use: (file: DiskFile) => Promise<T>,
+): Promise<T> {
   const file = await disk.open(path);
   try {
     return await use(file);

@@ -1,9 +1,9 @@
 /**
  * Gives access to a real directory and its files, using native/io. identified-disk.ts makes a `Disk` of it.
  *
- * All paths are resolved below the open descriptor, never through a path on which another file system could be mounted. A failed sync
- * poisons its file. A call that exceeds the stall limit fails the whole disk with ETIMEDOUT, and its thread is abandoned. The lock (I9) is
- * an flock on a file that holds the owner's pid.
+ * All paths are resolved below the open descriptor, never through a path on which another file system could be mounted.
+ * A failed sync poisons its file. A call that exceeds the stall limit fails the whole disk with ETIMEDOUT, and its
+ * thread is abandoned. The lock (I9) is an flock on a file that holds the owner's pid.
  */
 import { constants } from 'node:os';
 import { join } from 'node:path';
@@ -14,7 +14,13 @@ import { isDescriptorShortage, retryOnShortage } from '../../../base/async/descr
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
 import { noTraffic, type Traffic, type Transfers } from '../../../base/data/traffic.js';
-import { nativeIo, type DiskHandle, type FileHandle, type NativeIo, type Status } from '../../../base/native/native-io.js';
+import {
+  nativeIo,
+  type DiskHandle,
+  type FileHandle,
+  type NativeIo,
+  type Status,
+} from '../../../base/native/native-io.js';
 import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../limits.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
 import { nativeError } from './native-error.js';
@@ -37,11 +43,17 @@ type HealthCounter = keyof DiskHealth;
 function readTraffic(io: NativeIo, disk: DiskHandle): Traffic {
   const figures = new Float64Array(9);
   io.traffic(disk, new Uint8Array(figures.buffer));
-  const row = (at: number): Transfers => ({ operations: figures[at] ?? 0, bytes: figures[at + 1] ?? 0, ms: (figures[at + 2] ?? 0) / 1e6 });
+  const row = (at: number): Transfers => ({
+    operations: figures[at] ?? 0,
+    bytes: figures[at + 1] ?? 0,
+    ms: (figures[at + 2] ?? 0) / 1e6,
+  });
   return { read: row(0), write: row(3), sync: row(6) };
 }
 
-/** An open directory, identified by device and inode, with its own I/O threads. It is not locked until `lock` resolves. */
+/**
+ * An open directory, identified by device and inode, with its own I/O threads. It is not locked until `lock` resolves.
+ */
 export class NativeDirectory {
   readonly health: DiskHealth = { readErrors: 0, writeErrors: 0, syncErrors: 0, checksumErrors: 0, stalls: 0 };
   /** See `Disk.onFull`. */
@@ -69,7 +81,10 @@ export class NativeDirectory {
     this.#watchStalls();
   }
 
-  /** Checks for stalled calls. It acts only on the second sighting, because all calls appear old when a stopped process resumes. */
+  /**
+   * Checks for stalled calls. It acts only on the second sighting, because all calls appear old when a stopped process
+   * resumes.
+   */
   #watchStalls(): void {
     let suspected = false;
     this.#watch = repeatEvery(this.#clock, Math.min(DISK_STALL_CHECK_MS, this.#stallMs), () => {
@@ -81,7 +96,9 @@ export class NativeDirectory {
     });
   }
 
-  /** Fails all running and later calls with ETIMEDOUT, and abandons hung threads. Only `close` may be used after this. */
+  /**
+   * Fails all running and later calls with ETIMEDOUT, and abandons hung threads. Only `close` may be used after this.
+   */
   abandon(why: string): void {
     if (this.#ended !== undefined) return;
     this.health.stalls++;
@@ -117,7 +134,12 @@ export class NativeDirectory {
   }
 
   /** Counts a failed call and returns its error. `status` is a negative errno. */
-  failure(status: Status, action: string, path: string | undefined, counter: HealthCounter | undefined): OperatingError {
+  failure(
+    status: Status,
+    action: string,
+    path: string | undefined,
+    counter: HealthCounter | undefined,
+  ): OperatingError {
     const error = nativeError(status, action, this.directory, path);
     // A stall has been counted already, and a lack of descriptors is not the disk's fault.
     if (counter !== undefined && this.#ended === undefined && !isDescriptorShortage(error)) this.health[counter]++;
@@ -136,7 +158,10 @@ export class NativeDirectory {
     );
   }
 
-  /** Runs one call on the disk and throws its error. A call that finds no free descriptor has done nothing, and is repeated. */
+  /**
+   * Runs one call on the disk and throws its error. A call that finds no free descriptor has done nothing, and is
+   * repeated.
+   */
   async call<T>(
     action: string,
     path: string | undefined,
@@ -153,7 +178,9 @@ export class NativeDirectory {
 
   /** Opens the directory. It must be called once, before any other method. */
   async openDirectory(): Promise<void> {
-    const identity = await this.call('open', undefined, undefined, (io, disk) => io.openDirectory(disk, this.directory));
+    const identity = await this.call('open', undefined, undefined, (io, disk) =>
+      io.openDirectory(disk, this.directory),
+    );
     this.#fileSystem = identity.slice(0, identity.indexOf(':'));
   }
 
@@ -171,7 +198,10 @@ export class NativeDirectory {
     });
   }
 
-  /** Checks that `path` still leads to this directory. Rejects with ENOENT if it is gone, or ESTALE if something else is there. */
+  /**
+   * Checks that `path` still leads to this directory. Rejects with ENOENT if it is gone, or ESTALE if something else is
+   * there.
+   */
   async identityStillAt(path: string): Promise<void> {
     await this.call('probe', path, 'readErrors', (io, disk) => io.identityStillAt(disk, path));
   }
@@ -211,7 +241,9 @@ export class NativeDirectory {
   }
 
   async capacity(): Promise<Capacity> {
-    const [totalBytes, freeBytes] = await this.call('get the capacity', undefined, 'readErrors', (io, disk) => io.capacity(disk));
+    const [totalBytes, freeBytes] = await this.call('get the capacity', undefined, 'readErrors', (io, disk) =>
+      io.capacity(disk),
+    );
     return { totalBytes, freeBytes, fileSystem: this.#fileSystem };
   }
 
@@ -225,8 +257,8 @@ export class NativeDirectory {
   }
 
   /**
-   * Releases the lock and all descriptors once the calls in flight have ended; those that take longer than the stall limit fail with ETIMEDOUT.
-   * Closing twice, or after a stall, does nothing.
+   * Releases the lock and all descriptors once the calls in flight have ended; those that take longer than the stall
+   * limit fail with ETIMEDOUT. Closing twice, or after a stall, does nothing.
    */
   async close(): Promise<void> {
     if (this.#ended !== undefined) return;
@@ -272,7 +304,9 @@ export class NativeFile implements DiskFile {
     return this.#poisoned;
   }
 
-  /** Returns the native handle, for stripe calls that span several disks. Throws if the disk was closed or abandoned. */
+  /**
+   * Returns the native handle, for stripe calls that span several disks. Throws if the disk was closed or abandoned.
+   */
   usableHandle(): FileHandle {
     this.directory.checkUsable();
     assert(this.#handle !== undefined, () => `${this.path} is closed`);
@@ -281,13 +315,21 @@ export class NativeFile implements DiskFile {
 
   /** The error for a write or sync on a poisoned file. */
   poisonedError(action: string): OperatingError {
-    return new OperatingError('EIO', `cannot ${action} ${this.path} on disk ${this.directory.directory}: an earlier sync of it failed`, {
-      disk: this.directory.directory,
-      path: this.path,
-    });
+    return new OperatingError(
+      'EIO',
+      `cannot ${action} ${this.path} on disk ${this.directory.directory}: an earlier sync of it failed`,
+      {
+        disk: this.directory.directory,
+        path: this.path,
+      },
+    );
   }
 
-  async #call<T>(action: string, counter: HealthCounter | undefined, run: (file: FileHandle) => Promise<T | Status>): Promise<T> {
+  async #call<T>(
+    action: string,
+    counter: HealthCounter | undefined,
+    run: (file: FileHandle) => Promise<T | Status>,
+  ): Promise<T> {
     const handle = this.usableHandle();
     return this.directory.call(action, this.path, counter, () => run(handle));
   }
@@ -343,7 +385,11 @@ export class NativeFile implements DiskFile {
   }
 
   async preallocate(offset: number, bytes: number, { mayGrow = false } = {}): Promise<boolean> {
-    return (await this.#call<number>('preallocate', 'writeErrors', (file) => this.#io.preallocate(file, offset, bytes, mayGrow))) === 0;
+    return (
+      (await this.#call<number>('preallocate', 'writeErrors', (file) =>
+        this.#io.preallocate(file, offset, bytes, mayGrow),
+      )) === 0
+    );
   }
 
   async punch(offset: number, bytes: number): Promise<boolean> {
@@ -369,7 +415,10 @@ export class NativeFile implements DiskFile {
  * Opens a directory and starts its threads. It takes no lock and writes nothing.
  * @throws OperatingError such as ENOENT, ENOTDIR or EACCES.
  */
-export async function openNativeDirectory(path: string, options: NativeDirectoryOptions = {}): Promise<NativeDirectory> {
+export async function openNativeDirectory(
+  path: string,
+  options: NativeDirectoryOptions = {},
+): Promise<NativeDirectory> {
   const directory = new NativeDirectory(path, options);
   try {
     await directory.openDirectory();

@@ -26,9 +26,18 @@ const texts: Partial<Record<ErrnoName, string>> = {
  * @param directory the disk
  * @param path the file on it
  */
-export function nativeError(status: Status, action: string, directory: string, path: string | undefined): OperatingError {
+export function nativeError(
+  status: Status,
+  action: string,
+  directory: string,
+  path: string | undefined,
+): OperatingError {
   const code = errnoName(-status);
   const text = texts[code] ?? getSystemErrorMap().get(status)?.[1] ?? code;
   const what = path === undefined || path === '' || path === directory ? '' : ` ${path} on`;
-  return new OperatingError(code, `cannot ${action}${what} disk ${directory}: ${text}`, { disk: directory, path, hint: hints[code] });
+  return new OperatingError(code, `cannot ${action}${what} disk ${directory}: ${text}`, {
+    disk: directory,
+    path,
+    hint: hints[code],
+  });
 }

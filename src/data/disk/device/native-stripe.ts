@@ -1,7 +1,7 @@
 /**
- * Stripe I/O on real disks. Each operation is one native call that encodes, verifies, and reads or writes in parallel on the threads of all
- * its disks. Native code verifies the header, prefix, digest and every frame that it uses (I6). A mismatch is reported, and counted against
- * its disk.
+ * Stripe I/O on real disks. Each operation is one native call that encodes, verifies, and reads or writes in parallel
+ * on the threads of all its disks. Native code verifies the header, prefix, digest and every frame that it uses (I6). A
+ * mismatch is reported, and counted against its disk.
  */
 import { constants } from 'node:os';
 import { assert, must } from '../../../base/assert.js';
@@ -29,12 +29,15 @@ import type {
 const REQUEST_STORED_BYTES_MAX = FUSE_IO_BYTES_MAX + 2 * FRAME_BYTES;
 
 /**
- * Whether a read bypasses the page cache. Read-ahead does, and is recognised by being larger than a kernel request. So does a full-size
- * request, which comes from a sequential reader that got no read-ahead buffer. The exception is a missing data shard, because the next
- * requests need the same source shards to reconstruct it.
+ * Whether a read bypasses the page cache. Read-ahead does, and is recognised by being larger than a kernel request. So
+ * does a full-size request, which comes from a sequential reader that got no read-ahead buffer. The exception is a
+ * missing data shard, because the next requests need the same source shards to reconstruct it.
  */
 function readsDirectly({ k }: StripeGeometry, records: readonly ShardRecord[], bytes: number): boolean {
-  return bytes > REQUEST_STORED_BYTES_MAX || (bytes >= FUSE_IO_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k);
+  return (
+    bytes > REQUEST_STORED_BYTES_MAX ||
+    (bytes >= FUSE_IO_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k)
+  );
 }
 
 /** The records of a native call in packed form, and the failures of those that could not be submitted. */
@@ -97,12 +100,18 @@ function collect(packed: Packed, statuses: Int32Array, action: 'write' | 'read')
     if (errno === 0) return;
     // The caller stopped waiting, which does not count as a disk error.
     if (errno === constants.errno.ETIME) {
-      packed.failures.push({ shard: record.shard, error: nativeError(-errno, `${action} in time`, file.directory.directory, file.path) });
+      packed.failures.push({
+        shard: record.shard,
+        error: nativeError(-errno, `${action} in time`, file.directory.directory, file.path),
+      });
       return;
     }
     // The shard was refused before it reached the disk.
     if (errno === constants.errno.EILSEQ && action === 'write') {
-      packed.failures.push({ shard: record.shard, error: new OperatingError('EILSEQ', 'the shard does not match its digest') });
+      packed.failures.push({
+        shard: record.shard,
+        error: new OperatingError('EILSEQ', 'the shard does not match its digest'),
+      });
       return;
     }
     const error = file.directory.stripeFailure(errno, action, file.path);
@@ -140,7 +149,9 @@ function shardsOf(bits: number): number[] {
   return Array.from({ length: BLOB_SHARDS_MAX }, (_, shard) => shard).filter((shard) => ((bits >>> shard) & 1) === 1);
 }
 
-/** Merges the failures of two attempts, one per shard. A shard that was only late in the first is judged by the second. */
+/**
+ * Merges the failures of two attempts, one per shard. A shard that was only late in the first is judged by the second.
+ */
 function together(first: readonly ShardFailure[], second: readonly ShardFailure[]): ShardFailure[] {
   const bad = first.filter(({ error }) => error.code !== 'ETIME');
   return [...bad, ...second.filter(({ shard }) => !bad.some((failure) => failure.shard === shard))];
@@ -167,10 +178,15 @@ export function checkCode(k: number, m: number): void {
   const code = k * BLOB_SHARDS_MAX + m;
   if (tested.has(code)) return;
   const failure = nativeIo().checkCodec(k, m);
-  if (failure !== '')
-    throw new OperatingError('ENOTSUP', `the ISA-L library failed the self-test of the ${k}+${m} erasure code: ${failure}`, {
-      hint: 'Ostraka would store or return wrong data with this library. Install another version of ISA-L (libisal2).',
-    });
+  if (failure !== '') {
+    throw new OperatingError(
+      'ENOTSUP',
+      `the ISA-L library failed the self-test of the ${k}+${m} erasure code: ${failure}`,
+      {
+        hint: 'Ostraka would store or return wrong data with this library. Install another version of ISA-L (libisal2).',
+      },
+    );
+  }
   tested.add(code);
 }
 
@@ -200,7 +216,7 @@ export class NativeStripeIo implements StripeIo {
     const packed = pack(records, true);
     if (packed.records.length === 0 && digests === undefined) return packed.failures;
     lastToken++;
-const token = lastToken;
+    const token = lastToken;
     const seeds = packSeeds(digests?.seeds);
     const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token, streamed, seeds);
     const ended = watch?.({
@@ -237,7 +253,7 @@ const token = lastToken;
     checkCode(k, m);
     const packed = pack(records, false);
     lastToken++;
-const token = lastToken;
+    const token = lastToken;
     const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token, direct);
     const ended = hedging?.(() => {
       this.#io.hedge(token);
@@ -246,19 +262,33 @@ const token = lastToken;
       ended?.();
       const failures = collect(packed, statuses, 'read');
       if (statuses[packed.records.length] === 0) return failures;
-      // The page cache may hold the last good copy, for example after a failed write. The first failures are still reported (I8), so that
-      // heal copies the data from the cache.
-      if (direct) return this.#fetch(geometry, records, offset, out, hedging, false).then((later) => together(failures, later));
+      // The page cache may hold the last good copy, for example after a failed write. The first failures are still
+      // reported (I8), so that heal copies the data from the cache.
+      if (direct) {
+        return this.#fetch(geometry, records, offset, out, hedging, false).then((later) => together(failures, later));
+      }
       throw tooFew(geometry, records.length, failures);
     });
   }
 
-  async remake(geometry: StripeGeometry, sources: readonly ShardRecord[], targets: readonly ShardRecord[]): Promise<Remade> {
+  async remake(
+    geometry: StripeGeometry,
+    sources: readonly ShardRecord[],
+    targets: readonly ShardRecord[],
+  ): Promise<Remade> {
     const read = pack(sources, false);
     const written = pack(targets, true);
     const { k, m, shardBytes } = geometry;
     checkCode(k, m);
-    const statuses = await this.#io.remake(k, m, shardBytes, read.table, read.prefixes, written.table, written.prefixes);
+    const statuses = await this.#io.remake(
+      k,
+      m,
+      shardBytes,
+      read.table,
+      read.prefixes,
+      written.table,
+      written.prefixes,
+    );
     const targetsAt = read.records.length;
     return {
       sources: collect(read, statuses.subarray(0, targetsAt), 'read'),
@@ -284,7 +314,11 @@ const token = lastToken;
     return collect(packed, await this.#io.verify(k, m, shardBytes, packed.table, packed.prefixes), 'read');
   }
 
-  async compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined> {
+  async compare(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    seeds: readonly number[],
+  ): Promise<Comparison | undefined> {
     const { k, m, shardBytes } = geometry;
     checkCode(k, m);
     const packed = pack(records, false);

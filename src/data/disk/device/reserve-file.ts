@@ -1,9 +1,11 @@
 /**
- * Keeps space allocated on a disk for the case that it fills up completely, for example because of other programs. The space is then
- * released, so that the log and the replicas keep working and users can delete files, which also needs a transaction. It is allocated again
- * when there is plenty of room. ../disk-watch.ts keeps one reserve for each writable data disk.
+ * Keeps space allocated on a disk for the case that it fills up completely, for example because of other programs. The
+ * space is then released, so that the log and the replicas keep working and users can delete files, which also needs a
+ * transaction. It is allocated again when there is plenty of room. ../disk-watch.ts keeps one reserve for each writable
+ * data disk.
  *
- *   released ──three times its size is free──▶ held ──less than half its size is free, or a call fails with ENOSPC──▶ released
+ *   released ──three times its size is free──▶ held ──less than half its size is free, or a call fails with ENOSPC──▶
+ *   released
  */
 import { asOperatingError } from '../../../base/errors.js';
 import { RESERVE_FILE_BYTES_MAX } from '../limits.js';
@@ -45,7 +47,10 @@ export class ReserveFile {
     await this.check(true);
   }
 
-  /** Allocates or releases the reserve, depending on the free space. Disk errors are ignored, because other calls report them. */
+  /**
+   * Allocates or releases the reserve, depending on the free space. Disk errors are ignored, because other calls report
+   * them.
+   */
   check(full = false): Promise<void> {
     if (this.#ended) return Promise.resolve();
     this.#busy ??= this.#check(full)
@@ -67,7 +72,9 @@ export class ReserveFile {
       await this.#remove();
       this.#heldBytes = 0;
       this.#onChange(false);
-    } else if (this.#heldBytes === 0 && !full && !this.#impossible && freeBytes >= 3 * bytes) await this.#take(bytes);
+    } else if (this.#heldBytes === 0 && !full && !this.#impossible && freeBytes >= 3 * bytes) {
+      await this.#take(bytes);
+    }
   }
 
   async #take(bytes: number): Promise<void> {

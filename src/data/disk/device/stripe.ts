@@ -1,11 +1,12 @@
 /**
- * The interface of stripe I/O. Erasure coding, checksums and the parallel I/O of one blob's shard records are combined in one call, so that
- * storing or fetching a blob leaves the main thread only once.
+ * The interface of stripe I/O. Erasure coding, checksums and the parallel I/O of one blob's shard records are combined
+ * in one call, so that storing or fetching a blob leaves the main thread only once.
  *
- * A record is a header block (RECORD_HEADER_BYTES) followed by the shard's frames (FRAME_BYTES each, except that the last may be shorter).
- * The header starts with RECORD_PREFIX_BYTES from the caller (`prefix`). A table of the frames' CRC32C values follows, little endian and
- * zero-padded. The last four bytes are the CRC32C (seed 0) of the rest of the header. The CRC of frame f is seeded with `frameSeed(seed,
- * f)`. A shard's digest is the CRC32C (seed 0) of its table, without the padding.
+ * A record is a header block (RECORD_HEADER_BYTES) followed by the shard's frames (FRAME_BYTES each, except that the
+ * last may be shorter). The header starts with RECORD_PREFIX_BYTES from the caller (`prefix`). A table of the frames'
+ * CRC32C values follows, little endian and zero-padded. The last four bytes are the CRC32C (seed 0) of the rest of the
+ * header. The CRC of frame f is seeded with `frameSeed(seed, f)`. A shard's digest is the CRC32C (seed 0) of its table,
+ * without the padding.
  */
 import type { DiskFile } from './disk.js';
 import type { OperatingError } from '../../../base/errors.js';
@@ -46,8 +47,9 @@ export interface ShardFailure {
 }
 
 /**
- * Controls how long a fetch waits for slow disks. The fetch calls it at the start, and calls the returned function at the end. Each call of
- * `hedge` makes the fetch skip the records that have not answered yet, if k others remain. Skipped records are reported with ETIME.
+ * Controls how long a fetch waits for slow disks. The fetch calls it at the start, and calls the returned function at
+ * the end. Each call of `hedge` makes the fetch skip the records that have not answered yet, if k others remain.
+ * Skipped records are reported with ETIME.
  */
 export type Hedging = (hedge: () => void) => () => void;
 
@@ -79,7 +81,10 @@ export interface DigestRequest {
   readonly computed: (digests: readonly number[]) => void;
 }
 
-/** A shard with at least this many different byte values is varied. Fill patterns and nearly empty shards have fewer. Same as in native/io. */
+/**
+ * A shard with at least this many different byte values is varied. Fill patterns and nearly empty shards have fewer.
+ * Same as in native/io.
+ */
 export const VARIED_BYTE_VALUES_MIN = 8;
 
 /** The result of a comparison for one record whose checksums match. */
@@ -94,14 +99,27 @@ export interface ComparedShard {
 export interface Comparison {
   /** The good records, in the order given. The first k were the sources. */
   readonly shards: readonly ComparedShard[];
-  /** Each data shard, as the sources yield it, is either not varied or equal to another one. Such data can have degenerate parity. */
+  /**
+   * Each data shard, as the sources yield it, is either not varied or equal to another one. Such data can have
+   * degenerate parity.
+   */
   readonly patterned: boolean;
   /** The digests of all k+m shards as the sources yield them. */
   readonly digests: readonly number[];
 }
 
-/** The offsets of the prefix fields that a scan reads. storage/format/record.ts has the layout, and native/io/codec/format.h the same numbers. */
-export const SCAN_FIELDS = { magic: 'OSTKSHRD', identity: 16, identityBytes: 32, offset: 48, shardBytes: 72, seed: 76 } as const;
+/**
+ * The offsets of the prefix fields that a scan reads. storage/format/record.ts has the layout, and
+ * native/io/codec/format.h the same numbers.
+ */
+export const SCAN_FIELDS = {
+  magic: 'OSTKSHRD',
+  identity: 16,
+  identityBytes: 32,
+  offset: 48,
+  shardBytes: 72,
+  seed: 76,
+} as const;
 /** The fields that differ in the marker of a freed record (storage/format/freed-record.ts). */
 export const FREED_FIELDS = { magic: 'OSTKFREE\u0001\u0000', bytes: 56 } as const;
 
@@ -109,7 +127,10 @@ export const FREED_FIELDS = { magic: 'OSTKFREE\u0001\u0000', bytes: 56 } as cons
 export interface StoreUnderWay {
   /** The shards whose writes were submitted and have not finished. */
   late(): number[];
-  /** Stops waiting for these shards and reports them with ETIME. Their writes may still complete, but the records are never used. */
+  /**
+   * Stops waiting for these shards and reports them with ETIME. Their writes may still complete, but the records are
+   * never used.
+   */
   giveUp(shards: readonly number[]): void;
 }
 
@@ -118,9 +139,11 @@ export type StoreWatch = (store: StoreUnderWay) => () => void;
 
 export interface StripeIo {
   /**
-   * Encodes `data` and writes the given records, which may be any subset of the k+m shards. `data` is the blob's content, and is
-   * zero-padded to k × shardBytes. It must not change during the call. Resolves with the records that could not be written.
-   * @param streamed the blob is part of a long sequential write, so it bypasses the page cache if possible. It still needs a sync.
+   * Encodes `data` and writes the given records, which may be any subset of the k+m shards. `data` is the blob's
+   * content, and is zero-padded to k × shardBytes. It must not change during the call. Resolves with the records that
+   * could not be written.
+   * @param streamed the blob is part of a long sequential write, so it bypasses the page cache if possible. It still
+   * needs a sync.
    */
   store(
     geometry: StripeGeometry,
@@ -131,10 +154,10 @@ export interface StripeIo {
     digests?: DigestRequest,
   ): Promise<ShardFailure[]>;
   /**
-   * Fills `out` with the blob's content from `offset`, and verifies every frame that it uses. It tries the data shards that hold the range,
-   * and falls back to reconstruction from any k good records. Resolves with the records that were unusable. Rejects with EIO if some part
-   * of the range had fewer than k usable records, and the content of `out` is then undefined. One bad frame in the range may make a
-   * record unusable for all of it.
+   * Fills `out` with the blob's content from `offset`, and verifies every frame that it uses. It tries the data shards
+   * that hold the range, and falls back to reconstruction from any k good records. Resolves with the records that were
+   * unusable. Rejects with EIO if some part of the range had fewer than k usable records, and the content of `out` is
+   * then undefined. One bad frame in the range may make a record unusable for all of it.
    */
   fetch(
     geometry: StripeGeometry,
@@ -144,26 +167,31 @@ export interface StripeIo {
     hedging?: Hedging,
   ): Promise<ShardFailure[]>;
   /**
-   * Computes the target shards from k good sources and writes them, without passing their content through JavaScript. Sources are tried in
-   * order, and only as many as needed are read. A shard may be both source and target: with k = 1 and shard 0 on both sides, this is a
-   * verified copy.
+   * Computes the target shards from k good sources and writes them, without passing their content through JavaScript.
+   * Sources are tried in order, and only as many as needed are read. A shard may be both source and target: with k = 1
+   * and shard 0 on both sides, this is a verified copy.
    */
   remake(geometry: StripeGeometry, sources: readonly ShardRecord[], targets: readonly ShardRecord[]): Promise<Remade>;
   /**
-   * Reads a range of a segment in one call, and walks over zero blocks, freed records and good records. A record is good if its header and
-   * frames match their checksums, and its prefix holds `identity` and the record's own offset (see SCAN_FIELDS). The scan stops before
-   * anything else, and before a record that extends past the range. The caller examines what follows.
+   * Reads a range of a segment in one call, and walks over zero blocks, freed records and good records. A record is
+   * good if its header and frames match their checksums, and its prefix holds `identity` and the record's own offset
+   * (see SCAN_FIELDS). The scan stops before anything else, and before a record that extends past the range. The caller
+   * examines what follows.
    * @throws OperatingError if the range cannot be read.
    */
   scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<ScannedRange>;
   /** Reads every frame of each record given, and resolves with those that are not good. */
   verify(geometry: StripeGeometry, records: readonly ShardRecord[]): Promise<ShardFailure[]>;
   /**
-   * Reads each record completely, computes all shards from the first k good ones in the order given, and compares the other good ones with
-   * the result. Resolves with undefined if fewer than k are good.
+   * Reads each record completely, computes all shards from the first k good ones in the order given, and compares the
+   * other good ones with the result. Resolves with undefined if fewer than k are good.
    * @param seeds the CRC seed of each of the k+m shards
    */
-  compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined>;
+  compare(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    seeds: readonly number[],
+  ): Promise<Comparison | undefined>;
 }
 
 /** The table of frame CRCs in a record's header. */
@@ -171,7 +199,10 @@ export function frameTable(header: Uint8Array, shardBytes: number): Uint8Array {
   return header.subarray(RECORD_PREFIX_BYTES, RECORD_PREFIX_BYTES + 4 * Math.ceil(shardBytes / FRAME_BYTES));
 }
 
-/** The CRC seed of one frame of a shard. Seeds of adjacent frames differ in about half their bits. It must match native/io. */
+/**
+ * The CRC seed of one frame of a shard. Seeds of adjacent frames differ in about half their bits. It must match
+ * native/io.
+ */
 export function frameSeed(seed: number, frame: number): number {
   let x = (seed + Math.imul(frame + 1, 0x9e3779b1)) >>> 0;
   x = Math.imul(x ^ (x >>> 16), 0x85ebca6b) >>> 0;

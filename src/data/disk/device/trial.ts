@@ -1,6 +1,7 @@
 /**
- * Trial writes that test a disk. A disk that timed out must write and sync a file before it returns, because frozen file systems and many
- * dying disks read well but never finish a write. A disk that joins a pool is tested for hole punching.
+ * Trial writes that test a disk. A disk that timed out must write and sync a file before it returns, because frozen
+ * file systems and many dying disks read well but never finish a write. A disk that joins a pool is tested for hole
+ * punching.
  */
 import { Buffer } from 'node:buffer';
 import { asOperatingError } from '../../../base/errors.js';

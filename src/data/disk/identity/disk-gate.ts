@@ -1,7 +1,7 @@
 /**
- * Decides whether a disk with the right superblock also belongs to the pool's history. A disk from a copy of the pool has the same identity
- * as the original, so the superblock cannot distinguish them. The disk set asks the gate about every disk. src/metadata/quorum/lineage/lineage.ts
- * implements it.
+ * Decides whether a disk with the right superblock also belongs to the pool's history. A disk from a copy of the pool
+ * has the same identity as the original, so the superblock cannot distinguish them. The disk set asks the gate about
+ * every disk. src/metadata/quorum/lineage/lineage.ts implements it.
  */
 import type { Disk } from '../device/disk.js';
 import type { SuperblockDirectory } from './superblock-file.js';

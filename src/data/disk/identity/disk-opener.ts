@@ -21,7 +21,8 @@ export interface DiskOpener {
   /** Opens a directory without writing or locking anything. Rejects with errors such as ENOENT, ENOTDIR or EACCES. */
   openDirectory(path: string): Promise<OpenDirectory>;
   /**
-   * Opens, identifies and then locks a disk. Rejects with the error from `identify`, or with EBUSY. Each probe calls `identify` again.
+   * Opens, identifies and then locks a disk. Rejects with the error from `identify`, or with EBUSY. Each probe calls
+   * `identify` again.
    * @param forReading also accepts a disk whose file system is read-only
    */
   openDisk(path: string, identify: Identify, forReading: boolean): Promise<Disk>;
@@ -33,7 +34,11 @@ export function isStoreAddress(directory: string): boolean {
 }
 
 /** Opens a directory, calls `use`, and closes the directory. */
-export async function withDirectory<T>(opener: DiskOpener, path: string, use: (directory: OpenDirectory) => Promise<T>): Promise<T> {
+export async function withDirectory<T>(
+  opener: DiskOpener,
+  path: string,
+  use: (directory: OpenDirectory) => Promise<T>,
+): Promise<T> {
   const directory = await opener.openDirectory(path);
   try {
     return await use(directory);
@@ -45,7 +50,8 @@ export async function withDirectory<T>(opener: DiskOpener, path: string, use: (d
 /** Runs `action` for each item with bounded concurrency, and returns the results in order. */
 export async function forEachBounded<T, R>(items: readonly T[], action: (item: T) => Promise<R>): Promise<R[]> {
   const results: R[] = [];
-  for (let from = 0; from < items.length; from += DISK_INSPECTIONS_MAX)
+  for (let from = 0; from < items.length; from += DISK_INSPECTIONS_MAX) {
     results.push(...(await Promise.all(items.slice(from, from + DISK_INSPECTIONS_MAX).map(action))));
+  }
   return results;
 }

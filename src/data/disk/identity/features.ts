@@ -1,10 +1,13 @@
 /**
- * Required features: parts of the on-disk format that a program must understand before it opens a pool. Every superblock lists the features
- * that its pool uses, and a program refuses a pool that lists one it does not know. docs/internals/formats.md describes each feature.
+ * Required features: parts of the on-disk format that a program must understand before it opens a pool. Every
+ * superblock lists the features that its pool uses, and a program refuses a pool that lists one it does not know.
+ * docs/internals/formats.md describes each feature.
  */
 import { OperatingError } from '../../../base/errors.js';
 
-/** Every leadership writes these formats, so a pool gains them when it is first opened with a majority of its voters. */
+/**
+ * Every leadership writes these formats, so a pool gains them when it is first opened with a majority of its voters.
+ */
 export const BASE_FEATURES: readonly string[] = ['lineage', 'shard-digests'];
 
 /** A pool gains each of these when it is first used. */
@@ -37,15 +40,24 @@ export const ENCRYPTION_FEATURE = 'encryption';
 /** A superblock gains this as soon as its membership names a store. */
 export const STORES_FEATURE = 'stores';
 
-const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, ...OPTIONAL_FEATURES, ENCRYPTION_FEATURE, STORES_FEATURE]);
+const KNOWN_FEATURES: ReadonlySet<string> = new Set([
+  ...BASE_FEATURES,
+  ...OPTIONAL_FEATURES,
+  ENCRYPTION_FEATURE,
+  STORES_FEATURE,
+]);
 
 /** @throws OperatingError ENOTSUP, naming the features that this program does not know. */
 export function checkFeatures(features: readonly string[], directory: string): void {
   const unknown = features.filter((feature) => !KNOWN_FEATURES.has(feature));
   if (unknown.length === 0) return;
   const names = unknown.map((feature) => `"${feature}"`).join(', ');
-  throw new OperatingError('ENOTSUP', `the pool requires features that this version of Ostraka does not have: ${names}`, {
-    disk: directory,
-    hint: 'Use a newer release of Ostraka. Nothing was changed.',
-  });
+  throw new OperatingError(
+    'ENOTSUP',
+    `the pool requires features that this version of Ostraka does not have: ${names}`,
+    {
+      disk: directory,
+      hint: 'Use a newer release of Ostraka. Nothing was changed.',
+    },
+  );
 }

@@ -1,5 +1,6 @@
 /**
- * Finds the pools that the disks in given directories belong to, for `import` and for the messages of `init` and `mount`. It only reads.
+ * Finds the pools that the disks in given directories belong to, for `import` and for the messages of `init` and
+ * `mount`. It only reads.
  */
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import type { DiskNumber, Uuid } from '../../../base/data/ids.js';
@@ -21,7 +22,9 @@ export interface FoundPool {
 
 export interface FoundPools {
   readonly pools: readonly FoundPool[];
-  /** The unusable directories, each with the reason: it holds no disk, a damaged one, a duplicate or a former member. */
+  /**
+   * The unusable directories, each with the reason: it holds no disk, a damaged one, a duplicate or a former member.
+   */
   readonly failures: readonly { readonly directory: string; readonly error: OperatingError }[];
 }
 
@@ -48,17 +51,36 @@ export async function findPools(opener: DiskOpener, directories: readonly string
     const inOrder = disks.toSorted((a, b) => directories.indexOf(a.directory) - directories.indexOf(b.directory));
     for (const { directory, superblock } of inOrder) {
       const problem = notUsable(membership, superblock, found);
-      if (problem === undefined) found.set(superblock.diskNumber, directory);
-      else failures.push({ directory, error: new OperatingError('ESTALE', `${directory} ${problem}`, { disk: directory }) });
+      if (problem === undefined) {
+        found.set(superblock.diskNumber, directory);
+      } else {
+        failures.push({
+          directory,
+          error: new OperatingError('ESTALE', `${directory} ${problem}`, { disk: directory }),
+        });
+      }
     }
-    const members = membership.members.map((member) => ({ ...member, directory: found.get(member.number) ?? member.directory }));
+    const members = membership.members.map((member) => ({
+      ...member,
+      directory: found.get(member.number) ?? member.directory,
+    }));
     const missing = members.filter((member) => !found.has(member.number));
-    pools.push({ membership: { ...membership, members }, settings, found, missing, superblocks: disks.map((disk) => disk.superblock) });
+    pools.push({
+      membership: { ...membership, members },
+      settings,
+      found,
+      missing,
+      superblocks: disks.map((disk) => disk.superblock),
+    });
   }
   return { pools, failures };
 }
 
-function notUsable(membership: Membership, disk: Superblock, found: ReadonlyMap<DiskNumber, string>): string | undefined {
+function notUsable(
+  membership: Membership,
+  disk: Superblock,
+  found: ReadonlyMap<DiskNumber, string>,
+): string | undefined {
   const member = membership.members.find((each) => each.number === disk.diskNumber && each.id === disk.diskId);
   if (!member) return `is no longer a disk of pool "${membership.poolName}"`;
   const other = found.get(disk.diskNumber);

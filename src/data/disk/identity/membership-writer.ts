@@ -1,11 +1,12 @@
 /**
- * Writes membership changes to the superblocks so that no later start can miss them. Only the disk set uses it. src/metadata/quorum/README.md
- * ("Members") explains why these rules are safe:
+ * Writes membership changes to the superblocks so that no later start can miss them. Only the disk set uses it.
+ * src/metadata/quorum/README.md ("Members") explains why these rules are safe:
  *
  * - A change takes effect only after it is durable on a majority of the old voters and a majority of the new voters.
- * - Before the first change of an epoch, the current membership is stamped with that epoch on a majority. It is then newer than anything
- *   that an earlier leader left on an absent disk.
- * - A failed change may have reached some disks, so the stamp is renewed at once if possible, and again before the next change.
+ * - Before the first change of an epoch, the current membership is stamped with that epoch on a majority. It is then
+ *   newer than anything that an earlier leader left on an absent disk.
+ * - A failed change may have reached some disks, so the stamp is renewed at once if possible, and again before the next
+ *   change.
  */
 import { assert } from '../../../base/assert.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
@@ -15,7 +16,10 @@ import type { Disk } from '../device/disk.js';
 import type { Membership } from './membership.js';
 import { updateSuperblock } from './superblock-file.js';
 
-/** Rejects if another process has become the leader. It is called for each voter's disk after its superblock was written. */
+/**
+ * Rejects if another process has become the leader. It is called for each voter's disk after its superblock was
+ * written.
+ */
 export type Fence = (disk: Disk) => Promise<void>;
 
 export interface MembershipWriterOptions {
@@ -30,9 +34,13 @@ function votersOf(membership: Membership): DiskNumber[] {
 }
 
 function minority(have: number, voters: number): OperatingError {
-  return new OperatingError('EROFS', `only ${have} of ${plural(voters, 'voter')} could record the change of the pool's members`, {
-    hint: 'Bring back their disks, then try again.',
-  });
+  return new OperatingError(
+    'EROFS',
+    `only ${have} of ${plural(voters, 'voter')} could record the change of the pool's members`,
+    {
+      hint: 'Bring back their disks, then try again.',
+    },
+  );
 }
 
 export class MembershipWriter {
@@ -68,12 +76,15 @@ export class MembershipWriter {
   /**
    * Makes `next` the membership in force. Only one call may run at a time.
    * @param prepare called with the stamped membership before that is written
-   * @throws OperatingError EROFS if no majority was written, or the error from `prepare`. The change is then not in force, and remains only
-   *   on disks that failed during the call.
+   * @throws OperatingError EROFS if no majority was written, or the error from `prepare`. The change is then not in
+   *   force, and remains only on disks that failed during the call.
    */
   async change(next: Membership, fence: Fence, prepare: (stamped: Membership) => Promise<void>): Promise<Membership> {
     const { epoch, poolId } = next;
-    assert(poolId === this.#current.poolId && epoch >= this.#current.epoch, 'the leader of this pool changes its membership');
+    assert(
+      poolId === this.#current.poolId && epoch >= this.#current.epoch,
+      'the leader of this pool changes its membership',
+    );
     this.#refuseMinority(next);
     if (this.#stampedIn !== epoch) {
       const again = this.#stamp({ ...this.#current, epoch });
@@ -86,8 +97,8 @@ export class MembershipWriter {
     try {
       await this.#write(stamped, fence);
     } catch (error) {
-      // The next start would believe any disk that got the change, so override it with a newer copy of the current membership. The caller
-      // gets the original error.
+      // The next start would believe any disk that got the change, so override it with a newer copy of the current
+      // membership. The caller gets the original error.
       await this.#write(this.#stamp(this.#current), fence).catch(ignoreFailure);
       throw error;
     }
@@ -100,12 +111,16 @@ export class MembershipWriter {
     const { lastNumber, members } = membership;
     // A disk number is never reused, even after its disk has left.
     this.#version++;
-return { ...membership, version: this.#version, lastNumber: Math.max(lastNumber, ...members.map(({ number }) => number)) };
+    return {
+      ...membership,
+      version: this.#version,
+      lastNumber: Math.max(lastNumber, ...members.map(({ number }) => number)),
+    };
   }
 
   /**
-   * Refuses a change before any write if a majority is missing. The next start takes the newest membership that it finds, and would
-   * otherwise wait for a majority that never existed.
+   * Refuses a change before any write if a majority is missing. The next start takes the newest membership that it
+   * finds, and would otherwise wait for a majority that never existed.
    */
   #refuseMinority(next: Membership): void {
     for (const voters of [votersOf(this.#current), votersOf(next)]) {
@@ -118,7 +133,9 @@ return { ...membership, version: this.#version, lastNumber: Math.max(lastNumber,
   async #write(next: Membership, fence: Fence): Promise<void> {
     const before = votersOf(this.#current);
     const after = votersOf(next);
-    const changed = after.filter((number) => !before.includes(number)).length + before.filter((number) => !after.includes(number)).length;
+    const changed =
+      after.filter((number) => !before.includes(number)).length +
+      before.filter((number) => !after.includes(number)).length;
     assert(changed <= 1, 'voters change one at a time');
     const numbers = new Set([...this.#current.members, ...next.members].map(({ number }) => number));
     const written = new Set<DiskNumber>();

@@ -1,6 +1,7 @@
 /**
- * The list of a pool's members. Every superblock holds a copy, and the newest readable copy, by (epoch, version), is authoritative. Only
- * the log's leader changes it, one voter at a time, on a majority of both the old and the new voters. src/metadata/quorum/README.md explains why.
+ * The list of a pool's members. Every superblock holds a copy, and the newest readable copy, by (epoch, version), is
+ * authoritative. Only the log's leader changes it, one voter at a time, on a majority of both the old and the new
+ * voters. src/metadata/quorum/README.md explains why.
  */
 import type { DiskNumber, Uuid } from '../../../base/data/ids.js';
 

@@ -1,7 +1,7 @@
 /**
- * Reads and writes the file that holds a disk's superblock. The file has two identical slots, so that it survives a bad sector. The
- * functions are safe on a directory that is not known to be a disk: reading changes nothing, and only `createSuperblock` turns a directory
- * into a disk.
+ * Reads and writes the file that holds a disk's superblock. The file has two identical slots, so that it survives a bad
+ * sector. The functions are safe on a directory that is not known to be a disk: reading changes nothing, and only
+ * `createSuperblock` turns a directory into a disk.
  *
  * A directory without the file is an absent disk (ENOENT). It is never initialised automatically.
  */
@@ -13,7 +13,15 @@ import { checkFeatures, ENCRYPTION_FEATURE, STORES_FEATURE } from './features.js
 import { damageOf, withFile, type Inspection } from '../device/media.js';
 import { isNewer, type Membership } from './membership.js';
 import { RESERVE_FILE } from '../device/reserve-file.js';
-import { SLOT_BYTES, SLOT_HEADER_BYTES, SUPERBLOCK_FILE, SUPERBLOCK_VERSION, decodeSlot, encodeSlot, slotLength } from './superblock.js';
+import {
+  SLOT_BYTES,
+  SLOT_HEADER_BYTES,
+  SUPERBLOCK_FILE,
+  SUPERBLOCK_VERSION,
+  decodeSlot,
+  encodeSlot,
+  slotLength,
+} from './superblock.js';
 import type { Slot, Superblock } from './superblock.js';
 import { TRIAL_FILE } from '../device/trial.js';
 
@@ -31,7 +39,10 @@ const LOCK_FILE = 'ostraka.lock';
 export const UNFINISHED_MARK = 'ostraka.unfinished';
 /** The state directory of `ostraka server`, which one of the pool's disks has. */
 export const STATE_DIRECTORY = 'ostraka.state';
-/** The names allowed in a directory that becomes a disk. They hold nothing of value, and an interrupted `init` can leave them. */
+/**
+ * The names allowed in a directory that becomes a disk. They hold nothing of value, and an interrupted `init` can leave
+ * them.
+ */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([
   'lost+found',
   LOCK_FILE,
@@ -61,28 +72,33 @@ async function readCurrent(file: DiskFile, directory: string): Promise<Found> {
   const reasons: string[] = [];
   for (const offset of SLOT_OFFSETS) {
     const slot = await readSlot(file, offset);
-    if (slot.state === 'newer')
+    if (slot.state === 'newer') {
       throw new OperatingError(
         'ENOTSUP',
         `the superblock has format version ${slot.version}, but this release supports only versions up to ${SUPERBLOCK_VERSION}`,
         { disk: directory, path: SUPERBLOCK_FILE, hint: 'Use a newer release of Ostraka. Nothing was changed.' },
       );
+    }
     if (slot.state !== 'good') reasons.push(slot.state === 'empty' ? 'it is empty' : slot.why);
     else if (!best || slot.sequence > best.sequence) best = slot;
   }
   checkFeatures(best?.superblock.features ?? [], directory);
   if (best) return best;
-  throw new OperatingError('EBADMSG', `both copies in ${directory}/${SUPERBLOCK_FILE} are damaged (${reasons.join('; ')})`, {
-    disk: directory,
-    path: SUPERBLOCK_FILE,
-    hint: 'Nothing was changed. The pool works without this disk if enough other disks are online. Check the disk and keep its files.',
-  });
+  throw new OperatingError(
+    'EBADMSG',
+    `both copies in ${directory}/${SUPERBLOCK_FILE} are damaged (${reasons.join('; ')})`,
+    {
+      disk: directory,
+      path: SUPERBLOCK_FILE,
+      hint: 'Nothing was changed. The pool works without this disk if enough other disks are online. Check the disk and keep its files.',
+    },
+  );
 }
 
 /**
  * Reads the superblock.
- * @throws OperatingError ENOENT if there is none; EBADMSG if both copies are damaged; ENOTSUP if it has a newer version or requires an
- *   unknown feature; or the error of a failed read.
+ * @throws OperatingError ENOENT if there is none; EBADMSG if both copies are damaged; ENOTSUP if it has a newer version
+ *   or requires an unknown feature; or the error of a failed read.
  */
 export async function readSuperblock(directory: ReadableDirectory): Promise<Superblock> {
   return (await readFound(directory)).superblock;
@@ -116,8 +132,8 @@ async function openSuperblock(directory: ReadableDirectory): Promise<DiskFile> {
 /**
  * Checks that the directory can become a disk. It changes nothing.
  * @param joined the pool that the directory is to join, if that pool exists already
- * @throws OperatingError EEXIST if it is or was a disk of a pool, which the message names; ENOTEMPTY if it holds other files; or the error
- *   of a failed read.
+ * @throws OperatingError EEXIST if it is or was a disk of a pool, which the message names; ENOTEMPTY if it holds other
+ *   files; or the error of a failed read.
  */
 export async function checkUnused(directory: SuperblockDirectory, joined?: Membership): Promise<void> {
   const names = await directory.list('');
@@ -126,30 +142,44 @@ export async function checkUnused(directory: SuperblockDirectory, joined?: Membe
     // If the superblock is unreadable, that error is reported instead.
     const { membership, diskNumber, diskId } = await readSuperblock(directory);
     const samePool = joined?.poolId === membership.poolId;
-    if (samePool && !joined.members.some(({ id }) => id === diskId))
-      throw new OperatingError('EEXIST', `${directory.directory} was disk ${diskNumber} of this pool, and still holds its old files`, {
+    if (samePool && !joined.members.some(({ id }) => id === diskId)) {
+      throw new OperatingError(
+        'EEXIST',
+        `${directory.directory} was disk ${diskNumber} of this pool, and still holds its old files`,
+        {
+          ...where,
+          hint: 'The pool no longer needs them. Empty the directory with "ostraka destroy NAME --disk DIR", and run the command again.',
+        },
+      );
+    }
+    throw new OperatingError(
+      'EEXIST',
+      `${directory.directory} is already disk ${diskNumber} of pool "${membership.poolName}"`,
+      {
         ...where,
-        hint: 'The pool no longer needs them. Empty the directory with "ostraka destroy NAME --disk DIR", and run the command again.',
-      });
-    throw new OperatingError('EEXIST', `${directory.directory} is already disk ${diskNumber} of pool "${membership.poolName}"`, {
-      ...where,
-      hint: samePool
-        ? 'Give an empty directory.'
-        : 'Give another directory, or use that pool with "ostraka import". If the disk was removed from it, empty the directory first.',
-    });
+        hint: samePool
+          ? 'Give an empty directory.'
+          : 'Give another directory, or use that pool with "ostraka import". If the disk was removed from it, empty the directory first.',
+      },
+    );
   }
-  if (names.includes(RETIRED_FILE))
+  if (names.includes(RETIRED_FILE)) {
     throw new OperatingError('ENOTEMPTY', 'this directory is a disk of a partly destroyed pool', {
       ...where,
       hint: 'Run "ostraka destroy" for that pool again.',
     });
+  }
   const others = names.filter((name) => !IGNORED_NAMES.has(name));
   if (others.length > 0) {
     const shown = others.sort().slice(0, 3).join(', ');
-    throw new OperatingError('ENOTEMPTY', `${directory.directory} is not empty: it holds ${shown}${others.length > 3 ? ', …' : ''}`, {
-      ...where,
-      hint: 'Give an empty directory. Nothing was changed.',
-    });
+    throw new OperatingError(
+      'ENOTEMPTY',
+      `${directory.directory} is not empty: it holds ${shown}${others.length > 3 ? ', …' : ''}`,
+      {
+        ...where,
+        hint: 'Give an empty directory. Nothing was changed.',
+      },
+    );
   }
 }
 
@@ -163,8 +193,12 @@ export async function holdsOnlySuperblock(directory: SuperblockDirectory): Promi
 async function replaceFile(directory: SuperblockDirectory, superblock: Superblock, sequence: number): Promise<void> {
   const { membership, features = [] } = superblock;
   // An older release would take a store for a missing directory, and might replace it or give it a vote.
-  const gains = !features.includes(STORES_FEATURE) && membership.members.some((member) => member.directory.startsWith('s3://'));
-  const content = encodeSlot(gains ? { ...superblock, features: [...features, STORES_FEATURE].sort() } : superblock, sequence);
+  const gains =
+    !features.includes(STORES_FEATURE) && membership.members.some((member) => member.directory.startsWith('s3://'));
+  const content = encodeSlot(
+    gains ? { ...superblock, features: [...features, STORES_FEATURE].sort() } : superblock,
+    sequence,
+  );
   if ((await directory.list('')).includes(UNFINISHED_FILE)) await directory.unlink(UNFINISHED_FILE);
   const file = await directory.open(UNFINISHED_FILE, { create: true, write: true });
   try {
@@ -187,8 +221,9 @@ export async function createSuperblock(directory: SuperblockDirectory, superbloc
 }
 
 /**
- * Durably replaces the membership, unless the disk already has this version or a newer one. The caller holds the disk's lock. Each update
- * writes a new file, because a slot whose sync failed can appear valid in the page cache without being on the disk.
+ * Durably replaces the membership, unless the disk already has this version or a newer one. The caller holds the disk's
+ * lock. Each update writes a new file, because a slot whose sync failed can appear valid in the page cache without
+ * being on the disk.
  */
 export async function updateSuperblock(directory: SuperblockDirectory, membership: Membership): Promise<void> {
   await changeSuperblock(directory, (superblock) => {
@@ -215,8 +250,8 @@ export async function writeKeySlots(directory: SuperblockDirectory, keySlots: Ke
 }
 
 /**
- * Verifies both slots on the media. The caller holds the disk's lock. The repair rewrites the superblock that is readable at that time, or
- * else the last intact one that this call saw, which may have come from the page cache.
+ * Verifies both slots on the media. The caller holds the disk's lock. The repair rewrites the superblock that is
+ * readable at that time, or else the last intact one that this call saw, which may have come from the page cache.
  * @throws OperatingError if the disk cannot be reached.
  */
 export async function inspectSuperblock(directory: SuperblockDirectory): Promise<Inspection> {
@@ -226,9 +261,13 @@ export async function inspectSuperblock(directory: SuperblockDirectory): Promise
     await file.dropCache();
     const sequences = new Set<number>();
     for (const [index, offset] of SLOT_OFFSETS.entries()) {
-      const slot = await readSlot(file, offset).catch((error: unknown): Slot => ({ state: 'damaged', why: damageOf(error) }));
-      if (slot.state !== 'good') faults.push(`slot ${index + 1}: ${slot.state === 'damaged' ? slot.why : `it is ${slot.state}`}`);
-      else {
+      const slot = await readSlot(file, offset).catch((error: unknown): Slot => ({
+        state: 'damaged',
+        why: damageOf(error),
+      }));
+      if (slot.state !== 'good') {
+        faults.push(`slot ${index + 1}: ${slot.state === 'damaged' ? slot.why : `it is ${slot.state}`}`);
+      } else {
         sequences.add(slot.sequence);
         if (slot.sequence > (intact?.sequence ?? 0)) intact = slot;
       }
@@ -239,7 +278,10 @@ export async function inspectSuperblock(directory: SuperblockDirectory): Promise
   return { damage: faults.length === 0 ? undefined : faults.join('; '), rewrite };
 }
 
-/** The last change of each open directory's superblock. Changes wait for each other, because they share the temporary file. */
+/**
+ * The last change of each open directory's superblock. Changes wait for each other, because they share the temporary
+ * file.
+ */
 const lastChanges = new WeakMap<SuperblockDirectory, Promise<unknown>>();
 
 /**

@@ -1,6 +1,7 @@
 /**
- * The encoding of a disk's superblock, which holds the disk's identity and a copy of the pool's membership. It does no I/O, which is the
- * job of superblock-file.ts. ../README.md gives the byte layout. A slot is accepted only if its checksum and every field are valid.
+ * The encoding of a disk's superblock, which holds the disk's identity and a copy of the pool's membership. It does no
+ * I/O, which is the job of superblock-file.ts. ../README.md gives the byte layout. A slot is accepted only if its
+ * checksum and every field are valid.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -19,9 +20,15 @@ import type { Membership } from './membership.js';
 export const SUPERBLOCK_FILE = 'ostraka.superblock';
 /** The size of each of the file's two slots. It has room for POOL_DISKS_MAX members with names of about 900 bytes. */
 export const SLOT_BYTES = 256 * KiB;
-/** The size of the header, which is the same in every version: magic, version, body length, sequence, checksum and zeros. */
+/**
+ * The size of the header, which is the same in every version: magic, version, body length, sequence, checksum and
+ * zeros.
+ */
 export const SLOT_HEADER_BYTES = 64;
-/** The newest version that this program reads. Version 3 adds required features; a superblock without any is written as version 2. */
+/**
+ * The newest version that this program reads. Version 3 adds required features; a superblock without any is written as
+ * version 2.
+ */
 export const SUPERBLOCK_VERSION = 3;
 const VERSION_WITHOUT_FEATURES = 2;
 const SUPERBLOCK_MAGIC = Buffer.from('OSTRAKSB', 'latin1');
@@ -80,7 +87,10 @@ const membership = v.pipe(
     members: v.pipe(v.array(member), v.minLength(1), v.maxLength(POOL_DISKS_MAX)),
   }),
   v.check(({ k, m }) => k + m <= BLOB_SHARDS_MAX, 'k + m is too large'),
-  v.check(({ members }) => new Set(members.map((each) => each.number)).size === members.length, 'a number is given twice'),
+  v.check(
+    ({ members }) => new Set(members.map((each) => each.number)).size === members.length,
+    'a number is given twice',
+  ),
   v.check(({ members }) => new Set(members.map((each) => each.id)).size === members.length, 'an id is given twice'),
 );
 const body = v.object({
@@ -99,12 +109,22 @@ export function encodeSlot(superblock: Superblock, sequence: number): Buffer {
   const checked = v.safeParse(body, superblock);
   assert(checked.success, `superblock is well formed: ${checked.issues?.[0].message ?? ''}`);
   const text = Buffer.from(JSON.stringify(checked.output), 'utf8');
-  if (text.length > BODY_BYTES_MAX)
-    throw new OperatingError('E2BIG', `the pool's description takes ${text.length} bytes, but a superblock holds only ${BODY_BYTES_MAX}`, {
-      hint: 'Use shorter paths for the disks.',
-    });
+  if (text.length > BODY_BYTES_MAX) {
+    throw new OperatingError(
+      'E2BIG',
+      `the pool's description takes ${text.length} bytes, but a superblock holds only ${BODY_BYTES_MAX}`,
+      {
+        hint: 'Use shorter paths for the disks.',
+      },
+    );
+  }
   const version = superblock.features === undefined ? VERSION_WITHOUT_FEATURES : SUPERBLOCK_VERSION;
-  const head = new ByteWriter(SLOT_HEADER_BYTES).bytes(SUPERBLOCK_MAGIC).u32(version).u32(text.length).u64(sequence).copy();
+  const head = new ByteWriter(SLOT_HEADER_BYTES)
+    .bytes(SUPERBLOCK_MAGIC)
+    .u32(version)
+    .u32(text.length)
+    .u64(sequence)
+    .copy();
   return new ByteWriter(SLOT_HEADER_BYTES + text.length)
     .bytes(head)
     .bytes(checksum(head, text))
@@ -120,7 +140,10 @@ export function slotLength(header: Uint8Array): number {
   return bodyBytes > BODY_BYTES_MAX ? 0 : SLOT_HEADER_BYTES + bodyBytes;
 }
 
-/** Decodes one slot, and reports damage in the result instead of throwing. `bytes` must include the first `slotLength` bytes. */
+/**
+ * Decodes one slot, and reports damage in the result instead of throwing. `bytes` must include the first `slotLength`
+ * bytes.
+ */
 export function decodeSlot(bytes: Uint8Array): Slot {
   if (bytes.every((byte) => byte === 0)) return { state: 'empty' };
   const length = slotLength(bytes);
@@ -132,8 +155,9 @@ export function decodeSlot(bytes: Uint8Array): Slot {
   const sequenceBytes = reader.bytes(8);
   const expected = reader.bytes(CHECKSUM_BYTES);
   const text = Buffer.from(bytes.subarray(SLOT_HEADER_BYTES, length));
-  if (!sameBytes(expected, checksum(bytes.subarray(0, CHECKED_HEADER_BYTES), text)))
+  if (!sameBytes(expected, checksum(bytes.subarray(0, CHECKED_HEADER_BYTES), text))) {
     return { state: 'damaged', why: 'its checksum does not match' };
+  }
   if (version > SUPERBLOCK_VERSION) return { state: 'newer', version };
   try {
     const sequence = new ByteReader(sequenceBytes).u64();

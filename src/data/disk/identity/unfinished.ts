@@ -1,11 +1,12 @@
 /**
- * The marker on the disks of a pool that is being created, and the cleanup after an interrupted `init`. `initialisePool` sets and clears
- * the markers, `init` checks for them, and the daemon clears any that remain.
+ * The marker on the disks of a pool that is being created, and the cleanup after an interrupted `init`.
+ * `initialisePool` sets and clears the markers, `init` checks for them, and the daemon clears any that remain.
  *
  *   unused ──mark──▶ marked ──write superblock──▶ marked disk ──create the pool's voters, clear the mark──▶ disk
  *
- * A pool becomes usable when its first marker is durably cleared. Its definition is written only after that, and `import` needs an unmarked
- * disk. So if all of a pool's directories are marked or unused, the pool was never used and holds no data.
+ * A pool becomes usable when its first marker is durably cleared. Its definition is written only after that, and
+ * `import` needs an unmarked disk. So if all of a pool's directories are marked or unused, the pool was never used and
+ * holds no data.
  */
 import { OperatingError } from '../../../base/errors.js';
 import { forEachBounded, withDirectory, type DiskOpener, type OpenDirectory } from './disk-opener.js';
@@ -40,9 +41,11 @@ export async function isMarked(directory: SuperblockDirectory): Promise<boolean>
 }
 
 /**
- * If the disk at `path` belongs to a pool whose creation was interrupted, locks all that pool's directories and passes them to `remove`.
- * Every member must be present, and marked or unused. Otherwise the pool may be in use, and this does nothing.
- * @throws OperatingError EBUSY if the pool is being created right now, the error of a failed read, or the error from `remove`.
+ * If the disk at `path` belongs to a pool whose creation was interrupted, locks all that pool's directories and passes
+ * them to `remove`. Every member must be present, and marked or unused. Otherwise the pool may be in use, and this does
+ * nothing.
+ * @throws OperatingError EBUSY if the pool is being created right now, the error of a failed read, or the error from
+ * `remove`.
  */
 export async function withUnfinished(
   opener: DiskOpener,
@@ -79,15 +82,17 @@ async function openIfThere(opener: DiskOpener, path: string): Promise<OpenDirect
 }
 
 async function allUnfinished(directories: readonly OpenDirectory[], { poolId }: Membership): Promise<boolean> {
-  for (const directory of directories)
+  for (const directory of directories) {
     if (await isMarked(directory)) {
       if ((await readSuperblock(directory)).membership.poolId !== poolId) return false;
-    } else
+    } else {
       try {
         await checkUnused(directory);
       } catch (error) {
         if (error instanceof OperatingError && (error.code === 'EEXIST' || error.code === 'ENOTEMPTY')) return false;
         throw error;
       }
+    }
+  }
   return true;
 }

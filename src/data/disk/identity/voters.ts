@@ -8,8 +8,8 @@ export function majorityOf(voterCount: number): number {
 }
 
 /**
- * The number of voters that must sync an entry: a majority, and at least m + 1 so that the entry survives the loss of any m voters (I7). If
- * there are fewer voters than that, all must sync it.
+ * The number of voters that must sync an entry: a majority, and at least m + 1 so that the entry survives the loss of
+ * any m voters (I7). If there are fewer voters than that, all must sync it.
  */
 export function acknowledgementsFor(voterCount: number, m: number): number {
   return Math.min(voterCount, Math.max(majorityOf(voterCount), m + 1));

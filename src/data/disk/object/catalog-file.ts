@@ -1,7 +1,7 @@
 /**
- * An open file that the catalog names: a superblock, a lineage file, an index backup or a copy of a damaged record. Writes go to new parts,
- * and become visible to other handles together, at `sync`, `close` or a rename. A handle reads the file as it was when it was opened, with its own
- * writes. A file has one writer at a time.
+ * An open file that the catalog names: a superblock, a lineage file, an index backup or a copy of a damaged record.
+ * Writes go to new parts, and become visible to other handles together, at `sync`, `close` or a rename. A handle reads
+ * the file as it was when it was opened, with its own writes. A file has one writer at a time.
  */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
@@ -51,9 +51,9 @@ export class CatalogFile extends ObjectFile {
     await this.#exclusively(async () => {
       if (this.#draft !== undefined && this.#draft.offset + this.#draft.bytes !== offset) await this.#finishDraft();
       this.#draft ??= { offset, run: newUuid(this.#random), storedBytes: 0, pieces: [], bytes: 0 };
-const draft = this.#draft;
+      const draft = this.#draft;
       this.#changed = true;
-      for (const buffer of buffers)
+      for (const buffer of buffers) {
         for (let at = 0; at < buffer.length;) {
           const piece = Buffer.from(buffer.subarray(at, at + draft.storedBytes + STORE_PART_BYTES - draft.bytes));
           draft.pieces.push(piece);
@@ -61,6 +61,7 @@ const draft = this.#draft;
           at += piece.length;
           if (draft.bytes - draft.storedBytes === STORE_PART_BYTES) await this.#storePart(draft);
         }
+      }
     });
   }
 
@@ -70,8 +71,9 @@ const draft = this.#draft;
     const out = Buffer.alloc(Math.max(0, end - offset));
     for (const extent of this.#extents) {
       const to = Math.min(end, extent.offset + extent.bytes);
-      for (let at = Math.max(offset, extent.offset); at < to;)
+      for (let at = Math.max(offset, extent.offset); at < to;) {
         at += (await this.#piece(extent, at - extent.offset, to - at)).copy(out, at - offset);
+      }
     }
     return out;
   }
@@ -79,8 +81,9 @@ const draft = this.#draft;
   /** Reads from `within` an extent: at least one byte, and at most `bytes`. */
   async #piece(extent: Extent, within: number, bytes: number): Promise<Buffer> {
     let piece: Buffer | undefined;
-    if ('base64' in extent) piece = Buffer.from(extent.base64, 'base64').subarray(within, within + bytes);
-    else {
+    if ('base64' in extent) {
+      piece = Buffer.from(extent.base64, 'base64').subarray(within, within + bytes);
+    } else {
       const offset = within % extent.partBytes;
       const key = partKey(extent.run, Math.floor(within / extent.partBytes));
       piece = await this.store.read(key, { offset, bytes: Math.min(bytes, extent.partBytes - offset) });
@@ -101,7 +104,10 @@ const draft = this.#draft;
   async size(): Promise<number> {
     this.store.checkUsable();
     await this.#mutex.idle();
-    return [...this.#extents, ...(this.#draft ? [this.#draft] : [])].reduce((end, { offset, bytes }) => Math.max(end, offset + bytes), 0);
+    return [...this.#extents, ...(this.#draft ? [this.#draft] : [])].reduce(
+      (end, { offset, bytes }) => Math.max(end, offset + bytes),
+      0,
+    );
   }
 
   async nextData(offset: number): Promise<number> {
@@ -164,7 +170,10 @@ const draft = this.#draft;
     await this.#catalog.change((contents) => {
       if (!contents.files.some(({ id }) => id === this.#id)) throw this.store.error('ENOENT', this.path, 'was deleted');
       if (!this.#changed) return contents;
-      return { ...contents, files: contents.files.map((file) => (file.id === this.#id ? { ...file, extents: this.#extents } : file)) };
+      return {
+        ...contents,
+        files: contents.files.map((file) => (file.id === this.#id ? { ...file, extents: this.#extents } : file)),
+      };
     });
     this.#changed = false;
   }

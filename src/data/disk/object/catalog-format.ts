@@ -1,4 +1,6 @@
-/** The keys and the encoding of a store's catalog, which names every file except the segments. README.md has the layout. */
+/**
+ * The keys and the encoding of a store's catalog, which names every file except the segments. README.md has the layout.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { integer, uuid } from '../../../base/data/schemas.js';
@@ -19,7 +21,10 @@ const bodySchema = v.object({
   files: v.array(v.object({ path: v.string(), id: uuid, extents: v.array(extentSchema) })),
 });
 
-/** A range of a file. Its bytes are in the catalog or in a run of numbered parts. A later extent overrides an earlier one. */
+/**
+ * A range of a file. Its bytes are in the catalog or in a run of numbered parts. A later extent overrides an earlier
+ * one.
+ */
 export type Extent = v.InferOutput<typeof extentSchema>;
 export type Contents = v.InferOutput<typeof bodySchema>;
 export type FileEntry = Contents['files'][number];

@@ -1,15 +1,23 @@
 /**
- * Reads and changes a store's catalog. Every change is a new object with a higher number, and the highest one is in force, so a request
- * that arrives late changes nothing.
+ * Reads and changes a store's catalog. Every change is a new object with a higher number, and the highest one is in
+ * force, so a request that arrives late changes nothing.
  *
- * A writer does not know which numbers its predecessor still has in flight. It therefore first copies the catalog to sequence 0 of a new
- * generation, and makes its changes from sequence 1 on. Those sort after everything that an earlier writer can have sent.
+ * A writer does not know which numbers its predecessor still has in flight. It therefore first copies the catalog to
+ * sequence 0 of a new generation, and makes its changes from sequence 1 on. Those sort after everything that an earlier
+ * writer can have sent.
  */
 import type { Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { isUuid, newUuid } from '../../../base/data/ids.js';
 import { ignoreFailure } from '../../../base/errors.js';
-import { CATALOG_PREFIX, catalogKey, decodeCatalog, encodeCatalog, NO_CONTENTS, parseCatalogKey } from './catalog-format.js';
+import {
+  CATALOG_PREFIX,
+  catalogKey,
+  decodeCatalog,
+  encodeCatalog,
+  NO_CONTENTS,
+  parseCatalogKey,
+} from './catalog-format.js';
 import { PARTS_PREFIX, runsOf, type CatalogName, type Contents } from './catalog-format.js';
 import type { Store } from './store.js';
 
@@ -21,7 +29,9 @@ const allRuns = ({ files }: Contents): string[] => files.flatMap(({ extents }) =
 export class Catalog {
   /** What the last call saw. */
   contents = NO_CONTENTS;
-  /** Set once this process uses the store as a disk. It then stops as soon as it sees a change by another writer (I9). */
+  /**
+   * Set once this process uses the store as a disk. It then stops as soon as it sees a change by another writer (I9).
+   */
   owned = false;
   /** The open files. The parts that they read or write are not deleted. */
   readonly users = new Set<{ runs(): readonly string[]; publish(): Promise<void>; readonly path: string }>();
@@ -46,7 +56,9 @@ export class Catalog {
     return this.#mutex.enqueue(() => this.#load());
   }
 
-  /** Makes a change durable. If this fails, the change may still take effect, but only until the next one has succeeded. */
+  /**
+   * Makes a change durable. If this fails, the change may still take effect, but only until the next one has succeeded.
+   */
   async change(next: (contents: Contents) => Contents): Promise<void> {
     const unused = await this.#mutex.enqueue(async () => {
       const before = await this.#load();
@@ -92,8 +104,11 @@ export class Catalog {
 
   async #list(): Promise<string[]> {
     const keys: string[] = [];
-    for await (const { objects } of this.#store.pages({ prefix: CATALOG_PREFIX }))
-      for (const { key } of objects) if (parseCatalogKey(key) !== undefined) keys.push(key);
+    for await (const { objects } of this.#store.pages({ prefix: CATALOG_PREFIX })) {
+      for (const { key } of objects) {
+        if (parseCatalogKey(key) !== undefined) keys.push(key);
+      }
+    }
     return keys.sort();
   }
 
@@ -102,7 +117,8 @@ export class Catalog {
     for (let tries = 1; tries <= LOAD_TRIES_MAX; tries++) {
       const keys = await this.#list();
       const key = keys.at(-1);
-      // A listing is no snapshot: it can pass the place of a new catalog before that arrives, and reach the old one after its deletion.
+      // A listing is no snapshot: it can pass the place of a new catalog before that arrives, and reach the old one
+      // after its deletion.
       if (key === undefined && tries === 1) continue;
       if (key !== this.#keys.at(-1)) {
         if (this.owned) this.#checkOwn(key);
@@ -118,27 +134,44 @@ export class Catalog {
 
   #checkOwn(key: string | undefined): void {
     const store = this.#store;
-    if (key === undefined) store.end(store.error('ENOENT', '', 'no longer holds a disk'));
-    else if (parseCatalogKey(key)?.writer !== this.#sent.writer || key < (this.#keys.at(-1) ?? ''))
-      store.end(store.error('ESTALE', '', 'was changed by another process', 'Check that no other machine uses this store.'));
+    if (key === undefined) {
+      store.end(store.error('ENOENT', '', 'no longer holds a disk'));
+    } else if (parseCatalogKey(key)?.writer !== this.#sent.writer || key < (this.#keys.at(-1) ?? '')) {
+      store.end(
+        store.error('ESTALE', '', 'was changed by another process', 'Check that no other machine uses this store.'),
+      );
+    }
     store.checkUsable();
   }
 
   #decode(key: string, object: Buffer): Contents {
     const decoded = decodeCatalog(key, object);
-    if (decoded === 'newer') throw this.#store.error('ENOTSUP', key, 'has a newer format', 'Use a newer release of Ostraka.');
-    if (decoded === 'damaged')
-      throw this.#store.error('EBADMSG', key, 'is damaged', 'The pool works without this store if enough other disks are online.');
+    if (decoded === 'newer') {
+      throw this.#store.error('ENOTSUP', key, 'has a newer format', 'Use a newer release of Ostraka.');
+    }
+    if (decoded === 'damaged') {
+      throw this.#store.error(
+        'EBADMSG',
+        key,
+        'is damaged',
+        'The pool works without this store if enough other disks are online.',
+      );
+    }
     return decoded;
   }
 
   async #write(contents: Contents): Promise<void> {
     const { generation, writer } = this.#sent;
     const current = parseCatalogKey(this.#keys.at(-1) ?? '');
-    // The first generation is the time, so that a late catalog of an erased disk cannot outrank that of the next disk in its place.
-    // A failed attempt must not raise the generation, because the next writer can only outbid what it can see.
-    if (current?.writer !== writer || current.generation !== generation)
-      await this.#send({ generation: (current?.generation ?? this.#store.clock.now().seconds) + 1, sequence: 0, writer }, this.contents);
+    // The first generation is the time, so that a late catalog of an erased disk cannot outrank that of the next disk
+    // in its place. A failed attempt must not raise the generation, because the next writer can only outbid what it can
+    // see.
+    if (current?.writer !== writer || current.generation !== generation) {
+      await this.#send(
+        { generation: (current?.generation ?? this.#store.clock.now().seconds) + 1, sequence: 0, writer },
+        this.contents,
+      );
+    }
     await this.#send({ ...this.#sent, sequence: this.#sent.sequence + 1 }, contents);
     // The next change lists and deletes those that remain.
     await this.#store.delete(this.#keys.slice(0, -1)).catch(ignoreFailure);
@@ -152,7 +185,10 @@ export class Catalog {
     this.contents = contents;
   }
 
-  /** The runs that nothing names. Only valid right after a successful change, which has superseded every catalog in flight. */
+  /**
+   * The runs that nothing names. Only valid right after a successful change, which has superseded every catalog in
+   * flight.
+   */
   async #unusedRuns(): Promise<string[]> {
     const found = await this.#store.names(PARTS_PREFIX);
     const named = new Set(allRuns(this.contents));

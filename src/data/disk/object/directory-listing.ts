@@ -1,7 +1,8 @@
 /**
- * Lists the files below a directory as objects. The sorted names of directories are cached, so neither a further page nor the prefix of one
- * pack reads a large directory again. The listing of a whole directory empties the cache, and so does a name that has vanished. A reader
- * learns of another writer's packs by listing the log, and therefore finds them.
+ * Lists the files below a directory as objects. The sorted names of directories are cached, so neither a further page
+ * nor the prefix of one pack reads a large directory again. The listing of a whole directory empties the cache, and so
+ * does a name that has vanished. A reader learns of another writer's packs by listing the log, and therefore finds
+ * them.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { countBelow } from '../../../base/data/sorted.js';
@@ -27,7 +28,10 @@ function split(key: string): [folder: string, name: string] {
   return [key.slice(0, at), key.slice(at)];
 }
 
-/** Appends the names of objects in order. A long list is divided by the character at `depth`, so that the event loop can run. */
+/**
+ * Appends the names of objects in order. A long list is divided by the character at `depth`, so that the event loop can
+ * run.
+ */
 async function sortInto(sorted: string[], names: readonly string[], clock: Clock, depth = 0): Promise<void> {
   if (names.length <= STEP_NAMES) return void sorted.push(...names.filter((name) => !NO_OBJECT.test(name)).sort());
   const groups = new Map<string, string[]>();
@@ -80,9 +84,15 @@ export class DirectoryListing {
     this.#cachedNames = 0;
   }
 
-  async #page({ prefix, delimited = false, after = '', token = after, limit = PAGE_OBJECTS }: ListOptions): Promise<ListedPage> {
+  async #page({
+    prefix,
+    delimited = false,
+    after = '',
+    token = after,
+    limit = PAGE_OBJECTS,
+  }: ListOptions): Promise<ListedPage> {
     const objects: ListedObject[] = [];
-const prefixes: string[] = [];
+    const prefixes: string[] = [];
     for await (const found of this.#walk(...split(prefix), token, delimited)) {
       if (found.key.endsWith('/')) prefixes.push(found.key);
       else objects.push(found);
@@ -91,7 +101,12 @@ const prefixes: string[] = [];
     return { objects, prefixes, next: undefined };
   }
 
-  async *#walk(folder: string, start: string, after: string, delimited: boolean): AsyncGenerator<ListedObject, void, undefined> {
+  async *#walk(
+    folder: string,
+    start: string,
+    after: string,
+    delimited: boolean,
+  ): AsyncGenerator<ListedObject, void, undefined> {
     if (after > folder && !after.startsWith(folder)) return;
     const names = await this.#names(folder);
     const [last = ''] = after.startsWith(folder) ? after.slice(folder.length).split('/') : [];
@@ -99,10 +114,15 @@ const prefixes: string[] = [];
       const at = countBelow(names, from);
       const batch = names.slice(at, at + BATCH_NAMES).filter((name) => name.startsWith(start));
       if (batch.length === 0) return;
-      for (const [name, found] of await Promise.all(batch.map(async (each) => [each, await this.#stat(folder + each)] as const))) {
+      for (const [name, found] of await Promise.all(
+        batch.map(async (each) => [each, await this.#stat(folder + each)] as const),
+      )) {
         const key = folder + name;
-        if (found === 'directory' && !delimited) yield* this.#walk(`${key}/`, '', name === last ? after : '', false);
-        else if (name !== last && found !== 'vanished') yield found === 'directory' ? { key: `${key}/`, bytes: 0 } : { key, ...found };
+        if (found === 'directory' && !delimited) {
+          yield* this.#walk(`${key}/`, '', name === last ? after : '', false);
+        } else if (name !== last && found !== 'vanished') {
+          yield found === 'directory' ? { key: `${key}/`, bytes: 0 } : { key, ...found };
+        }
         from = `${name}\0`;
       }
     }
@@ -140,8 +160,13 @@ const prefixes: string[] = [];
       await this.held.checkReadable();
       // The packs of one run then count as missing. An empty list of all packs or records would be too large a claim.
       const isLocal = folder.split('/').length > 2 && (isUnreadable(thrown) || isErrno(thrown, 'ENOTDIR'));
-      if (!isLocal && isUnreadable(thrown))
-        refuse('EIO', `the backup's directory "${folder}" cannot be read`, 'Copy the disk with ddrescue, and run fsck on the copy.');
+      if (!isLocal && isUnreadable(thrown)) {
+        refuse(
+          'EIO',
+          `the backup's directory "${folder}" cannot be read`,
+          'Copy the disk with ddrescue, and run fsck on the copy.',
+        );
+      }
       if (!isLocal && !isErrno(thrown, 'ENOENT')) throw thrown;
     }
     this.#cachedNames += 1 + sorted.length;

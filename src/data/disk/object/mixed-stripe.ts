@@ -1,6 +1,7 @@
 /**
- * Stripe I/O for a pool that may have stores. A call whose records are all on local disks goes to the native implementation. Any other
- * call codes in memory with the same native codec, in slices that keep the event loop free, and sends one request for each record.
+ * Stripe I/O for a pool that may have stores. A call whose records are all on local disks goes to the native
+ * implementation. Any other call codes in memory with the same native codec, in slices that keep the event loop free,
+ * and sends one request for each record.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -11,10 +12,27 @@ import { nativeIo } from '../../../base/native/native-io.js';
 import type { DiskFile } from '../device/disk.js';
 import { checkCode } from '../device/native-stripe.js';
 import { SCAN_FIELDS, VARIED_BYTE_VALUES_MIN } from '../device/stripe.js';
-import type { Comparison, DigestRequest, Hedging, Remade, ScannedRange, ShardFailure, ShardRecord } from '../device/stripe.js';
+import type {
+  Comparison,
+  DigestRequest,
+  Hedging,
+  Remade,
+  ScannedRange,
+  ShardFailure,
+  ShardRecord,
+} from '../device/stripe.js';
 import type { StoreWatch, StripeGeometry, StripeIo } from '../device/stripe.js';
 import { CODING_SLICE_BYTES } from '../limits.js';
-import { HEADER_BYTES, headerDigest, headerOf, recordError, RecordReader, shardDigest, writeRecord, type Pause } from './record-io.js';
+import {
+  HEADER_BYTES,
+  headerDigest,
+  headerOf,
+  recordError,
+  RecordReader,
+  shardDigest,
+  writeRecord,
+  type Pause,
+} from './record-io.js';
 import { SegmentFile } from './segment-file.js';
 import { StripeFetch } from './stripe-fetch.js';
 
@@ -30,7 +48,9 @@ const noShards = ({ k, m }: StripeGeometry): Shards => new Array<undefined>(k + 
 const same = (a: Uint8Array, b: Uint8Array): boolean => Buffer.compare(a, b) === 0;
 
 function failuresOf(readers: readonly RecordReader[]): ShardFailure[] {
-  return readers.flatMap(({ record, failure }) => (failure === undefined ? [] : { shard: record.shard, error: failure }));
+  return readers.flatMap(({ record, failure }) =>
+    failure === undefined ? [] : { shard: record.shard, error: failure },
+  );
 }
 
 function isVaried(shard: Uint8Array): boolean {
@@ -103,7 +123,11 @@ export class MixedStripeIo implements StripeIo {
     return new StripeFetch(geometry, records, offset, out).run(this.#pauses(), hedging);
   }
 
-  async remake(geometry: StripeGeometry, sources: readonly ShardRecord[], targets: readonly ShardRecord[]): Promise<Remade> {
+  async remake(
+    geometry: StripeGeometry,
+    sources: readonly ShardRecord[],
+    targets: readonly ShardRecord[],
+  ): Promise<Remade> {
     if (![...sources, ...targets].some(onStore)) return this.#native.remake(geometry, sources, targets);
     const readers = sources.map((record) => new RecordReader(record, geometry.shardBytes));
     const untried = [...readers];
@@ -156,11 +180,18 @@ export class MixedStripeIo implements StripeIo {
     if (!records.some(onStore)) return this.#native.verify(geometry, records);
     const readers = records.filter(onStore).map((record) => new RecordReader(record, geometry.shardBytes));
     const local = records.filter((record) => !onStore(record));
-    const [failures] = await Promise.all([this.#native.verify(geometry, local), ...readers.map((reader) => reader.whole())]);
+    const [failures] = await Promise.all([
+      this.#native.verify(geometry, local),
+      ...readers.map((reader) => reader.whole()),
+    ]);
     return [...failures, ...failuresOf(readers)];
   }
 
-  async compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined> {
+  async compare(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    seeds: readonly number[],
+  ): Promise<Comparison | undefined> {
     if (!records.some(onStore)) return this.#native.compare(geometry, records, seeds);
     const { k, shardBytes } = geometry;
     const read = await Promise.all(
@@ -176,14 +207,21 @@ export class MixedStripeIo implements StripeIo {
     const shards = good.map(({ shard, bytes }) => ({
       shard,
       differs: !same(bytes, computed(shard)),
-      degenerate: shard > k && (isZero(bytes) || good.some((other) => other.shard > k && other.shard < shard && same(other.bytes, bytes))),
+      degenerate:
+        shard > k &&
+        (isZero(bytes) || good.some((other) => other.shard > k && other.shard < shard && same(other.bytes, bytes))),
     }));
     const data = Array.from({ length: k }, (_, shard) => computed(shard));
-    const patterned = data.every((bytes) => data.some((other) => other !== bytes && same(other, bytes)) || !isVaried(bytes));
+    const patterned = data.every(
+      (bytes) => data.some((other) => other !== bytes && same(other, bytes)) || !isVaried(bytes),
+    );
     return { shards, patterned, digests: seeds.map((seed, shard) => shardDigest(seed, computed(shard))) };
   }
 
-  /** Returns a new buffer for each wanted shard: room for a header, and then the shard, which is copied or computed from `sources`. */
+  /**
+   * Returns a new buffer for each wanted shard: room for a header, and then the shard, which is copied or computed from
+   * `sources`.
+   */
   async #compute(
     { k, m, shardBytes }: StripeGeometry,
     sources: Shards,
@@ -206,7 +244,11 @@ export class MixedStripeIo implements StripeIo {
     return contents;
   }
 
-  async #write(records: readonly ShardRecord[], contents: ReadonlyMap<number, Buffer>, watch?: StoreWatch): Promise<ShardFailure[]> {
+  async #write(
+    records: readonly ShardRecord[],
+    contents: ReadonlyMap<number, Buffer>,
+    watch?: StoreWatch,
+  ): Promise<ShardFailure[]> {
     const late = new Map<number, () => void>();
     const writes = records.map(async (record) => {
       const { shard } = record;

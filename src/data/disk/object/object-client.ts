@@ -1,4 +1,7 @@
-/** The interface of a flat store of objects, on which `object-disk.ts` builds a disk. An S3 bucket and a range of etcd keys implement it. */
+/**
+ * The interface of a flat store of objects, on which `object-disk.ts` builds a disk. An S3 bucket and a range of etcd
+ * keys implement it.
+ */
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import type { OperatingError } from '../../../base/errors.js';
 
@@ -33,20 +36,24 @@ export interface ListedPage {
 }
 
 /**
- * Every call has a time limit, retries what may be retried, and rejects with an OperatingError: ENOENT for a missing object, ENXIO for a
- * missing bucket, EACCES for refused credentials, ENOSPC for a full store, ETIMEDOUT or ENOTCONN for an unreachable one, and otherwise EIO.
+ * Every call has a time limit, retries what may be retried, and rejects with an OperatingError: ENOENT for a missing
+ * object, ENXIO for a missing bucket, EACCES for refused credentials, ENOSPC for a full store, ETIMEDOUT or ENOTCONN
+ * for an unreachable one, and otherwise EIO.
  */
 export interface ObjectClient {
   /** The address of the store, without credentials. */
   readonly address: string;
   /** The most bytes that the pool may keep in the store. Without it, the store never counts as full. */
   readonly capacityBytes?: number | undefined;
-  /** Asks a host's store for its space. Resolves with undefined for any other store, and for that of an earlier release. */
+  /**
+   * Asks a host's store for its space. Resolves with undefined for any other store, and for that of an earlier release.
+   */
   space?(): Promise<StoreSpace | undefined>;
   /**
-   * Creates an object, which is durable when this resolves. An attempt that timed out may still arrive later, so a caller must never write
-   * two different contents under one key.
-   * @throws OperatingError EEXIST if the key has other content. A store that ignores conditional writes cannot detect this.
+   * Creates an object, which is durable when this resolves. An attempt that timed out may still arrive later, so a
+   * caller must never write two different contents under one key.
+   * @throws OperatingError EEXIST if the key has other content. A store that ignores conditional writes cannot detect
+   * this.
    */
   create(key: string, content: readonly Uint8Array[]): Promise<void>;
   /** Reads a range, or the whole object. The result is shorter than the range only at the end of the object. */
@@ -56,7 +63,10 @@ export interface ObjectClient {
   list(options: ListOptions): Promise<ListedPage>;
   /** Whether the store has just shown a sign of life, so that a late call is waiting for a busy link. */
   isAlive?(): boolean;
-  /** Resolves with a setting of the store that makes it unsuitable as a disk, if there is one. The result may be a minute old. */
+  /**
+   * Resolves with a setting of the store that makes it unsuitable as a disk, if there is one. The result may be a
+   * minute old.
+   */
   harmfulSetting?(): Promise<OperatingError | undefined>;
   close(): void;
 }

@@ -1,4 +1,7 @@
-/** A store as a directory of files. Files in `segments/` are key prefixes (segment-file.ts), and all other names are in the catalog. */
+/**
+ * A store as a directory of files. Files in `segments/` are key prefixes (segment-file.ts), and all other names are in
+ * the catalog.
+ */
 import { posix } from 'node:path';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { newUuid } from '../../../base/data/ids.js';
@@ -86,7 +89,9 @@ export class ObjectDirectory implements OpenDirectory {
     if (path === SEGMENTS) return;
     await this.catalog.change((contents) => {
       this.#checkParent(contents, path);
-      return contents.directories.includes(path) ? contents : { ...contents, directories: [...contents.directories, path] };
+      return contents.directories.includes(path)
+        ? contents
+        : { ...contents, directories: [...contents.directories, path] };
     });
   }
 
@@ -104,16 +109,24 @@ export class ObjectDirectory implements OpenDirectory {
   /** Rejects with ENOTEMPTY unless the directory is empty. */
   async removeDirectory(path: string): Promise<void> {
     if ((await this.list(path)).length > 0) throw this.store.error('ENOTEMPTY', path, 'is not empty');
-    await this.catalog.change((contents) => ({ ...contents, directories: contents.directories.filter((each) => each !== path) }));
+    await this.catalog.change((contents) => ({
+      ...contents,
+      directories: contents.directories.filter((each) => each !== path),
+    }));
   }
 
   async rename(from: string, to: string): Promise<void> {
     if (isSegment(from) || isSegment(to)) throw this.store.error('ENOTSUP', from, 'cannot be renamed');
-    for (const user of [...this.catalog.users]) if (user.path === from) await user.publish();
+    for (const user of [...this.catalog.users]) {
+      if (user.path === from) await user.publish();
+    }
     await this.catalog.change((contents) => {
       const entry = this.#find(contents, from);
       this.#checkParent(contents, to);
-      return { ...contents, files: [...contents.files.filter((file) => file !== entry && file.path !== to), { ...entry, path: to }] };
+      return {
+        ...contents,
+        files: [...contents.files.filter((file) => file !== entry && file.path !== to), { ...entry, path: to }],
+      };
     });
   }
 

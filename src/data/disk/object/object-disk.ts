@@ -65,8 +65,13 @@ export class ObjectDisk implements Disk {
   /** Takes one request, which lists the catalog. */
   async probe(): Promise<void> {
     const id = await this.#identify(this.#opened);
-    if (id !== this.id)
-      throw this.#opened.store.error('ESTALE', '', `is not the disk that was opened: its id is now ${id}, not ${this.id}`);
+    if (id !== this.id) {
+      throw this.#opened.store.error(
+        'ESTALE',
+        '',
+        `is not the disk that was opened: its id is now ${id}, not ${this.id}`,
+      );
+    }
   }
 
   isAlive(): boolean {
@@ -82,7 +87,9 @@ export class ObjectDisk implements Disk {
   }
 
   externalPath(path: string): Promise<string> {
-    return Promise.reject(this.#opened.store.error('ENOTSUP', path, 'is not a local file', 'A store cannot be a voter.'));
+    return Promise.reject(
+      this.#opened.store.error('ENOTSUP', path, 'is not a local file', 'A store cannot be a voter.'),
+    );
   }
 
   /** Counts bytes that another node is about to read. */

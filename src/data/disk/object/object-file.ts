@@ -1,4 +1,6 @@
-/** What the two kinds of files on a store have in common. A store has no page cache, and allocates nothing in advance. */
+/**
+ * What the two kinds of files on a store have in common. A store has no page cache, and allocates nothing in advance.
+ */
 import { must } from '../../../base/assert.js';
 import type { Disk, DiskFile } from '../device/disk.js';
 import type { Store } from './store.js';

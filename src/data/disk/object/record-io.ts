@@ -1,4 +1,7 @@
-/** Builds, writes, reads and verifies single shard records on any kind of disk. ../device/stripe.ts describes their layout. */
+/**
+ * Builds, writes, reads and verifies single shard records on any kind of disk. ../device/stripe.ts describes their
+ * layout.
+ */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, OperatingError, type ErrnoName } from '../../../base/errors.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
@@ -18,7 +21,10 @@ export const framesOf = (bytes: number): number => Math.ceil(bytes / FRAME_BYTES
 
 export function recordError({ file }: ShardRecord, code: ErrnoName, why: string): OperatingError {
   const { directory } = file.disk;
-  return new OperatingError(code, `a shard record of ${file.path} on disk ${directory} ${why}`, { disk: directory, path: file.path });
+  return new OperatingError(code, `a shard record of ${file.path} on disk ${directory} ${why}`, {
+    disk: directory,
+    path: file.path,
+  });
 }
 
 export function headerDigest(header: Uint8Array, shardBytes: number): number {
@@ -47,8 +53,9 @@ export function shardDigest(seed: number, shard: Uint8Array): number {
 export async function writeRecord(record: ShardRecord, content: Buffer): Promise<OperatingError | undefined> {
   const { file, offset, prefix, seed, digest } = record;
   headerOf(prefix, seed, content.subarray(HEADER_BYTES)).copy(content);
-  if (digest !== undefined && digest !== headerDigest(content, content.length - HEADER_BYTES))
+  if (digest !== undefined && digest !== headerDigest(content, content.length - HEADER_BYTES)) {
     return new OperatingError('EILSEQ', 'the shard does not match its digest');
+  }
   try {
     await (file instanceof SegmentFile ? file.put(offset, content) : file.write(offset, [content]));
     return undefined;
@@ -79,7 +86,9 @@ export class RecordReader {
 
   /** Reads the frames from `first` up to `end`. Resolves with their bytes if all are good, and never rejects. */
   async read(first: number, end: number): Promise<Buffer | undefined> {
-    for (let frame = first; frame < end; frame++) if (!Buffer.isBuffer(this.frames[frame])) this.frames[frame] = 'reading';
+    for (let frame = first; frame < end; frame++) {
+      if (!Buffer.isBuffer(this.frames[frame])) this.frames[frame] = 'reading';
+    }
     const from = first * FRAME_BYTES;
     const bytes = Math.min(end * FRAME_BYTES, this.#shardBytes) - from;
     try {
@@ -89,8 +98,14 @@ export class RecordReader {
       for (let index = 0; index < end - first; index++) {
         const frame = content.subarray(index * FRAME_BYTES, (index + 1) * FRAME_BYTES);
         const complete = frame.length === Math.min(FRAME_BYTES, bytes - index * FRAME_BYTES);
-        if (complete && crcs[index] === header.readUInt32LE(RECORD_PREFIX_BYTES + 4 * (first + index))) this.frames[first + index] = frame;
-        else this.#fail(complete ? recordError(this.record, 'EBADMSG', 'has a wrong checksum') : this.#missing(), first + index);
+        if (complete && crcs[index] === header.readUInt32LE(RECORD_PREFIX_BYTES + 4 * (first + index))) {
+          this.frames[first + index] = frame;
+        } else {
+          this.#fail(
+            complete ? recordError(this.record, 'EBADMSG', 'has a wrong checksum') : this.#missing(),
+            first + index,
+          );
+        }
       }
       return this.failure === undefined ? content : undefined;
     } catch (thrown) {
@@ -113,10 +128,12 @@ export class RecordReader {
   #checkHeader(header: Buffer): void {
     const { prefix, digest } = this.record;
     if (header.length < HEADER_BYTES) throw this.#missing();
-    const intact = header.readUInt32LE(HEADER_CRC_OFFSET) === nativeIo().crc32c(header.subarray(0, HEADER_CRC_OFFSET), 0) >>> 0;
+    const intact =
+      header.readUInt32LE(HEADER_CRC_OFFSET) === nativeIo().crc32c(header.subarray(0, HEADER_CRC_OFFSET), 0) >>> 0;
     const expected = digest === undefined || digest === headerDigest(header, this.#shardBytes);
-    if (!intact || !expected || !header.subarray(0, RECORD_PREFIX_BYTES).equals(prefix))
+    if (!intact || !expected || !header.subarray(0, RECORD_PREFIX_BYTES).equals(prefix)) {
       throw recordError(this.record, 'EBADMSG', 'has a wrong checksum or identity');
+    }
   }
 
   #missing(): OperatingError {
@@ -124,7 +141,9 @@ export class RecordReader {
   }
 
   #fail(error: OperatingError, frame: number): void {
-    if (this.failure === undefined && (error.code === 'EBADMSG' || error.code === 'ENODATA')) this.record.file.disk.health.checksumErrors++;
+    if (this.failure === undefined && (error.code === 'EBADMSG' || error.code === 'ENODATA')) {
+      this.record.file.disk.health.checksumErrors++;
+    }
     this.failure ??= error;
     if (!Buffer.isBuffer(this.frames[frame])) this.frames[frame] = 'bad';
   }

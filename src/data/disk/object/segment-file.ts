@@ -1,6 +1,7 @@
 /**
- * A segment on a store, presented as a sparse file. Each write is one object, which is durable at once and never written again (I1). What
- * lies between the objects reads as zeros. Opening a segment sends no request, so a missing one looks empty.
+ * A segment on a store, presented as a sparse file. Each write is one object, which is durable at once and never
+ * written again (I1). What lies between the objects reads as zeros. Opening a segment sends no request, so a missing
+ * one looks empty.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -72,11 +73,17 @@ export class SegmentFile extends ObjectFile {
     return Math.max(0, (pieces.find((piece) => piece.offset < end && endOf(piece) > end)?.offset ?? end) - offset);
   }
 
-  /** Every walk over a segment begins here. It therefore drops the cached listing, so that the walk sees an object that arrived late. */
+  /**
+   * Every walk over a segment begins here. It therefore drops the cached listing, so that the walk sees an object that
+   * arrived late.
+   */
   async size(): Promise<number> {
     this.#objects.forget(this.path);
-    for await (const pieces of this.#objects.from(this.path, this.#last.offset))
-      for (const piece of pieces) if (endOf(piece) > endOf(this.#last)) this.#last = piece;
+    for await (const pieces of this.#objects.from(this.path, this.#last.offset)) {
+      for (const piece of pieces) {
+        if (endOf(piece) > endOf(this.#last)) this.#last = piece;
+      }
+    }
     return endOf(this.#last);
   }
 

@@ -1,6 +1,6 @@
 /**
- * The objects of a store's segments. A segment is a key prefix, and its header and each of its records is one object, named by its offset.
- * This class writes, deletes and lists them for all handles, and keeps their total size.
+ * The objects of a store's segments. A segment is a key prefix, and its header and each of its records is one object,
+ * named by its offset. This class writes, deletes and lists them for all handles, and keeps their total size.
  */
 import { LRUCache } from 'lru-cache';
 import { ignoreFailure } from '../../../base/errors.js';
@@ -18,7 +18,9 @@ export interface Piece {
   readonly bytes: number;
 }
 
-/** All objects of a segment that overlap the range from `from` to `to`, in order. `to` is infinite if no others follow. */
+/**
+ * All objects of a segment that overlap the range from `from` to `to`, in order. `to` is infinite if no others follow.
+ */
 export interface Listing {
   readonly from: number;
   readonly to: number;
@@ -139,13 +141,17 @@ export class SegmentObjects {
     return listing;
   }
 
-  /** The size of all segments. It waits for the first page of a count, and is too low until the rest has been listed in the background. */
+  /**
+   * The size of all segments. It waits for the first page of a count, and is too low until the rest has been listed in
+   * the background.
+   */
   async usedBytes(): Promise<number> {
     const nowMs = this.#store.clock.monotonicMs();
-    if (this.#count === undefined && nowMs - this.#countedMs >= STORE_RECOUNT_MS)
+    if (this.#count === undefined && nowMs - this.#countedMs >= STORE_RECOUNT_MS) {
       await new Promise<void>((resolve, reject) => {
         this.#recount(resolve).catch(reject);
       });
+    }
     return Math.max(0, this.#usedBytes, this.#count?.bytes ?? 0);
   }
 
@@ -156,7 +162,7 @@ export class SegmentObjects {
   resume({ bytes, listedAt }: ListedUsage): void {
     const { clock } = this.#store;
     this.#usedBytes = bytes;
-this.#listedAt = listedAt;
+    this.#listedAt = listedAt;
     this.#countedMs = clock.monotonicMs() - 1000 * Math.abs(clock.now().seconds - listedAt);
   }
 

@@ -1,4 +1,7 @@
-/** Tries what a pool will need of a store before it becomes a disk, so that an unsuitable one is refused while nothing depends on it. */
+/**
+ * Tries what a pool will need of a store before it becomes a disk, so that an unsuitable one is refused while nothing
+ * depends on it.
+ */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { newUuid } from '../../../base/data/ids.js';
@@ -41,7 +44,10 @@ class Trial {
     await this.#step(`writing ${content.length} bytes`, () => client.create(large, [content]));
     const wanted = content.subarray(RANGE.offset, RANGE.offset + RANGE.bytes);
     await this.#step('reading a range', async () => wanted.equals(await client.read(large, RANGE)));
-    await this.#step('listing new objects', async () => (await this.#list()) === `${small} ${BLOCK_BYTES},${large} ${content.length}`);
+    await this.#step(
+      'listing new objects',
+      async () => (await this.#list()) === `${small} ${BLOCK_BYTES},${large} ${content.length}`,
+    );
     await this.#step('listing after a key', async () => (await this.#list(small)) === `${large} ${content.length}`);
     await this.#step('listing with a delimiter', async () => {
       const { prefixes } = await client.list({ prefix: this.#prefix.slice(0, -1), delimited: true });
@@ -53,7 +59,9 @@ class Trial {
       return (await this.#list()) === '';
     });
     if (hasConditions) return [];
-    return [`the store ${client.address} ignores conditional writes, so it cannot stop a second machine from overwriting the pool's data.`];
+    return [
+      `the store ${client.address} ignores conditional writes, so it cannot stop a second machine from overwriting the pool's data.`,
+    ];
   }
 
   async #refusesOverwrite(key: string): Promise<boolean> {
@@ -86,11 +94,12 @@ class Trial {
       const { code, message, hint } = asOperatingError(thrown);
       throw new OperatingError(code, `the trial of ${what} failed: ${message}`, { disk, hint });
     });
-    if (outcome === false)
+    if (outcome === false) {
       throw new OperatingError('ENOTSUP', `the trial of ${what} got a wrong answer from the store`, {
         disk,
         hint: 'A pool needs a store that is consistent after each write, without a cache before it.',
       });
+    }
   }
 }
 

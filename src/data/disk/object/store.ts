@@ -1,4 +1,7 @@
-/** One open connection to a store. It counts traffic and errors, walks paged listings, and fails all calls once it has ended. */
+/**
+ * One open connection to a store. It counts traffic and errors, walks paged listings, and fails all calls once it has
+ * ended.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import { noTraffic, type Transfers } from '../../../base/data/traffic.js';
@@ -40,7 +43,10 @@ export class Store {
     return this.#client.harmfulSetting?.();
   }
 
-  /** Returns the space that the store has last reported, if any. The probes decide whether a store that does not answer is offline. */
+  /**
+   * Returns the space that the store has last reported, if any. The probes decide whether a store that does not answer
+   * is offline.
+   */
   async space(): Promise<StoreSpace | undefined> {
     this.#space = (await this.#client.space?.().catch(ignoreFailure)) ?? this.#space;
     return this.#space;
@@ -67,7 +73,7 @@ export class Store {
   /** Counts a write that another node makes. Its failure is not held against the store. */
   async countWrite(bytes: number, written: Promise<unknown>): Promise<void> {
     const { write } = this.traffic;
-const startedMs = this.clock.monotonicMs();
+    const startedMs = this.clock.monotonicMs();
     await written;
     write.operations++;
     write.bytes += bytes;

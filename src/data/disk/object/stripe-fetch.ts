@@ -1,6 +1,6 @@
 /**
- * One `StripeIo.fetch` over records on any kind of disk. It reads the data shards that hold the range. For each frame that is bad, missing
- * or late, it reads further records until k are good in that frame, and reconstructs it.
+ * One `StripeIo.fetch` over records on any kind of disk. It reads the data shards that hold the range. For each frame
+ * that is bad, missing or late, it reads further records until k are good in that frame, and reconstructs it.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -46,11 +46,12 @@ export class StripeFetch {
   }
 
   async run(pause: Pause, hedging: Hedging | undefined): Promise<ShardFailure[]> {
-    for (const reader of this.#readers)
+    for (const reader of this.#readers) {
       this.#start(
         reader,
         this.#wanted.filter(({ shard }) => shard === reader.record.shard),
       );
+    }
     const ended = hedging?.(() => {
       for (const reader of this.#busy()) this.#late.add(reader);
       this.#wake();
@@ -77,7 +78,8 @@ export class StripeFetch {
       const open = this.#lacking(this.#wanted, good);
       if (open.length === 0) return;
       const short = this.#lacking(open, expected);
-      const unread = (reader: RecordReader): Wanted[] => short.filter(({ frame }) => reader.frames[frame] === undefined);
+      const unread = (reader: RecordReader): Wanted[] =>
+        short.filter(({ frame }) => reader.frames[frame] === undefined);
       const next = this.#readers.find((reader) => !this.#late.has(reader) && unread(reader).length > 0);
       const last = next ?? this.#readers.find((reader) => unread(reader).length > 0);
       if (last !== undefined) this.#start(last, unread(last));
@@ -110,7 +112,9 @@ export class StripeFetch {
   #failures(): ShardFailure[] {
     const skipped = this.#busy().filter((reader) => this.#late.has(reader));
     return this.#readers.flatMap((reader) => {
-      const error = reader.failure ?? (skipped.includes(reader) ? recordError(reader.record, 'ETIME', 'was not read in time') : undefined);
+      const error =
+        reader.failure ??
+        (skipped.includes(reader) ? recordError(reader.record, 'ETIME', 'was not read in time') : undefined);
       return error === undefined ? [] : { shard: reader.record.shard, error };
     });
   }

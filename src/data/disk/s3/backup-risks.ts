@@ -1,4 +1,7 @@
-/** Finds the settings of a bucket that could destroy a backup or make it unreadable. A setting that the store refuses to show is reported. */
+/**
+ * Finds the settings of a bucket that could destroy a backup or make it unreadable. A setting that the store refuses to
+ * show is reported.
+ */
 import {
   GetBucketLifecycleConfigurationCommand,
   GetBucketVersioningCommand,
@@ -38,32 +41,43 @@ const certain = (message: string): Risk => ({ isCertain: true, message });
 const possible = (message: string): Risk => ({ isCertain: false, message });
 
 function reaches(scope: string | undefined, prefix: string): boolean {
-  return scope !== undefined && STEMS.some((stem) => (prefix + stem).startsWith(scope) || scope.startsWith(prefix + stem));
+  return (
+    scope !== undefined && STEMS.some((stem) => (prefix + stem).startsWith(scope) || scope.startsWith(prefix + stem))
+  );
 }
 
 function rulesFor(rules: BucketSettings['rules'], prefix: string): LifecycleRule[] {
-  const leastBytes = ({ Filter }: LifecycleRule): number => Filter?.ObjectSizeGreaterThan ?? Filter?.And?.ObjectSizeGreaterThan ?? 0;
-  return rules === 'unknown' ? [] : (rules ?? []).filter((rule) => reaches(scopeOf(rule), prefix) && leastBytes(rule) < OBJECT_BYTES_MAX);
+  const leastBytes = ({ Filter }: LifecycleRule): number =>
+    Filter?.ObjectSizeGreaterThan ?? Filter?.And?.ObjectSizeGreaterThan ?? 0;
+  return rules === 'unknown'
+    ? []
+    : (rules ?? []).filter((rule) => reaches(scopeOf(rule), prefix) && leastBytes(rule) < OBJECT_BYTES_MAX);
 }
 
 function lifecycleRisks({ rules, isVersioned, lock, sample }: BucketSettings, prefix: string): Risk[] {
   const remedy = 'Remove the rule, or limit it to other prefixes.';
   const expiring = `expires the backup's objects, although even the newest point needs old ones. ${remedy} Use --keep to expire points.`;
-  if (rules === 'unknown' && sample?.Expiration?.includes('expiry-date') === true)
+  if (rules === 'unknown' && sample?.Expiration?.includes('expiry-date') === true) {
     return [certain(`A lifecycle rule of the bucket ${expiring}`)];
-  if (rules === 'unknown')
+  }
+  if (rules === 'unknown') {
     return [
       possible(
         "The bucket's lifecycle rules cannot be read, so it is unknown whether one expires or archives the backup. Allow s3:GetLifecycleConfiguration.",
       ),
     ];
+  }
   const isRetained = lock !== 'unknown' && lock?.Rule?.DefaultRetention !== undefined;
-  const archives = (all: LifecycleRule['Transitions'] = []): boolean => all.some(({ StorageClass }) => isArchive(StorageClass));
+  const archives = (all: LifecycleRule['Transitions'] = []): boolean =>
+    all.some(({ StorageClass }) => isArchive(StorageClass));
   return rulesFor(rules, prefix).flatMap((rule) => {
     const subject = `The bucket's lifecycle rule ${JSON.stringify(rule.ID ?? '')}`;
     if (expiresObjects(rule)) return certain(`${subject} ${expiring}`);
-    if (archives(rule.Transitions)) return certain(`${subject} archives the backup's objects, which then cannot be read. ${remedy}`);
-    const losesVersions = (rule.NoncurrentVersionExpiration !== undefined && !isRetained) || archives(rule.NoncurrentVersionTransitions);
+    if (archives(rule.Transitions)) {
+      return certain(`${subject} archives the backup's objects, which then cannot be read. ${remedy}`);
+    }
+    const losesVersions =
+      (rule.NoncurrentVersionExpiration !== undefined && !isRetained) || archives(rule.NoncurrentVersionTransitions);
     if (!isVersioned || !losesVersions) return [];
     return possible(
       `${subject} expires or archives noncurrent versions. If another program overwrites or deletes an object, the backup reads its oldest version, and loses that later. ${remedy}`,
@@ -72,12 +86,13 @@ function lifecycleRisks({ rules, isVersioned, lock, sample }: BucketSettings, pr
 }
 
 function tieringRisks({ tiering = [] }: BucketSettings, prefix: string): Risk[] {
-  if (tiering === 'unknown')
+  if (tiering === 'unknown') {
     return [
       possible(
         "The backup's objects go to Intelligent-Tiering, and it is unknown whether that archives them. Allow s3:GetIntelligentTieringConfiguration.",
       ),
     ];
+  }
   return tiering
     .filter((each) => reaches(scopeOf(each), prefix))
     .map(({ Id = '' }) =>
@@ -90,14 +105,25 @@ function tieringRisks({ tiering = [] }: BucketSettings, prefix: string): Risk[] 
 function lockRisks({ isVersioned, lock, sample }: BucketSettings): Risk[] {
   const effect = 'the retention of the old objects that new points need is not extended';
   const remedy = 'Allow s3:GetBucketVersioning, s3:GetBucketObjectLockConfiguration and s3:ListBucketVersions.';
-  const hasRetention = lock === 'unknown' ? sample?.ObjectLockMode !== undefined : lock?.Rule?.DefaultRetention !== undefined;
-  if (hasRetention && (lock === 'unknown' || isVersioned === 'unknown'))
+  const hasRetention =
+    lock === 'unknown' ? sample?.ObjectLockMode !== undefined : lock?.Rule?.DefaultRetention !== undefined;
+  if (hasRetention && (lock === 'unknown' || isVersioned === 'unknown')) {
     return [certain(`The bucket has Object Lock, but its settings cannot be read, so ${effect}. ${remedy}`)];
-  if (lock === 'unknown') return [possible(`It is unknown whether the bucket has Object Lock. If it has, ${effect}. ${remedy}`)];
-  if (lock?.ObjectLockEnabled === 'Enabled' && !hasRetention)
-    return [possible('The bucket has Object Lock without a default retention, so new points are not protected. Set a default retention.')];
+  }
+  if (lock === 'unknown') {
+    return [possible(`It is unknown whether the bucket has Object Lock. If it has, ${effect}. ${remedy}`)];
+  }
+  if (lock?.ObjectLockEnabled === 'Enabled' && !hasRetention) {
+    return [
+      possible(
+        'The bucket has Object Lock without a default retention, so new points are not protected. Set a default retention.',
+      ),
+    ];
+  }
   if (isVersioned !== 'unknown') return [];
-  return [possible(`It is unknown whether the bucket has versioning. If it has, expired points keep their space. ${remedy}`)];
+  return [
+    possible(`It is unknown whether the bucket has versioning. If it has, expired points keep their space. ${remedy}`),
+  ];
 }
 
 export function risksOf(settings: BucketSettings, prefix: string): Risk[] {
@@ -116,10 +142,17 @@ export async function backupRisks(
 ): Promise<Risk[]> {
   const [isVersioned, rules, head] = await Promise.all([
     usesVersions ||
-      askSetting(requests, async (how) => (await sdk.send(new GetBucketVersioningCommand({ Bucket }), how)).Status !== undefined),
-    askSetting(requests, async (how) => (await sdk.send(new GetBucketLifecycleConfigurationCommand({ Bucket }), how)).Rules),
+      askSetting(
+        requests,
+        async (how) => (await sdk.send(new GetBucketVersioningCommand({ Bucket }), how)).Status !== undefined,
+      ),
+    askSetting(
+      requests,
+      async (how) => (await sdk.send(new GetBucketLifecycleConfigurationCommand({ Bucket }), how)).Rules,
+    ),
     askSetting(requests, async (how) => {
-      const Key = (await sdk.send(new ListObjectsV2Command({ Bucket, Prefix: prefix + HEADER_STEM, MaxKeys: 1 }), how)).Contents?.[0]?.Key;
+      const Key = (await sdk.send(new ListObjectsV2Command({ Bucket, Prefix: prefix + HEADER_STEM, MaxKeys: 1 }), how))
+        .Contents?.[0]?.Key;
       return Key === undefined ? undefined : sdk.send(new HeadObjectCommand({ Bucket, Key }), how);
     }),
   ]);
@@ -130,7 +163,9 @@ export async function backupRisks(
         async (how) => (await sdk.send(new GetObjectLockConfigurationCommand({ Bucket }), how)).ObjectLockConfiguration,
       )
     : undefined;
-  const classes = [sample, ...rulesFor(rules, prefix).flatMap(({ Transitions = [] }) => Transitions)].map((each) => each?.StorageClass);
+  const classes = [sample, ...rulesFor(rules, prefix).flatMap(({ Transitions = [] }) => Transitions)].map(
+    (each) => each?.StorageClass,
+  );
   const tiering = classes.includes('INTELLIGENT_TIERING')
     ? await askSetting(requests, async (how) => {
         const page = await sdk.send(new ListBucketIntelligentTieringConfigurationsCommand({ Bucket }), how);

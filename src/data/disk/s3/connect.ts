@@ -1,4 +1,7 @@
-/** Creates the client of an S3 store. The AWS SDK is loaded at the first call, so a pool without stores never pays for it. */
+/**
+ * Creates the client of an S3 store. The AWS SDK is loaded at the first call, so a pool without stores never pays for
+ * it.
+ */
 import { readAuthorities } from '../../../base/crypto/authorities.js';
 import { readHostAccess } from '../../../base/net/host-access.js';
 import { parseStoreAddress } from './address.js';
@@ -8,7 +11,9 @@ import type { VersionedClient } from './versioned-client.js';
 
 let poolTimeoutMs = (): number => TIMEOUT_MS;
 
-/** Sets the time-out of all stores whose addresses have none. A process opens one pool, which passes its setting here. */
+/**
+ * Sets the time-out of all stores whose addresses have none. A process opens one pool, which passes its setting here.
+ */
 export function followStoreTimeout(timeoutMs: () => number): void {
   poolTimeoutMs = timeoutMs;
 }
@@ -24,10 +29,20 @@ export async function connectWithPoolTimeout(address: string, timeoutMs: number)
  * Returns a client without contacting the store.
  * @throws OperatingError EINVAL for an invalid address, or the error of reading its `ca` file
  */
-export async function connectS3(address: string, timeoutMs?: number, keys?: StoreCredentials): Promise<VersionedClient> {
+export async function connectS3(
+  address: string,
+  timeoutMs?: number,
+  keys?: StoreCredentials,
+): Promise<VersionedClient> {
   const parsed = parseStoreAddress(address);
   const host = parsed.cluster === undefined ? undefined : await readHostAccess(parsed.cluster);
   const ca = parsed.ca === undefined ? host?.ca : await readAuthorities(parsed.ca);
   const { S3ObjectClient } = await import('./s3-client.js');
-  return new S3ObjectClient(address, parsed, ca, () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs(), keys ?? host?.keys);
+  return new S3ObjectClient(
+    address,
+    parsed,
+    ca,
+    () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs(),
+    keys ?? host?.keys,
+  );
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the credentials of a store in the environment or in AWS's credentials and config files. The SDK's default chain ends at the EC2
- * metadata service, so it is used only if the operator has asked for such a service.
+ * Finds the credentials of a store in the environment or in AWS's credentials and config files. The SDK's default chain
+ * ends at the EC2 metadata service, so it is used only if the operator has asked for such a service.
  */
 import type { S3ClientConfig } from '@aws-sdk/client-s3';
 import { fromIni } from '@aws-sdk/credential-provider-ini';
@@ -23,12 +23,23 @@ function variable(name: string): string | undefined {
 }
 
 /** Returns the `credentials` of an S3 client. Undefined selects the SDK's default chain. */
-export function credentialsFor(address: string, chosen: string | undefined, region: string, clock: Clock): S3ClientConfig['credentials'] {
+export function credentialsFor(
+  address: string,
+  chosen: string | undefined,
+  region: string,
+  clock: Clock,
+): S3ClientConfig['credentials'] {
   if (chosen === undefined) {
-    const [accessKeyId, secretAccessKey, sessionToken] = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN'].map(variable);
-    if (accessKeyId !== undefined && secretAccessKey !== undefined)
+    const [accessKeyId, secretAccessKey, sessionToken] = [
+      'AWS_ACCESS_KEY_ID',
+      'AWS_SECRET_ACCESS_KEY',
+      'AWS_SESSION_TOKEN',
+    ].map(variable);
+    if (accessKeyId !== undefined && secretAccessKey !== undefined) {
       return { accessKeyId, secretAccessKey, ...(sessionToken !== undefined && { sessionToken }) };
-    const container = variable('AWS_CONTAINER_CREDENTIALS_RELATIVE_URI') ?? variable('AWS_CONTAINER_CREDENTIALS_FULL_URI');
+    }
+    const container =
+      variable('AWS_CONTAINER_CREDENTIALS_RELATIVE_URI') ?? variable('AWS_CONTAINER_CREDENTIALS_FULL_URI');
     if (container !== undefined || variable('AWS_EC2_METADATA_DISABLED') === 'false') return undefined;
   }
   const profile = chosen ?? variable('AWS_PROFILE') ?? 'default';
@@ -36,21 +47,25 @@ export function credentialsFor(address: string, chosen: string | undefined, regi
   let last: Credentials | undefined;
   return async () => {
     // A file that is being rewritten must not take the store offline, so the previous keys stay in use.
-    const found = await fromIni({ profile, ignoreCache: true, clientConfig: { region, requestHandler } })().catch((thrown: unknown) => {
-      if (last !== undefined && last.expiration === undefined) return last;
-      throw noCredentials(address, profile, thrown);
-    });
+    const found = await fromIni({ profile, ignoreCache: true, clientConfig: { region, requestHandler } })().catch(
+      (thrown: unknown) => {
+        if (last !== undefined && last.expiration === undefined) return last;
+        throw noCredentials(address, profile, thrown);
+      },
+    );
     last = found;
     return {
       ...found,
-      expiration: found.expiration ?? new Date(clock.now().seconds * 1000 + CREDENTIALS_MARGIN_MS + CREDENTIALS_REREAD_MS),
+      expiration:
+        found.expiration ?? new Date(clock.now().seconds * 1000 + CREDENTIALS_MARGIN_MS + CREDENTIALS_REREAD_MS),
     };
   };
 }
 
 function noCredentials(address: string, profile: string, thrown: unknown): OperatingError {
   const file = variable('AWS_SHARED_CREDENTIALS_FILE') ?? '~/.aws/credentials';
-  const reason = thrown instanceof Error && !thrown.message.startsWith('Could not resolve') ? `: ${thrown.message}` : '';
+  const reason =
+    thrown instanceof Error && !thrown.message.startsWith('Could not resolve') ? `: ${thrown.message}` : '';
   return new OperatingError('EACCES', `no credentials for the store were found in the profile "${profile}"${reason}`, {
     disk: address,
     hint: `Put aws_access_key_id and aws_secret_access_key under [${profile}] in ${file}, for the user who runs the pool.`,

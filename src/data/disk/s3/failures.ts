@@ -2,7 +2,10 @@
 import { isTlsFailure } from '../../../base/crypto/authorities.js';
 import { OperatingError, type ErrnoName } from '../../../base/errors.js';
 
-/** Why another attempt may succeed. A `lost` request got no answer although later ones did, and a `silent` store answers nothing. */
+/**
+ * Why another attempt may succeed. A `lost` request got no answer although later ones did, and a `silent` store answers
+ * nothing.
+ */
 export type Transience = 'throttled' | 'unavailable' | 'failed' | 'unreachable' | 'stalled' | 'lost' | 'silent';
 
 export class StoreError extends OperatingError {
@@ -11,7 +14,11 @@ export class StoreError extends OperatingError {
   /** The HTTP status, if the store answered. */
   readonly status: number | undefined;
 
-  constructor(code: ErrnoName, message: string, detail: { disk: string; hint?: string; transience?: Transience; status?: number }) {
+  constructor(
+    code: ErrnoName,
+    message: string,
+    detail: { disk: string; hint?: string; transience?: Transience; status?: number },
+  ) {
     super(code, message, detail);
     this.transience = detail.transience;
     this.status = detail.status;
@@ -39,13 +46,14 @@ const THROTTLED = /^(?:SlowDown$|Throttling|TooManyRequests|RequestLimitExceeded
 /** The request was damaged or delayed on its way, or met another one for the same key. */
 const REPEATABLE = /^(?:RequestTimeout|BadDigest|IncompleteBody|ConditionalRequestConflict|OperationAborted)$/;
 const WRONG_REGION = /^(?:PermanentRedirect|AuthorizationHeaderMalformed|IllegalLocationConstraintException)$/;
-const UNREACHABLE = /^(?:ECONN|EHOST|ENET|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|EADDRNOTAVAIL|ERR_STREAM_PREMATURE_CLOSE)/;
+const UNREACHABLE =
+  /^(?:ECONN|EHOST|ENET|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|EADDRNOTAVAIL|ERR_STREAM_PREMATURE_CLOSE)/;
 /** A store's own words are cut to this length. */
 const MESSAGE_CHARACTERS_MAX = 200;
 
 /**
- * Describes the failure of a request. Even a TypeError counts as an operating error here, because the SDK throws those for a store's
- * malformed answer and for odd characters in a credentials file.
+ * Describes the failure of a request. Even a TypeError counts as an operating error here, because the SDK throws those
+ * for a store's malformed answer and for odd characters in a credentials file.
  */
 export function storeFailure(thrown: unknown, disk: string): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
@@ -53,17 +61,24 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
   const text = (value: unknown): string =>
     typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '';
   const name = text(error.name);
-const code = text(error.code);
-const message = text(error.message);
+  const code = text(error.code);
+  const message = text(error.message);
   const status = error.$metadata?.httpStatusCode;
   if (status !== undefined) return refusal(status, name, message, disk);
-  if (code === 'EMFILE' || code === 'ENFILE') return new StoreError(code, 'too many files are open to connect to the store', { disk });
+  if (code === 'EMFILE' || code === 'ENFILE') {
+    return new StoreError(code, 'too many files are open to connect to the store', { disk });
+  }
   if (UNREACHABLE.test(code)) {
     const hint = 'Check the endpoint, the network, and that the store is running.';
-    return new StoreError('ENOTCONN', `the store cannot be reached: ${message || code}`, { disk, hint, transience: 'unreachable' });
+    return new StoreError('ENOTCONN', `the store cannot be reached: ${message || code}`, {
+      disk,
+      hint,
+      transience: 'unreachable',
+    });
   }
   if (isTlsFailure(code)) {
-    const hint = 'Check that the endpoint uses TLS under this name. For a private certificate authority, add "&ca=FILE" to the address.';
+    const hint =
+      'Check that the endpoint uses TLS under this name. For a private certificate authority, add "&ca=FILE" to the address.';
     return new StoreError('ENOTCONN', `the TLS connection to the store failed: ${message}`, { disk, hint });
   }
   return new StoreError('EIO', `a request to the store failed: ${message || name}`, { disk, transience: 'failed' });
@@ -75,30 +90,51 @@ function refusal(status: number, name: string, message: string, disk: string): S
   const fail = (code: ErrnoName, what: string, more: { hint?: string; transience?: Transience } = {}): StoreError =>
     new StoreError(code, `${what} (${answer})`, { disk, status, ...more });
   if (name === 'NoSuchKey' || name === 'NoSuchVersion') return fail('ENOENT', 'the store has no such object');
-  if (name === 'NoSuchBucket')
+  if (name === 'NoSuchBucket') {
     return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
+  }
   // MinIO reports an internal error if its disk fills up during an upload.
   const hasFilledUp = name === 'InternalError' && /no space left on device/i.test(message);
   if (status === 507 || FULL.test(name) || hasFilledUp) return fail('ENOSPC', 'the store is full');
-  if (status === 429 || THROTTLED.test(name))
+  if (status === 429 || THROTTLED.test(name)) {
     return fail('ETIMEDOUT', 'the store keeps asking for fewer requests', { transience: 'throttled' });
+  }
   if (status === 503) return fail('ETIMEDOUT', 'the store is overloaded or unavailable', { transience: 'unavailable' });
-  if (status === 502 || status === 504) return fail('EIO', 'a gateway before the store cannot reach it', { transience: 'failed' });
-  if (status === 413 || name === 'EntityTooLarge')
-    return fail('EIO', 'the store, or a proxy before it, refuses an object of this size', { hint: 'Allow requests of 9 MiB there.' });
-  if (name === 'RequestTimeTooSkewed')
-    return fail('EIO', 'the clocks of this machine and the store differ', { hint: 'Synchronise them.', transience: 'failed' });
-  if (name === 'InvalidObjectState')
-    return fail('EIO', 'the store has archived the object', { hint: 'Restore it there, and remove the rule that archives it.' });
-  if (status === 408 || REPEATABLE.test(name) || (status >= 500 && status !== 501) || status < 300)
+  if (status === 502 || status === 504) {
+    return fail('EIO', 'a gateway before the store cannot reach it', { transience: 'failed' });
+  }
+  if (status === 413 || name === 'EntityTooLarge') {
+    return fail('EIO', 'the store, or a proxy before it, refuses an object of this size', {
+      hint: 'Allow requests of 9 MiB there.',
+    });
+  }
+  if (name === 'RequestTimeTooSkewed') {
+    return fail('EIO', 'the clocks of this machine and the store differ', {
+      hint: 'Synchronise them.',
+      transience: 'failed',
+    });
+  }
+  if (name === 'InvalidObjectState') {
+    return fail('EIO', 'the store has archived the object', {
+      hint: 'Restore it there, and remove the rule that archives it.',
+    });
+  }
+  if (status === 408 || REPEATABLE.test(name) || (status >= 500 && status !== 501) || status < 300) {
     return fail('EIO', 'the store failed', { transience: 'failed' });
-  if (WRONG_REGION.test(name) || status < 400)
+  }
+  if (WRONG_REGION.test(name) || status < 400) {
     return fail('ENXIO', 'the bucket is not at this endpoint or in this region', {
       hint: 'Correct "endpoint" or "region" in the address.',
     });
-  if (status === 401 || status === 403 || /Token/.test(name))
+  }
+  if (status === 401 || status === 403 || /Token/.test(name)) {
     return fail('EACCES', 'the store refused access', {
       hint: 'Check the credentials. They must allow listing, reading, writing and deleting.',
     });
-  return fail('EIO', 'the store refused a request', isS3 ? {} : { hint: 'Check that the endpoint is the S3 API of the store.' });
+  }
+  return fail(
+    'EIO',
+    'the store refused a request',
+    isS3 ? {} : { hint: 'Check that the endpoint is the S3 API of the store.' },
+  );
 }

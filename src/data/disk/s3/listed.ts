@@ -6,17 +6,24 @@ import type { ListedObject } from '../object/object-client.js';
 type Entry = Pick<_Object, 'Size' | 'LastModified' | 'RestoreStatus'> & { readonly StorageClass?: string | undefined };
 
 /** Objects in these classes cannot be read without a restore. */
-export const isArchive = (storageClass: string | undefined): boolean => storageClass === 'GLACIER' || storageClass === 'DEEP_ARCHIVE';
+export const isArchive = (storageClass: string | undefined): boolean =>
+  storageClass === 'GLACIER' || storageClass === 'DEEP_ARCHIVE';
 
-export function listedObject(key: string, { Size = 0, LastModified, StorageClass, RestoreStatus }: Entry): ListedObject {
+export function listedObject(
+  key: string,
+  { Size = 0, LastModified, StorageClass, RestoreStatus }: Entry,
+): ListedObject {
   const isArchived = isArchive(StorageClass) && RestoreStatus?.RestoreExpiryDate === undefined;
   return { key, bytes: Size, modifiedMs: LastModified?.getTime(), isArchived };
 }
 
-/** A restored object keeps its class. Not every store knows the option that reveals it, so only a page with such a class asks for it. */
-export async function withRestoreStatus<Page extends { Contents?: Entry[] | undefined; Versions?: Entry[] | undefined }>(
-  list: (more: { OptionalObjectAttributes?: ['RestoreStatus'] }) => Promise<Page>,
-): Promise<Page> {
+/**
+ * A restored object keeps its class. Not every store knows the option that reveals it, so only a page with such a class
+ * asks for it.
+ */
+export async function withRestoreStatus<
+  Page extends { Contents?: Entry[] | undefined; Versions?: Entry[] | undefined },
+>(list: (more: { OptionalObjectAttributes?: ['RestoreStatus'] }) => Promise<Page>): Promise<Page> {
   const page = await list({});
   const hasArchived = (page.Contents ?? page.Versions ?? []).some(({ StorageClass }) => isArchive(StorageClass));
   return hasArchived ? list({ OptionalObjectAttributes: ['RestoreStatus'] }).catch(orElse(page)) : page;

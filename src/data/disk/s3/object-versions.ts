@@ -18,7 +18,14 @@ import { isTransient, statusOf } from './failures.js';
 import { KEYS_PER_REQUEST_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import type { Requests } from './requests.js';
-import type { ListedVersion, Protection, RetentionMode, VersionCursor, VersionPage, Versions } from './versioned-client.js';
+import type {
+  ListedVersion,
+  Protection,
+  RetentionMode,
+  VersionCursor,
+  VersionPage,
+  Versions,
+} from './versioned-client.js';
 
 const DAY_SECONDS = 86_400;
 
@@ -50,7 +57,8 @@ export class ObjectVersions implements Versions {
     const lock = await this.requests
       .run(({ signal }) => this.sdk.send(new GetObjectLockConfigurationCommand(input), { abortSignal: signal }))
       .catch(refusal);
-    const { ObjectLockEnabled, Rule } = (lock instanceof OperatingError ? undefined : lock.ObjectLockConfiguration) ?? {};
+    const { ObjectLockEnabled, Rule } =
+      (lock instanceof OperatingError ? undefined : lock.ObjectLockConfiguration) ?? {};
     const { Mode: mode, Days = 0, Years = 0 } = Rule?.DefaultRetention ?? {};
     const retention = mode && { mode, seconds: (Days + 366 * Years) * DAY_SECONDS };
     return { isVersioned, hasLock: ObjectLockEnabled === 'Enabled', retention };
@@ -58,16 +66,33 @@ export class ObjectVersions implements Versions {
 
   async list(prefix: string, from?: VersionCursor): Promise<VersionPage> {
     const { address, bucket: Bucket, prefix: own } = this.place;
-    const input = { Bucket, Prefix: own + prefix, KeyMarker: from?.key, VersionIdMarker: from?.version, MaxKeys: KEYS_PER_REQUEST_MAX };
+    const input = {
+      Bucket,
+      Prefix: own + prefix,
+      KeyMarker: from?.key,
+      VersionIdMarker: from?.version,
+      MaxKeys: KEYS_PER_REQUEST_MAX,
+    };
     const page = await withRestoreStatus((more) =>
-      this.requests.run(({ signal }) => this.sdk.send(new ListObjectVersionsCommand({ ...input, ...more }), { abortSignal: signal })),
+      this.requests.run(({ signal }) =>
+        this.sdk.send(new ListObjectVersionsCommand({ ...input, ...more }), { abortSignal: signal }),
+      ),
     );
-    const [key = '', version] = [page.NextKeyMarker, page.NextVersionIdMarker === '' ? undefined : page.NextVersionIdMarker];
-    if (page.IsTruncated === undefined || (page.IsTruncated && (key === '' || (key === from?.key && version === from.version))))
+    const [key = '', version] = [
+      page.NextKeyMarker,
+      page.NextVersionIdMarker === '' ? undefined : page.NextVersionIdMarker,
+    ];
+    if (
+      page.IsTruncated === undefined ||
+      (page.IsTruncated && (key === '' || (key === from?.key && version === from.version)))
+    ) {
       throw new OperatingError('EIO', 'the store did not answer with a valid listing of versions', { disk: address });
+    }
     const listed = (all: readonly ObjectVersion[] | undefined, isMarker: boolean): ListedVersion[] =>
       (all ?? []).flatMap(({ Key = '', VersionId = 'null', ...entry }) =>
-        Key.startsWith(input.Prefix) ? { ...listedObject(Key.slice(own.length), entry), version: VersionId, isMarker } : [],
+        Key.startsWith(input.Prefix)
+          ? { ...listedObject(Key.slice(own.length), entry), version: VersionId, isMarker }
+          : [],
       );
     const versions = [...listed(page.Versions, false), ...listed(page.DeleteMarkers, true)];
     versions.sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
@@ -82,8 +107,13 @@ export class ObjectVersions implements Versions {
     if (!(answer instanceof OperatingError) || answer.code === 'ENOENT') return;
     // MinIO refuses a retained version with the status 400, and Amazon with 403.
     if (statusOf(answer) !== 400 && answer.code !== 'EACCES') throw answer;
-    const hint = 'Allow s3:DeleteObjectVersion. If the bucket has Object Lock, also allow s3:GetBucketObjectLockConfiguration.';
-    throw new OperatingError('EACCES', `a version cannot be deleted: ${answer.message}`, { disk: this.place.address, path: key, hint });
+    const hint =
+      'Allow s3:DeleteObjectVersion. If the bucket has Object Lock, also allow s3:GetBucketObjectLockConfiguration.';
+    throw new OperatingError('EACCES', `a version cannot be deleted: ${answer.message}`, {
+      disk: this.place.address,
+      path: key,
+      hint,
+    });
   }
 
   async retain(key: string, version: string, mode: RetentionMode, untilSeconds: number): Promise<void> {
@@ -109,7 +139,8 @@ export class ObjectVersions implements Versions {
     const present = await this.requests
       .run(({ signal }) => this.sdk.send(new GetObjectRetentionCommand(input), { abortSignal: signal }))
       .catch(refusal);
-    const { Mode = mode, RetainUntilDate: until } = (present instanceof OperatingError ? undefined : present.Retention) ?? {};
+    const { Mode = mode, RetainUntilDate: until } =
+      (present instanceof OperatingError ? undefined : present.Retention) ?? {};
     if (until !== undefined && until >= RetainUntilDate) return;
     if (Mode !== mode) return void (await put(Mode));
     throw new OperatingError(refused.code, `the retention of an object cannot be extended: ${refused.message}`, {

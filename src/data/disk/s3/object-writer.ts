@@ -1,6 +1,6 @@
 /**
- * Sends the PUTs of one store. Stores and proxies refuse different headers, so a refused PUT is repeated without them. What the store
- * then accepts is used for a while, after which the full set is tried again.
+ * Sends the PUTs of one store. Stores and proxies refuse different headers, so a refused PUT is repeated without them.
+ * What the store then accepts is used for a while, after which the full set is tried again.
  */
 import { Buffer } from 'node:buffer';
 import zlib from 'node:zlib';
@@ -19,7 +19,10 @@ import type { WriteOptions } from './versioned-client.js';
 /** Without `crc32`, a large body has a Content-MD5. A small one always has a signed SHA-256. */
 type Header = 'expect' | 'crc32' | 'condition';
 
-/** What is left out after a refusal. The expectation goes last, because a refusal without it costs an upload and may be lost. */
+/**
+ * What is left out after a refusal. The expectation goes last, because a refusal without it costs an upload and may be
+ * lost.
+ */
 const FALLBACKS: readonly (readonly Header[])[] = [
   ['crc32'],
   ['condition'],
@@ -72,7 +75,9 @@ export class ObjectWriter {
           this.#refusedMs.set('expect', this.clock.monotonicMs());
           return this.put(key, content, options);
         }
-        if (!mayRefuseHeader(answer, sent)) throw refusal !== undefined && answer.code === 'ENOTCONN' ? refusal : answer;
+        if (!mayRefuseHeader(answer, sent)) {
+          throw refusal !== undefined && answer.code === 'ENOTCONN' ? refusal : answer;
+        }
         refusal ??= answer;
         continue;
       }
@@ -89,20 +94,24 @@ export class ObjectWriter {
     options: WriteOptions,
   ): Promise<PutObjectCommandOutput> {
     const bytes = lengthOf(content);
-    // The SDK hashes a buffer with SHA-256 on the event loop. A stream is sent unsigned and uncopied, and its checksum protects it.
+    // The SDK hashes a buffer with SHA-256 on the event loop. A stream is sent unsigned and uncopied, and its checksum
+    // protects it.
     const isStreamed = bytes >= CONTINUE_BYTES_MIN;
     const input = {
       Bucket: this.bucket,
       Key: key,
       ContentLength: bytes,
       ChecksumCRC32: headers.has('crc32') ? crc32Of(content) : undefined,
-      ContentMD5: (isStreamed || options.needsChecksum === true) && !headers.has('crc32') ? await md5Of(content, this.clock) : undefined,
+      ContentMD5:
+        (isStreamed || options.needsChecksum === true) && !headers.has('crc32')
+          ? await md5Of(content, this.clock)
+          : undefined,
       IfNoneMatch: headers.has('condition') ? '*' : undefined,
     };
     const send = async (attempt: Attempt): Promise<PutObjectCommandOutput> => {
       const body = isStreamed ? new UploadBody(content, attempt, this.clock, options.pace) : undefined;
       const command = new PutObjectCommand({ ...input, Body: body ?? Buffer.concat(content) });
-      if (headers.has('expect'))
+      if (headers.has('expect')) {
         command.middlewareStack.add(
           (next) => (call) => {
             (call.request as { headers: Record<string, string> }).headers.Expect = '100-continue';
@@ -110,6 +119,7 @@ export class ObjectWriter {
           },
           { step: 'build' },
         );
+      }
       const answer = await this.sdk.send(command, { abortSignal: attempt.signal });
       // Each upload would wait in vain.
       if (headers.has('expect') && body?.wasInvited === false) this.#refusedMs.set('expect', this.clock.monotonicMs());

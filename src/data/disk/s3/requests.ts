@@ -1,13 +1,15 @@
 /**
- * Runs the requests to one store: a bounded number at a time, each with a time limit, and again after a transient failure, with
- * exponential backoff and full jitter. The SDK's own retries are off, because they cover neither a stalled body nor a stream.
+ * Runs the requests to one store: a bounded number at a time, each with a time limit, and again after a transient
+ * failure, with exponential backoff and full jitter. The SDK's own retries are off, because they cover neither a
+ * stalled body nor a stream.
  *
- * An attempt moves when it receives bytes, when its socket takes bytes, and when the peer acknowledges some. A quiet attempt may still be
- * waiting behind other transfers or in a proxy's buffers, so its time limit grows with the bytes that this process has in flight. Two
- * rules keep that from hiding a failure:
+ * An attempt moves when it receives bytes, when its socket takes bytes, and when the peer acknowledges some. A quiet
+ * attempt may still be waiting behind other transfers or in a proxy's buffers, so its time limit grows with the bytes
+ * that this process has in flight. Two rules keep that from hiding a failure:
  *
  * - The attempt is repeated once later requests to the store have overtaken it.
- * - A store that shows no sign of life is sent a small request. The call fails if the store stays silent for SILENT_TIMEOUTS time-outs.
+ * - A store that shows no sign of life is sent a small request. The call fails if the store stays silent for
+ *   SILENT_TIMEOUTS time-outs.
  */
 import { limitWait, type Clock, type Random } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
@@ -103,7 +105,8 @@ export class Requests {
   }
 
   /**
-   * @param transfer is left out for a listing or a deletion, which has its own connections and so never waits for uploads
+   * @param transfer is left out for a listing or a deletion, which has its own connections and so never waits for
+   * uploads
    * @throws OperatingError the failure of the last attempt; ECANCELED if the signal was aborted; EBADF after `close`
    */
   async run<T>(request: Request<T>, transfer?: Transfer): Promise<T> {
@@ -143,14 +146,15 @@ export class Requests {
   #attempt<T>(request: Request<T>, transfer: Transfer, limitMs: number): Promise<Outcome<T>> {
     const { address, clock } = this.#options;
     const { uploadBytes = 0, downloadBytes = 0, signal } = transfer;
-    const cancelled = (): OperatingError => new OperatingError('ECANCELED', 'the request was cancelled', { disk: address });
+    const cancelled = (): OperatingError =>
+      new OperatingError('ECANCELED', 'the request was cancelled', { disk: address });
     if (this.#closed) return Promise.resolve({ error: this.#wasClosed() });
     if (signal?.aborted === true) return Promise.resolve({ error: cancelled() });
     return new Promise((resolve) => {
       const controller = new AbortController();
       const startMs = clock.monotonicMs();
-const bytes = uploadBytes + downloadBytes;
-const tickMs = this.#timeoutMs / limits.CHECKS_PER_TIMEOUT;
+      const bytes = uploadBytes + downloadBytes;
+      const tickMs = this.#timeoutMs / limits.CHECKS_PER_TIMEOUT;
       const end = (outcome: Outcome<T>): void => {
         if (!this.#running.delete(running)) return;
         bytesInFlight -= bytes;
@@ -177,7 +181,8 @@ const tickMs = this.#timeoutMs / limits.CHECKS_PER_TIMEOUT;
       let totalShare = 0;
       const check = (): void => {
         // What has arrived of a download is visible, so its own size excuses no silence.
-        const share = (hiddenBytes: number): number => tickMs / (limitMs * (1 + hiddenBytes / limits.BYTES_PER_TIMEOUT));
+        const share = (hiddenBytes: number): number =>
+          tickMs / (limitMs * (1 + hiddenBytes / limits.BYTES_PER_TIMEOUT));
         running.quiet.usedShare +=
           Math.min(1, (clock.monotonicMs() - running.quiet.sinceMs) / tickMs) * share(bytesInFlight - downloadBytes);
         totalShare += share(bytesInFlight) / limits.TRICKLE_TIMEOUTS;
@@ -207,7 +212,13 @@ const tickMs = this.#timeoutMs / limits.CHECKS_PER_TIMEOUT;
   ): 'lost' | 'stalled' | undefined {
     const { clock } = this.#options;
     const quietMs = clock.monotonicMs() - sinceMs;
-    if (overtakenBytes !== undefined && overtakenBytes >= limits.OVERTAKING_FACTOR * uploadBytes && quietMs >= limitMs) return 'lost';
+    if (
+      overtakenBytes !== undefined &&
+      overtakenBytes >= limits.OVERTAKING_FACTOR * uploadBytes &&
+      quietMs >= limitMs
+    ) {
+      return 'lost';
+    }
     // An upload has waited much longer, and costs more to repeat.
     if (usedShare >= 1) return uploadBytes === 0 && this.#aliveMs > startMs ? 'lost' : 'stalled';
     if (quietMs >= this.#timeoutMs && !this.isAlive && bytesInFlight > 0 && !this.#isPinging) void this.#askForLife();
@@ -218,7 +229,7 @@ const tickMs = this.#timeoutMs / limits.CHECKS_PER_TIMEOUT;
   async #askForLife(): Promise<void> {
     const { clock, ping } = this.#options;
     const controller = new AbortController();
-const startMs = clock.monotonicMs();
+    const startMs = clock.monotonicMs();
     const { signal } = controller;
     this.#isPinging = true;
     const cancel = limitWait(clock, (limits.SILENT_TIMEOUTS - 1) * this.#timeoutMs, () => controller.abort());
@@ -228,9 +239,11 @@ const startMs = clock.monotonicMs();
     );
     cancel();
     this.#isPinging = false;
-    if (failure === undefined) this.#succeeded(startMs, 0);
-    else if (isAnswer(failure)) this.#aliveMs = clock.monotonicMs();
-    else if (this.#aliveMs < startMs) {
+    if (failure === undefined) {
+      this.#succeeded(startMs, 0);
+    } else if (isAnswer(failure)) {
+      this.#aliveMs = clock.monotonicMs();
+    } else if (this.#aliveMs < startMs) {
       if (signal.aborted) this.#timedOut++;
       for (const { abandon } of this.#running) abandon(signal.aborted ? this.#late('silent') : failure);
     }
@@ -238,14 +251,20 @@ const startMs = clock.monotonicMs();
 
   #succeeded(startMs: number, bytes: number): void {
     const nowMs = this.#options.clock.monotonicMs();
-this.#aliveMs = nowMs;
-    if (bytes < limits.CONTINUE_BYTES_MIN) this.#latencyMs = Math.max(nowMs - startMs, limits.LATENCY_DECAY * this.#latencyMs);
-    for (const { quiet } of this.#running) if (quiet.sinceMs < startMs) quiet.overtakenBytes = (quiet.overtakenBytes ?? 0) + bytes;
+    this.#aliveMs = nowMs;
+    if (bytes < limits.CONTINUE_BYTES_MIN) {
+      this.#latencyMs = Math.max(nowMs - startMs, limits.LATENCY_DECAY * this.#latencyMs);
+    }
+    for (const { quiet } of this.#running) {
+      if (quiet.sinceMs < startMs) quiet.overtakenBytes = (quiet.overtakenBytes ?? 0) + bytes;
+    }
   }
 
   #late(transience: 'silent' | 'lost' | 'stalled'): StoreError {
     const isAlive = transience !== 'silent' && this.isAlive;
-    const message = isAlive ? 'the store answers other requests, but left one unanswered' : 'the store did not answer in time';
+    const message = isAlive
+      ? 'the store answers other requests, but left one unanswered'
+      : 'the store did not answer in time';
     const hint = 'Check the network and the load of the store. If it is only slow, raise the setting store-timeout.';
     return new StoreError('ETIMEDOUT', message, { disk: this.#options.address, hint, transience });
   }

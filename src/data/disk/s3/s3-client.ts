@@ -1,6 +1,15 @@
-/** The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand, because it loads the AWS SDK. */
+/**
+ * The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand, because it
+ * loads the AWS SDK.
+ */
 import { Buffer } from 'node:buffer';
-import { DeleteObjectCommand, DeleteObjectsCommand, GetObjectCommand, ListObjectsV2Command, S3Client } from '@aws-sdk/client-s3';
+import {
+  DeleteObjectCommand,
+  DeleteObjectsCommand,
+  GetObjectCommand,
+  ListObjectsV2Command,
+  S3Client,
+} from '@aws-sdk/client-s3';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
@@ -26,7 +35,10 @@ const NO_KEY = 'ostraka.none';
 const ignore = (): void => undefined;
 
 /** The SDK adds fields to the object that it gets. */
-const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({ ...keys, ...(sessionToken !== undefined && { sessionToken }) });
+const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({
+  ...keys,
+  ...(sessionToken !== undefined && { sessionToken }),
+});
 
 export function createSdkClient(
   address: string,
@@ -42,7 +54,8 @@ export function createSdkClient(
     region,
     ...(endpoint !== undefined && { endpoint }),
     ...(credentials !== undefined && { credentials }),
-    // An address must mean the same on every machine, whatever its AWS configuration is. The mode "auto" would ask the metadata service.
+    // An address must mean the same on every machine, whatever its AWS configuration is. The mode "auto" would ask the
+    // metadata service.
     ignoreConfiguredEndpointUrls: true,
     useDualstackEndpoint: false,
     useFipsEndpoint: false,
@@ -77,7 +90,13 @@ export class S3ObjectClient implements VersionedClient {
   #settings: { readonly atMs: number; readonly harmful: Promise<OperatingError | undefined> } | undefined;
 
   /** @param ca the certificates of `parsed.ca` */
-  constructor(address: string, parsed: StoreAddress, ca: string | undefined, timeoutMs: () => number, keys?: StoreCredentials) {
+  constructor(
+    address: string,
+    parsed: StoreAddress,
+    ca: string | undefined,
+    timeoutMs: () => number,
+    keys?: StoreCredentials,
+  ) {
     this.address = address;
     this.capacityBytes = parsed.sizeBytes;
     this.#sdk = createSdkClient(address, parsed, ca, keys);
@@ -85,10 +104,16 @@ export class S3ObjectClient implements VersionedClient {
     this.#isHostStore = parsed.cluster !== undefined;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
     const ping = (abortSignal: AbortSignal): Promise<unknown> =>
-      this.#sdk.send(new ListObjectsV2Command({ Bucket: this.#bucket, Prefix: this.#prefix + NO_KEY, MaxKeys: 1 }), { abortSignal });
+      this.#sdk.send(new ListObjectsV2Command({ Bucket: this.#bucket, Prefix: this.#prefix + NO_KEY, MaxKeys: 1 }), {
+        abortSignal,
+      });
     this.#requests = new Requests({ address, clock: systemClock, random: systemRandom, timeoutMs, ping });
     this.#writer = new ObjectWriter(this.#sdk, this.#requests, this.#bucket, systemClock);
-    this.versions = new ObjectVersions(this.#sdk, this.#requests, { address, bucket: this.#bucket, prefix: this.#prefix });
+    this.versions = new ObjectVersions(this.#sdk, this.#requests, {
+      address,
+      bucket: this.#bucket,
+      prefix: this.#prefix,
+    });
   }
 
   isAlive(): boolean {
@@ -96,7 +121,9 @@ export class S3ObjectClient implements VersionedClient {
   }
 
   async space(): Promise<StoreSpace | undefined> {
-    return this.#isHostStore ? this.#requests.run(({ signal }) => askSpace(this.#sdk, this.#bucket, signal)) : undefined;
+    return this.#isHostStore
+      ? this.#requests.run(({ signal }) => askSpace(this.#sdk, this.#bucket, signal))
+      : undefined;
   }
 
   harmfulSetting(): Promise<OperatingError | undefined> {
@@ -122,12 +149,17 @@ export class S3ObjectClient implements VersionedClient {
       if ((exists || error.code === 'ENOTCONN') && (await this.#holds(key, content))) return;
       // The store may just have returned.
       if (error.code === 'ENOTCONN' && rounds === 1) continue;
-      if (error.code === 'ENOTCONN')
-        throw new OperatingError('ENOTCONN', 'the store breaks the connection during a write, although it answers reads', {
-          disk: this.address,
-          hint: 'Check the permission to write, and the largest request that the store and its proxies allow.',
-          cause: error,
-        });
+      if (error.code === 'ENOTCONN') {
+        throw new OperatingError(
+          'ENOTCONN',
+          'the store breaks the connection during a write, although it answers reads',
+          {
+            disk: this.address,
+            hint: 'Check the permission to write, and the largest request that the store and its proxies allow.',
+            cause: error,
+          },
+        );
+      }
       if (!exists || rounds >= FAILED_ATTEMPTS_MAX) throw error;
     }
   }
@@ -135,20 +167,30 @@ export class S3ObjectClient implements VersionedClient {
   async #put(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void> {
     const { ETag, VersionId = 'null' } = await this.#writer.put(this.#prefix + key, content, options);
     // A gateway's own page may have the status 200 too.
-    if (ETag === undefined)
-      throw new OperatingError('EIO', 'the answer to a write is not that of an S3 store', { disk: this.address, path: key });
+    if (ETag === undefined) {
+      throw new OperatingError('EIO', 'the answer to a write is not that of an S3 store', {
+        disk: this.address,
+        path: key,
+      });
+    }
     if (this.#gaveVersion !== (VersionId !== 'null')) this.#settings = undefined;
     this.#gaveVersion = VersionId !== 'null';
   }
 
-  /** Whether an existing object has this content, as it has if an earlier attempt arrived. False if the object is gone again. */
+  /**
+   * Whether an existing object has this content, as it has if an earlier attempt arrived. False if the object is gone
+   * again.
+   */
   async #holds(key: string, content: readonly Uint8Array[]): Promise<boolean> {
     const found = await this.read(key, { offset: 0, bytes: lengthOf(content) + 1 }).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'ENOENT')) throw thrown;
     });
     if (found === undefined) return false;
     if (found.equals(Buffer.concat(content))) return true;
-    throw new OperatingError('EEXIST', 'the store already has another object with this key', { disk: this.address, path: key });
+    throw new OperatingError('EEXIST', 'the store already has another object with this key', {
+      disk: this.address,
+      path: key,
+    });
   }
 
   async read(
@@ -160,12 +202,19 @@ export class S3ObjectClient implements VersionedClient {
     // HTTP has no empty range.
     const header = range && `bytes=${range.offset}-${range.offset + Math.max(1, range.bytes) - 1}`;
     const get = async ({ signal: abortSignal, received }: Attempt): Promise<Buffer> => {
-      const command = new GetObjectCommand({ Bucket: this.#bucket, Key: this.#prefix + key, Range: header, VersionId: version });
+      const command = new GetObjectCommand({
+        Bucket: this.#bucket,
+        Key: this.#prefix + key,
+        Range: header,
+        VersionId: version,
+      });
       const { Body, ContentLength, ContentRange } = await this.#sdk.send(command, { abortSignal });
       // A server may ignore the range, and send the whole object.
       let position = Number(/^bytes (\d+)-/.exec(ContentRange ?? '')?.[1] ?? 0);
       const [start, end] = range === undefined ? [0, Infinity] : [range.offset, range.offset + range.bytes];
-      if (position > start) throw new StoreError('EIO', 'the store sent another range than it was asked for', { disk: this.address });
+      if (position > start) {
+        throw new StoreError('EIO', 'the store sent another range than it was asked for', { disk: this.address });
+      }
       // Pieces that are copied at once die young. Otherwise only a full collection frees them.
       const whole = Buffer.allocUnsafe(range === undefined ? 0 : Math.min(range.bytes, ContentLength ?? 0));
       const pieces: Buffer[] = [];
@@ -192,8 +241,9 @@ export class S3ObjectClient implements VersionedClient {
       const batch = keys.slice(from, from + KEYS_PER_REQUEST_MAX).map((key) => this.#prefix + key);
       const left = batch.length > 1 && this.#hasBatchDelete ? await this.#deleteBatch(batch) : batch;
       // Half of the connections stay free for listings.
-      for (let at = 0; at < left.length; at += SMALL_CONNECTIONS_MAX / 2)
+      for (let at = 0; at < left.length; at += SMALL_CONNECTIONS_MAX / 2) {
         await Promise.all(left.slice(at, at + SMALL_CONNECTIONS_MAX / 2).map((key) => this.#deleteOne(key)));
+      }
     }
   }
 
@@ -224,7 +274,13 @@ export class S3ObjectClient implements VersionedClient {
       });
   }
 
-  async list({ prefix, delimited = false, after, token, limit = KEYS_PER_REQUEST_MAX }: ListOptions): Promise<ListedPage> {
+  async list({
+    prefix,
+    delimited = false,
+    after,
+    token,
+    limit = KEYS_PER_REQUEST_MAX,
+  }: ListOptions): Promise<ListedPage> {
     const input = {
       Bucket: this.#bucket,
       Prefix: this.#prefix + prefix,
@@ -234,15 +290,18 @@ export class S3ObjectClient implements VersionedClient {
       MaxKeys: Math.min(limit, KEYS_PER_REQUEST_MAX),
     };
     const page = await withRestoreStatus((more) =>
-      this.#requests.run(({ signal }) => this.#sdk.send(new ListObjectsV2Command({ ...input, ...more }), { abortSignal: signal })),
+      this.#requests.run(({ signal }) =>
+        this.#sdk.send(new ListObjectsV2Command({ ...input, ...more }), { abortSignal: signal }),
+      ),
     );
     const next = page.IsTruncated === true ? page.NextContinuationToken : undefined;
     // A web page or a partial listing must not pass for the whole content of a disk.
-    if (page.IsTruncated === undefined || (page.IsTruncated && (next === undefined || next === '' || next === token)))
+    if (page.IsTruncated === undefined || (page.IsTruncated && (next === undefined || next === '' || next === token))) {
       throw new OperatingError('EIO', 'the store did not answer with a valid listing', {
         disk: this.address,
         hint: 'Check that the endpoint is the S3 API of the store, and that it supports ListObjectsV2.',
       });
+    }
     const relative = (key: string | undefined): string[] =>
       // Consoles show a folder by means of an empty object whose key is the prefix itself.
       key?.startsWith(input.Prefix) === true && key !== this.#prefix ? [key.slice(this.#prefix.length)] : [];

@@ -7,7 +7,11 @@ interface WithHeaders {
 }
 
 /** Resolves with undefined if the server does not tell. */
-export async function askSpace(sdk: S3Client, bucket: string, abortSignal: AbortSignal): Promise<StoreSpace | undefined> {
+export async function askSpace(
+  sdk: S3Client,
+  bucket: string,
+  abortSignal: AbortSignal,
+): Promise<StoreSpace | undefined> {
   const command = new HeadBucketCommand({ Bucket: bucket });
   let answer: string | undefined;
   command.middlewareStack.add(

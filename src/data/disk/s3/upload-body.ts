@@ -1,4 +1,7 @@
-/** The body of a large PUT. It reports its progress, and can wait for "100 Continue", which the SDK does not do with our own agents. */
+/**
+ * The body of a large PUT. It reports its progress, and can wait for "100 Continue", which the SDK does not do with our
+ * own agents.
+ */
 import { ClientRequest } from 'node:http';
 import { Readable } from 'node:stream';
 import type { Clock } from '../../../base/async/clock.js';
@@ -19,8 +22,9 @@ export class UploadBody extends Readable {
   constructor(content: readonly Uint8Array[], attempt: Attempt, clock: Clock, pace?: WriteOptions['pace']) {
     super({ highWaterMark: 1 });
     const pieceBytes = pace === undefined ? SEND_PIECE_BYTES : PACED_PIECE_BYTES;
-    for (const buffer of content)
+    for (const buffer of content) {
       for (let at = 0; at < buffer.length; at += pieceBytes) this.#pieces.push(buffer.subarray(at, at + pieceBytes));
+    }
     this.#pace = pace;
     this.#attempt = attempt;
     this.#clock = clock;
@@ -38,7 +42,9 @@ export class UploadBody extends Readable {
   /** The SDK calls this with its request, which it exposes in no other way. */
   override pipe<T extends NodeJS.WritableStream>(request: T, options?: { end?: boolean | undefined }): T {
     if (!(request instanceof ClientRequest)) return super.pipe(request, options);
-    this.#attempt.watchQueue(async () => (request.socket === null ? undefined : unacknowledgedBytes(request.socket, this.#clock)));
+    this.#attempt.watchQueue(async () =>
+      request.socket === null ? undefined : unacknowledgedBytes(request.socket, this.#clock),
+    );
     if (!request.hasHeader('expect')) return super.pipe(request, options);
     let isDecided = false;
     const decide = (sends: boolean): void => {

@@ -1,4 +1,7 @@
-/** What a backup needs of an S3 store beyond `ObjectClient`: versions, Object Lock and a bandwidth limit. It does not load the AWS SDK. */
+/**
+ * What a backup needs of an S3 store beyond `ObjectClient`: versions, Object Lock and a bandwidth limit. It does not
+ * load the AWS SDK.
+ */
 import type { ListedObject, ObjectClient } from '../object/object-client.js';
 
 export interface WriteOptions {
@@ -37,7 +40,10 @@ export interface VersionPage {
 export interface Versions {
   protection(): Promise<Protection>;
   list(prefix: string, from?: VersionCursor): Promise<VersionPage>;
-  /** Deletes a version for good. A missing one is no error. @throws OperatingError EACCES if the store refuses, as Object Lock does */
+  /**
+   * Deletes a version for good. A missing one is no error.
+   * @throws OperatingError EACCES if the store refuses, as Object Lock does
+   */
   delete(key: string, version: string): Promise<void>;
   /** Makes the retention of a version last at least until this time. */
   retain(key: string, version: string, mode: RetentionMode, untilSeconds: number): Promise<void>;
@@ -56,5 +62,10 @@ export interface VersionedClient extends ObjectClient {
   risks?(): Promise<readonly Risk[]>;
   readonly versions: Versions;
   create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void>;
-  read(key: string, range?: { readonly offset: number; readonly bytes: number }, signal?: AbortSignal, version?: string): Promise<Buffer>;
+  read(
+    key: string,
+    range?: { readonly offset: number; readonly bytes: number },
+    signal?: AbortSignal,
+    version?: string,
+  ): Promise<Buffer>;
 }

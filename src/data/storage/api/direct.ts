@@ -42,7 +42,10 @@ export interface RemoteContent extends BlobSender {
 }
 
 export interface DirectDraft {
-  /** Appends one blob, ahead of any bytes that are written. Resolves with false, and changes nothing, if it cannot be stored in this way. */
+  /**
+   * Appends one blob, ahead of any bytes that are written. Resolves with false, and changes nothing, if it cannot be
+   * stored in this way.
+   */
   appendFrom?(content: RemoteContent): Promise<boolean>;
 }
 

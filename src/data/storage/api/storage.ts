@@ -1,10 +1,16 @@
-/** The public interface of blob storage: it stores immutable blobs and returns verified bytes. ../README.md describes the formats. */
+/**
+ * The public interface of blob storage: it stores immutable blobs and returns verified bytes. ../README.md describes
+ * the formats.
+ */
 import type { BlobId, DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import type { ErrnoName, OperatingError } from '../../../base/errors.js';
 import type { Location } from '../../../base/data/location.js';
 import type { BlobSource, RemoteContent } from './direct.js';
 
-/** A stored blob. `missing` lists the shards that were not written (disk 0 in the location), which make the blob endangered. */
+/**
+ * A stored blob. `missing` lists the shards that were not written (disk 0 in the location), which make the blob
+ * endangered.
+ */
 export interface StoredBlob {
   readonly location: Location;
   readonly missing: readonly number[];
@@ -22,7 +28,10 @@ export interface BlobProfile {
   readonly usesReserve?: boolean;
 }
 
-/** A storage class, as placement needs to know it. The compression level of class 0 is ignored, because that is the pool's setting. */
+/**
+ * A storage class, as placement needs to know it. The compression level of class 0 is ignored, because that is the
+ * pool's setting.
+ */
 export interface ClassLayout extends BlobProfile {
   /** The disks that may hold its blobs. If undefined, all data disks may. */
   readonly disks: ReadonlySet<DiskNumber> | undefined;
@@ -39,7 +48,10 @@ export interface FoundRecord {
   readonly bytes: number;
 }
 
-/** The progress of a scan of one disk. The scan visits segments in numerical order and has seen everything before this position. */
+/**
+ * The progress of a scan of one disk. The scan visits segments in numerical order and has seen everything before this
+ * position.
+ */
 export interface RecordCursor {
   readonly segment: SegmentId;
   /** The offset in the segment file at which the scan continues. */
@@ -63,7 +75,8 @@ export interface ScannedShard extends FoundRecord {
 }
 
 /**
- * Bytes that are neither zeros nor a record: a damaged header, a torn write or an unreadable range. Only the index knows what was there.
+ * Bytes that are neither zeros nor a record: a damaged header, a torn write or an unreadable range. Only the index
+ * knows what was there.
  */
 export interface ScannedStray {
   readonly kind: 'stray';
@@ -93,7 +106,10 @@ export interface ScannedSegment {
 export type ScannedRecord = ScannedShard | ScannedStray | ScannedSegment;
 
 export interface ScanOptions {
-  /** If false, the scan verifies only headers and reports every record with an intact header as good. The default is true. */
+  /**
+   * If false, the scan verifies only headers and reports every record with an intact header as good. The default is
+   * true.
+   */
   readonly frames?: boolean;
 }
 
@@ -107,17 +123,28 @@ export interface ShardDamage {
 export type ParityVerdict =
   /** Fewer than k shards are intact. */
   | { readonly kind: 'unreadable' }
-  /** The shards disagree, and which are wrong cannot be determined. `complete`: every shard that may still exist took part. */
+  /**
+   * The shards disagree, and which are wrong cannot be determined. `complete`: every shard that may still exist took
+   * part.
+   */
   | { readonly kind: 'inconsistent'; readonly complete: boolean }
   /** These are the digests of the blob. The shards in `wrong` have valid checksums and other content. */
-  | { readonly kind: 'decided'; readonly complete: boolean; readonly digests: readonly number[]; readonly wrong: readonly number[] };
+  | {
+      readonly kind: 'decided';
+      readonly complete: boolean;
+      readonly digests: readonly number[];
+      readonly wrong: readonly number[];
+    };
 
 export interface RebuildOptions {
   /** Disks that must not receive any of the shards. */
   readonly avoid?: ReadonlySet<DiskNumber>;
   /** The only disks that may receive the shards. */
   readonly targets?: readonly DiskNumber[];
-  /** No shard of the blob is recorded as damaged. A shard of an encoded blob is then copied without decoding the blob first. */
+  /**
+   * No shard of the blob is recorded as damaged. A shard of an encoded blob is then copied without decoding the blob
+   * first.
+   */
   readonly healthy?: boolean;
   /** The move frees dead space on a disk that cannot punch holes, so it may use more of the reserve than heal. */
   readonly freesSpace?: boolean;
@@ -148,7 +175,10 @@ export interface PoolCapacity {
   readonly rawDeadBytes?: number;
   /** The raw space that is missing from the reserves of the disks. Freed space goes there first. */
   readonly rawOverdrawnBytes?: number;
-  /** Why no blob can be stored regardless of free space: too few disks are online (EIO), or some of them are read-only (EROFS). */
+  /**
+   * Why no blob can be stored regardless of free space: too few disks are online (EIO), or some of them are read-only
+   * (EROFS).
+   */
   readonly refusal: OperatingError | undefined;
 }
 
@@ -174,20 +204,29 @@ export interface Storage {
   readonly nextBlob: BlobId;
   /** The size of the largest blob under this code. */
   readonly blobBytesMax: number;
-  /** Smaller data is better stored in an index row and packed later. This is k × FRAME_BYTES, at most COMMIT_INLINE_BYTES_MAX. */
+  /**
+   * Smaller data is better stored in an index row and packed later. This is k × FRAME_BYTES, at most
+   * COMMIT_INLINE_BYTES_MAX.
+   */
   readonly smallBytesMax: number;
   /**
-   * Encodes `data` as a new blob and writes its shards. Resolves when they are written, but not yet synced. If a disk fails, its shard goes
-   * to another disk. A shard is left out only after the offline disks have been recorded in the index. `data` must not change until the
-   * promise settles.
+   * Encodes `data` as a new blob and writes its shards. Resolves when they are written, but not yet synced. If a disk
+   * fails, its shard goes to another disk. A shard is left out only after the offline disks have been recorded in the
+   * index. `data` must not change until the promise settles.
    * @param streamed see `StripeIo.store`
    * @param profile the default is class 0, with the pool's code and compression setting
    * @throws OperatingError ENOSPC if too few disks have room; EIO or EROFS if fewer than k shards could be written
    */
   store(data: Uint8Array, streamed?: boolean, profile?: BlobProfile): Promise<StoredBlob>;
-  /** Works like `store`, but another node encodes and writes the shards. If it fails with any of them, the whole call fails. */
+  /**
+   * Works like `store`, but another node encodes and writes the shards. If it fails with any of them, the whole call
+   * fails.
+   */
   storeFrom?(content: RemoteContent, profile: BlobProfile): Promise<StoredBlob>;
-  /** Describes a pinned blob to another node, which will read `bytes` of it. Returns undefined if only `read` can do that. */
+  /**
+   * Describes a pinned blob to another node, which will read `bytes` of it. Returns undefined if only `read` can do
+   * that.
+   */
   sourceOf?(location: Location, bytes: number): BlobSource | undefined;
   /**
    * Fills `out` with verified bytes from `offset` in the blob's content, reconstructing them if necessary.
@@ -197,59 +236,70 @@ export interface Storage {
   /** Checks that at least k shards are present and intact. */
   verify(location: Location): Promise<boolean>;
   /**
-   * Returns true if all of the blob can be read now. That may be so with more than m damaged shards, if each frame is good in k of them.
-   * The answer is remembered until a shard moves, a disk leaves or returns, or a read fails.
+   * Returns true if all of the blob can be read now. That may be so with more than m damaged shards, if each frame is
+   * good in k of them. The answer is remembered until a shard moves, a disk leaves or returns, or a read fails.
    * @param fresh reads the blob in any case
    */
   isReadable(location: Location, fresh?: boolean): Promise<boolean>;
   /**
-   * Makes everything written so far durable. Resolves to false if a sync failed and shards may have been moved (see `onMoved`) since the
-   * call; the caller must then call it again.
-   * @throws OperatingError EIO while written data can be neither synced nor read back; also any error of `onMoved` or `onDiskOut`
+   * Makes everything written so far durable. Resolves to false if a sync failed and shards may have been moved (see
+   * `onMoved`) since the call; the caller must then call it again.
+   * @throws OperatingError EIO while written data can be neither synced nor read back; also any error of `onMoved` or
+   * `onDiskOut`
    */
   sync(): Promise<boolean>;
   /** Why records whose sync failed could not be rewritten elsewhere. Nothing becomes durable while this is set. */
   readonly syncFailure: OperatingError | undefined;
   /**
-   * True if written data can be neither synced nor read back. Later commits cannot become durable, and the next start would discard them
-   * (I4). Each `sync` tries again.
+   * True if written data can be neither synced nor read back. Later commits cannot become durable, and the next start
+   * would discard them (I4). Each `sync` tries again.
    */
   readonly syncBlocked: boolean;
   /**
-   * Sets the function that `sync` asks before it fails because of a blob. It returns true if the blob's last reference was dropped by an
-   * entry that is in the log. The blob is then given up, and `sync` resolves false.
+   * Sets the function that `sync` asks before it fails because of a blob. It returns true if the blob's last reference
+   * was dropped by an entry that is in the log. The blob is then given up, and `sync` resolves false.
    */
   onLostBlob(isDeleted: (blob: BlobId) => Promise<boolean>): void;
-  /** True if enough disks are online for every shard of a new blob of any class. Otherwise some are stored with fewer shards. */
+  /**
+   * True if enough disks are online for every shard of a new blob of any class. Otherwise some are stored with fewer
+   * shards.
+   */
   readonly storesInFull: boolean;
   /** The same, for one class. */
   storesInFullAs(storageClass: number): boolean;
   /** Bytes written since the last sync began. */
   readonly unsyncedBytes: number;
   /**
-   * Returns the location updated with any moves that followed failed syncs, or the same object if there were none. A blob can move before
-   * the index knows it, so the caller must pass a location through this method in the transaction that stores it, without awaiting in
-   * between. Do not pass the result of `replacedShards`: it would be mapped to the shards that are in use.
+   * Returns the location updated with any moves that followed failed syncs, or the same object if there were none. A
+   * blob can move before the index knows it, so the caller must pass a location through this method in the transaction
+   * that stores it, without awaiting in between. Do not pass the result of `replacedShards`: it would be mapped to the
+   * shards that are in use.
    */
   current(location: Location): Location;
   /**
-   * Returns the intermediate places of shards that moved more than once since `location` was made, in the form that `free` takes. The index
-   * may never have held these places, because moves of a blob without a row are not recorded there. As with `current`, do not pass the
-   * result of `replacedShards`.
+   * Returns the intermediate places of shards that moved more than once since `location` was made, in the form that
+   * `free` takes. The index may never have held these places, because moves of a blob without a row are not recorded
+   * there. As with `current`, do not pass the result of `replacedShards`.
    */
   passed(location: Location): Location[];
   /**
-   * Frees a blob's space after the reads in flight on it have finished. The caller guarantees I5. Records on offline disks remain until
-   * `scan` finds them.
-   * @throws OperatingError if an online disk refused to free its shard. The other shards are freed; the caller retries with the same
-   * location.
+   * Frees a blob's space after the reads in flight on it have finished. The caller guarantees I5. Records on offline
+   * disks remain until `scan` finds them.
+   * @throws OperatingError if an online disk refused to free its shard. The other shards are freed; the caller retries
+   * with the same location.
    */
   free(location: Location): Promise<void>;
-  /** Like `free`, for a blob of this epoch that no row ever referenced. If a disk refuses, storage retries later instead of rejecting. */
+  /**
+   * Like `free`, for a blob of this epoch that no row ever referenced. If a disk refuses, storage retries later instead
+   * of rejecting.
+   */
   discard(location: Location): Promise<void>;
   /** True if unreferenced records remain that only a `scan` in a later epoch will find. */
   readonly leavesRecords: boolean;
-  /** Segments in which a record could not be freed, up to UNFREED_SEGMENTS_MAX. The caller removes those that it has noted. */
+  /**
+   * Segments in which a record could not be freed, up to UNFREED_SEGMENTS_MAX. The caller removes those that it has
+   * noted.
+   */
   readonly unfreedSegments: Set<SegmentId>;
   /**
    * Notes that records remain which no row ever referenced.
@@ -259,23 +309,23 @@ export interface Storage {
   /**
    * Writes the given shards to new places and resolves to the new location. The old location stays valid.
    *
-   * An intact shard is copied, or keeps its place if there is no other. A shard that is missing, damaged or on an offline disk is
-   * reconstructed. If it finds no new place, it is listed in `missing` and keeps any place that it had. Corrupt records are set aside (see
-   * `setAside`). Before a shard of a blob without digests is reconstructed, the others are compared (see `compareParity`), so the new
-   * location may have gained digests.
-   * @throws OperatingError EIO if a frame is good in fewer than k shards, the shards disagree, a reconstructed shard does not match its
-   * digest, or no disk can take any of the shards; ENOSPC if no disk has room
+   * An intact shard is copied, or keeps its place if there is no other. A shard that is missing, damaged or on an
+   * offline disk is reconstructed. If it finds no new place, it is listed in `missing` and keeps any place that it had.
+   * Corrupt records are set aside (see `setAside`). Before a shard of a blob without digests is reconstructed, the
+   * others are compared (see `compareParity`), so the new location may have gained digests.
+   * @throws OperatingError EIO if a frame is good in fewer than k shards, the shards disagree, a reconstructed shard
+   * does not match its digest, or no disk can take any of the shards; ENOSPC if no disk has room
    */
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob>;
   /**
-   * Returns the shards that are absent or damaged on online disks. Depth `headers` checks that each record is in its place, and `frames`
-   * also verifies its content. Nothing is reported to `onDamage`.
+   * Returns the shards that are absent or damaged on online disks. Depth `headers` checks that each record is in its
+   * place, and `frames` also verifies its content. Nothing is reported to `onDamage`.
    * @param shards limits the check to these shards
    */
   inspect(location: Location, depth: InspectionDepth, shards?: readonly number[]): Promise<ShardDamage[]>;
   /**
-   * Decodes all of an encoded blob, and returns the shards that have valid checksums but do not belong to the result. Damage that the
-   * checksums reveal may be reported to `onDamage`. A plain blob of an unencrypted pool is not read.
+   * Decodes all of an encoded blob, and returns the shards that have valid checksums but do not belong to the result.
+   * Damage that the checksums reveal may be reported to `onDamage`. A plain blob of an unencrypted pool is not read.
    * @returns undefined if k shards can be read, but the blob cannot be decoded from them
    */
   alteredShards(location: Location): Promise<number[] | undefined>;
@@ -284,45 +334,58 @@ export interface Storage {
    * @throws OperatingError EIO if the trailer cannot be read or is not authentic
    */
   withEncoding(location: Location): Promise<Location>;
-  /** Reads all shards of a blob without digests and compares its parity with its data. Changes nothing and reports nothing to `onDamage`. */
+  /**
+   * Reads all shards of a blob without digests and compares its parity with its data. Changes nothing and reports
+   * nothing to `onDamage`.
+   */
   compareParity(location: Location): Promise<ParityVerdict>;
   /**
-   * Lists the segment files of an online disk. A file that was deleted from outside is no longer read after this, even if it is still open.
+   * Lists the segment files of an online disk. A file that was deleted from outside is no longer read after this, even
+   * if it is still open.
    * @throws OperatingError ENODEV if the disk is offline, or the error of the listing
    */
   segmentFiles(disk: DiskNumber): Promise<readonly SegmentId[]>;
   /**
-   * Yields everything on an online disk, segment by segment, for all epochs. A segment that is still growing is scanned as far as it was
-   * written when the scan reached it. Frames are verified off the main thread, and unreadable ranges are reported and skipped. The scan
-   * reads only a little ahead of the caller. A record that is freed during the scan is not reported as damaged.
+   * Yields everything on an online disk, segment by segment, for all epochs. A segment that is still growing is scanned
+   * as far as it was written when the scan reached it. Frames are verified off the main thread, and unreadable ranges
+   * are reported and skipped. The scan reads only a little ahead of the caller. A record that is freed during the scan
+   * is not reported as damaged.
    * @param after the position at which to resume
    * @throws OperatingError ENODEV if the disk is or goes offline; the disk's error if nothing on it can be read
    */
   scanRecords(disk: DiskNumber, after?: RecordCursor, options?: ScanOptions): AsyncIterable<ScannedRecord>;
   /**
-   * Copies a corrupt record or stray bytes to `damaged/` on the same disk, for inspection. The oldest copies are deleted to bound the
-   * directory. Resolves to false if no copy could be made, for example because the disk is full or offline.
+   * Copies a corrupt record or stray bytes to `damaged/` on the same disk, for inspection. The oldest copies are
+   * deleted to bound the directory. Resolves to false if no copy could be made, for example because the disk is full or
+   * offline.
    */
   setAside(record: Pick<FoundRecord, 'disk' | 'segment' | 'offset' | 'bytes'>): Promise<boolean>;
   /**
-   * Scans up to `count` segments of earlier epochs that no scan has seen since the start, and deletes those that are empty. It picks small
-   * segments, segments in which a record was freed, and segments of which the index references little (see `expectNamed`). The next call
-   * continues with the remaining ones.
+   * Scans up to `count` segments of earlier epochs that no scan has seen since the start, and deletes those that are
+   * empty. It picks small segments, segments in which a record was freed, and segments of which the index references
+   * little (see `expectNamed`). The next call continues with the remaining ones.
    * @throws OperatingError if listing or reading failed and the disk is still online
    */
   survey(disk: DiskNumber, count: number): Promise<void>;
-  /** Tells storage how many bytes the index references in each segment of a disk. Only this reveals what was freed before the start. */
+  /**
+   * Tells storage how many bytes the index references in each segment of a disk. Only this reveals what was freed
+   * before the start.
+   */
   expectNamed(disk: DiskNumber, bytes: ReadonlyMap<SegmentId, number>): void;
-  /** Returns a disk's closed segments of this epoch, and the older ones that `scan` or `survey` has seen since the start. */
+  /**
+   * Returns a disk's closed segments of this epoch, and the older ones that `scan` or `survey` has seen since the
+   * start.
+   */
   segments(disk: DiskNumber): SegmentUse[];
   /**
    * Yields all records in segments of earlier epochs, disk by disk, so that the caller can find unreferenced ones.
-   * @throws OperatingError at the end, if an online disk could not be scanned completely. The first error ends the scan of that disk only.
+   * @throws OperatingError at the end, if an online disk could not be scanned completely. The first error ends the scan
+   * of that disk only.
    */
   scan(filter?: SegmentFilter): AsyncIterable<FoundRecord>;
   /**
-   * Frees the records of this epoch that `free` had to leave on an offline or read-only disk, if that disk takes writes again. `scan` finds
-   * those of earlier epochs.
+   * Frees the records of this epoch that `free` had to leave on an offline or read-only disk, if that disk takes writes
+   * again. `scan` finds those of earlier epochs.
    * @param proceeds is awaited before each record, and ends the work if it resolves with false
    * @returns the bytes of the records
    * @throws OperatingError as `free`
@@ -334,15 +397,20 @@ export interface Storage {
    */
   freeRecord(record: FoundRecord): Promise<void>;
   /**
-   * Returns the pool's capacity. The disks' figures may be a second old, adjusted for later stores and frees; `fresh` queries them again.
+   * Returns the pool's capacity. The disks' figures may be a second old, adjusted for later stores and frees; `fresh`
+   * queries them again.
    */
   capacity(fresh?: boolean, storageClass?: number): Promise<PoolCapacity>;
-  /** Keeps room for an index backup of this size on each disk, because the space of moved data is freed only after one (I14). */
+  /**
+   * Keeps room for an index backup of this size on each disk, because the space of moved data is freed only after one
+   * (I14).
+   */
   reserveForIndexBackup(bytes: () => number): void;
   /** Returns the bytes that new blobs may take on each writable disk, by the figures of the last call of `capacity`. */
   roomBytes(): ReadonlyMap<DiskNumber, number>;
   /**
-   * Returns the bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. It measures now.
+   * Returns the bytes by which the log and the index replicas may grow on the voters' disks while deletions can still
+   * commit. It measures now.
    * @param freedBytes counts as free, in equal shares on the data disks
    */
   indexRoomBytes(freedBytes?: number): Promise<number>;
@@ -352,5 +420,7 @@ export interface Storage {
 /** Chooses among the segments of one disk, which are in ascending order. */
 export type SegmentFilter = (segments: readonly SegmentId[]) => readonly SegmentId[];
 
-/** `presence` reports only the records that were never written: their header is blank, or beyond the end of the file. */
+/**
+ * `presence` reports only the records that were never written: their header is blank, or beyond the end of the file.
+ */
 export type InspectionDepth = 'presence' | 'headers' | 'frames';

@@ -1,4 +1,7 @@
-/** The interface to the native functions that compress, encrypt and decode chunks, with one implementation on threads and one without. */
+/**
+ * The interface to the native functions that compress, encrypt and decode chunks, with one implementation on threads
+ * and one without.
+ */
 import { constants } from 'node:os';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -39,10 +42,11 @@ function shapeOf({ chunkBytes, contentBytes, blob, first }: Chunks): Float64Arra
 
 function checked(result: number): number {
   if (result >= 0) return result;
-  if (result === -constants.errno.ENOTSUP)
+  if (result === -constants.errno.ENOTSUP) {
     throw new OperatingError('EIO', "the system's OpenSSL library does not provide AES-256-GCM", {
       hint: 'Check its configuration with "openssl list -cipher-algorithms".',
     });
+  }
   throw new OperatingError('ENOMEM', 'there is not enough memory to compress, encrypt or decode data');
 }
 

@@ -1,4 +1,7 @@
-/** Turns a new blob's content into its stored bytes: it compresses the chunks that shrink, encrypts them, and appends the trailer. */
+/**
+ * Turns a new blob's content into its stored bytes: it compresses the chunks that shrink, encrypts them, and appends
+ * the trailer.
+ */
 import type { Random } from '../../../base/async/clock.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
@@ -6,13 +9,30 @@ import { allSettled } from '../../../base/errors.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { BlobProfile } from '../api/storage.js';
 import { shardBytesOf } from '../format/record.js';
-import { COMPRESS_SLICE_BYTES, COMPRESSED_CHUNK_BYTES, ENCODING_OVERHEAD_BYTES_MAX, ENCRYPTED_CHUNK_BYTES } from '../limits.js';
+import {
+  COMPRESS_SLICE_BYTES,
+  COMPRESSED_CHUNK_BYTES,
+  ENCODING_OVERHEAD_BYTES_MAX,
+  ENCRYPTED_CHUNK_BYTES,
+} from '../limits.js';
 import type { ChunkCodec } from './chunk-codec.js';
-import { COMPRESSED, encodeParameters, ENCRYPTED, ENTRY_BYTES, Layout, NO_BYTES, SALT_BYTES, TAG_BYTES } from './layout.js';
+import {
+  COMPRESSED,
+  encodeParameters,
+  ENCRYPTED,
+  ENTRY_BYTES,
+  Layout,
+  NO_BYTES,
+  SALT_BYTES,
+  TAG_BYTES,
+} from './layout.js';
 import type { StoredBuffers } from './stored-buffers.js';
 import { encodeTrailer } from './trailer.js';
 
-/** A blob is stored compressed only if that saves this share of it. Less would not pay for the table and the larger chunks. */
+/**
+ * A blob is stored compressed only if that saves this share of it. Less would not pay for the table and the larger
+ * chunks.
+ */
 const SAVING_MIN = 1 / 32;
 
 export interface EncoderOptions {
@@ -48,7 +68,12 @@ export class Encoder {
   }
 
   /** Runs `write` with the stored form of `content`, which is valid until `write` has settled. */
-  with<T>(blob: BlobId, content: Uint8Array, profile: BlobProfile, write: (encoded: Encoded) => Promise<T>): Promise<T> {
+  with<T>(
+    blob: BlobId,
+    content: Uint8Array,
+    profile: BlobProfile,
+    write: (encoded: Encoded) => Promise<T>,
+  ): Promise<T> {
     const { keys, buffers } = this.#options;
     if (keys === undefined && profile.compressionLevel === 0) return write(plain(content));
     return buffers.with(content.length + ENCODING_OVERHEAD_BYTES_MAX, async (work) =>
@@ -75,7 +100,11 @@ export class Encoder {
     const uncompressedBytes = layout?.storedBytes ?? content.length;
     // Shards consist of whole blocks, so a blob with one block in each cannot shrink.
     if (compressionLevel > 0 && uncompressedBytes > k * SHARD_ALIGN_BYTES) {
-      const compressed = layoutOf(COMPRESSED, COMPRESSED_CHUNK_BYTES, await this.#compress(blob, content, compressionLevel, work));
+      const compressed = layoutOf(
+        COMPRESSED,
+        COMPRESSED_CHUNK_BYTES,
+        await this.#compress(blob, content, compressionLevel, work),
+      );
       const shrinks = shardBytesOf(compressed.storedBytes, k) <= shardBytesOf(uncompressedBytes, k) * (1 - SAVING_MIN);
       if (shrinks && (await mayCompress?.()) !== false) layout = compressed;
     }
@@ -96,11 +125,19 @@ export class Encoder {
     const slices = Array.from({ length: Math.ceil(content.length / COMPRESS_SLICE_BYTES) }, async (_, index) => {
       const slice = content.subarray(index * COMPRESS_SLICE_BYTES, (index + 1) * COMPRESS_SLICE_BYTES);
       const first = (index * COMPRESS_SLICE_BYTES) / chunkBytes;
-      const chunks = { blob, first, chunkBytes, contentBytes: slice.length, table: table.subarray(ENTRY_BYTES * first) };
+      const chunks = {
+        blob,
+        first,
+        chunkBytes,
+        contentBytes: slice.length,
+        table: table.subarray(ENTRY_BYTES * first),
+      };
       await this.#options.codec.compress(chunks, level, slice, work.subarray(first * (chunkBytes + TAG_BYTES)));
     });
     // The buffer must not return to its pool while a thread still writes to it.
-    for (const outcome of await allSettled(slices)) if (outcome.status === 'rejected') throw outcome.reason;
+    for (const outcome of await allSettled(slices)) {
+      if (outcome.status === 'rejected') throw outcome.reason;
+    }
     return table;
   }
 }

@@ -1,4 +1,6 @@
-/** Interprets a location's encoding: where each chunk of the content lies in the stored bytes. README.md has the format. */
+/**
+ * Interprets a location's encoding: where each chunk of the content lies in the stored bytes. README.md has the format.
+ */
 import { Buffer } from 'node:buffer';
 import { SEAL_BYTES } from '../../../base/crypto/sealed.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -78,8 +80,11 @@ export class Layout {
     this.#table = parameters.subarray(saltBytes + 1);
     this.#tagBytes = saltBytes > 0 ? TAG_BYTES : 0;
     const tableBytes = isCompressed({ codec }) ? ENTRY_BYTES * this.count : 0;
-    const sized = contentBytes > 0 && contentBytes <= BLOB_BYTES_MAX && shift >= CHUNK_SHIFT_MIN && shift <= CHUNK_SHIFT_MAX;
-    if (!sized || this.#table.length !== tableBytes) throw new Undecodable(blob, 'the parameters of its encoding are not valid');
+    const sized =
+      contentBytes > 0 && contentBytes <= BLOB_BYTES_MAX && shift >= CHUNK_SHIFT_MIN && shift <= CHUNK_SHIFT_MAX;
+    if (!sized || this.#table.length !== tableBytes) {
+      throw new Undecodable(blob, 'the parameters of its encoding are not valid');
+    }
     this.#offsets = tableBytes > 0 ? this.#sumTable() : undefined;
     this.trailerAt = this.offsetOf(this.count);
     this.storedBytes = this.trailerAt + parameters.length + TRAILER_FIELDS_BYTES + (saltBytes > 0 ? SEAL_BYTES : 0);
@@ -106,7 +111,9 @@ export class Layout {
     return this.#offsets?.[chunk] ?? this.#contentAt(chunk) + chunk * this.#tagBytes;
   }
 
-  /** Estimates the stored size of the content before an offset. The content of one chunk counts as evenly compressed. */
+  /**
+   * Estimates the stored size of the content before an offset. The content of one chunk counts as evenly compressed.
+   */
   storedBytesBefore(offset: number): number {
     if (offset >= this.encoding.contentBytes) return this.trailerAt;
     const chunk = Math.floor(offset / this.chunkBytes);
@@ -118,6 +125,12 @@ export class Layout {
   /** Describes the chunks from `first` up to, but not including, `end`. */
   chunks(first: number, end: number): Chunks {
     const table = this.#offsets ? this.#table.subarray(ENTRY_BYTES * first, ENTRY_BYTES * end) : NO_BYTES;
-    return { blob: this.blob, first, chunkBytes: this.chunkBytes, contentBytes: this.#contentAt(end) - this.#contentAt(first), table };
+    return {
+      blob: this.blob,
+      first,
+      chunkBytes: this.chunkBytes,
+      contentBytes: this.#contentAt(end) - this.#contentAt(first),
+      table,
+    };
   }
 }

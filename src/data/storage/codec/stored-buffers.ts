@@ -1,4 +1,7 @@
-/** Lends the buffers that hold a blob's stored bytes while they are encoded or decoded. The larger ones are aligned for direct I/O. */
+/**
+ * Lends the buffers that hold a blob's stored bytes while they are encoded or decoded. The larger ones are aligned for
+ * direct I/O.
+ */
 import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
@@ -16,7 +19,8 @@ export class StoredBuffers {
   constructor(clock: Clock) {
     const resting = { keepMax: 0, clock };
     this.#pools = [EDGES_BYTES, FUSE_IO_BYTES_MAX + EDGES_BYTES, BLOB_BYTES_MAX + ENCODING_OVERHEAD_BYTES_MAX].map(
-      (bytes) => new BufferPool(bytes, { keepMax: Math.min(KEPT_MAX, Math.floor(DECODING_BYTES_MAX / bytes)), resting }),
+      (bytes) =>
+        new BufferPool(bytes, { keepMax: Math.min(KEPT_MAX, Math.floor(DECODING_BYTES_MAX / bytes)), resting }),
     );
   }
 

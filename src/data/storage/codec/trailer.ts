@@ -1,4 +1,7 @@
-/** Encodes and decodes the trailer of an encoded blob, from which a lost location gets its encoding. README.md has the format. */
+/**
+ * Encodes and decodes the trailer of an encoded blob, from which a lost location gets its encoding. README.md has the
+ * format.
+ */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
@@ -31,8 +34,15 @@ export function encodeTrailer(layout: Layout, key: Uint8Array, random: Random): 
   return trailer;
 }
 
-/** Returns the encoding that the trailer at the end of `tail` describes, or undefined if there is none or it is not authentic. */
-export function decodeTrailer(identity: Identity, tail: Uint8Array, keys: PoolKeys | undefined): BlobEncoding | undefined {
+/**
+ * Returns the encoding that the trailer at the end of `tail` describes, or undefined if there is none or it is not
+ * authentic.
+ */
+export function decodeTrailer(
+  identity: Identity,
+  tail: Uint8Array,
+  keys: PoolKeys | undefined,
+): BlobEncoding | undefined {
   const bytes = (tail.at(-2) ?? 0) | ((tail.at(-1) ?? 0) << 8);
   const saltBytes = isEncrypted(identity) ? SALT_BYTES : 0;
   if (bytes > tail.length || bytes < saltBytes + 2) return undefined;
@@ -41,5 +51,8 @@ export function decodeTrailer(identity: Identity, tail: Uint8Array, keys: PoolKe
   const body = trailer.subarray(saltBytes);
   const description = saltBytes === 0 ? body : keys && unseal(keys.derive('blob', salt), body, contextOf(identity));
   if (description === undefined || description.length < 4) return undefined;
-  return { contentBytes: getU32(description, 0), parameters: Uint8Array.from(Buffer.concat([salt, description.subarray(4)])) };
+  return {
+    contentBytes: getU32(description, 0),
+    parameters: Uint8Array.from(Buffer.concat([salt, description.subarray(4)])),
+  };
 }

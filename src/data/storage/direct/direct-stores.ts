@@ -1,6 +1,6 @@
 /**
- * Writes and reads the shards of blobs for pools that other processes own. It decides nothing about a store or a record. Whatever it cannot
- * do is left to the owner, which then finds the fault for itself.
+ * Writes and reads the shards of blobs for pools that other processes own. It decides nothing about a store or a
+ * record. Whatever it cannot do is left to the owner, which then finds the fault for itself.
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
@@ -23,7 +23,13 @@ import { StoredBuffers } from '../codec/stored-buffers.js';
 import { placeOf } from '../disks/pool.js';
 import { geometryOf, recordBytesOf, recordSeeds, shardRecord } from '../format/record.js';
 import { encodeSegmentHeader, SEGMENT_HEADER_BYTES, segmentPath } from '../format/segment-format.js';
-import { DIRECT_AVOID_MS, DIRECT_STORES_MAX, ENCODING_OVERHEAD_BYTES_MAX, STORE_TIMEOUT_FACTOR, STORE_TIMEOUT_MS_MIN } from '../limits.js';
+import {
+  DIRECT_AVOID_MS,
+  DIRECT_STORES_MAX,
+  ENCODING_OVERHEAD_BYTES_MAX,
+  STORE_TIMEOUT_FACTOR,
+  STORE_TIMEOUT_MS_MIN,
+} from '../limits.js';
 
 export interface DirectStoresOptions {
   readonly connect: (address: string, timeoutMs: number) => Promise<ObjectClient>;
@@ -52,7 +58,8 @@ export class DirectStores {
   }
 
   /**
-   * Lets the owner store `content`. The sender is valid during `use`, and `content` is in use until the result has settled.
+   * Lets the owner store `content`. The sender is valid during `use`, and `content` is in use until the result has
+   * settled.
    * @param isAbandoned returns true once no answer can reach the owner any more
    */
   send<T>(content: Uint8Array, isAbandoned: () => boolean, use: (sender: BlobSender) => Promise<T>): Promise<T> {
@@ -69,7 +76,7 @@ export class DirectStores {
         mayCompress: undefined,
       });
       work ??= pool.take();
-const encoded = await encoder.encode(blob, content, profile, work, secret?.salt);
+      const encoded = await encoder.encode(blob, content, profile, work, secret?.salt);
       ({ data } = encoded);
       return encoded.fields;
     };
@@ -82,20 +89,30 @@ const encoded = await encoder.encode(blob, content, profile, work, secret?.salt)
     });
   }
 
-  /** Fills `out` with verified content (I6). Resolves with false if the owner must read it, which includes every case of damage. */
+  /**
+   * Fills `out` with verified content (I6). Resolves with false if the owner must read it, which includes every case of
+   * damage.
+   */
   async read(source: BlobSource, offset: number, out: Uint8Array): Promise<boolean> {
     const { location, key = NO_BYTES } = source;
     try {
       if (location.codec === 0) return await this.#fetch(source, offset, out);
       const layout = new Layout(location);
       const first = Math.floor(offset / layout.chunkBytes);
-const end = Math.ceil((offset + out.length) / layout.chunkBytes);
+      const end = Math.ceil((offset + out.length) / layout.chunkBytes);
       const bytes = layout.offsetOf(end) - layout.offsetOf(first);
       return await this.#buffers.with(bytes, async (buffer) => {
         const stored = buffer.subarray(0, bytes);
         if (!(await this.#fetch(source, layout.offsetOf(first), stored))) return false;
         return (
-          (await threadedCodec.decode(layout.chunks(first, end), key, stored, offset - first * layout.chunkBytes, out)) === end - first
+          (await threadedCodec.decode(
+            layout.chunks(first, end),
+            key,
+            stored,
+            offset - first * layout.chunkBytes,
+            out,
+          )) ===
+          end - first
         );
       });
     } catch (thrown) {
@@ -111,25 +128,30 @@ const end = Math.ceil((offset + out.length) / layout.chunkBytes);
 
   async #fetch(source: BlobSource, offset: number, out: Uint8Array): Promise<boolean> {
     const { location } = source;
-    const records = (await Promise.all(shardsOf(source).map((shard) => this.#record(source, shard).catch(ignoreFailure)))).filter(
-      (record) => record !== undefined,
-    );
+    const records = (
+      await Promise.all(shardsOf(source).map((shard) => this.#record(source, shard).catch(ignoreFailure)))
+    ).filter((record) => record !== undefined);
     if (records.length < location.k) return false;
     const hedging: Hedging = (hedge) => this.options.clock.after(STORE_TIMEOUT_MS_MIN, hedge);
-    const failures = await this.#stripeIo.fetch(geometryOf(location), records, offset, out, hedging).catch(async (thrown: unknown) => {
-      // The error does not say whether the records are gone or the stores are out of reach.
-      await allSettled(records.map((record) => this.#probe(record)));
-      throw thrown;
-    });
-    for (const { shard, error } of failures)
-      if (error.code === 'ETIME')
+    const failures = await this.#stripeIo
+      .fetch(geometryOf(location), records, offset, out, hedging)
+      .catch(async (thrown: unknown) => {
+        // The error does not say whether the records are gone or the stores are out of reach.
+        await allSettled(records.map((record) => this.#probe(record)));
+        throw thrown;
+      });
+    for (const { shard, error } of failures) {
+      if (error.code === 'ETIME') {
         void this.#probe(
           must(
             records.find((record) => record.shard === shard),
             'it was asked for',
           ),
         );
-      else if (UNREACHABLE.has(error.code)) this.#avoid(addressOf(source, shard), error.message);
+      } else if (UNREACHABLE.has(error.code)) {
+        this.#avoid(addressOf(source, shard), error.message);
+      }
+    }
     return failures.every(({ error }) => UNREACHABLE.has(error.code));
   }
 
@@ -138,22 +160,37 @@ const end = Math.ceil((offset + out.length) / layout.chunkBytes);
     const records = await Promise.all(shardsOf(places).map((shard) => this.#record(places, shard)));
     const isConfirmed = ({ shard }: ShardRecord): boolean =>
       this.#confirmed.get(addressOf(places, shard)) === placeOf(location, shard).segment;
-    await Promise.all(records.filter((record) => !isConfirmed(record)).map((record) => this.#checkSegment(places, record)));
+    await Promise.all(
+      records.filter((record) => !isConfirmed(record)).map((record) => this.#checkSegment(places, record)),
+    );
     let digests: readonly number[] = [];
-    const request = { seeds: recordSeeds(pool, location), computed: (computed: readonly number[]) => (digests = computed) };
-    const failures = await this.#stripeIo.store(geometryOf(location), data, records, this.#watch(places), true, request);
+    const request = {
+      seeds: recordSeeds(pool, location),
+      computed: (computed: readonly number[]) => (digests = computed),
+    };
+    const failures = await this.#stripeIo.store(
+      geometryOf(location),
+      data,
+      records,
+      this.#watch(places),
+      true,
+      request,
+    );
     if (failures.length === 0 && !isAbandoned()) return digests;
     for (const { shard, error } of failures) this.#avoid(addressOf(places, shard), error.message);
-    // The owner will never learn that these records exist, so nothing can refer to them. Its own deletions may have come too early (I10).
+    // The owner will never learn that these records exist, so nothing can refer to them. Its own deletions may have
+    // come too early (I10).
     const written = records.filter(({ shard }) => failures.every((failure) => failure.shard !== shard));
     await allSettled(written.map(({ file, offset }) => file.punch(offset, recordBytesOf(location.bytes, location.k))));
     return refuse('EIO', failures[0]?.error.message ?? 'the upload has ended');
   }
 
-  /** Leaves the blob to the owner if a store is much slower than the others, because only the owner can choose another. */
+  /**
+   * Leaves the blob to the owner if a store is much slower than the others, because only the owner can choose another.
+   */
   #watch(places: BlobPlaces): StoreWatch {
     let ticks = 0;
-let othersTicks = 0;
+    let othersTicks = 0;
     return (store) =>
       repeatEvery(this.options.clock, STORE_TIMEOUT_MS_MIN, () => {
         ticks++;
@@ -162,18 +199,25 @@ let othersTicks = 0;
       });
   }
 
-  /** Avoids the record's store if it fails a small request. One that is only busy, or lacks the record, stays in use. */
+  /**
+   * Avoids the record's store if it fails a small request. One that is only busy, or lacks the record, stays in use.
+   */
   async #probe({ file }: ShardRecord): Promise<void> {
-    await file.read(0, SEGMENT_HEADER_BYTES).catch((thrown: unknown) => this.#avoid(file.disk.directory, asOperatingError(thrown).message));
+    await file
+      .read(0, SEGMENT_HEADER_BYTES)
+      .catch((thrown: unknown) => this.#avoid(file.disk.directory, asOperatingError(thrown).message));
   }
 
   /** An address may lead elsewhere on this machine than on the owner's, and what is written there would be lost. */
   async #checkSegment(places: BlobPlaces, { shard, file }: ShardRecord): Promise<void> {
     const address = addressOf(places, shard);
-const { disk, segment } = placeOf(places.location, shard);
+    const { disk, segment } = placeOf(places.location, shard);
     try {
-      if (!(await file.read(0, SEGMENT_HEADER_BYTES)).equals(encodeSegmentHeader({ pool: places.pool, disk, segment })))
+      if (
+        !(await file.read(0, SEGMENT_HEADER_BYTES)).equals(encodeSegmentHeader({ pool: places.pool, disk, segment }))
+      ) {
         refuse('ESTALE', 'it lacks a segment that the leader has created');
+      }
       this.#confirmed.set(address, segment);
     } catch (error) {
       this.#avoid(address, asOperatingError(error).message);
@@ -183,17 +227,24 @@ const { disk, segment } = placeOf(places.location, shard);
 
   async #record(places: BlobPlaces, shard: number): Promise<ShardRecord> {
     const { pool, location, timeoutMs } = places;
-const { connect, clock, random } = this.options;
+    const { connect, clock, random } = this.options;
     const address = addressOf(places, shard);
     if (this.#isAvoided(address)) refuse('EAGAIN', 'a store has failed a moment ago');
     const name = `${timeoutMs} ${address}`;
     const open = async (): Promise<ObjectDisk> =>
       // Nothing probes this disk, so it needs no identity of its own.
-      new ObjectDisk(new ObjectDirectory(address, await connect(address, timeoutMs), clock, random), pool, () => Promise.resolve(pool));
+      new ObjectDisk(new ObjectDirectory(address, await connect(address, timeoutMs), clock, random), pool, () =>
+        Promise.resolve(pool),
+      );
     const disk = this.#disks.get(name) ?? open();
     this.#disks.set(name, disk);
     try {
-      return shardRecord(pool, location, shard, await (await disk).open(segmentPath(placeOf(location, shard).segment), { write: true }));
+      return shardRecord(
+        pool,
+        location,
+        shard,
+        await (await disk).open(segmentPath(placeOf(location, shard).segment), { write: true }),
+      );
     } catch (error) {
       this.#disks.delete(name);
       this.#avoid(address, asOperatingError(error).message);
@@ -214,5 +265,6 @@ const { connect, clock, random } = this.options;
   }
 }
 
-const shardsOf = ({ stores }: BlobPlaces): number[] => stores.flatMap((address, shard) => (address === undefined ? [] : [shard]));
+const shardsOf = ({ stores }: BlobPlaces): number[] =>
+  stores.flatMap((address, shard) => (address === undefined ? [] : [shard]));
 const addressOf = ({ stores }: BlobPlaces, shard: number): string => must(stores[shard], 'the shard has a store');

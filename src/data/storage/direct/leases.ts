@@ -1,6 +1,6 @@
 /**
- * The owner's side of direct transfers. It places a new blob as any other, and leases the places to the sender for the length of one call.
- * A failure there says nothing about a store, so it only ends the write.
+ * The owner's side of direct transfers. It places a new blob as any other, and leases the places to the sender for the
+ * length of one call. A failure there says nothing about a store, so it only ends the write.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import { contentBytesOf, type Location } from '../../../base/data/location.js';
@@ -16,7 +16,12 @@ import { MISSING } from '../format/location-codec.js';
 import { recordBytesOf } from '../format/record.js';
 import type { Fill, Writer } from '../operations/writer.js';
 
-async function encode(pool: Pool, blob: BlobId, content: RemoteContent, { k, compressionLevel }: BlobProfile): Promise<EncodedFields> {
+async function encode(
+  pool: Pool,
+  blob: BlobId,
+  content: RemoteContent,
+  { k, compressionLevel }: BlobProfile,
+): Promise<EncodedFields> {
   const { keys, random, mayCompress } = pool.options;
   const plain = { codec: 0, bytes: content.length };
   if (keys === undefined && compressionLevel === 0) return plain;
@@ -24,22 +29,33 @@ async function encode(pool: Pool, blob: BlobId, content: RemoteContent, { k, com
   const secret = keys && { salt, key: keys.derive('blob', salt) };
   const { codec, bytes, encoding } = await content.encode({ blob, k, compressionLevel, secret });
   if (keys === undefined && codec === 0) return plain;
-  if (encoding?.contentBytes !== content.length || isEncrypted({ codec }) !== (keys !== undefined))
+  if (encoding?.contentBytes !== content.length || isEncrypted({ codec }) !== (keys !== undefined)) {
     return refuse('EPROTO', 'another node has encoded a blob in the wrong way');
-  if ((codec & COMPRESSED) !== 0 && (await mayCompress?.()) === false) refuse('ENOTSUP', 'the pool cannot store compressed blobs now');
+  }
+  if ((codec & COMPRESSED) !== 0 && (await mayCompress?.()) === false) {
+    refuse('ENOTSUP', 'the pool cannot store compressed blobs now');
+  }
   // The copy frees the message in which the parameters have arrived.
   return { codec, bytes, encoding: { ...encoding, parameters: Uint8Array.from(encoding.parameters) } };
 }
 
 /** See `Storage.storeFrom`. */
-export async function storeFrom(pool: Pool, writer: Writer, blob: BlobId, content: RemoteContent, profile: BlobProfile): Promise<Location> {
+export async function storeFrom(
+  pool: Pool,
+  writer: Writer,
+  blob: BlobId,
+  content: RemoteContent,
+  profile: BlobProfile,
+): Promise<Location> {
   const { k, m, storageClass } = profile;
   const fields = await encode(pool, blob, content, profile);
   const shards = Array.from({ length: k + m }, (_, shard) => shard);
   let digests: readonly number[] | undefined;
   const fill: Fill = async (records, _watch, location) => {
     const leased = records.map(({ shard, offset, file }) =>
-      file instanceof SegmentFile ? { shard, offset, file } : refuse('ENOTSUP', 'another node cannot write to a local disk'),
+      file instanceof SegmentFile
+        ? { shard, offset, file }
+        : refuse('ENOTSUP', 'another node cannot write to a local disk'),
     );
     const stores = shards.map((shard) => leased.find((each) => each.shard === shard)?.file.disk.directory);
     const written = content.write({ pool: pool.options.poolId, location, stores, timeoutMs: storeTimeoutMs() });
@@ -53,7 +69,14 @@ export async function storeFrom(pool: Pool, writer: Writer, blob: BlobId, conten
       throw error;
     }
   };
-  const location: Location = { blob, ...fields, k, m, shards: shards.map(() => MISSING), ...(storageClass > 0 && { storageClass }) };
+  const location: Location = {
+    blob,
+    ...fields,
+    k,
+    m,
+    shards: shards.map(() => MISSING),
+    ...(storageClass > 0 && { storageClass }),
+  };
   return (await writer.write({ purpose: 'store', location, shards, fill, digests: () => digests })).blob.location;
 }
 
@@ -65,7 +88,9 @@ export function sourceOf(pool: Pool, location: Location, bytes: number): BlobSou
   const stores = disks.map((disk) => (disk instanceof ObjectDisk ? disk : undefined));
   const used = stores.filter((store) => store !== undefined).slice(0, location.k);
   if (used.length < location.k) return undefined;
-  for (const store of used) store.countRead(Math.ceil((bytes * location.bytes) / contentBytesOf(location) / location.k));
+  for (const store of used) {
+    store.countRead(Math.ceil((bytes * location.bytes) / contentBytesOf(location) / location.k));
+  }
   const key = keys?.derive('blob', new Layout(location).salt);
   return { pool: poolId, location, stores: stores.map((store) => store?.directory), timeoutMs: storeTimeoutMs(), key };
 }

@@ -1,9 +1,10 @@
 /**
  * Computes how much user data disks of given sizes can hold under a code. These are pure functions.
  *
- * Suppose each stripe has n shards, and all stripes together have T bytes per shard. A disk of r bytes contributes at most min(r, T),
- * because it holds at most one shard of a stripe, and a zone contributes at most limit × T. T fits if the contributions add up to n × T (to
- * see this, fill one disk after another and wrap around). The sum is concave in T, so bisection finds the largest T.
+ * Suppose each stripe has n shards, and all stripes together have T bytes per shard. A disk of r bytes contributes at
+ * most min(r, T), because it holds at most one shard of a stripe, and a zone contributes at most limit × T. T fits if
+ * the contributions add up to n × T (to see this, fill one disk after another and wrap around). The sum is concave in
+ * T, so bisection finds the largest T.
  */
 import { BLOB_BYTES_MAX } from '../../../base/limits.js';
 import type { Code } from '../../../base/values/code.js';
@@ -25,11 +26,12 @@ export function shardBytesThatFit(disks: readonly SizedDisk[], shards: number, l
   for (const disk of disks) zones.set(zoneKey(disk), [...(zones.get(zoneKey(disk)) ?? []), disk.bytes]);
   const fits = (each: number): boolean => {
     let sum = 0;
-    for (const sizes of zones.values())
+    for (const sizes of zones.values()) {
       sum += Math.min(
         limit * each,
         sizes.reduce((zone, bytes) => zone + Math.min(bytes, each), 0),
       );
+    }
     // Where every disk gives all of `each`, both sides are the same but for rounding.
     return sum >= shards * each * (1 - 1e-12);
   };
@@ -45,7 +47,9 @@ export function shardBytesThatFit(disks: readonly SizedDisk[], shards: number, l
   return low;
 }
 
-/** Converts `each` bytes per shard to bytes of user data, given that every `shardBytes` need a header of `headerBytes`. */
+/**
+ * Converts `each` bytes per shard to bytes of user data, given that every `shardBytes` need a header of `headerBytes`.
+ */
 export function userBytes(each: number, k: number, shardBytes: number, headerBytes: number): number {
   return Math.floor((each * k * shardBytes) / (shardBytes + headerBytes));
 }
@@ -53,5 +57,7 @@ export function userBytes(each: number, k: number, shardBytes: number, headerByt
 /** Returns the user data that fits. With too few disks for the code, blobs are written with fewer shards. */
 export function usableBytes(disks: readonly SizedDisk[], { k, m }: Code, limit: number): number {
   const shards = Math.min(k + m, shardsThatFit(disks, limit));
-  return shards < k ? 0 : userBytes(shardBytesThatFit(disks, shards, limit), k, shardBytesOf(BLOB_BYTES_MAX, k), RECORD_HEADER_BYTES);
+  return shards < k
+    ? 0
+    : userBytes(shardBytesThatFit(disks, shards, limit), k, shardBytesOf(BLOB_BYTES_MAX, k), RECORD_HEADER_BYTES);
 }

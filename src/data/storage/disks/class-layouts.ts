@@ -1,4 +1,7 @@
-/** The code and the disks of each storage class, as the namespace last reported them. Class 0 has the pool's code unless it is listed. */
+/**
+ * The code and the disks of each storage class, as the namespace last reported them. Class 0 has the pool's code unless
+ * it is listed.
+ */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import type { ClassLayout } from '../api/storage.js';
@@ -26,12 +29,15 @@ export class ClassLayouts {
   }
 
   /**
-   * Returns the disks to which a blob's shards are confined, or undefined if any will do. A blob from before a change of its class's code
-   * or group is not confined. It waits for conversion, and the group may have too few disks to repair it meanwhile.
+   * Returns the disks to which a blob's shards are confined, or undefined if any will do. A blob from before a change
+   * of its class's code or group is not confined. It waits for conversion, and the group may have too few disks to
+   * repair it meanwhile.
    */
   disksFor({ storageClass, k, m, shards }: Location): ReadonlySet<DiskNumber> | undefined {
     const { disks, ...code } = this.get(storageClass);
-    if (disks === undefined || code.storageClass !== (storageClass ?? 0) || code.k !== k || code.m !== m) return undefined;
+    if (disks === undefined || code.storageClass !== (storageClass ?? 0) || code.k !== k || code.m !== m) {
+      return undefined;
+    }
     return shards.every(({ disk }) => disk === 0 || disks.has(disk)) ? disks : undefined;
   }
 }

@@ -1,4 +1,6 @@
-/** Works out what disks of given sizes would hold under different codes, and how much of them no code in use can fill. */
+/**
+ * Works out what disks of given sizes would hold under different codes, and how much of them no code in use can fill.
+ */
 import { formatCode, type Code } from '../../../base/values/code.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { Capacity } from '../../disk/device/disk.js';
@@ -28,7 +30,8 @@ export type Layout = Code & { readonly group: string };
 
 type Room = SizedDisk & ForecastDisk;
 
-const sum = (disks: readonly { readonly bytes: number }[]): number => disks.reduce((total, { bytes }) => total + bytes, 0);
+const sum = (disks: readonly { readonly bytes: number }[]): number =>
+  disks.reduce((total, { bytes }) => total + bytes, 0);
 
 /** The size that such a store reports is arbitrary. */
 const isUnlimited = ({ directory }: ForecastDisk): boolean =>
@@ -40,7 +43,8 @@ export class Forecast {
   /** It divides file systems and subtracts reserves as space.ts does. */
   constructor(disks: readonly ForecastDisk[]) {
     const rooms = disks.map((each, disk) => {
-      const sharers = each.fileSystem === undefined ? 1 : disks.filter(({ fileSystem }) => fileSystem === each.fileSystem).length;
+      const sharers =
+        each.fileSystem === undefined ? 1 : disks.filter(({ fileSystem }) => fileSystem === each.fileSystem).length;
       const room = (bytes: number): number =>
         Math.max(0, Math.floor(bytes / sharers) - reserveBytes(Math.floor(each.totalBytes / sharers)));
       return { ...each, disk, bytes: room(each.totalBytes), freeBytes: room(each.freeBytes) };
@@ -65,7 +69,9 @@ export class Forecast {
     const rooms = this.#in(group);
     return [1, 2, 3, 4].flatMap((m) => {
       const widest = Math.min(shardsThatFit(rooms, m) - m, Math.max(...USUAL_DATA_SHARDS));
-      return [...new Set([...USUAL_DATA_SHARDS, widest])].filter((k) => k <= widest && k >= (m <= 2 ? 1 : m)).map((k) => ({ k, m, group }));
+      return [...new Set([...USUAL_DATA_SHARDS, widest])]
+        .filter((k) => k <= widest && k >= (m <= 2 ? 1 : m))
+        .map((k) => ({ k, m, group }));
     });
   }
 
@@ -83,7 +89,8 @@ export class Forecast {
   /** Returns the disks of the group, each with the space that none of the layouts can fill. */
   #leftOver(layouts: readonly Layout[], group = ''): Room[] {
     const filled = layouts.map((layout) => this.#filled(layout));
-    const left = (room: Room): number => Math.floor(room.bytes - Math.max(0, ...filled.map((each) => each.get(room) ?? 0)));
+    const left = (room: Room): number =>
+      Math.floor(room.bytes - Math.max(0, ...filled.map((each) => each.get(room) ?? 0)));
     return this.#in(group).flatMap((room) => (isUnlimited(room) ? [] : { ...room, bytes: left(room) }));
   }
 
@@ -95,10 +102,17 @@ export class Forecast {
   warnings(layouts: readonly Layout[]): string[] {
     const left = this.#leftOver(layouts).sort((a, b) => b.bytes - a.bytes);
     const [worst] = left;
-    if (worst === undefined || sum(left) <= UNUSABLE_SHARE_WARNED * sum(this.#rooms.filter((each) => !isUnlimited(each)))) return [];
+    if (
+      worst === undefined ||
+      sum(left) <= UNUSABLE_SHARE_WARNED * sum(this.#rooms.filter((each) => !isUnlimited(each)))
+    ) {
+      return [];
+    }
     const fact = `${formatBytes(sum(left))} of the disks cannot be used, including ${formatBytes(worst.bytes)} of ${worst.directory}`;
     const layout = layouts.find(({ group }) => group === '' || group === worst.group);
-    if (layout === undefined) return [`${fact}, because no class uses that disk. Change its group with "ostraka disk group".`];
+    if (layout === undefined) {
+      return [`${fact}, because no class uses that disk. Change its group with "ostraka disk group".`];
+    }
     const zoned = this.#rooms.some((each) => each.disk !== worst.disk && zoneKey(each) === zoneKey(worst));
     const cause = `code ${formatCode(layout)} needs equal room on ${layout.k + layout.m} disks${zoned ? ' in enough zones' : ''}`;
     const remedy = `Add disks${layout.group === '' ? '' : ` to the group "${layout.group}"`}${zoned ? ' in other zones' : ''}, or replace the smallest.`;
@@ -108,7 +122,9 @@ export class Forecast {
   /** It never suggests less parity. */
   #betterCode(layout: Layout): string {
     const bytes = this.space(layout).usableBytes;
-    const others = this.sensible(layout.group).flatMap((each) => (each.m === layout.m ? { ...each, ...this.space(each) } : []));
+    const others = this.sensible(layout.group).flatMap((each) =>
+      each.m === layout.m ? { ...each, ...this.space(each) } : [],
+    );
     const [best] = others.sort((a, b) => b.usableBytes - a.usableBytes);
     if (best === undefined || best.usableBytes <= bytes * (1 + UNUSABLE_SHARE_WARNED)) return '';
     return ` Code ${formatCode(best)} would hold ${formatBytes(best.usableBytes)} instead of ${formatBytes(bytes)}; "ostraka class define" changes the code.`;

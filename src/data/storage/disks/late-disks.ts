@@ -1,17 +1,20 @@
 /**
- * Keeps one disk that is late with a write or a sync from stalling the pool. Every operation that waits for several disks at once (a store,
- * its space allocation, a sync) is watched. On each tick of the watch:
+ * Keeps one disk that is late with a write or a sync from stalling the pool. Every operation that waits for several
+ * disks at once (a store, its space allocation, a sync) is watched. On each tick of the watch:
  *
  * - A disk that has gone offline is no longer waited for.
- * - If at most m disks are late and other disks can take their shards, the late ones are bypassed at once. slow-disks.ts counts this.
- * - If at most m disks are late and no others can take over, the wait is charged to their accounts. A disk whose account reaches
- *   LATE_BUDGET_MS is taken offline. The budget is LATE_SPARE_BUDGET_MS if the other disks can hold all shards of a blob.
- * - A store is never charged, because it fails by itself when it stops moving bytes. It is late only if it takes much longer than the others.
+ * - If at most m disks are late and other disks can take their shards, the late ones are bypassed at once.
+ *   slow-disks.ts counts this.
+ * - If at most m disks are late and no others can take over, the wait is charged to their accounts. A disk whose
+ *   account reaches LATE_BUDGET_MS is taken offline. The budget is LATE_SPARE_BUDGET_MS if the other disks can hold all
+ *   shards of a blob.
+ * - A store is never charged, because it fails by itself when it stops moving bytes. It is late only if it takes much
+ *   longer than the others.
  * - If more than m disks are late, the cause is load, and no disk is charged.
  *
- * An account drains over time (LATE_LEAK), so a disk that is only briefly busy never reaches its budget. A disk is never taken offline if
- * new data would then have no redundancy or the voters no majority: redundancy comes before speed, and a hung call fails after
- * DISK_STALL_MS anyway. pool.ts owns the instance.
+ * An account drains over time (LATE_LEAK), so a disk that is only briefly busy never reaches its budget. A disk is
+ * never taken offline if new data would then have no redundancy or the voters no majority: redundancy comes before
+ * speed, and a hung call fails after DISK_STALL_MS anyway. pool.ts owns the instance.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
@@ -48,7 +51,10 @@ export interface Awaited {
   lateAfterMs(): number | undefined;
   /** True for an ordinary store, whose duration is a sample of the usual store time. */
   readonly usual?: boolean;
-  /** True for a store that bypasses the page cache. It runs at the speed of the disks, and so does everything queued behind it. */
+  /**
+   * True for a store that bypasses the page cache. It runs at the speed of the disks, and so does everything queued
+   * behind it.
+   */
   readonly streamed?: boolean;
 }
 
@@ -139,10 +145,11 @@ export class LateDisks {
           for (const disk of disks) ended(disk);
         },
       });
-      for (const { disk, done } of asked)
+      for (const { disk, done } of asked) {
         void done.then(() => {
           ended(disk);
         });
+      }
       if (asked.length > 0) return;
       stop();
       resolve();
@@ -155,7 +162,10 @@ export class LateDisks {
     this.#accounts.delete(disk);
   }
 
-  /** Returns whether a disk is late, and the others are not. @param othersMs how long more than m disks were waited for */
+  /**
+   * Returns whether a disk is late, and the others are not.
+   * @param othersMs how long more than m disks were waited for
+   */
   #tick(work: Awaited, ms: number, othersMs: number): boolean {
     const { m, isOnline, budgetMs, tooLate, bypassed } = this.#options;
     const left = work.pending().filter((asked) => !isOnline(asked));

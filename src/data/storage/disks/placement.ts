@@ -1,11 +1,13 @@
 /**
- * Chooses the disks for a blob's shards. The disks are distinct, no zone gets more than its limit, and each disk is chosen with a
- * probability proportional to its free space, so that disks of different sizes fill up together. These are pure functions.
+ * Chooses the disks for a blob's shards. The disks are distinct, no zone gets more than its limit, and each disk is
+ * chosen with a probability proportional to its free space, so that disks of different sizes fill up together. These
+ * are pure functions.
  *
- * Each disk gets the probability λ × free, capped at 1, and the disks of a zone are together capped at the zone's limit. λ is chosen so
- * that the probabilities add up to the number of shards. Systematic sampling then picks the disks: they are laid end to end on a line, zone
- * by zone in random order, each as long as its probability, and marks are placed at a random start and at every 1 from there. An interval
- * of length L holds at most ⌈L⌉ marks, so no disk is chosen twice and no zone exceeds its limit.
+ * Each disk gets the probability λ × free, capped at 1, and the disks of a zone are together capped at the zone's
+ * limit. λ is chosen so that the probabilities add up to the number of shards. Systematic sampling then picks the
+ * disks: they are laid end to end on a line, zone by zone in random order, each as long as its probability, and marks
+ * are placed at a random start and at every 1 from there. An interval of length L holds at most ⌈L⌉ marks, so no disk
+ * is chosen twice and no zone exceeds its limit.
  */
 import { assert, must } from '../../../base/assert.js';
 import type { Random } from '../../../base/async/clock.js';
@@ -39,7 +41,10 @@ function countZones(disks: readonly Zoned[]): Map<string, number> {
   return counts;
 }
 
-/** Returns how many more shards of a blob fit on `disks`, if a zone holds at most `limit` and the `taken` disks hold one each. */
+/**
+ * Returns how many more shards of a blob fit on `disks`, if a zone holds at most `limit` and the `taken` disks hold one
+ * each.
+ */
 export function shardsThatFit(disks: readonly Zoned[], limit: number, taken: readonly Zoned[] = []): number {
   const used = countZones(taken);
   let sum = 0;
@@ -48,8 +53,8 @@ export function shardsThatFit(disks: readonly Zoned[], limit: number, taken: rea
 }
 
 /**
- * Returns how many shards of one blob may share a zone. This is m, so that losing a zone loses no data. If the pool has too few zones for
- * that, it is the smallest number that lets all shards fit.
+ * Returns how many shards of one blob may share a zone. This is m, so that losing a zone loses no data. If the pool has
+ * too few zones for that, it is the smallest number that lets all shards fit.
  */
 export function zoneLimit(members: readonly Zoned[], k: number, m: number): number {
   let limit = Math.max(1, m);
@@ -100,7 +105,9 @@ function setShares(zones: readonly Zone[], lambda: number): number {
 function balance(zones: readonly Zone[], count: number): void {
   let low = 0;
   let high = 1;
-  for (const zone of zones) for (const { candidate } of zone.members) high = Math.max(high, 1 / candidate.freeBytes);
+  for (const zone of zones) {
+    for (const { candidate } of zone.members) high = Math.max(high, 1 / candidate.freeBytes);
+  }
   for (let step = 0; step < 80; step++) {
     const middle = (low + high) / 2;
     if (setShares(zones, middle) < count) low = middle;
@@ -133,22 +140,30 @@ export function choosePlaces(
     chosen.add(disk);
     perZone.set(zone, (perZone.get(zone) ?? 0) + 1);
   };
-  for (const zone of zones)
+  for (const zone of zones) {
     for (const { candidate, share } of shuffle(zone.members, random)) {
       end += share;
       if (mark >= end || chosen.size >= wanted || (perZone.get(zone) ?? 0) >= zone.limit) continue;
       choose(zone, candidate.disk);
       mark += 1;
     }
+  }
   // What rounding of the shares left over.
-  for (const zone of zones)
-    for (const { candidate } of zone.members)
-      if (chosen.size < wanted && !chosen.has(candidate.disk) && (perZone.get(zone) ?? 0) < zone.limit) choose(zone, candidate.disk);
+  for (const zone of zones) {
+    for (const { candidate } of zone.members) {
+      if (chosen.size < wanted && !chosen.has(candidate.disk) && (perZone.get(zone) ?? 0) < zone.limit) {
+        choose(zone, candidate.disk);
+      }
+    }
+  }
   assert(chosen.size === wanted, () => `${chosen.size} of ${wanted} places`);
   return [...chosen];
 }
 
-/** Sorts the disks by number and rotates them by `steps`, so that data and parity shards move from disk to disk with each blob. */
+/**
+ * Sorts the disks by number and rotates them by `steps`, so that data and parity shards move from disk to disk with
+ * each blob.
+ */
 export function rotate(disks: readonly DiskNumber[], steps: number): DiskNumber[] {
   const sorted = [...disks].sort((a, b) => a - b);
   const start = steps % Math.max(1, sorted.length);

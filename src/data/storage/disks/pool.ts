@@ -1,6 +1,6 @@
 /**
- * The state that the parts of blob storage share: each disk's segments and free space, and which disks the index has recorded as offline.
- * It also decides what an I/O error means for a disk. create-storage.ts makes the only instance.
+ * The state that the parts of blob storage share: each disk's segments and free space, and which disks the index has
+ * recorded as offline. It also decides what an I/O error means for a disk. create-storage.ts makes the only instance.
  */
 import { must } from '../../../base/assert.js';
 import type { Clock, Random } from '../../../base/async/clock.js';
@@ -38,7 +38,10 @@ export interface StorageOptions {
   readonly m: number;
   /** Returns the pool's compression setting: a zstd level, or 0 for none. */
   readonly compressionLevel?: () => number;
-  /** Awaited before a compressed blob is written. It records the feature, or resolves to false, and the blob is then not compressed. */
+  /**
+   * Awaited before a compressed blob is written. It records the feature, or resolves to false, and the blob is then not
+   * compressed.
+   */
   readonly mayCompress?: () => Promise<boolean>;
   /** The default works without threads. */
   readonly chunkCodec?: ChunkCodec | undefined;
@@ -55,16 +58,22 @@ export interface StorageOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Records in the index that a disk is offline (I2). Storage awaits this before it leaves out a shard. It may be called repeatedly. */
+  /**
+   * Records in the index that a disk is offline (I2). Storage awaits this before it leaves out a shard. It may be
+   * called repeatedly.
+   */
   readonly onDiskOut: (disk: DiskNumber) => Promise<void>;
   /**
-   * Called and awaited when a failed sync caused shards to be moved or to become missing. The callee replaces the location in the index
-   * with `Storage.current` of it, and frees the `replacedShards` once that change is durable.
+   * Called and awaited when a failed sync caused shards to be moved or to become missing. The callee replaces the
+   * location in the index with `Storage.current` of it, and frees the `replacedShards` once that change is durable.
    */
   readonly onMoved: (old: Location, now: StoredBlob) => Promise<void>;
   /** Called when a reader finds a damaged or unreachable shard, usually once per shard. */
   readonly onDamage: (report: DamageReport) => void;
-  /** Called, possibly repeatedly, when a segment file has disappeared. The callee must check all blobs to learn what was lost. */
+  /**
+   * Called, possibly repeatedly, when a segment file has disappeared. The callee must check all blobs to learn what was
+   * lost.
+   */
   readonly onFileGone: () => void;
 }
 
@@ -136,8 +145,8 @@ export class Pool {
   }
 
   /**
-   * Runs `work`, which holds up to `files` segment files open, once the descriptor limit allows it. Calls must not nest, and `sync` must not
-   * use this, because `work` may wait for a sync.
+   * Runs `work`, which holds up to `files` segment files open, once the descriptor limit allows it. Calls must not
+   * nest, and `sync` must not use this, because `work` may wait for a sync.
    */
   withFiles<T>(files: number, work: () => Promise<T>): Promise<T> {
     return this.#filesInUse === undefined ? work() : this.#filesInUse.run(work, files);
@@ -178,7 +187,10 @@ export class Pool {
     return this.slowDisks.isSlow(number) || this.options.diskSet.state(number) === 'suspect';
   }
 
-  /** Returns how long the pool waits for a late disk. There is no limit if a class or the voters' majority depends on the disk. */
+  /**
+   * Returns how long the pool waits for a late disk. There is no limit if a class or the voters' majority depends on
+   * the disk.
+   */
   #lateBudgetMs(number: DiskNumber): number {
     const { diskSet } = this.options;
     const others = diskSet.members().filter((each) => takesWrites(each) && each.member.number !== number);
@@ -266,7 +278,8 @@ export class Pool {
     const declared = this.#declared.get(number);
     if (declared) return declared;
     const declaring = this.options.onDiskOut(number);
-    // Remember this only while the disk is offline or read-only. If it is back already, its next outage must be recorded again.
+    // Remember this only while the disk is offline or read-only. If it is back already, its next outage must be
+    // recorded again.
     if (!this.options.diskSet.disk(number) || this.isReadOnly(number)) this.#declared.set(number, declaring);
     try {
       await declaring;
@@ -300,16 +313,24 @@ export class Pool {
     log('warn', `${kind} on disk ${number} failed: ${error.message}`, { disk: number, code: error.code });
     if (error.code === 'ENOENT') this.#fileGone(disk, segment);
     if (isFull(error)) {
-      // After a sync failed with ENOSPC the disk may have room again. Rewriting the records finds out, possibly by allocating on this disk.
+      // After a sync failed with ENOSPC the disk may have room again. Rewriting the records finds out, possibly by
+      // allocating on this disk.
       if (kind !== 'sync') this.space.setFull(number);
       diskSet.countError(number, kind);
-    } else if (kind === 'read' && badRecord.has(error.code)) diskSet.countError(number, 'checksum');
-    else if (kind === 'read' && error.code === 'EIO' && !this.#tooManySectors(number)) return error;
-    else diskSet.reportFailure(number, error);
+    } else if (kind === 'read' && badRecord.has(error.code)) {
+      diskSet.countError(number, 'checksum');
+    } else if (kind === 'read' && error.code === 'EIO' && !this.#tooManySectors(number)) {
+      return error;
+    } else {
+      diskSet.reportFailure(number, error);
+    }
     return error;
   }
 
-  /** A report starts a heal, which reads the segment again. If that were reported too, heals would follow each other for ever. */
+  /**
+   * A report starts a heal, which reads the segment again. If that were reported too, heals would follow each other for
+   * ever.
+   */
   #fileGone(disk: object, segment: SegmentId | undefined): void {
     if (segment !== undefined) {
       const gone = this.#goneSegments.get(disk) ?? new Set();
@@ -319,7 +340,10 @@ export class Pool {
     this.options.onFileGone();
   }
 
-  /** Counts a read that failed with EIO. One is a bad sector, whose data heal rebuilds; many in a short time mean a bad disk. */
+  /**
+   * Counts a read that failed with EIO. One is a bad sector, whose data heal rebuilds; many in a short time mean a bad
+   * disk.
+   */
   #tooManySectors(number: DiskNumber): boolean {
     const nowMs = this.options.clock.monotonicMs();
     const recent = (this.#sectors.get(number) ?? []).filter((ms) => nowMs - ms < BAD_SECTORS_MS);

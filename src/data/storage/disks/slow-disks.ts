@@ -1,10 +1,12 @@
 /**
- * Keeps a slow disk from slowing down reads. A read waits for a disk a few times as long as reads usually take. Then it is hedged:
- * `StripeIo.fetch` reconstructs the slow disk's shard from the others. A disk that is late repeatedly becomes suspect. Reads then skip it,
- * new shards go elsewhere if possible, and it is probed periodically until it answers in time again.
+ * Keeps a slow disk from slowing down reads. A read waits for a disk a few times as long as reads usually take. Then it
+ * is hedged: `StripeIo.fetch` reconstructs the slow disk's shard from the others. A disk that is late repeatedly
+ * becomes suspect. Reads then skip it, new shards go elsewhere if possible, and it is probed periodically until it
+ * answers in time again.
  *
- * A hedged read costs k reads instead of one, which would add to the load when all disks are busy. Therefore only a fraction of all reads
- * may be hedged (HEDGE_SHARE), and at most m disks are suspect at a time. pool.ts owns the instance; reader.ts and writer.ts use it.
+ * A hedged read costs k reads instead of one, which would add to the load when all disks are busy. Therefore only a
+ * fraction of all reads may be hedged (HEDGE_SHARE), and at most m disks are suspect at a time. pool.ts owns the
+ * instance; reader.ts and writer.ts use it.
  *
  *   normal ──late LATE_READS_MAX or LATE_WRITES_MAX times──▶ suspect ──PROBES_GOOD probes in time──▶ normal
  */
@@ -22,7 +24,9 @@ const HEDGES_IN_ROW_MAX = 16;
 const LATE_READS_MAX = 4;
 /** Writes are fewer and larger, and each was waited for longer. */
 const LATE_WRITES_MAX = 2;
-/** Each timely read cancels this much of a late one, so a disk that is late once in ten reads does not become suspect. */
+/**
+ * Each timely read cancels this much of a late one, so a disk that is late once in ten reads does not become suspect.
+ */
 const IN_TIME_WEIGHT = 0.1;
 const PROBES_GOOD = 3;
 
@@ -87,7 +91,8 @@ export class SlowDisks {
 
   /**
    * Starts timing a read.
-   * @param excused called when the read is late; returns true if our own prefetch is the cause, so that the read is not hedged yet
+   * @param excused called when the read is late; returns true if our own prefetch is the cause, so that the read is not
+   * hedged yet
    */
   begin(excused: (waitedMs: number) => boolean): TimedFetch {
     const { clock } = this.#options;

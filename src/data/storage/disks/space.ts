@@ -1,7 +1,7 @@
 /**
- * Tracks the free space of each disk for placement and statfs. The disks are queried at most once per CAPACITY_AGE_MS, and the figures are
- * adjusted in between as records are placed and freed. Directories on one file system share its space. Part of each disk is reserved for
- * the log, the replica, heal and the repacker.
+ * Tracks the free space of each disk for placement and statfs. The disks are queried at most once per CAPACITY_AGE_MS,
+ * and the figures are adjusted in between as records are placed and freed. Directories on one file system share its
+ * space. Part of each disk is reserved for the log, the replica, heal and the repacker.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -63,14 +63,21 @@ export class Space {
 
   /** Returns the members that hold shards, or those of them that are in `group`. */
   dataMembers(group?: ReadonlySet<DiskNumber>): SetMember[] {
-    return this.#diskSet.members().filter(({ member }) => member.role === 'data' && group?.has(member.number) !== false);
+    return this.#diskSet
+      .members()
+      .filter(({ member }) => member.role === 'data' && group?.has(member.number) !== false);
   }
 
-  /** Queries the disks again if the figures are old. It waits only for disks that have never answered, because a disk may stall. */
+  /**
+   * Queries the disks again if the figures are old. It waits only for disks that have never answered, because a disk
+   * may stall.
+   */
   async refresh(): Promise<void> {
     if (this.#clock.monotonicMs() - this.#askedMs >= CAPACITY_AGE_MS) void this.#ask();
     for (let tries = 0; tries < FIRST_TRIES_MAX; tries++) {
-      const unknown = this.dataMembers().flatMap(({ member, disk }) => (this.#known.get(member.number)?.disk === disk ? [] : (disk ?? [])));
+      const unknown = this.dataMembers().flatMap(({ member, disk }) =>
+        this.#known.get(member.number)?.disk === disk ? [] : (disk ?? []),
+      );
       if (unknown.length === 0) return;
       await this.#ask();
       for (const disk of unknown) await this.#asked.get(disk);
@@ -158,10 +165,14 @@ export class Space {
     if (known) known.freeBytes = 0;
   }
 
-  /** Returns the space that must stay free on a disk. A large index backup adds to it what does not fit in the repacker's margin. */
+  /**
+   * Returns the space that must stay free on a disk. A large index backup adds to it what does not fit in the
+   * repacker's margin.
+   */
   #unusedBytes({ totalBytes }: Known, reserve: number): number {
     const fullBytes = reserveBytes(totalBytes);
-    const backupBytes = reserve === 0 ? 0 : Math.max(0, this.indexBackupBytes() - (fullBytes * REPACK_RESERVE_LEFT) / 2);
+    const backupBytes =
+      reserve === 0 ? 0 : Math.max(0, this.indexBackupBytes() - (fullBytes * REPACK_RESERVE_LEFT) / 2);
     return reserve * fullBytes + backupBytes;
   }
 

@@ -1,6 +1,6 @@
 /**
- * Measures how much the log and the index replicas may still grow on the voters' disks. A deletion is a transaction too, so each voter keeps
- * a margin that only deletions may use.
+ * Measures how much the log and the index replicas may still grow on the voters' disks. A deletion is a transaction
+ * too, so each voter keeps a margin that only deletions may use.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure, orElse } from '../../../base/errors.js';
@@ -16,7 +16,10 @@ const MARGIN_BYTES_MIN = 32 * MiB;
 const MARGIN_BYTES_MAX = 160 * MiB;
 /** Between these two bounds the margin is this share of the replica's size. */
 const MARGIN_SHARE = 1 / 4;
-/** Room below this fraction of the margin counts as none. Otherwise writers would wait for the replicas in ever smaller steps. */
+/**
+ * Room below this fraction of the margin counts as none. Otherwise writers would wait for the replicas in ever smaller
+ * steps.
+ */
 const MARGIN_SLACK = 1 / 16;
 /** With this much free space the exact margin does not matter, and the replica is not opened to learn its size. */
 const PLENTY_BYTES = 512 * MiB;
@@ -72,11 +75,14 @@ export class VoterSpace {
       if (measured === undefined) return Number.MAX_SAFE_INTEGER;
       const { freeBytes, marginBytes, fileSystem } = measured;
       const sharers =
-        fileSystem === undefined ? 1 : voters.filter((each) => this.#measured.get(each.disk)?.fileSystem === fileSystem).length;
+        fileSystem === undefined
+          ? 1
+          : voters.filter((each) => this.#measured.get(each.disk)?.fileSystem === fileSystem).length;
       const room = Math.floor(freeBytes / sharers) + extraBytes - marginBytes;
       return room < marginBytes * MARGIN_SLACK ? 0 : room;
     });
-    // A few full voters do not stop the pool. With too few voters the log refuses changes itself, and gives the right reason.
+    // A few full voters do not stop the pool. With too few voters the log refuses changes itself, and gives the right
+    // reason.
     return rooms.sort((a, b) => b - a)[acknowledgementsFor(all.length, this.#diskSet.membership.m) - 1] ?? Infinity;
   }
 
@@ -99,8 +105,12 @@ export class VoterSpace {
     if (last?.freeBytes === capacity.freeBytes && last.totalBytes === capacity.totalBytes) return;
     const least = Math.min(MARGIN_BYTES_MIN, reserveBytes(capacity.totalBytes) / 2);
     const known = last?.marginBytes ?? 0;
-    // A batch of deletions needs a journal of the pages that it changes. A batch whose journal does not fit is applied in smaller parts.
+    // A batch of deletions needs a journal of the pages that it changes. A batch whose journal does not fit is applied
+    // in smaller parts.
     const needed = capacity.freeBytes > PLENTY_BYTES ? Infinity : await replicaBytes(disk).catch(orElse(known));
-    this.#measured.set(disk, { ...capacity, marginBytes: Math.max(least, Math.min(needed * MARGIN_SHARE, MARGIN_BYTES_MAX)) });
+    this.#measured.set(disk, {
+      ...capacity,
+      marginBytes: Math.max(least, Math.min(needed * MARGIN_SHARE, MARGIN_BYTES_MAX)),
+    });
   }
 }

@@ -1,8 +1,9 @@
 /**
- * Frees the space of one record. If the file system can punch holes, the record becomes a hole. Other file systems (NTFS, exFAT, NFS before
- * 4.2) free only entire files, so the record would remain and its segment would never appear empty. There, the record's header is
- * overwritten with a marker that holds the freed length, and scans skip that length. A delete thus writes one block per record, whatever
- * its size. ../README.md has the layout. freeing.ts and writer.ts write markers; scanner.ts and `StripeIo.scan` read them.
+ * Frees the space of one record. If the file system can punch holes, the record becomes a hole. Other file systems
+ * (NTFS, exFAT, NFS before 4.2) free only entire files, so the record would remain and its segment would never appear
+ * empty. There, the record's header is overwritten with a marker that holds the freed length, and scans skip that
+ * length. A delete thus writes one block per record, whatever its size. ../README.md has the layout. freeing.ts and
+ * writer.ts write markers; scanner.ts and `StripeIo.scan` read them.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -40,10 +41,16 @@ export function freedBytesAt(block: Buffer, offset: number, here: SegmentHeader)
 }
 
 /**
- * Frees a record that has no readers. Resolves to false if it was only marked, so that its space returns when the file is deleted.
+ * Frees a record that has no readers. Resolves to false if it was only marked, so that its space returns when the file
+ * is deleted.
  * @throws OperatingError
  */
-export async function freeRecordSpace(file: DiskFile, here: SegmentHeader, offset: number, bytes: number): Promise<boolean> {
+export async function freeRecordSpace(
+  file: DiskFile,
+  here: SegmentHeader,
+  offset: number,
+  bytes: number,
+): Promise<boolean> {
   if (await file.punch(offset, bytes)) return true;
   await file.write(offset, [encodeFreed(here, offset, bytes)]);
   return false;

@@ -1,7 +1,7 @@
 /**
- * Encodes blob locations for index rows, and compares locations. The encoding is compact, because every file has at least one location: a
- * segment is stored as a counter and an epoch relative to the blob's, and an offset in units of SHARD_ALIGN_BYTES. A 4+2 blob takes about
- * 75 bytes. ../README.md has the layout, and golden files pin it.
+ * Encodes blob locations for index rows, and compares locations. The encoding is compact, because every file has at
+ * least one location: a segment is stored as a counter and an epoch relative to the blob's, and an offset in units of
+ * SHARD_ALIGN_BYTES. A 4+2 blob takes about 75 bytes. ../README.md has the layout, and golden files pin it.
  */
 import { assert } from '../../../base/assert.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
@@ -70,8 +70,9 @@ export function readLocation(reader: ByteReader): Location {
   if (k === 0 || k + m > BLOB_SHARDS_MAX) throw new DecodeError(`location with the invalid code ${k}+${m}`);
   const bytes = reader.varint();
   const blob = reader.varint();
-  if (bytes === 0 || blobEpoch(blob) === 0 || blobEpoch(blob) > EPOCH_MAX)
+  if (bytes === 0 || blobEpoch(blob) === 0 || blobEpoch(blob) > EPOCH_MAX) {
     throw new DecodeError(`location of blob ${blob}, ${bytes} bytes`);
+  }
   const shards: ShardPlace[] = [];
   for (let shard = 0; shard < k + m; shard++) {
     const disk = reader.varint();
@@ -82,7 +83,9 @@ export function readLocation(reader: ByteReader): Location {
     }
     const epoch = blobEpoch(blob) + unzigzag(reader.varint());
     const counter = reader.varint();
-    if (epoch < 1 || epoch > EPOCH_MAX || counter >= SEGMENT_COUNTERS) throw new DecodeError(`location in segment ${epoch}-${counter}`);
+    if (epoch < 1 || epoch > EPOCH_MAX || counter >= SEGMENT_COUNTERS) {
+      throw new DecodeError(`location in segment ${epoch}-${counter}`);
+    }
     const offset = reader.varint() * SHARD_ALIGN_BYTES;
     if (!Number.isSafeInteger(offset)) throw new DecodeError('location too far into a segment');
     shards.push({ disk, segment: makeSegmentId(epoch, counter), offset });
@@ -125,11 +128,27 @@ export function missingShards(location: Location): number[] {
 }
 
 /** The location with these digests, which settle any disagreement between its shards. */
-export function withDigests({ blob, codec, k, m, bytes, shards, storageClass, encoding }: Location, digests: readonly number[]): Location {
-  return { blob, codec, k, m, bytes, shards, digests, ...(storageClass !== undefined && { storageClass }), ...(encoding && { encoding }) };
+export function withDigests(
+  { blob, codec, k, m, bytes, shards, storageClass, encoding }: Location,
+  digests: readonly number[],
+): Location {
+  return {
+    blob,
+    codec,
+    k,
+    m,
+    bytes,
+    shards,
+    digests,
+    ...(storageClass !== undefined && { storageClass }),
+    ...(encoding && { encoding }),
+  };
 }
 
-/** The parity shards of an inconsistent blob. They protect nothing, so the blob counts as endangered, and reads do not use them. */
+/**
+ * The parity shards of an inconsistent blob. They protect nothing, so the blob counts as endangered, and reads do not
+ * use them.
+ */
 export function disputedShards({ k, m, inconsistent }: Location): number[] {
   return inconsistent ? Array.from({ length: m }, (_, row) => k + row) : [];
 }
@@ -151,10 +170,13 @@ export function samePlaces(a: Location, b: Location): boolean {
 }
 
 /**
- * Returns a location that holds only the places of `old` that `now` no longer uses. Both must belong to the same blob. The caller passes
- * the result to `Storage.free` once the index has durably switched from `old` to `now`.
+ * Returns a location that holds only the places of `old` that `now` no longer uses. Both must belong to the same blob.
+ * The caller passes the result to `Storage.free` once the index has durably switched from `old` to `now`.
  */
 export function replacedShards(old: Location, now: Location): Location {
   assert(old.blob === now.blob, `blobs ${old.blob} and ${now.blob} share nothing`);
-  return { ...old, shards: old.shards.map((place, shard) => (samePlace(place, now.shards[shard] ?? MISSING) ? MISSING : place)) };
+  return {
+    ...old,
+    shards: old.shards.map((place, shard) => (samePlace(place, now.shards[shard] ?? MISSING) ? MISSING : place)),
+  };
 }

@@ -1,13 +1,21 @@
 /**
- * Encodes and decodes the prefix of a shard record: the first RECORD_PREFIX_BYTES of its header, which tie the record to its place and its
- * blob (I6). Also computes the seed of the frame checksums. Prefix and seed are pure functions of the pool, the location and the shard
- * number, so a reader computes them and compares, while a scan without an index decodes them. `StripeIo` writes the rest of the record.
- * ../README.md has the layout.
+ * Encodes and decodes the prefix of a shard record: the first RECORD_PREFIX_BYTES of its header, which tie the record
+ * to its place and its blob (I6). Also computes the seed of the frame checksums. Prefix and seed are pure functions of
+ * the pool, the location and the shard number, so a reader computes them and compares, while a scan without an index
+ * decodes them. `StripeIo` writes the rest of the record. ../README.md has the layout.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../base/assert.js';
 import { DecodeError } from '../../../base/data/bytes.js';
-import { EPOCH_MAX, segmentEpoch, uuidBytes, type BlobId, type DiskNumber, type SegmentId, type Uuid } from '../../../base/data/ids.js';
+import {
+  EPOCH_MAX,
+  segmentEpoch,
+  uuidBytes,
+  type BlobId,
+  type DiskNumber,
+  type SegmentId,
+  type Uuid,
+} from '../../../base/data/ids.js';
 import { BLOB_SHARDS_MAX, FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import { nativeIo } from '../../../base/native/native-io.js';
@@ -142,16 +150,27 @@ export function encodePrefix(pool: Uuid, location: Location, shard: number): Buf
 export function shardRecord(pool: Uuid, location: Location, shard: number, file: DiskFile): ShardRecord {
   const prefix = encodePrefix(pool, location, shard);
   const { offset } = must(location.shards[shard], 'the prefix names this place');
-  return { shard, file, offset, prefix, seed: recordSeed(pool, location.blob, shard), digest: location.digests?.[shard] };
+  return {
+    shard,
+    file,
+    offset,
+    prefix,
+    seed: recordSeed(pool, location.blob, shard),
+    digest: location.digests?.[shard],
+  };
 }
 
-/** Returns whether a record holds a shard of this blob. A diverged copy of the pool can have another blob with the same number. */
+/**
+ * Returns whether a record holds a shard of this blob. A diverged copy of the pool can have another blob with the same
+ * number.
+ */
 export function belongsTo(
   record: Pick<RecordHeader, 'blob' | 'codec' | 'k' | 'm' | 'blobBytes' | 'shard' | 'digest'>,
   location: Location,
 ): boolean {
   const { blob, codec, k, m, bytes, digests } = location;
-  const sameBlob = record.blob === blob && record.codec === codec && record.k === k && record.m === m && record.blobBytes === bytes;
+  const sameBlob =
+    record.blob === blob && record.codec === codec && record.k === k && record.m === m && record.blobBytes === bytes;
   return sameBlob && (digests === undefined || digests[record.shard] === record.digest);
 }
 
@@ -164,24 +183,35 @@ export function prefixOf(pool: Uuid, header: RecordHeader): Buffer {
 }
 
 /** Checks a header block against the expected record. Returns the error code, or undefined if it matches. */
-export function headerDamage(block: Buffer, { prefix, digest }: ShardRecord, shardBytes: number): 'ENODATA' | 'EBADMSG' | undefined {
+export function headerDamage(
+  block: Buffer,
+  { prefix, digest }: ShardRecord,
+  shardBytes: number,
+): 'ENODATA' | 'EBADMSG' | undefined {
   if (block.length < RECORD_HEADER_BYTES) return 'ENODATA';
-  const good = headerCrc(block) === block.readUInt32LE(HEADER_CRC_OFFSET) && block.subarray(0, RECORD_PREFIX_BYTES).equals(prefix);
+  const good =
+    headerCrc(block) === block.readUInt32LE(HEADER_CRC_OFFSET) && block.subarray(0, RECORD_PREFIX_BYTES).equals(prefix);
   return good && (digest === undefined || digest === headerDigest(block, shardBytes)) ? undefined : 'EBADMSG';
 }
 
 /** Cheaply tests whether a record could begin with this block. Only `decodeHeader` can confirm it. */
 export function looksLikeRecord(block: Buffer): boolean {
-  return block.length >= RECORD_HEADER_BYTES && block.compare(RECORD_MAGIC, 0, RECORD_MAGIC.length, 0, RECORD_MAGIC.length) === 0;
+  return (
+    block.length >= RECORD_HEADER_BYTES &&
+    block.compare(RECORD_MAGIC, 0, RECORD_MAGIC.length, 0, RECORD_MAGIC.length) === 0
+  );
 }
 
 /**
- * Decodes a header block of RECORD_HEADER_BYTES. The caller must check that the record is in the place that the header names.
+ * Decodes a header block of RECORD_HEADER_BYTES. The caller must check that the record is in the place that the header
+ * names.
  * @throws DecodeError unless every field is valid and the checksum matches
  */
 export function decodeHeader(block: Buffer): RecordHeader {
   if (block.length !== RECORD_HEADER_BYTES || !looksLikeRecord(block)) throw new DecodeError('not a shard record');
-  if (headerCrc(block) !== block.readUInt32LE(HEADER_CRC_OFFSET)) throw new DecodeError('a record header does not match its checksum');
+  if (headerCrc(block) !== block.readUInt32LE(HEADER_CRC_OFFSET)) {
+    throw new DecodeError('a record header does not match its checksum');
+  }
   return decodePrefix(block, headerDigest(block, block.readUInt32LE(SCAN_FIELDS.shardBytes)));
 }
 
@@ -219,10 +249,13 @@ export function decodePrefix(block: Buffer, digest: number): RecordHeader {
     digest,
   };
   checkHeader(header);
-  if (block.readUInt32LE(76) !== recordSeed(header.pool, header.blob, header.shard))
+  if (block.readUInt32LE(76) !== recordSeed(header.pool, header.blob, header.shard)) {
     throw new DecodeError('a record has the wrong checksum seed');
+  }
   if (block.readUInt16LE(14) !== 0) throw new DecodeError('reserved bytes are not zero');
-  if (!block.subarray(FIELDS_END, RECORD_PREFIX_BYTES).every((byte) => byte === 0)) throw new DecodeError('reserved bytes are not zero');
+  if (!block.subarray(FIELDS_END, RECORD_PREFIX_BYTES).every((byte) => byte === 0)) {
+    throw new DecodeError('reserved bytes are not zero');
+  }
   return header;
 }
 
@@ -230,9 +263,13 @@ function checkHeader(header: RecordHeader): void {
   const { k, m, shard, disk, epoch, segment, offset, blob, blobBytes, shardBytes } = header;
   if (k === 0 || k + m > BLOB_SHARDS_MAX || shard >= k + m) throw new DecodeError(`shard ${shard} of ${k}+${m}`);
   if (disk === 0 || disk > 0xffff) throw new DecodeError(`record on disk ${disk}`);
-  if (epoch === 0 || epoch > EPOCH_MAX || segmentEpoch(segment) !== epoch) throw new DecodeError(`segment ${segment} of epoch ${epoch}`);
+  if (epoch === 0 || epoch > EPOCH_MAX || segmentEpoch(segment) !== epoch) {
+    throw new DecodeError(`segment ${segment} of epoch ${epoch}`);
+  }
   if (offset === 0 || offset % SHARD_ALIGN_BYTES !== 0) throw new DecodeError(`record at ${offset}`);
   if (blob < 2 ** 32 || blob >= 2 ** 52) throw new DecodeError(`record of blob ${blob}`);
-  if (blobBytes === 0 || shardBytes !== shardBytesOf(blobBytes, k)) throw new DecodeError(`shard of ${shardBytes} bytes`);
+  if (blobBytes === 0 || shardBytes !== shardBytesOf(blobBytes, k)) {
+    throw new DecodeError(`shard of ${shardBytes} bytes`);
+  }
   if (shardBytes > RECORD_FRAMES_MAX * FRAME_BYTES) throw new DecodeError(`shard of ${shardBytes} bytes`);
 }

@@ -1,7 +1,15 @@
 /** The names and headers of segment files. ../README.md has the layout. */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
-import { EPOCH_MAX, makeSegmentId, segmentEpoch, uuidBytes, type DiskNumber, type SegmentId, type Uuid } from '../../../base/data/ids.js';
+import {
+  EPOCH_MAX,
+  makeSegmentId,
+  segmentEpoch,
+  uuidBytes,
+  type DiskNumber,
+  type SegmentId,
+  type Uuid,
+} from '../../../base/data/ids.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import { headerCrc } from './record.js';
 
@@ -48,14 +56,19 @@ export function encodeSegmentHeader({ pool, disk, segment }: SegmentHeader): Buf
 
 /** @throws DecodeError unless the block is an intact segment header */
 export function decodeSegmentHeader(block: Buffer): SegmentHeader {
-  if (block.length !== SEGMENT_HEADER_BYTES || block.compare(MAGIC, 0, 8, 0, 8) !== 0) throw new DecodeError('not a segment');
-  if (headerCrc(block) !== block.readUInt32LE(CRC_OFFSET)) throw new DecodeError('a segment header does not match its checksum');
+  if (block.length !== SEGMENT_HEADER_BYTES || block.compare(MAGIC, 0, 8, 0, 8) !== 0) {
+    throw new DecodeError('not a segment');
+  }
+  if (headerCrc(block) !== block.readUInt32LE(CRC_OFFSET)) {
+    throw new DecodeError('a segment header does not match its checksum');
+  }
   const version = block.readUInt16LE(8);
   if (version !== VERSION) throw new DecodeError(`segment of version ${version}`);
   const disk = block.readUInt32LE(12);
   const epoch = block.readUInt32LE(32);
   const counter = block.readUInt32LE(36);
-  if (disk === 0 || disk > 0xffff || epoch === 0 || epoch > EPOCH_MAX || counter >= SEGMENT_COUNTERS)
+  if (disk === 0 || disk > 0xffff || epoch === 0 || epoch > EPOCH_MAX || counter >= SEGMENT_COUNTERS) {
     throw new DecodeError(`segment ${epoch}-${counter} on disk ${disk}`);
+  }
   return { pool: block.toString('hex', 16, 32) as Uuid, disk, segment: makeSegmentId(epoch, counter) };
 }

@@ -1,9 +1,10 @@
 /**
- * Keeps corrupt records for inspection. The readable part of a record is copied to `damaged/` on its disk before the record is freed.
- * Rebuild calls this, and so does scrub for bytes that belong to no blob. The oldest copies are deleted to keep each disk within
- * DAMAGED_RECORDS_MAX and DAMAGED_BYTES_MAX.
+ * Keeps corrupt records for inspection. The readable part of a record is copied to `damaged/` on its disk before the
+ * record is freed. Rebuild calls this, and so does scrub for bytes that belong to no blob. The oldest copies are
+ * deleted to keep each disk within DAMAGED_RECORDS_MAX and DAMAGED_BYTES_MAX.
  *
- * A copy is named TIME-EPOCH-COUNTER-OFFSET-BYTES.record: the time in milliseconds since 1970, and the record's former place and size.
+ * A copy is named TIME-EPOCH-COUNTER-OFFSET-BYTES.record: the time in milliseconds since 1970, and the record's former
+ * place and size.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -37,7 +38,8 @@ export class Damaged {
   readonly #pool: Pool;
   readonly #clock: Clock;
   /**
-   * Serializes copies, so that one cannot use the room that another has made. The waiters are bounded by concurrent rebuilds and scrubs.
+   * Serializes copies, so that one cannot use the room that another has made. The waiters are bounded by concurrent
+   * rebuilds and scrubs.
    */
   readonly #mutex = new Mutex();
 
@@ -62,7 +64,12 @@ export class Damaged {
       const kept = (await disk.list(DAMAGED_DIRECTORY)).map(parseName).filter((file) => file !== undefined);
       if (kept.some((file) => file.place === place)) return true;
       await this.#pool.space.refresh();
-      await makeRoom(disk, kept, bytes, Math.min(DAMAGED_BYTES_MAX, this.#pool.space.totalBytes(number) * DAMAGED_DISK_SHARE));
+      await makeRoom(
+        disk,
+        kept,
+        bytes,
+        Math.min(DAMAGED_BYTES_MAX, this.#pool.space.totalBytes(number) * DAMAGED_DISK_SHARE),
+      );
       const held = await diskSegments.acquire(segment);
       try {
         const { seconds, nanoseconds } = this.#clock.now();
@@ -71,15 +78,23 @@ export class Damaged {
       } finally {
         held.release();
       }
-      this.#pool.options.log('warn', `a corrupt record of disk ${number} was copied to ${DAMAGED_DIRECTORY}/`, { disk: number, place });
+      this.#pool.options.log('warn', `a corrupt record of disk ${number} was copied to ${DAMAGED_DIRECTORY}/`, {
+        disk: number,
+        place,
+      });
       return true;
     } catch (thrown) {
       const error = asOperatingError(thrown);
       // The segment is gone: there is nothing to keep. A full disk is no failure of the disk.
       if (error.code === 'ENOENT') return false;
-      if (isFull(error))
-        this.#pool.options.log('warn', `no room on disk ${number} to keep a copy of a corrupt record`, { disk: number, place });
-      else this.#pool.ioFailed(number, disk, 'write', thrown);
+      if (isFull(error)) {
+        this.#pool.options.log('warn', `no room on disk ${number} to keep a copy of a corrupt record`, {
+          disk: number,
+          place,
+        });
+      } else {
+        this.#pool.ioFailed(number, disk, 'write', thrown);
+      }
       return false;
     }
   }
@@ -102,7 +117,9 @@ async function copy(disk: Disk, from: DiskFile, offset: number, bytes: number, p
   try {
     for (let at = 0; at < bytes; at += SCAN_READ_BYTES_MAX) {
       const length = Math.min(SCAN_READ_BYTES_MAX, bytes - at);
-      for (const { start, content } of await readable(from, offset + at, length)) await to.write(start - offset, [content]);
+      for (const { start, content } of await readable(from, offset + at, length)) {
+        await to.write(start - offset, [content]);
+      }
     }
     complete = true;
   } finally {
@@ -111,12 +128,17 @@ async function copy(disk: Disk, from: DiskFile, offset: number, bytes: number, p
   }
 }
 
-/** What of a range can be read; block by block where not all of it can. A store takes seconds to fail each read, so it gets one. */
+/**
+ * What of a range can be read; block by block where not all of it can. A store takes seconds to fail each read, so it
+ * gets one.
+ */
 async function readable(file: DiskFile, offset: number, bytes: number): Promise<{ start: number; content: Buffer }[]> {
   try {
     return [{ start: offset, content: await file.read(offset, bytes) }];
   } catch (thrown) {
-    if (asOperatingError(thrown).code !== 'EIO' || bytes <= SHARD_ALIGN_BYTES || isStoreAddress(file.disk.directory)) return [];
+    if (asOperatingError(thrown).code !== 'EIO' || bytes <= SHARD_ALIGN_BYTES || isStoreAddress(file.disk.directory)) {
+      return [];
+    }
     const half = Math.ceil(bytes / 2 / SHARD_ALIGN_BYTES) * SHARD_ALIGN_BYTES;
     return [...(await readable(file, offset, half)), ...(await readable(file, offset + half, bytes - half))];
   }

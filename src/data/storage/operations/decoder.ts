@@ -1,9 +1,10 @@
 /**
  * Reads the content of compressed and encrypted blobs. It fetches the chunks that hold a range, and decodes them.
  *
- * Checksums and digests can be forged, so a chunk may fail to decode although `Reader` accepted it. The chunk is then read again without
- * one set of shards after another until it decodes, and the shards that had to be left out are reported as damaged. Heal reconstructs from
- * stored bytes that were verified in this way, so an altered shard does not spread.
+ * Checksums and digests can be forged, so a chunk may fail to decode although `Reader` accepted it. The chunk is then
+ * read again without one set of shards after another until it decodes, and the shards that had to be left out are
+ * reported as damaged. Heal reconstructs from stored bytes that were verified in this way, so an altered shard does not
+ * spread.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -63,7 +64,10 @@ export class Decoder {
     this.#buffers = buffers;
   }
 
-  /** Whether the blob's stored bytes are its content. In an encrypted pool they never are, so that no forged plain blob is read. */
+  /**
+   * Whether the blob's stored bytes are its content. In an encrypted pool they never are, so that no forged plain blob
+   * is read.
+   */
   isPlain({ codec }: Location): boolean {
     return codec === 0 && this.#pool.options.keys === undefined;
   }
@@ -72,7 +76,10 @@ export class Decoder {
   async read(location: Location, offset: number, out: Uint8Array): Promise<void> {
     const opened = this.#open(location);
     const { layout } = opened;
-    assert(offset >= 0 && offset + out.length <= contentBytesOf(location), () => `read ${offset}+${out.length} of blob ${location.blob}`);
+    assert(
+      offset >= 0 && offset + out.length <= contentBytesOf(location),
+      () => `read ${offset}+${out.length} of blob ${location.blob}`,
+    );
     if (out.length === 0) return;
     const first = Math.floor(offset / layout.chunkBytes);
     const end = Math.ceil((offset + out.length) / layout.chunkBytes);
@@ -85,9 +92,16 @@ export class Decoder {
       try {
         const stored = buffer.subarray(0, bytes);
         await this.#reader.read(location, from, stored);
-        const good = this.#codec.decode(layout.chunks(first, end), opened.key, stored, offset - first * layout.chunkBytes, out);
-        if ((typeof good === 'number' ? good : await good) < end - first)
+        const good = this.#codec.decode(
+          layout.chunks(first, end),
+          opened.key,
+          stored,
+          offset - first * layout.chunkBytes,
+          out,
+        );
+        if ((typeof good === 'number' ? good : await good) < end - first) {
           await this.#decode(location, opened, { first, end, stored }, { offset, out }, this.#reporter(location));
+        }
       } finally {
         buffers.give(buffer);
       }
@@ -102,7 +116,8 @@ export class Decoder {
   }
 
   /**
-   * Runs `work` with all of a blob's stored bytes, after they have been decoded successfully. Shards that were wrong are reported.
+   * Runs `work` with all of a blob's stored bytes, after they have been decoded successfully. Shards that were wrong
+   * are reported.
    * @throws OperatingError EIO if that is not possible
    */
   withStored<T>(location: Location, work: (stored: Uint8Array) => Promise<T>): Promise<T> {
@@ -130,7 +145,7 @@ export class Decoder {
         const altered = new Set<number>();
         const stepBytes = Math.min(shardBytes, FUSE_IO_BYTES_MAX / 4);
         const found = Buffer.allocUnsafe(stepBytes);
-const parity = Buffer.allocUnsafe(stepBytes);
+        const parity = Buffer.allocUnsafe(stepBytes);
         // Small steps keep the computation of parity from holding up the event loop.
         for (let at = 0; at < shardBytes; at += stepBytes) {
           const bytes = Math.min(stepBytes, shardBytes - at);
@@ -138,7 +153,9 @@ const parity = Buffer.allocUnsafe(stepBytes);
             shard < k ? sliceOf(stored, shard * shardBytes + at, bytes) : undefined,
           );
           for (const shard of shards) {
-            if (altered.has(shard) || !(await this.#reader.readShard(location, shard, at, found.subarray(0, bytes)))) continue;
+            if (altered.has(shard) || !(await this.#reader.readShard(location, shard, at, found.subarray(0, bytes)))) {
+              continue;
+            }
             const expected = data[shard] ?? parity.subarray(0, bytes);
             const targets = data.map((_, each) => (each === shard ? expected : undefined));
             if (shard >= k) nativeIo().rebuild(k, m, data, targets);
@@ -160,7 +177,9 @@ const parity = Buffer.allocUnsafe(stepBytes);
       encoding = decodeTrailer(location, tail, this.#pool.options.keys);
       return encoding !== undefined && describes({ ...location, encoding });
     };
-    await this.#pool.pins.with(location.blob, () => this.#search(location, location.bytes - tail.length, tail, accept, () => undefined));
+    await this.#pool.pins.with(location.blob, () =>
+      this.#search(location, location.bytes - tail.length, tail, accept, () => undefined),
+    );
     return { ...location, ...(encoding && { encoding }) };
   }
 
@@ -210,41 +229,65 @@ const parity = Buffer.allocUnsafe(stepBytes);
     for (let next = first; next < end;) {
       const bad = next + (await decode(next, end));
       if (bad === end) return;
-      await this.#search(location, layout.offsetOf(bad), storedOf(bad, bad + 1), async () => (await decode(bad, bad + 1)) === 1, blame);
+      await this.#search(
+        location,
+        layout.offsetOf(bad),
+        storedOf(bad, bad + 1),
+        async () => (await decode(bad, bad + 1)) === 1,
+        blame,
+      );
       next = bad + 1;
     }
   }
 
-  /** Fills `out` with stored bytes from different sets of shards, until `accept` returns true. @throws OperatingError EIO */
-  async #search(location: Location, offset: number, out: Uint8Array, accept: () => Awaitable<boolean>, blame: Blame): Promise<void> {
+  /**
+   * Fills `out` with stored bytes from different sets of shards, until `accept` returns true.
+   * @throws OperatingError EIO
+   */
+  async #search(
+    location: Location,
+    offset: number,
+    out: Uint8Array,
+    accept: () => Awaitable<boolean>,
+    blame: Blame,
+  ): Promise<void> {
     const { k, shardBytes } = geometryOf(location);
-    const online = presentShards(location).filter((shard) => this.#pool.options.diskSet.disk(placeOf(location, shard).disk));
-    const holders = online.filter((shard) => shard * shardBytes < offset + out.length && (shard + 1) * shardBytes > offset);
+    const online = presentShards(location).filter((shard) =>
+      this.#pool.options.diskSet.disk(placeOf(location, shard).disk),
+    );
+    const holders = online.filter(
+      (shard) => shard * shardBytes < offset + out.length && (shard + 1) * shardBytes > offset,
+    );
     for (const suspects of suspectSets(online, holders, k)) {
       const rest = online.filter((shard) => !suspects.includes(shard));
       if (!(await this.#reader.readFrom(location, rest, offset, out)) || !(await accept())) continue;
       blame(suspects);
       return;
     }
-    // The wrong shards are unknown. One is reported all the same, so that the pool does not count the blob as healthy (I8).
+    // The wrong shards are unknown. One is reported all the same, so that the pool does not count the blob as healthy
+    // (I8).
     blame((holders.length > 0 ? holders : online).slice(0, 1));
     const fault = isEncrypted(location) ? 'fail authentication' : 'are not valid';
-    throw new Undecodable(location.blob, `its stored bytes at offset ${offset} ${fault}, and the other shards cannot replace them`);
+    throw new Undecodable(
+      location.blob,
+      `its stored bytes at offset ${offset} ${fault}, and the other shards cannot replace them`,
+    );
   }
 
   #checkCodec(location: Location): void {
     const encrypted = isEncrypted(location);
-    if (encrypted !== (this.#pool.options.keys !== undefined))
+    if (encrypted !== (this.#pool.options.keys !== undefined)) {
       throw new Undecodable(
         location.blob,
         encrypted ? 'it is encrypted, but the pool is not' : 'the pool is encrypted, but the blob is not',
       );
+    }
   }
 
   #open(location: Location): Opened {
     const { blob, codec, encoding, bytes } = location;
     this.#opened ??= new LRUCache({ max: DECODED_BLOBS_MAX });
-const cache = this.#opened;
+    const cache = this.#opened;
     let opened = cache.get(blob);
     if (opened?.layout.codec !== codec || encoding === undefined || !sameEncoding(opened.layout.encoding, encoding)) {
       this.#checkCodec(location);

@@ -1,7 +1,7 @@
 /**
- * Reads a range whose shards are damaged in different places. One stripe call gives up a whole record at its first bad frame or sector, so
- * it fails if more than m records have one. The range is then read in smaller parts, down to single frames, and is lost only if fewer than
- * k shards are good in one of those (I19).
+ * Reads a range whose shards are damaged in different places. One stripe call gives up a whole record at its first bad
+ * frame or sector, so it fails if more than m records have one. The range is then read in smaller parts, down to single
+ * frames, and is lost only if fewer than k shards are good in one of those (I19).
  */
 import { OperatingError } from '../../../base/errors.js';
 import { FRAME_BYTES } from '../../../base/limits.js';
@@ -22,7 +22,10 @@ export class FrameFetch {
     this.#framesPerShard = Math.ceil(geometry.shardBytes / FRAME_BYTES);
   }
 
-  /** Fills `out`, and resolves with the records that were unusable in some part. Resolves with undefined if a frame is lost. */
+  /**
+   * Fills `out`, and resolves with the records that were unusable in some part. Resolves with undefined if a frame is
+   * lost.
+   */
   async run(): Promise<ShardFailure[] | undefined> {
     const first = this.#frameAt(this.offset);
     const end = this.#frameAt(this.offset + this.out.length - 1) + 1;

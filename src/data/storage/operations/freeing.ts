@@ -1,9 +1,10 @@
 /**
- * Frees space: punches out freed records (freed-record.ts), finds the records of earlier epochs, and deletes empty segments.
+ * Frees space: punches out freed records (freed-record.ts), finds the records of earlier epochs, and deletes empty
+ * segments.
  *
- * It keeps I1 (freed space is never written again), I10 (unreferenced records are found) and, together with its callers, I5 (it waits for
- * reads in flight). A segment's count of live records is only a hint. Before a segment is deleted it is scanned once more, at a time when
- * nothing can be added to it.
+ * It keeps I1 (freed space is never written again), I10 (unreferenced records are found) and, together with its
+ * callers, I5 (it waits for reads in flight). A segment's count of live records is only a hint. Before a segment is
+ * deleted it is scanned once more, at a time when nothing can be added to it.
  */
 import { assert } from '../../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../../base/errors.js';
@@ -38,7 +39,10 @@ interface Sealed {
 interface Scan {
   /** Offset of the last record that it has found. */
   reached: number;
-  /** The offsets after `reached` that were freed during the scan. The scan may still find those records, and must not count them. */
+  /**
+   * The offsets after `reached` that were freed during the scan. The scan may still find those records, and must not
+   * count them.
+   */
   readonly freed: Set<number>;
 }
 
@@ -50,8 +54,8 @@ export class Freeing {
   readonly #discarded = new Set<Location>();
   readonly #missed = new MissedFrees();
   /**
-   * For segments that no scan has seen: those with a freed record, the sizes of large ones, and the bytes that the index references. All
-   * three are bounded by the number of files.
+   * For segments that no scan has seen: those with a freed record, the sizes of large ones, and the bytes that the
+   * index references. All three are bounded by the number of files.
    */
   readonly #touched = new Set<string>();
   readonly #large = new Map<string, number>();
@@ -71,11 +75,17 @@ export class Freeing {
     await this.#pool.pins.idle(location.blob);
     const bytes = recordBytesOf(location.bytes, location.k);
     const places = location.shards.filter(({ disk }) => disk !== 0);
-    const outcomes = await allSettled(places.map(({ disk, segment, offset }) => this.#freeAt(disk, segment, offset, bytes)));
-    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
+    const outcomes = await allSettled(
+      places.map(({ disk, segment, offset }) => this.#freeAt(disk, segment, offset, bytes)),
+    );
+    for (const outcome of outcomes) {
+      if (outcome.status === 'rejected') throw outcome.reason;
+    }
   }
 
-  /** Like `free`, for a blob that no row references. No caller would retry, so a failure is remembered here for `retry`. */
+  /**
+   * Like `free`, for a blob that no row references. No caller would retry, so a failure is remembered here for `retry`.
+   */
   async discard(location: Location): Promise<void> {
     try {
       await this.free(location);
@@ -90,13 +100,14 @@ export class Freeing {
   /** Tries again to free the discarded blobs. Called after each sync and on close. */
   async retry(): Promise<void> {
     // Each stays in the set until it is freed, because `leavesRecords` may be read in the meantime.
-    for (const location of [...this.#discarded])
+    for (const location of [...this.#discarded]) {
       try {
         await this.free(location);
         this.#discarded.delete(location);
       } catch (thrown) {
         asOperatingError(thrown);
       }
+    }
   }
 
   /** See `Storage.freeMissed`. */
@@ -135,7 +146,9 @@ export class Freeing {
     // On an offline or read-only disk the record remains until `freeMissed` or a scan finds it.
     const leave = (): void => {
       this.#pool.noteUnfreed(segment);
-      if (own && !this.#takesWrites(disk) && !this.#pool.failed(disk)) this.#missed.add(disk, { segment, offset, bytes });
+      if (own && !this.#takesWrites(disk) && !this.#pool.failed(disk)) {
+        this.#missed.add(disk, { segment, offset, bytes });
+      }
     };
     if (this.#pool.isReadOnly(disk)) {
       this.#pool.leavesRecords = true;
@@ -158,16 +171,20 @@ export class Freeing {
       if (!returned) await diskSegments.leaveSparse(own, this.#pool.space.totalBytes(disk));
       // If the segment cannot be deleted now, `sweep` tries again.
       if (this.#looksEmpty(own)) diskSegments.unfinished.add(own);
-    } else if (sealed === undefined) this.#touched.add(key);
-    else if (!uncounted) {
+    } else if (sealed === undefined) {
+      this.#touched.add(key);
+    } else if (!uncounted) {
       sealed.records--;
       sealed.bytes -= bytes;
     }
-    if (own ? this.#looksEmpty(own) : sealed?.scanned === true && sealed.records <= 0) await this.#unlinkIfEmpty(diskSegments, segment);
+    if (own ? this.#looksEmpty(own) : sealed?.scanned === true && sealed.records <= 0) {
+      await this.#unlinkIfEmpty(diskSegments, segment);
+    }
   }
 
   /**
-   * Runs `work` on a segment file. Returns false if the disk is offline, goes offline because of this call, or no longer has the file.
+   * Runs `work` on a segment file. Returns false if the disk is offline, goes offline because of this call, or no
+   * longer has the file.
    * @throws OperatingError if the call failed and the disk is still online; the error has been counted
    */
   async #withFile(
@@ -200,20 +217,22 @@ export class Freeing {
   }
 
   /**
-   * Deletes this epoch's closed segments that are empty, and frees the preallocated tails of the others. Called after syncs and on close.
+   * Deletes this epoch's closed segments that are empty, and frees the preallocated tails of the others. Called after
+   * syncs and on close.
    */
   async sweep(): Promise<void> {
-    for (const diskSegments of this.#pool.allDiskSegments())
+    for (const diskSegments of this.#pool.allDiskSegments()) {
       for (const segment of [...diskSegments.unfinished]) {
         if (this.#looksEmpty(segment)) await this.#unlinkIfEmpty(diskSegments, segment.id);
         else if (segment.tailBytes > 0) await this.#trim(diskSegments, segment);
         if (segment.finished && !this.#looksEmpty(segment)) diskSegments.unfinished.delete(segment);
       }
+    }
   }
 
   /**
-   * Frees a segment's tail. A failure is not counted against the disk, which one bad file would take offline after every sync. The next
-   * epoch's scan deals with the file.
+   * Frees a segment's tail. A failure is not counted against the disk, which one bad file would take offline after
+   * every sync. The next epoch's scan deals with the file.
    */
   async #trim(diskSegments: DiskSegments, segment: Segment): Promise<void> {
     const object = diskSegments.disk;
@@ -277,7 +296,10 @@ export class Freeing {
     return false;
   }
 
-  /** Walks the file, and where there is something in it that is no record, once more: a bad read must not look like an empty segment. */
+  /**
+   * Walks the file, and where there is something in it that is no record, once more: a bad read must not look like an
+   * empty segment.
+   */
   async #countRecords(diskSegments: DiskSegments, segment: SegmentId, file: DiskFile): Promise<SegmentWalk> {
     for (let again = true; ; again = false) {
       const walk = new SegmentWalk(file, this.#identity(diskSegments, segment));
@@ -296,7 +318,9 @@ export class Freeing {
     for (const { member } of this.#pool.space.dataMembers()) {
       const diskSegments = this.#pool.segmentsOn(member.number);
       try {
-        for (const segment of filter(await this.#olderSegments(diskSegments))) yield* this.#scanSegment(diskSegments, segment);
+        for (const segment of filter(await this.#olderSegments(diskSegments))) {
+          yield* this.#scanSegment(diskSegments, segment);
+        }
       } catch (thrown) {
         crashOnBug(thrown);
         failed ??= thrown;
@@ -318,7 +342,10 @@ export class Freeing {
     }
   }
 
-  /** @throws OperatingError if the segment cannot be read to its end and the disk is still online; it then counts as not scanned */
+  /**
+   * @throws OperatingError if the segment cannot be read to its end and the disk is still online; it then counts as not
+   * scanned
+   */
   async *#scanSegment(diskSegments: DiskSegments, segment: SegmentId): AsyncGenerator<FoundRecord, void, undefined> {
     const disk = diskSegments.disk;
     if (!disk) return;
@@ -343,11 +370,12 @@ export class Freeing {
         sealed.scanned = true;
         sealed.scan = undefined;
         // Free the space that was preallocated for records that were never written. A failure does not end the scan.
-        if (walk.recordCount > 0 && walk.sizeBytes > walk.contentEnd && !disk.remote)
+        if (walk.recordCount > 0 && walk.sizeBytes > walk.contentEnd && !disk.remote) {
           await held.file.punch(walk.contentEnd, walk.sizeBytes - walk.contentEnd).catch((thrown: unknown) => {
             asOperatingError(thrown);
             this.#pool.leavesRecords = true;
           });
+        }
       } finally {
         held.release();
       }
@@ -363,7 +391,8 @@ export class Freeing {
   /** See `Storage.survey`. */
   async survey(disk: DiskNumber, count: number): Promise<void> {
     const diskSegments = this.#pool.segmentsOn(disk);
-    const liveShare = (): number => (diskSegments.punchesHoles === false ? 1 - COMPACT_DEAD_SHARE_MIN : COMPACT_LIVE_SHARE);
+    const liveShare = (): number =>
+      diskSegments.punchesHoles === false ? 1 - COMPACT_DEAD_SHARE_MIN : COMPACT_LIVE_SHARE;
     const isSparse = (key: string, sizeBytes: number): boolean =>
       this.#touched.has(key) || (this.#named.get(key) ?? Infinity) < sizeBytes * liveShare();
     const isSurveyed = (key: string, largeBytes = this.#large.get(key)): boolean =>
@@ -384,7 +413,9 @@ export class Freeing {
       }
       this.#touched.delete(key);
       this.#named.delete(key);
-      for await (const record of this.#scanSegment(diskSegments, segment)) assert(record.segment === segment, 'of this segment');
+      for await (const record of this.#scanSegment(diskSegments, segment)) {
+        assert(record.segment === segment, 'of this segment');
+      }
     }
   }
 
@@ -401,8 +432,9 @@ export class Freeing {
     await this.#withFile(diskSegments, segment, 'read', async (file) => {
       bytes = await file.size();
       // Nothing lies past the end of the file.
-      if (!file.disk.remote && !this.#pool.isReadOnly(diskSegments.number))
+      if (!file.disk.remote && !this.#pool.isReadOnly(diskSegments.number)) {
         diskSegments.punchesHoles ??= await file.punch(bytes, RECORD_HEADER_BYTES);
+      }
     });
     return bytes;
   }
@@ -417,10 +449,12 @@ export class Freeing {
       uses.push({ disk, segment, bytes, liveBytes, liveRecords, deadBytes: isDead ? freedBytes : 0 });
     };
     const own = `${disk}/`;
-    for (const [key, { records, bytes, end, scanned }] of this.#sealed)
+    for (const [key, { records, bytes, end, scanned }] of this.#sealed) {
       if (scanned && key.startsWith(own)) add(Number(key.slice(own.length)), end, bytes, records);
-    for (const { id, retired, writing, end, liveBytes, liveRecords } of diskSegments.own.values())
+    }
+    for (const { id, retired, writing, end, liveBytes, liveRecords } of diskSegments.own.values()) {
       if (retired && writing === 0) add(id, end, liveBytes, liveRecords);
+    }
     return uses.sort((a, b) => a.segment - b.segment);
   }
 
@@ -432,7 +466,10 @@ export class Freeing {
 
   /** See `Storage.freeRecord`. */
   async freeRecord({ blob, shard, disk, segment, offset }: FoundRecord): Promise<void> {
-    assert(segmentEpoch(segment) < this.#pool.options.epoch, `segment ${segment} is of this epoch: its records are not found but known`);
+    assert(
+      segmentEpoch(segment) < this.#pool.options.epoch,
+      `segment ${segment} is of this epoch: its records are not found but known`,
+    );
     await this.#pool.pins.idle(blob);
     const diskSegments = this.#pool.segmentsOn(disk);
     let header: RecordHeader | undefined;

@@ -1,12 +1,20 @@
 /**
- * Verifies records without returning their content. Scrub scans entire disks with it, and check and heal inspect single blobs. It changes
- * nothing. An unreadable sector does not take a disk offline, but a disk on which all reads fail is reported as failing.
+ * Verifies records without returning their content. Scrub scans entire disks with it, and check and heal inspect single
+ * blobs. It changes nothing. An unreadable sector does not take a disk offline, but a disk on which all reads fail is
+ * reported as failing.
  *
- * `StripeIo` verifies frames and headers off the main thread (I6). A record that seems damaged is checked a second time, because it may
- * have been freed or moved during the read: I5 protects readers of blobs, but not scans.
+ * `StripeIo` verifies frames and headers off the main thread (I6). A record that seems damaged is checked a second
+ * time, because it may have been freed or moved during the read: I5 protects readers of blobs, but not scans.
  */
 import { DecodeError } from '../../../base/data/bytes.js';
-import { allSettled, asOperatingError, crashOnBug, ignoreFailure, OperatingError, type ErrnoName } from '../../../base/errors.js';
+import {
+  allSettled,
+  asOperatingError,
+  crashOnBug,
+  ignoreFailure,
+  OperatingError,
+  type ErrnoName,
+} from '../../../base/errors.js';
 import type { DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import { RECORD_PREFIX_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
@@ -29,10 +37,26 @@ import { SegmentWalk, type StrayBytes } from '../segments/scanner.js';
 import { listSegments, readSegmentHeader } from './segment-list.js';
 import { SEGMENT_HEADER_BYTES } from '../format/segment-format.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
-import type { RecordCursor, ScannedRecord, ScannedShard, ScannedStray, ScanOptions, ShardDamage, InspectionDepth } from '../api/storage.js';
-import { RECORD_HEADER_BYTES, SCAN_LARGE_BYTES, SCAN_RANGE_BYTES, SCAN_SMALL_IN_ROW, SCAN_VERIFIES_IN_FLIGHT_MAX } from '../limits.js';
+import type {
+  RecordCursor,
+  ScannedRecord,
+  ScannedShard,
+  ScannedStray,
+  ScanOptions,
+  ShardDamage,
+  InspectionDepth,
+} from '../api/storage.js';
+import {
+  RECORD_HEADER_BYTES,
+  SCAN_LARGE_BYTES,
+  SCAN_RANGE_BYTES,
+  SCAN_SMALL_IN_ROW,
+  SCAN_VERIFIES_IN_FLIGHT_MAX,
+} from '../limits.js';
 
-/** After this many failed reads without a good record in between (about 40 MiB), the disk itself is considered faulty. */
+/**
+ * After this many failed reads without a good record in between (about 40 MiB), the disk itself is considered faulty.
+ */
 const FAILED_READS_MAX = 64;
 
 /** One disk's scan. */
@@ -62,7 +86,11 @@ export class Inspector {
   }
 
   /** See `Storage.scanRecords`. */
-  async *scan(number: DiskNumber, after?: RecordCursor, options: ScanOptions = {}): AsyncGenerator<ScannedRecord, void, undefined> {
+  async *scan(
+    number: DiskNumber,
+    after?: RecordCursor,
+    options: ScanOptions = {},
+  ): AsyncGenerator<ScannedRecord, void, undefined> {
     const diskSegments = this.#pool.segmentsOn(number);
     const { disk } = diskSegments;
     if (!disk) throw gone(number);
@@ -73,19 +101,32 @@ export class Inspector {
       const from = after?.segment === segment ? after.offset : 0;
       const bytes = yield* this.#scanSegment(scan, segment, from);
       if (bytes === undefined) continue;
-      yield { kind: 'segment', disk: number, segment, index, count: segments.length, bytes, cursor: { segment: segment + 1, offset: 0 } };
+      yield {
+        kind: 'segment',
+        disk: number,
+        segment,
+        index,
+        count: segments.length,
+        bytes,
+        cursor: { segment: segment + 1, offset: 0 },
+      };
     }
   }
 
   /** Resolves with the bytes of the file; undefined: it is gone, or not ours. */
-  async *#scanSegment(scan: Scan, segment: SegmentId, from: number): AsyncGenerator<ScannedRecord, number | undefined, undefined> {
+  async *#scanSegment(
+    scan: Scan,
+    segment: SegmentId,
+    from: number,
+  ): AsyncGenerator<ScannedRecord, number | undefined, undefined> {
     const held = await this.#acquire(scan, segment);
     if (!held) return undefined;
     try {
       const header = await readSegmentHeader(this.#pool, scan.diskSegments.number, segment, held.file);
       if (header === 'foreign') return undefined;
-      if (header !== 'good' && from < SEGMENT_HEADER_BYTES)
+      if (header !== 'good' && from < SEGMENT_HEADER_BYTES) {
         yield stray(scan.diskSegments.number, segment, { offset: 0, bytes: SEGMENT_HEADER_BYTES, code: header });
+      }
       return yield* this.#scanFile(scan, segment, held.file, from);
     } finally {
       held.release();
@@ -106,10 +147,15 @@ export class Inspector {
   }
 
   /**
-   * Verifies runs of good small records in bulk. Whatever ends a run (a large record, damage, an unreadable block) is handled one item at a
-   * time, until small records follow again.
+   * Verifies runs of good small records in bulk. Whatever ends a run (a large record, damage, an unreadable block) is
+   * handled one item at a time, until small records follow again.
    */
-  async *#scanFile(scan: Scan, segment: SegmentId, file: DiskFile, from: number): AsyncGenerator<ScannedRecord, number, undefined> {
+  async *#scanFile(
+    scan: Scan,
+    segment: SegmentId,
+    file: DiskFile,
+    from: number,
+  ): AsyncGenerator<ScannedRecord, number, undefined> {
     const own = scan.diskSegments.own.get(segment);
     const sizeBytes = await file.size();
     // Of a segment that grows: what is behind this is being written just now.
@@ -147,7 +193,8 @@ export class Inspector {
         this.#checkOnline(scan);
         if (range === undefined || range.bytes === 0) return at;
         const end = at + range.bytes;
-        // A large record follows a range that ends this early. Another range would read it in vain, and make the disk go back.
+        // A large record follows a range that ends this early. Another range would read it in vain, and make the disk
+        // go back.
         next = range.bytes > SCAN_RANGE_BYTES - SCAN_LARGE_BYTES ? read(end) : Promise.resolve(undefined);
         for (const header of headersOf(range)) {
           if (header === undefined) return at;
@@ -172,7 +219,11 @@ export class Inspector {
     to: number,
   ): AsyncGenerator<ScannedRecord, number, undefined> {
     const { diskSegments } = scan;
-    const walk = new SegmentWalk(file, { pool: this.#pool.options.poolId, disk: diskSegments.number, segment }, { from, to });
+    const walk = new SegmentWalk(
+      file,
+      { pool: this.#pool.options.poolId, disk: diskSegments.number, segment },
+      { from, to },
+    );
     const pending: Promise<ScannedShard | undefined>[] = [];
     let smallInRow = 0;
     const items = walk.items((error) => {
@@ -196,7 +247,9 @@ export class Inspector {
             continue;
           }
           end = item.offset + RECORD_HEADER_BYTES + item.shardBytes;
-        } else end = item.offset + item.bytes;
+        } else {
+          end = item.offset + item.bytes;
+        }
         for (const record of await drained(pending)) yield record;
         if (!('shardBytes' in item)) yield stray(diskSegments.number, segment, item);
         if (scan.frames) return end;
@@ -208,7 +261,10 @@ export class Inspector {
     }
   }
 
-  /** Verifies a record. Resolves to undefined if it was freed in the meantime, and rejects only if the disk is offline or faulty. */
+  /**
+   * Verifies a record. Resolves to undefined if it was freed in the meantime, and rejects only if the disk is offline
+   * or faulty.
+   */
   async #verified(scan: Scan, file: DiskFile, header: RecordHeader): Promise<ScannedShard | undefined> {
     let code = scan.frames ? await this.#frames(file, header) : undefined;
     if (code !== undefined) {
@@ -218,8 +274,11 @@ export class Inspector {
       if (code !== undefined && (await this.#stillThere(file, header)) === false) return undefined;
     }
     this.#checkOnline(scan);
-    if (code === undefined) scan.failedReads = 0;
-    else if (code !== 'EBADMSG' && code !== 'ENODATA') this.#readFailed(scan, new OperatingError(code, 'a record cannot be read'));
+    if (code === undefined) {
+      scan.failedReads = 0;
+    } else if (code !== 'EBADMSG' && code !== 'ENODATA') {
+      this.#readFailed(scan, new OperatingError(code, 'a record cannot be read'));
+    }
     return scanned(header, code);
   }
 
@@ -248,7 +307,9 @@ export class Inspector {
     if (this.#pool.options.diskSet.disk(diskSegments.number) !== disk) throw gone(diskSegments.number);
   }
 
-  /** Handles a failed read. It counts as a bad sector unless the disk is offline or too many reads in a row have failed. */
+  /**
+   * Handles a failed read. It counts as a bad sector unless the disk is offline or too many reads in a row have failed.
+   */
   #readFailed(scan: Scan, error: OperatingError): void {
     this.#checkOnline(scan);
     if (error.code === 'EIO' && ++scan.failedReads < FAILED_READS_MAX) return;
@@ -258,7 +319,11 @@ export class Inspector {
   }
 
   /** See `Storage.inspect`. */
-  async inspect(location: Location, depth: InspectionDepth, shards: readonly number[] = presentShards(location)): Promise<ShardDamage[]> {
+  async inspect(
+    location: Location,
+    depth: InspectionDepth,
+    shards: readonly number[] = presentShards(location),
+  ): Promise<ShardDamage[]> {
     return this.#pool.pins.with(location.blob, async () => {
       const present = shards.filter((shard) => placeOf(location, shard).disk !== 0);
       const damage = await Promise.all(present.map((shard) => this.#inspectShard(location, shard, depth)));
@@ -278,9 +343,13 @@ export class Inspector {
       const held = await diskSegments.acquire(segment);
       try {
         const record = shardRecord(poolId, location, shard, held.file);
-        if (depth === 'headers') code = headerDamage(await held.file.read(offset, RECORD_HEADER_BYTES), record, geometry.shardBytes);
-        else if (depth === 'presence') code = (await held.file.read(offset, RECORD_HEADER_BYTES)).some(Boolean) ? undefined : 'ENODATA';
-        else code = (await stripeIo.verify(geometry, [record]))[0]?.error.code;
+        if (depth === 'headers') {
+          code = headerDamage(await held.file.read(offset, RECORD_HEADER_BYTES), record, geometry.shardBytes);
+        } else if (depth === 'presence') {
+          code = (await held.file.read(offset, RECORD_HEADER_BYTES)).some(Boolean) ? undefined : 'ENODATA';
+        } else {
+          code = (await stripeIo.verify(geometry, [record]))[0]?.error.code;
+        }
       } finally {
         held.release();
       }
@@ -293,7 +362,9 @@ export class Inspector {
   }
 }
 
-/** Decodes the headers of a range. Yields undefined and stops at a header that has a valid checksum but invalid fields. */
+/**
+ * Decodes the headers of a range. Yields undefined and stops at a header that has a valid checksum but invalid fields.
+ */
 function* headersOf({ prefixes, digests }: ScannedRange): Generator<RecordHeader | undefined, void> {
   for (const [index, digest] of digests.entries()) {
     const at = index * RECORD_PREFIX_BYTES;

@@ -1,4 +1,7 @@
-/** Remembers the records of this epoch that could not be freed, because their disk was offline or read-only. No scan sees them in time. */
+/**
+ * Remembers the records of this epoch that could not be freed, because their disk was offline or read-only. No scan
+ * sees them in time.
+ */
 import type { DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import { MISSED_FREES_MAX } from '../limits.js';
 

@@ -1,6 +1,6 @@
 /**
- * Remembers where shards were moved after failed syncs. A blob can move while its location is on the way into the index, so callers may
- * hold an outdated location. The table is bounded, and forgets the oldest blob first.
+ * Remembers where shards were moved after failed syncs. A blob can move while its location is on the way into the
+ * index, so callers may hold an outdated location. The table is bounded, and forgets the oldest blob first.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location, ShardPlace } from '../../../base/data/location.js';
@@ -33,8 +33,9 @@ export class Moves {
   /** See `Storage.current`. */
   current(location: Location): Location {
     let shards: ShardPlace[] | undefined;
-    for (const { shard, from, to } of this.#moves.get(location.blob) ?? [])
+    for (const { shard, from, to } of this.#moves.get(location.blob) ?? []) {
       if (samePlace((shards ?? location.shards)[shard] ?? MISSING, from)) (shards ??= [...location.shards])[shard] = to;
+    }
     return shards === undefined ? location : { ...location, shards };
   }
 
@@ -45,8 +46,9 @@ export class Moves {
     for (const { shard, from, to } of this.#moves.get(location.blob) ?? []) {
       const place = shards[shard] ?? MISSING;
       if (!samePlace(place, from)) continue;
-      if (!samePlace(place, location.shards[shard] ?? MISSING))
+      if (!samePlace(place, location.shards[shard] ?? MISSING)) {
         found.push({ ...location, shards: shards.map((_, other) => (other === shard ? place : MISSING)) });
+      }
       shards[shard] = to;
     }
     return found;

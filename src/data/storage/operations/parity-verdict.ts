@@ -1,17 +1,18 @@
 /**
  * Decides which shards of a blob without digests are wrong although their checksums match.
  *
- * Any k shards define a complete stripe. A stripe is accepted only if the other shards confirm it so strongly that no second stripe could
- * be as close: if e shards differ from it, at least k + 2e trusted shards must have been read. The search finds at most one wrong data
- * shard.
+ * Any k shards define a complete stripe. A stripe is accepted only if the other shards confirm it so strongly that no
+ * second stripe could be as close: if e shards differ from it, at least k + 2e trusted shards must have been read. The
+ * search finds at most one wrong data shard.
  *
- * A parity shard after the first is degenerate if it is all zeros or equals a lower parity shard after the first. An encoder that misreads
- * ISA-L's tables stores exactly that, so such a shard is not trusted:
+ * A parity shard after the first is degenerate if it is all zeros or equals a lower parity shard after the first. An
+ * encoder that misreads ISA-L's tables stores exactly that, so such a shard is not trusted:
  *
  * - If only degenerate shards differ from the stripe, they are wrong.
- * - If a degenerate shard agrees with the stripe, data shards were probably reconstructed from it, and a majority vote would overwrite the
- *   last correct shard. The blob is then inconsistent, unless its data is patterned and all shards agree. Data is patterned if each data
- *   shard has fewer than eight distinct byte values or equals another; its correct parity can be degenerate.
+ * - If a degenerate shard agrees with the stripe, data shards were probably reconstructed from it, and a majority vote
+ *   would overwrite the last correct shard. The blob is then inconsistent, unless its data is patterned and all shards
+ *   agree. Data is patterned if each data shard has fewer than eight distinct byte values or equals another; its
+ *   correct parity can be degenerate.
  */
 import type { Location } from '../../../base/data/location.js';
 import type { Comparison } from '../../disk/device/stripe.js';
@@ -21,12 +22,17 @@ import type { ParityVerdict } from '../api/storage.js';
 type Compare = (order: readonly number[]) => Promise<Comparison | undefined>;
 
 /** @param expected the shards that must be read for the verdict to be complete */
-export async function judgeParity(location: Location, expected: readonly number[], compare: Compare): Promise<ParityVerdict> {
+export async function judgeParity(
+  location: Location,
+  expected: readonly number[],
+  compare: Compare,
+): Promise<ParityVerdict> {
   const { k, m } = location;
   const all = location.shards.map((_, shard) => shard);
   const first = await compare(all);
   if (first === undefined) return { kind: 'unreadable' };
-  const isComplete = ({ shards }: Comparison): boolean => expected.every((wanted) => shards.some(({ shard }) => shard === wanted));
+  const isComplete = ({ shards }: Comparison): boolean =>
+    expected.every((wanted) => shards.some(({ shard }) => shard === wanted));
   const decided = (comparison: Comparison): ParityVerdict => ({
     kind: 'decided',
     complete: isComplete(comparison),
@@ -51,7 +57,9 @@ export async function judgeParity(location: Location, expected: readonly number[
 
 function isConfirmed(k: number, { shards, patterned }: Comparison): boolean {
   // Zeros and repeating patterns can have correct parity that is degenerate, but then all shards agree.
-  if (shards.some(({ degenerate, differs }) => degenerate && !differs)) return patterned && shards.every(({ differs }) => !differs);
+  if (shards.some(({ degenerate, differs }) => degenerate && !differs)) {
+    return patterned && shards.every(({ differs }) => !differs);
+  }
   const trusted = shards.filter(({ degenerate }) => !degenerate);
   return 2 * trusted.filter(({ differs }) => differs).length <= trusted.length - k;
 }

@@ -1,11 +1,11 @@
 /**
- * Random read-ahead, as in InnoDB: when small reads hit many parts of a record within a short time, the entire record is loaded into the
- * page cache. A cold disk image or database then costs a few seeks per record instead of one per page. `Reader` reports each successful
- * small read.
+ * Random read-ahead, as in InnoDB: when small reads hit many parts of a record within a short time, the entire record
+ * is loaded into the page cache. A cold disk image or database then costs a few seeks per record instead of one per
+ * page. `Reader` reports each successful small read.
  *
- * Prefetching is only advice to the kernel, and cached data is still verified when it is read (I6). A record is fetched once its small
- * reads have cost a fast disk about as much as reading all of it, so no workload loses more than half of its speed. Reads that are spread
- * over more records than are tracked rarely trigger a fetch.
+ * Prefetching is only advice to the kernel, and cached data is still verified when it is read (I6). A record is fetched
+ * once its small reads have cost a fast disk about as much as reading all of it, so no workload loses more than half of
+ * its speed. Reads that are spread over more records than are tracked rarely trigger a fetch.
  */
 import { LRUCache } from 'lru-cache';
 import { asOperatingError } from '../../../base/errors.js';
@@ -19,7 +19,10 @@ import { recordBytesOf, shardBytesOf } from '../format/record.js';
 const REGIONS = 32;
 /** A record is fetched once this many of its regions have been read. */
 export const PREFETCH_REGIONS_MIN = 8;
-/** Reads within this interval count together. A record is fetched at most once per interval, even if the kernel evicts it sooner. */
+/**
+ * Reads within this interval count together. A record is fetched at most once per interval, even if the kernel evicts
+ * it sooner.
+ */
 export const PREFETCH_INTERVAL_MS = 60_000;
 /** The number of records that are tracked, at about 150 bytes each. They cover 2 GiB of large files. */
 export const PREFETCH_RECORDS_MAX = 1024;
@@ -55,10 +58,13 @@ export class Prefetcher {
     if (heat.fetched || (heat.regions & region) !== 0) return;
     heat.regions |= region;
     heat.count++;
-if (heat.count >= PREFETCH_REGIONS_MIN) heat.fetched = this.#fetch(location, shard);
+    if (heat.count >= PREFETCH_REGIONS_MIN) heat.fetched = this.#fetch(location, shard);
   }
 
-  /** Returns whether a prefetch explains why a read of these disks is late. If so, hedging would only make other disks busy too. */
+  /**
+   * Returns whether a prefetch explains why a read of these disks is late. If so, hedging would only make other disks
+   * busy too.
+   */
   excuses(disks: readonly DiskNumber[], waitedMs: number): boolean {
     const sinceMs = this.#pool.options.clock.monotonicMs() - PREFETCH_EXCUSE_MS;
     // One record may follow the other, while it is another of the disks that hangs.

@@ -1,6 +1,7 @@
 /**
- * Finds out whether all of a blob can still be read. The index records whole shards as bad, so only a read tells a blob that is damaged in
- * different frames from one that is lost. The answers are remembered, because the health asks again with every report.
+ * Finds out whether all of a blob can still be read. The index records whole shards as bad, so only a read tells a blob
+ * that is damaged in different frames from one that is lost. The answers are remembered, because the health asks again
+ * with every report.
  */
 import { LRUCache } from 'lru-cache';
 import { Mutex } from '../../../base/async/mutex.js';

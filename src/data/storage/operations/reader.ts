@@ -1,9 +1,9 @@
 /**
- * Reads blobs: opens their records on online disks, reads and verifies them in one stripe call, and reports damaged shards. A blob is
- * pinned during a read, so that its space cannot be freed (I5).
+ * Reads blobs: opens their records on online disks, reads and verifies them in one stripe call, and reports damaged
+ * shards. A blob is pinned during a read, so that its space cannot be freed (I5).
  *
- * All bytes come from `StripeIo`, which verifies frames against the prefix, the seed and the digest (I6). Damage is counted against the
- * disk and reported (I8).
+ * All bytes come from `StripeIo`, which verifies frames against the prefix, the seed and the digest (I6). Damage is
+ * counted against the disk and reported (I8).
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -69,12 +69,17 @@ export class Reader {
 
   /** Works like `Storage.read`, on a blob's stored bytes. */
   read(location: Location, offset: number, out: Uint8Array): Promise<void> {
-    assert(offset >= 0 && offset + out.length <= location.bytes, () => `read ${offset}+${out.length} of ${location.bytes}`);
+    assert(
+      offset >= 0 && offset + out.length <= location.bytes,
+      () => `read ${offset}+${out.length} of ${location.bytes}`,
+    );
     if (out.length === 0) return Promise.resolve();
     if (location.inconsistent && this.#pool.options.salvage !== true) return Promise.reject(mayBeWrong(location.blob));
     return this.#pool.pins.with(location.blob, () => {
       const alone = this.#holder(location, offset, out.length);
-      return alone === undefined ? this.#fetchFromAll(location, offset, out) : this.#fetchAlone(location, alone, offset, out);
+      return alone === undefined
+        ? this.#fetchFromAll(location, offset, out)
+        : this.#fetchAlone(location, alone, offset, out);
     });
   }
 
@@ -83,26 +88,29 @@ export class Reader {
     return this.#fetch(location, presentShards(location), offset, out, 'report');
   }
 
-  /** Uses the data shards and the first parity shard if they are enough, and any other parity only after a comparison. */
+  /**
+   * Uses the data shards and the first parity shard if they are enough, and any other parity only after a comparison.
+   */
   async #fetchWithoutDigests(location: Location, offset: number, out: Uint8Array, findings: Findings): Promise<void> {
     const all = presentShards(location);
     const trusted = trustedShards(location);
     if (trusted.length === all.length) return this.#fetch(location, all, offset, out, findings);
     const { diskSet } = this.#pool.options;
-    if (trusted.filter((shard) => diskSet.disk(placeOf(location, shard).disk)).length >= location.k)
+    if (trusted.filter((shard) => diskSet.disk(placeOf(location, shard).disk)).length >= location.k) {
       try {
         await this.#fetch(location, trusted, offset, out, findings);
         return;
       } catch (thrown) {
         crashOnBug(thrown);
       }
+    }
     if (location.inconsistent) throw disagreement(location.blob);
     await this.#fetch(await this.#parity.verified(location), all, offset, out, findings);
   }
 
   /**
-   * Returns the open shard that holds all of a small range, or undefined if there is none or its disk is slow. Reading it alone is cheaper
-   * than preparing the other shards for a reconstruction that is rarely needed.
+   * Returns the open shard that holds all of a small range, or undefined if there is none or its disk is slow. Reading
+   * it alone is cheaper than preparing the other shards for a reconstruction that is rarely needed.
    */
   #holder(location: Location, offset: number, bytes: number): Opened | undefined {
     const { shardBytes } = geometryOf(location);
@@ -156,25 +164,39 @@ export class Reader {
   }
 
   /** What one shard did not answer in time. */
-  async #fetchLate(location: Location, { shard, disk }: Opened, offset: number, out: Uint8Array, timed: TimedFetch): Promise<void> {
+  async #fetchLate(
+    location: Location,
+    { shard, disk }: Opened,
+    offset: number,
+    out: Uint8Array,
+    timed: TimedFetch,
+  ): Promise<void> {
     const rest = trustedShards(location).filter((other) => other !== shard);
     if (await this.readFrom(location, rest, offset, out)) timed.ended([disk], this.#probes(location, [shard]));
     else await this.#fetchFromAll(location, offset, out);
   }
 
-  /** Reads from only these shards, and reports no damage. Returns false if they are not enough. The caller pins the blob. */
+  /**
+   * Reads from only these shards, and reports no damage. Returns false if they are not enough. The caller pins the
+   * blob.
+   */
   async readFrom(location: Location, shards: readonly number[], offset: number, out: Uint8Array): Promise<boolean> {
     if (shards.length < location.k) return false;
     return this.#fetch(location, shards, offset, out, 'quiet').then(() => true, unreadable);
   }
 
-  /** Reads a range of one data or parity shard as it is, and reports no damage. Returns false if it cannot. The caller pins the blob. */
+  /**
+   * Reads a range of one data or parity shard as it is, and reports no damage. Returns false if it cannot. The caller
+   * pins the blob.
+   */
   async readShard(location: Location, shard: number, offset: number, out: Uint8Array): Promise<boolean> {
     const [one] = (await this.#open(location, [shard], 'quiet')).opened;
     if (one === undefined) return false;
     try {
       const records = [this.#record(location, one, 0)];
-      return await this.#pool.options.stripeIo.fetch(aloneGeometry(location), records, offset, out).then(() => true, unreadable);
+      return await this.#pool.options.stripeIo
+        .fetch(aloneGeometry(location), records, offset, out)
+        .then(() => true, unreadable);
     } finally {
       one.held.release();
     }
@@ -211,7 +233,10 @@ export class Reader {
     return this.#pool.pins.with(location.blob, async () => {
       const { opened } = await this.#open(location, shards, 'report');
       try {
-        const failures = await this.#pool.options.stripeIo.verify(geometryOf(location), this.#records(location, opened));
+        const failures = await this.#pool.options.stripeIo.verify(
+          geometryOf(location),
+          this.#records(location, opened),
+        );
         this.#account(location, opened, failures);
         const bad = new Set(failures.map(({ shard }) => shard));
         return opened.map(({ shard }) => shard).filter((shard) => !bad.has(shard));
@@ -222,11 +247,16 @@ export class Reader {
   }
 
   /**
-   * Reconstructs `shards` from the other shards and writes them to `targets`. The content normally stays in native memory.
+   * Reconstructs `shards` from the other shards and writes them to `targets`. The content normally stays in native
+   * memory.
    * @returns the targets that could not be written
    * @throws OperatingError EIO if fewer than k shards are good
    */
-  async remake(location: Location, shards: readonly number[], targets: readonly ShardRecord[]): Promise<readonly ShardFailure[]> {
+  async remake(
+    location: Location,
+    shards: readonly number[],
+    targets: readonly ShardRecord[],
+  ): Promise<readonly ShardFailure[]> {
     const { stripeIo } = this.#pool.options;
     const rest = presentShards(location).filter((shard) => !shards.includes(shard));
     const made = await this.#pool.pins.with(location.blob, async () => {
@@ -242,7 +272,8 @@ export class Reader {
       }
     });
     if (made?.enough === true) return made.targets;
-    // Fewer than k records are intact, but each frame may still be good in k of them if the shards being replaced are included.
+    // Fewer than k records are intact, but each frame may still be good in k of them if the shards being replaced are
+    // included.
     return stripeIo.store(geometryOf(location), await this.content(location, shards, 'report'), targets);
   }
 
@@ -253,7 +284,9 @@ export class Reader {
   compareParity(location: Location, replaced: readonly number[] = []): Promise<ParityVerdict> {
     const { stripeIo, poolId } = this.#pool.options;
     const present = presentShards(location);
-    const expected = present.filter((shard) => !replaced.includes(shard) && !this.#pool.failed(placeOf(location, shard).disk));
+    const expected = present.filter(
+      (shard) => !replaced.includes(shard) && !this.#pool.failed(placeOf(location, shard).disk),
+    );
     return this.#pool.pins.with(location.blob, async () => {
       const { opened } = await this.#open(location, present, 'quiet');
       try {
@@ -274,7 +307,11 @@ export class Reader {
   }
 
   /** Copies one record to another place. If the source is unusable, `bad` holds the reason and nothing was written. */
-  async copy(location: Location, shard: number, target: ShardRecord): Promise<{ bad?: ErrnoName; failures: readonly ShardFailure[] }> {
+  async copy(
+    location: Location,
+    shard: number,
+    target: ShardRecord,
+  ): Promise<{ bad?: ErrnoName; failures: readonly ShardFailure[] }> {
     const { stripeIo } = this.#pool.options;
     return this.#pool.pins.with(location.blob, async () => {
       const { opened } = await this.#open(location, [shard], 'quiet');
@@ -290,25 +327,39 @@ export class Reader {
     });
   }
 
-  async #fetch(location: Location, shards: readonly number[], offset: number, out: Uint8Array, findings: Findings): Promise<void> {
+  async #fetch(
+    location: Location,
+    shards: readonly number[],
+    offset: number,
+    out: Uint8Array,
+    findings: Findings,
+  ): Promise<void> {
     const { stripeIo, diskSet } = this.#pool.options;
     const { slowDisks } = this.#pool;
     const asked = this.#asked(location, offset, out.length);
     for (let attempt = 0; ; attempt++) {
       // Slow disks are gone around at first; if that was one too many, all are waited for.
-      const timed = attempt === 0 ? slowDisks.begin((waitedMs) => this.#prefetcher.excuses(asked, waitedMs)) : undefined;
+      const timed =
+        attempt === 0 ? slowDisks.begin((waitedMs) => this.#prefetcher.excuses(asked, waitedMs)) : undefined;
       const { opened, leftOut } = await this.#open(location, shards, findings, timed ? location.k : shards.length);
       try {
         if (opened.length < location.k) throw this.#tooFew(location, opened.length);
-        const failures = await stripeIo.fetch(geometryOf(location), this.#records(location, opened), offset, out, timed?.hedging);
+        const failures = await stripeIo.fetch(
+          geometryOf(location),
+          this.#records(location, opened),
+          offset,
+          out,
+          timed?.hedging,
+        );
         const late = failures.filter(({ error }) => error.code === 'ETIME').map(({ shard }) => shard);
         timed?.ended(asked, this.#probes(location, [...late, ...leftOut]));
-        if (findings === 'report')
+        if (findings === 'report') {
           this.#account(
             location,
             opened,
             failures.filter(({ shard }) => !late.includes(shard)),
           );
+        }
         return;
       } catch (thrown) {
         if (!(thrown instanceof OperatingError)) throw thrown;
@@ -335,7 +386,13 @@ export class Reader {
     findings: Findings,
   ): Promise<boolean> {
     if (opened.length < location.k) return false;
-    const fetch = new FrameFetch(this.#pool.options.stripeIo, geometryOf(location), this.#records(location, opened), offset, out);
+    const fetch = new FrameFetch(
+      this.#pool.options.stripeIo,
+      geometryOf(location),
+      this.#records(location, opened),
+      offset,
+      out,
+    );
     const failures = await fetch.run();
     if (failures !== undefined && findings === 'report') this.#account(location, opened, failures);
     return failures !== undefined;
@@ -345,8 +402,9 @@ export class Reader {
   #asked(location: Location, offset: number, bytes: number): DiskNumber[] {
     const { shardBytes } = geometryOf(location);
     const disks: DiskNumber[] = [];
-    for (let shard = Math.floor(offset / shardBytes); shard * shardBytes < offset + bytes; shard++)
+    for (let shard = Math.floor(offset / shardBytes); shard * shardBytes < offset + bytes; shard++) {
       disks.push(placeOf(location, shard).disk);
+    }
     return disks;
   }
 
@@ -429,7 +487,9 @@ export class Reader {
     const { slowDisks } = this.#pool;
     const slow = shards.filter((shard) => this.#pool.isSlow(placeOf(location, shard).disk));
     if (slow.length === 0) return shards;
-    const quick = shards.filter((shard) => !slow.includes(shard) && this.#pool.options.diskSet.disk(placeOf(location, shard).disk));
+    const quick = shards.filter(
+      (shard) => !slow.includes(shard) && this.#pool.options.diskSet.disk(placeOf(location, shard).disk),
+    );
     if (quick.length < enough) return shards;
     for (const [disk, probe] of this.#probes(location, slow)) slowDisks.leftOut(disk, probe);
     return quick;
@@ -461,13 +521,18 @@ export class Reader {
   async #accountLost(location: Location, opened: readonly Opened[]): Promise<void> {
     this.onUnreadable(location.blob);
     if (opened.length === 0 || !this.#isNew(`${location.blob} lost`)) return;
-    this.#account(location, opened, await this.#pool.options.stripeIo.verify(geometryOf(location), this.#records(location, opened)));
+    this.#account(
+      location,
+      opened,
+      await this.#pool.options.stripeIo.verify(geometryOf(location), this.#records(location, opened)),
+    );
   }
 
   #report(location: Location, shard: number, code: string): void {
     const { disk, segment, offset } = placeOf(location, shard);
-    if (this.#isNew(`${location.blob} ${shard} ${disk} ${segment} ${offset}`))
+    if (this.#isNew(`${location.blob} ${shard} ${disk} ${segment} ${offset}`)) {
       this.#pool.options.onDamage({ blob: location.blob, shard, disk, code });
+    }
   }
 
   /** False: it was reported before. */

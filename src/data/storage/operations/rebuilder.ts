@@ -1,13 +1,15 @@
 /**
- * Rewrites shards of a blob in new places. A missing or damaged shard is reconstructed from the others, and an intact one is copied. Heal,
- * drain, rebalance and compaction call this. The old places stay valid until the caller frees them (I1, I5).
+ * Rewrites shards of a blob in new places. A missing or damaged shard is reconstructed from the others, and an intact
+ * one is copied. Heal, drain, rebalance and compaction call this. The old places stay valid until the caller frees them
+ * (I1, I5).
  *
  *   shard ──no place, or disk offline──▶ reconstructed ──▶ written elsewhere
  *     ├────damaged──▶ set aside ──▶ reconstructed ──▶ written elsewhere
  *     └────intact──▶ copied elsewhere
  *
- * A shard of an encoded blob may have been altered together with its checksums. It counts as damaged if decoding the blob shows that, and
- * the shards of an encrypted blob are reconstructed only from stored bytes that have been authenticated.
+ * A shard of an encoded blob may have been altered together with its checksums. It counts as damaged if decoding the
+ * blob shows that, and the shards of an encrypted blob are reconstructed only from stored bytes that have been
+ * authenticated.
  */
 import { must } from '../../../base/assert.js';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../../base/errors.js';
@@ -57,7 +59,8 @@ export class Rebuilder {
     const there = (shard: number): boolean => diskSet.disk(placeOf(location, shard).disk) !== undefined;
     const lost = shards.filter((shard) => !there(shard));
     const progress: Progress = { before: location, now: location, unplaced: [], placed: 0, reason: undefined };
-    const altered = options.healthy === true || lost.length === shards.length ? [] : await this.#altered(location, shards);
+    const altered =
+      options.healthy === true || lost.length === shards.length ? [] : await this.#altered(location, shards);
     try {
       // Lost shards come first, because they need a place more than shards that are only moving.
       if (lost.length > 0) await this.#remake(progress, lost, options);
@@ -73,8 +76,9 @@ export class Rebuilder {
       throw error;
     }
     const { now, unplaced, placed, reason } = progress;
-    if (placed === 0 && shards.length > 0)
+    if (placed === 0 && shards.length > 0) {
       throw reason ?? new OperatingError('EIO', `no online disk can take a shard of blob ${location.blob}`);
+    }
     const missing = new Set([...unplaced, ...missingShards(now)]);
     return { location: now, missing: [...missing].sort((a, b) => a - b) };
   }
@@ -91,10 +95,18 @@ export class Rebuilder {
     return altered;
   }
 
-  /** Writes shards from stored bytes that have been decoded. The shards being replaced are read only if the others are not enough. */
-  async #storeDecoded(location: Location, shards: readonly number[], records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> {
+  /**
+   * Writes shards from stored bytes that have been decoded. The shards being replaced are read only if the others are
+   * not enough.
+   */
+  async #storeDecoded(
+    location: Location,
+    shards: readonly number[],
+    records: readonly ShardRecord[],
+  ): Promise<readonly ShardFailure[]> {
     const { pool, decoder } = this.#dependencies;
-    const store = (stored: Uint8Array): Promise<ShardFailure[]> => pool.options.stripeIo.store(geometryOf(location), stored, records);
+    const store = (stored: Uint8Array): Promise<ShardFailure[]> =>
+      pool.options.stripeIo.store(geometryOf(location), stored, records);
     try {
       return await decoder.withStored(without(location, shards), store);
     } catch (error) {
@@ -105,12 +117,24 @@ export class Rebuilder {
   }
 
   /** Makes shards of the others. */
-  async #remake(progress: Progress, shards: readonly number[], { avoid, targets, freesSpace }: RebuildOptions): Promise<void> {
+  async #remake(
+    progress: Progress,
+    shards: readonly number[],
+    { avoid, targets, freesSpace }: RebuildOptions,
+  ): Promise<void> {
     const { reader, writer } = this.#dependencies;
     const from = progress.now.digests ? progress.now : await this.#compared(progress, shards);
     const fill = (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> =>
       isEncrypted(from) ? this.#storeDecoded(from, shards, records) : reader.remake(from, shards, records);
-    const result = await writer.write({ purpose: 'heal', location: without(from, shards), shards, fill, avoid, targets, freesSpace });
+    const result = await writer.write({
+      purpose: 'heal',
+      location: without(from, shards),
+      shards,
+      fill,
+      avoid,
+      targets,
+      freesSpace,
+    });
     progress.now = this.#keepPlaces(withPlaces(progress.now, result, shards), progress.before, result.unplaced);
     progress.unplaced.push(...result.unplaced);
     progress.placed += shards.length - result.unplaced.length;
@@ -118,14 +142,17 @@ export class Rebuilder {
   }
 
   /**
-   * Returns the location of a blob without digests, with the digests that a comparison of its shards yields. A shard that was reconstructed from a wrong
-   * one would agree with it, and the two would outvote the right ones later. The blob keeps the digests only if no shard was absent from the comparison.
+   * Returns the location of a blob without digests, with the digests that a comparison of its shards yields. A shard
+   * that was reconstructed from a wrong one would agree with it, and the two would outvote the right ones later. The
+   * blob keeps the digests only if no shard was absent from the comparison.
    */
   async #compared(progress: Progress, replaced: readonly number[]): Promise<Location> {
     const { reader } = this.#dependencies;
     const location = progress.now;
     const verdict = await reader.compareParity(location, replaced);
-    if (verdict.kind === 'inconsistent' || (verdict.kind === 'unreadable' && location.inconsistent)) throw disagreement(location.blob);
+    if (verdict.kind === 'inconsistent' || (verdict.kind === 'unreadable' && location.inconsistent)) {
+      throw disagreement(location.blob);
+    }
     // No k records are entirely intact, but each frame may still be good in k of them.
     if (verdict.kind === 'unreadable') return location;
     const compared = withDigests(location, verdict.digests);
@@ -143,7 +170,9 @@ export class Rebuilder {
     const fill = async (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> => {
       const copied = await reader.copy(from, shard, must(records[0], 'one place for one shard'));
       bad = copied.bad;
-      if (bad !== undefined) throw new OperatingError(bad, `shard ${shard} of blob ${from.blob} is damaged or unreadable`);
+      if (bad !== undefined) {
+        throw new OperatingError(bad, `shard ${shard} of blob ${from.blob} is damaged or unreadable`);
+      }
       return copied.failures;
     };
     try {
@@ -169,7 +198,10 @@ export class Rebuilder {
     }
   }
 
-  /** A shard that found no new place keeps its old one, because its disk may return, unless another shard is on that disk now. */
+  /**
+   * A shard that found no new place keeps its old one, because its disk may return, unless another shard is on that
+   * disk now.
+   */
   #keepPlaces(now: Location, before: Location, unplaced: readonly number[]): Location {
     const used = new Set(now.shards.map(({ disk }) => disk));
     const keeps = (disk: DiskNumber): boolean => !used.has(disk) && !this.#dependencies.pool.failed(disk);
@@ -187,10 +219,14 @@ function without(location: Location, shards: readonly number[]): Location {
 
 /** The location with the places that a write found for these shards. */
 function withPlaces(location: Location, { blob }: WriteResult, shards: readonly number[]): Location {
-  const place = (old: ShardPlace, shard: number): ShardPlace => (shards.includes(shard) ? (blob.location.shards[shard] ?? MISSING) : old);
+  const place = (old: ShardPlace, shard: number): ShardPlace =>
+    shards.includes(shard) ? (blob.location.shards[shard] ?? MISSING) : old;
   return { ...location, shards: location.shards.map(place) };
 }
 
-function recordOf(location: Location, shard: number): { disk: DiskNumber; segment: number; offset: number; bytes: number } {
+function recordOf(
+  location: Location,
+  shard: number,
+): { disk: DiskNumber; segment: number; offset: number; bytes: number } {
   return { ...placeOf(location, shard), bytes: recordBytesOf(location.bytes, location.k) };
 }

@@ -4,7 +4,13 @@ import { asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import type { Pool } from '../disks/pool.js';
-import { decodeSegmentHeader, parseSegmentName, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES, segmentPath } from '../format/segment-format.js';
+import {
+  decodeSegmentHeader,
+  parseSegmentName,
+  SEGMENT_DIRECTORY,
+  SEGMENT_HEADER_BYTES,
+  segmentPath,
+} from '../format/segment-format.js';
 
 /**
  * Returns the ids of a disk's segments in ascending order, or none if the directory does not exist.
@@ -27,9 +33,9 @@ export async function listSegments(disk: Disk): Promise<SegmentId[]> {
 }
 
 /**
- * Checks a segment's header. `foreign` means that it is intact but names another pool, disk or segment: the file was copied here, and must
- * be ignored. An error code means that the header is unreadable, torn or damaged; the records are still usable, because they identify
- * themselves.
+ * Checks a segment's header. `foreign` means that it is intact but names another pool, disk or segment: the file was
+ * copied here, and must be ignored. An error code means that the header is unreadable, torn or damaged; the records are
+ * still usable, because they identify themselves.
  */
 export async function readSegmentHeader(
   pool: Pool,
@@ -43,7 +49,10 @@ export async function readSegmentHeader(
     if (file.disk.remote && block.every((byte) => byte === 0)) return 'good';
     const header = decodeSegmentHeader(block);
     if (header.pool === pool.options.poolId && header.disk === disk && header.segment === segment) return 'good';
-    pool.options.log('warn', `${segmentPath(segment)} on disk ${disk} belongs to another pool, disk or segment and is ignored`);
+    pool.options.log(
+      'warn',
+      `${segmentPath(segment)} on disk ${disk} belongs to another pool, disk or segment and is ignored`,
+    );
     return 'foreign';
   } catch (error) {
     return error instanceof DecodeError ? 'EBADMSG' : asOperatingError(error).code;

@@ -1,16 +1,17 @@
 /**
  * Makes written records durable, and rescues those whose sync failed (I2, I4).
  *
- * A shard that cannot be rewritten elsewhere becomes missing in the blob's location, after its disk has been recorded as offline. If fewer
- * than k shards of a blob can be read, every later round tries again. Until one succeeds `sync` rejects, because the entry that points to
- * the blob cannot become durable (`blocked`).
+ * A shard that cannot be rewritten elsewhere becomes missing in the blob's location, after its disk has been recorded
+ * as offline. If fewer than k shards of a blob can be read, every later round tries again. Until one succeeds `sync`
+ * rejects, because the entry that points to the blob cannot become durable (`blocked`).
  *
- * A lost blob that has been deleted is given up instead. Its round resolves false, so the log asks again and its next barrier covers the
- * deletion too. No barrier falls between the entry that points to the blob and the entry that deletes it: recovery keeps both, or cuts the
- * log before the first.
+ * A lost blob that has been deleted is given up instead. Its round resolves false, so the log asks again and its next
+ * barrier covers the deletion too. No barrier falls between the entry that points to the blob and the entry that
+ * deletes it: recovery keeps both, or cuts the log before the first.
  *
  *   round: sync all disks in parallel ──all good──▶ true
- *            └─ sync failed or disk offline ─▶ reconstruct its shards elsewhere ─▶ update the index (`onMoved`) ─▶ false
+ *            └─ sync failed or disk offline ─▶ reconstruct its shards elsewhere ─▶ update the index (`onMoved`) ─▶
+ *            false
  */
 import { allSettled, asOperatingError, crashOnBug, isErrno, OperatingError, orElse } from '../../../base/errors.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -70,7 +71,12 @@ export class Syncer {
 
   /** True if everything written is synced and no work remains from earlier rounds. */
   get clean(): boolean {
-    return this.#pool.tally.unsyncedBytes === 0 && !this.#running && this.#suspects.size === 0 && this.#unreported.length === 0;
+    return (
+      this.#pool.tally.unsyncedBytes === 0 &&
+      !this.#running &&
+      this.#suspects.size === 0 &&
+      this.#unreported.length === 0
+    );
   }
 
   /** See `Storage.syncFailure`. */
@@ -93,7 +99,9 @@ export class Syncer {
   async #afterRunning(): Promise<boolean> {
     // What those rounds move comes into the index after the caller asked, too.
     let unmoved = true;
-    while (this.#running) if (!(await this.#running.catch(orElse(false)))) unmoved = false;
+    while (this.#running) {
+      if (!(await this.#running.catch(orElse(false)))) unmoved = false;
+    }
     this.#next = undefined;
     return (await this.#start()) && unmoved;
   }
@@ -111,8 +119,12 @@ export class Syncer {
     if (this.#moving.has(location.blob) && missingShards(location).length === 0) this.#freed.add(location.blob);
     for (const suspect of this.#suspects) {
       const { blob, shard } = suspect;
-      if (blob.location.blob === location.blob && samePlace(placeOf(blob.location, shard), location.shards[shard] ?? MISSING))
+      if (
+        blob.location.blob === location.blob &&
+        samePlace(placeOf(blob.location, shard), location.shards[shard] ?? MISSING)
+      ) {
         this.#drop(suspect);
+      }
     }
   }
 
@@ -124,7 +136,9 @@ export class Syncer {
   }
 
   #dropLeft(): void {
-    for (const suspect of this.#suspects) if (this.#left.has(suspect.blob.location.blob)) this.#drop(suspect);
+    for (const suspect of this.#suspects) {
+      if (this.#left.has(suspect.blob.location.blob)) this.#drop(suspect);
+    }
   }
 
   #drop(suspect: SuspectShard): void {
@@ -151,8 +165,8 @@ export class Syncer {
   }
 
   /**
-   * Syncs all disks in parallel and collects the suspect shards. A late disk is waited for until its budget is spent (late-disks.ts). It
-   * then goes offline, and its unsynced shards become suspect at once.
+   * Syncs all disks in parallel and collects the suspect shards. A late disk is waited for until its budget is spent
+   * (late-disks.ts). It then goes offline, and its unsynced shards become suspect at once.
    */
   async #syncAll(): Promise<void> {
     const { lateDisks, options } = this.#pool;
@@ -192,7 +206,10 @@ export class Syncer {
   async #moveAll(suspects: readonly SuspectShard[]): Promise<void> {
     const byBlob = new Map<LiveBlob, SuspectShard[]>();
     for (const suspect of suspects) byBlob.set(suspect.blob, [...(byBlob.get(suspect.blob) ?? []), suspect]);
-    this.#pool.options.log('warn', `rewriting ${plural(suspects.length, 'shard')} of ${plural(byBlob.size, 'blob')} because a sync failed`);
+    this.#pool.options.log(
+      'warn',
+      `rewriting ${plural(suspects.length, 'shard')} of ${plural(byBlob.size, 'blob')} because a sync failed`,
+    );
     const moves = [...byBlob].map(([blob, shards]) => this.#slots.run(() => this.#move(blob, shards)));
     const failures = (await allSettled(moves)).filter((result) => result.status === 'rejected');
     const first = failures[0];
@@ -203,7 +220,12 @@ export class Syncer {
   }
 
   /** The suspects could not be written elsewhere. Returns if nothing needs them any more, and throws otherwise. */
-  async #notMoved(blob: BlobId, suspects: readonly SuspectShard[], error: OperatingError, unreadable: boolean): Promise<void> {
+  async #notMoved(
+    blob: BlobId,
+    suspects: readonly SuspectShard[],
+    error: OperatingError,
+    unreadable: boolean,
+  ): Promise<void> {
     const deleted = await this.isDeleted(blob).catch(orElse(false));
     if (this.#forgot(blob, suspects)) return;
     if (deleted) {
@@ -211,14 +233,21 @@ export class Syncer {
       for (const suspect of suspects) this.#drop(suspect);
       return;
     }
-    if (unreadable) for (const suspect of suspects) if (this.#suspects.has(suspect)) this.#unreadable.add(suspect);
+    if (unreadable) {
+      for (const suspect of suspects) {
+        if (this.#suspects.has(suspect)) this.#unreadable.add(suspect);
+      }
+    }
     throw new OperatingError(error.code, `blob ${blob} cannot be made durable: ${error.message}`, {
       hint: 'Unsynced data cannot be read back. Bring the missing disks back online, or mount the pool again to discard that data.',
       cause: error,
     });
   }
 
-  /** Rewrites a blob's suspect shards elsewhere. On failure, the suspects or the unreported move remain for the next round. */
+  /**
+   * Rewrites a blob's suspect shards elsewhere. On failure, the suspects or the unreported move remain for the next
+   * round.
+   */
   async #move(blob: LiveBlob, suspects: readonly SuspectShard[]): Promise<void> {
     if (this.#forgot(blob.location.blob, suspects)) return;
     const old = blob.location;
@@ -234,11 +263,12 @@ export class Syncer {
       const { stripeIo } = this.#pool.options;
       const fill: Fill = (records, watch) => stripeIo.store(geometryOf(old), data, records, watch);
       const { unplaced } = await this.#writer.write({ purpose: 'move', location, shards, fill, blob });
-      if (unplaced.length > 0)
+      if (unplaced.length > 0) {
         this.#pool.options.log(
           'warn',
           `blob ${old.blob} is endangered, with ${plural(unplaced.length, 'missing shard')}: ${unplaced.join(', ')}`,
         );
+      }
     } catch (thrown) {
       return await this.#notMoved(old.blob, suspects, asOperatingError(thrown), !wasRead && isErrno(thrown, 'EIO'));
     } finally {

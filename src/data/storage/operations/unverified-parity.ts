@@ -1,6 +1,6 @@
 /**
- * Verifies parity before a read of a blob without digests relies on it. Every parity shard after the first may be wrong despite valid
- * checksums (see parity-verdict.ts), so all shards are compared before a read uses one.
+ * Verifies parity before a read of a blob without digests relies on it. Every parity shard after the first may be wrong
+ * despite valid checksums (see parity-verdict.ts), so all shards are compared before a read uses one.
  */
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../../base/errors.js';
@@ -32,7 +32,7 @@ export class UnverifiedParity {
   async verified(location: Location): Promise<Location> {
     const { blob } = location;
     this.#verdicts ??= new LRUCache({ max: VERDICTS_MAX });
-const verdicts = this.#verdicts;
+    const verdicts = this.#verdicts;
     const judging = verdicts.get(blob) ?? this.#slots.run(() => this.#compare(location));
     verdicts.set(blob, judging);
     let verdict: ParityVerdict | undefined;
@@ -49,9 +49,13 @@ const verdicts = this.#verdicts;
 
 /** The error of a read or rebuild that would need parity which is known to be wrong. */
 export function disagreement(blob: BlobId): OperatingError {
-  return new OperatingError('EIO', `the parity of blob ${blob} disagrees with its data, so no shard is reconstructed from it`, {
-    hint: 'Bring back any missing disks and run "ostraka scrub". It lists the files that must be restored.',
-  });
+  return new OperatingError(
+    'EIO',
+    `the parity of blob ${blob} disagrees with its data, so no shard is reconstructed from it`,
+    {
+      hint: 'Bring back any missing disks and run "ostraka scrub". It lists the files that must be restored.',
+    },
+  );
 }
 
 /** The error of a read of a blob that is recorded as inconsistent. */

@@ -1,9 +1,10 @@
 /**
- * Writes shards of one blob. It chooses places, writes the shards in one stripe call, and retries failed ones on other disks until all are
- * written or no disk is left. Stores, rebuilds and the moves after a failed sync all use it.
+ * Writes shards of one blob. It chooses places, writes the shards in one stripe call, and retries failed ones on other
+ * disks until all are written or no disk is left. Stores, rebuilds and the moves after a failed sync all use it.
  *
- * A shard is left out only if no online disk can take it, and only after the offline disks have been recorded in the index (I2). A full
- * disk is no reason to leave a shard out of a new blob: unless another disk can take it, the store fails with ENOSPC.
+ * A shard is left out only if no online disk can take it, and only after the offline disks have been recorded in the
+ * index (I2). A full disk is no reason to leave a shard out of a new blob: unless another disk can take it, the store
+ * fails with ENOSPC.
  */
 import { assert, must } from '../../../base/assert.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
@@ -29,7 +30,8 @@ import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT } from '../limits.js';
  * Why shards are written:
  * - `store` writes all shards or fails with ENOSPC. It leaves shards out only if disks are offline.
  * - `heal` writes as many as find room, and may use half of the reserve.
- * - `move` may use all of the reserve, because the log's barrier waits for it. It fails if fewer than k shards would be left.
+ * - `move` may use all of the reserve, because the log's barrier waits for it. It fails if fewer than k shards would be
+ *   left.
  */
 export type Purpose = 'store' | 'heal' | 'move';
 
@@ -43,10 +45,14 @@ function reserveLeft({ purpose, usesReserve, freesSpace }: WriteRequest): number
 }
 
 /**
- * Writes the content of the placed records, like `StripeIo.store`, and resolves to those that failed. A rejection ends the write. An
- * implementation that can wait for slow disks may ignore `watch`.
+ * Writes the content of the placed records, like `StripeIo.store`, and resolves to those that failed. A rejection ends
+ * the write. An implementation that can wait for slow disks may ignore `watch`.
  */
-export type Fill = (records: readonly ShardRecord[], watch: StoreWatch, location: Location) => Promise<readonly ShardFailure[]>;
+export type Fill = (
+  records: readonly ShardRecord[],
+  watch: StoreWatch,
+  location: Location,
+) => Promise<readonly ShardFailure[]>;
 
 export interface WriteRequest {
   readonly purpose: Purpose;
@@ -132,13 +138,14 @@ export class Writer {
 
   /**
    * Writes the shards, and registers the written ones for the next sync.
-   * @throws OperatingError ENOSPC (store only); EIO (for heal only if a shard does not match its digest); any error of `onDiskOut`
+   * @throws OperatingError ENOSPC (store only); EIO (for heal only if a shard does not match its digest); any error of
+   * `onDiskOut`
    */
   async write(request: WriteRequest): Promise<WriteResult> {
     const write = new Write(request, this.#pool.classes.disksFor(request.location));
     try {
-      // A segment may become distrusted while offline disks are being recorded. So check again, and await nothing between the last check
-      // and the end.
+      // A segment may become distrusted while offline disks are being recorded. So check again, and await nothing
+      // between the last check and the end.
       for (let pass = 0; ; pass++) {
         assert(pass < 2 * POOL_DISKS_MAX, 'each pass loses a segment or ends');
         await this.#place(write);
@@ -154,14 +161,20 @@ export class Writer {
     }
   }
 
-  /** I2: a shard of a new blob is never left out because of an online disk, nor before the index has recorded the offline disks. */
+  /**
+   * I2: a shard of a new blob is never left out because of an online disk, nor before the index has recorded the
+   * offline disks.
+   */
   async #declareOffline(write: Write): Promise<void> {
     const { diskSet } = this.#pool.options;
     const stillIn = (): boolean =>
       diskSet.members().some((each) => takesWrites(each) && write.failed.get(each.member.number) === each.disk);
     if (stillIn()) await diskSet.probeNow();
-    if (write.request.purpose === 'store' && stillIn())
-      throw new OperatingError('EIO', 'a disk failed to write a shard of a new blob, although it appears healthy', { cause: write.reason });
+    if (write.request.purpose === 'store' && stillIn()) {
+      throw new OperatingError('EIO', 'a disk failed to write a shard of a new blob, although it appears healthy', {
+        cause: write.reason,
+      });
+    }
     await this.#pool.declareAbsent();
   }
 
@@ -179,12 +192,19 @@ export class Writer {
   }
 
   async #place(write: Write): Promise<void> {
-    // Each round either lands everything, or loses a disk (failed or full) or a segment: bounded by the disks, twice to be generous.
+    // Each round either lands everything, or loses a disk (failed or full) or a segment: bounded by the disks, twice to
+    // be generous.
     for (let round = 0; round < 2 * POOL_DISKS_MAX && write.pending.length > 0; round++) {
       await this.#pool.space.refresh();
       const disks = this.#choose(write);
-      // The log's barrier waits for a move, so that leaves the group rather than fail. A conversion brings the blob back.
-      if (disks.length === 0 && write.group !== undefined && write.request.purpose === 'move' && write.written < write.request.location.k) {
+      // The log's barrier waits for a move, so that leaves the group rather than fail. A conversion brings the blob
+      // back.
+      if (
+        disks.length === 0 &&
+        write.group !== undefined &&
+        write.request.purpose === 'move' &&
+        write.written < write.request.location.k
+      ) {
         write.group = undefined;
         continue;
       }
@@ -205,13 +225,20 @@ export class Writer {
     return this.#choosePlaces(write);
   }
 
-  /** Can disks that are quick, and have none of this blob, take the pending shards, and those that these disks are late with? */
+  /**
+   * Can disks that are quick, and have none of this blob, take the pending shards, and those that these disks are late
+   * with?
+   */
   #othersTake(write: Write, late: readonly DiskNumber[]): boolean {
     const { location } = write.request;
     const { k, m } = location;
-    const taken = write.shards.filter(({ disk }) => disk !== 0 && !late.includes(disk)).map(({ disk }) => this.#pool.zoneOf(disk));
+    const taken = write.shards
+      .filter(({ disk }) => disk !== 0 && !late.includes(disk))
+      .map(({ disk }) => this.#pool.zoneOf(disk));
     const limit = this.#pool.zoneLimit(k, m, write.group);
-    const others = this.#free(write).filter(({ member }) => member.state === 'active' && !write.full.has(member.number));
+    const others = this.#free(write).filter(
+      ({ member }) => member.state === 'active' && !write.full.has(member.number),
+    );
     const roomy = this.#pool.space.withRoom(others, recordBytesOf(location.bytes, k), reserveLeft(write.request));
     const quick = roomy.filter(({ disk }) => !late.includes(disk) && !this.#pool.isSlow(disk));
     return shardsThatFit(quick, limit, taken) >= Math.max(late.length, write.pending.length);
@@ -224,7 +251,9 @@ export class Writer {
     return this.#pool.space
       .dataMembers(write.group)
       .filter(takesWrites)
-      .filter(({ member: { number }, disk }) => !used.has(number) && failed.get(number) !== disk && late.get(number) !== disk)
+      .filter(
+        ({ member: { number }, disk }) => !used.has(number) && failed.get(number) !== disk && late.get(number) !== disk,
+      )
       .filter(({ member }) => !request.avoid?.has(member.number))
       .filter(({ member }) => request.targets?.includes(member.number) ?? true);
   }
@@ -253,7 +282,10 @@ export class Writer {
     return rotate(disks, blob % 2 ** 32);
   }
 
-  /** Those that take new shards: active members. Draining ones too where the others are too few, since a shard on one is better than none. */
+  /**
+   * Those that take new shards: active members. Draining ones too where the others are too few, since a shard on one is
+   * better than none.
+   */
   #taking(members: readonly SetMember[], count: number, limit: number, taken: readonly Zoned[]): readonly SetMember[] {
     const active = members.filter(({ member }) => member.state === 'active');
     const zoned = active.map(zonedOf);
@@ -263,9 +295,13 @@ export class Writer {
   }
 
   #noSpace({ group }: Write, fit: number, wanted: number): OperatingError {
-    return new OperatingError('ENOSPC', `a blob needs ${plural(wanted, 'disk')}, but only ${plural(fit, 'has', 'have')} room`, {
-      hint: `Delete files, or add disks to the ${group ? 'group of their storage class' : 'pool'}.`,
-    });
+    return new OperatingError(
+      'ENOSPC',
+      `a blob needs ${plural(wanted, 'disk')}, but only ${plural(fit, 'has', 'have')} room`,
+      {
+        hint: `Delete files, or add disks to the ${group ? 'group of their storage class' : 'pool'}.`,
+      },
+    );
   }
 
   /** Space on each disk for the next pending shard. Disks that fail here are noted. */
@@ -293,7 +329,9 @@ export class Writer {
       return { disk, object, done: take() };
     });
     givenUp = await this.#pool.lateDisks.all(takings, this.#lateRules(write));
-    for (const { disk, object } of takings) if (givenUp.has(disk) && object) write.late.set(disk, object);
+    for (const { disk, object } of takings) {
+      if (givenUp.has(disk) && object) write.late.set(disk, object);
+    }
     return [...places];
   }
 
@@ -316,13 +354,15 @@ export class Writer {
   async #writeRecords(write: Write, places: readonly Landed[]): Promise<void> {
     const { poolId } = this.#pool.options;
     const { blob } = write.request.location;
-    for (const { shard, disk, place } of places) write.shards[shard] = { disk, segment: place.segment.id, offset: place.offset };
+    for (const { shard, disk, place } of places) {
+      write.shards[shard] = { disk, segment: place.segment.id, offset: place.offset };
+    }
     const location = write.location;
     const records = places.map(({ shard, place }) => shardRecord(poolId, location, shard, place.segment.file));
     for (const landed of places) write.landed.set(landed.shard, landed);
     for (const { shard, error } of await write.request.fill(records, this.#watch(write, places), location)) {
       // Another disk would not help: the bytes are wrong.
-      if (error.code === 'EILSEQ')
+      if (error.code === 'EILSEQ') {
         throw new OperatingError(
           'EIO',
           `shard ${shard} of blob ${blob} was computed again and does not match its digest, so it was not written`,
@@ -330,6 +370,7 @@ export class Writer {
             hint: 'Test the memory of this machine.',
           },
         );
+      }
       const landed = must(write.landed.get(shard), () => `no shard ${shard} was to be written`);
       const { segment } = landed.place;
       if (error.code === 'ETIME') write.late.set(landed.disk, segment.disk);
@@ -369,7 +410,10 @@ export class Writer {
     this.#abandon(place, recordBytesOf(bytes, k));
   }
 
-  /** Frees the space of an abandoned record. The record may be on disk, complete or torn; if it cannot be freed, a later scan finds it. */
+  /**
+   * Frees the space of an abandoned record. The record may be on disk, complete or torn; if it cannot be freed, a later
+   * scan finds it.
+   */
   #abandon({ segment, offset }: Place, bytes: number): void {
     segment.gaveUp(offset, bytes);
     const leave = (thrown?: unknown): void => {

@@ -1,4 +1,7 @@
-/** Divides the process's descriptor limit between what a pool always needs, cached segment files, and segment files in use. */
+/**
+ * Divides the process's descriptor limit between what a pool always needs, cached segment files, and segment files in
+ * use.
+ */
 import { OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { OPEN_SEGMENTS_MAX } from '../limits.js';
@@ -9,7 +12,9 @@ const PROCESS_DESCRIPTORS = 48;
 const DISK_DESCRIPTORS = 5;
 /** A voter's log and mark. */
 const VOTER_DESCRIPTORS = 2;
-/** The limit is checked before the superblocks say how many disks vote. Pools have this many voters unless m exceeds 2. */
+/**
+ * The limit is checked before the superblocks say how many disks vote. Pools have this many voters unless m exceeds 2.
+ */
 const USUAL_VOTERS = 5;
 /** With this many descriptors to spare, other limits bound the files in use, and calls are not counted. */
 const UNCOUNTED_DESCRIPTORS_MIN = 8192;

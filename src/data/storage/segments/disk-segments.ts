@@ -1,7 +1,7 @@
 /**
- * Manages the segments of one disk for the whole epoch, even while the disk is offline: the current segment, the segments that await a
- * sync, and the read handles. When the disk goes offline, its unsynced records are never trusted again. If it returns, writing continues in
- * a new segment.
+ * Manages the segments of one disk for the whole epoch, even while the disk is offline: the current segment, the
+ * segments that await a sync, and the read handles. When the disk goes offline, its unsynced records are never trusted
+ * again. If it returns, writing continues in a new segment.
  */
 import { assert } from '../../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../../../base/errors.js';
@@ -133,8 +133,8 @@ export class DiskSegments {
   }
 
   /**
-   * Closes the current segment if it is large for its disk and mostly freed. This is for file systems that cannot punch holes: compaction
-   * can then move the remaining records and delete the file, so that a small disk does not stay full.
+   * Closes the current segment if it is large for its disk and mostly freed. This is for file systems that cannot punch
+   * holes: compaction can then move the remaining records and delete the file, so that a small disk does not stay full.
    * @param diskBytes the size of the disk
    */
   async leaveSparse(segment: Segment, diskBytes: number): Promise<void> {
@@ -220,8 +220,8 @@ export class DiskSegments {
   }
 
   /**
-   * Makes durable every record that was written before the call. Records whose sync failed or whose disk went offline are returned as
-   * suspects and no longer tracked here. The caller must rewrite them elsewhere.
+   * Makes durable every record that was written before the call. Records whose sync failed or whose disk went offline
+   * are returned as suspects and no longer tracked here. The caller must rewrite them elsewhere.
    */
   async sync(): Promise<SyncOutcome> {
     let error: OperatingError | undefined;
@@ -231,8 +231,9 @@ export class DiskSegments {
     const syncs = allSettled([...good.map((segment) => segment.file.sync()), this.#syncNames(good.length > 0)]);
     // When the disk leaves, all its segments lose their trust, whatever their syncs will say.
     const results = (await this.#whileOnline(syncs)) ?? [];
-    for (const result of results)
+    for (const result of results) {
       if (result.status === 'rejected') error ??= asOperatingError(result.reason, { disk: String(this.number) });
+    }
     const namesFailed = results.at(-1)?.status === 'rejected';
     good.forEach((segment, index) => {
       if (results[index]?.status === 'rejected' || namesFailed) segment.distrust();
@@ -277,10 +278,14 @@ export class DiskSegments {
     }
   }
 
-  /** Closes the read handles of files that are not `listed`, and stops writing to the unlisted segments among `before`. */
+  /**
+   * Closes the read handles of files that are not `listed`, and stops writing to the unlisted segments among `before`.
+   */
   leaveOthers(listed: ReadonlySet<SegmentId>, before: readonly Segment[]): void {
     this.#files?.closeOthers(listed);
-    for (const segment of before) if (!listed.has(segment.id)) segment.distrust();
+    for (const segment of before) {
+      if (!listed.has(segment.id)) segment.distrust();
+    }
   }
 
   /** Forgets an empty segment that is being deleted. */

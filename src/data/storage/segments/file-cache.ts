@@ -1,6 +1,6 @@
 /**
- * Caches handles on one disk's segment files, for reading and freeing. The most recently used files stay open (descriptor-budget.ts). A
- * handle in use is never closed; if it has been evicted, its last user closes it.
+ * Caches handles on one disk's segment files, for reading and freeing. The most recently used files stay open
+ * (descriptor-budget.ts). A handle in use is never closed; if it has been evicted, its last user closes it.
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
@@ -74,7 +74,12 @@ export class FileCache {
   }
 
   #open(segment: SegmentId): Entry {
-    const entry: Entry = { opening: openFile(this.disk, segmentPath(segment)), file: undefined, users: 0, dropped: false };
+    const entry: Entry = {
+      opening: openFile(this.disk, segmentPath(segment)),
+      file: undefined,
+      users: 0,
+      dropped: false,
+    };
     this.#entries.set(segment, entry);
     entry.opening.then(
       (file) => {
@@ -115,7 +120,9 @@ export class FileCache {
 
   /** Evicts all segments that are not `listed`. If one exists after all, the next use opens it again. */
   closeOthers(listed: ReadonlySet<SegmentId>): void {
-    for (const segment of [...this.#entries.keys()]) if (!listed.has(segment)) this.#entries.delete(segment);
+    for (const segment of [...this.#entries.keys()]) {
+      if (!listed.has(segment)) this.#entries.delete(segment);
+    }
   }
 
   /** Closes everything as soon as it is not in use. */

@@ -1,7 +1,8 @@
 /**
- * Finds the records of a segment file without an index. The walk skips holes and freed markers (freed-record.ts), and crosses zeros in
- * large reads. Blocks that are neither zeros nor a record in its proper place, such as torn writes or damage, are skipped one by one.
- * freeing.ts uses `records`, which fails unless it sees the entire file. inspector.ts uses `items`, which can skip unreadable blocks.
+ * Finds the records of a segment file without an index. The walk skips holes and freed markers (freed-record.ts), and
+ * crosses zeros in large reads. Blocks that are neither zeros nor a record in its proper place, such as torn writes or
+ * damage, are skipped one by one. freeing.ts uses `records`, which fails unless it sees the entire file. inspector.ts
+ * uses `items`, which can skip unreadable blocks.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
@@ -17,12 +18,19 @@ import { RECORD_HEADER_BYTES, SCAN_READ_BYTES_MAX } from '../limits.js';
 const READ_BYTES = 64 * KiB;
 /** Stray blocks with fewer zeros than this between them form one range, because a damaged record may contain zeros. */
 const STRAY_GAP_BYTES = 64 * KiB;
-/** So many unreadable blocks in a row are tried one by one; each of them may cost the disk seconds. Then the steps double, up to SCAN_READ_BYTES_MAX. */
+/**
+ * So many unreadable blocks in a row are tried one by one; each of them may cost the disk seconds. Then the steps
+ * double, up to SCAN_READ_BYTES_MAX.
+ */
 const UNREADABLE_BLOCKS = 16;
 const zeros = Buffer.alloc(SHARD_ALIGN_BYTES);
 
 /** Returns the header in this block, if it is intact and names this place. */
-export function recordAt(block: Buffer, offset: number, { pool, disk, segment }: SegmentHeader): RecordHeader | undefined {
+export function recordAt(
+  block: Buffer,
+  offset: number,
+  { pool, disk, segment }: SegmentHeader,
+): RecordHeader | undefined {
   if (!looksLikeRecord(block)) return undefined;
   try {
     const header = decodeHeader(block);
@@ -79,14 +87,18 @@ export class SegmentWalk {
     const fail = (error: OperatingError): never => {
       throw error;
     };
-    for await (const item of this.items(fail)) if ('shardBytes' in item) yield item;
+    for await (const item of this.items(fail)) {
+      if ('shardBytes' in item) yield item;
+    }
   }
 
   /**
    * Yields all records and stray ranges in file order.
    * @param unreadable called when a block cannot be read; it throws to end the walk, or returns to skip the block
    */
-  async *items(unreadable: (error: OperatingError) => void): AsyncGenerator<RecordHeader | StrayBytes, void, undefined> {
+  async *items(
+    unreadable: (error: OperatingError) => void,
+  ): AsyncGenerator<RecordHeader | StrayBytes, void, undefined> {
     this.sizeBytes = await this.#file.size();
     const end = Math.min(this.sizeBytes, this.#bounds.to ?? this.sizeBytes);
     let stray: StrayBytes | undefined;
@@ -133,7 +145,10 @@ export class SegmentWalk {
       }
       const from: number = stray?.offset ?? at;
       unreadableBlocks = code === 'EBADMSG' ? 0 : unreadableBlocks + 1;
-      const step = Math.min(SCAN_READ_BYTES_MAX, SHARD_ALIGN_BYTES * 2 ** Math.max(0, unreadableBlocks - UNREADABLE_BLOCKS));
+      const step = Math.min(
+        SCAN_READ_BYTES_MAX,
+        SHARD_ALIGN_BYTES * 2 ** Math.max(0, unreadableBlocks - UNREADABLE_BLOCKS),
+      );
       at = Math.min(end, at + step);
       this.contentEnd = at;
       this.strayBlocks++;

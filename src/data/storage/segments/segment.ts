@@ -1,11 +1,12 @@
 /**
  * A segment file of this epoch. It tracks the file's end, its unsynced records, and whether those can still be trusted.
  *
- * Space is taken only by advancing the end, so it is never used twice (I1). A failed sync is final and is never retried (I2, I4; see
- * sync.ts).
+ * Space is taken only by advancing the end, so it is never used twice (I1). A failed sync is final and is never retried
+ * (I2, I4; see sync.ts).
  *
  *   open ──(grown past its limit)──▶ retired ──(all synced, no write in flight)──▶ closed
- *     └──(sync failed, disk offline)──▶ distrusted: never written or synced again; its unsynced records are rewritten elsewhere
+ *     └──(sync failed, disk offline)──▶ distrusted: never written or synced again; its unsynced records are rewritten
+ *     elsewhere
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -14,7 +15,13 @@ import type { DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import { MiB, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
-import { encodeSegmentHeader, SEGMENT_COUNTERS, SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
+import {
+  encodeSegmentHeader,
+  SEGMENT_COUNTERS,
+  SEGMENT_HEADER_BYTES,
+  segmentPath,
+  type SegmentHeader,
+} from '../format/segment-format.js';
 import { SEGMENT_PREALLOCATE_BYTES } from '../limits.js';
 
 /** A blob that has unsynced shards. Its location is updated when they are moved. */
@@ -41,7 +48,10 @@ export interface SegmentOptions {
   readonly bytesMax: number;
 }
 
-/** Returns the factor by which a segment may exceed the initial size limit. It makes an epoch's ids last for 32 PiB instead of 1 PiB. */
+/**
+ * Returns the factor by which a segment may exceed the initial size limit. It makes an epoch's ids last for 32 PiB
+ * instead of 1 PiB.
+ */
 function growth(segment: SegmentId): number {
   return 2 ** Math.floor((8 * (segment % SEGMENT_COUNTERS)) / SEGMENT_COUNTERS);
 }
@@ -82,10 +92,16 @@ export class Segment {
 
   /**
    * Creates the file and writes its header, without a sync.
-   * @param onRemoved called if the header could not be written and the file was removed again, so that its id can be reused
+   * @param onRemoved called if the header could not be written and the file was removed again, so that its id can be
+   * reused
    * @throws OperatingError
    */
-  static async create(disk: Disk, header: SegmentHeader, options: SegmentOptions, onRemoved: () => void): Promise<Segment> {
+  static async create(
+    disk: Disk,
+    header: SegmentHeader,
+    options: SegmentOptions,
+    onRemoved: () => void,
+  ): Promise<Segment> {
     const path = segmentPath(header.segment);
     const file = await disk.open(path, { create: true, write: true });
     try {
@@ -137,7 +153,10 @@ export class Segment {
     this.#distrusted = true;
   }
 
-  /** Takes the space for a record and returns its offset, or undefined if the segment is full, retired or must be extended first. */
+  /**
+   * Takes the space for a record and returns its offset, or undefined if the segment is full, retired or must be
+   * extended first.
+   */
   take(bytes: number): number | undefined {
     assert(bytes % SHARD_ALIGN_BYTES === 0, () => `record of ${bytes} bytes`);
     if (this.full || this.retired || this.#end + bytes > this.#allocatedEnd) return undefined;
@@ -199,7 +218,10 @@ export class Segment {
 
   /** Registers a written record for the next sync. */
   landed(offset: number, shard: UnsyncedShard): void {
-    assert(this.trusted && offset < this.#end && !this.#unsynced.has(offset), () => `record at ${offset} of segment ${this.id}`);
+    assert(
+      this.trusted && offset < this.#end && !this.#unsynced.has(offset),
+      () => `record at ${offset} of segment ${this.id}`,
+    );
     this.#unsynced.set(offset, shard);
     this.#tally.unsyncedBytes += shard.bytes;
     this.#writing.delete(offset);
@@ -247,7 +269,10 @@ export class Segment {
     this.liveBytes -= bytes;
   }
 
-  /** Stops taking records and frees the preallocated tail. If the disk is offline or refuses, freeing.ts frees the tail later. */
+  /**
+   * Stops taking records and frees the preallocated tail. If the disk is offline or refuses, freeing.ts frees the tail
+   * later.
+   */
   async retire(): Promise<void> {
     if (this.retired) return;
     this.retired = true;

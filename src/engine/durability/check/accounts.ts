@@ -1,6 +1,6 @@
 /**
- * Checks the references between users, groups, roles, policies and access keys. No repair widens access, so a reference to a missing
- * group or policy stays: what is missing may have held a Deny.
+ * Checks the references between users, groups, roles, policies and access keys. No repair widens access, so a reference
+ * to a missing group or policy stays: what is missing may have held a Deny.
  */
 import * as rows from '../../../metadata/index/schema/account-rows.js';
 import { TABLES } from '../../../metadata/index/schema/tables.js';
@@ -19,36 +19,55 @@ async function namesIn(reading: Reading, table: 'user' | 'group' | 'policy'): Pr
 }
 
 export async function checkAccounts(reading: Reading, findings: Findings): Promise<void> {
-  const known = { user: await namesIn(reading, 'user'), group: await namesIn(reading, 'group'), policy: await namesIn(reading, 'policy') };
+  const known = {
+    user: await namesIn(reading, 'user'),
+    group: await namesIn(reading, 'group'),
+    policy: await namesIn(reading, 'policy'),
+  };
   const needs = (holder: string, kind: 'group' | 'policy', names: readonly string[]): void => {
     for (const name of names.filter((each) => !known[kind].has(each))) {
       const remedy = `create the ${kind} again, or use "${COMMANDS[kind]}"`;
-      findings.add('account-missing', {}, `S3 refuses the ${holder}, because the ${kind} "${name}" does not exist; ${remedy}`);
+      findings.add(
+        'account-missing',
+        {},
+        `S3 refuses the ${holder}, because the ${kind} "${name}" does not exist; ${remedy}`,
+      );
     }
   };
   for await (const { name, groups, policies } of rowsOf(reading, 'user')) {
     needs(`user "${name}"`, 'group', groups);
     needs(`user "${name}"`, 'policy', policies);
   }
-  for await (const { name, policies } of rowsOf(reading, 'group')) needs(`members of group "${name}"`, 'policy', policies);
+  for await (const { name, policies } of rowsOf(reading, 'group')) {
+    needs(`members of group "${name}"`, 'policy', policies);
+  }
   for await (const role of rowsOf(reading, 'role')) {
     needs(`role "${role.name}"`, 'policy', role.policies);
-    for (const kind of ['user', 'group'] as const)
+    for (const kind of ['user', 'group'] as const) {
       for (const name of role[TRUSTED[kind]].filter((each) => !known[kind].has(each))) {
         const message = `the role "${role.name}" trusts the ${kind} "${name}", which does not exist`;
         findings.add('trust-stray', {}, message, 'the role no longer trusts that name', untrust(role.name, kind, name));
       }
+    }
   }
-  for await (const { id, user } of rowsOf(reading, 'accessKey'))
-    if (!known.user.has(user))
-      findings.add('key-stray', {}, `the user of access key ${id} does not exist`, 'the key is removed', dropRow(rows.accessKeyKey(id)));
+  for await (const { id, user } of rowsOf(reading, 'accessKey')) {
+    if (!known.user.has(user)) {
+      findings.add(
+        'key-stray',
+        {},
+        `the user of access key ${id} does not exist`,
+        'the key is removed',
+        dropRow(rows.accessKeyKey(id)),
+      );
+    }
+  }
 }
 
 const TRUSTED = { user: 'trustedUsers', group: 'trustedGroups' } as const;
 
 function untrust(roleName: string, kind: 'user' | 'group', name: string): Repair {
   const key = rows.roleKey(roleName);
-const field = TRUSTED[kind];
+  const field = TRUSTED[kind];
   return async (change) => {
     const value = await change.get(key);
     const role = value && rows.decodeRole({ key, value });

@@ -1,7 +1,7 @@
 /**
- * Checks the rules for blobs: a blob has a row exactly if something refers to it, its reference count is right, its missing shards are
- * recorded, and no space is both free and in use. References are counted for a bounded run of blobs at a time, with one pass over all
- * extents for each run.
+ * Checks the rules for blobs: a blob has a row exactly if something refers to it, its reference count is right, its
+ * missing shards are recorded, and no space is both free and in use. References are counted for a bounded run of blobs
+ * at a time, with one pass over all extents for each run.
  */
 import { partitionPoint } from '../../../base/data/sorted.js';
 import { attempt } from '../../../base/data/bytes.js';
@@ -37,7 +37,12 @@ import { CHECK_BLOBS_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { dropRow } from './repairs.js';
 import { blobs, extents, keysOf, locationIn, type Reading, borrowedBlobs, type BlobRow } from '../survey/rows.js';
-import { encodeSetting, featureKey, unverifiedLoansEpoch, unverifiedLoansKey } from '../../../metadata/index/schema/pool-rows.js';
+import {
+  encodeSetting,
+  featureKey,
+  unverifiedLoansEpoch,
+  unverifiedLoansKey,
+} from '../../../metadata/index/schema/pool-rows.js';
 import type { Transaction } from '../../../metadata/index/api/index-store.js';
 
 /** The check yields to other work after this many single-row lookups. */
@@ -92,9 +97,10 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
       const { value } = next;
       await checkLocation(reading, findings, options, value.blob, value.location);
       run.ids[run.size] = value.blob;
-      run.bytes[run.size] = value.location === undefined || value.location.bytes === 0 ? Infinity : contentBytesOf(value.location);
+      run.bytes[run.size] =
+        value.location === undefined || value.location.bytes === 0 ? Infinity : contentBytesOf(value.location);
       run.size++;
-if (run.size < CHECK_BLOBS_MAX) continue;
+      if (run.size < CHECK_BLOBS_MAX) continue;
       run.end = value.blob;
       more = true;
       break;
@@ -136,12 +142,21 @@ async function countExtents(reading: Reading, findings: Findings, run: Run): Pro
     const where = `${bytes} bytes of file ${ino} at offset ${offset}${isSaved ? ' in a snapshot' : ''}`;
     const place = isSaved ? { blob } : { ino, blob };
     if (at < 0) {
-      findings.add('blob-missing', place, `${where} are in blob ${blob}, which is not in the index: reading them fails with EIO`);
+      findings.add(
+        'blob-missing',
+        place,
+        `${where} are in blob ${blob}, which is not in the index: reading them fails with EIO`,
+      );
       continue;
     }
     run.references[at] = (run.references[at] ?? 0) + 1;
-    if (blobOffset + bytes > (run.bytes[at] ?? 0))
-      findings.add('extent-outside', place, `${where} are mapped past the end of blob ${blob}: reading them fails with EIO`);
+    if (blobOffset + bytes > (run.bytes[at] ?? 0)) {
+      findings.add(
+        'extent-outside',
+        place,
+        `${where} are mapped past the end of blob ${blob}: reading them fails with EIO`,
+      );
+    }
   }
 }
 
@@ -160,8 +175,9 @@ async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, 
     }
     if (!run.covers(blob)) continue;
     const at = run.indexOf(blob);
-    if (at >= 0) run.references[at] = (run.references[at] ?? 0) + 1;
-    else
+    if (at >= 0) {
+      run.references[at] = (run.references[at] ?? 0) + 1;
+    } else {
       findings.add(
         'blob-missing',
         { blob },
@@ -169,6 +185,7 @@ async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, 
         'the staged blob is removed from the write-back',
         dropRow(stagedBlobKey(writeBackId, blob)),
       );
+    }
   }
 }
 
@@ -205,7 +222,10 @@ async function checkReferences(
   });
 }
 
-/** The missing reference may have been a loan, so the blob is not freed until the other partitions have stated what they borrow. */
+/**
+ * The missing reference may have been a loan, so the blob is not freed until the other partitions have stated what they
+ * borrow.
+ */
 async function doubtLoans(tx: Transaction, blob: BlobId): Promise<void> {
   if (isBorrowed(blob) || (await tx.get(featureKey('loans'))) === undefined) return;
   tx.put(unverifiedLoansKey(), encodeSetting(String(Math.max(blobEpoch(blob) + 1, await unverifiedLoansEpoch(tx)))));
@@ -234,7 +254,7 @@ async function checkLocation(
     else if (disks?.has(disk) === false) gone.push(shard);
   }
   const repair = 'the shards are recorded as missing, so that heal rebuilds them';
-  if (nowhere.length > 0)
+  if (nowhere.length > 0) {
     findings.add(
       'endangered-missing',
       { blob },
@@ -242,7 +262,8 @@ async function checkLocation(
       repair,
       recordMissing(blob, nowhere),
     );
-  if (gone.length > 0)
+  }
+  if (gone.length > 0) {
     findings.add(
       'blob-disk',
       { blob },
@@ -250,8 +271,9 @@ async function checkLocation(
       repair,
       recordMissing(blob, gone),
     );
+  }
   const beyond = [...known].filter((shard) => shard >= location.shards.length);
-  if (beyond.length > 0 || (value !== undefined && known.size === 0))
+  if (beyond.length > 0 || (value !== undefined && known.size === 0)) {
     findings.add(
       'endangered-stray',
       { blob },
@@ -259,6 +281,7 @@ async function checkLocation(
       'the list is removed',
       dropRow(endangeredKey(blob)),
     );
+  }
 }
 
 export function inconsistentMessage(blob: BlobId): string {
@@ -308,7 +331,9 @@ async function checkFree(reading: Reading, findings: Findings): Promise<void> {
     if (inUse === undefined || value === undefined) continue;
     const now = locationIn(inUse);
     const free = locationIn(value);
-    const shared = serial === 0 || now?.shards.some((place, shard) => place.disk !== 0 && free !== undefined && same(place, free, shard));
+    const shared =
+      serial === 0 ||
+      now?.shards.some((place, shard) => place.disk !== 0 && free !== undefined && same(place, free, shard));
     if (shared !== true) continue;
     const message = `blob ${blob} is in use, but its space is about to be freed`;
     findings.add('free-in-use', { blob }, message, 'the space is kept', dropRow(freeKey(blob, serial)));

@@ -1,12 +1,13 @@
 /**
- * Checks a pool, like fsck: every rule of src/metadata/index/schema/README.md, and that every record that the index names exists. The check reads a
- * view of the index at one log position, so a pool in use causes no false alarms. Findings about records are confirmed against the current
- * index.
+ * Checks a pool, like fsck: every rule of src/metadata/index/schema/README.md, and that every record that the index
+ * names exists. The check reads a view of the index at one log position, so a pool in use causes no false alarms.
+ * Findings about records are confirmed against the current index.
  *
  *   encoding (census) ─▶ names ─▶ objects ─▶ contents ─▶ snapshots ─▶ blobs ─▶ usage ─▶ quotas ─▶ counters ─▶ records
  *
- * `repair` makes the repairs stage by stage, one transaction each, and checks again until nothing more can be repaired. It discards no
- * data: files that have lost their names move to /lost+found. The pool must not be in use during a repair. Any read error ends the check.
+ * `repair` makes the repairs stage by stage, one transaction each, and checks again until nothing more can be repaired.
+ * It discards no data: files that have lost their names move to /lost+found. The pool must not be in use during a
+ * repair. Any read error ends the check.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -113,9 +114,15 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     await checkQuotas(reading, findings, census);
     await checkCounters(reading, findings, census);
     begin('records', census.blobs);
-    const found = records === undefined ? undefined : await checkRecords({ ...records, index, view, pause, findings, failedDisks, disks });
-    if (records !== undefined)
-      await checkBorrowedData(reading, findings, index, async (lender, blobs) => options.loans?.examine(lender, blobs, records.depth));
+    const found =
+      records === undefined
+        ? undefined
+        : await checkRecords({ ...records, index, view, pause, findings, failedDisks, disks });
+    if (records !== undefined) {
+      await checkBorrowedData(reading, findings, index, async (lender, blobs) =>
+        options.loans?.examine(lender, blobs, records.depth),
+      );
+    }
     const counts = Object.fromEntries(findings.counts) as CheckReport['counts'];
     const report = {
       position: view.position,
@@ -131,14 +138,20 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
   }
 }
 
-/** Whether rows that refer to blobs, or that assign contents to files, are damaged. Then no blob can be proved unused. */
+/**
+ * Whether rows that refer to blobs, or that assign contents to files, are damaged. Then no blob can be proved unused.
+ */
 function refersDoubtfully({ damaged }: Census): boolean {
   return [TABLES.extent, TABLES.stagedBlob, TABLES.lent, TABLES.inode].some((table) => damaged.has(table));
 }
 
 /** Returns a finding without its repair function. */
 function shown({ code, severity, message, repair: what, ino, blob, parent, name }: Repairable): Finding {
-  const place = { ...(ino !== undefined && { ino }), ...(blob !== undefined && { blob }), ...(parent !== undefined && { parent, name }) };
+  const place = {
+    ...(ino !== undefined && { ino }),
+    ...(blob !== undefined && { blob }),
+    ...(parent !== undefined && { parent, name }),
+  };
   return { code, severity, message, repair: what, ...place };
 }
 
@@ -156,8 +169,8 @@ export interface RepairReport {
 }
 
 /**
- * Checks the pool, makes all possible repairs, and checks again. The pool must not be in use. `announce` is called with the repairs of each
- * stage before the first of them is made.
+ * Checks the pool, makes all possible repairs, and checks again. The pool must not be in use. `announce` is called with
+ * the repairs of each stage before the first of them is made.
  */
 export async function repair(
   options: CheckOptions & {
@@ -169,9 +182,11 @@ export async function repair(
   let checked = await checkOnce(options);
   const before = checked.report;
   const repaired: Finding[] = [];
-  // The records need to be read only once, because bad ones are recorded for heal. They are read again if an earlier stage delayed that.
+  // The records need to be read only once, because bad ones are recorded for heal. They are read again if an earlier
+  // stage delayed that.
   const again = withoutRecords(options);
-  const isOfRecords = ({ code }: Repairable): boolean => ['record', 'location', 'parity', 'blob-inconsistent'].includes(code);
+  const isOfRecords = ({ code }: Repairable): boolean =>
+    ['record', 'location', 'parity', 'blob-inconsistent'].includes(code);
   // Continue for as long as the findings decrease. Repairs that keep causing new findings stop after CHECK_ROUNDS_MAX.
   for (let round = 0, least = Infinity; round < CHECK_ROUNDS_MAX || checked.report.total < least; round++) {
     least = Math.min(least, checked.report.total);
@@ -214,11 +229,16 @@ async function withLost(after: CheckReport, before: CheckReport, index: IndexSto
   if (after.records !== undefined) return after;
   const lost: Finding[] = [];
   const counts = { ...after.counts };
-  for (const finding of before.findings)
-    if (isLasting(finding, after) && finding.blob !== undefined && (await index.get(usedKey(finding.blob))) !== undefined) {
+  for (const finding of before.findings) {
+    if (
+      isLasting(finding, after) &&
+      finding.blob !== undefined &&
+      (await index.get(usedKey(finding.blob))) !== undefined
+    ) {
       lost.push(finding);
       counts[finding.code] = (counts[finding.code] ?? 0) + 1;
     }
+  }
   if (lost.length === 0) return after;
   return { ...after, counts, findings: [...after.findings, ...lost], total: after.total + lost.length };
 }

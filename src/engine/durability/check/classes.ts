@@ -11,7 +11,7 @@ export async function checkClasses(reading: Reading, findings: Findings): Promis
   for await (const { ino, row } of inodes(reading)) {
     const number = row === undefined ? 0 : classOf(row);
     if (!isDefined.has(number)) isDefined.set(number, (await view.get(classKey(number))) !== undefined);
-    if (isDefined.get(number) === false)
+    if (isDefined.get(number) === false) {
       findings.add(
         'class-missing',
         { ino },
@@ -19,13 +19,16 @@ export async function checkClasses(reading: Reading, findings: Findings): Promis
         'it gets the class STANDARD',
         reset(ino),
       );
+    }
   }
 }
 
 function reset(ino: number): Repair {
   return async (change) => {
     const row = await change.inode(ino);
-    if (row === undefined || classOf(row) === 0 || (await change.get(classKey(classOf(row)))) !== undefined) return false;
+    if (row === undefined || classOf(row) === 0 || (await change.get(classKey(classOf(row)))) !== undefined) {
+      return false;
+    }
     change.putInode(withClass(row, 0));
     return true;
   };

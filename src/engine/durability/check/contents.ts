@@ -1,6 +1,6 @@
 /**
- * Checks the rules for file contents: extents do not overlap, lie within their file, belong to an inode, and add up to the inode's
- * allocated size. It makes one merged pass over inodes and extents.
+ * Checks the rules for file contents: extents do not overlap, lie within their file, belong to an inode, and add up to
+ * the inode's allocated size. It makes one merged pass over inodes and extents.
  */
 import { attempt } from '../../../base/data/bytes.js';
 import { plural } from '../../../base/plural.js';
@@ -54,7 +54,9 @@ async function checkInode(
       allocatedBytes = content.bytes;
       // An unfinished truncation leaves extents past the end of the file.
       if (value === undefined && content.end > row.size) beyond(findings, row, content);
-    } else if (value === undefined || (garbage !== undefined && garbage !== 0)) unowned(findings, row, content);
+    } else if (value === undefined || (garbage !== undefined && garbage !== 0)) {
+      unowned(findings, row, content);
+    }
   }
   if (row === undefined || row.allocatedBytes === allocatedBytes) return;
   findings.add(
@@ -66,16 +68,22 @@ async function checkInode(
   );
 }
 
-async function nextContent(findings: Findings, rows: Peeked<ContentExtent>, ino: number, generation: number): Promise<Content> {
+async function nextContent(
+  findings: Findings,
+  rows: Peeked<ContentExtent>,
+  ino: number,
+  generation: number,
+): Promise<Content> {
   const content: Content = { ino, generation, bytes: 0, end: 0 };
   for (; rows.current?.ino === ino && rows.current.generation === generation; await rows.advance()) {
     const { offset, bytes } = rows.current.extent;
-    if (offset < content.end)
+    if (offset < content.end) {
       findings.add(
         'extent-overlap',
         { ino },
         `two extents of file ${ino} overlap at offset ${offset}, and it is unknown which one is right`,
       );
+    }
     content.bytes += bytes;
     content.end = Math.max(content.end, offset + bytes);
   }
@@ -84,7 +92,13 @@ async function nextContent(findings: Findings, rows: Peeked<ContentExtent>, ino:
 
 function beyond(findings: Findings, row: InodeRow, { end }: Content): void {
   const message = `file ${row.ino} has a size of ${plural(row.size, 'byte')}, but has data up to offset ${end}`;
-  findings.add('extent-beyond', { ino: row.ino }, message, `the size is set to ${end}`, changeInode(row, { size: end }));
+  findings.add(
+    'extent-beyond',
+    { ino: row.ino },
+    message,
+    `the size is set to ${end}`,
+    changeInode(row, { size: end }),
+  );
 }
 
 /** Reports data that no file shows, because its content was replaced or its inode is lost. */

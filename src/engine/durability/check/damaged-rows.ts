@@ -1,6 +1,7 @@
 /**
- * Repairs for rows that cannot be decoded. No repair discards data. A row is removed or rewritten only if its key or other rows imply its
- * content, or if losing it costs no more than a search or a setting. Other rows have no repair here.
+ * Repairs for rows that cannot be decoded. No repair discards data. A row is removed or rewritten only if its key or
+ * other rows imply its content, or if losing it costs no more than a search or a setting. Other rows have no repair
+ * here.
  */
 import { attempt } from '../../../base/data/bytes.js';
 import { OPTIONAL_FEATURES } from '../../../data/disk/identity/features.js';
@@ -20,7 +21,12 @@ import {
   unverifiedLoansKey,
 } from '../../../metadata/index/schema/pool-rows.js';
 import { encodeMirror } from '../../../metadata/index/schema/mirror-rows.js';
-import { inodeKey, parseGarbageKey, parseStagedBlobKey, parseNumberKey } from '../../../metadata/index/schema/tables.js';
+import {
+  inodeKey,
+  parseGarbageKey,
+  parseStagedBlobKey,
+  parseNumberKey,
+} from '../../../metadata/index/schema/tables.js';
 import { type TableName, type TablesWith, traitsOf } from '../../../metadata/index/schema/traits.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { lostTrustPolicy, lostUser } from '../../objects/accounts/account-store.js';
@@ -44,9 +50,13 @@ type Unrepaired = 'inode' | 'dirent' | 'extent' | 'symlink' | 'xattr' | 'blob' |
 
 const QUOTA_LOST = 'the quota is removed; you must set it again';
 const permissionsLost = (key: Buffer): Remedy =>
-  dropped(key, `"${parseAccountKey(key)}" is removed; S3 refuses the users and roles that need it until you create it again`);
+  dropped(
+    key,
+    `"${parseAccountKey(key)}" is removed; S3 refuses the users and roles that need it until you create it again`,
+  );
 const CHECKSUM_LOST = 'the object loses its S3 checksum or its list of parts, and keeps its content';
-const EVENTS_LOST = 'the row is removed, and its events are lost; "ostraka target resync" finds what replication has missed';
+const EVENTS_LOST =
+  'the row is removed, and its events are lost; "ostraka target resync" finds what replication has missed';
 const fromKey = (key: Buffer): Remedy => rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
 
 const RULES: Partial<Record<TableName, Rule>> = {
@@ -57,7 +67,10 @@ const RULES: Partial<Record<TableName, Rule>> = {
       ? dropped(key, 'the row is removed, and the other partitions are asked what they borrow')
       : fromKey(key),
   free: (key) =>
-    dropped(key, 'the row is removed, and the next mount searches the disks for unused records', [cleanStopKey(), lastSearchKey()]),
+    dropped(key, 'the row is removed, and the next mount searches the disks for unused records', [
+      cleanStopKey(),
+      lastSearchKey(),
+    ]),
   garbage,
   setting,
   quota: QUOTA_LOST,
@@ -65,8 +78,10 @@ const RULES: Partial<Record<TableName, Rule>> = {
   quotaWalk: 'the row is removed, and quota usage is checked next',
   bucket: 'the bucket is removed and its files stay; publish them again with "ostraka bucket create --path"',
   user: (key) =>
-    rewritten(key, `the user "${parseAccountKey(key)}" stays disabled, without its policies, groups, uid and gid`, async () =>
-      encodeUser(lostUser(parseAccountKey(key))),
+    rewritten(
+      key,
+      `the user "${parseAccountKey(key)}" stays disabled, without its policies, groups, uid and gid`,
+      async () => encodeUser(lostUser(parseAccountKey(key))),
     ),
   deletedUser: (key) => rewritten(key, 'the row is rebuilt from its key', async () => encodeDeletedUser()),
   group: permissionsLost,
@@ -74,8 +89,10 @@ const RULES: Partial<Record<TableName, Rule>> = {
   role: (key) => dropped(key, `the role "${parseAccountKey(key)}" is removed; you must create it again`),
   provider: (key) => dropped(key, `the provider "${parseAccountKey(key)}" is removed; you must add it again`),
   trustPolicy: (key) =>
-    rewritten(key, `nobody can assume the role "${parseAccountKey(key)}" with a token until you set its trust policy`, async () =>
-      encodeTrustPolicy(lostTrustPolicy(parseAccountKey(key))),
+    rewritten(
+      key,
+      `nobody can assume the role "${parseAccountKey(key)}" with a token until you set its trust policy`,
+      async () => encodeTrustPolicy(lostTrustPolicy(parseAccountKey(key))),
     ),
   accessKey: 'the row is removed; make a new access key with "ostraka key create"',
   object: CHECKSUM_LOST,
@@ -83,7 +100,8 @@ const RULES: Partial<Record<TableName, Rule>> = {
   upload: 'the unfinished multipart upload is removed, and its parts are checked next',
   part: 'the part is removed from its multipart upload, and its content is moved to /lost+found',
   version: 'the row is removed; an older version is restored from its inode, and a delete marker is lost',
-  storageClass: 'the definition of a storage class is removed; its data stays as it is, and its files belong to STANDARD',
+  storageClass:
+    'the definition of a storage class is removed; its data stays as it is, and its files belong to STANDARD',
   diskGroup: 'the disk leaves its group; put it back with "ostraka disk group"',
   conversion: 'the row is removed; "ostraka class convert" finds the data that still has to be converted',
   classWalk: 'the row is removed; you must repeat the last "ostraka class set"',
@@ -97,14 +115,18 @@ const RULES: Partial<Record<TableName, Rule>> = {
   replication: 'the version loses its replication status; "ostraka target resync" copies it again',
   origin: 'a migrated version cannot be found by its id at the source until "ostraka migrate" runs again',
   unannounced: (key) =>
-    attempt(() => parseNumberKey(key)) === undefined ? dropped(key, 'the row is removed, and the event of a file is lost') : fromKey(key),
+    attempt(() => parseNumberKey(key)) === undefined
+      ? dropped(key, 'the row is removed, and the event of a file is lost')
+      : fromKey(key),
   savedRange: 'the range is rebuilt from its saved data; where the file had a hole, the snapshot may show later data',
 } satisfies Record<Exclude<TableName, TablesWith<'derived', true> | Unrepaired>, Rule>;
 
 /** Returns the repair for a damaged row, or undefined if any repair would lose data. */
 export function remedyOf(key: Buffer): Remedy | undefined {
   const table = traitsOf(key);
-  const rule = table?.derived ? 'the row is removed, and rebuilt from other rows if it is needed' : table && RULES[table.name];
+  const rule = table?.derived
+    ? 'the row is removed, and rebuilt from other rows if it is needed'
+    : table && RULES[table.name];
   return typeof rule === 'string' ? dropped(key, rule) : rule?.(key);
 }
 
@@ -126,7 +148,11 @@ function dropped(key: Buffer, repair: string, also: readonly Buffer[] = []): Rem
 }
 
 /** @param value computes the new value; if it returns undefined, the row is removed */
-function rewritten(key: Buffer, repair: string, value: (change: MetadataTransaction) => Promise<Buffer | undefined>): Remedy {
+function rewritten(
+  key: Buffer,
+  repair: string,
+  value: (change: MetadataTransaction) => Promise<Buffer | undefined>,
+): Remedy {
   return {
     repair,
     apply: async (change) => {
@@ -140,8 +166,8 @@ function rewritten(key: Buffer, repair: string, value: (change: MetadataTransact
 }
 
 /**
- * Rebuilds a garbage row. For a file's current content, it stood for an unfinished truncation, so data past the end is freed. A replaced
- * content is freed entirely. The data of a lost file is kept.
+ * Rebuilds a garbage row. For a file's current content, it stood for an unfinished truncation, so data past the end is
+ * freed. A replaced content is freed entirely. The data of a lost file is kept.
  */
 function garbage(key: Buffer): Remedy {
   const content = attempt(() => parseGarbageKey(key));
@@ -159,30 +185,47 @@ function garbage(key: Buffer): Remedy {
 
 function snapshot(key: Buffer): Remedy {
   const id = attempt(() => parseNumberKey(key));
-  if (id === undefined) return dropped(key, 'the row is removed, and the data that was saved for the snapshot is checked next');
-  return { repair: `the snapshot is named "${unknownSnapshot(id).name}", and loses its time and its hold`, apply: recreateSnapshot(id) };
+  if (id === undefined) {
+    return dropped(key, 'the row is removed, and the data that was saved for the snapshot is checked next');
+  }
+  return {
+    repair: `the snapshot is named "${unknownSnapshot(id).name}", and loses its time and its hold`,
+    apply: recreateSnapshot(id),
+  };
 }
 
 /** The directory stays read-only, because it may be a mixture of two states. */
 function mirror(key: Buffer): Remedy {
   const directory = attempt(() => parseNumberKey(key));
-  if (directory === undefined) return dropped(key, 'the row is removed, and what its transfer has left is checked next');
+  if (directory === undefined) {
+    return dropped(key, 'the row is removed, and what its transfer has left is checked next');
+  }
   const repair = `mirror ${directory} forgets which state it holds, and may hold a mixture of two; receive a stream with --force`;
   return rewritten(key, repair, async () => encodeMirror({ directory, adopted: true }));
 }
 
 function setting(key: Buffer): Remedy | undefined {
   if (key.equals(restoringKey())) return undefined;
-  if (OPTIONAL_FEATURES.some((feature) => key.equals(featureKey(feature))))
+  if (OPTIONAL_FEATURES.some((feature) => key.equals(featureKey(feature)))) {
     return rewritten(key, 'the marker of the feature is written again', async () => encodeSetting('yes'));
-  if (key.equals(cleanStopKey()))
+  }
+  if (key.equals(cleanStopKey())) {
     return dropped(key, 'the clean-stop marker is removed, and the next mount searches the disks for unused records');
-  if (key.equals(restoredKey())) return rewritten(key, 'the marker of a recovery is written again', async () => encodeSetting('0'));
-  if (key.equals(unverifiedLoansKey()) || key.equals(unstatedLoansKey()))
-    return rewritten(key, 'the loans are compared with the other partitions', async () => encodeSetting(String(Number.MAX_SAFE_INTEGER)));
-  if (key.equals(keepUnknownKey()))
-    return rewritten(key, 'all data that belongs to no file is kept until you run "ostraka recover --discard-unknown"', async () =>
+  }
+  if (key.equals(restoredKey())) {
+    return rewritten(key, 'the marker of a recovery is written again', async () => encodeSetting('0'));
+  }
+  if (key.equals(unverifiedLoansKey()) || key.equals(unstatedLoansKey())) {
+    return rewritten(key, 'the loans are compared with the other partitions', async () =>
       encodeSetting(String(Number.MAX_SAFE_INTEGER)),
     );
+  }
+  if (key.equals(keepUnknownKey())) {
+    return rewritten(
+      key,
+      'all data that belongs to no file is kept until you run "ostraka recover --discard-unknown"',
+      async () => encodeSetting(String(Number.MAX_SAFE_INTEGER)),
+    );
+  }
   return dropped(key, `the setting ${attempt(() => parseSettingKey(key)) ?? ''} is reset to its default`);
 }

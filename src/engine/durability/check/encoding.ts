@@ -1,7 +1,7 @@
 /**
- * The first pass of a check verifies that every row of every table can be decoded, and takes a census. `checkCounters` later compares the
- * census with the pool's counters. A repair removes damaged rows that follow from other rows, and the rules that then miss them rebuild
- * them.
+ * The first pass of a check verifies that every row of every table can be decoded, and takes a census. `checkCounters`
+ * later compares the census with the pool's counters. A repair removes damaged rows that follow from other rows, and
+ * the rules that then miss them rebuild them.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError, attempt } from '../../../base/data/bytes.js';
@@ -29,7 +29,9 @@ export interface Census {
   readonly blobs: number;
   readonly usedBytes: number;
   readonly highestIno: number;
-  /** The highest inode number in any row. A new file must not reuse it, or it would inherit the remains of a lost file. */
+  /**
+   * The highest inode number in any row. A new file must not reuse it, or it would inherit the remains of a lost file.
+   */
   readonly highestNumber: number;
   /** The tables that have rows. */
   readonly tables: ReadonlySet<number>;
@@ -42,12 +44,16 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
   const damaged = new Set<number>();
   const unknown = new Map<number, number>();
   let rows = 0;
-let inodes = 0;
-let blobs = 0;
-let usedBytes = 0;
-let highestIno = 0;
-let highestNumber = 0;
-  for await (const page of pagesOf(reading, { start: Buffer.from([0]), end: Buffer.from([0xff]), limit: Number.MAX_SAFE_INTEGER }))
+  let inodes = 0;
+  let blobs = 0;
+  let usedBytes = 0;
+  let highestIno = 0;
+  let highestNumber = 0;
+  for await (const page of pagesOf(reading, {
+    start: Buffer.from([0]),
+    end: Buffer.from([0xff]),
+    limit: Number.MAX_SAFE_INTEGER,
+  })) {
     for (const row of page) {
       rows++;
       const tag = row.key[0] ?? 0;
@@ -73,12 +79,14 @@ let highestNumber = 0;
         damagedRow(findings, tag, row.key, error.message);
       }
     }
-  for (const [tag, count] of unknown)
+  }
+  for (const [tag, count] of unknown) {
     findings.add(
       'row-unknown',
       {},
       `${plural(count, 'row belongs', 'rows belong')} to a table that this version does not know (tag ${tag}); the table is ignored`,
     );
+  }
   return { rows, inodes, blobs, usedBytes, highestIno, highestNumber, tables, damaged };
 }
 
@@ -111,7 +119,7 @@ export async function checkCounters({ view }: Reading, findings: Findings, censu
   const counters = row === undefined ? undefined : attempt(() => decodeCounters(row));
   const { inodes, usedBytes, highestNumber } = census;
   const nextIno = highestNumber + 1;
-  if (counters === undefined)
+  if (counters === undefined) {
     findings.add(
       'next-inode',
       {},
@@ -122,7 +130,7 @@ export async function checkCounters({ view }: Reading, findings: Findings, censu
         return true;
       },
     );
-  else if (counters.nextIno <= highestNumber)
+  } else if (counters.nextIno <= highestNumber) {
     findings.add(
       'next-inode',
       {},
@@ -134,6 +142,7 @@ export async function checkCounters({ view }: Reading, findings: Findings, censu
         return true;
       },
     );
+  }
   // The sums are meaningless if some inode rows are damaged.
   if (counters === undefined || census.damaged.has(TABLES.inode)) return;
   const exact: Counters = { ...counters, inodes, usedBytes };

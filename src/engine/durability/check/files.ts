@@ -1,4 +1,7 @@
-/** Finds the files that have data in given blobs, in one pass over all extents. Check and recovery use it to name affected files. */
+/**
+ * Finds the files that have data in given blobs, in one pass over all extents. Check and recovery use it to name
+ * affected files.
+ */
 import type { BlobId } from '../../../base/data/ids.js';
 import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
 import { extents, type Reading } from '../survey/rows.js';

@@ -1,4 +1,7 @@
-/** The findings of a check. Each rule has a code, a severity and the stage in which it is repaired. README.md explains the codes. */
+/**
+ * The findings of a check. Each rule has a code, a severity and the stage in which it is repaired. README.md explains
+ * the codes.
+ */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
@@ -6,8 +9,8 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 export type Severity = 'error' | 'warning';
 
 /**
- * Repairs are made in stages, and the pool is checked again after each: (0) numbers and space that must not be reused, (1) names and
- * contents, (2) counts that follow from those, (3) the totals of the pool and of quotas.
+ * Repairs are made in stages, and the pool is checked again after each: (0) numbers and space that must not be reused,
+ * (1) names and contents, (2) counts that follow from those, (3) the totals of the pool and of quotas.
  */
 type Stage = 0 | 1 | 2 | 3;
 

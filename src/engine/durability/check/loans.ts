@@ -1,4 +1,7 @@
-/** Checks that the two rows of each borrowed blob agree, and asks the lenders whether they can read the data. blobs.ts counts the references. */
+/**
+ * Checks that the two rows of each borrowed blob agree, and asks the lenders whether they can read the data. blobs.ts
+ * counts the references.
+ */
 import type { BlobId } from '../../../base/data/ids.js';
 import { borrowedIdKey, borrowedKey, encodeLoan, usedKey } from '../../../metadata/index/schema/blob-rows.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
@@ -11,7 +14,10 @@ import { restoreRow } from './repairs.js';
 /** The blobs that a lender examines in one call. It may have to read them entirely. */
 const EXAMINED_BLOBS = 16;
 
-/** Returns those of a lender's blobs that it cannot read, or undefined if this process is not connected to the other partitions. */
+/**
+ * Returns those of a lender's blobs that it cannot read, or undefined if this process is not connected to the other
+ * partitions.
+ */
 export type AskLender = (lender: number, blobs: readonly BlobId[]) => Promise<readonly BlobId[] | undefined>;
 
 export async function checkLoans(reading: Reading, findings: Findings): Promise<void> {
@@ -24,14 +30,17 @@ export async function checkLoans(reading: Reading, findings: Findings): Promise<
       'the row is rebuilt from the other',
       restoreRow(key, value),
     );
-  for (const part of ['used', 'returning'] as const)
+  for (const part of ['used', 'returning'] as const) {
     for await (const { blob, location } of borrowedBlobs(reading, part)) {
       const key = location?.loan && borrowedIdKey(location.loan.lender, location.loan.blob);
       if (key !== undefined && (await view.get(key)) === undefined) report(blob, key, encodeNumber(blob));
     }
-  for await (const [[lender, blob], local] of rowsOf(reading, 'borrowedId'))
-    if ((await borrowedRow(view, local)) === undefined)
+  }
+  for await (const [[lender, blob], local] of rowsOf(reading, 'borrowedId')) {
+    if ((await borrowedRow(view, local)) === undefined) {
       report(local, usedKey(local), encodeLoan({ lender, blob, storageClass: 0, layout: '', hint: new Uint8Array() }));
+    }
+  }
 }
 
 /** Without an answer from a lender, it reports the blobs that are marked as lost. @param index the current index */
@@ -49,8 +58,13 @@ export async function checkBorrowedData(
     for (const [blob, local] of batch) {
       const isLost = lost?.includes(blob) ?? (await index.get(borrowedKey('lost', local))) !== undefined;
       // A blob that was returned meanwhile proves nothing.
-      if (isLost && (await index.get(usedKey(local))) !== undefined)
-        findings.add('blob-lost', { blob: local }, `partition ${lender} cannot read its blob ${blob}, which this partition has borrowed`);
+      if (isLost && (await index.get(usedKey(local))) !== undefined) {
+        findings.add(
+          'blob-lost',
+          { blob: local },
+          `partition ${lender} cannot read its blob ${blob}, which this partition has borrowed`,
+        );
+      }
     }
     await reading.pause(0);
   };

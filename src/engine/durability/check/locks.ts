@@ -1,4 +1,7 @@
-/** Checks that the table of locked entries agrees with the inodes. Each row is compared with its inode and with the rows below that. */
+/**
+ * Checks that the table of locked entries agrees with the inodes. Each row is compared with its inode and with the rows
+ * below that.
+ */
 import { lockedEntryKey, parseLockedEntryKey, type LockedEntry } from '../../../metadata/index/schema/lock-rows.js';
 import { featureKey } from '../../../metadata/index/schema/pool-rows.js';
 import { TABLES } from '../../../metadata/index/schema/tables.js';
@@ -7,7 +10,11 @@ import { inodeAt, inodes, keysOf, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
 import type { Findings, Repair } from './finding.js';
 
-export async function checkLocks(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
+export async function checkLocks(
+  reading: Reading,
+  findings: Findings,
+  { damaged }: Pick<Census, 'damaged'>,
+): Promise<void> {
   const { view } = reading;
   // Damaged rows are removed first.
   if (damaged.has(TABLES.lockedEntry)) return;

@@ -1,6 +1,6 @@
 /**
- * Rebuilds the locations of blobs whose rows are damaged. Records describe themselves, so one pass over all disks finds them. The check
- * makes this pass only if there is such a row.
+ * Rebuilds the locations of blobs whose rows are damaged. Records describe themselves, so one pass over all disks finds
+ * them. The check makes this pass only if there is such a row.
  */
 import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -32,22 +32,37 @@ export async function findPlaces(options: LostPlacesOptions, blobs: ReadonlySet<
   for (const blob of blobs) {
     const location = locationFrom(found.get(blob) ?? []);
     const shards = location === undefined ? 0 : location.shards.length - missingShards(location).length;
-    if (location === undefined || shards < location.k)
+    if (location === undefined || shards < location.k) {
       findings.add(
         'location',
         { blob },
         `the index row of blob ${blob} is damaged, and only ${plural(shards, 'of its shards was', 'of its shards were')} found on the online disks`,
       );
-    else await offerRepair(options, location, shards);
+    } else {
+      await offerRepair(options, location, shards);
+    }
   }
 }
 
-/** The headers do not say how a blob is compressed or encrypted, so that part of the location comes from the blob's trailer. */
-async function offerRepair({ storage, findings }: LostPlacesOptions, location: Location, shards: number): Promise<void> {
+/**
+ * The headers do not say how a blob is compressed or encrypted, so that part of the location comes from the blob's
+ * trailer.
+ */
+async function offerRepair(
+  { storage, findings }: LostPlacesOptions,
+  location: Location,
+  shards: number,
+): Promise<void> {
   const { blob } = location;
   const message = `the index row of blob ${blob} is damaged; the disks hold ${shards} of its ${plural(location.shards.length, 'shard')}`;
   try {
-    findings.add('location', { blob }, message, 'the row is rebuilt from those shards', rewritten(await storage.withEncoding(location)));
+    findings.add(
+      'location',
+      { blob },
+      message,
+      'the row is rebuilt from those shards',
+      rewritten(await storage.withEncoding(location)),
+    );
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
     findings.add('location', { blob }, `${message}, but ${error.message}`);
@@ -59,11 +74,11 @@ async function recordsOf(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>)
   const { storage, disks, view, pause } = options;
   const found = new Map<BlobId, ScannedShard[]>();
   let records = 0;
-  for (const disk of disks)
+  for (const disk of disks) {
     try {
       for await (const record of storage.scanRecords(disk, undefined, { frames: false })) {
         records++;
-if (records % RECORDS_BETWEEN_PAUSES === 0) await pause(0);
+        if (records % RECORDS_BETWEEN_PAUSES === 0) await pause(0);
         if (record.kind !== 'record' || !blobs.has(record.blob)) continue;
         const free = await view.scan(freeRangeOfBlob(record.blob, COLLECT_BLOBS_MAX));
         const isFree = free.some(({ value }) => samePlace(locationIn(value)?.shards[record.shard] ?? MISSING, record));
@@ -73,6 +88,7 @@ if (records % RECORDS_BETWEEN_PAUSES === 0) await pause(0);
       // The disk is offline or unreadable. The other disks may have enough shards.
       if (!(error instanceof OperatingError)) throw error;
     }
+  }
   return found;
 }
 
@@ -82,8 +98,9 @@ function locationFrom(records: readonly ScannedShard[]): Location | undefined {
   if (first === undefined) return undefined;
   const { blob, codec, k, m, blobBytes: bytes } = first;
   const shards = Array.from({ length: k + m }, (): ShardPlace => MISSING);
-  for (const { shard, disk, segment, offset } of records)
+  for (const { shard, disk, segment, offset } of records) {
     if (segment >= (shards[shard] ?? MISSING).segment) shards[shard] = { disk, segment, offset };
+  }
   return { blob, codec, k, m, bytes, shards };
 }
 
@@ -100,7 +117,8 @@ function rewritten(location: Location): Repair {
     tx.delete(cleanStopKey());
     tx.delete(lastSearchKey());
     tx.delete(lastPassesKey());
-    // No record names the blob's class, so the blob now counts as STANDARD. A conversion returns its data to the class of its files.
+    // No record names the blob's class, so the blob now counts as STANDARD. A conversion returns its data to the class
+    // of its files.
     if (tx.classes.areUsed) await addSearch(tx);
     return true;
   };

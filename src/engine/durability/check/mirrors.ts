@@ -2,7 +2,14 @@
 import type { Buffer } from 'node:buffer';
 import { attempt } from '../../../base/data/bytes.js';
 import { plural } from '../../../base/plural.js';
-import { decodeMirror, encodeMirror, type Receipt, receivedKey, mirrorKey, type MirrorRow } from '../../../metadata/index/schema/mirror-rows.js';
+import {
+  decodeMirror,
+  encodeMirror,
+  type Receipt,
+  receivedKey,
+  mirrorKey,
+  type MirrorRow,
+} from '../../../metadata/index/schema/mirror-rows.js';
 import { decodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { orphanKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory } from '../../namespace/api/modes.js';
@@ -13,7 +20,11 @@ import type { Census } from './encoding.js';
 import type { Findings, Repair } from './finding.js';
 import { dropRow } from './repairs.js';
 
-export async function checkMirrors(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
+export async function checkMirrors(
+  reading: Reading,
+  findings: Findings,
+  { damaged }: Pick<Census, 'damaged'>,
+): Promise<void> {
   const receipts: Receipt[] = [];
   for await (const mirror of rowsOf(reading, 'replica')) {
     await checkMirror(reading, findings, mirror);
@@ -36,14 +47,25 @@ async function checkMirror(reading: Reading, findings: Findings, mirror: MirrorR
     return findings.add('replica-stray', { ino }, message, 'the record is removed', forget(ino));
   }
   if (receipt === undefined || receipt.phase === 'cleaning') return;
-  if (isChanging(mirror) && !(await isLive(reading, receipt.before)))
-    findings.add('replica-transfer', { ino }, `mirror ${ino} is being changed, but the snapshot of its old state is missing`);
+  if (isChanging(mirror) && !(await isLive(reading, receipt.before))) {
+    findings.add(
+      'replica-transfer',
+      { ino },
+      `mirror ${ino} is being changed, but the snapshot of its old state is missing`,
+    );
+  }
   if (receipt.phase === 'undoing') return;
   for (const spool of [receipt.records, receipt.data]) {
     if (spool === 0 || (await inodeAt(reading, spool)) !== undefined) continue;
     const message = `the transfer into mirror ${ino} has lost what it received (inode ${spool})`;
     if (isChanging(mirror)) return findings.add('replica-transfer', { ino }, message);
-    return findings.add('replica-transfer', { ino }, message, 'the transfer is discarded, and must be sent again', discard(ino, spool));
+    return findings.add(
+      'replica-transfer',
+      { ino },
+      message,
+      'the transfer is discarded, and must be sent again',
+      discard(ino, spool),
+    );
   }
 }
 

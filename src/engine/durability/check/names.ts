@@ -1,6 +1,7 @@
 /**
- * Checks the rules for names: directory entries and their listing order, directories, link counts, unlinked open files, extended attributes
- * and symbolic links. Links are counted for a bounded range of inodes at a time, with one pass over all entries for each range.
+ * Checks the rules for names: directory entries and their listing order, directories, link counts, unlinked open files,
+ * extended attributes and symbolic links. Links are counted for a bounded range of inodes at a time, with one pass over
+ * all entries for each range.
  */
 import { Buffer } from 'node:buffer';
 import { attempt } from '../../../base/data/bytes.js';
@@ -44,8 +45,9 @@ export async function checkNames(reading: Reading, findings: Findings, highestIn
   }
   await checkDirents(reading, findings);
   await checkOrders(reading, findings);
-  for (let first = 0; first <= highestIno; first += CHECK_INODES_MAX)
+  for (let first = 0; first <= highestIno; first += CHECK_INODES_MAX) {
     await checkLinks(reading, findings, first, Math.min(CHECK_INODES_MAX, highestIno + 1 - first));
+  }
   await checkAttachedRows(reading, findings);
 }
 
@@ -60,7 +62,13 @@ async function checkDirents(reading: Reading, findings: Findings): Promise<void>
     if (row === undefined || !isDirectory(row.mode)) {
       const what = row === undefined ? 'does not exist' : 'is not a directory';
       const repair = `${REMOVED}; if its file has no other name, the file is moved to /lost+found`;
-      findings.add('dirent-parent', place, `${name} is in inode ${dirent.parent}, which ${what}`, repair, removeName(dirent));
+      findings.add(
+        'dirent-parent',
+        place,
+        `${name} is in inode ${dirent.parent}, which ${what}`,
+        repair,
+        removeName(dirent),
+      );
       continue;
     }
     await checkTarget(reading, findings, dirent);
@@ -68,7 +76,13 @@ async function checkDirents(reading: Reading, findings: Findings): Promise<void>
     const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
     if (order?.ino === dirent.ino && order.name === dirent.name && order.type === dirent.type) continue;
     const message = `${name} of directory ${dirent.parent} is missing from the directory's listing`;
-    findings.add('order-missing', place, message, 'the entry is added to the listing', rewriteName(dirent, dirent.type));
+    findings.add(
+      'order-missing',
+      place,
+      message,
+      'the entry is added to the listing',
+      rewriteName(dirent, dirent.type),
+    );
   }
 }
 
@@ -79,10 +93,16 @@ async function checkTarget(reading: Reading, findings: Findings, dirent: Dirent)
   const row = await inodeAt(reading, ino);
   if (row === 'damaged') return;
   if (row === undefined) {
-    findings.add('dirent-dangling', place, `${what} points to inode ${ino}, which does not exist`, REMOVED, removeName(dirent));
+    findings.add(
+      'dirent-dangling',
+      place,
+      `${what} points to inode ${ino}, which does not exist`,
+      REMOVED,
+      removeName(dirent),
+    );
     return;
   }
-  if (fileType(row.mode) !== type)
+  if (fileType(row.mode) !== type) {
     findings.add(
       'dirent-type',
       place,
@@ -90,13 +110,16 @@ async function checkTarget(reading: Reading, findings: Findings, dirent: Dirent)
       'the type of the entry is corrected',
       rewriteName(dirent, fileType(row.mode)),
     );
+  }
   if (!isDirectory(row.mode) || row.parent === parent) {
-    if (ino === ROOT_INO) findings.add('directory-names', place, `${what} points to the root directory`, REMOVED, removeName(dirent));
+    if (ino === ROOT_INO) {
+      findings.add('directory-names', place, `${what} points to the root directory`, REMOVED, removeName(dirent));
+    }
     return;
   }
-  if (ino === ROOT_INO || (await isNamedIn(reading, row.parent, ino)))
+  if (ino === ROOT_INO || (await isNamedIn(reading, row.parent, ino))) {
     findings.add('directory-names', place, `${what} is a second name of directory ${ino}`, REMOVED, removeName(dirent));
-  else
+  } else {
     findings.add(
       'directory-parent',
       place,
@@ -104,11 +127,16 @@ async function checkTarget(reading: Reading, findings: Findings, dirent: Dirent)
       'the parent is corrected',
       changeInode(row, { parent }),
     );
+  }
 }
 
-/** Whether a directory has an entry for this inode. It scans the directory, so it is called only for suspect entries. */
+/**
+ * Whether a directory has an entry for this inode. It scans the directory, so it is called only for suspect entries.
+ */
 async function isNamedIn(reading: Reading, parent: number, ino: number): Promise<boolean> {
-  for await (const dirent of dirents(reading, direntRange(parent, 1000))) if (dirent.ino === ino) return true;
+  for await (const dirent of dirents(reading, direntRange(parent, 1000))) {
+    if (dirent.ino === ino) return true;
+  }
   return false;
 }
 
@@ -125,9 +153,17 @@ async function checkOrders(reading: Reading, findings: Findings): Promise<void> 
     const place = { parent: order.parent, name: order.name, ino: order.ino };
     const what = `directory ${order.parent} lists ${shown(order.name)}`;
     // If the entry itself is lost or damaged, the listing has enough to restore it.
-    const restorable = dirent === undefined && typeof parent.row === 'object' && (await inodeAt(reading, order.ino)) !== undefined;
-    if (restorable) findings.add('order-stray', place, `${what}, which cannot be looked up`, 'the entry is restored', restoreName(order));
-    else
+    const restorable =
+      dirent === undefined && typeof parent.row === 'object' && (await inodeAt(reading, order.ino)) !== undefined;
+    if (restorable) {
+      findings.add(
+        'order-stray',
+        place,
+        `${what}, which cannot be looked up`,
+        'the entry is restored',
+        restoreName(order),
+      );
+    } else {
       findings.add(
         'order-stray',
         place,
@@ -135,6 +171,7 @@ async function checkOrders(reading: Reading, findings: Findings): Promise<void> 
         'the name is removed from that position of the listing',
         dropRow(orderKey(order.parent, order.cookie)),
       );
+    }
   }
 }
 
@@ -170,7 +207,7 @@ async function checkLinks(reading: Reading, findings: Findings, first: number, c
   const names = new Uint8Array(count);
   for await (const { parent, ino, type } of dirents(reading)) {
     const target = ino - first;
-const folder = parent - first;
+    const folder = parent - first;
     if (target >= 0 && target < count) {
       links[target] = (links[target] ?? 0) + 1;
       names[target] = Math.min(255, (names[target] ?? 0) + 1);
@@ -180,18 +217,23 @@ const folder = parent - first;
     if (type === S_IFDIR) links[folder] = (links[folder] ?? 0) + 1;
   }
   // The row of a part of a multipart upload, or of an older version, is the only link of its inode.
-  for (const hidden of [rowsOf(reading, 'part'), rowsOf(reading, 'version')])
+  for (const hidden of [rowsOf(reading, 'part'), rowsOf(reading, 'version')]) {
     for await (const { ino } of hidden) {
       const target = ino - first;
       if (target < 0 || target >= count) continue;
       links[target] = (links[target] ?? 0) + 1;
       names[target] = Math.min(255, (names[target] ?? 0) + 1);
     }
+  }
   const start = inodeKey(first);
   for await (const { row } of inodes(reading, { start, end: inodeKey(first + count), limit: 1000 })) {
     if (row === undefined) continue;
     const at = row.ino - first;
-    await checkInode(reading, findings, row, { links: links[at] ?? 0, entries: entries[at] ?? 0, names: names[at] ?? 0 });
+    await checkInode(reading, findings, row, {
+      links: links[at] ?? 0,
+      entries: entries[at] ?? 0,
+      names: names[at] ?? 0,
+    });
   }
 }
 
@@ -203,7 +245,7 @@ async function checkInode(
 ): Promise<void> {
   const { ino } = row;
   const isDir = isDirectory(row.mode);
-  if (isDir && row.size !== counted.entries)
+  if (isDir && row.size !== counted.entries) {
     findings.add(
       'directory-size',
       { ino },
@@ -211,7 +253,8 @@ async function checkInode(
       'the count is corrected',
       changeInode(row, { size: counted.entries }),
     );
-  if (isDir && counted.names > 1)
+  }
+  if (isDir && counted.names > 1) {
     findings.add(
       'directory-names',
       { ino },
@@ -219,6 +262,7 @@ async function checkInode(
       'all names but one are removed',
       keepOneName(row),
     );
+  }
   const orphan = (await reading.view.get(orphanKey(ino))) !== undefined;
   if (counted.names === 0 && orphan && row.links === 0 && !isDir) return;
   if (counted.names === 0 && ino !== ROOT_INO) {
@@ -228,7 +272,7 @@ async function checkInode(
     return;
   }
   const links = counted.links + (isDir ? (ino === ROOT_INO ? 2 : 1) : 0);
-  if (row.links !== links)
+  if (row.links !== links) {
     findings.add(
       'links',
       { ino },
@@ -236,6 +280,7 @@ async function checkInode(
       'the count is corrected',
       changeInode(row, { links }),
     );
+  }
   if (isDir && ino !== ROOT_INO) await checkReach(reading, findings, row);
 }
 
@@ -251,7 +296,10 @@ function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
   };
 }
 
-/** Detects a loop of directories that is detached from the root. Only the member with the lowest inode number reports it. */
+/**
+ * Detects a loop of directories that is detached from the root. Only the member with the lowest inode number reports
+ * it.
+ */
 async function checkReach(reading: Reading, findings: Findings, row: InodeRow): Promise<void> {
   // This is Floyd's cycle detection. Most directories are near the root, so the walk is short.
   let slow = row.ino;
@@ -286,15 +334,19 @@ function loopFound(findings: Findings, { ino, parent }: InodeRow): void {
   });
 }
 
-/** Checks the rows that are attached to inodes: extended attributes, symbolic link targets and markers of unlinked open files. */
+/**
+ * Checks the rows that are attached to inodes: extended attributes, symbolic link targets and markers of unlinked open
+ * files.
+ */
 async function checkAttachedRows(reading: Reading, findings: Findings): Promise<void> {
   const xattrs = await Peeked.of(keysOf(reading, TABLES.xattr, (key) => parseXattrKey(key).ino));
   const symlinks = await Peeked.of(keysOf(reading, TABLES.symlink, parseNumberKey));
   const orphans = await Peeked.of(keysOf(reading, TABLES.orphan, parseNumberKey));
   const before = async (ino: number): Promise<void> => {
-    for (; xattrs.current !== undefined && xattrs.current < ino; await xattrs.advance())
+    for (; xattrs.current !== undefined && xattrs.current < ino; await xattrs.advance()) {
       await strayXattr(reading, findings, xattrs.current);
-    for (; symlinks.current !== undefined && symlinks.current < ino; await symlinks.advance())
+    }
+    for (; symlinks.current !== undefined && symlinks.current < ino; await symlinks.advance()) {
       findings.add(
         'symlink-stray',
         { ino: symlinks.current },
@@ -302,8 +354,10 @@ async function checkAttachedRows(reading: Reading, findings: Findings): Promise<
         'the target is removed',
         dropRow(symlinkKey(symlinks.current)),
       );
-    for (; orphans.current !== undefined && orphans.current < ino; await orphans.advance())
+    }
+    for (; orphans.current !== undefined && orphans.current < ino; await orphans.advance()) {
       strayOrphan(findings, orphans.current, 'does not exist');
+    }
   };
   for await (const { ino, row } of inodes(reading)) {
     await before(ino);
@@ -315,8 +369,9 @@ async function checkAttachedRows(reading: Reading, findings: Findings): Promise<
     if (isOrphan) await orphans.advance();
     if (row === undefined) continue;
     if (isOrphan && row.links > 0) strayOrphan(findings, ino, 'has a name');
-    if (fileType(row.mode) === S_IFLNK && !hasTarget)
+    if (fileType(row.mode) === S_IFLNK && !hasTarget) {
       findings.add('symlink-missing', { ino }, `the target of symbolic link ${ino} is lost`);
+    }
     if (hasXattrs === ((row.flags & INODE_HAS_XATTRS) !== 0)) continue;
     const flags = row.flags ^ INODE_HAS_XATTRS;
     const what = hasXattrs

@@ -1,6 +1,14 @@
-/** Checks the rows of the S3 API: buckets, the checksums of objects, and multipart uploads. No repair changes a file. */
+/**
+ * Checks the rows of the S3 API: buckets, the checksums of objects, and multipart uploads. No repair changes a file.
+ */
 import { bucketKey, layoutKey } from '../../../metadata/index/schema/bucket-rows.js';
-import { endedUploadKey, objectKey, objectPartsKey, partKey, uploadKey } from '../../../metadata/index/schema/object-rows.js';
+import {
+  endedUploadKey,
+  objectKey,
+  objectPartsKey,
+  partKey,
+  uploadKey,
+} from '../../../metadata/index/schema/object-rows.js';
 import { parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
@@ -12,11 +20,15 @@ import { dropRow } from './repairs.js';
 
 const ABORTED = 'the upload is aborted, and the next start frees its parts';
 
-export async function checkObjects(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
+export async function checkObjects(
+  reading: Reading,
+  findings: Findings,
+  { damaged }: Pick<Census, 'damaged'>,
+): Promise<void> {
   const buckets = await checkBuckets(reading, findings);
-  if (!damaged.has(TABLES.bucket))
-    for await (const directory of keysOf(reading, TABLES.layout, parseNumberKey))
-      if (!buckets.has(directory))
+  if (!damaged.has(TABLES.bucket)) {
+    for await (const directory of keysOf(reading, TABLES.layout, parseNumberKey)) {
+      if (!buckets.has(directory)) {
         findings.add(
           'bucket-stray',
           { ino: directory },
@@ -24,13 +36,25 @@ export async function checkObjects(reading: Reading, findings: Findings, { damag
           'the row is removed',
           dropRow(layoutKey(directory)),
         );
+      }
+    }
+  }
   await checkObjectRows(reading, findings, 'object', objectKey);
   await checkObjectRows(reading, findings, 'objectParts', objectPartsKey);
   // A damaged row may be the one that another row needs.
-  if (!damaged.has(TABLES.bucket))
-    for await (const { bucket, key, id, partsId = id } of rowsOf(reading, 'upload'))
-      if (!buckets.has(bucket))
-        findings.add('upload-stray', {}, `multipart upload ${id} has no bucket`, ABORTED, abort(partsId, uploadKey(bucket, key, id)));
+  if (!damaged.has(TABLES.bucket)) {
+    for await (const { bucket, key, id, partsId = id } of rowsOf(reading, 'upload')) {
+      if (!buckets.has(bucket)) {
+        findings.add(
+          'upload-stray',
+          {},
+          `multipart upload ${id} has no bucket`,
+          ABORTED,
+          abort(partsId, uploadKey(bucket, key, id)),
+        );
+      }
+    }
+  }
   if (!damaged.has(TABLES.upload)) await checkParts(reading, findings);
 }
 
@@ -40,8 +64,9 @@ async function checkBuckets(reading: Reading, findings: Findings): Promise<Set<n
   for await (const { name, directory } of rowsOf(reading, 'bucket')) {
     const row = await inodeAt(reading, directory);
     const exists = row === 'damaged' || (row !== undefined && isDirectory(row.mode));
-    if (exists && !directories.has(directory)) directories.add(directory);
-    else {
+    if (exists && !directories.has(directory)) {
+      directories.add(directory);
+    } else {
       const message = `the directory of bucket "${name}" ${exists ? 'is that of another bucket' : 'does not exist'}`;
       findings.add('bucket-stray', { ino: directory }, message, 'the bucket is removed', dropRow(bucketKey(name)));
     }
@@ -71,14 +96,29 @@ async function checkParts(reading: Reading, findings: Findings): Promise<void> {
     if (upload >= end) {
       end = upload + CHECK_INODES_MAX;
       known.clear();
-      for await (const { id, partsId = id } of rowsOf(reading, 'upload')) if (partsId >= upload && partsId < end) known.add(partsId);
+      for await (const { id, partsId = id } of rowsOf(reading, 'upload')) {
+        if (partsId >= upload && partsId < end) known.add(partsId);
+      }
     }
-    if (!known.has(upload) && (await reading.view.get(endedUploadKey(upload))) === undefined)
-      findings.add('upload-stray', {}, `multipart upload ${upload} has parts, but does not exist`, ABORTED, abort(upload));
+    if (!known.has(upload) && (await reading.view.get(endedUploadKey(upload))) === undefined) {
+      findings.add(
+        'upload-stray',
+        {},
+        `multipart upload ${upload} has parts, but does not exist`,
+        ABORTED,
+        abort(upload),
+      );
+    }
     known.add(upload);
     if ((await inodeAt(reading, ino)) !== undefined) continue;
     const message = `part ${number} of multipart upload ${upload} points to inode ${ino}, which does not exist`;
-    findings.add('upload-part', { ino }, message, 'the part is removed, and must be uploaded again', dropRow(partKey(upload, number)));
+    findings.add(
+      'upload-part',
+      { ino },
+      message,
+      'the part is removed, and must be uploaded again',
+      dropRow(partKey(upload, number)),
+    );
   }
 }
 

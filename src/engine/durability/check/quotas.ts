@@ -1,7 +1,8 @@
 /**
- * Checks the rules for quotas: each quota belongs to a directory, every inode below that directory is marked with it, and its usage matches
- * those inodes. While a quota is still being counted, marks and parent quotas are in flux, so only the usage is checked.
- * The usage of an owner quota must be the sum of the owner's inodes, as far as they are counted.
+ * Checks the rules for quotas: each quota belongs to a directory, every inode below that directory is marked with it,
+ * and its usage matches those inodes. While a quota is still being counted, marks and parent quotas are in flux, so
+ * only the usage is checked. The usage of an owner quota must be the sum of the owner's inodes, as far as they are
+ * counted.
  */
 import { plural } from '../../../base/plural.js';
 import type { Dirent } from '../../../metadata/index/schema/dirent-row.js';
@@ -21,12 +22,18 @@ interface Usage {
   bytes: number;
 }
 
-export async function checkQuotas(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
+export async function checkQuotas(
+  reading: Reading,
+  findings: Findings,
+  { damaged }: Pick<Census, 'damaged'>,
+): Promise<void> {
   const quotas = new Quotas();
   for await (const [quota, row] of rowsOf(reading, 'quota')) quotas.set(quota, row);
   for (const [quota, { state }] of quotas.all()) {
     const inode = await inodeAt(reading, quota);
-    if (state !== 'clearing' && (inode === undefined || (inode !== 'damaged' && !isDirectory(inode.mode)))) stray(findings, quota);
+    if (state !== 'clearing' && (inode === undefined || (inode !== 'damaged' && !isDirectory(inode.mode)))) {
+      stray(findings, quota);
+    }
   }
   // The sums are meaningless if some inode rows are damaged.
   if (!damaged.has(TABLES.inode)) {
@@ -47,7 +54,10 @@ function stray(findings: Findings, quota: number): void {
   });
 }
 
-/** Checks that each quota's usage is the sum of its inodes, and that no inode is marked with a quota that does not exist. */
+/**
+ * Checks that each quota's usage is the sum of its inodes, and that no inode is marked with a quota that does not
+ * exist.
+ */
 async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas): Promise<void> {
   const counted = new Map<number, Usage>(quotas.all().map(([quota]) => [quota, { inodes: 0, bytes: 0 }]));
   for await (const { row } of inodes(reading)) {
@@ -64,12 +74,18 @@ async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas)
     const { inodes: usedInodes, bytes: usedBytes } = counted.get(quota) ?? { inodes: 0, bytes: 0 };
     if (row.usedInodes === usedInodes && row.usedBytes === usedBytes) continue;
     const mismatch = `shows ${plural(row.usedInodes, 'inode')} and ${plural(row.usedBytes, 'byte')} in use, but should show ${usedInodes} and ${usedBytes}`;
-    findings.add('quota-count', { ino: quota }, `the quota of directory ${quota} ${mismatch}`, 'the usage is corrected', async (change) => {
-      const now = change.quotas.get(quota);
-      if (now === undefined) return false;
-      change.quotas.put(quota, { ...now, usedInodes, usedBytes });
-      return true;
-    });
+    findings.add(
+      'quota-count',
+      { ino: quota },
+      `the quota of directory ${quota} ${mismatch}`,
+      'the usage is corrected',
+      async (change) => {
+        const now = change.quotas.get(quota);
+        if (now === undefined) return false;
+        change.quotas.put(quota, { ...now, usedInodes, usedBytes });
+        return true;
+      },
+    );
   }
 }
 
@@ -102,7 +118,13 @@ async function checkOwnerQuotas(reading: Reading, findings: Findings): Promise<v
 
 function wrongMark(findings: Findings, row: InodeRow, wanted: number): void {
   const message = `inode ${row.ino} is charged to quota ${row.quota} instead of ${wanted}`;
-  findings.add('quota-mark', { ino: row.ino }, message, 'it is charged to the right quota', changeInode(row, { quota: wanted }));
+  findings.add(
+    'quota-mark',
+    { ino: row.ino },
+    message,
+    'it is charged to the right quota',
+    changeInode(row, { quota: wanted }),
+  );
 }
 
 /** Checks that every inode is charged to the nearest quota above it. */
@@ -113,13 +135,21 @@ async function checkMarks(reading: Reading, findings: Findings, quotas: Quotas):
   let parent: { readonly ino: number; readonly quota: number | undefined } | undefined;
   for await (const dirent of dirents(reading)) {
     if (quotas.size === 0) return;
-    if (parent?.ino !== dirent.parent) parent = { ino: dirent.parent, quota: await quotaIn(reading, dirent.parent, isSet) };
+    if (parent?.ino !== dirent.parent) {
+      parent = { ino: dirent.parent, quota: await quotaIn(reading, dirent.parent, isSet) };
+    }
     if (parent.quota !== undefined) await checkEntry(reading, findings, quotas, dirent, parent.quota, isSet);
   }
 }
 
-/** Returns the quota that applies in a directory, or undefined if no path leads to the root, which other rules report. */
-async function quotaIn(reading: Reading, directory: number, isSet: (ino: number) => boolean): Promise<number | undefined> {
+/**
+ * Returns the quota that applies in a directory, or undefined if no path leads to the root, which other rules report.
+ */
+async function quotaIn(
+  reading: Reading,
+  directory: number,
+  isSet: (ino: number) => boolean,
+): Promise<number | undefined> {
   const seen = new Set<number>();
   for (let at = directory; ;) {
     if (isSet(at)) return at;
@@ -146,7 +176,9 @@ async function checkEntry(
   if (isDir && row.parent !== parent) return;
   const quota = isDir && isSet(ino) ? quotas.get(ino) : undefined;
   // A file that has or had several names may be charged to the quota of any of them.
-  if (isDir || (row.links <= 1 && (row.flags & INODE_HAD_NAMES) === 0)) checkMark(findings, quotas, row, quota === undefined ? outer : ino);
+  if (isDir || (row.links <= 1 && (row.flags & INODE_HAD_NAMES) === 0)) {
+    checkMark(findings, quotas, row, quota === undefined ? outer : ino);
+  }
   if (quota !== undefined && quotas.effective(quota.parent) !== outer) wrongParent(findings, ino, quota, outer);
 }
 

@@ -1,6 +1,6 @@
 /**
- * The last part of a check verifies that every shard of every blob is in its place. At the depth `headers` it reads only record headers. At
- * `frames` it verifies all data, and compares parity with data in blobs that have no digests.
+ * The last part of a check verifies that every shard of every blob is in its place. At the depth `headers` it reads
+ * only record headers. At `frames` it verifies all data, and compares parity with data in blobs that have no digests.
  */
 import { attempt } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -28,7 +28,10 @@ export interface RecordsReport {
 }
 
 export interface RecordsOptions extends Reading {
-  readonly storage: Pick<Storage, 'inspect' | 'isReadable' | 'scanRecords' | 'compareParity' | 'alteredShards' | 'withEncoding'>;
+  readonly storage: Pick<
+    Storage,
+    'inspect' | 'isReadable' | 'scanRecords' | 'compareParity' | 'alteredShards' | 'withEncoding'
+  >;
   /** The pool's disks, if they are known. */
   readonly disks: ReadonlySet<number> | undefined;
   readonly depth: RecordDepth;
@@ -51,8 +54,13 @@ export async function checkRecords(options: RecordsOptions): Promise<RecordsRepo
       continue;
     }
     const damage = await storage.inspect(location, depth);
-    const damaged = (damage.length > 0 || left(options, location, []) < location.k) && (await confirm(options, location, damage));
-    const disagrees = depth === 'frames' && location.digests === undefined && !location.inconsistent && (await checkParity(options, blob));
+    const damaged =
+      (damage.length > 0 || left(options, location, []) < location.k) && (await confirm(options, location, damage));
+    const disagrees =
+      depth === 'frames' &&
+      location.digests === undefined &&
+      !location.inconsistent &&
+      (await checkParity(options, blob));
     const altered = depth === 'frames' && !location.inconsistent && (await checkDecoding(options, location));
     if (damaged || disagrees || altered) damagedBlobs++;
     await options.pause(1);
@@ -76,7 +84,13 @@ async function checkDecoding({ index, storage, findings }: RecordsOptions, locat
     return true;
   }
   const message = `blob ${blob} has ${plural(altered.length, 'shard that was', 'shards that were')} altered despite valid checksums: ${altered.join(', ')}`;
-  findings.add('record', { blob }, message, 'the shards are recorded as bad, so that heal rebuilds them', recordMissing(blob, altered));
+  findings.add(
+    'record',
+    { blob },
+    message,
+    'the shards are recorded as bad, so that heal rebuilds them',
+    recordMissing(blob, altered),
+  );
   return true;
 }
 
@@ -92,31 +106,54 @@ async function checkParity({ index, storage, findings }: RecordsOptions, blob: B
   if (judged === undefined) return false;
   const { verdict } = judged;
   const apply: Repair = (tx) => recordVerdict(tx, judged);
-  const repair = (text: string): string | undefined => (verdict.kind !== 'unreadable' && verdict.complete ? text : undefined);
+  const repair = (text: string): string | undefined =>
+    verdict.kind !== 'unreadable' && verdict.complete ? text : undefined;
   if (verdict.kind === 'inconsistent') {
-    findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob), repair('the blob is recorded as inconsistent'), apply);
+    findings.add(
+      'blob-inconsistent',
+      { blob },
+      inconsistentMessage(blob),
+      repair('the blob is recorded as inconsistent'),
+      apply,
+    );
     return true;
   }
   if (verdict.kind === 'decided' && verdict.wrong.length > 0) {
     const message = `blob ${blob} has ${plural(verdict.wrong.length, 'shard that disagrees', 'shards that disagree')} with the others despite valid checksums: ${verdict.wrong.join(', ')}`;
-    findings.add('parity', { blob }, message, repair('the shards are recorded as bad, so that heal rebuilds them'), apply);
+    findings.add(
+      'parity',
+      { blob },
+      message,
+      repair('the shards are recorded as bad, so that heal rebuilds them'),
+      apply,
+    );
     return true;
   }
-  if (verdict.kind === 'unreadable' || !verdict.complete)
+  if (verdict.kind === 'unreadable' || !verdict.complete) {
     findings.add(
       'parity-unchecked',
       { blob },
       `the parity of blob ${blob} was not compared with its data, because not all shards can be read`,
     );
+  }
   return false;
 }
 
 /** Counts the shards that may be good, including those on offline disks. */
-function left({ failedDisks }: Pick<RecordsOptions, 'failedDisks'>, { shards }: Location, damage: readonly ShardDamage[]): number {
-  return shards.filter(({ disk }, shard) => disk !== 0 && !failedDisks.has(disk) && !damage.some((each) => each.shard === shard)).length;
+function left(
+  { failedDisks }: Pick<RecordsOptions, 'failedDisks'>,
+  { shards }: Location,
+  damage: readonly ShardDamage[],
+): number {
+  return shards.filter(
+    ({ disk }, shard) => disk !== 0 && !failedDisks.has(disk) && !damage.some((each) => each.shard === shard),
+  ).length;
 }
 
-/** Confirms damage against the current index. A deleted blob, a moved shard or a shard that is already recorded is not new damage. */
+/**
+ * Confirms damage against the current index. A deleted blob, a moved shard or a shard that is already recorded is not
+ * new damage.
+ */
 async function confirm(options: RecordsOptions, seen: Location, first: readonly ShardDamage[]): Promise<boolean> {
   const { index, storage, depth, findings } = options;
   const { blob, k } = seen;
@@ -130,8 +167,13 @@ async function confirm(options: RecordsOptions, seen: Location, first: readonly 
   const news = damage.filter(({ shard }) => !known.has(shard));
   const good = left(options, now, damage);
   // The shards may be damaged in different frames.
-  if (good < k && !(await storage.isReadable(now, true)))
-    findings.add('blob-lost', { blob }, `blob ${blob} has ${plural(good, 'good shard')} but needs ${k}: its data cannot be read`);
+  if (good < k && !(await storage.isReadable(now, true))) {
+    findings.add(
+      'blob-lost',
+      { blob },
+      `blob ${blob} has ${plural(good, 'good shard')} but needs ${k}: its data cannot be read`,
+    );
+  }
   if (news.length === 0) return false;
   const shards = news.map(({ shard }) => shard);
   const what = news.map(({ shard, code }) => `${shard} (${code})`).join(', ');

@@ -1,6 +1,6 @@
 /**
- * The building blocks of repairs. Each rechecks, in its transaction, the rows that it changes. A later stage corrects the counts that
- * depend on them.
+ * The building blocks of repairs. Each rechecks, in its transaction, the rows that it changes. A later stage corrects
+ * the counts that depend on them.
  */
 import { must } from '../../../base/assert.js';
 import { attempt } from '../../../base/data/bytes.js';
@@ -26,8 +26,9 @@ async function sameDirent(change: MetadataTransaction, { parent, name, ino, cook
 /** Returns the entries for an inode in one directory. */
 export async function namesIn(tx: MetadataTransaction, parent: number, ino: number): Promise<Dirent[]> {
   const found: Dirent[] = [];
-  for await (const dirent of dirents({ view: tx, pause: async () => undefined }, direntRange(parent, 1000)))
+  for await (const dirent of dirents({ view: tx, pause: async () => undefined }, direntRange(parent, 1000))) {
     if (dirent.ino === ino) found.push(dirent);
+  }
   return found;
 }
 
@@ -73,7 +74,9 @@ export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
   return async (change) => {
     const now = await change.inode(seen.ino);
     if (now === undefined) return false;
-    for (const field of Object.keys(next) as (keyof InodeRow)[]) if (now[field] !== seen[field]) return false;
+    for (const field of Object.keys(next) as (keyof InodeRow)[]) {
+      if (now[field] !== seen[field]) return false;
+    }
     change.putInode({ ...now, ...next });
     return true;
   };

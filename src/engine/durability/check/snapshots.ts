@@ -97,13 +97,25 @@ class SnapshotCheck {
     if (this.#ids.has(id)) return;
     this.#ids.add(id);
     const repair = `the snapshot is listed again as "${unknownSnapshot(id).name}"`;
-    this.findings.add('snapshot-missing', {}, `data is saved for snapshot ${id}, which does not exist`, repair, recreateSnapshot(id));
+    this.findings.add(
+      'snapshot-missing',
+      {},
+      `data is saved for snapshot ${id}, which does not exist`,
+      repair,
+      recreateSnapshot(id),
+    );
   }
 
   async #listed(id: number, key: Buffer): Promise<void> {
     if ((await this.reading.view.get(changeKey(id, key))) !== undefined) return;
     const message = `a change after snapshot ${id} is not listed, so a diff would miss it and its space would never be freed`;
-    this.findings.add('snapshot-change', {}, message, 'the change is listed', putRow(changeKey(id, key), encodeNumber(0)));
+    this.findings.add(
+      'snapshot-change',
+      {},
+      message,
+      'the change is listed',
+      putRow(changeKey(id, key), encodeNumber(0)),
+    );
   }
 
   async savedRows(): Promise<void> {
@@ -111,8 +123,9 @@ class SnapshotCheck {
       // A row outlives the snapshot that it was saved for, if an older one needs it.
       if (id < this.#oldest) this.#needs(id);
       await this.#listed(id, key);
-      if ((key[0] === TABLES.dirent || key[0] === TABLES.version) && value !== undefined)
+      if ((key[0] === TABLES.dirent || key[0] === TABLES.version) && value !== undefined) {
         await attempt(() => this.#checkEntry(key, id, value));
+      }
     }
   }
 
@@ -137,8 +150,13 @@ class SnapshotCheck {
       if (last?.ino !== ino || last.generation !== generation || last.id !== id) {
         this.#needs(id);
         await this.#listed(id, savedRangesPrefix(ino, generation));
-      } else if (start < last.end)
-        this.findings.add('snapshot-entry', { ino }, `in snapshot ${id}, two saved ranges of file ${ino} overlap at offset ${start}`);
+      } else if (start < last.end) {
+        this.findings.add(
+          'snapshot-entry',
+          { ino },
+          `in snapshot ${id}, two saved ranges of file ${ino} overlap at offset ${start}`,
+        );
+      }
       last = range;
     }
   }
@@ -146,7 +164,10 @@ class SnapshotCheck {
   async changes(): Promise<void> {
     for await (const { id, key } of keysOf(this.reading, TABLES.change, parseChangeKey)) {
       // A content stays listed for a moment after its last range has been released.
-      const isUsed = key[0] === TABLES.savedRange ? this.#ids.has(id) : (await this.reading.view.get(savedRowKey(key, id))) !== undefined;
+      const isUsed =
+        key[0] === TABLES.savedRange
+          ? this.#ids.has(id)
+          : (await this.reading.view.get(savedRowKey(key, id))) !== undefined;
       if (isUsed) continue;
       const message = `a change after snapshot ${id} is listed, but what it replaced is not saved; the snapshot may show the later state`;
       this.findings.add('snapshot-change', {}, message, 'the change is no longer listed', dropRow(changeKey(id, key)));
@@ -176,7 +197,13 @@ class SnapshotCheck {
       for (const gap of without([{ start, end: reached }], spans)) {
         const message = `in snapshot ${id}, the saved bytes ${gap.start} to ${gap.end} of file ${ino} are not marked as saved`;
         const key = savedRangeKey({ ino, generation: row.generation, id, start: gap.start });
-        this.findings.add('snapshot-range', { ino }, message, 'the range is marked', putRow(key, encodeSavedRange(gap.end)));
+        this.findings.add(
+          'snapshot-range',
+          { ino },
+          message,
+          'the range is marked',
+          putRow(key, encodeSavedRange(gap.end)),
+        );
       }
       start = reached;
     }

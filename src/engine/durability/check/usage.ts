@@ -1,6 +1,7 @@
 /**
- * Checks the rows that tell how much of each blob is in use: the back references match the extents, each blob's figures match its back
- * references, and the list of sparse blobs and the totals match those figures. Nothing is checked while the survey has yet to write them.
+ * Checks the rows that tell how much of each blob is in use: the back references match the extents, each blob's figures
+ * match its back references, and the list of sparse blobs and the totals match those figures. Nothing is checked while
+ * the survey has yet to write them.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import { usedKey } from '../../../metadata/index/schema/blob-rows.js';
@@ -51,12 +52,15 @@ async function wrongBackReference(reading: Reading): Promise<string | undefined>
   for await (const { ino, generation, extent } of extents(reading)) {
     if (extent.kind !== 'blob' || extent.blob === GIVEN_UP) continue;
     const value = await view.get(backReferenceKey(ino, generation, extent));
-    if (value?.equals(encodeBackReference(extent)) !== true)
+    if (value?.equals(encodeBackReference(extent)) !== true) {
       return `an extent of inode ${ino} has no back reference from blob ${extent.blob}`;
+    }
   }
   for await (const { ino, generation, extent } of rowsOf(reading, 'backReference')) {
     const value = await view.get(extentKey(ino, generation, extent.offset));
-    if (value?.equals(encodeExtent(extent)) !== true) return `blob ${extent.blob} refers back to an extent that inode ${ino} does not have`;
+    if (value?.equals(encodeExtent(extent)) !== true) {
+      return `blob ${extent.blob} refers back to an extent that inode ${ino} does not have`;
+    }
   }
   return undefined;
 }
@@ -65,12 +69,16 @@ async function wrongUsage(reading: Reading): Promise<string | undefined> {
   const { view } = reading;
   const options = { hasVersions: false, clock: { yield: () => reading.pause(0) } };
   for await (const [blob, usage] of rowsOf(reading, 'blobUsage')) {
-    if ((await view.get(usedKey(blob))) === undefined) return `the use of blob ${blob} is recorded, but the blob does not exist`;
+    if ((await view.get(usedKey(blob))) === undefined) {
+      return `the use of blob ${blob} is recorded, but the blob does not exist`;
+    }
     if (usage.state === 'outdated') continue;
     const usedBytes = usage.liveBytes + usage.historyBytes;
     const found = await measure(view, blob, usage, options);
     const foundBytes = found.liveBytes + found.historyBytes;
-    if (foundBytes !== usedBytes) return `${usedBytes} bytes of blob ${blob} are recorded as used, but its extents cover ${foundBytes}`;
+    if (foundBytes !== usedBytes) {
+      return `${usedBytes} bytes of blob ${blob} are recorded as used, but its extents cover ${foundBytes}`;
+    }
   }
   for await (const { blob, location } of blobs(reading)) {
     const empty = location && emptyCoverage(location);
@@ -91,7 +99,13 @@ async function checkDerivedRows(reading: Reading, findings: Findings): Promise<v
     const { blob } = listed;
     const key = sparseBlobKey(listed);
     if (sparseKeyOf(blob, await usageOf(reading.view, blob))?.equals(key) === true) continue;
-    findings.add('space-usage', { blob }, `blob ${blob} is in a wrong place among the sparse blobs`, 'it is removed there', dropRow(key));
+    findings.add(
+      'space-usage',
+      { blob },
+      `blob ${blob} is in a wrong place among the sparse blobs`,
+      'it is removed there',
+      dropRow(key),
+    );
   }
   const totals = new Map<number, SpaceTotals>();
   for await (const [storageClass, stored] of rowsOf(reading, 'spaceTotals')) totals.set(storageClass, stored);
@@ -118,6 +132,12 @@ async function checkListed({ view }: Reading, findings: Findings, blob: BlobId, 
   ];
   for (const { key, name } of lists) {
     if (key === undefined || (await view.get(key)) !== undefined) continue;
-    findings.add('space-usage', { blob }, `blob ${blob} is missing among ${name}`, 'it is added', restoreRow(key, encodeNumber(0)));
+    findings.add(
+      'space-usage',
+      { blob },
+      `blob ${blob} is missing among ${name}`,
+      'it is added',
+      restoreRow(key, encodeNumber(0)),
+    );
   }
 }

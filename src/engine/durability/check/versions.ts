@@ -1,6 +1,7 @@
 /**
- * Checks the rows of older versions and delete markers. The version row and the link row of an inode hold the same facts, so either one
- * restores the other. No repair frees content: an inode that loses its version row goes to /lost+found.
+ * Checks the rows of older versions and delete markers. The version row and the link row of an inode hold the same
+ * facts, so either one restores the other. No repair frees content: an inode that loses its version row goes to
+ * /lost+found.
  */
 import { INODE_HIDDEN } from '../../../metadata/index/schema/inode-row.js';
 import { direntKey, TABLES } from '../../../metadata/index/schema/tables.js';
@@ -27,22 +28,31 @@ import { dropRow, restoreRow } from './repairs.js';
 const shown = ({ key, version, ino }: VersionRow): string =>
   `${ino === 0 ? 'delete marker' : 'version'} ${versionIdText(version)} of the key ${JSON.stringify(toText(key))}`;
 
-export async function checkVersions(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
+export async function checkVersions(
+  reading: Reading,
+  findings: Findings,
+  { damaged }: Pick<Census, 'damaged'>,
+): Promise<void> {
   // A damaged row may be the bucket of these versions.
   if (damaged.has(TABLES.bucket)) return;
   const versioned = new Set<number>();
-  for await (const { directory, versioning } of rowsOf(reading, 'bucket')) if (versioning !== undefined) versioned.add(directory);
+  for await (const { directory, versioning } of rowsOf(reading, 'bucket')) {
+    if (versioning !== undefined) versioned.add(directory);
+  }
   // A mirror gets the versions of a key one by one.
   let isSettled = true;
   for await (const mirror of rowsOf(reading, 'replica')) isSettled &&= !isChanging(mirror);
   let previous: VersionRow | undefined;
   for await (const row of rowsOf(reading, 'version')) {
     await checkVersion(reading, findings, row, versioned.has(row.bucket));
-    if (isSettled && versioned.has(row.bucket) && (previous?.bucket !== row.bucket || previous.key !== row.key))
+    if (isSettled && versioned.has(row.bucket) && (previous?.bucket !== row.bucket || previous.key !== row.key)) {
       await checkLatest(reading, findings, row);
+    }
     previous = row;
   }
-  for await (const link of rowsOf(reading, 'versionLink')) await checkLink(reading, findings, link, versioned.has(link.bucket));
+  for await (const link of rowsOf(reading, 'versionLink')) {
+    await checkLink(reading, findings, link, versioned.has(link.bucket));
+  }
 }
 
 async function isHidden(reading: Reading, ino: number): Promise<boolean> {
@@ -57,8 +67,9 @@ async function checkVersion(reading: Reading, findings: Findings, row: VersionRo
   if (!hasBucket) {
     const repair = ino === 0 ? 'it is removed' : 'it is removed, and its content is moved to /lost+found';
     findings.add('version-stray', place, `${shown(row)} has no versioned bucket`, repair, drop);
-  } else if (ino === 0) return;
-  else if (!(await isHidden(reading, ino)))
+  } else if (ino === 0) {
+    return;
+  } else if (!(await isHidden(reading, ino))) {
     findings.add(
       'version-dangling',
       place,
@@ -66,9 +77,15 @@ async function checkVersion(reading: Reading, findings: Findings, row: VersionRo
       'it is removed',
       drop,
     );
-  else if ((await reading.view.get(versionLinkKey(ino))) === undefined) {
+  } else if ((await reading.view.get(versionLinkKey(ino))) === undefined) {
     const message = `inode ${ino} does not record that it is ${shown(row)}`;
-    findings.add('version-link', place, message, 'the record is restored', restoreRow(versionLinkKey(ino), encodeVersionLink(row)));
+    findings.add(
+      'version-link',
+      place,
+      message,
+      'the record is restored',
+      restoreRow(versionLinkKey(ino), encodeVersionLink(row)),
+    );
   }
 }
 
@@ -78,7 +95,7 @@ async function checkLink(reading: Reading, findings: Findings, link: VersionRow,
   const value = await reading.view.get(key);
   // A damaged row is removed first.
   if (value !== undefined && (attempt(() => decodeVersion({ key, value }))?.ino ?? ino) === ino) return;
-  if (value === undefined && hasBucket && (await isHidden(reading, ino)))
+  if (value === undefined && hasBucket && (await isHidden(reading, ino))) {
     findings.add(
       'version-link',
       { ino },
@@ -86,7 +103,7 @@ async function checkLink(reading: Reading, findings: Findings, link: VersionRow,
       'it is restored',
       restoreRow(key, encodeVersion(link)),
     );
-  else
+  } else {
     findings.add(
       'version-link',
       { ino },
@@ -94,9 +111,13 @@ async function checkLink(reading: Reading, findings: Findings, link: VersionRow,
       'the record is removed',
       dropRow(versionLinkKey(ino)),
     );
+  }
 }
 
-/** Returns true if the key has no file although its newest version row is no delete marker. A damaged row leaves that open. */
+/**
+ * Returns true if the key has no file although its newest version row is no delete marker. A damaged row leaves that
+ * open.
+ */
 async function lacksLatest({ view }: Pick<Reading, 'view'>, { bucket, key }: VersionRow): Promise<boolean> {
   const tree: TreeReader = {
     dirent: async (parent, name) => {
@@ -111,7 +132,8 @@ async function lacksLatest({ view }: Pick<Reading, 'view'>, { bucket, key }: Ver
   };
   return (
     (await attempt(
-      async () => ((await newestOlder(view, bucket, key))?.ino ?? 0) !== 0 && (await findObject(tree, bucket, key)) === undefined,
+      async () =>
+        ((await newestOlder(view, bucket, key))?.ino ?? 0) !== 0 && (await findObject(tree, bucket, key)) === undefined,
     )) ?? false
   );
 }
@@ -120,11 +142,19 @@ async function checkLatest(reading: Reading, findings: Findings, row: VersionRow
   if (!(await lacksLatest(reading, row))) return;
   const message = `the key ${JSON.stringify(toText(row.key))} has older versions, but neither a file nor a delete marker`;
   findings.add('version-latest', {}, message, 'a delete marker is added', async (change) => {
-    const newest = (await lacksLatest({ view: change }, row)) ? await newestOlder(change, row.bucket, row.key) : undefined;
+    const newest = (await lacksLatest({ view: change }, row))
+      ? await newestOlder(change, row.bucket, row.key)
+      : undefined;
     const inode = newest && (await inodeAt({ view: change }, newest.ino));
     if (typeof inode !== 'object') return false;
     const version = change.newIno();
-    putVersion(change, { ...row, version, order: version, ino: 0, deleted: { ...inode.ctime, seconds: Math.max(0, inode.ctime.seconds) } });
+    putVersion(change, {
+      ...row,
+      version,
+      order: version,
+      ino: 0,
+      deleted: { ...inode.ctime, seconds: Math.max(0, inode.ctime.seconds) },
+    });
     return true;
   });
 }

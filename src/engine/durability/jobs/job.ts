@@ -1,6 +1,6 @@
 /**
- * The interface between a long-running job and the daemon's job runner. A job passes a checkpoint between its steps. There it waits while
- * it is paused or a job of higher priority runs, and there it learns that it must end.
+ * The interface between a long-running job and the daemon's job runner. A job passes a checkpoint between its steps.
+ * There it waits while it is paused or a job of higher priority runs, and there it learns that it must end.
  */
 import type { Progress } from './progress.js';
 
@@ -13,7 +13,10 @@ export class JobEnded extends Error {
   }
 }
 
-/** Thrown by a run that finished without reaching its goal. The run counts as failed, with this message, and keeps its result. */
+/**
+ * Thrown by a run that finished without reaching its goal. The run counts as failed, with this message, and keeps its
+ * result.
+ */
 export class JobUnfinished extends Error {
   override readonly name = 'JobUnfinished';
 
@@ -39,9 +42,15 @@ export interface JobContext {
    * @throws JobEnded if the job was cancelled or the daemon stops; the job must rethrow it and leave nothing half done
    */
   checkpoint(): Promise<void>;
-  /** Whether the job should go to a checkpoint, to end, to pause or to yield to another job. A job polls this while it sleeps. */
+  /**
+   * Whether the job should go to a checkpoint, to end, to pause or to yield to another job. A job polls this while it
+   * sleeps.
+   */
   wanted(): boolean;
-  /** Saves a small JSON value from which the run resumes after a restart. It is written every few seconds, or at once with `now`. */
+  /**
+   * Saves a small JSON value from which the run resumes after a restart. It is written every few seconds, or at once
+   * with `now`.
+   */
   save(cursor: unknown, options?: { readonly now: boolean }): Promise<void>;
 }
 
@@ -49,13 +58,15 @@ export interface JobKind {
   /** The job's name as the operator types it; letters only. */
   readonly kind: string;
   /**
-   * Only one job with a priority runs at a time, and the others wait at their checkpoints. A higher number goes first, and preempts a
-   * running job. A job without a priority runs concurrently with all others.
+   * Only one job with a priority runs at a time, and the others wait at their checkpoints. A higher number goes first,
+   * and preempts a running job. A job without a priority runs concurrently with all others.
    */
   readonly priority: number | undefined;
   /** The job only reads. It may run on a read-only pool, and then writes no rows. */
   readonly readsOnly?: boolean;
-  /** Its result is stored in the index even if the pool was opened read-only, because the pool's health depends on it. */
+  /**
+   * Its result is stored in the index even if the pool was opened read-only, because the pool's health depends on it.
+   */
   readonly alwaysRecorded?: boolean;
   /**
    * Rejects options that are invalid, or that the current run cannot adopt.
@@ -69,7 +80,7 @@ export interface JobKind {
 }
 
 /**
- * The priorities of the jobs that move data: repair first, then what the operator is waiting for, then the search for damage, and last
- * the saving of space.
+ * The priorities of the jobs that move data: repair first, then what the operator is waiting for, then the search for
+ * damage, and last the saving of space.
  */
 export const JOB_PRIORITIES = { heal: 4, drain: 3, rebalance: 2, convert: 2, scrub: 1, dedup: 0 } as const;

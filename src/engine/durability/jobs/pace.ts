@@ -1,13 +1,21 @@
 /**
  * Throttles a background job. The job calls `after` after each step, with the time and bytes that the step took.
  *
- * The job runs at full speed as long as the users' requests leave the pool idle for most of the time. It backs off as that time shrinks,
- * whether because more requests come or because they wait behind the job, down to a small share of the time in a pool that is never idle.
- * The operator's options `priority` and `rate` apply at once, also during a sleep.
+ * The job runs at full speed as long as the users' requests leave the pool idle for most of the time. It backs off as
+ * that time shrinks, whether because more requests come or because they wait behind the job, down to a small share of
+ * the time in a pool that is never idle. The operator's options `priority` and `rate` apply at once, also during a
+ * sleep.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
-import { PACE_HEAVY_LOAD, PACE_IDLE_MS, PACE_LIGHT_LOAD, PACE_SHARE, PACE_SLEEP_MS, PACE_SLEEP_MS_MIN } from '../limits.js';
+import {
+  PACE_HEAVY_LOAD,
+  PACE_IDLE_MS,
+  PACE_LIGHT_LOAD,
+  PACE_SHARE,
+  PACE_SLEEP_MS,
+  PACE_SLEEP_MS_MIN,
+} from '../limits.js';
 import type { JobContext, JobOptions } from './job.js';
 import { PRIORITIES } from './priority.js';
 
@@ -35,8 +43,9 @@ function rateOf(job: PacedJob | undefined): number | undefined {
  * @throws OperatingError EINVAL
  */
 export function checkRate({ rate }: JobOptions): void {
-  if (rate !== undefined && rate !== null && !(typeof rate === 'number' && Number.isFinite(rate) && rate >= 1))
+  if (rate !== undefined && rate !== null && !(typeof rate === 'number' && Number.isFinite(rate) && rate >= 1)) {
     throw new OperatingError('EINVAL', 'the rate must be a number of bytes per second, at least 1');
+  }
 }
 
 /**
@@ -46,8 +55,9 @@ export function checkRate({ rate }: JobOptions): void {
 export function checkPace(options: JobOptions): void {
   const { priority } = options;
   checkRate(options);
-  if (priority !== undefined && !PRIORITIES.some((known) => known === priority))
+  if (priority !== undefined && !PRIORITIES.some((known) => known === priority)) {
     throw new OperatingError('EINVAL', `the priority must be one of ${PRIORITIES.join(', ')}`);
+  }
 }
 
 export interface PaceOptions {
@@ -87,7 +97,10 @@ export class Pace {
     return stepMs * (1 / share - 1);
   }
 
-  /** Returns how many of at most `most` steps may run at once. It falls faster than the share, because requests queue behind them all. */
+  /**
+   * Returns how many of at most `most` steps may run at once. It falls faster than the share, because requests queue
+   * behind them all.
+   */
   concurrency(most: number, job?: PacedJob): number {
     return Math.max(1, Math.round(most * this.#headroom(job) ** 2));
   }
@@ -101,7 +114,9 @@ export class Pace {
     const { clock } = this.#options;
     const now = clock.monotonicMs();
     const rate = rateOf(job);
-    if (rate !== undefined) this.#freeMs = Math.max(this.#freeAt(rate, now), now - PACE_IDLE_MS) + (bytes * 1000) / rate;
+    if (rate !== undefined) {
+      this.#freeMs = Math.max(this.#freeAt(rate, now), now - PACE_IDLE_MS) + (bytes * 1000) / rate;
+    }
     const workedMs = this.#dueMs(stepMs, job);
     for (;;) {
       const at = clock.monotonicMs();

@@ -1,13 +1,14 @@
 /**
- * The progress of a long-running job. `Job` is the status that the daemon sends to the command. `Progress` holds the counters that the job
- * updates; it smooths the rate with an exponentially weighted average, so that the estimated time left does not jump.
+ * The progress of a long-running job. `Job` is the status that the daemon sends to the command. `Progress` holds the
+ * counters that the job updates; it smooths the rate with an exponentially weighted average, so that the estimated time
+ * left does not jump.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { Priority } from './priority.js';
 
 /**
- * An `idle` job has never run. A `waiting` job is queued behind another job, or is about to resume. A `paused` job was paused by the operator. The
- * last three states tell how the last run ended.
+ * An `idle` job has never run. A `waiting` job is queued behind another job, or is about to resume. A `paused` job was
+ * paused by the operator. The last three states tell how the last run ended.
  */
 export type JobState = 'idle' | 'waiting' | 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
 

@@ -1,4 +1,7 @@
-/** The complete scrub job, with one cursor and one result: first the metadata (metadata-audit.ts), then the shards (../scrub/scrub.ts). */
+/**
+ * The complete scrub job, with one cursor and one result: first the metadata (metadata-audit.ts), then the shards
+ * (../scrub/scrub.ts).
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { withUrgency } from '../scrub/deadline.js';
@@ -69,7 +72,11 @@ export class FullScrub implements JobKind {
     return withUrgency(options, progress, this.#clock.now().seconds);
   }
 
-  async #auditMetadata(context: JobContext, shardCursor: object, earlier: readonly MetadataItem[]): Promise<MetadataReport> {
+  async #auditMetadata(
+    context: JobContext,
+    shardCursor: object,
+    earlier: readonly MetadataItem[],
+  ): Promise<MetadataReport> {
     context.progress.message = 'replicas, logs, superblocks and backups of the index';
     const options = (): JobOptions => this.#optionsNow(context);
     const job = {
@@ -84,12 +91,15 @@ export class FullScrub implements JobKind {
         () => context.wanted(),
         job,
       ),
-      beforeDiscard: (found) => context.save({ ...shardCursor, beforeDiscard: reportOf(found).problems }, { now: true }),
+      beforeDiscard: (found) =>
+        context.save({ ...shardCursor, beforeDiscard: reportOf(found).problems }, { now: true }),
     });
     context.progress.message = null;
     // What the last process found damaged and this one finds intact was repaired in between.
     for (const before of earlier) {
-      const at = items.findIndex(({ part, disk, state }) => part === before.part && disk === before.disk && state === 'verified');
+      const at = items.findIndex(
+        ({ part, disk, state }) => part === before.part && disk === before.disk && state === 'verified',
+      );
       if (at >= 0 && before.state !== 'unverified') items[at] = { ...before, state: 'repaired' };
     }
     const metadata = reportOf(items);

@@ -1,6 +1,6 @@
 /**
- * Verifies the index backups on the disks, and repairs them. A damaged copy is replaced by an intact one. Without any, a new one is
- * taken and the damaged file, which no recovery could use, is removed.
+ * Verifies the index backups on the disks, and repairs them. A damaged copy is replaced by an intact one. Without any,
+ * a new one is taken and the damaged file, which no recovery could use, is removed.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
@@ -60,13 +60,17 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
   for (const { number, disk, name, outcome } of copies) {
     const add = (final: Outcome): void => void items.push({ part: 'backup', disk: number, ...final });
     const twin = copies.find((other) => other.name === name && other.outcome.state === 'verified');
-    if (outcome.state !== 'damaged' || writer === undefined) add(outcome);
-    else if (twin !== undefined) {
+    if (outcome.state !== 'damaged' || writer === undefined) {
+      add(outcome);
+    } else if (twin !== undefined) {
       const failure = await failureOf(() => writer.copy(name, twin.disk, disk));
-      add(afterRepair(outcome, (await verifyCopy(disk, name, options)) ?? { state: 'verified', message: null }, failure));
+      add(
+        afterRepair(outcome, (await verifyCopy(disk, name, options)) ?? { state: 'verified', message: null }, failure),
+      );
     } else {
       replacement ??= failureOf(() => takeVerified(writer, options));
-      // A new index backup that is taken in the same second at the same position has the same name, and has replaced the file.
+      // A new index backup that is taken in the same second at the same position has the same name, and has replaced
+      // the file.
       const failure = (await replacement) ?? (await failureOf(() => removeIfDamaged(disk, name, options)));
       const replaced: Outcome = {
         state: 'repaired',
@@ -79,7 +83,11 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
 }
 
 /** Resolves with undefined if the backup has expired since it was listed. */
-async function verifyCopy(disk: Disk, name: string, { pause, clock, cipher }: BackupAuditOptions): Promise<Outcome | undefined> {
+async function verifyCopy(
+  disk: Disk,
+  name: string,
+  { pause, clock, cipher }: BackupAuditOptions,
+): Promise<Outcome | undefined> {
   async function* paced(): AsyncGenerator<Uint8Array, void, undefined> {
     for await (const piece of readBackup(disk, name)) {
       yield piece;
@@ -103,9 +111,11 @@ async function verifyCopy(disk: Disk, name: string, { pause, clock, cipher }: Ba
 
 async function takeVerified(writer: BackupWriter, options: BackupAuditOptions): Promise<void> {
   const { name, disks } = await writer.take();
-  for (const { disk } of options.disks)
-    if (disks.includes(disk.directory) && (await verifyCopy(disk, name, options))?.state !== 'verified')
+  for (const { disk } of options.disks) {
+    if (disks.includes(disk.directory) && (await verifyCopy(disk, name, options))?.state !== 'verified') {
       throw new OperatingError('EIO', `the new index backup ${name} cannot be read back`, { disk: disk.directory });
+    }
+  }
 }
 
 async function removeIfDamaged(disk: Disk, name: string, options: BackupAuditOptions): Promise<void> {

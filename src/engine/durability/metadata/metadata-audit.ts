@@ -1,6 +1,7 @@
 /**
- * Verifies and repairs everything that a pool keeps besides shards: superblocks and lineage records, the voters' replicas and logs, the working replica, and
- * index backups. Scrub and check run all of it. The replicas are also verified once after each start, because a start does not read them.
+ * Verifies and repairs everything that a pool keeps besides shards: superblocks and lineage records, the voters'
+ * replicas and logs, the working replica, and index backups. Scrub and check run all of it. The replicas are also
+ * verified once after each start, because a start does not read them.
  */
 import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
@@ -21,7 +22,10 @@ import { describeItem, reportOf, type MetadataItem } from './report.js';
 
 /** The delay before the replicas are verified, so that the mount and the first requests go first. */
 const AFTER_START_MS = 5000;
-/** No step of an audit takes longer. Any further time between two pauses was spent waiting or repairing, and is not paced. */
+/**
+ * No step of an audit takes longer. Any further time between two pauses was spent waiting or repairing, and is not
+ * paced.
+ */
 const STEP_MS_MAX = 50;
 
 export interface MetadataAuditOptions extends Pick<ServiceDependencies, 'usage' | 'clock' | 'log'> {
@@ -40,7 +44,10 @@ export interface MetadataAuditOptions extends Pick<ServiceDependencies, 'usage' 
 export interface AuditRequest {
   readonly repair: boolean;
   readonly pause: Pause;
-  /** Called with the findings so far before a damaged working replica is discarded, which ends the process of a mounted pool. */
+  /**
+   * Called with the findings so far before a damaged working replica is discarded, which ends the process of a mounted
+   * pool.
+   */
   readonly beforeDiscard?: (items: readonly MetadataItem[]) => Promise<void>;
 }
 
@@ -68,18 +75,33 @@ export class MetadataAudit {
       if (member.state === 'failed' || emptied.includes(number)) continue;
       await pause(0);
       if (disk === undefined) {
-        items.push({ part: 'superblock', disk: number, state: 'unverified', message: `the disk is offline: ${reason?.message ?? ''}` });
+        items.push({
+          part: 'superblock',
+          disk: number,
+          state: 'unverified',
+          message: `the disk is offline: ${reason?.message ?? ''}`,
+        });
         continue;
       }
       disks.push({ number, disk });
       items.push({ part: 'superblock', disk: number, ...(await auditFile(disk, inspect, repair)) });
-      items.push({ part: 'lineage', disk: number, ...(await auditFile(disk, (each) => lineage.inspect(each), repair)) });
+      items.push({
+        part: 'lineage',
+        disk: number,
+        ...(await auditFile(disk, (each) => lineage.inspect(each), repair)),
+      });
     }
     items.push(...(await quorum.audit({ repair, logs: true, pause })));
     // A new backup would be read from the working replica.
     const workingIntact = items.some(({ part, state }) => part === 'working-replica' && state === 'verified');
     items.push(
-      ...(await auditBackups({ disks, clock, pause, cipher: backups.cipher, writer: repair && workingIntact ? backups : undefined })),
+      ...(await auditBackups({
+        disks,
+        clock,
+        pause,
+        cipher: backups.cipher,
+        writer: repair && workingIntact ? backups : undefined,
+      })),
     );
     await this.#conclude(items, beforeDiscard);
     return items;
@@ -100,7 +122,12 @@ export class MetadataAudit {
   /** Schedules a background audit and repair of the replicas, AFTER_START_MS from now. */
   start(tasks: Supervisor): void {
     const step = (): Promise<void> => this.#verifyReplicas(() => task.stopped);
-    const task = tasks.add({ name: 'replica-check', what: 'the check of the replicas of the index', effect: 'reads', step });
+    const task = tasks.add({
+      name: 'replica-check',
+      what: 'the check of the replicas of the index',
+      effect: 'reads',
+      step,
+    });
     task.start(AFTER_START_MS);
   }
 
@@ -110,7 +137,9 @@ export class MetadataAudit {
     const pause = this.paced(checkpoint, stopped);
     try {
       const items = await this.#options.quorum.audit({ repair: true, logs: false, pause });
-      this.#options.log('info', 'the replicas of the index were verified', { verified: reportOf(items).verified.replica });
+      this.#options.log('info', 'the replicas of the index were verified', {
+        verified: reportOf(items).verified.replica,
+      });
       // The status of the voters already shows which of them are offline.
       await this.#conclude(items.filter(({ state }) => state !== 'unverified'));
     } catch (error) {
@@ -118,12 +147,19 @@ export class MetadataAudit {
     }
   }
 
-  /** Logs what was found. A damaged working replica is discarded only if a new one can be made: otherwise it holds what is left of the index. */
+  /**
+   * Logs what was found. A damaged working replica is discarded only if a new one can be made: otherwise it holds what
+   * is left of the index.
+   */
   async #conclude(items: readonly MetadataItem[], beforeDiscard?: AuditRequest['beforeDiscard']): Promise<void> {
     const { log, working } = this.#options;
-    for (const item of items) if (item.state !== 'verified') log(item.state === 'damaged' ? 'error' : 'warn', describeItem(item));
+    for (const item of items) {
+      if (item.state !== 'verified') log(item.state === 'damaged' ? 'error' : 'warn', describeItem(item));
+    }
     const damaged = items.find(({ part, state }) => part === 'working-replica' && state === 'damaged');
-    const replaceable = items.some(({ part, state }) => part === 'replica' && (state === 'verified' || state === 'repaired'));
+    const replaceable = items.some(
+      ({ part, state }) => part === 'replica' && (state === 'verified' || state === 'repaired'),
+    );
     if (damaged === undefined || !replaceable) return;
     await beforeDiscard?.(items);
     working.discard(damaged.message ?? '');

@@ -1,4 +1,7 @@
-/** The result of verifying what a pool keeps besides shards. It is part of the results of scrub and check, and its names appear in `--json`. */
+/**
+ * The result of verifying what a pool keeps besides shards. It is part of the results of scrub and check, and its names
+ * appear in `--json`.
+ */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import { plural } from '../../../base/plural.js';
 import type { AuditedPart, Outcome } from '../../../metadata/quorum/api/audit.js';
@@ -38,8 +41,8 @@ export const PART_NAMES: Readonly<Record<MetadataPart, string>> = {
 export function reportOf(items: readonly MetadataItem[]): MetadataReport {
   const those = (wanted: Outcome['state']): MetadataItem[] => items.filter(({ state }) => state === wanted);
   const damaged = those('damaged');
-const unverified = those('unverified');
-const repaired = those('repaired');
+  const unverified = those('unverified');
+  const repaired = those('repaired');
   const verified = { replica: 0, 'working-replica': 0, log: 0, superblock: 0, lineage: 0, backup: 0 };
   for (const { part } of [...those('verified'), ...repaired]) verified[part]++;
   const problems = [...damaged, ...unverified, ...repaired]

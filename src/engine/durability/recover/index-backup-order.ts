@@ -1,4 +1,7 @@
-/** Ranks the index backups of a pool by the log positions in their headers. The dates in their names depend on a clock, which may be wrong. */
+/**
+ * Ranks the index backups of a pool by the log positions in their headers. The dates in their names depend on a clock,
+ * which may be wrong.
+ */
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
@@ -20,7 +23,11 @@ const compare = (a: IndexPoint, b: IndexPoint): number => a.epoch - b.epoch || a
 export const isLater = (a: IndexPoint, b: IndexPoint): boolean => compare(a, b) > 0;
 
 /** Returns the header of a backup, or undefined if it cannot be read. */
-export async function aboutBackup(disk: Disk, name: string, cipher: MessageCipher | undefined): Promise<ExportAbout | undefined> {
+export async function aboutBackup(
+  disk: Disk,
+  name: string,
+  cipher: MessageCipher | undefined,
+): Promise<ExportAbout | undefined> {
   const pieces = readBackup(disk, name);
   try {
     return (await ExportReader.open(pieces, name, cipher)).about;
@@ -33,13 +40,21 @@ export async function aboutBackup(disk: Disk, name: string, cipher: MessageCiphe
 }
 
 /**
- * Returns all copies of backups on these disks, newest first. A copy without a readable header keeps the rank that its date gives it.
+ * Returns all copies of backups on these disks, newest first. A copy without a readable header keeps the rank that its
+ * date gives it.
  * @param now seconds since 1970
  */
-export async function backupCopies(disks: readonly Disk[], now: number, cipher: MessageCipher | undefined): Promise<BackupCopy[]> {
+export async function backupCopies(
+  disks: readonly Disk[],
+  now: number,
+  cipher: MessageCipher | undefined,
+): Promise<BackupCopy[]> {
   const copies: BackupCopy[] = [];
-  for (const disk of disks)
-    for (const file of await listBackups(disk, now)) copies.push({ ...file, disk, about: await aboutBackup(disk, file.name, cipher) });
+  for (const disk of disks) {
+    for (const file of await listBackups(disk, now)) {
+      copies.push({ ...file, disk, about: await aboutBackup(disk, file.name, cipher) });
+    }
+  }
   copies.sort(newestFirst(now));
   const ranked = copies.flatMap((copy) => (copy.about === undefined ? [] : { ...copy, about: copy.about }));
   ranked.sort((a, b) => compare(b.about, a.about));

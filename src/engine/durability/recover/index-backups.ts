@@ -1,8 +1,9 @@
 /**
- * Writes, lists, reads and expires index backups. A backup is an export of the index (src/metadata/index/README.md), stored as a dated file in
- * `snapshots/` on m+1 data disks, so that a copy survives the loss of any m disks. It contains the small data that is stored in rows, but
- * no blobs. Data that users have deleted since is gone, and a recovery names its files; data that was only moved stays (I14). A backup
- * gets its final name only when it is complete and synced.
+ * Writes, lists, reads and expires index backups. A backup is an export of the index (src/metadata/index/README.md),
+ * stored as a dated file in `snapshots/` on m+1 data disks, so that a copy survives the loss of any m disks. It
+ * contains the small data that is stored in rows, but no blobs. Data that users have deleted since is gone, and a
+ * recovery names its files; data that was only moved stays (I14). A backup gets its final name only when it is complete
+ * and synced.
  */
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
 import { DAY_SECONDS, MiB } from '../../../base/limits.js';
@@ -14,7 +15,10 @@ const NAME = /^INDEX-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,16})\.ostraka
 const UNFINISHED = '.new';
 /** A disk needs this much free space, or an eighth of its size if that is less, to take a backup. */
 const FREE_BYTES_MIN = 64 * MiB;
-/** The same for a backup that lets a full pool free space, where a 64th of the disk is enough. The repacker leaves more than that. */
+/**
+ * The same for a backup that lets a full pool free space, where a 64th of the disk is enough. The repacker leaves more
+ * than that.
+ */
 const URGENT_FREE_BYTES_MIN = 1 * MiB;
 
 /** An index backup on a disk. */
@@ -43,8 +47,8 @@ export function parseBackupName(name: string): BackupFile | undefined {
 const AHEAD_SECONDS_MAX = DAY_SECONDS;
 
 /**
- * Returns when a backup was taken, in seconds since 1970. Returns 0 for a date in the future: the clock was wrong then, and the backup
- * would otherwise always count as the newest.
+ * Returns when a backup was taken, in seconds since 1970. Returns 0 for a date in the future: the clock was wrong then,
+ * and the backup would otherwise always count as the newest.
  * @param now the current time, in seconds since 1970
  */
 export function backupDate({ seconds }: BackupFile, now: number): number {
@@ -52,8 +56,8 @@ export function backupDate({ seconds }: BackupFile, now: number): number {
 }
 
 /**
- * Sorts backups newest first. The date decides before the position, because positions restart with new voters. Backups dated in the future
- * are also sorted by date among themselves, since it may be the current time that is wrong.
+ * Sorts backups newest first. The date decides before the position, because positions restart with new voters. Backups
+ * dated in the future are also sorted by date among themselves, since it may be the current time that is wrong.
  */
 export function newestFirst(now: number): (a: BackupFile, b: BackupFile) => number {
   return (a, b) => backupDate(b, now) - backupDate(a, now) || b.seconds - a.seconds || b.position - a.position;
@@ -112,8 +116,8 @@ export interface WriteBackupOptions {
 }
 
 /**
- * Writes the backups of one pool. An open pool has one instance, which tracks the temporary files in use, because a repair may take a
- * backup while another is being written.
+ * Writes the backups of one pool. An open pool has one instance, which tracks the temporary files in use, because a
+ * repair may take a backup while another is being written.
  */
 export class BackupWriter {
   readonly #beingWritten = new Set<string>();
@@ -125,7 +129,7 @@ export class BackupWriter {
    */
   async write(options: WriteBackupOptions): Promise<Disk[]> {
     this.#begun++;
-const temporary = `${BACKUP_DIRECTORY}/${options.name}.${this.#begun}${UNFINISHED}`;
+    const temporary = `${BACKUP_DIRECTORY}/${options.name}.${this.#begun}${UNFINISHED}`;
     this.#beingWritten.add(temporary);
     try {
       return await writeCopies(options, temporary, this.#beingWritten);
@@ -173,10 +177,11 @@ async function writeCopies(
   writing = await survivors(writing, abandon, ({ disk, file }) =>
     attempt(disk, () => finish(disk, file, temporary, `${BACKUP_DIRECTORY}/${name}`)),
   );
-  if (writing.length === 0)
+  if (writing.length === 0) {
     throw new OperatingError('EIO', 'the index backup could not be written to any disk', {
       hint: 'The log shows the error for each disk.',
     });
+  }
   return writing.map(({ disk }) => disk);
 }
 
@@ -204,10 +209,19 @@ async function survivors(
 }
 
 /** Creates the temporary file, and removes those that earlier attempts left behind. */
-async function begin(disk: Disk, temporary: string, beingWritten: ReadonlySet<string>, urgent: boolean): Promise<DiskFile> {
+async function begin(
+  disk: Disk,
+  temporary: string,
+  beingWritten: ReadonlySet<string>,
+  urgent: boolean,
+): Promise<DiskFile> {
   const { freeBytes, totalBytes } = await disk.capacity();
-  const freeBytesMin = urgent ? Math.min(URGENT_FREE_BYTES_MIN, totalBytes / 64) : Math.min(FREE_BYTES_MIN, totalBytes / 8);
-  if (freeBytes < freeBytesMin) throw new OperatingError('ENOSPC', 'not enough free space for an index backup', { disk: disk.directory });
+  const freeBytesMin = urgent
+    ? Math.min(URGENT_FREE_BYTES_MIN, totalBytes / 64)
+    : Math.min(FREE_BYTES_MIN, totalBytes / 8);
+  if (freeBytes < freeBytesMin) {
+    throw new OperatingError('ENOSPC', 'not enough free space for an index backup', { disk: disk.directory });
+  }
   await disk.makeDirectory(BACKUP_DIRECTORY);
   await disk.syncDirectory('');
   for (const name of await disk.list(BACKUP_DIRECTORY)) {
@@ -230,9 +244,16 @@ async function finish(disk: Disk, file: DiskFile, temporary: string, path: strin
  * @param now seconds since 1970
  * @param isSpared protects a backup whatever its date
  */
-export async function expireBackups(disk: Disk, keep: number, now: number, isSpared?: (name: string) => Promise<boolean>): Promise<number> {
+export async function expireBackups(
+  disk: Disk,
+  keep: number,
+  now: number,
+  isSpared?: (name: string) => Promise<boolean>,
+): Promise<number> {
   const old: string[] = [];
-  for (const { name } of (await listBackups(disk, now)).slice(keep)) if ((await isSpared?.(name)) !== true) old.push(name);
+  for (const { name } of (await listBackups(disk, now)).slice(keep)) {
+    if ((await isSpared?.(name)) !== true) old.push(name);
+  }
   await removeBackups(disk, old);
   return old.length;
 }

@@ -1,6 +1,6 @@
 /**
- * Examines one file for lost data: a live file, an older version, or a file as a snapshot shows it. Data counts as lost only if all disks
- * that may return are online, too few shards are intact on them, and a read fails.
+ * Examines one file for lost data: a live file, an older version, or a file as a snapshot shows it. Data counts as lost
+ * only if all disks that may return are online, too few shards are intact on them, and a read fails.
  */
 import { Buffer } from 'node:buffer';
 import type { ServiceDependencies } from '../jobs/dependencies.js';
@@ -49,7 +49,8 @@ export interface LostExtent {
   readonly pieces: readonly Piece[];
 }
 
-export const lostBytesOf = (pieces: readonly Piece[]): number => pieces.reduce((sum, { bytes, data }) => sum + (data ? 0 : bytes), 0);
+export const lostBytesOf = (pieces: readonly Piece[]): number =>
+  pieces.reduce((sum, { bytes, data }) => sum + (data ? 0 : bytes), 0);
 
 export class LostFile {
   private constructor(
@@ -67,20 +68,23 @@ export class LostFile {
   }
 
   /**
-   * Yields the file's own extents that are in lost blobs. In a snapshot, those are the ones that it has saved. An extent may be readable all
-   * the same, if it lies in a shard that is left.
+   * Yields the file's own extents that are in lost blobs. In a snapshot, those are the ones that it has saved. An
+   * extent may be readable all the same, if it lies in a shard that is left.
    */
   async *lostExtents(from = 0): AsyncGenerator<LostExtent, void, undefined> {
     const { index, clock } = this.options;
     const { ino, generation } = this.inode;
     const own = this.state.id === Infinity ? generation : SAVED_GENERATION + this.state.id;
-    for await (const rows of pages(index, extentRange(ino, own, from, undefined, EXTENT_ROWS), clock))
+    for await (const rows of pages(index, extentRange(ino, own, from, undefined, EXTENT_ROWS), clock)) {
       for (const row of rows) {
         const extent = extentOfRow(row);
         if (extent.kind === 'inline') continue;
         const { location, pieces } = await this.#read(extent);
-        if (lostBytesOf(pieces) > 0 || (await isKnownLost(this.options, location))) yield { row, extent, location, pieces };
+        if (lostBytesOf(pieces) > 0 || (await isKnownLost(this.options, location))) {
+          yield { row, extent, location, pieces };
+        }
       }
+    }
   }
 
   /** Yields the whole content in order. A hole has zeros as its data. */
@@ -107,8 +111,11 @@ export class LostFile {
     namespace.pins.pin(blob);
     try {
       const location = await namespace.metadataStore.locations.find(blob);
-      if (location === undefined)
-        throw new OperatingError('EBUSY', `the index has no blob ${blob}`, { hint: 'Run the command again, or run "ostraka check".' });
+      if (location === undefined) {
+        throw new OperatingError('EBUSY', `the index has no blob ${blob}`, {
+          hint: 'Run the command again, or run "ostraka check".',
+        });
+      }
       const read = async (start: number, count: number): Promise<Piece> => {
         const data = Buffer.allocUnsafeSlow(count);
         try {
@@ -125,7 +132,9 @@ export class LostFile {
       const prove = async (): Promise<Loss> => {
         const loss = await (loan === undefined ? proveLoss(this.options, location) : namespace.loans.proveLoss(loan));
         if (loss !== 'none') return loss;
-        throw new OperatingError('EAGAIN', `blob ${blob} could not be read, but has enough shards`, { hint: 'Try again.' });
+        throw new OperatingError('EAGAIN', `blob ${blob} could not be read, but has enough shards`, {
+          hint: 'Try again.',
+        });
       };
       if ((await prove()) === 'total') return { location, pieces: [whole] };
       const pieces: Piece[] = [];
@@ -144,20 +153,29 @@ export class LostFile {
 }
 
 /** Examines the shards of a pinned blob. @throws OperatingError EBUSY if a disk is offline */
-export async function proveLoss({ storage, diskSet }: Pick<LostFileOptions, 'storage' | 'diskSet'>, location: Location): Promise<Loss> {
+export async function proveLoss(
+  { storage, diskSet }: Pick<LostFileOptions, 'storage' | 'diskSet'>,
+  location: Location,
+): Promise<Loss> {
   /** Counts the shards that are not known to be gone or bad. */
   const left = async (depth: 'headers' | 'frames'): Promise<number> => {
-    const bad = (await storage.inspect(location, depth)).flatMap(({ shard, code }) => (BAD_RECORD.includes(code) ? shard : []));
+    const bad = (await storage.inspect(location, depth)).flatMap(({ shard, code }) =>
+      BAD_RECORD.includes(code) ? shard : [],
+    );
     return location.shards.filter(({ disk }, shard) => diskSet.disk(disk) !== undefined && !bad.includes(shard)).length;
   };
-  const lacksFrames = async (): Promise<boolean> => (await left('frames')) < location.k && !(await storage.isReadable(location, true));
-  const isLost = location.inconsistent === true || (await lacksFrames()) || (await storage.alteredShards(location)) === undefined;
+  const lacksFrames = async (): Promise<boolean> =>
+    (await left('frames')) < location.k && !(await storage.isReadable(location, true));
+  const isLost =
+    location.inconsistent === true || (await lacksFrames()) || (await storage.alteredShards(location)) === undefined;
   const loss = !isLost ? 'none' : (await left('headers')) === 0 ? 'total' : 'partial';
   checkDisks(diskSet);
   return loss;
 }
 
-/** Returns the end of the frame or chunk that holds this byte of a blob. Such a unit can be read entirely or not at all. */
+/**
+ * Returns the end of the frame or chunk that holds this byte of a blob. Such a unit can be read entirely or not at all.
+ */
 function unitEnd(location: Location, at: number): number {
   const { loan } = location;
   if (loan !== undefined && loan.hint.length > 0) return unitEnd(decodeLocation(loan.hint), at);
@@ -171,14 +189,20 @@ function unitEnd(location: Location, at: number): number {
 function append(pieces: Piece[], next: Piece): void {
   const last = pieces.at(-1);
   const joins =
-    last !== undefined && (last.data === undefined ? next.data === undefined : next.data !== undefined && last.bytes < PIECE_BYTES);
+    last !== undefined &&
+    (last.data === undefined ? next.data === undefined : next.data !== undefined && last.bytes < PIECE_BYTES);
   if (!joins) return void pieces.push(next);
-  pieces[pieces.length - 1] = { bytes: last.bytes + next.bytes, data: last.data && next.data && Buffer.concat([last.data, next.data]) };
+  pieces[pieces.length - 1] = {
+    bytes: last.bytes + next.bytes,
+    data: last.data && next.data && Buffer.concat([last.data, next.data]),
+  };
 }
 
 /** After a recovery, any disk may hold a shard that the index expects elsewhere. @throws OperatingError EBUSY */
 export function checkDisks(diskSet: DiskSet): void {
-  const away = diskSet.members().find(({ member, disk }) => member.role === 'data' && member.state !== 'failed' && disk === undefined);
+  const away = diskSet
+    .members()
+    .find(({ member, disk }) => member.role === 'data' && member.state !== 'failed' && disk === undefined);
   if (away === undefined) return;
   throw new OperatingError('EBUSY', `disk ${away.member.number} is offline, and may still hold the data`, {
     hint: 'Bring it back. If it is dead, replace it with "ostraka disk replace" first.',

@@ -1,7 +1,8 @@
 /**
- * Finds the shards of all blobs after the index was replaced by one from another time. Shards may have been moved or healed since then.
- * Records describe themselves, so a row that disagrees with a record is updated. A record that does not match the row's digest belongs to
- * another history and is skipped. The search makes one pass over all disks and one over all blobs, and frees nothing.
+ * Finds the shards of all blobs after the index was replaced by one from another time. Shards may have been moved or
+ * healed since then. Records describe themselves, so a row that disagrees with a record is updated. A record that does
+ * not match the row's digest belongs to another history and is skipped. The search makes one pass over all disks and
+ * one over all blobs, and frees nothing.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -11,7 +12,13 @@ import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { decodeLocationRow, encodeEndangered, encodeLocationRow } from '../../../metadata/index/schema/blob-rows.js';
 import { blobKey, endangeredKey, freeKey, freeRangeOfBlob } from '../../../metadata/index/schema/tables.js';
 import { keptKey, usesOf } from '../../namespace/content/kept-blobs.js';
-import { decodeLocation, disputedShards, encodeLocation, MISSING, samePlace } from '../../../data/storage/format/location-codec.js';
+import {
+  decodeLocation,
+  disputedShards,
+  encodeLocation,
+  MISSING,
+  samePlace,
+} from '../../../data/storage/format/location-codec.js';
 import { belongsTo } from '../../../data/storage/format/record.js';
 import type { ScannedShard, Storage } from '../../../data/storage/api/storage.js';
 import { LOST_BLOBS_MAX } from '../../namespace/limits.js';
@@ -39,20 +46,25 @@ export interface RelocateReport {
   readonly lostBlobCount: number;
   /** Blobs that cannot be read until an offline disk returns. */
   readonly waitingBlobs: number;
-  /** The approximate number of blobs without a row. They are newer than the restored index, or were deleted and not yet freed. */
+  /**
+   * The approximate number of blobs without a row. They are newer than the restored index, or were deleted and not yet
+   * freed.
+   */
   readonly unknownBlobs: number;
   readonly unknownBytes: number;
 }
 
 /**
  * Updates the rows of all blobs to match the disks, durably.
- * @throws OperatingError if a disk cannot be read; the recovery must then be repeated, without that disk or after repairing it
+ * @throws OperatingError if a disk cannot be read; the recovery must then be repeated, without that disk or after
+ * repairing it
  */
 export async function relocate(options: RelocateOptions): Promise<RelocateReport> {
   const total = await expectedWork(options);
   const diskPass = new DiskPass(options, total);
-  for (const { member, disk } of options.diskSet.members())
+  for (const { member, disk } of options.diskSet.members()) {
     if (member.role === 'data' && disk !== undefined) await diskPass.disk(member.number);
+  }
   const found = await blobPass(options, (done) => options.progress(diskPass.records + done, total));
   await options.index.durable();
   return { records: diskPass.records, movedShards: diskPass.moved, ...found, ...diskPass.unknown() };
@@ -61,8 +73,9 @@ export async function relocate(options: RelocateOptions): Promise<RelocateReport
 /** Counts the blobs and their shards on online disks. The disks may also hold records that the index does not know. */
 async function expectedWork({ index, diskSet, clock }: RelocateOptions): Promise<number> {
   let count = 0;
-  for await (const { location } of blobs({ view: index, pause: () => clock.yield() }))
+  for await (const { location } of blobs({ view: index, pause: () => clock.yield() })) {
     count += 1 + (location?.shards.filter(({ disk }) => diskSet.disk(disk) !== undefined).length ?? 0);
+  }
   return count;
 }
 
@@ -71,7 +84,10 @@ class DiskPass {
   moved = 0;
   readonly #options: RelocateOptions;
   readonly #total: number;
-  /** Counts by shard number. A blob normally has one record for each number, so the largest count estimates the number of blobs. */
+  /**
+   * Counts by shard number. A blob normally has one record for each number, so the largest count estimates the number
+   * of blobs.
+   */
   readonly #unknownCounts = new Map<number, { blobs: number; bytes: number }>();
 
   constructor(options: RelocateOptions, total: number) {
@@ -85,7 +101,7 @@ class DiskPass {
       if (record.kind !== 'record') continue;
       await this.#record(record);
       this.records++;
-if (this.records % 64 === 0) {
+      if (this.records % 64 === 0) {
         progress(this.records, this.#total);
         await clock.yield();
       }
@@ -108,7 +124,9 @@ if (this.records % 64 === 0) {
     if (samePlace(place, here)) return;
     // If the row's place holds the shard too, both records are identical and the row can stay.
     const there =
-      place.disk !== 0 && diskSet.disk(place.disk) !== undefined && (await storage.inspect(location, 'headers', [shard])).length === 0;
+      place.disk !== 0 &&
+      diskSet.disk(place.disk) !== undefined &&
+      (await storage.inspect(location, 'headers', [shard])).length === 0;
     if (there) return;
     this.moved++;
     const shards = location.shards.map((each, at) => (at === shard ? here : each));
@@ -124,7 +142,9 @@ if (this.records % 64 === 0) {
 
   unknown(): { unknownBlobs: number; unknownBytes: number } {
     let most = { blobs: 0, bytes: 0 };
-    for (const count of this.#unknownCounts.values()) if (count.blobs > most.blobs) most = count;
+    for (const count of this.#unknownCounts.values()) {
+      if (count.blobs > most.blobs) most = count;
+    }
     return { unknownBlobs: most.blobs, unknownBytes: most.bytes };
   }
 }
@@ -141,7 +161,10 @@ async function put(index: IndexStore, location: Location, unreadable: readonly n
   });
 }
 
-/** A backup lists the blobs that were kept for the one before it, and then freed. No file misses them. Returns true for such a blob. */
+/**
+ * A backup lists the blobs that were kept for the one before it, and then freed. No file misses them. Returns true for
+ * such a blob.
+ */
 async function forgetIfKept(index: IndexStore, location: Location): Promise<boolean> {
   const { blob } = location;
   if ((await index.get(keptKey(blob))) === undefined || (await usesOf(index, blob)) > 0) return false;
@@ -155,7 +178,10 @@ async function forgetIfKept(index: IndexStore, location: Location): Promise<bool
 type Found = Pick<RelocateReport, 'blobs' | 'endangeredBlobs' | 'lostBlobs' | 'lostBlobCount' | 'waitingBlobs'>;
 
 /** Checks that every shard is where its row says. Shards on offline disks cannot be checked, and keep their places. */
-async function blobPass({ index, storage, diskSet, clock }: RelocateOptions, progress: (blobs: number) => void): Promise<Found> {
+async function blobPass(
+  { index, storage, diskSet, clock }: RelocateOptions,
+  progress: (blobs: number) => void,
+): Promise<Found> {
   const lostBlobs: BlobId[] = [];
   const members = new Set(diskSet.membership.members.map(({ number }) => number));
   const found = { blobs: 0, endangeredBlobs: 0, lostBlobCount: 0, waitingBlobs: 0 };
@@ -170,16 +196,22 @@ async function blobPass({ index, storage, diskSet, clock }: RelocateOptions, pro
     // A record that exists but cannot be read stays in the row, so that its place is not treated as free.
     const gone = new Set(damage.flatMap(({ shard, code }) => (code === 'ENODATA' ? [shard] : [])));
     const unreadable = damage.flatMap(({ shard, code }) => (code === 'ENODATA' ? [] : [shard]));
-    const shards = location.shards.map((place, shard) => (gone.has(shard) || !members.has(place.disk) ? MISSING : place));
+    const shards = location.shards.map((place, shard) =>
+      gone.has(shard) || !members.has(place.disk) ? MISSING : place,
+    );
     const now = { ...location, shards };
-    if (damage.length > 0 || shards.some((place, shard) => place !== location.shards[shard])) await put(index, now, unreadable);
+    if (damage.length > 0 || shards.some((place, shard) => place !== location.shards[shard])) {
+      await put(index, now, unreadable);
+    }
     const left = shards.filter(({ disk }, shard) => disk !== 0 && !unreadable.includes(shard));
     if (left.length < location.k && (await forgetIfKept(index, now))) continue;
     if (left.length < shards.length) found.endangeredBlobs++;
     if (left.length < location.k) {
       found.lostBlobCount++;
       if (lostBlobs.length < LOST_BLOBS_MAX) lostBlobs.push(location.blob);
-    } else if (left.filter(({ disk }) => diskSet.disk(disk) !== undefined).length < location.k) found.waitingBlobs++;
+    } else if (left.filter(({ disk }) => diskSet.disk(disk) !== undefined).length < location.k) {
+      found.waitingBlobs++;
+    }
   }
   return { ...found, lostBlobs };
 }

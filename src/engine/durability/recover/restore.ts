@@ -1,7 +1,7 @@
 /**
- * Replaces the rows of the index with those of an export, in bounded transactions. A marker row is durable before the first row is deleted,
- * and stays until the recovery has finished. The daemon does not serve a pool that has the marker, so an interrupted restore must be
- * repeated and is never used half done.
+ * Replaces the rows of the index with those of an export, in bounded transactions. A marker row is durable before the
+ * first row is deleted, and stays until the recovery has finished. The daemon does not serve a pool that has the
+ * marker, so an interrupted restore must be repeated and is never used half done.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
@@ -65,7 +65,7 @@ export async function restoreRows({ index, clock, progress }: RestoreOptions, re
   const put = async (): Promise<void> => {
     const rows = waiting;
     waiting = [];
-bytes = 0;
+    bytes = 0;
     await index.transact(async (tx) => {
       for (const { key, value } of rows) tx.put(key, value);
     });
@@ -73,7 +73,7 @@ bytes = 0;
     progress(count);
     await clock.yield();
   };
-  for await (const rows of reader.rows())
+  for await (const rows of reader.rows()) {
     for (const row of rows) {
       if (!wanted(row)) continue;
       if (isOperatorSetting(row) && settings.length < SETTING_ROWS_MAX) {
@@ -88,6 +88,7 @@ bytes = 0;
       bytes += row.key.length + row.value.length;
       if (bytes >= CHANGE_STEP_BYTES || waiting.length >= CHANGE_STEP_ROWS * 4) await put();
     }
+  }
   await put();
   await index.transact((tx) => restoreNumbering(tx, numbering));
   await restoreSettings(index, settings);
@@ -95,17 +96,21 @@ bytes = 0;
   return count + settings.length + numbering.length;
 }
 
-/** A restore takes the files back in time, but not the settings: the export's replace the pool's only if they are newer. */
+/**
+ * A restore takes the files back in time, but not the settings: the export's replace the pool's only if they are newer.
+ */
 async function restoreSettings(index: IndexStore, exported: readonly Row[]): Promise<void> {
   const newer = settingsRevisionOf(exported) > settingsRevisionOf(await index.scan(settingRange(SETTING_ROWS_MAX)));
   await index.transact(async (tx) => {
-    for (const { key, value } of exported) if (newer || (await tx.get(key)) === undefined) tx.put(key, value);
+    for (const { key, value } of exported) {
+      if (newer || (await tx.get(key)) === undefined) tx.put(key, value);
+    }
   });
 }
 
 /**
- * Whether a row is restored. Free rows for places that a move had vacated are not, because a shard may be found in such a place now. If
- * none is, the search for stranded records frees it.
+ * Whether a row is restored. Free rows for places that a move had vacated are not, because a shard may be found in such
+ * a place now. If none is, the search for stranded records frees it.
  */
 function wanted({ key }: Row): boolean {
   if (TRANSIENT.some((each) => each.equals(key))) return false;
@@ -114,19 +119,34 @@ function wanted({ key }: Row): boolean {
 
 async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<void> {
   const kept = [restoringKey(), ...NUMBERING];
-  for await (const rows of pages(index, { start: Buffer.from([0]), end: Buffer.from([0xff]), limit: CHANGE_STEP_ROWS }, clock))
+  for await (const rows of pages(
+    index,
+    { start: Buffer.from([0]), end: Buffer.from([0xff]), limit: CHANGE_STEP_ROWS },
+    clock,
+  )) {
     await index.transact(async (tx) => {
-      for (const row of rows) if (!kept.some((key) => key.equals(row.key)) && !isOperatorSetting(row)) tx.delete(row.key);
+      for (const row of rows) {
+        if (!kept.some((key) => key.equals(row.key)) && !isOperatorSetting(row)) tx.delete(row.key);
+      }
     });
+  }
 }
 
-/** Whether the partition has ever lent or borrowed. The superblocks know that even if the index is older than the first loan. */
+/**
+ * Whether the partition has ever lent or borrowed. The superblocks know that even if the index is older than the first
+ * loan.
+ */
 export async function hasHadLoans(diskSet: DiskSet): Promise<boolean> {
-  const superblocks = await Promise.all(diskSet.members().flatMap(({ disk }) => (disk ? readSuperblock(disk).catch(ignoreFailure) : [])));
+  const superblocks = await Promise.all(
+    diskSet.members().flatMap(({ disk }) => (disk ? readSuperblock(disk).catch(ignoreFailure) : [])),
+  );
   return superblocks.some((superblock) => superblock?.features?.includes('loans'));
 }
 
-/** Removes the marker, so that the pool can be served under the rules of older-index.ts. Every kind of recovery must end here. */
+/**
+ * Removes the marker, so that the pool can be served under the rules of older-index.ts. Every kind of recovery must end
+ * here.
+ */
 export async function finishRestore(index: IndexStore, epoch: number, hadLoans = false): Promise<void> {
   const { position } = await index.transact(async (tx) => {
     tx.delete(restoringKey());
@@ -134,15 +154,16 @@ export async function finishRestore(index: IndexStore, epoch: number, hadLoans =
     tx.delete(tokensKey());
     tx.delete(operatorKey());
     await markRestored(tx, epoch);
-    if (hadLoans || (await tx.get(featureKey('loans'))) !== undefined)
+    if (hadLoans || (await tx.get(featureKey('loans'))) !== undefined) {
       for (const key of [unverifiedLoansKey(), unstatedLoansKey()]) tx.put(key, encodeSetting(String(epoch)));
+    }
   });
   await index.durable(position);
 }
 
 /**
- * Accepts a restored index, which may then free the data that the recovery kept. The index still records that there was a recovery, because
- * an offline disk may hold shards that the rows need. Resolves with true if data was being kept.
+ * Accepts a restored index, which may then free the data that the recovery kept. The index still records that there was
+ * a recovery, because an offline disk may hold shards that the rows need. Resolves with true if data was being kept.
  */
 export async function discardUnknown(index: IndexStore): Promise<boolean> {
   const nothing = encodeSetting('0');

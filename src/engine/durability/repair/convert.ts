@@ -87,7 +87,9 @@ export class Convert implements JobKind {
       }
       if (files === 0) return result;
       const why = obstacles.join('; ') || 'the data keeps changing';
-      if (idle >= CONVERT_IDLE_PASSES_MAX) throw new JobUnfinished(`${plural(files, 'file')} cannot be converted now: ${why}`, result);
+      if (idle >= CONVERT_IDLE_PASSES_MAX) {
+        throw new JobUnfinished(`${plural(files, 'file')} cannot be converted now: ${why}`, result);
+      }
       progress.totalBytes = progress.doneBytes + bytes;
       sinceMs = clock.monotonicMs();
       const pass = await classes.converter.pass({ pause, stored });

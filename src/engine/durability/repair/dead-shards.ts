@@ -7,10 +7,16 @@ export interface DeadShards {
   readonly hasShards: boolean;
   /** Returns those of one blob. */
   shardsOf(location: Location): readonly number[];
-  /** Waits until the other disks have room for them outside the reserve, as a write does. Resolves with false if they cannot get it. */
+  /**
+   * Waits until the other disks have room for them outside the reserve, as a write does. Resolves with false if they
+   * cannot get it.
+   */
   makeRoom(location: Location): Promise<boolean>;
   /** The disks that have counted as dead, and cannot be read. */
   readonly absent: readonly DiskNumber[];
-  /** Returns the absent disks on which a count has found no shard. The pool needs nothing from them, so they need no verification. */
+  /**
+   * Returns the absent disks on which a count has found no shard. The pool needs nothing from them, so they need no
+   * verification.
+   */
   emptied(): Promise<readonly DiskNumber[]>;
 }

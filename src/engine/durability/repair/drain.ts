@@ -1,15 +1,16 @@
 /**
- * The drain job moves every shard off the disks that are marked as draining. It copies a shard to another disk and swaps the blob's
- * location in one transaction, so a blob never has fewer shards than before. A shard that is damaged or on an offline disk is rebuilt from
- * the others.
+ * The drain job moves every shard off the disks that are marked as draining. It copies a shard to another disk and
+ * swaps the blob's location in one transaction, so a blob never has fewer shards than before. A shard that is damaged
+ * or on an offline disk is rebuilt from the others.
  *
  *   measure ─▶ move shards ─▶ measure … ─▶ no row names the disks ─▶ their space is freed ─▶ done: they can be removed
  *                                └──nothing more can be moved──▶ unfinished, with the reason
  *
- * A disk is reported as empty only if every blob row can be decoded, because a blob with a damaged row may have a shard on it.
+ * A disk is reported as empty only if every blob row can be decoded, because a blob with a damaged row may have a shard
+ * on it.
  *
- * The job needs no cursor. The membership records which disks are draining, and an interrupted drain finds the remaining shards in the
- * rows. The daemon's job runner runs it.
+ * The job needs no cursor. The membership records which disks are draining, and an interrupted drain finds the
+ * remaining shards in the rows. The daemon's job runner runs it.
  */
 import { asOperatingError } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
@@ -78,7 +79,9 @@ export class Drain implements JobKind {
 
   /** Returns the disks that are draining now. */
   draining(): Set<DiskNumber> {
-    const wanted = this.#options.disks.members().filter(({ member }) => member.role === 'data' && member.state === 'draining');
+    const wanted = this.#options.disks
+      .members()
+      .filter(({ member }) => member.role === 'data' && member.state === 'draining');
     return new Set(wanted.map(({ member }) => member.number));
   }
 
@@ -99,12 +102,15 @@ export class Drain implements JobKind {
         const emptyDisks = [...this.draining()];
         // A disk that was marked for draining after the measurement needs another pass.
         if (emptyDisks.some((disk) => !disks.has(disk))) continue;
-        if (emptyDisks.length > 0 && damagedRows > 0)
+        if (emptyDisks.length > 0 && damagedRows > 0) {
           throw new JobUnfinished(
             `all known shards were moved, but ${names(emptyDisks)} may not be empty: ${damagedRowsText(damagedRows)}`,
             result,
           );
-        if (emptyDisks.length > 0) this.#options.log('info', `drained: ${names(emptyDisks)} can be removed`, { moved: moved.shards });
+        }
+        if (emptyDisks.length > 0) {
+          this.#options.log('info', `drained: ${names(emptyDisks)} can be removed`, { moved: moved.shards });
+        }
         return { ...result, emptyDisks };
       }
       const before = moved.shards;
@@ -128,7 +134,9 @@ export class Drain implements JobKind {
     const { progress } = context;
     progress.message = 'measuring';
     const { namespace, clock } = this.#options;
-    const { contents, damagedRows } = await measureDisks(namespace.metadataStore.index, clock, () => context.checkpoint());
+    const { contents, damagedRows } = await measureDisks(namespace.metadataStore.index, clock, () =>
+      context.checkpoint(),
+    );
     let shards = 0;
     let bytes = 0;
     for (const disk of disks) {
@@ -188,7 +196,10 @@ export class Drain implements JobKind {
   async #settle(context: JobContext): Promise<void> {
     const { clock } = this.#options;
     context.progress.message = 'freeing space';
-    for (const endMs = clock.monotonicMs() + DRAIN_SETTLE_MS; clock.monotonicMs() < endMs && (await this.#anyToFree());) {
+    for (
+      const endMs = clock.monotonicMs() + DRAIN_SETTLE_MS;
+      clock.monotonicMs() < endMs && (await this.#anyToFree());
+    ) {
       await context.checkpoint();
       await clock.sleep(POLL_MS);
     }
@@ -199,15 +210,22 @@ export class Drain implements JobKind {
     const { namespace, clock } = this.#options;
     const draining = this.draining();
     // Space on an offline disk cannot be freed.
-    const disks = new Set(this.#options.disks.members().flatMap(({ member, disk }) => (disk === undefined ? [] : [member.number])));
-    for await (const rows of pages(namespace.metadataStore.index, tableRange(TABLES.free, SURVEY_ROWS), clock))
-      for (const { value } of rows)
+    const disks = new Set(
+      this.#options.disks.members().flatMap(({ member, disk }) => (disk === undefined ? [] : [member.number])),
+    );
+    for await (const rows of pages(namespace.metadataStore.index, tableRange(TABLES.free, SURVEY_ROWS), clock)) {
+      for (const { value } of rows) {
         if (locationIn(value)?.shards.some(({ disk }) => draining.has(disk) && disks.has(disk)) === true) return true;
+      }
+    }
     return false;
   }
 }
 
-/** Returns the blobs that have a shard on these disks, in the order of those shards. It differs from that of the ids after earlier moves. */
+/**
+ * Returns the blobs that have a shard on these disks, in the order of those shards. It differs from that of the ids
+ * after earlier moves.
+ */
 function inDiskOrder(locations: readonly Location[], disks: ReadonlySet<DiskNumber>): Location[] {
   const placed = locations.flatMap((location) => {
     const place = location.shards.find(({ disk }) => disks.has(disk));

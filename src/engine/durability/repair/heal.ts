@@ -1,15 +1,20 @@
 /**
- * The heal job rebuilds the shards that the table of endangered blobs lists, starting with the blobs that have the least redundancy. It
- * then counts all blobs, which also finds shards on failed or removed disks. It succeeds only if that count finds every blob healthy.
+ * The heal job rebuilds the shards that the table of endangered blobs lists, starting with the blobs that have the
+ * least redundancy. It then counts all blobs, which also finds shards on failed or removed disks. It succeeds only if
+ * that count finds every blob healthy.
  *
- *   rebuild blobs with k good shards ─▶ with k + 1 ─▶ … ─▶ count ──new damage found, or something was rebuilt──▶ rebuild …
+ *   rebuild blobs with k good shards ─▶ with k + 1 ─▶ … ─▶ count ──new damage found, or something was rebuilt──▶
+ *   rebuild …
  *                                                            ├──all healthy──▶ done
- *                                                            └──nothing more can be done now──▶ unfinished, with the reason
+ *                                                            └──nothing more can be done now──▶ unfinished, with the
+ *                                                            reason
  *
- * It also rebuilds the shards on disks that count as dead. The table does not list those, because they are good again if the disk returns.
+ * It also rebuilds the shards on disks that count as dead. The table does not list those, because they are good again
+ * if the disk returns.
  *
- * The job needs no cursor, because an interrupted heal finds the remaining work in the table. It skips a blob without reading it if no disk
- * can take a shard, or if fewer than k shards are on online disks. The daemon's job runner runs it.
+ * The job needs no cursor, because an interrupted heal finds the remaining work in the table. It skips a blob without
+ * reading it if no disk can take a shard, or if fewer than k shards are on online disks. The daemon's job runner runs
+ * it.
  */
 import { asOperatingError } from '../../../base/errors.js';
 import type { Location } from '../../../base/data/location.js';
@@ -103,7 +108,9 @@ export class Heal implements JobKind {
    * @param doubtful also count blobs that can be rebuilt only if a shard recorded as bad turns out to be readable
    */
   async canHelp(doubtful = false): Promise<boolean> {
-    for await (const task of this.#tasks(undefined, async () => undefined)) if (doubtful || !task.doubtful) return true;
+    for await (const task of this.#tasks(undefined, async () => undefined)) {
+      if (doubtful || !task.doubtful) return true;
+    }
     return false;
   }
 
@@ -130,13 +137,17 @@ export class Heal implements JobKind {
       const whole = endangeredBlobs === 0 && count.outBlobs === 0 && count.damagedRows === 0;
       const result = { whole, ...count, endangeredBlobs, healedBlobs, healedBytes, countedAt: clock.now().seconds };
       if (whole) {
-        if (healedBlobs > 0)
-          log('info', `healed ${plural(healedBlobs, 'blob')}; all blobs are intact (${count.blobs} counted)`, { healedBlobs });
+        if (healedBlobs > 0) {
+          log('info', `healed ${plural(healedBlobs, 'blob')}; all blobs are intact (${count.blobs} counted)`, {
+            healedBlobs,
+          });
+        }
         return result;
       }
       const stuck = recordedBlobs === 0 && healed.blobs === 0 && !healed.raced;
-      if (stuck || round >= HEAL_ROUNDS_MAX || endangeredBlobs === 0)
+      if (stuck || round >= HEAL_ROUNDS_MAX || endangeredBlobs === 0) {
         throw new JobUnfinished(await this.#reason(result, healed.failure), result);
+      }
     }
   }
 
@@ -217,16 +228,19 @@ export class Heal implements JobKind {
    * @param only restricts them to those with this many spare shards
    */
   async *#tasks(only: number | undefined, checkpoint: () => Promise<void>): AsyncGenerator<Task, void, undefined> {
-    for await (const rows of this.#candidates(checkpoint))
+    for await (const rows of this.#candidates(checkpoint)) {
       for (const row of rows) {
         await checkpoint();
         const task = row === undefined ? undefined : await this.#task(row);
         if (task !== undefined && (only === undefined || task.spare === only)) yield task;
       }
+    }
   }
 
   /** Yields the endangered blobs, and those with shards on dead disks, a page at a time. */
-  async *#candidates(checkpoint: () => Promise<void>): AsyncGenerator<readonly (EndangeredRow | undefined)[], void, undefined> {
+  async *#candidates(
+    checkpoint: () => Promise<void>,
+  ): AsyncGenerator<readonly (EndangeredRow | undefined)[], void, undefined> {
     const { namespace, clock, deadDisks } = this.#options;
     const { index } = namespace.metadataStore;
     if (deadDisks?.hasShards !== true) return yield* endangeredRows(index, clock);
@@ -251,10 +265,13 @@ export class Heal implements JobKind {
     const view = new DiskView(this.#options.disks);
     const dead = hasRoom ? (deadDisks?.shardsOf(location) ?? []) : [];
     const shards = [...new Set([...bad, ...view.missing(location), ...dead])].sort((a, b) => a - b);
-    if (shards.length === 0 || !view.placeable(location, shards, this.#options.storage.disksFor(location))) return undefined;
+    if (shards.length === 0 || !view.placeable(location, shards, this.#options.storage.disksFor(location))) {
+      return undefined;
+    }
     const spare = view.good(location, shards) - location.k;
     if (view.good(location, []) < location.k) return undefined;
-    // The shards may be damaged in different frames. If not, a read error may have been transient, so the rebuild is still worth a try.
+    // The shards may be damaged in different frames. If not, a read error may have been transient, so the rebuild is
+    // still worth a try.
     const doubtful = spare < 0 && !(await this.#options.storage.isReadable(location));
     return { location, shards, spare: Math.max(0, spare), doubtful };
   }
@@ -265,10 +282,11 @@ export class Heal implements JobKind {
     const endangeredBlobs = result.endangeredBlobs - inconsistent;
     const reasons: string[] = [];
     if (unreadableBlobs > 0) reasons.push(`${blobsHave(unreadableBlobs)} too few good shards to be read`);
-    if (endangeredBlobs > 0)
+    if (endangeredBlobs > 0) {
       reasons.push(
         `${blobsHave(endangeredBlobs)} missing shards that cannot be rebuilt now${failure === undefined ? '' : ` (${failure})`}`,
       );
+    }
     if (outBlobs > 0) reasons.push(`${blobsHave(outBlobs)} shards on offline disks`);
     const hasGroups = this.#options.namespace.metadataStore.classes.all().some(({ group }) => group !== '');
     const lacksDisks = this.#options.disks.members().some((each) => each.member.role === 'data' && !takesWrites(each));

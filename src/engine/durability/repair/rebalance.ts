@@ -1,7 +1,8 @@
 /**
- * The rebalance job moves shards from fuller to emptier disks, so that a new disk also takes its share of existing data. A disk's level is
- * the share of its usable space that shards occupy. The job moves one shard of a blob at a time, to a disk that is below the mean level and
- * has no shard of that blob. Placement (src/data/storage/disks/placement.ts) chooses among those disks, so zones are respected.
+ * The rebalance job moves shards from fuller to emptier disks, so that a new disk also takes its share of existing
+ * data. A disk's level is the share of its usable space that shards occupy. The job moves one shard of a blob at a
+ * time, to a disk that is below the mean level and has no shard of that blob. Placement
+ * (src/data/storage/disks/placement.ts) chooses among those disks, so zones are respected.
  *
  *   measure ─┬─levels within the tolerance──▶ done
  *      ▲     └─▶ move shards off full disks ──nothing moved──▶ done: as even as the code and the zones allow
@@ -54,7 +55,11 @@ class Levels {
   /** Returns the levels of a group of disks. They change together with these. */
   within(group: ReadonlySet<DiskNumber>): Levels {
     const part = this.#parts.get(group) ?? new Levels();
-    if (!this.#parts.has(group)) for (const [disk, level] of this.#disks) if (group.has(disk)) part.#disks.set(disk, level);
+    if (!this.#parts.has(group)) {
+      for (const [disk, level] of this.#disks) {
+        if (group.has(disk)) part.#disks.set(disk, level);
+      }
+    }
     this.#parts.set(group, part);
     return part;
   }
@@ -127,7 +132,9 @@ export class Rebalance implements JobKind {
     const before = new Map<DiskNumber, number>();
     for (let pass = 1; ; pass++) {
       const levels = await this.#measure(context);
-      for (const disk of levels.numbers()) if (!before.has(disk)) before.set(disk, levels.of(disk));
+      for (const disk of levels.numbers()) {
+        if (!before.has(disk)) before.set(disk, levels.of(disk));
+      }
       const earlier = moved.shards;
       if (levels.spread > REBALANCE_TOLERANCE && pass <= REBALANCE_PASSES_MAX) {
         progress.totalBytes = progress.doneBytes + levels.surplus;
@@ -135,8 +142,15 @@ export class Rebalance implements JobKind {
       }
       if (moved.shards > earlier) continue;
       progress.message = null;
-      const all = levels.numbers().map((disk): DiskLevel => ({ disk, before: before.get(disk) ?? 0, after: levels.of(disk) }));
-      return { even: levels.spread <= REBALANCE_TOLERANCE, movedShards: moved.shards, movedBytes: moved.bytes, levels: all };
+      const all = levels
+        .numbers()
+        .map((disk): DiskLevel => ({ disk, before: before.get(disk) ?? 0, after: levels.of(disk) }));
+      return {
+        even: levels.spread <= REBALANCE_TOLERANCE,
+        movedShards: moved.shards,
+        movedBytes: moved.bytes,
+        levels: all,
+      };
     }
   }
 
@@ -152,7 +166,9 @@ export class Rebalance implements JobKind {
       try {
         levels.add(member.number, used, (await disk.capacity()).freeBytes + used);
       } catch (thrown) {
-        this.#options.log('warn', `rebalance skips disk ${member.number}: ${asOperatingError(thrown).message}`, { disk: member.number });
+        this.#options.log('warn', `rebalance skips disk ${member.number}: ${asOperatingError(thrown).message}`, {
+          disk: member.number,
+        });
       }
     }
     return levels;
@@ -161,32 +177,43 @@ export class Rebalance implements JobKind {
   async #moveAll(context: JobContext, levels: Levels, moved: { shards: number; bytes: number }): Promise<void> {
     const { progress } = context;
     const between = { wanted: () => context.wanted(), job: context };
-    await this.#rebuilder.each(this.#tasks(context, levels), this.#pace, between, async ({ location, shard, targets }) => {
-      const bytes = recordBytesOf(location.bytes, location.k);
-      const from = location.shards[shard]?.disk ?? 0;
-      try {
-        const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets });
-        if (rebuilt === undefined) {
-          // The blob was deleted or moved concurrently.
-          levels.change(from, bytes);
+    await this.#rebuilder.each(
+      this.#tasks(context, levels),
+      this.#pace,
+      between,
+      async ({ location, shard, targets }) => {
+        const bytes = recordBytesOf(location.bytes, location.k);
+        const from = location.shards[shard]?.disk ?? 0;
+        try {
+          const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets });
+          if (rebuilt === undefined) {
+            // The blob was deleted or moved concurrently.
+            levels.change(from, bytes);
+            return bytes;
+          }
+          if (rebuilt.moved.length === 0) throw new OperatingError('ENOSPC', 'no other disk can take it');
+          levels.change(rebuilt.location.shards[shard]?.disk ?? 0, bytes);
+          moved.shards++;
+          moved.bytes += bytes;
+          progress.advance(bytes, 1);
           return bytes;
+        } catch (thrown) {
+          // Zones or a lack of space prevent this move. Another blob can move instead.
+          levels.change(from, bytes);
+          this.#options.log(
+            'info',
+            `shard ${shard} of blob ${location.blob} stays on disk ${from}: ${asOperatingError(thrown).message}`,
+          );
+          return 0;
         }
-        if (rebuilt.moved.length === 0) throw new OperatingError('ENOSPC', 'no other disk can take it');
-        levels.change(rebuilt.location.shards[shard]?.disk ?? 0, bytes);
-        moved.shards++;
-        moved.bytes += bytes;
-        progress.advance(bytes, 1);
-        return bytes;
-      } catch (thrown) {
-        // Zones or a lack of space prevent this move. Another blob can move instead.
-        levels.change(from, bytes);
-        this.#options.log('info', `shard ${shard} of blob ${location.blob} stays on disk ${from}: ${asOperatingError(thrown).message}`);
-        return 0;
-      }
-    });
+      },
+    );
   }
 
-  /** Yields shards on disks above the mean that can move to a disk below it. Each is subtracted from its disk's level at once. */
+  /**
+   * Yields shards on disks above the mean that can move to a disk below it. Each is subtracted from its disk's level at
+   * once.
+   */
   async *#tasks(context: JobContext, levels: Levels): AsyncGenerator<Task, void, undefined> {
     const { namespace, clock } = this.#options;
     const { mean } = levels;

@@ -1,12 +1,14 @@
 /**
- * The step that heal, drain, rebalance and compaction repeat: write some shards of a blob to new places, and swap the blob's location in
- * one transaction. The collector frees the old places once the swap is durable and no reader uses them (I5).
+ * The step that heal, drain, rebalance and compaction repeat: write some shards of a blob to new places, and swap the
+ * blob's location in one transaction. The collector frees the old places once the swap is durable and no reader uses
+ * them (I5).
  *
- * If another move changed the blob meanwhile, the swap is refused and the new records are discarded, because the two moves may have chosen
- * the same disk or too many disks of one zone. The same happens if a new disk failed and its shard moved again before the swap.
+ * If another move changed the blob meanwhile, the swap is refused and the new records are discarded, because the two
+ * moves may have chosen the same disk or too many disks of one zone. The same happens if a new disk failed and its
+ * shard moved again before the swap.
  *
- * Shard data stays in native code: one call reads and verifies k records, computes the missing shards and writes them. If fewer than k
- * records are intact, the intact frames of the others are used.
+ * Shard data stays in native code: one call reads and verifies k records, computes the missing shards and writes them.
+ * If fewer than k records are intact, the intact frames of the others are used.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -72,11 +74,23 @@ export class Rebuilder {
     }
     const moved = fresh.shards.flatMap(({ disk }, shard) => (disk === 0 ? [] : [shard]));
     await this.#boundUnsynced();
-    return { missing: now.missing, moved, location: now.location, bytes: moved.length * recordBytesOf(location.bytes, location.k) };
+    return {
+      missing: now.missing,
+      moved,
+      location: now.location,
+      bytes: moved.length * recordBytesOf(location.bytes, location.k),
+    };
   }
 
-  /** Pins the blob while it is queued and read. If it were freed meanwhile, that would look like damage on all of its disks. */
-  async #write(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob | undefined> {
+  /**
+   * Pins the blob while it is queued and read. If it were freed meanwhile, that would look like damage on all of its
+   * disks.
+   */
+  async #write(
+    location: Location,
+    shards: readonly number[],
+    options?: RebuildOptions,
+  ): Promise<StoredBlob | undefined> {
     const { namespace, storage } = this.#options;
     const { metadataStore, pins } = namespace;
     pins.pin(location.blob);
@@ -104,7 +118,7 @@ export class Rebuilder {
           .catch((error: unknown) => {
             crashOnBug(error);
             this.#failure = error;
-return this.#failure;
+            return this.#failure;
           })
           .finally(() => (this.#flush = undefined));
         break;
@@ -117,7 +131,8 @@ return this.#failure;
   }
 
   /**
-   * Runs `work` for each task: as many at a time as the pace allows. After the first error it waits for the running tasks and throws.
+   * Runs `work` for each task: as many at a time as the pace allows. After the first error it waits for the running
+   * tasks and throws.
    * @param between with `urgent`, the tasks run at full speed however busy the pool is
    * @param work resolves with the number of bytes that it moved
    */
@@ -134,7 +149,8 @@ return this.#failure;
     let ended = false;
     const next = (): Promise<IteratorResult<T, unknown>> =>
       taking.enqueue(() => (ended ? { done: true as const, value: undefined } : source.next()));
-    const concurrency = (): number => (between.urgent === true ? Infinity : pace.concurrency(REBUILDS_IN_FLIGHT_MAX, between.job));
+    const concurrency = (): number =>
+      between.urgent === true ? Infinity : pace.concurrency(REBUILDS_IN_FLIGHT_MAX, between.job);
     const worker = async (_: unknown, index: number): Promise<void> => {
       try {
         for (;;) {
@@ -153,6 +169,8 @@ return this.#failure;
     };
     const outcomes = await allSettled(Array.from({ length: REBUILDS_IN_FLIGHT_MAX }, worker));
     await source.return?.();
-    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
+    for (const outcome of outcomes) {
+      if (outcome.status === 'rejected') throw outcome.reason;
+    }
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Keeps a scrub within the interval of its schedule. The scrub has a timetable that spreads its bytes evenly over most of that time. Whenever it
- * is behind, it runs with high priority, so that it takes just as much from the users as it needs.
+ * Keeps a scrub within the interval of its schedule. The scrub has a timetable that spreads its bytes evenly over most
+ * of that time. Whenever it is behind, it runs with high priority, so that it takes just as much from the users as it
+ * needs.
  */
 import * as v from 'valibot';
 import type { JobOptions } from '../jobs/job.js';
@@ -8,9 +9,15 @@ import type { Job } from '../jobs/progress.js';
 
 /** The share of the interval that the timetable leaves for the metadata, which is verified before any byte counts. */
 const START_SHARE = 0.02;
-/** The timetable ends at this share of the interval. The rest is for the repairs, and for the time in which other jobs go first. */
+/**
+ * The timetable ends at this share of the interval. The rest is for the repairs, and for the time in which other jobs
+ * go first.
+ */
 const END_SHARE = 0.9;
-/** A scrub that lags less than this share of its bytes is not reported, because its rate is not that of high priority yet. */
+/**
+ * A scrub that lags less than this share of its bytes is not reported, because its rate is not that of high priority
+ * yet.
+ */
 const LAG_SHARE_MIN = 0.05;
 
 /** The option `deadline` of a scrub, in seconds since 1970. */
@@ -33,7 +40,10 @@ function lagOf({ from, at }: Deadline, { doneBytes, totalBytes }: Amounts, nowSe
   return due - done;
 }
 
-/** Returns the options that the scrub runs with now. A priority of `low` and a rate limit stay, because the operator has set them. */
+/**
+ * Returns the options that the scrub runs with now. A priority of `low` and a rate limit stay, because the operator has
+ * set them.
+ */
 export function withUrgency(options: JobOptions, progress: Amounts, nowSeconds: number): JobOptions {
   const deadline = deadlineOf(options);
   const isBehind = deadline !== undefined && lagOf(deadline, progress, nowSeconds) > 0;

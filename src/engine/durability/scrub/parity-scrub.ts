@@ -1,4 +1,7 @@
-/** The part of a scrub that compares parity with data. It reads only blobs without digests, and most of them gain digests, so it reads each of them once. */
+/**
+ * The part of a scrub that compares parity with data. It reads only blobs without digests, and most of them gain
+ * digests, so it reads each of them once.
+ */
 import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { plural } from '../../../base/plural.js';
@@ -77,7 +80,11 @@ export async function scrubParity(
   }
 }
 
-async function compareBlob({ namespace, storage, log, repair }: ParityScrubOptions, blob: BlobId, counts: ParityCounts): Promise<void> {
+async function compareBlob(
+  { namespace, storage, log, repair }: ParityScrubOptions,
+  blob: BlobId,
+  counts: ParityCounts,
+): Promise<void> {
   const { index, locations } = namespace.metadataStore;
   const judged = await judgeBlob(index, storage, blob);
   if (judged === undefined) return;
@@ -95,7 +102,9 @@ async function compareBlob({ namespace, storage, log, repair }: ParityScrubOptio
   counts.comparedBlobs++;
   const { verdict } = judged;
   if (verdict.kind !== 'decided') {
-    log('error', `the parity of blob ${blob} disagrees with its data, and the wrong shards cannot be identified`, { blob });
+    log('error', `the parity of blob ${blob} disagrees with its data, and the wrong shards cannot be identified`, {
+      blob,
+    });
     return;
   }
   for (const shard of verdict.wrong) {
@@ -105,8 +114,13 @@ async function compareBlob({ namespace, storage, log, repair }: ParityScrubOptio
   }
 }
 
-/** Returns what is recorded as inconsistent. `shards` counts the endangered shards of those blobs, which heal will not repair. */
-export async function findInconsistencies(options: ParityScrubOptions): Promise<Inconsistencies & { readonly shards: number }> {
+/**
+ * Returns what is recorded as inconsistent. `shards` counts the endangered shards of those blobs, which heal will not
+ * repair.
+ */
+export async function findInconsistencies(
+  options: ParityScrubOptions,
+): Promise<Inconsistencies & { readonly shards: number }> {
   const named = new Set<BlobId>();
   let count = 0;
   let shards = 0;
@@ -115,5 +129,9 @@ export async function findInconsistencies(options: ParityScrubOptions): Promise<
     shards += found.shards;
     if (named.size < NAMED_FILES_MAX) named.add(found.blob);
   }
-  return { inconsistentBlobs: count, inconsistentFiles: count === 0 ? [] : await options.pathsOfBlobs(named, NAMED_FILES_MAX), shards };
+  return {
+    inconsistentBlobs: count,
+    inconsistentFiles: count === 0 ? [] : await options.pathsOfBlobs(named, NAMED_FILES_MAX),
+    shards,
+  };
 }

@@ -5,17 +5,18 @@
  *   then:           compare parity with data in blobs without digests (parity-scrub.ts)
  *   at the end:     wait until heal has repaired what it can, and report
  *
- * Scan: a record that a row names is damaged if its checksums or the row's digest do not match, and is then recorded for heal at once. A
- * record that no row names may belong to a blob that is being written, so it is checked again later. If it still has no row, scrub counts
- * it and requests a search for stranded records (../space/orphans.ts). Scrub itself deletes nothing.
+ * Scan: a record that a row names is damaged if its checksums or the row's digest do not match, and is then recorded
+ * for heal at once. A record that no row names may belong to a blob that is being written, so it is checked again
+ * later. If it still has no row, scrub counts it and requests a search for stranded records (../space/orphans.ts).
+ * Scrub itself deletes nothing.
  *
- * Walk: if the scan did not see a row's record, scrub reads the header at that place, and records a missing shard for heal. The scan
- * remembers what it saw in bounded bitmaps (seen-blobs.ts), so headers are also read for blobs that did not fit or were seen before a
- * restart.
+ * Walk: if the scan did not see a row's record, scrub reads the header at that place, and records a missing shard for
+ * heal. The scan remembers what it saw in bounded bitmaps (seen-blobs.ts), so headers are also read for blobs that did
+ * not fit or were seen before a restart.
  *
- * Scrub fails closed: an error of the index ends it. Damaged rows are counted, and the records that they may name are left alone. An
- * unreadable disk is skipped and named in the result. The position and counts are saved every few seconds, so a restart repeats little. The
- * daemon's job runner runs it.
+ * Scrub fails closed: an error of the index ends it. Damaged rows are counted, and the records that they may name are
+ * left alone. An unreadable disk is skipped and named in the result. The position and counts are saved every few
+ * seconds, so a restart repeats little. The daemon's job runner runs it.
  */
 import { allEnded } from '../../../base/async/in-parallel.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../../base/errors.js';
@@ -30,7 +31,13 @@ import { locationIn } from '../survey/rows.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { isKnown } from '../space/orphans.js';
 import { checkPace, Pace } from '../jobs/pace.js';
-import { PACE_SHARE, SCRUB_BYTES_PER_MS, SCRUB_DISKS_IN_FLIGHT_MAX, SCRUB_DOUBTS_MAX, SCRUB_SETTLE_MS } from '../limits.js';
+import {
+  PACE_SHARE,
+  SCRUB_BYTES_PER_MS,
+  SCRUB_DISKS_IN_FLIGHT_MAX,
+  SCRUB_DOUBTS_MAX,
+  SCRUB_SETTLE_MS,
+} from '../limits.js';
 import { inconsistentText } from '../survey/parity.js';
 import {
   findInconsistencies,
@@ -134,29 +141,43 @@ export class Scrub implements JobKind {
     const workers = Math.min(SCRUB_DISKS_IN_FLIGHT_MAX, Math.max(1, waiting.length));
     const pace = new Pace({ clock, usage: this.#options.usage, share: PACE_SHARE / workers });
     const worker = async (): Promise<void> => {
-      for (let disk = waiting.shift(); disk !== undefined; disk = waiting.shift())
+      for (let disk = waiting.shift(); disk !== undefined; disk = waiting.shift()) {
         await new DiskScrub(this.#options, context, cursor, disk, pace).run();
+      }
     };
     await allEnded(Array.from({ length: workers }, worker));
     await this.#awaitHeal(context);
     cursor.parity ??= newParityCursor();
-const parity = cursor.parity;
+    const parity = cursor.parity;
     await scrubParity(this.#options, context, parity, () => context.save(cursor));
     if (parity.counts.wrongShards > 0) await this.#awaitHeal(context);
     context.progress.message = null;
-    const counts = { ...cursor.counts, ...parity.counts, badRecords: cursor.counts.badRecords + parity.counts.wrongShards };
+    const counts = {
+      ...cursor.counts,
+      ...parity.counts,
+      badRecords: cursor.counts.badRecords + parity.counts.wrongShards,
+    };
     const { shards: disputed, ...inconsistencies } = await findInconsistencies(this.#options);
     const emptied = (await this.#options.deadDisks?.emptied()) ?? [];
     const skippedDisks = Object.entries(cursor.disks).flatMap(([disk, at]) =>
       at.phase === 'skipped' && !emptied.includes(Number(disk)) ? [{ disk: Number(disk), reason: at.reason }] : [],
     );
-    const result = { ...counts, ...inconsistencies, repairedRecords: await this.#repaired(counts, disputed), damagedRows, skippedDisks };
+    const result = {
+      ...counts,
+      ...inconsistencies,
+      repairedRecords: await this.#repaired(counts, disputed),
+      damagedRows,
+      skippedDisks,
+    };
     const left = counts.badRecords + counts.missingRecords - result.repairedRecords;
     const reasons = skippedDisks.map(({ disk, reason }) => `disk ${disk} was skipped (${reason})`);
-    if (left > 0) reasons.unshift(`${plural(left, 'damaged record')} could not be repaired yet (run "ostraka heal" to see why)`);
+    if (left > 0) {
+      reasons.unshift(`${plural(left, 'damaged record')} could not be repaired yet (run "ostraka heal" to see why)`);
+    }
     if (result.inconsistentBlobs > 0) reasons.unshift(inconsistentText(result.inconsistentBlobs));
-    if (counts.uncomparedBlobs > 0)
+    if (counts.uncomparedBlobs > 0) {
       reasons.push(`the parity of ${plural(counts.uncomparedBlobs, 'blob')} could not be compared with the data`);
+    }
     if (damagedRows > 0) reasons.push(damagedRowsText(damagedRows));
     if (reasons.length > 0) throw new JobUnfinished(reasons.join('; '), result);
     return result;
@@ -169,7 +190,9 @@ const parity = cursor.parity;
 
   async #begin(context: JobContext): Promise<{ cursor: Cursor; damagedRows: number }> {
     const { namespace, clock } = this.#options;
-    const { contents, damagedRows } = await measureDisks(namespace.metadataStore.index, clock, () => context.checkpoint());
+    const { contents, damagedRows } = await measureDisks(namespace.metadataStore.index, clock, () =>
+      context.checkpoint(),
+    );
     let total = 0;
     for (const { bytes } of contents.values()) total += bytes;
     const saved = context.cursor as Cursor | undefined;
@@ -185,7 +208,9 @@ const parity = cursor.parity;
     if (found === 0) return 0;
     let left = -disputed;
     const { namespace, clock } = this.#options;
-    for await (const rows of endangeredRows(namespace.metadataStore.index, clock)) for (const row of rows) left += row?.bad.length ?? 0;
+    for await (const rows of endangeredRows(namespace.metadataStore.index, clock)) {
+      for (const row of rows) left += row?.bad.length ?? 0;
+    }
     return Math.max(0, found - Math.max(0, left));
   }
 }
@@ -240,7 +265,9 @@ class DiskScrub {
     const { clock, storage, disks } = this.#options;
     const { counts } = this.#cursor;
     const at = this.#at;
-    if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));
+    if (disks.disk(this.#disk) === undefined) {
+      throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));
+    }
     const items = storage.scanRecords(this.#disk, at.phase === 'scan' ? at.after : undefined)[Symbol.asyncIterator]();
     try {
       for (;;) {
@@ -288,13 +315,19 @@ class DiskScrub {
         counts.badRecords++;
         await this.#damaged(item.blob, item.shard);
       }
-    } else if (!(await this.#isKnown(item))) await this.#doubt(item);
+    } else if (!(await this.#isKnown(item))) {
+      await this.#doubt(item);
+    }
     return item.bytes;
   }
 
   async #damaged(blob: BlobId, shard: number): Promise<void> {
     const { disks, log } = this.#options;
-    log('warn', `scrub found shard ${shard} of blob ${blob} on disk ${this.#disk} damaged`, { blob, shard, disk: this.#disk });
+    log('warn', `scrub found shard ${shard} of blob ${blob} on disk ${this.#disk} damaged`, {
+      blob,
+      shard,
+      disk: this.#disk,
+    });
     disks.countError(this.#disk, 'checksum');
     await this.#options.repair(blob, shard);
   }
@@ -332,7 +365,9 @@ class DiskScrub {
       await clock.sleep(POLL_MS);
     }
     let found = 0;
-    for (const record of doubts) if (!(await this.#namedBy(record)) && !(await this.#isKnown(record))) found++;
+    for (const record of doubts) {
+      if (!(await this.#namedBy(record)) && !(await this.#isKnown(record))) found++;
+    }
     this.#cursor.counts.unreferencedRecords += found;
     if (found > 0) this.#options.onStranded();
   }
@@ -342,7 +377,11 @@ class DiskScrub {
     const { clock, namespace, disks } = this.#options;
     const at = this.#at;
     this.#context.progress.message = `disk ${this.#disk}, comparing the index with what was found`;
-    for await (const { blobs, last } of surveyBlobs(namespace.metadataStore.index, clock, at.phase === 'walk' ? at.after : undefined)) {
+    for await (const { blobs, last } of surveyBlobs(
+      namespace.metadataStore.index,
+      clock,
+      at.phase === 'walk' ? at.after : undefined,
+    )) {
       let checked = 0;
       for (const { location, bad } of blobs) {
         const shard = location.shards.findIndex(({ disk }) => disk === this.#disk);
@@ -355,9 +394,11 @@ class DiskScrub {
         }
         await this.#pace.after(clock.monotonicMs() - beginMs, 0, this.#wanted, this.#context);
         checked++;
-if (checked % ROWS_BETWEEN_YIELDS === 0) await clock.yield();
+        if (checked % ROWS_BETWEEN_YIELDS === 0) await clock.yield();
       }
-      if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));
+      if (disks.disk(this.#disk) === undefined) {
+        throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));
+      }
       if (last !== undefined) await this.#goTo({ phase: 'walk', after: last });
       await this.#context.checkpoint();
     }

@@ -1,6 +1,7 @@
 /**
- * The set of blobs whose shard scrub has seen on one disk. Blob numbers are consecutive within an epoch, so the set is stored as bitmaps.
- * It has no false positives. When it is full it ignores blobs that need a new page, and scrub reads their record headers instead.
+ * The set of blobs whose shard scrub has seen on one disk. Blob numbers are consecutive within an epoch, so the set is
+ * stored as bitmaps. It has no false positives. When it is full it ignores blobs that need a new page, and scrub reads
+ * their record headers instead.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import { SCRUB_PAGE_BYTES, SCRUB_PAGES_MAX } from '../limits.js';

@@ -1,14 +1,16 @@
 /**
  * The collector drops the extents of deleted contents, and frees blobs that nothing refers to any more (I5).
  *
- *   content dropped ─▶ garbage row ──bounded steps──▶ last reference gone ─▶ free row ──durable, no reader──▶ space freed ─▶ row deleted
+ *   content dropped ─▶ garbage row ──bounded steps──▶ last reference gone ─▶ free row ──durable, no reader──▶ space
+ *   freed ─▶ row deleted
  *
- * A free row is acted on only when the transaction that wrote it is durable: rows found at log position P wait until the log is durable up
- * to P. After a crash between freeing the space and deleting the row, the space is freed again, which is harmless. If a disk refuses to
- * free the space, the row stays and is retried. The daemon starts one collector for each writable pool.
+ * A free row is acted on only when the transaction that wrote it is durable: rows found at log position P wait until
+ * the log is durable up to P. After a crash between freeing the space and deleting the row, the space is freed again,
+ * which is harmless. If a disk refuses to free the space, the row stays and is retried. The daemon starts one collector
+ * for each writable pool.
  *
- * While a recovery is undecided, a blob from before it is not freed, because a newer index may still use it (I14). The same holds
- * until the other partitions of a cluster have stated what they borrow.
+ * While a recovery is undecided, a blob from before it is not freed, because a newer index may still use it (I14). The
+ * same holds until the other partitions of a cluster have stated what they borrow.
  */
 import type { ServiceDependencies } from '../jobs/dependencies.js';
 import { must } from '../../../base/assert.js';
@@ -29,7 +31,13 @@ import { decodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { dropGarbage } from '../../namespace/content/content.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, decodeLocation } from '../../../data/storage/format/location-codec.js';
-import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RETRY_MS_MIN, COLLECT_WAITING_MAX } from '../limits.js';
+import {
+  COLLECT_FOUND_MAX,
+  COLLECT_FREES_MAX,
+  COLLECT_RETRY_MS_MAX,
+  COLLECT_RETRY_MS_MIN,
+  COLLECT_WAITING_MAX,
+} from '../limits.js';
 import { undecidedEpoch } from './older-index.js';
 import { unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
 
@@ -50,7 +58,10 @@ export interface CollectorStatus {
   readonly failure: OperatingError | undefined;
 }
 
-/** Free rows, and the log position that must be durable before they are freed. Only the collector changes or deletes them. */
+/**
+ * Free rows, and the log position that must be durable before they are freed. Only the collector changes or deletes
+ * them.
+ */
 interface Found {
   readonly rows: readonly Row[];
   readonly position: number;
@@ -68,14 +79,19 @@ export class Collector {
   /** Allows one collection at a time. */
   readonly #collecting = new Mutex();
   readonly #frees = new Semaphore(COLLECT_FREES_MAX);
-  /** Rows to retry later, by key: free rows that a disk refused to free, and rows that are damaged or lead to damaged rows. */
+  /**
+   * Rows to retry later, by key: free rows that a disk refused to free, and rows that are damaged or lead to damaged
+   * rows.
+   */
   readonly #waiting = new Map<string, Waiting>();
   /**
-   * Rows that wait for the log to become durable. They are kept between rounds: under constant writes the head of the log is never durable,
-   * so a new search would never find rows that can be freed.
+   * Rows that wait for the log to become durable. They are kept between rounds: under constant writes the head of the
+   * log is never durable, so a new search would never find rows that can be freed.
    */
   #found: Found | undefined;
-  /** Until this time the search skips the blobs from before an undecided recovery, because very many of their rows wait. */
+  /**
+   * Until this time the search skips the blobs from before an undecided recovery, because very many of their rows wait.
+   */
   #skipsUntilMs = -Infinity;
   #contents = 0;
   #freedBlobs = 0;
@@ -87,7 +103,9 @@ export class Collector {
     this.#task = options.namespace.tasks.group(options).add({
       name: 'collector',
       get what() {
-        return waiting.size > 0 ? `freeing the space of ${plural(waiting.size, 'deleted blob')}` : 'collection of freed space';
+        return waiting.size > 0
+          ? `freeing the space of ${plural(waiting.size, 'deleted blob')}`
+          : 'collection of freed space';
       },
       // An undecided pool still frees what was written after the recovery.
       effect: 'writes',
@@ -145,7 +163,10 @@ export class Collector {
     if (urgent) this.#found = undefined;
     const undecided = Math.max(await undecidedEpoch(index), await unverifiedLoansEpoch(index));
     const skips = !urgent && undecided > 0 && this.#options.clock.monotonicMs() < this.#skipsUntilMs;
-    for (let start = skips ? freeKey(makeBlobId(Math.min(undecided, EPOCH_MAX), 0), 0) : undefined; !this.#task.stopped;) {
+    for (
+      let start = skips ? freeKey(makeBlobId(Math.min(undecided, EPOCH_MAX), 0), 0) : undefined;
+      !this.#task.stopped;
+    ) {
       this.#found ??= await this.#find(start, undecided);
       const { rows, position } = this.#found;
       if (index.durablePosition < position) {
@@ -182,7 +203,9 @@ export class Collector {
       seen += some.length;
       if (rows.length >= COLLECT_FOUND_MAX) break;
     }
-    if (seen - rows.length >= COLLECT_FOUND_MAX) this.#skipsUntilMs = this.#options.clock.monotonicMs() + COLLECT_RETRY_MS_MAX;
+    if (seen - rows.length >= COLLECT_FOUND_MAX) {
+      this.#skipsUntilMs = this.#options.clock.monotonicMs() + COLLECT_RETRY_MS_MAX;
+    }
     return { rows, position: rows.length === 0 ? 0 : index.headPosition };
   }
 
@@ -202,11 +225,16 @@ export class Collector {
     }
   }
 
-  /** Drops one batch of a content's extents. Returns false if the content is damaged, which must not block other contents. */
+  /**
+   * Drops one batch of a content's extents. Returns false if the content is damaged, which must not block other
+   * contents.
+   */
   async #dropContent(key: Buffer): Promise<boolean> {
     const content = parseGarbageKey(key);
     try {
-      const { value: done } = await this.#options.namespace.metadataStore.change((change) => dropGarbage(change, content));
+      const { value: done } = await this.#options.namespace.metadataStore.change((change) =>
+        dropGarbage(change, content),
+      );
       if (done) {
         this.#contents++;
         this.#waiting.delete(key.toString('hex'));
@@ -231,11 +259,13 @@ export class Collector {
       if (pins.has(blob) || this.#waits(key)) return;
       try {
         const location = decodeLocation(decodeLocationRow(value));
-        // A failed sync may have moved shards after the last reference was dropped. Follow such moves only for a deleted blob (serial 0):
-        // for a place that a move vacated, the destination is in use.
+        // A failed sync may have moved shards after the last reference was dropped. Follow such moves only for a
+        // deleted blob (serial 0): for a place that a move vacated, the destination is in use.
         const current = serial === 0 ? storage.current(location) : location;
         // The order matters: storage forgets the moves when the last of their places is freed.
-        if (current !== location) for (const place of [...storage.passed(location), current]) await storage.free(place);
+        if (current !== location) {
+          for (const place of [...storage.passed(location), current]) await storage.free(place);
+        }
         await storage.free(location);
         done.push(key);
         this.#waiting.delete(key.toString('hex'));
@@ -248,10 +278,11 @@ export class Collector {
     };
     // Each free waits behind the disks' pending writes. Concurrent frees share that wait.
     await Promise.all(rows.map((row) => this.#frees.run(() => free(row))));
-    for (let at = 0; at < done.length; at += CHANGE_STEP_ROWS)
+    for (let at = 0; at < done.length; at += CHANGE_STEP_ROWS) {
       await metadataStore.change(async (change) => {
         for (const key of done.slice(at, at + CHANGE_STEP_ROWS)) change.delete(key);
       });
+    }
     if (tooMany !== undefined) throw tooMany;
   }
 
@@ -260,12 +291,16 @@ export class Collector {
     return waiting !== undefined && waiting.atMs > this.#options.clock.monotonicMs();
   }
 
-  /** Keeps a row for a later retry (I10). Returns false, without remembering the row, if too many are already waiting. */
+  /**
+   * Keeps a row for a later retry (I10). Returns false, without remembering the row, if too many are already waiting.
+   */
   #refused(key: Buffer, what: string, error: OperatingError): boolean {
     const { clock, log, waitingMax = COLLECT_WAITING_MAX } = this.#options;
     const name = key.toString('hex');
     const before = this.#waiting.get(name);
-    if (this.#waiting.size === 0) log('warn', `could not free ${what}, will retry: ${error.message}`, { code: error.code });
+    if (this.#waiting.size === 0) {
+      log('warn', `could not free ${what}, will retry: ${error.message}`, { code: error.code });
+    }
     if (before === undefined && this.#waiting.size >= waitingMax) return false;
     const failures = (before?.failures ?? 0) + 1;
     const pauseMs = backoffMs({ firstMs: COLLECT_RETRY_MS_MIN, maxMs: COLLECT_RETRY_MS_MAX }, failures);

@@ -1,7 +1,7 @@
 /**
  * The compact job reclaims all unused space now, instead of when it is needed. The namespace repacks the sparse blobs
- * (src/engine/namespace/packing/repacker.ts); this file reports the progress and what is left. A run needs no cursor, because the index lists the
- * blobs that remain.
+ * (src/engine/namespace/packing/repacker.ts); this file reports the progress and what is left. A run needs no cursor,
+ * because the index lists the blobs that remain.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { type OperatingError, refuse } from '../../../base/errors.js';
@@ -41,13 +41,17 @@ export class Compact implements JobKind {
     checkRate(options);
   }
 
-  /** See `JobKind.run`. @throws JobUnfinished with its CompactResult if something has kept space from being reclaimed */
+  /**
+   * See `JobKind.run`.
+   * @throws JobUnfinished with its CompactResult if something has kept space from being reclaimed
+   */
   async run(context: JobContext): Promise<CompactResult> {
     const { namespace, clock, compactor, renewal } = this.options;
     const { repacker, space, metadataStore } = namespace;
     const { progress } = context;
-    if (await isUndecided(metadataStore.index))
+    if (await isUndecided(metadataStore.index)) {
       refuse('EBUSY', 'a recovered pool frees nothing until "ostraka recover --discard-unknown" has run');
+    }
     const pace = new Pace({ clock, usage: namespace.activity, share: 1 });
     const pause = async (): Promise<void> => {
       await clock.yield();
@@ -73,17 +77,33 @@ export class Compact implements JobKind {
     obstacles.push(...(await this.#compactSegments(pause)));
     progress.totalBytes = progress.doneBytes;
     const left = await space.reclaimableOf(undefined);
-    if (left.keptBytes > 0 && renewal.failure !== undefined) obstacles.push(`the index backup has failed: ${renewal.failure.message}`);
+    if (left.keptBytes > 0 && renewal.failure !== undefined) {
+      obstacles.push(`the index backup has failed: ${renewal.failure.message}`);
+    }
     const deadBytes = space.userBytesOf(compactor.deadBytes);
     const freedBytes = Math.max(0, gainedBytes + (before.keptBytes - left.keptBytes) + (deadBytesBefore - deadBytes));
-    const unreadableBytes = space.userBytesOf([...space.unreadableDiskBytes.values()].reduce((sum, bytes) => sum + bytes, 0));
-    const result = { freedBytes, copiedBytes, blobs, leftBytes: left.sparseBytes + left.keptBytes + deadBytes + unreadableBytes };
-    if (obstacles.length > 0)
-      throw new JobUnfinished(`${formatBytes(result.leftBytes)} could not be reclaimed: ${obstacles.join('; ')}`, result);
+    const unreadableBytes = space.userBytesOf(
+      [...space.unreadableDiskBytes.values()].reduce((sum, bytes) => sum + bytes, 0),
+    );
+    const result = {
+      freedBytes,
+      copiedBytes,
+      blobs,
+      leftBytes: left.sparseBytes + left.keptBytes + deadBytes + unreadableBytes,
+    };
+    if (obstacles.length > 0) {
+      throw new JobUnfinished(
+        `${formatBytes(result.leftBytes)} could not be reclaimed: ${obstacles.join('; ')}`,
+        result,
+      );
+    }
     return result;
   }
 
-  /** Where holes cannot be punched, a freed blob keeps its space until its segments are compacted. Returns why some could not be. */
+  /**
+   * Where holes cannot be punched, a freed blob keeps its space until its segments are compacted. Returns why some
+   * could not be.
+   */
   async #compactSegments(pause: () => Promise<void>): Promise<string[]> {
     const { namespace, compactor } = this.options;
     // Concurrent writes may add dead space as fast as it is freed.

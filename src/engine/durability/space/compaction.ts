@@ -1,19 +1,23 @@
 /**
- * Compaction moves the live records out of nearly empty segments, so that the files can be deleted. Where the file system can punch holes,
- * freed records already take no space. Compaction recovers the rest (torn records, tails left by crashes, and freed records on file systems
- * without holes) and limits the number of files, since each run of the daemon leaves a small segment on each disk.
+ * Compaction moves the live records out of nearly empty segments, so that the files can be deleted. Where the file
+ * system can punch holes, freed records already take no space. Compaction recovers the rest (torn records, tails left
+ * by crashes, and freed records on file systems without holes) and limits the number of files, since each run of the
+ * daemon leaves a small segment on each disk.
  *
- *   survey ─▶ nearly empty segments ─▶ copy each record that a row names, swap the row ─▶ the collector frees it ─▶ file unlinked
+ *   survey ─▶ nearly empty segments ─▶ copy each record that a row names, swap the row ─▶ the collector frees it ─▶
+ *   file unlinked
  *
- * It moves records in the same way as heal and drain (I5), and frees nothing itself. Records that no row names are left to orphans.ts. Each
- * round is bounded, runs more slowly while the pool is in use, and never blocks the mount. The daemon runs it in the background.
+ * It moves records in the same way as heal and drain (I5), and frees nothing itself. Records that no row names are left
+ * to orphans.ts. Each round is bounded, runs more slowly while the pool is in use, and never blocks the mount. The
+ * daemon runs it in the background.
  *
- * Every ten seconds, compaction searches for segments larger than 1 MiB of which less than a quarter is live, and for disks with more than
- * 64 segments that hold less than 16 MiB each. It moves their records as a drain does, at most 64 MiB in a round, and the file is deleted
- * with its last record. The live size of a segment from an earlier epoch is known only after a scan, so each round scans up to 16 small or
- * partly freed segments on each disk.
+ * Every ten seconds, compaction searches for segments larger than 1 MiB of which less than a quarter is live, and for
+ * disks with more than 64 segments that hold less than 16 MiB each. It moves their records as a drain does, at most 64
+ * MiB in a round, and the file is deleted with its last record. The live size of a segment from an earlier epoch is
+ * known only after a scan, so each round scans up to 16 small or partly freed segments on each disk.
  *
- * Where holes cannot be punched, it also takes fuller segments while their disk is short of room, and for a write that waits (I18).
+ * Where holes cannot be punched, it also takes fuller segments while their disk is short of room, and for a write that
+ * waits (I18).
  */
 import type { ServiceDependencies } from '../jobs/dependencies.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -27,7 +31,13 @@ import { FREE_SHARE_OF_UNUSED } from '../../namespace/limits.js';
 import { Pace } from '../jobs/pace.js';
 import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
 import { plural } from '../../../base/plural.js';
-import { COMPACT_BYTES_MAX, COMPACT_INTERVAL_MS, COMPACT_SURVEYS_MAX, HEAL_SHARE, SMALL_SEGMENTS_MAX } from '../limits.js';
+import {
+  COMPACT_BYTES_MAX,
+  COMPACT_INTERVAL_MS,
+  COMPACT_SURVEYS_MAX,
+  HEAL_SHARE,
+  SMALL_SEGMENTS_MAX,
+} from '../limits.js';
 import type { Disks } from '../survey/survey.js';
 
 export interface CompactorOptions extends RebuilderOptions, Pick<ServiceDependencies, 'usage' | 'clock' | 'log'> {
@@ -48,7 +58,9 @@ export function worthEmptying(segments: readonly SegmentUse[]): SegmentUse[] {
   const live = segments.filter(({ liveRecords }) => liveRecords > 0).sort((a, b) => a.liveBytes - b.liveBytes);
   const small = live.filter(({ liveBytes }) => liveBytes < SMALL_SEGMENT_BYTES);
   const tooMany =
-    small.length > SMALL_SEGMENTS_MAX ? new Set(small.slice(0, small.length - SMALL_SEGMENTS_MAX / 2)) : new Set<SegmentUse>();
+    small.length > SMALL_SEGMENTS_MAX
+      ? new Set(small.slice(0, small.length - SMALL_SEGMENTS_MAX / 2))
+      : new Set<SegmentUse>();
   const sparse = ({ bytes, liveBytes }: SegmentUse): boolean =>
     bytes >= COMPACT_SEGMENT_BYTES_MIN && liveBytes < bytes * COMPACT_LIVE_SHARE;
   return live.filter((segment) => sparse(segment) || tooMany.has(segment));
@@ -64,7 +76,10 @@ export class Compactor {
   readonly #options: CompactorOptions;
   readonly #rebuilder: Rebuilder;
   readonly #pace: Pace;
-  /** The live records of each segment from which nothing could be moved. The segment is skipped until that number changes. */
+  /**
+   * The live records of each segment from which nothing could be moved. The segment is skipped until that number
+   * changes.
+   */
   readonly #left = new Map<string, number>();
   #task: Task | undefined;
   /** Allows one segment to be emptied at a time. */
@@ -89,11 +104,16 @@ export class Compactor {
 
   async #round(): Promise<void> {
     const { segments, records, bytes } = await this.compact();
-    if (records > 0)
-      this.#options.log('info', `moved ${plural(records, 'record')} out of ${plural(segments, 'nearly empty segment')}`, {
-        records,
-        bytes,
-      });
+    if (records > 0) {
+      this.#options.log(
+        'info',
+        `moved ${plural(records, 'record')} out of ${plural(segments, 'nearly empty segment')}`,
+        {
+          records,
+          bytes,
+        },
+      );
+    }
   }
 
   /**
@@ -116,10 +136,16 @@ export class Compactor {
     return report;
   }
 
-  /** A draining disk is emptied anyway, and a read-only disk cannot free space. On a store, only live records take any. */
+  /**
+   * A draining disk is emptied anyway, and a read-only disk cannot free space. On a store, only live records take any.
+   */
   get #disks(): DiskNumber[] {
-    const local = this.#options.disks.members().filter(({ disk, readOnly }) => disk !== undefined && !readOnly && !disk.remote);
-    return local.filter(({ member }) => member.role === 'data' && member.state === 'active').map(({ member }) => member.number);
+    const local = this.#options.disks
+      .members()
+      .filter(({ disk, readOnly }) => disk !== undefined && !readOnly && !disk.remote);
+    return local
+      .filter(({ member }) => member.role === 'data' && member.state === 'active')
+      .map(({ member }) => member.number);
   }
 
   /** The space on the disks that freed records still take, in the segments that have been surveyed. */
@@ -129,8 +155,8 @@ export class Compactor {
   }
 
   /**
-   * Empties one segment with dead space at full speed, on the fullest disk that has one. Resolves with false if nothing could be moved.
-   * The space is free once the collector has run.
+   * Empties one segment with dead space at full speed, on the fullest disk that has one. Resolves with false if nothing
+   * could be moved. The space is free once the collector has run.
    * @param onFailure is called for each segment or disk that is passed over because of an error
    */
   async emptyOneSegment(onFailure?: (reason: string) => void): Promise<boolean> {
@@ -202,7 +228,11 @@ export class Compactor {
     const { storage, clock } = this.#options;
     const ending = (): boolean => this.#task?.stopped === true;
     let moved = 0;
-    for await (const found of storage.scanRecords(segment.disk, { segment: segment.segment, offset: 0 }, { frames: false })) {
+    for await (const found of storage.scanRecords(
+      segment.disk,
+      { segment: segment.segment, offset: 0 },
+      { frames: false },
+    )) {
       if (found.segment !== segment.segment || found.kind === 'segment') break;
       if (found.kind !== 'record') continue;
       const startedMs = clock.monotonicMs();
@@ -215,34 +245,44 @@ export class Compactor {
     }
     report.records += moved;
     if (moved > 0) report.segments++;
-    // Moved records are freed later. Records that could not be moved are left to the collector or the search for stranded records.
+    // Moved records are freed later. Records that could not be moved are left to the collector or the search for
+    // stranded records.
     else this.#left.set(keyOf(segment), segment.liveRecords);
   }
 
   /**
-   * Returns the bytes written, or 0 if no row names this place. The record stays on its disk, because a disk with more room than the others
-   * cannot use it.
-   * @param freesSpace the segment has dead space, so the record may use the reserve, and another disk if its own has no room
+   * Returns the bytes written, or 0 if no row names this place. The record stays on its disk, because a disk with more
+   * room than the others cannot use it.
+   * @param freesSpace the segment has dead space, so the record may use the reserve, and another disk if its own has no
+   * room
    */
   async #move(found: ScannedShard, freesSpace: boolean): Promise<number> {
     const { blob, shard, disk, segment, offset } = found;
     const { metadataStore } = this.#options.namespace;
-    const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
+    const location = await metadataStore.locations
+      .find(blob)
+      .catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
     const place = location?.shards[shard];
-    if (location === undefined || place?.disk !== disk || place.segment !== segment || place.offset !== offset) return 0;
-    const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets: [disk], freesSpace }).catch((thrown: unknown) => {
-      if (!freesSpace && isErrno(thrown, 'ENOSPC')) throw thrown;
-      crashOnBug(thrown);
-      // The disk is full, has failed, or is no longer in the group of the blob's class.
-      return this.#rebuilder.rebuild(location, [shard], { freesSpace });
-    });
+    if (location === undefined || place?.disk !== disk || place.segment !== segment || place.offset !== offset) {
+      return 0;
+    }
+    const rebuilt = await this.#rebuilder
+      .rebuild(location, [shard], { targets: [disk], freesSpace })
+      .catch((thrown: unknown) => {
+        if (!freesSpace && isErrno(thrown, 'ENOSPC')) throw thrown;
+        crashOnBug(thrown);
+        // The disk is full, has failed, or is no longer in the group of the blob's class.
+        return this.#rebuilder.rebuild(location, [shard], { freesSpace });
+      });
     // If another shard of the blob was moved concurrently, this one is still here, so try again.
     return rebuilt?.bytes ?? (await this.#move(found, freesSpace));
   }
 
   #forgetGone(disk: DiskNumber, segments: readonly SegmentUse[]): void {
     const there = new Set(segments.map(keyOf));
-    for (const key of this.#left.keys()) if (key.startsWith(`${disk}/`) && !there.has(key)) this.#left.delete(key);
+    for (const key of this.#left.keys()) {
+      if (key.startsWith(`${disk}/`) && !there.has(key)) this.#left.delete(key);
+    }
   }
 }
 

@@ -1,6 +1,7 @@
 /**
- * The dedup job makes equal data share one copy. The namespace finds and replaces the duplicates (src/engine/rewriting/dedup/); this file paces the
- * work, reports its progress, and frees the space at the end. The daemon's job runner runs it.
+ * The dedup job makes equal data share one copy. The namespace finds and replaces the duplicates
+ * (src/engine/rewriting/dedup/); this file paces the work, reports its progress, and frees the space at the end. The
+ * daemon's job runner runs it.
  */
 import * as v from 'valibot';
 import type { Clock } from '../../../base/async/clock.js';
@@ -55,7 +56,9 @@ const cursorSchema = v.object({ number: integer(1), below: integer(0), readBytes
 
 function optionsOf(options: JobOptions): Infer<typeof optionsSchema> {
   const parsed = v.safeParse(optionsSchema, options);
-  return parsed.success ? parsed.output : refuse('EINVAL', `the option "${v.getDotPath(parsed.issues[0]) ?? ''}" of dedup is not valid`);
+  return parsed.success
+    ? parsed.output
+    : refuse('EINVAL', `the option "${v.getDotPath(parsed.issues[0]) ?? ''}" of dedup is not valid`);
 }
 
 export class Dedup implements JobKind {
@@ -67,9 +70,10 @@ export class Dedup implements JobKind {
   check(options: JobOptions, running = options): void {
     checkPace(options);
     const wanted = optionsOf(options);
-const current = optionsOf(running);
-    if (wanted.directory !== current.directory || wanted.dryRun !== current.dryRun)
+    const current = optionsOf(running);
+    if (wanted.directory !== current.directory || wanted.dryRun !== current.dryRun) {
       refuse('EBUSY', 'a dedup with other options is in progress', 'Wait for it, or end it with --cancel.');
+    }
   }
 
   /** The operator need not wait for a run that the setting has started. */
@@ -79,13 +83,15 @@ const current = optionsOf(running);
 
   /**
    * See `JobKind.run`.
-   * @throws JobUnfinished with its DedupResult if the operator has started the run, and damage or a full pool has left data unshared
+   * @throws JobUnfinished with its DedupResult if the operator has started the run, and damage or a full pool has left
+   * data unshared
    */
   async run(context: JobContext): Promise<DedupResult> {
     const { namespace, renewal, collector } = this.options;
     const { dryRun, automatic } = optionsOf(context.options);
-    if (await isUndecided(namespace.metadataStore.index))
+    if (await isUndecided(namespace.metadataStore.index)) {
       refuse('EBUSY', 'a recovered pool frees nothing until "ostraka recover --discard-unknown" has run');
+    }
     const run = await this.#begin(context);
     await namespace.dedup.pass(run);
     context.progress.totalBytes = context.progress.doneBytes;
@@ -107,8 +113,12 @@ const current = optionsOf(running);
       savedBytes,
     };
     const obstacles = [
-      ...(left.unhealthy > 0 ? [`${formatBytes(left.unhealthy)} must wait until missing disks return or damage is healed`] : []),
-      ...(left.full > 0 ? [`${formatBytes(left.full)} must wait for free space, because a part of it is written again`] : []),
+      ...(left.unhealthy > 0
+        ? [`${formatBytes(left.unhealthy)} must wait until missing disks return or damage is healed`]
+        : []),
+      ...(left.full > 0
+        ? [`${formatBytes(left.full)} must wait for free space, because a part of it is written again`]
+        : []),
     ];
     if (obstacles.length > 0 && !automatic) throw new JobUnfinished(obstacles.join('; '), result);
     return result;
@@ -124,7 +134,8 @@ const current = optionsOf(running);
     await namespace.packer.packAll().catch(ignoreFailure);
     const fresh = { number: index.headPosition + 1, below: storage.nextBlob, readBytes: 0, freedBytes: 0 };
     const { number: saved, below, ...counts } = v.parse(v.fallback(cursorSchema, fresh), context.cursor);
-    // A resumed run must examine the blobs that were waiting for their replacement, but a dry run must count none twice.
+    // A resumed run must examine the blobs that were waiting for their replacement, but a dry run must count none
+    // twice.
     const number = dryRun ? saved : fresh.number;
     // Durable data must not come to depend on shards that a failed sync could still lose.
     await index.durable();
@@ -134,7 +145,11 @@ const current = optionsOf(running);
     const job = automatic ? { options: { priority: 'low' } } : context;
     let sinceMs = clock.monotonicMs();
     return {
-      number, below, directory, dryRun, totals,
+      number,
+      below,
+      directory,
+      dryRun,
+      totals,
       isOnline: (location) => new DiskView(disks).good(location, []) === location.shards.length,
       onDamage: ({ blob, shards }, { shard, code }) => onDamage({ blob, shard, code, disk: shards[shard]?.disk ?? 0 }),
       onPlanned: (bytes) => {

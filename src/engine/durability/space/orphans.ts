@@ -1,14 +1,15 @@
 /**
- * The search for stranded records (I10): records that a crash left on the disks and that no row names, such as blobs written just before
- * the crash or blobs whose log entries were lost. It scans the records of earlier epochs, disk by disk, and frees those whose blob has no
- * row or whose place the row does not name. It never sees the current epoch, so it cannot free a blob that is being written. Of
- * that epoch it frees only the records that the storage layer was told to free while their disk was away.
+ * The search for stranded records (I10): records that a crash left on the disks and that no row names, such as blobs
+ * written just before the crash or blobs whose log entries were lost. It scans the records of earlier epochs, disk by
+ * disk, and frees those whose blob has no row or whose place the row does not name. It never sees the current epoch, so
+ * it cannot free a blob that is being written. Of that epoch it frees only the records that the storage layer was told
+ * to free while their disk was away.
  *
- * A disk that was offline during a recovery may return with shards that moved there after the restored index was written. The search then
- * updates the row to name the record, as ../recover/relocate.ts does.
+ * A disk that was offline during a recovery may return with shards that moved there after the restored index was
+ * written. The search then updates the row to name the record, as ../recover/relocate.ts does.
  *
- * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs it after a start,
- * and it first makes the index durable.
+ * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs
+ * it after a start, and it first makes the index durable.
  */
 import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Location } from '../../../base/data/location.js';
@@ -37,7 +38,10 @@ export interface StrandedOptions extends Pick<ServiceDependencies, 'index' | 'cl
   readonly filter?: SegmentFilter | undefined;
   /** Polled between records. The search ends early when it returns true. */
   readonly stopped: () => boolean;
-  /** Polled between records. The search pauses while it returns true, because its seeks would halve the rate of other work. */
+  /**
+   * Polled between records. The search pauses while it returns true, because its seeks would halve the rate of other
+   * work.
+   */
   readonly givesWay?: () => boolean;
 }
 
@@ -46,11 +50,22 @@ export async function keepsUnknown(index: Pick<IndexStore, 'get'>): Promise<bool
   return ((await keptEpoch(index)) ?? 0) > 0;
 }
 
-/** Whether a row names this record, or a damaged row might. Free rows count, because the collector frees their records. */
-export async function isKnown(index: IndexStore, storage: Pick<Storage, 'current'>, record: FoundRecord): Promise<boolean> {
+/**
+ * Whether a row names this record, or a damaged row might. Free rows count, because the collector frees their records.
+ */
+export async function isKnown(
+  index: IndexStore,
+  storage: Pick<Storage, 'current'>,
+  record: FoundRecord,
+): Promise<boolean> {
   const names = (location: Location): boolean => {
     const place = location.shards[record.shard];
-    return place !== undefined && place.disk === record.disk && place.segment === record.segment && place.offset === record.offset;
+    return (
+      place !== undefined &&
+      place.disk === record.disk &&
+      place.segment === record.segment &&
+      place.offset === record.offset
+    );
   };
   const row = await index.get(blobKey(record.blob));
   const free = await index.scan(freeRangeOfBlob(record.blob, COLLECT_BLOBS_MAX));
@@ -61,7 +76,8 @@ export async function isKnown(index: IndexStore, storage: Pick<Storage, 'current
 }
 
 /**
- * After a recovery, updates the blob's row to name this record if the row's own place lacks the shard. Returns whether to keep the record.
+ * After a recovery, updates the blob's row to name this record if the row's own place lacks the shard. Returns whether
+ * to keep the record.
  */
 async function isFollowed(options: StrandedOptions, record: FoundRecord): Promise<boolean> {
   const { index, storage, namespace, diskSet } = options;
@@ -74,13 +90,18 @@ async function isFollowed(options: StrandedOptions, record: FoundRecord): Promis
     (await storage.inspect(where, depth, [shard])).length === 0;
   const isOffline = place.disk !== 0 && diskSet.disk(place.disk) === undefined;
   if (place.disk !== 0 && !isOffline && (await isGood(location, 'frames'))) return false;
-  const now = { ...location, shards: location.shards.map((other, at) => (at === shard ? { disk, segment, offset } : other)) };
-  // A place that may be good is replaced only by a verified one, because a power cut may have left a copy with just its header. Until one
-  // is verified, both stay.
+  const now = {
+    ...location,
+    shards: location.shards.map((other, at) => (at === shard ? { disk, segment, offset } : other)),
+  };
+  // A place that may be good is replaced only by a verified one, because a power cut may have left a copy with just its
+  // header. Until one is verified, both stay.
   const isThere = isOffline || (place.disk !== 0 && (await isGood(location, 'headers')));
   if (!(await isGood(now, isThere ? 'frames' : 'headers'))) return isThere;
   // If the blob was moved concurrently, try again.
-  return (await namespace.moved(location, { location: now, missing: missingShards(now) })) || isFollowed(options, record);
+  return (
+    (await namespace.moved(location, { location: now, missing: missingShards(now) })) || isFollowed(options, record)
+  );
 }
 
 /**
@@ -92,7 +113,8 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
   let records = 0;
   let strandedRecords = 0;
   let freedBytes = 0;
-  // Entries replayed from the journal may not be durable yet, and only a durable index can prove that a record is stranded.
+  // Entries replayed from the journal may not be durable yet, and only a durable index can prove that a record is
+  // stranded.
   await index.durable();
   const proceeds = async (): Promise<boolean> => {
     while (options.givesWay?.() === true && !stopped()) await clock.sleep(PACE_SLEEP_MS);
@@ -101,7 +123,7 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
   for await (const record of storage.scan(options.filter)) {
     if (!(await proceeds())) break;
     records++;
-if (records % COLLECT_BLOBS_MAX === 0) await clock.yield();
+    if (records % COLLECT_BLOBS_MAX === 0) await clock.yield();
     if ((await isKnown(index, storage, record)) || (await isFollowed(options, record))) continue;
     // The row may have changed to name this record while its shard was being read.
     if (await isKnown(index, storage, record)) continue;
@@ -110,6 +132,8 @@ if (records % COLLECT_BLOBS_MAX === 0) await clock.yield();
     freedBytes += record.bytes;
   }
   freedBytes += await storage.freeMissed(proceeds);
-  if (strandedRecords > 0) log('info', 'freed records that the index does not refer to', { records, strandedRecords, freedBytes });
+  if (strandedRecords > 0) {
+    log('info', 'freed records that the index does not refer to', { records, strandedRecords, freedBytes });
+  }
   return { records, strandedRecords, freedBytes };
 }

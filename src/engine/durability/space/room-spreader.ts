@@ -1,6 +1,7 @@
 /**
- * Moves shards from the disks with the least room to those with the most, for a write that waits (I18). A blob needs room on k+m disks.
- * Unlike the rebalance, this evens out free bytes, stops as soon as the write fits, and does not wait for other jobs.
+ * Moves shards from the disks with the least room to those with the most, for a write that waits (I18). A blob needs
+ * room on k+m disks. Unlike the rebalance, this evens out free bytes, stops as soon as the write fits, and does not
+ * wait for other jobs.
  */
 import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
@@ -27,8 +28,8 @@ export class RoomSpreader {
   }
 
   /**
-   * Moves about `bytes` among some writable disks, and returns the bytes that it has moved. The old places are free once the collector
-   * has run.
+   * Moves about `bytes` among some writable disks, and returns the bytes that it has moved. The old places are free
+   * once the collector has run.
    */
   async spread(disks: readonly DiskNumber[], bytes: number, isStopped: () => boolean): Promise<number> {
     const rooms = this.#roomsOf(disks);
@@ -88,7 +89,10 @@ export class RoomSpreader {
     const shard = holders.indexOf(source);
     // If the zones or damage prevent this move, another blob moves instead.
     const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets }).catch((thrown: unknown) => {
-      log('info', `shard ${shard} of blob ${location.blob} stays on disk ${source}: ${asOperatingError(thrown).message}`);
+      log(
+        'info',
+        `shard ${shard} of blob ${location.blob} stays on disk ${source}: ${asOperatingError(thrown).message}`,
+      );
       return undefined;
     });
     const target = rebuilt?.location.shards[shard]?.disk;

@@ -1,9 +1,11 @@
 /**
- * Limits a partition's search for stranded records (I10), so that a new leader does not read the header of every record. A failover
- * strands records only in the last segments of an epoch, and a store that is offline only in segments that the storage layer names.
+ * Limits a partition's search for stranded records (I10), so that a new leader does not read the header of every
+ * record. A failover strands records only in the last segments of an epoch, and a store that is offline only in
+ * segments that the storage layer names.
  *
- * A late write can strand a record anywhere, and a crash can lose such a name. All segments are therefore searched once a week, when scrub
- * has seen a stranded record, and after a recovery. A marker in the index carries this state from one leader to the next.
+ * A late write can strand a record anywhere, and a crash can lose such a name. All segments are therefore searched once
+ * a week, when scrub has seen a stranded record, and after a recovery. A marker in the index carries this state from
+ * one leader to the next.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { segmentEpoch, type SegmentId } from '../../../base/data/ids.js';
@@ -53,19 +55,21 @@ export class SearchScope {
     if (!isDue || !allOnline || clock.monotonicMs() < this.#notBeforeMs) return false;
     this.#notBeforeMs = clock.monotonicMs() + FULL_SEARCH_DELAY_MS;
     this.#wantsAll = true;
-return this.#wantsAll;
+    return this.#wantsAll;
   }
 
-  /** @param search resolves with true if it has ended with all stores online. Without a filter it covers all segments. */
+  /**
+   * @param search resolves with true if it has ended with all stores online. Without a filter it covers all segments.
+   */
   async run(search: (filter?: SegmentFilter) => Promise<boolean>): Promise<void> {
     const { index, epoch, clock } = this.options;
     const last = await lastSearch(index);
-const kept = (await protectedEpoch(index)) ?? null;
-const wanted = this.#wantsAll;
+    const kept = (await protectedEpoch(index)) ?? null;
+    const wanted = this.#wantsAll;
     // A recovery changes which records are stranded, and so does the decision about it.
     const since = wanted || last?.kept !== kept ? undefined : last;
     let isComplete = false;
-this.#wantsAll = isComplete;
+    this.#wantsAll = isComplete;
     try {
       isComplete = await search(since && ((segments) => chosen(segments, since)));
     } finally {
@@ -88,6 +92,9 @@ function chosen(segments: readonly SegmentId[], last: LastSearch): SegmentId[] {
   const named = new Set(last.segments);
   return segments.filter((segment, at) => {
     const epoch = segmentEpoch(segment);
-    return named.has(segment) || (epoch >= last.epoch - 1 && segmentEpoch(segments[at + SEARCHED_LAST_SEGMENTS] ?? 0) !== epoch);
+    return (
+      named.has(segment) ||
+      (epoch >= last.epoch - 1 && segmentEpoch(segments[at + SEARCHED_LAST_SEGMENTS] ?? 0) !== epoch)
+    );
   });
 }

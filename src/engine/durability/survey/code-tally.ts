@@ -1,4 +1,7 @@
-/** Sums up where blobs lie, in as much detail as is needed to say which losses they survive. Its size does not grow with their number. */
+/**
+ * Sums up where blobs lie, in as much detail as is needed to say which losses they survive. Its size does not grow with
+ * their number.
+ */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 
@@ -31,7 +34,15 @@ export class CodeTally {
   /** @param bad the shards that are missing or damaged */
   add({ storageClass = 0, k, m, shards }: Location, bad: readonly number[] = [], isBorrowed = false): CodeContent {
     const name = `${storageClass} ${k}+${m} ${bad.length} ${isBorrowed}`;
-    const code = this.#codes.get(name) ?? { storageClass, m, lacking: bad.length, isBorrowed, bytes: 0, disks: new Set(), zoneShards: 1 };
+    const code = this.#codes.get(name) ?? {
+      storageClass,
+      m,
+      lacking: bad.length,
+      isBorrowed,
+      bytes: 0,
+      disks: new Set(),
+      zoneShards: 1,
+    };
     this.#codes.set(name, code);
     let inZones: Map<string, number> | undefined;
     for (const [shard, { disk }] of shards.entries()) {
@@ -41,7 +52,7 @@ export class CodeTally {
       if (zone === undefined) continue;
       const count = (inZones?.get(zone) ?? 0) + 1;
       inZones ??= new Map();
-inZones.set(zone, count);
+      inZones.set(zone, count);
       code.zoneShards = Math.max(code.zoneShards, count);
     }
     return code;

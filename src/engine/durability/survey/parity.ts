@@ -1,8 +1,11 @@
 /**
- * Compares parity with data in blobs that have no digests, and records the verdict in the index. Scrub and check call it.
+ * Compares parity with data in blobs that have no digests, and records the verdict in the index. Scrub and check call
+ * it.
  *
- *   no digests ──shards agree, or the wrong ones are identified──▶ digests; the wrong shards are endangered, and heal rewrites them
- *        └───────they disagree, and nothing identifies them──────▶ inconsistent; the blob stays endangered, and heal leaves it alone
+ *   no digests ──shards agree, or the wrong ones are identified──▶ digests; the wrong shards are endangered, and heal
+ *   rewrites them
+ *        └───────they disagree, and nothing identifies them──────▶ inconsistent; the blob stays endangered, and heal
+ *        leaves it alone
  *
  * Nothing is recorded while a shard that still exists could not be read, since that shard might contradict the verdict.
  */
@@ -37,7 +40,11 @@ async function locationOf(rows: Rows, blob: BlobId): Promise<Location | undefine
 }
 
 /** Compares the shards of a blob where they are now. Resolves with undefined if the blob is gone or has digests. */
-export async function judgeBlob(index: Rows, storage: Pick<Storage, 'compareParity'>, blob: BlobId): Promise<Judged | undefined> {
+export async function judgeBlob(
+  index: Rows,
+  storage: Pick<Storage, 'compareParity'>,
+  blob: BlobId,
+): Promise<Judged | undefined> {
   let judged: Judged | undefined;
   for (let comparisons = 0; ; comparisons++) {
     const location = await locationOf(index, blob);
@@ -48,14 +55,18 @@ export async function judgeBlob(index: Rows, storage: Pick<Storage, 'comparePari
   }
 }
 
-/** Writes a verdict into the blob's rows. Resolves with false if the verdict is incomplete or the blob has changed since. */
+/**
+ * Writes a verdict into the blob's rows. Resolves with false if the verdict is incomplete or the blob has changed
+ * since.
+ */
 export async function recordVerdict(tx: Transaction, { location, verdict }: Judged): Promise<boolean> {
   const { blob } = location;
   if (verdict.kind === 'unreadable' || !verdict.complete) return false;
   const before = await locationOf(tx, blob);
   if (before === undefined || before.digests !== undefined || !samePlaces(before, location)) return false;
   if (before.inconsistent !== location.inconsistent) return false;
-  const after: Location = verdict.kind === 'decided' ? withDigests(before, verdict.digests) : { ...before, inconsistent: true };
+  const after: Location =
+    verdict.kind === 'decided' ? withDigests(before, verdict.digests) : { ...before, inconsistent: true };
   // An inconsistent blob is decided only when all of its shards were read, so the verdict replaces what was recorded.
   const row = before.inconsistent && verdict.kind === 'decided' ? undefined : await tx.get(endangeredKey(blob));
   const recorded = row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? []);
@@ -71,8 +82,11 @@ export async function* inconsistentBlobs(
   index: IndexStore,
   clock: Pick<Clock, 'yield'>,
 ): AsyncGenerator<{ blob: BlobId; shards: number }, void> {
-  for await (const rows of endangeredRows(index, clock))
-    for (const row of rows) if (row && (await locationOf(index, row.blob))?.inconsistent) yield { blob: row.blob, shards: row.bad.length };
+  for await (const rows of endangeredRows(index, clock)) {
+    for (const row of rows) {
+      if (row && (await locationOf(index, row.blob))?.inconsistent) yield { blob: row.blob, shards: row.bad.length };
+    }
+  }
 }
 
 export async function countInconsistent(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<number> {

@@ -1,6 +1,6 @@
 /**
- * Reads decoded rows from a view of the index, a page at a time. Rows that cannot be decoded are skipped here, and `checkEncoding` reports
- * each of them once. A damaged row is never mistaken for a missing one.
+ * Reads decoded rows from a view of the index, a page at a time. Rows that cannot be decoded are skipped here, and
+ * `checkEncoding` reports each of them once. A damaged row is never mistaken for a missing one.
  */
 import { attempt } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -8,12 +8,25 @@ import type { Location } from '../../../base/data/location.js';
 import { KiB } from '../../../base/limits.js';
 import type { IndexView, Range, Row } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
-import { decodeLocationRow, decodeLoan, parseLoanKey, borrowedRange } from '../../../metadata/index/schema/blob-rows.js';
+import {
+  decodeLocationRow,
+  decodeLoan,
+  parseLoanKey,
+  borrowedRange,
+} from '../../../metadata/index/schema/blob-rows.js';
 import { decodeOrder, type OrderRow, parseDirent, type Dirent } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../../metadata/index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeSavedRow } from '../../../metadata/index/schema/snapshot-rows.js';
-import { inodeKey, parseBlobKey, parseExtentKey, parseNumberKey, parseOrderKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import {
+  inodeKey,
+  parseBlobKey,
+  parseExtentKey,
+  parseNumberKey,
+  parseOrderKey,
+  tableRange,
+  TABLES,
+} from '../../../metadata/index/schema/tables.js';
 import { type Decoded, decoderOf, type TableName, traitsOf } from '../../../metadata/index/schema/traits.js';
 import { decodeLocation } from '../../../data/storage/format/location-codec.js';
 import { borrowedLocation } from '../../namespace/transactions/locations.js';
@@ -34,7 +47,10 @@ export interface Reading {
 }
 
 /** Yields all rows of a range, in pages of bounded memory. */
-export async function* pagesOf({ view, pause }: Reading, range: Range): AsyncGenerator<readonly Row[], void, undefined> {
+export async function* pagesOf(
+  { view, pause }: Reading,
+  range: Range,
+): AsyncGenerator<readonly Row[], void, undefined> {
   let { start } = range;
   let limit = Math.min(PAGE_ROWS_MAX, range.limit);
   for (;;) {
@@ -54,12 +70,17 @@ export function locationIn(value: Uint8Array): Location | undefined {
   return attempt(() => decodeLocation(decodeLocationRow(value)));
 }
 
-async function* decoded<T>(reading: Reading, range: Range, decode: (row: Row) => T): AsyncGenerator<T, void, undefined> {
-  for await (const rows of pagesOf(reading, range))
+async function* decoded<T>(
+  reading: Reading,
+  range: Range,
+  decode: (row: Row) => T,
+): AsyncGenerator<T, void, undefined> {
+  for await (const rows of pagesOf(reading, range)) {
     for (const row of rows) {
       const value = attempt(() => decode(row));
       if (value !== undefined) yield value;
     }
+  }
 }
 
 export interface Order extends OrderRow {
@@ -86,7 +107,8 @@ export interface BlobRow {
 
 const all = (table: Table): Range => tableRange(table, PAGE_ROWS_MAX);
 
-export const dirents = (reading: Reading, range = all(TABLES.dirent)): AsyncGenerator<Dirent> => decoded(reading, range, parseDirent);
+export const dirents = (reading: Reading, range = all(TABLES.dirent)): AsyncGenerator<Dirent> =>
+  decoded(reading, range, parseDirent);
 
 export const orders = (reading: Reading): AsyncGenerator<Order> =>
   decoded(reading, all(TABLES.order), ({ key, value }) => ({ ...parseOrderKey(key), ...decodeOrder(value) }));

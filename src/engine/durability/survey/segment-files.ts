@@ -1,7 +1,8 @@
 /**
- * Finds shards whose segment file has disappeared, for example because fsck moved it or a person deleted it, and those that an
- * outdated copy of a disk lacks. It lists directories and reads only a few headers; other damage inside a file is left to scrub. Heal uses it
- * while it counts all blobs. As a by-product it learns how many bytes are live in each segment, which compaction needs.
+ * Finds shards whose segment file has disappeared, for example because fsck moved it or a person deleted it, and those
+ * that an outdated copy of a disk lacks. It lists directories and reads only a few headers; other damage inside a file
+ * is left to scrub. Heal uses it while it counts all blobs. As a by-product it learns how many bytes are live in each
+ * segment, which compaction needs.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { crashOnBug } from '../../../base/errors.js';
@@ -70,14 +71,17 @@ export class SegmentFiles {
     let doubts: number[] | undefined;
     location.shards.forEach(({ disk, segment, offset }, shard) => {
       const end = this.#ends.get(disk)?.get(segment);
-      if (end !== undefined && offset > (end?.offset ?? -1)) this.#ends.get(disk)?.set(segment, { location, shard, offset });
+      if (end !== undefined && offset > (end?.offset ?? -1)) {
+        this.#ends.get(disk)?.set(segment, { location, shard, offset });
+      }
       const segments = this.#listed.get(disk);
       const bytes = segments?.get(segment);
-      if (bytes !== undefined) segments?.set(segment, bytes + recordBytes);
-      else if (segments !== undefined) {
-doubts ??= [];
-doubts.push(shard);
-}
+      if (bytes !== undefined) {
+        segments?.set(segment, bytes + recordBytes);
+      } else if (segments !== undefined) {
+        doubts ??= [];
+        doubts.push(shard);
+      }
     });
     return doubts === undefined ? NONE : this.#confirmed(location, doubts);
   }
@@ -87,25 +91,33 @@ doubts.push(shard);
     for (const [disk, segments] of this.#listed) this.#options.storage.expectNamed(disk, segments);
   }
 
-  /** Call it after `counted`. Returns true if a segment ends too early. `gone` then examines all its records, in another pass. */
+  /**
+   * Call it after `counted`. Returns true if a segment ends too early. `gone` then examines all its records, in another
+   * pass.
+   */
   async findOutdated(): Promise<boolean> {
     let found = false;
-    for (const [disk, ends] of this.#ends)
+    for (const [disk, ends] of this.#ends) {
       for (const [segment, end] of ends) {
         const [damage] = end === null ? [] : await this.#options.storage.inspect(end.location, 'presence', [end.shard]);
         if (damage?.code !== 'ENODATA') continue;
         this.#listed.get(disk)?.delete(segment);
         found = true;
       }
+    }
     return found;
   }
 
-  /** Rechecks suspect shards, because a file may be newer than the listing and a blob may have moved since its row was read. */
+  /**
+   * Rechecks suspect shards, because a file may be newer than the listing and a blob may have moved since its row was
+   * read.
+   */
   async #confirmed(location: Location, doubts: readonly number[]): Promise<number[]> {
     const { index, storage } = this.#options;
     const gone: number[] = [];
-    for (const { shard } of await storage.inspect(location, 'headers', doubts))
+    for (const { shard } of await storage.inspect(location, 'headers', doubts)) {
       if (await stillNamed(index, location, shard)) gone.push(shard);
+    }
     for (const shard of gone) this.#report(location, shard);
     return gone;
   }
@@ -116,9 +128,13 @@ doubts.push(shard);
     const path = segmentPath(segment);
     if (this.#reported.has(`${disk}/${path}`)) return;
     this.#reported.add(`${disk}/${path}`);
-    this.#options.log('warn', `${path} is missing from disk ${disk}, wholly or in part; heal will try to rebuild the shards that it held`, {
-      disk,
-      path,
-    });
+    this.#options.log(
+      'warn',
+      `${path} is missing from disk ${disk}, wholly or in part; heal will try to rebuild the shards that it held`,
+      {
+        disk,
+        path,
+      },
+    );
   }
 }

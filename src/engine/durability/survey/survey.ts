@@ -1,10 +1,12 @@
 /**
- * Judges blobs by their rows: which shards must be rebuilt, which are on offline disks, and whether all blobs of the pool are healthy.
- * Heal, drain, rebalance and the pool's status use it.
+ * Judges blobs by their rows: which shards must be rebuilt, which are on offline disks, and whether all blobs of the
+ * pool are healthy. Heal, drain, rebalance and the pool's status use it.
  *
- * A blob is healthy if each shard has a place on an online member disk that has not failed, and no shard is recorded as bad.
+ * A blob is healthy if each shard has a place on an online member disk that has not failed, and no shard is recorded as
+ * bad.
  *
- * Damaged rows are skipped, so that they block no other blob. They are counted, because their shards may be on any disk.
+ * Damaged rows are skipped, so that they block no other blob. They are counted, because their shards may be on any
+ * disk.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -16,7 +18,13 @@ import type { DiskSet } from '../../../data/disk/disk-set.js';
 import type { IndexStore, Row } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { decodeEndangered, decodeLocationRow, encodeEndangered, borrowedRange, decodeLoan } from '../../../metadata/index/schema/blob-rows.js';
+import {
+  decodeEndangered,
+  decodeLocationRow,
+  encodeEndangered,
+  borrowedRange,
+  decodeLoan,
+} from '../../../metadata/index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import { isCompressed } from '../../../data/storage/codec/layout.js';
@@ -45,9 +53,14 @@ export class DiskView {
     }
   }
 
-  /** Returns the shards to rebuild: those without a place, on a failed or removed disk, or on the same disk as another shard. */
+  /**
+   * Returns the shards to rebuild: those without a place, on a failed or removed disk, or on the same disk as another
+   * shard.
+   */
   missing(location: Location): number[] {
-    return location.shards.flatMap(({ disk }, shard) => (this.#members.has(disk) && !sharesDisk(location, shard) ? [] : [shard]));
+    return location.shards.flatMap(({ disk }, shard) =>
+      this.#members.has(disk) && !sharesDisk(location, shard) ? [] : [shard],
+    );
   }
 
   /** Returns the shards on offline disks, which may return. */
@@ -60,10 +73,14 @@ export class DiskView {
     return shards.filter(({ disk }, shard) => this.#online.has(disk) && !bad.includes(shard)).length;
   }
 
-  /** Whether any disk could take one of the `wanted` shards, or any of those in `group`, ignoring free space and zones. */
+  /**
+   * Whether any disk could take one of the `wanted` shards, or any of those in `group`, ignoring free space and zones.
+   */
   placeable({ shards }: Location, wanted: readonly number[], group?: ReadonlySet<DiskNumber>): boolean {
     const used = new Set(shards.flatMap(({ disk }, shard) => (wanted.includes(shard) ? [] : [disk])));
-    for (const disk of this.#writable) if (!used.has(disk) && group?.has(disk) !== false) return true;
+    for (const disk of this.#writable) {
+      if (!used.has(disk) && group?.has(disk) !== false) return true;
+    }
     return false;
   }
 }
@@ -90,12 +107,17 @@ export interface SurveyStep {
  * Yields all blobs in ascending order, SURVEY_ROWS at a time, and lets other work run between pages.
  * @param after the blob after which to start
  */
-export async function* surveyBlobs(index: IndexStore, clock: Yielding, after?: BlobId): AsyncGenerator<SurveyStep, void, undefined> {
+export async function* surveyBlobs(
+  index: IndexStore,
+  clock: Yielding,
+  after?: BlobId,
+): AsyncGenerator<SurveyStep, void, undefined> {
   let range = tableRange(TABLES.blob, SURVEY_ROWS);
   if (after !== undefined) range = { ...range, start: keyAfter(blobKey(after)) };
   for await (const rows of pages(index, range, clock)) {
     const found = rows.flatMap(
-      ({ key, value }) => attempt(() => ({ blob: parseBlobKey(key), location: decodeLocation(decodeLocationRow(value)) })) ?? [],
+      ({ key, value }) =>
+        attempt(() => ({ blob: parseBlobKey(key), location: decodeLocation(decodeLocationRow(value)) })) ?? [],
     );
     const bad = await recordedAsBad(index, found[0]?.blob, found.at(-1)?.blob);
     const blobs = found.map(({ blob, location }): SurveyedBlob => ({ location, bad: bad.get(blob) ?? [] }));
@@ -104,9 +126,17 @@ export async function* surveyBlobs(index: IndexStore, clock: Yielding, after?: B
 }
 
 /** Returns the endangered shards of the blobs from `first` to `last`. */
-async function recordedAsBad(index: IndexStore, first?: BlobId, last?: BlobId): Promise<Map<BlobId, readonly number[]>> {
+async function recordedAsBad(
+  index: IndexStore,
+  first?: BlobId,
+  last?: BlobId,
+): Promise<Map<BlobId, readonly number[]>> {
   if (first === undefined || last === undefined) return new Map();
-  const rows = await index.scan({ start: endangeredKey(first), end: keyAfter(endangeredKey(last)), limit: SURVEY_ROWS });
+  const rows = await index.scan({
+    start: endangeredKey(first),
+    end: keyAfter(endangeredKey(last)),
+    limit: SURVEY_ROWS,
+  });
   return new Map(rows.flatMap((row) => attempt(() => [[parseBlobKey(row.key), decodeEndangered(row.value)]]) ?? []));
 }
 
@@ -123,16 +153,23 @@ export interface EndangeredRow {
 }
 
 /** Yields the table of endangered blobs, SURVEY_ROWS at a time. A damaged row appears as undefined. */
-export async function* endangeredRows(index: IndexStore, clock: Yielding): AsyncGenerator<(EndangeredRow | undefined)[], void, undefined> {
-  for await (const rows of endangeredPages(index, clock))
+export async function* endangeredRows(
+  index: IndexStore,
+  clock: Yielding,
+): AsyncGenerator<(EndangeredRow | undefined)[], void, undefined> {
+  for await (const rows of endangeredPages(index, clock)) {
     yield rows.map(({ key, value }) => attempt(() => ({ blob: parseBlobKey(key), bad: decodeEndangered(value) })));
+  }
 }
 
 function endangeredPages(index: IndexStore, clock: Yielding): AsyncGenerator<Row[], void, undefined> {
   return pages(index, tableRange(TABLES.endangered, SURVEY_ROWS), clock);
 }
 
-/** Records shards as missing or bad, in one transaction, so that heal finds them. Blobs that no longer exist are skipped. */
+/**
+ * Records shards as missing or bad, in one transaction, so that heal finds them. Blobs that no longer exist are
+ * skipped.
+ */
 export async function recordEndangered(index: IndexStore, blobs: ReadonlyMap<BlobId, Iterable<number>>): Promise<void> {
   await index.transact(async (tx) => {
     for (const [blob, shards] of blobs) {
@@ -195,7 +232,11 @@ export async function countBlobs(
     for (const { location, bad } of blobs) {
       count.blobs++;
       const lost = gone(location);
-      const missing = [...view.missing(location), ...disputedShards(location), ...(lost instanceof Promise ? await lost : lost)];
+      const missing = [
+        ...view.missing(location),
+        ...disputedShards(location),
+        ...(lost instanceof Promise ? await lost : lost),
+      ];
       if (missing.some((shard) => !bad.includes(shard))) unrecorded.set(location.blob, missing);
       if (missing.length > 0 || bad.length > 0) count.endangeredBlobs++;
       else if (view.offline(location).length > 0) count.outBlobs++;
@@ -206,7 +247,9 @@ export async function countBlobs(
     recordedBlobs += unrecorded.size;
     await step(count.blobs);
   }
-  for await (const rows of endangeredRows(index, clock)) count.damagedRows += rows.filter((row) => row === undefined).length;
+  for await (const rows of endangeredRows(index, clock)) {
+    count.damagedRows += rows.filter((row) => row === undefined).length;
+  }
   return { count, recordedBlobs };
 }
 
@@ -225,8 +268,8 @@ export interface DiskContent {
 }
 
 /**
- * How full a disk is, from 0 to 1, as rebalance measures it: the shards' share of the space that is available to shards. Logs, replicas and
- * other programs' files do not count.
+ * How full a disk is, from 0 to 1, as rebalance measures it: the shards' share of the space that is available to
+ * shards. Logs, replicas and other programs' files do not count.
  */
 export function diskLevel(shardBytes: number, freeBytes: number): number {
   return shardBytes === 0 ? 0 : shardBytes / (shardBytes + freeBytes);
@@ -288,7 +331,12 @@ export async function measureDisks(
 }
 
 /** Adds the blobs that other partitions store for this one, as they were last seen. */
-export async function tallyBorrowed(index: IndexStore, clock: Yielding, step: () => void, codes: CodeTally): Promise<void> {
+export async function tallyBorrowed(
+  index: IndexStore,
+  clock: Yielding,
+  step: () => void,
+  codes: CodeTally,
+): Promise<void> {
   for await (const rows of pages(index, borrowedRange('used', SURVEY_ROWS), clock)) {
     for (const { hint, storageClass } of rows.flatMap(({ value }) => attempt(() => decodeLoan(value)) ?? [])) {
       const location = attempt(() => decodeLocation(hint));

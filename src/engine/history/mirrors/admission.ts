@@ -28,8 +28,9 @@ const describe = ({ name, createdSeconds }: TreeState): string => `"${name}" of 
 /** Returns a directory and those above it. */
 export async function ancestry(metadataStore: MetadataStore, ino: Ino): Promise<Ino[]> {
   const found = [ino];
-  for (let at = ino; at !== ROOT_INO && found.length < DIRECTORY_DEPTH_MAX; found.push(at))
+  for (let at = ino; at !== ROOT_INO && found.length < DIRECTORY_DEPTH_MAX; found.push(at)) {
     at = (await metadataStore.inode(at))?.parent ?? ROOT_INO;
+  }
   return found;
 }
 
@@ -37,38 +38,56 @@ export async function ancestry(metadataStore: MetadataStore, ino: Ino): Promise<
  * Checks the surroundings of a mirror. The caller holds the lock of the `MetadataStore`.
  * @param nearest the directory if it exists, and otherwise the nearest one above it
  */
-export async function checkPlace(metadataStore: MetadataStore, shown: string, nearest: InodeRow, exists: boolean): Promise<void> {
+export async function checkPlace(
+  metadataStore: MetadataStore,
+  shown: string,
+  nearest: InodeRow,
+  exists: boolean,
+): Promise<void> {
   const { mirrors, buckets, splitBuckets } = metadataStore;
   if (!isDirectory(nearest.mode)) refuse('ENOTDIR', `${shown} is not a directory`);
   // A receiver would write the keys of other partitions, which no client sees and the next move deletes.
-  for (const { name, directory } of [...buckets.values()].filter((each) => splitBuckets.get(each.directory) !== undefined))
+  for (const { name, directory } of [...buckets.values()].filter(
+    (each) => splitBuckets.get(each.directory) !== undefined,
+  )) {
     if (
       (await splitBuckets.around(nearest.ino)) === directory ||
       (exists && (await ancestry(metadataStore, directory)).includes(nearest.ino))
-    )
+    ) {
       refuse(
         'EBUSY',
         `${shown} overlaps the bucket "${name}", which is split or moving`,
         'Use another directory, or bring the bucket into one partition with "ostraka bucket move".',
       );
+    }
+  }
   for (const ino of (await ancestry(metadataStore, nearest.ino)).slice(Number(exists))) {
-    if (mirrors.get(ino) !== undefined) refuse('EROFS', `${shown} lies inside a mirror`, 'Receive into another directory.');
+    if (mirrors.get(ino) !== undefined) {
+      refuse('EROFS', `${shown} lies inside a mirror`, 'Receive into another directory.');
+    }
     const bucket = buckets.get(ino);
-    if (bucket?.versioning !== undefined)
+    if (bucket?.versioning !== undefined) {
       refuse(
         'EINVAL',
         `${shown} lies inside the bucket "${bucket.name}", which has versioning`,
         'Receive into another directory, and copy from there.',
       );
+    }
   }
   if (!exists || mirrors.get(nearest.ino) !== undefined) return;
-  for (const { directory } of mirrors.all())
-    if ((await ancestry(metadataStore, directory)).includes(nearest.ino))
+  for (const { directory } of mirrors.all()) {
+    if ((await ancestry(metadataStore, directory)).includes(nearest.ino)) {
       refuse('EBUSY', `${shown} contains a mirror`, 'Receive into another directory.');
+    }
+  }
 }
 
 /** @param top undefined if the directory does not exist */
-export async function admit(metadataStore: MetadataStore, options: ReceiveOptions, top: InodeRow | undefined): Promise<Admission> {
+export async function admit(
+  metadataStore: MetadataStore,
+  options: ReceiveOptions,
+  top: InodeRow | undefined,
+): Promise<Admission> {
   const { transfer, force = false, adopt = force } = options;
   const shown = pathText(options.path);
   const mirror = top && metadataStore.mirrors.get(top.ino);
@@ -76,17 +95,20 @@ export async function admit(metadataStore: MetadataStore, options: ReceiveOption
   const base = states.findLast(({ state }) => state.id === transfer.base?.id)?.snapshot;
   if (mirror?.holds !== undefined) return admitToMirror(options, mirror, mirror.holds, states, base);
   if (transfer.base === undefined) {
-    const isEmpty = top === undefined || (top.size === 0 && metadataStore.buckets.get(top.ino)?.versioning === undefined);
-    if (!isEmpty && !force)
+    const isEmpty =
+      top === undefined || (top.size === 0 && metadataStore.buckets.get(top.ino)?.versioning === undefined);
+    if (!isEmpty && !force) {
       refuse('ENOTEMPTY', `${shown} is not empty`, 'Receive into a new directory, or replace its files with --force.');
+    }
     return { discards: !isEmpty };
   }
-  if (base === undefined)
+  if (base === undefined) {
     refuse(
       'ESTALE',
       `the stream is incremental, and ${shown} does not have its base, ${describe(transfer.base)}`,
       'Send the whole tree first.',
     );
+  }
   if (!adopt && !force) refuse('EROFS', `${shown} is an ordinary directory, which this receiver may not make a mirror`);
   return { base, discards: force };
 }
@@ -99,11 +121,13 @@ function admitToMirror(
   base: Snapshot | undefined,
 ): Admission {
   const shown = pathText(path);
-const { target } = transfer;
+  const { target } = transfer;
   if (holds.state.id === target.id) refuse('EALREADY', `${shown} already has the snapshot ${describe(target)}`);
-  if (holds.state.id === transfer.base?.id) return adopted ? { base, discards: force && base !== undefined } : { discards: false };
+  if (holds.state.id === transfer.base?.id) {
+    return adopted ? { base, discards: force && base !== undefined } : { discards: false };
+  }
   if (force && (transfer.base === undefined || base !== undefined)) return { base, discards: true };
-  if (base === undefined && (holds.source !== transfer.source || holds.path !== transfer.path))
+  if (base === undefined && (holds.source !== transfer.source || holds.path !== transfer.path)) {
     throw new OperatingError(
       'EXDEV',
       `${shown} is a mirror of ${holds.path} in the pool ${holds.source}, but the stream is of ${transfer.path} in the pool ${transfer.source}`,
@@ -111,10 +135,14 @@ const { target } = transfer;
         hint: 'Receive it into another directory.',
       },
     );
-  const isLater = target.createdSeconds > holds.state.createdSeconds && !states.some(({ state }) => state.id === target.id);
+  }
+  const isLater =
+    target.createdSeconds > holds.state.createdSeconds && !states.some(({ state }) => state.id === target.id);
   if (transfer.base === undefined && isLater) return { discards: true };
-  // No sender can continue from its present files. Changes since an earlier state can do nothing that a whole copy could not.
-  const followsPresent = holds.state.name === PRESENT_FILES && holds.source === transfer.source && holds.path === transfer.path;
+  // No sender can continue from its present files. Changes since an earlier state can do nothing that a whole copy
+  // could not.
+  const followsPresent =
+    holds.state.name === PRESENT_FILES && holds.source === transfer.source && holds.path === transfer.path;
   if (followsPresent && base !== undefined && isLater) return { base, discards: true };
   const what = transfer.base === undefined ? `holds ${describe(target)}` : `continues from ${describe(transfer.base)}`;
   return refuse(
@@ -135,7 +163,7 @@ export async function checkUnchanged(
   // Storage classes belong to this pool, and the operator may change them in a mirror too.
   const classes = { nameOf: () => '' };
   const before = await SavedTree.open(index, clock, base, directory);
-const after = await SavedTree.open(index, clock, { id: Infinity, full: true }, directory);
+  const after = await SavedTree.open(index, clock, { id: Infinity, full: true }, directory);
   const changed = (): never =>
     refuse(
       'ESTALE',

@@ -1,4 +1,7 @@
-/** Applies one list of records to a mirror, in bounded transactions. Each commits the cursor, so the next daemon can continue. */
+/**
+ * Applies one list of records to a mirror, in bounded transactions. Each commits the cursor, so the next daemon can
+ * continue.
+ */
 import { must } from '../../../base/assert.js';
 import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -43,16 +46,23 @@ export class Application {
   async #loadRestoring(): Promise<void> {
     const { dependencies, plan } = this;
     const { restores, records } = receivingAt(dependencies.metadataStore, plan.directory).receipt;
-    if (restores !== undefined && plan.origin === undefined) this.#restoring ??= new Restoring(dependencies, plan, await loadPlan(dependencies, records));
+    if (restores !== undefined && plan.origin === undefined) {
+      this.#restoring ??= new Restoring(dependencies, plan, await loadPlan(dependencies, records));
+    }
   }
 
   async apply(records: readonly SpooledRecord[]): Promise<void> {
     await this.#loadRestoring();
     for (let at = 0; at < records.length;) {
       const { record, bytes } = must(records[at], 'a record');
-      if (record.kind !== 'bucket') at = await this.#step((step) => this.#applySome(step, records, at));
-      else {
-        await this.#bucket(record.id, record.bucket && this.#restoring ? this.#restoring.bucket(record.bucket) : record.bucket, bytes);
+      if (record.kind !== 'bucket') {
+        at = await this.#step((step) => this.#applySome(step, records, at));
+      } else {
+        await this.#bucket(
+          record.id,
+          record.bucket && this.#restoring ? this.#restoring.bucket(record.bucket) : record.bucket,
+          bytes,
+        );
         at++;
       }
     }
@@ -78,13 +88,19 @@ export class Application {
       asReceiver(change);
       // The spool was charged for the data, and still counts.
       change.quotas.enforced = false;
-      const step = new ApplyStep(dependencies, plan, change, now, must(receivingAt(metadataStore, plan.directory).receipt.cursor, 'a cursor'));
+      const step = new ApplyStep(
+        dependencies,
+        plan,
+        change,
+        now,
+        must(receivingAt(metadataStore, plan.directory).receipt.cursor, 'a cursor'),
+      );
       const value = await body(step);
       changeReceipt(change, metadataStore, plan.directory, { cursor: step.cursor });
       return value;
     });
     this.#steps++;
-await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencies.clock.yield());
+    await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencies.clock.yield());
     return result;
   }
 
@@ -94,8 +110,9 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencie
     const directory = await this.#step(async (step) => (await step.links.directory(await step.inoOf(id))).ino);
     const present = metadataStore.buckets.get(directory);
     // A plain copy leaves a bucket that its directory already is.
-    if (carried === undefined)
+    if (carried === undefined) {
       return this.#endBucket(this.#restoring === undefined ? present : undefined, async (step) => step.pass(bytes));
+    }
     const put = (name: string): Promise<void> =>
       this.#step(async (step) => {
         if (present === undefined) await this.#checkNewBucket(step, directory, name);
@@ -117,21 +134,31 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencie
         if (isErrno(error, 'EEXIST')) continue;
         throw error;
       }
-      const policy = carried.settings.has(ACCESS_SETTINGS.policy) ? ' While its policy has the old name, S3 refuses requests for it.' : '';
-      if (suffix > 1) this.plan.note(`The bucket "${carried.name}" is called "${name}" here, because its name is taken.${policy}`);
-      if (hasRules(carried) && this.#restoring?.knowsRules !== true)
+      const policy = carried.settings.has(ACCESS_SETTINGS.policy)
+        ? ' While its policy has the old name, S3 refuses requests for it.'
+        : '';
+      if (suffix > 1) {
+        this.plan.note(`The bucket "${carried.name}" is called "${name}" here, because its name is taken.${policy}`);
+      }
+      if (hasRules(carried) && this.#restoring?.knowsRules !== true) {
         this.plan.note(`The bucket "${name}" comes without its rules for notifications and replication.`);
+      }
       return;
     }
     refuse('EEXIST', `no name is free for the bucket "${carried.name}"`);
   }
 
-  /** Ends the buckets whose directories the changes have removed. A new bucket may need the name of one, or lie around it. */
+  /**
+   * Ends the buckets whose directories the changes have removed. A new bucket may need the name of one, or lie around
+   * it.
+   */
   async #endRemovedBuckets(): Promise<void> {
     const { metadataStore, clock } = this.dependencies;
     const holding = receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding ?? 0;
     for (const [at, bucket] of holding === 0 ? [] : [...metadataStore.buckets.values()].entries()) {
-      if ((await metadataStore.dirent(holding, goneName(bucket.directory))) !== undefined) await this.#endBucket(bucket);
+      if ((await metadataStore.dirent(holding, goneName(bucket.directory))) !== undefined) {
+        await this.#endBucket(bucket);
+      }
       if ((at + 1) % CHANGE_STEP_ROWS === 0) await clock.yield();
     }
   }
@@ -139,9 +166,11 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencie
   async #checkNewBucket({ change }: ApplyStep, directory: Ino, name: string): Promise<void> {
     const { buckets } = this.dependencies.metadataStore;
     if (this.dependencies.buckets.get(name) !== undefined) refuse('EEXIST', `the bucket "${name}" exists`);
-    if (buckets.size >= BUCKETS_MAX) refuse('E2BIG', `the stream has too many buckets; a pool has at most ${BUCKETS_MAX}`);
+    if (buckets.size >= BUCKETS_MAX) {
+      refuse('E2BIG', `the stream has too many buckets; a pool has at most ${BUCKETS_MAX}`);
+    }
     const other = (await bucketAround(change, buckets, directory)) ?? (await bucketWithin(change, buckets, directory));
-    if (other !== undefined)
+    if (other !== undefined) {
       throw new OperatingError(
         'EINVAL',
         `the stream's bucket "${name}" would overlap the bucket "${other.name}", and buckets cannot be nested`,
@@ -149,19 +178,23 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencie
           hint: 'Receive into a directory that is in no bucket.',
         },
       );
+    }
   }
 
   async #checkNoVersions({ change }: ApplyStep, { name, directory }: Bucket): Promise<void> {
-    if ((await change.scan(bucketVersionRange(directory, 1))).length > 0) inconsistent(`it leaves versions in the bucket "${name}"`);
+    if ((await change.scan(bucketVersionRange(directory, 1))).length > 0) {
+      inconsistent(`it leaves versions in the bucket "${name}"`);
+    }
   }
 
   async #checkNoUploads({ change }: ApplyStep, { name, directory }: Bucket): Promise<void> {
-    if ((await change.scan(uploadRange(directory, 1))).length > 0)
+    if ((await change.scan(uploadRange(directory, 1))).length > 0) {
       refuse(
         'ENOTEMPTY',
         `the transfer ends the bucket "${name}", which has unfinished uploads`,
         'Abort them with "ostraka upload abort".',
       );
+    }
   }
 
   async #endBucket(bucket: Bucket | undefined, more?: (step: ApplyStep) => Promise<void>): Promise<void> {
@@ -195,7 +228,9 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencie
   /** Stops at the directory of a bucket, and returns that bucket. */
   async #sweepSome(step: ApplyStep): Promise<Bucket | undefined> {
     const { change, links } = step;
-    const entries = (await change.scan(orderRange(links.holding, 0, CHANGE_STEP_ROWS))).map(({ value }) => decodeOrder(value));
+    const entries = (await change.scan(orderRange(links.holding, 0, CHANGE_STEP_ROWS))).map(({ value }) =>
+      decodeOrder(value),
+    );
     for (const { ino } of entries) {
       const bucket = this.dependencies.metadataStore.buckets.get(ino);
       if (bucket !== undefined || change.entryBytes > STEP_BYTES) return bucket;
@@ -205,7 +240,10 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencie
     }
     if (entries.length > 0) return undefined;
     const row = await links.row(links.holding);
-    await step.drop(row, await links.remove(row, { kind: 'name', parent: this.plan.directory, name: holdingName(row.ino) }));
+    await step.drop(
+      row,
+      await links.remove(row, { kind: 'name', parent: this.plan.directory, name: holdingName(row.ino) }),
+    );
     links.holding = 0;
     return undefined;
   }

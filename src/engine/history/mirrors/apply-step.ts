@@ -1,6 +1,6 @@
 /**
- * Applies records to the live rows of a mirror, inside one transaction. It trusts none of them. An id leads to an inode only through a
- * binding, and only an inode that lies in the mirror gets one, so no record can reach another file.
+ * Applies records to the live rows of a mirror, inside one transaction. It trusts none of them. An id leads to an inode
+ * only through a binding, and only an inode that lies in the mirror gets one, so no record can reach another file.
  */
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -33,7 +33,10 @@ import { checkLockKept, type KeptLocks } from './mirror-locks.js';
 import { inodeAt } from './saved-tree.js';
 import { SPOOL_NODE, spoolRow } from './spool.js';
 
-/** `keep`, `share` and `lost` add any number of bytes at no cost. The pool's totals must stay exact, also after the changes are undone. */
+/**
+ * `keep`, `share` and `lost` add any number of bytes at no cost. The pool's totals must stay exact, also after the
+ * changes are undone.
+ */
 const COUNTED_BYTES_MAX = 2 ** 51;
 
 /** Describes one list of records. */
@@ -85,13 +88,21 @@ export class ApplyStep {
   async apply(record: Exclude<ChangeRecord, { kind: 'bucket' }>): Promise<boolean> {
     if ('offset' in record) return this.#content(record);
     if (record.kind !== 'xattr') Object.assign(this.#cursor, { node: 0, base: 0, offset: 0, xattrBytes: 0 });
-    if (record.kind === 'locate') await this.#locate(record);
-    else if (record.kind === 'unlink') await this.#unlink(record);
-    else if (record.kind === 'node') await this.#node(record);
-    else if (record.kind === 'update') await this.#update(await this.links.row(await this.inoOf(record.id)), record.attributes);
-    else if (record.kind === 'xattr') await this.#xattr(record);
-    else if (record.kind === 'link') await this.#link(record);
-    else await this.#marker(record);
+    if (record.kind === 'locate') {
+      await this.#locate(record);
+    } else if (record.kind === 'unlink') {
+      await this.#unlink(record);
+    } else if (record.kind === 'node') {
+      await this.#node(record);
+    } else if (record.kind === 'update') {
+      await this.#update(await this.links.row(await this.inoOf(record.id)), record.attributes);
+    } else if (record.kind === 'xattr') {
+      await this.#xattr(record);
+    } else if (record.kind === 'link') {
+      await this.#link(record);
+    } else {
+      await this.#marker(record);
+    }
     return true;
   }
 
@@ -106,7 +117,11 @@ export class ApplyStep {
   }
 
   async inoOf(id: NodeId): Promise<Ino> {
-    return (await this.#bound(id, 'now')) ?? (await this.#bound(id, 'base')) ?? inconsistent(`it uses the unknown node ${id}`);
+    return (
+      (await this.#bound(id, 'now')) ??
+      (await this.#bound(id, 'base')) ??
+      inconsistent(`it uses the unknown node ${id}`)
+    );
   }
 
   async #local(place: NamePlace | VersionPlace): Promise<LocalPlace> {
@@ -156,7 +171,11 @@ export class ApplyStep {
     const row = occupant === (await this.#bound(id, 'base')) ? await this.links.row(occupant) : undefined;
     if (row === undefined || isDirectory(row.mode)) inconsistent('it adds a name that exists');
     // The publication compares a retained file with its replacement.
-    await this.drop(row, await this.links.remove(row, place), this.plan.locks === 'compliance' ? 'none' : this.plan.locks);
+    await this.drop(
+      row,
+      await this.links.remove(row, place),
+      this.plan.locks === 'compliance' ? 'none' : this.plan.locks,
+    );
     return false;
   }
 
@@ -168,39 +187,52 @@ export class ApplyStep {
       return this.#update(await links.row(plan.directory), attributes);
     }
     const local = await this.#local(place);
-    const row = await this.#withAttributes(allocateInode(this.change, attributes.mode, attributes.size, this.now), attributes);
+    const row = await this.#withAttributes(
+      allocateInode(this.change, attributes.mode, attributes.size, this.now),
+      attributes,
+    );
     await this.#vacate(id, local, row.ino);
     await links.add(row, local, true);
     if (hasLinks || isDirectory(row.mode) || plan.sources?.has(id) === true) this.#bind(id, 'now', row.ino);
     this.#cursor.node = row.ino;
-    if (plan.origin !== undefined) this.#cursor.base = id;
-    else if (base !== 0) this.#cursor.base = (await this.#bound(base, 'base')) ?? inconsistent(`it uses the unknown node ${base}`);
+    if (plan.origin !== undefined) {
+      this.#cursor.base = id;
+    } else if (base !== 0) {
+      this.#cursor.base = (await this.#bound(base, 'base')) ?? inconsistent(`it uses the unknown node ${base}`);
+    }
   }
 
-  /** The top directory keeps its class. A file gets that class too, unless this pool has one with the name of the file's. */
+  /**
+   * The top directory keeps its class. A file gets that class too, unless this pool has one with the name of the
+   * file's.
+   */
   async #withAttributes(row: InodeRow, attributes: NodeAttributes): Promise<InodeRow> {
     const { change, plan } = this;
     const { storageClass: name, version } = attributes;
     const named = name === '' ? undefined : change.classes.numberOf(name);
-    if (name !== '' && named === undefined)
+    if (name !== '' && named === undefined) {
       plan.note(`This pool has no storage class "${name}", so those files have the class of the directory.`);
+    }
     const inherited = change.classes.areUsed ? classOf(await this.links.row(plan.directory)) : 0;
     this.links.reserveVersion(version);
     return withAttributes(change, row, attributes, row.ino === plan.directory ? inherited : (named ?? inherited));
   }
 
   async #update(row: InodeRow, attributes: NodeAttributes): Promise<void> {
-    const keepsContent = isDirectory(row.mode) || (row.size === attributes.size && sameTime(row.mtime, attributes.mtime));
-    if (fileType(row.mode) !== fileType(attributes.mode) || !keepsContent)
+    const keepsContent =
+      isDirectory(row.mode) || (row.size === attributes.size && sameTime(row.mtime, attributes.mtime));
+    if (fileType(row.mode) !== fileType(attributes.mode) || !keepsContent) {
       inconsistent('it changes the type or content of a file in place');
+    }
     const changed = await this.#withAttributes(row, attributes);
     checkLockKept(this.plan.locks, row, changed, this.change.clockWatch.trustedMs);
     this.change.putInode(changed);
     Object.assign(this.#cursor, { node: row.ino, offset: row.size });
     if ((row.flags & INODE_HAS_XATTRS) === 0) return;
     this.dependencies.xattrs.changedBy(this.change, row.ino);
-    for await (const rows of pages(this.change, xattrRange(row.ino)))
+    for await (const rows of pages(this.change, xattrRange(row.ino))) {
       for (const { value } of rows) this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES;
+    }
   }
 
   async #xattr({ name, value }: RecordOf<'xattr'>): Promise<void> {
@@ -212,8 +244,9 @@ export class ApplyStep {
     if (value !== undefined) {
       // The sum also counts the values that are being replaced. The way back to a snapshot must not be refused.
       this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES;
-if (this.#cursor.xattrBytes > 3 * XATTRS_BYTES_MAX && this.plan.origin === undefined)
+      if (this.#cursor.xattrBytes > 3 * XATTRS_BYTES_MAX && this.plan.origin === undefined) {
         inconsistent('a file has too many extended attributes');
+      }
     }
     change.putInode(await withXattr(change, row, name, value && encodeBytes(value)));
   }
@@ -221,14 +254,16 @@ if (this.#cursor.xattrBytes > 3 * XATTRS_BYTES_MAX && this.plan.origin === undef
   async #link({ id, place }: RecordOf<'link'>): Promise<void> {
     const { links } = this;
     const ino = await this.inoOf(id);
-const local = await this.#local(place);
+    const local = await this.#local(place);
     if (await this.#vacate(id, local, ino)) return links.remind(await links.row(ino), local);
     await links.add(await links.release(await links.row(ino)), local, false);
   }
 
   async #marker({ place, deleted }: RecordOf<'marker'>): Promise<void> {
     const local = await this.#local(place);
-    if (local.kind !== 'version' || (await this.links.occupant(local)) !== undefined) inconsistent('it adds a version that exists');
+    if (local.kind !== 'version' || (await this.links.occupant(local)) !== undefined) {
+      inconsistent('it adds a version that exists');
+    }
     this.links.putVersion(local, 0, deleted);
   }
 
@@ -236,13 +271,17 @@ const local = await this.#local(place);
     const cursor = this.#cursor;
     const row = await this.links.row(cursor.node || inconsistent('data belongs to no file'));
     const start = record.offset + cursor.within;
-const end = record.offset + record.bytes;
-    if (!isRegular(row.mode) || start < cursor.offset || end > row.size) inconsistent('data overlaps, or lies past the end of its file');
-    const found = await (record.kind === 'share' ? this.#shared(record, start) : this.#extentsFor(record.kind, start, end));
+    const end = record.offset + record.bytes;
+    if (!isRegular(row.mode) || start < cursor.offset || end > row.size) {
+      inconsistent('data overlaps, or lies past the end of its file');
+    }
+    const found = await (record.kind === 'share'
+      ? this.#shared(record, start)
+      : this.#extentsFor(record.kind, start, end));
     this.#append(row, found.extents);
     if (record.kind === 'data') cursor.data += found.end - start;
     cursor.offset = found.end;
-cursor.within = found.end < end ? found.end - record.offset : 0;
+    cursor.within = found.end < end ? found.end - record.offset : 0;
     return found.end === end;
   }
 
@@ -259,46 +298,60 @@ cursor.within = found.end < end ? found.end - record.offset : 0;
       row === undefined ||
       !isRegular(row.mode) ||
       from + bytes > (row.ino === this.#cursor.node ? offset : row.size)
-    )
+    ) {
       inconsistent('it shares data that it has not brought');
+    }
     const shift = offset - from;
     const { extents, end } = await state.extents(row, { start: start - shift, end: from + bytes });
-    if (extents.reduce((sum, each) => sum + each.bytes, 0) < end + shift - start && node === SPOOL_NODE)
+    if (extents.reduce((sum, each) => sum + each.bytes, 0) < end + shift - start && node === SPOOL_NODE) {
       refuse('EIO', 'a part of the received data is missing');
+    }
     return { extents: extents.map((extent) => ({ ...extent, offset: extent.offset + shift })), end: end + shift };
   }
 
   async #extentsFor(kind: Exclude<ContentRecord['kind'], 'share'>, start: number, end: number): Promise<Extents> {
     const { plan, dependencies } = this;
-    if (kind === 'lost') return { extents: [{ kind: 'blob', offset: start, bytes: end - start, blob: GIVEN_UP, blobOffset: 0 }], end };
+    if (kind === 'lost') {
+      return { extents: [{ kind: 'blob', offset: start, bytes: end - start, blob: GIVEN_UP, blobOffset: 0 }], end };
+    }
     if (kind === 'keep') {
       const state = plan.origin ?? plan.base;
       const row = await state?.linkedInode(this.#cursor.base);
-      if (state === undefined || row === undefined || !isRegular(row.mode) || end > row.size)
+      if (state === undefined || row === undefined || !isRegular(row.mode) || end > row.size) {
         inconsistent('it keeps data that the base lacks');
+      }
       return state.extents(row, { start, end });
     }
     const from = this.#cursor.data;
     if (from >= this.#spooled.end) {
       const spool = await spoolRow(this.change, plan.data);
       if (from >= spool.size) refuse('EIO', 'the received data ends early');
-      this.#spooled = await new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock).extents(spool, {
-        start: from,
-        end: spool.size,
-      });
+      this.#spooled = await new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock).extents(
+        spool,
+        {
+          start: from,
+          end: spool.size,
+        },
+      );
     }
     const to = Math.min(this.#spooled.end, from + end - start);
     const extents = slices(this.#spooled.extents, [{ start: from, end: to }]);
-    if (extents.reduce((sum, { bytes }) => sum + bytes, 0) < to - from) refuse('EIO', 'a part of the received data is missing');
-    return { extents: extents.map((extent) => ({ ...extent, offset: extent.offset - from + start })), end: start + to - from };
+    if (extents.reduce((sum, { bytes }) => sum + bytes, 0) < to - from) {
+      refuse('EIO', 'a part of the received data is missing');
+    }
+    return {
+      extents: extents.map((extent) => ({ ...extent, offset: extent.offset - from + start })),
+      end: start + to - from,
+    };
   }
 
   #append(row: InodeRow, extents: readonly Extent[]): void {
     const { change } = this;
     const bytes = extents.reduce((sum, extent) => sum + extent.bytes, 0);
     const { savedBytes } = this.dependencies.snapshots;
-    if (this.plan.origin === undefined && change.counters.usedBytes + savedBytes + bytes > COUNTED_BYTES_MAX)
+    if (this.plan.origin === undefined && change.counters.usedBytes + savedBytes + bytes > COUNTED_BYTES_MAX) {
       refuse('EFBIG', 'the files of the stream are larger than a pool can count');
+    }
     change.putInode(withExtents(change, row, extents, this.dependencies.packer));
   }
 }

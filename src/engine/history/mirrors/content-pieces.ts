@@ -1,4 +1,7 @@
-/** Divides a file's content into the ranges that a base file has too, and the extents that must be read. It reads no data. */
+/**
+ * Divides a file's content into the ranges that a base file has too, and the extents that must be read. It reads no
+ * data.
+ */
 import { type Extent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { savedIn, slices, type Span, without } from '../../namespace/content/saved-ranges.js';
@@ -21,7 +24,8 @@ export interface Pieces {
 
 const keep = ({ start, end }: Span): Piece => ({ kind: 'keep', offset: start, bytes: end - start });
 const spanOf = ({ offset, bytes }: Extent): Span => ({ start: offset, end: offset + bytes });
-const isSameContent = ({ row: a }: SavedFile, { row: b }: SavedFile): boolean => a.ino === b.ino && a.generation === b.generation;
+const isSameContent = ({ row: a }: SavedFile, { row: b }: SavedFile): boolean =>
+  a.ino === b.ino && a.generation === b.generation;
 
 /** Returns true if a file of two states may have other bytes in them. A program can set the time back after a write. */
 export async function mayDiffer(a: SavedFile, b: SavedFile): Promise<boolean> {
@@ -29,12 +33,29 @@ export async function mayDiffer(a: SavedFile, b: SavedFile): Promise<boolean> {
   return (await a.state.firstSaving(a.row, Math.min(a.state.id, b.state.id))) < Math.max(a.state.id, b.state.id);
 }
 
-/** Returns an offset up to which a content was not written between two states. Every byte that was written has a saved range. */
-async function unwrittenUpTo(index: Source, { state, row }: SavedFile, base: SavedFile, start: number): Promise<number> {
-  let end = Math.min(row.size, base.row.size, base.missing !== undefined && start < base.missing.end ? base.missing.start : Infinity);
+/**
+ * Returns an offset up to which a content was not written between two states. Every byte that was written has a saved
+ * range.
+ */
+async function unwrittenUpTo(
+  index: Source,
+  { state, row }: SavedFile,
+  base: SavedFile,
+  start: number,
+): Promise<number> {
+  let end = Math.min(
+    row.size,
+    base.row.size,
+    base.missing !== undefined && start < base.missing.end ? base.missing.start : Infinity,
+  );
   const last = Math.max(state.id, base.state.id);
-  for (let id = Math.min(state.id, base.state.id); start < end && (id = await state.firstSaving(row, id)) < last; id++)
+  for (
+    let id = Math.min(state.id, base.state.id);
+    start < end && (id = await state.firstSaving(row, id)) < last;
+    id++
+  ) {
     end = (await savedIn(index, row, id, { start, end })).spans[0]?.start ?? end;
+  }
   return end;
 }
 
@@ -45,8 +66,14 @@ function isSame(a: Extent, b: Extent | undefined): boolean {
 }
 
 /** Returns the first pieces from `start` on. The caller holds the lock of the `MetadataStore`. */
-export async function piecesFrom(index: Source, file: SavedFile, base: SavedFile | undefined, start: number): Promise<Pieces> {
-  const unwritten = base !== undefined && isSameContent(file, base) ? await unwrittenUpTo(index, file, base, start) : start;
+export async function piecesFrom(
+  index: Source,
+  file: SavedFile,
+  base: SavedFile | undefined,
+  start: number,
+): Promise<Pieces> {
+  const unwritten =
+    base !== undefined && isSameContent(file, base) ? await unwrittenUpTo(index, file, base, start) : start;
   if (unwritten > start) return { pieces: [keep({ start, end: unwritten })], end: unwritten };
   const now = await file.state.extents(file.row, { start, end: file.row.size });
   const compared = Math.min(now.end, base?.row.size ?? 0);

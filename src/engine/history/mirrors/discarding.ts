@@ -8,11 +8,18 @@ import { asReceiver, putMirror, type ReceiverDependencies, receivingAt } from '.
 import { dropPlan } from './stored-plan.js';
 
 /** A directory that holds no state becomes an ordinary one again. It is removed if it was made for the transfer. */
-export async function discardReceipt(dependencies: ReceiverDependencies, directory: Ino, promotes: boolean): Promise<void> {
+export async function discardReceipt(
+  dependencies: ReceiverDependencies,
+  directory: Ino,
+  promotes: boolean,
+): Promise<void> {
   const { metadataStore, activeInodes } = dependencies;
   const { receipt, ...row } = receivingAt(metadataStore, directory);
   // The snapshot would keep the space of a copy that is deleted again.
-  const snapshot = promotes && receipt.restores === 'copy' ? dependencies.snapshots.all().find(({ id }) => id === row.holds?.snapshot) : undefined;
+  const snapshot =
+    promotes && receipt.restores === 'copy'
+      ? dependencies.snapshots.all().find(({ id }) => id === row.holds?.snapshot)
+      : undefined;
   if (snapshot?.heldUntilSeconds === 0) await dependencies.snapshots.delete(snapshot.name, true);
   await dropPlan(dependencies, receipt.records);
   await metadataStore.cleanUp(async (change) => {
@@ -24,15 +31,19 @@ export async function discardReceipt(dependencies: ReceiverDependencies, directo
     }
     putMirror(change, metadataStore, directory, promotes || row.holds === undefined ? undefined : row);
   });
-  if (row.holds === undefined && receipt.madeDirectory === true) await removeIfEmpty(dependencies, directory).catch(ignoreFailure);
+  if (row.holds === undefined && receipt.madeDirectory === true) {
+    await removeIfEmpty(dependencies, directory).catch(ignoreFailure);
+  }
 }
 
 function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverDependencies, directory: Ino): Promise<void> {
   return changes.run(async (change, now) => {
     const row = await change.inode(directory);
-    if (row?.size !== 0 || row.links === 0 || metadataStore.buckets.has(directory) || change.quotas.isSet(directory)) return;
+    if (row?.size !== 0 || row.links === 0 || metadataStore.buckets.has(directory) || change.quotas.isSet(directory)) {
+      return;
+    }
     const name = await nameOf(change, row);
-const above = await change.inode(row.parent);
+    const above = await change.inode(row.parent);
     const entry = name === undefined ? undefined : await change.dirent(row.parent, name);
     if (name === undefined || above === undefined || entry === undefined) return;
     change.deleteDirent(row.parent, name, entry);

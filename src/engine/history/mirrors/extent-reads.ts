@@ -1,6 +1,6 @@
 /**
- * Reads many extents at once, past the cache that the pool's users share. Extents that lie close together in a blob, as the files of a pack
- * do, cost one read.
+ * Reads many extents at once, past the cache that the pool's users share. Extents that lie close together in a blob, as
+ * the files of a pack do, cost one read.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -48,14 +48,20 @@ export class ExtentReads {
     private readonly allocate = (bytes: number): Buffer => Buffer.allocUnsafeSlow(bytes),
   ) {}
 
-  /** Pins the extent's blob until `run` has ended (I5). The caller holds the lock of the `MetadataStore`, under which it found the extent. */
+  /**
+   * Pins the extent's blob until `run` has ended (I5). The caller holds the lock of the `MetadataStore`, under which it
+   * found the extent.
+   */
   async add(extent: Extent): Promise<ExtentRead> {
     if (extent.kind === 'inline') return { extent, result: Buffer.from(extent.data) };
     const { blob, blobOffset, bytes } = extent;
     if (blob === GIVEN_UP) return { extent, result: new OperatingError('EIO', 'the data was given up') };
     let known = this.#blobs.get(blob);
     if (known === undefined) {
-      this.#blobs.set(blob, (known = { location: await this.dependencies.metadataStore.locations.find(blob), ranges: [] }));
+      this.#blobs.set(
+        blob,
+        (known = { location: await this.dependencies.metadataStore.locations.find(blob), ranges: [] }),
+      );
       this.dependencies.pins.pin(blob);
     }
     const read = { extent };
@@ -77,16 +83,23 @@ export class ExtentReads {
     for (let first = 0, next = 0; first < ranges.length; first = next) {
       const start = ranges[first]?.start ?? 0;
       let end = start;
-      for (let range = ranges[next]; range !== undefined && range.start <= end + FRAME_BYTES; range = ranges[++next])
+      for (let range = ranges[next]; range !== undefined && range.start <= end + FRAME_BYTES; range = ranges[++next]) {
         end = Math.max(end, range.end);
+      }
       const data = await this.dependencies.readSlots
         .run(() => this.#read(blob, location, start, end))
         .catch((error: unknown) => asOperatingError(error));
-      for (const range of ranges.slice(first, next))
-        if (!(data instanceof OperatingError)) range.read.result = data.subarray(range.start - start, range.end - start);
+      for (const range of ranges.slice(first, next)) {
+        if (!(data instanceof OperatingError)) {
+          range.read.result = data.subarray(range.start - start, range.end - start);
+        }
         // The damage may lie in a neighbour.
-        else if (next > first + 1) await this.#readBlob(blob, location, [range]);
-        else range.read.result = data;
+        else if (next > first + 1) {
+          await this.#readBlob(blob, location, [range]);
+        } else {
+          range.read.result = data;
+        }
+      }
     }
   }
 
@@ -101,7 +114,12 @@ export class ExtentReads {
 }
 
 /** Returns the bytes of the extents in a range of a file, without its holes. */
-export async function readExtents(dependencies: ReadDependencies, state: SavedState, file: ContentId, { start, end }: Span): Promise<Buffer> {
+export async function readExtents(
+  dependencies: ReadDependencies,
+  state: SavedState,
+  file: ContentId,
+  { start, end }: Span,
+): Promise<Buffer> {
   const reads = new ExtentReads(dependencies);
   const pieces: ExtentRead[] = [];
   try {

@@ -5,7 +5,10 @@ import { ancestry } from './admission.js';
 import { asReceiver, type ReceiverDependencies } from './receipts.js';
 
 /** Returns the names of the buckets, which lie in the mirror or around it. */
-export async function holdLifecycles({ metadataStore, buckets, changes, clock }: ReceiverDependencies, mirror: Ino): Promise<string[]> {
+export async function holdLifecycles(
+  { metadataStore, buckets, changes, clock }: ReceiverDependencies,
+  mirror: Ino,
+): Promise<string[]> {
   const above = await ancestry(metadataStore, mirror);
   const names: string[] = [];
   for (const { name, directory } of buckets.all().filter(({ settings }) => settings.has(LIFECYCLE_SETTING))) {

@@ -1,10 +1,16 @@
 /**
- * Adds and removes the links in a mirror, inside one transaction. Unlike the operations of the mount it changes no time. Every inode keeps
- * a link in each committed state: between two links it waits in the holding directory.
+ * Adds and removes the links in a mirror, inside one transaction. Unlike the operations of the mount it changes no
+ * time. Every inode keeps a link in each committed state: between two links it waits in the holding directory.
  */
 import type { Time } from '../../../base/async/clock.js';
 import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
-import { changedInode, draftOf, INODE_HAD_NAMES, INODE_HIDDEN, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  draftOf,
+  INODE_HAD_NAMES,
+  INODE_HIDDEN,
+  type InodeRow,
+} from '../../../metadata/index/schema/inode-row.js';
 import { fileType, isDirectory, isRegular, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { NamePlace, VersionPlace } from '../../namespace/api/tree-changes.js';
@@ -17,7 +23,10 @@ import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-director
 import { moveToQuota } from '../../namespace/tree/quota-moves.js';
 import { inconsistent, type ReceiverDependencies, receivingAt } from './receipts.js';
 
-/** A sender may raise the counter to half of the ids that a stream can carry. The pool's own backups can then still be restored. */
+/**
+ * A sender may raise the counter to half of the ids that a stream can carry. The pool's own backups can then still be
+ * restored.
+ */
 const RAISED_COUNTER_MAX = 2 ** 36;
 
 /** Its directory is an inode of this pool. */
@@ -59,9 +68,10 @@ export class MirrorLinks {
       deleteVersion(change, { ...place, ino: row.ino, deleted: undefined });
       return changedInode(row, { links: 0, flags: row.flags & ~INODE_HIDDEN });
     }
-    const entry = (await change.dirent(place.parent, place.name)) ?? refuse('EIO', `inode ${row.ino} has lost its name`);
+    const entry =
+      (await change.dirent(place.parent, place.name)) ?? refuse('EIO', `inode ${row.ino} has lost its name`);
     const above = await this.directory(place.parent);
-const isDir = isDirectory(row.mode);
+    const isDir = isDirectory(row.mode);
     change.deleteDirent(place.parent, place.name, entry);
     change.putInode(changedInode(above, { size: above.size - 1, links: above.links - Number(isDir) }));
     if (isDir) return row;
@@ -77,18 +87,24 @@ const isDir = isDirectory(row.mode);
     const quota = change.quotas.effective(above.quota);
     if (isDirectory(row.mode) && !isNew) await this.#checkMove(row, above);
     const placed = isNew ? changedInode(row, { quota }) : row;
-    if (place.kind === 'name') this.#addEntry(placed, above, place.name);
-    else {
+    if (place.kind === 'name') {
+      this.#addEntry(placed, above, place.name);
+    } else {
       if (!isRegular(row.mode) || row.links > 0) inconsistent('an older version has another link, or is no file');
       this.putVersion(place, row.ino, undefined);
-      change.putInode(changedInode(placed, { links: 1, parent: above.ino, cookie: 0, flags: row.flags | INODE_HIDDEN }));
+      change.putInode(
+        changedInode(placed, { links: 1, parent: above.ino, cookie: 0, flags: row.flags | INODE_HIDDEN }),
+      );
     }
-    if (!isNew && change.quotas.any && (isDirectory(row.mode) || row.links === 0)) await this.#moveToQuota(row.ino, quota);
+    if (!isNew && change.quotas.any && (isDirectory(row.mode) || row.links === 0)) {
+      await this.#moveToQuota(row.ino, quota);
+    }
   }
 
   putVersion(place: VersionPlace, ino: Ino, deleted: Time | undefined): void {
-    if (this.dependencies.metadataStore.buckets.get(place.bucket)?.versioning === undefined)
+    if (this.dependencies.metadataStore.buckets.get(place.bucket)?.versioning === undefined) {
       inconsistent('a version is in no bucket with versioning');
+    }
     this.reserveVersion(place.order);
     putVersion(this.change, { ...place, ino, deleted });
   }
@@ -97,24 +113,27 @@ const isDir = isDirectory(row.mode);
   reserveVersion(id: number): void {
     const { change } = this;
     if (id < change.counters.nextIno) return;
-    if (id > RAISED_COUNTER_MAX && !receivingAt(this.dependencies.metadataStore, this.top).receipt.promotes)
+    if (id > RAISED_COUNTER_MAX && !receivingAt(this.dependencies.metadataStore, this.top).receipt.promotes) {
       refuse('ERANGE', `the stream has the version id ${id}, which would use up the ids of this pool`);
+    }
     change.counters = { ...change.counters, nextIno: id + 1 };
   }
 
   #addEntry(row: InodeRow, above: InodeRow, name: string): void {
     const { change } = this;
     const isDir = isDirectory(row.mode);
-    if ((row.flags & INODE_HIDDEN) !== 0 || (!isDir && row.links >= LINKS_MAX)) inconsistent('a file has too many links');
+    if ((row.flags & INODE_HIDDEN) !== 0 || (!isDir && row.links >= LINKS_MAX)) {
+      inconsistent('a file has too many links');
+    }
     const cookie = above.nextCookie;
     const linked = draftOf(row);
-const grown = draftOf(above);
+    const grown = draftOf(above);
     if (!isDir && linked.links++ > 0) linked.flags |= INODE_HAD_NAMES;
     linked.parent = above.ino;
-linked.cookie = cookie;
+    linked.cookie = cookie;
     grown.size = above.size + 1;
-grown.links = above.links + Number(isDir);
-grown.nextCookie = cookie + 1;
+    grown.links = above.links + Number(isDir);
+    grown.nextCookie = cookie + 1;
     change.putDirent(above.ino, name, { ino: row.ino, type: fileType(row.mode), cookie });
     change.putInode(linked);
     change.putInode(grown);
@@ -123,10 +142,16 @@ grown.nextCookie = cookie + 1;
   async #checkMove(row: InodeRow, to: InodeRow): Promise<void> {
     const { change } = this;
     const { buckets } = this.dependencies.metadataStore;
-    for (let at = to, depth = 0; at.ino !== this.top; at = await this.directory(at.parent))
+    for (let at = to, depth = 0; at.ino !== this.top; at = await this.directory(at.parent)) {
       if (at.ino === row.ino || ++depth > DIRECTORY_DEPTH_MAX) inconsistent('it moves a directory into itself');
-    if (buckets.size > 0 && (await bucketAround(change, buckets, to.ino)) && (await bucketWithin(change, buckets, row.ino)))
+    }
+    if (
+      buckets.size > 0 &&
+      (await bucketAround(change, buckets, to.ino)) &&
+      (await bucketWithin(change, buckets, row.ino))
+    ) {
       inconsistent('it moves a bucket into another');
+    }
   }
 
   async #moveToQuota(ino: Ino, quota: number): Promise<void> {
@@ -161,7 +186,9 @@ grown.nextCookie = cookie + 1;
   async remind(row: InodeRow, place: LocalPlace): Promise<void> {
     const { change } = this;
     if (place.kind !== 'name' || (await nameOf(change, row)) !== undefined) return;
-    change.putInode(changedInode(row, { parent: place.parent, cookie: (await change.dirent(place.parent, place.name))?.cookie }));
+    change.putInode(
+      changedInode(row, { parent: place.parent, cookie: (await change.dirent(place.parent, place.name))?.cookie }),
+    );
   }
 }
 

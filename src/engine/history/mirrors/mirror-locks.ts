@@ -1,5 +1,11 @@
 /** Decides which of a mirror's locks hold against received changes (I12). */
-import { INODE_COMPLIANCE, INODE_HIDDEN, INODE_LOCK_FLAGS, INODE_SOFT_RETENTION, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import {
+  INODE_COMPLIANCE,
+  INODE_HIDDEN,
+  INODE_LOCK_FLAGS,
+  INODE_SOFT_RETENTION,
+  type InodeRow,
+} from '../../../metadata/index/schema/inode-row.js';
 import { LockError, protectionOf, type TrustedMs } from '../../namespace/api/locks.js';
 
 /**
@@ -11,12 +17,14 @@ import { LockError, protectionOf, type TrustedMs } from '../../namespace/api/loc
 export type KeptLocks = 'all' | 'compliance' | 'others' | 'none';
 
 /** Such a retention lets the mount change a current file, and a receiver then replaces the inode. */
-const isSoft = ({ flags }: InodeRow): boolean => (flags & (INODE_SOFT_RETENTION | INODE_HIDDEN)) === INODE_SOFT_RETENTION;
+const isSoft = ({ flags }: InodeRow): boolean =>
+  (flags & (INODE_SOFT_RETENTION | INODE_HIDDEN)) === INODE_SOFT_RETENTION;
 
 export const isRetained = (file: InodeRow, nowMs: TrustedMs): boolean =>
   (file.flags & INODE_COMPLIANCE) !== 0 && file.lockedUntilMs > nowMs;
 
-export const isRetainedStrictly = (file: InodeRow, nowMs: TrustedMs): boolean => isRetained(file, nowMs) && !isSoft(file);
+export const isRetainedStrictly = (file: InodeRow, nowMs: TrustedMs): boolean =>
+  isRetained(file, nowMs) && !isSoft(file);
 
 /** @param next the changed row, or undefined if the inode is destroyed @throws LockError */
 export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | undefined, nowMs: TrustedMs): void {
@@ -24,16 +32,19 @@ export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | u
   if (
     isRetainedStrictly(row, nowMs) &&
     (next === undefined || !isRetained(next, nowMs) || next.lockedUntilMs < row.lockedUntilMs || isSoft(next))
-  )
+  ) {
     throw new LockError(
       `the transfer would remove or unlock a file that is retained in compliance mode until ${new Date(row.lockedUntilMs).toISOString()}`,
       'Compare the clocks of both machines, or receive into another directory.',
     );
+  }
   const protection = kept !== 'compliance' ? protectionOf(row, nowMs) : undefined;
-  const keepsLock = next !== undefined && (row.flags & ~next.flags & INODE_LOCK_FLAGS) === 0 && next.lockedUntilMs >= row.lockedUntilMs;
-  if (protection !== undefined && !keepsLock)
+  const keepsLock =
+    next !== undefined && (row.flags & ~next.flags & INODE_LOCK_FLAGS) === 0 && next.lockedUntilMs >= row.lockedUntilMs;
+  if (protection !== undefined && !keepsLock) {
     throw new LockError(
       `the transfer would remove or unlock a file that ${protection}`,
       'Lift the lock, or receive into another directory.',
     );
+  }
 }

@@ -26,8 +26,14 @@ export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): P
   return ranges;
 }
 
-/** Lists each name of the files whose data was given up, or is known to be lost. It reads only blobs that are known to be damaged. */
-export async function knownMissingIn(dependencies: ReadDependencies & { readonly clock: Pick<Clock, 'yield'> }, tree: SavedTree): Promise<MissingFiles> {
+/**
+ * Lists each name of the files whose data was given up, or is known to be lost. It reads only blobs that are known to
+ * be damaged.
+ */
+export async function knownMissingIn(
+  dependencies: ReadDependencies & { readonly clock: Pick<Clock, 'yield'> },
+  tree: SavedTree,
+): Promise<MissingFiles> {
   const { metadataStore, storage, clock } = dependencies;
   const missing = new MissingList();
   const lost = await knownLostBlobs({ index: metadataStore.index, storage }, clock);
@@ -40,7 +46,9 @@ export async function knownMissingIn(dependencies: ReadDependencies & { readonly
       for (const { offset, bytes } of extents.filter((extent) => extent.kind === 'blob' && lost.has(extent.blob))) {
         const range = { start: offset, end: offset + bytes };
         // The extent may lie in a part of its blob that is left.
-        if (!(await readExtents(dependencies, tree.state, row, range).catch(ignoreFailure))) missing.add(await missingAt(tree, place, range));
+        if (!(await readExtents(dependencies, tree.state, row, range).catch(ignoreFailure))) {
+          missing.add(await missingAt(tree, place, range));
+        }
       }
       start = end;
     }

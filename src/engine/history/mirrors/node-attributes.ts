@@ -20,7 +20,11 @@ const NOTHING = Buffer.alloc(0);
 
 type AttributeRows = Record<TablesWith<'sent', 'attribute'> | TablesWith<'moved', 'attribute'>, Buffer | undefined>;
 
-export async function attributesOf(state: SavedState, row: InodeRow, classes: Pick<ClassNames, 'nameOf'>): Promise<NodeAttributes> {
+export async function attributesOf(
+  state: SavedState,
+  row: InodeRow,
+  classes: Pick<ClassNames, 'nameOf'>,
+): Promise<NodeAttributes> {
   const { ino, mode, uid, gid, rdev, atime, mtime, ctime, btime, lockedUntilMs, version } = row;
   const { symlink, object, objectParts }: AttributeRows = {
     symlink: fileType(mode) === S_IFLNK ? await state.get(symlinkKey(ino)) : undefined,
@@ -52,13 +56,21 @@ export async function attributesOf(state: SavedState, row: InodeRow, classes: Pi
 export const haveSameAttributes = (a: NodeAttributes, b: NodeAttributes): boolean => isDeepStrictEqual(a, b);
 
 /** Yields the extended attributes of an inode in the order of their names. */
-export async function* xattrsOf(state: SavedState, row: InodeRow): AsyncGenerator<{ name: string; value: Buffer }, undefined> {
+export async function* xattrsOf(
+  state: SavedState,
+  row: InodeRow,
+): AsyncGenerator<{ name: string; value: Buffer }, undefined> {
   if ((row.flags & INODE_HAS_XATTRS) === 0) return;
-  for await (const rows of pages(state, xattrRange(row.ino)))
-    for (const { key, value } of rows) yield { name: parseXattrKey(key).name, value: Buffer.from(decodeBytes(value, 'xattr')) };
+  for await (const rows of pages(state, xattrRange(row.ino))) {
+    for (const { key, value } of rows) {
+      yield { name: parseXattrKey(key).name, value: Buffer.from(decodeBytes(value, 'xattr')) };
+    }
+  }
 }
 
-/** Writes the link target and the object rows, and returns the row with the attributes. The caller must write that row. */
+/**
+ * Writes the link target and the object rows, and returns the row with the attributes. The caller must write that row.
+ */
 export async function withAttributes(
   change: MetadataTransaction,
   row: InodeRow,
@@ -76,6 +88,19 @@ export async function withAttributes(
     else if (value.length === 0 && present.length > 0) change.delete(keyOf(row.ino));
   }
   const flags = (row.flags & ~CARRIED_FLAGS) | attributes.flags;
-  const changed = Object.assign(draftOf(row), { mode, uid, gid, rdev, atime, mtime, ctime, btime, lockedUntilMs, version, etag, flags });
+  const changed = Object.assign(draftOf(row), {
+    mode,
+    uid,
+    gid,
+    rdev,
+    atime,
+    mtime,
+    ctime,
+    btime,
+    lockedUntilMs,
+    version,
+    etag,
+    flags,
+  });
   return isDirectory(mode) || isRegular(mode) ? withClass(changed, storageClass) : changed;
 }

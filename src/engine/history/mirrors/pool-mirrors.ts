@@ -1,4 +1,6 @@
-/** The mirrors of one pool. This file lets one receiver use a directory at a time, and one publication run at a time. */
+/**
+ * The mirrors of one pool. This file lets one receiver use a directory at a time, and one publication run at a time.
+ */
 import { Mutex } from '../../../base/async/mutex.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { Uuid } from '../../../base/data/ids.js';
@@ -35,7 +37,10 @@ const isUnfinished = ({ receipt }: MirrorRow): boolean => receipt !== undefined 
 
 export class PoolMirrors implements api.MirrorStore {
   readonly #dependencies: PoolMirrorsOptions & ReceiverDependencies;
-  /** It is held during a publication. The receivers bound the waiters, and the requests for a snapshot get EAGAIN beyond its limit. */
+  /**
+   * It is held during a publication. The receivers bound the waiters, and the requests for a snapshot get EAGAIN beyond
+   * its limit.
+   */
   readonly #publishing = new Mutex(1024);
   /** One entry for each receiver or command that uses a directory. A directory that is still to be made is 0. */
   readonly #users = new Set<{ directory: Ino }>();
@@ -54,7 +59,9 @@ export class PoolMirrors implements api.MirrorStore {
     this.#applying = task('mirror-update', 'application of received changes', () => this.#finishOthers());
     this.#discarding = task('restore-cleanup', 'discarding an interrupted restore', () => this.#discardAbandoned());
     const checkRunning = (): void => {
-      if (this.#applying.stopped) refuse('ECANCELED', 'the daemon is stopping', 'The transfer can be continued after its next start.');
+      if (this.#applying.stopped) {
+        refuse('ECANCELED', 'the daemon is stopping', 'The transfer can be continued after its next start.');
+      }
     };
     const isInUse = (directory: Ino): boolean => [...this.#users].some((user) => user.directory === directory);
     options.metadataStore.mirrors.onAbandoned = () => this.#discarding.run();
@@ -81,7 +88,12 @@ export class PoolMirrors implements api.MirrorStore {
     };
     try {
       await this.#finishAt(user.directory);
-      const receiver = await Receiver.open(this.#dependencies, options, await metadataStore.inode(user.directory), host);
+      const receiver = await Receiver.open(
+        this.#dependencies,
+        options,
+        await metadataStore.inode(user.directory),
+        host,
+      );
       user.directory = receiver.directory;
       return receiver;
     } catch (error) {
@@ -96,9 +108,15 @@ export class PoolMirrors implements api.MirrorStore {
     checkRunning();
     // A directory that has just been made may belong to a receiver that has not learnt its number yet.
     const isNew = metadataStore.mirrors.get(directory)?.receipt?.madeDirectory === true;
-    if (directory !== 0 && [...this.#users].some((other) => other.directory === directory || (other.directory === 0 && isNew)))
+    if (
+      directory !== 0 &&
+      [...this.#users].some((other) => other.directory === directory || (other.directory === 0 && isNew))
+    ) {
       refuse('EBUSY', `${pathText(path)} is receiving another transfer`);
-    if (this.#users.size >= RECEIVERS_MAX) refuse('EBUSY', `the pool is receiving ${RECEIVERS_MAX} transfers already`, 'Try again later.');
+    }
+    if (this.#users.size >= RECEIVERS_MAX) {
+      refuse('EBUSY', `the pool is receiving ${RECEIVERS_MAX} transfers already`, 'Try again later.');
+    }
     const user = { directory };
     this.#users.add(user);
     return user;
@@ -147,7 +165,9 @@ export class PoolMirrors implements api.MirrorStore {
   }
 
   resume(): void {
-    if (!this.#dependencies.stopped()) for (const task of [this.#discarding, this.#applying]) task.start();
+    if (!this.#dependencies.stopped()) {
+      for (const task of [this.#discarding, this.#applying]) task.start();
+    }
   }
 
   /** Frees what interrupted restores have received for directories that are gone. */
@@ -157,7 +177,9 @@ export class PoolMirrors implements api.MirrorStore {
     for (const directory of interrupted.keys()) {
       if (this.#discarding.stopped) return;
       const row = await metadataStore.exclusively(async () => metadataStore.inode(directory));
-      if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory)) await discardReceipt(this.#dependencies, directory, false);
+      if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory)) {
+        await discardReceipt(this.#dependencies, directory, false);
+      }
     }
   }
 
@@ -213,7 +235,9 @@ export class PoolMirrors implements api.MirrorStore {
     const { metadataStore, changes } = dependencies;
     const wasMirror = await this.#command(path, async (directory) => {
       await this.#finishAt(directory);
-      if (metadataStore.mirrors.stored(directory)?.receipt !== undefined) await discardReceipt(dependencies, directory, false);
+      if (metadataStore.mirrors.stored(directory)?.receipt !== undefined) {
+        await discardReceipt(dependencies, directory, false);
+      }
       if (metadataStore.mirrors.get(directory) !== undefined) held = await holdLifecycles(dependencies, directory);
       await changes.run(async (change) => {
         asReceiver(change);
@@ -221,7 +245,9 @@ export class PoolMirrors implements api.MirrorStore {
       });
       return true;
     });
-    if (!wasMirror) refuse('EINVAL', `${pathText(path)} is not a mirror`, 'Run "ostraka backup list" to see the mirrors.');
+    if (!wasMirror) {
+      refuse('EINVAL', `${pathText(path)} is not a mirror`, 'Run "ostraka backup list" to see the mirrors.');
+    }
     return held;
   }
 
@@ -231,8 +257,12 @@ export class PoolMirrors implements api.MirrorStore {
       this.#publishing.enqueue(async () => {
         const phase = dependencies.metadataStore.mirrors.stored(directory)?.receipt?.phase;
         const publication = new Publication(dependencies, directory);
-        if (phase === 'applying') await publication.reject(new OperatingError('ECANCELED', 'the operator has discarded the transfer'));
-        if (phase !== undefined) await (phase === 'staging' ? discardReceipt(dependencies, directory, false) : this.#run(publication));
+        if (phase === 'applying') {
+          await publication.reject(new OperatingError('ECANCELED', 'the operator has discarded the transfer'));
+        }
+        if (phase !== undefined) {
+          await (phase === 'staging' ? discardReceipt(dependencies, directory, false) : this.#run(publication));
+        }
         return phase !== undefined;
       }),
     );

@@ -1,17 +1,24 @@
 /**
- * Takes one complete transfer from its spool to the readers. Every step is committed with the receipt, so `run` continues after a crash.
+ * Takes one complete transfer from its spool to the readers. Every step is committed with the receipt, so `run`
+ * continues after a crash.
  *
  *   staging ──begin──▶ applying ──flip──▶ cleaning ──▶ (no receipt)
  *                         └─refused─▶ undoing ──┘
  *
- * While the phase is `applying` or `undoing`, readers see the snapshot `receipt.before`. To undo, and to discard files for a forced
- * transfer, the live rows are taken back to a snapshot by the changes between that and a work snapshot.
+ * While the phase is `applying` or `undoing`, readers see the snapshot `receipt.before`. To undo, and to discard files
+ * for a forced transfer, the live rows are taken back to a snapshot by the changes between that and a work snapshot.
  */
 import { must } from '../../../base/assert.js';
 import { asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { INODE_HAS_XATTRS, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
-import { type ApplyCursor, encodeReceived, type Receipt, receivedKey, type MirrorRow } from '../../../metadata/index/schema/mirror-rows.js';
+import {
+  type ApplyCursor,
+  encodeReceived,
+  type Receipt,
+  receivedKey,
+  type MirrorRow,
+} from '../../../metadata/index/schema/mirror-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
 import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';
@@ -56,19 +63,22 @@ export class Publication {
 
   /** Works until the receipt is gone. It can be called again after a failure. */
   async run(): Promise<void> {
-    if (this.#row.receipt.phase === 'applying')
+    if (this.#row.receipt.phase === 'applying') {
       await this.#apply().catch(async (thrown: unknown) => {
         const error = asOperatingError(thrown);
         if (PASSING_CODES.includes(error.code) || this.#row.receipt.phase !== 'applying') throw error;
         await this.reject(error);
       });
+    }
     if (this.#row.receipt.phase === 'undoing') await this.#undo();
     await this.#cleanUp();
   }
 
   /** Makes the next `run` undo the changes. */
   async reject(error: OperatingError): Promise<void> {
-    await this.dependencies.metadataStore.cleanUp((change) => this.#change(change, { phase: 'undoing', refusal: error.message.slice(0, 4096) }));
+    await this.dependencies.metadataStore.cleanUp((change) =>
+      this.#change(change, { phase: 'undoing', refusal: error.message.slice(0, 4096) }),
+    );
     this.refusal = error;
   }
 
@@ -79,7 +89,8 @@ export class Publication {
 
   #snapshot(id: number): Snapshot {
     return (
-      this.dependencies.snapshots.all().find((each) => each.id === id) ?? refuse('ESTALE', 'a snapshot that the transfer needs has been deleted')
+      this.dependencies.snapshots.all().find((each) => each.id === id) ??
+      refuse('ESTALE', 'a snapshot that the transfer needs has been deleted')
     );
   }
 
@@ -93,21 +104,31 @@ export class Publication {
 
   async #apply(): Promise<void> {
     const { dependencies, directory } = this;
-    if (this.#row.receipt.recovery !== dependencies.metadataStore.changesMin) refuse('ESTALE', 'the index was recovered during the transfer');
+    if (this.#row.receipt.recovery !== dependencies.metadataStore.changesMin) {
+      refuse('ESTALE', 'the index was recovered during the transfer');
+    }
     if (this.#row.receipt.cursor?.stage === 'clear') await this.#clear();
     const { transfer, data, records, before, work } = this.#row.receipt;
     const base = transfer.base && this.#state(this.#snapshot(work ?? before));
     const file = await spoolRow(dependencies.metadataStore, records);
     const sources = await sharedNodes(dependencies, file);
-    const application = new Application(dependencies, { directory, base, data, sources, locks: 'compliance', note: this.#note });
+    const application = new Application(dependencies, {
+      directory,
+      base,
+      data,
+      sources,
+      locks: 'compliance',
+      note: this.#note,
+    });
     for (let at; (at = must(this.#row.receipt.cursor, 'a cursor').record) < file.size;) {
       this.onProgress?.(at / file.size);
       await application.apply(await readRecords(dependencies, file, at));
     }
     await application.sweep();
     await checkRetainedFiles(dependencies, directory, this.#snapshot(before), this.#row.adopted ? 'all' : 'compliance');
-    if (directory === ROOT_INO && (await dependencies.metadataStore.dirent(directory, CONTROL_NAME)) !== undefined)
+    if (directory === ROOT_INO && (await dependencies.metadataStore.dirent(directory, CONTROL_NAME)) !== undefined) {
       this.#note(`The received /${CONTROL_NAME} hides the control directory, in which the mount shows the snapshots.`);
+    }
     await this.#flip();
   }
 
@@ -123,20 +144,33 @@ export class Publication {
       return;
     }
     const top = await metadataStore.inode(this.directory);
-    const isBare = top?.size === 0 && (top.flags & INODE_HAS_XATTRS) === 0 && metadataStore.buckets.get(top.ino)?.versioning === undefined;
+    const isBare =
+      top?.size === 0 &&
+      (top.flags & INODE_HAS_XATTRS) === 0 &&
+      metadataStore.buckets.get(top.ino)?.versioning === undefined;
     if (!isBare) await this.#revert(undefined, locks);
     await this.#dropBindings();
     await metadataStore.change((change) => this.#change(change, { cursor }));
   }
 
-  /** Takes the live rows back to a snapshot, or empties the directory. After an interruption it starts again from what is there. */
+  /**
+   * Takes the live rows back to a snapshot, or empties the directory. After an interruption it starts again from what
+   * is there.
+   */
   async #revert(to: Snapshot | undefined, locks: KeptLocks): Promise<void> {
     const { dependencies, directory } = this;
     const { metadataStore, clock } = dependencies;
     const { index, classes } = metadataStore;
     const before = await SavedTree.open(index, clock, await this.#takeWorkSnapshot(newCursor('clear')), directory);
     const after = to === undefined ? before : await SavedTree.open(index, clock, to, directory);
-    const application = new Application(dependencies, { directory, base: before.state, origin: after.state, data: 0, locks, note: this.#note });
+    const application = new Application(dependencies, {
+      directory,
+      base: before.state,
+      origin: after.state,
+      data: 0,
+      locks,
+      note: this.#note,
+    });
     const records: SpooledRecord[] = [];
     const add = (record: ChangeRecord): Promise<void> | undefined => {
       const bytes = 'attributes' in record ? record.attributes.parts.length : 0;
@@ -154,14 +188,20 @@ export class Publication {
   async #takeWorkSnapshot(cursor: ApplyCursor): Promise<Snapshot> {
     await this.#dropBindings();
     await this.#deleteSnapshot(this.#row.receipt.work);
-    return this.dependencies.snapshots.createForMirror('receiving', (change, { id }) => this.#change(change, { work: id, cursor }));
+    return this.dependencies.snapshots.createForMirror('receiving', (change, { id }) =>
+      this.#change(change, { work: id, cursor }),
+    );
   }
 
   /** A snapshot that the operator has put on hold stays. */
   async #deleteSnapshot(id: number | undefined): Promise<void> {
     const snapshot = this.dependencies.snapshots.all().find((each) => each.id === id);
-    if (snapshot !== undefined && snapshot.heldUntilSeconds * 1000 <= this.dependencies.metadataStore.clockWatch.trustedMs)
+    if (
+      snapshot !== undefined &&
+      snapshot.heldUntilSeconds * 1000 <= this.dependencies.metadataStore.clockWatch.trustedMs
+    ) {
       await this.dependencies.snapshots.delete(snapshot.name, true);
+    }
   }
 
   async #dropBindings(): Promise<void> {
@@ -186,7 +226,11 @@ export class Publication {
       const holds = { source, path, state, receivedSeconds: clock.now().seconds, snapshot: id };
       asReceiver(change);
       change.put(receivedKey(directory, id), encodeReceived({ directory, snapshot: id, state }));
-      putMirror(change, metadataStore, directory, { ...row, holds, receipt: { ...row.receipt, phase: 'cleaning', cursor: undefined } });
+      putMirror(change, metadataStore, directory, {
+        ...row,
+        holds,
+        receipt: { ...row.receipt, phase: 'cleaning', cursor: undefined },
+      });
     });
   }
 

@@ -1,4 +1,7 @@
-/** Turns the changes that a listing pushes into batches that a caller pulls, and reads the data of some batches in advance. */
+/**
+ * Turns the changes that a listing pushes into batches that a caller pulls, and reads the data of some batches in
+ * advance.
+ */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -31,7 +34,9 @@ const READ_BYTES = 2 * MiB;
 type Link = NamePlace | VersionPlace;
 type Shared = ShareChange & { readonly own: { readonly blob: BlobId; readonly file: SavedFile; readonly place: Link } };
 type Item =
-  Exclude<Change, { kind: 'lost' | 'share' }> | Shared | { readonly kind: 'read'; readonly read: ExtentRead; readonly place: Link };
+  | Exclude<Change, { kind: 'lost' | 'share' }>
+  | Shared
+  | { readonly kind: 'read'; readonly read: ExtentRead; readonly place: Link };
 
 interface Batch {
   readonly items: Item[];
@@ -103,7 +108,7 @@ export class ReadAhead implements ChangeSink {
   async content(file: SavedFile, base: SavedFile | undefined, place: Link): Promise<void> {
     const { metadataStore } = this.dependencies;
     await this.sharing?.begin(file, base, this.resumption.contentOffset);
-    for (let at = this.resumption.contentOffset; at < file.row.size; await this.#room())
+    for (let at = this.resumption.contentOffset; at < file.row.size; await this.#room()) {
       at = await metadataStore.exclusively(async () => {
         const { pieces, end } = await piecesFrom(metadataStore.index, file, base, at);
         for (const piece of pieces) {
@@ -116,20 +121,25 @@ export class ReadAhead implements ChangeSink {
         }
         return end;
       });
+    }
   }
 
   async #addPiece(piece: Piece, file: SavedFile, place: Link): Promise<void> {
     const open = this.#open;
     const { offset, bytes } = piece;
     const last = open.items.at(-1);
-    if (piece.kind === 'keep' && last?.kind === 'keep' && last.offset + last.bytes === offset)
+    if (piece.kind === 'keep' && last?.kind === 'keep' && last.offset + last.bytes === offset) {
       open.items[open.items.length - 1] = { ...last, bytes: last.bytes + bytes };
-    else if (piece.kind === 'keep') open.items.push(piece);
-    else if (piece.kind === 'inline' || this.sharing === undefined) await this.#addRead(piece, place);
-    else
-      for (const part of await this.sharing.divide(file.row.ino, piece))
+    } else if (piece.kind === 'keep') {
+      open.items.push(piece);
+    } else if (piece.kind === 'inline' || this.sharing === undefined) {
+      await this.#addRead(piece, place);
+    } else {
+      for (const part of await this.sharing.divide(file.row.ino, piece)) {
         if (part.kind === 'share') open.items.push({ ...part, own: { blob: piece.blob, file, place } });
         else await this.#addRead(part, place);
+      }
+    }
   }
 
   async #addRead(extent: Extent, place: Link): Promise<void> {
@@ -138,13 +148,20 @@ export class ReadAhead implements ChangeSink {
     open.bytes += Math.min(extent.bytes, READ_BYTES);
   }
 
-  /** The source of a range in a damaged blob may be lost. That range is read instead, so that each file that lacks it is named. */
-  async #resolved({ own: { blob, file, place }, ...change }: Shared): Promise<ShareChange | Extract<Item, { kind: 'read' }>> {
+  /**
+   * The source of a range in a damaged blob may be lost. That range is read instead, so that each file that lacks it is
+   * named.
+   */
+  async #resolved({
+    own: { blob, file, place },
+    ...change
+  }: Shared): Promise<ShareChange | Extract<Item, { kind: 'read' }>> {
     if (change.inBase !== undefined || !this.#damaged.has(blob)) return change;
     const { offset, bytes } = change;
-    const result = await readExtents(this.dependencies, file.state, file.row, { start: offset, end: offset + bytes }).catch((thrown: unknown) =>
-      asOperatingError(thrown),
-    );
+    const result = await readExtents(this.dependencies, file.state, file.row, {
+      start: offset,
+      end: offset + bytes,
+    }).catch((thrown: unknown) => asOperatingError(thrown));
     return { kind: 'read', read: { extent: { kind: 'blob', offset, bytes, blob, blobOffset: 0 }, result }, place };
   }
 
@@ -172,7 +189,10 @@ export class ReadAhead implements ChangeSink {
     if (this.#isCancelled) throw new OperatingError('ECANCELED', 'the transfer has ended');
     if (this.#open.bytes < BATCH_BYTES && this.#open.items.length < BATCH_ITEMS) return undefined;
     this.#seal();
-    return this.#until(() => this.#isCancelled || (this.#readyBytes < SEND_AHEAD_BYTES_MAX && this.#ready.length < SEND_AHEAD_BATCHES_MAX));
+    return this.#until(
+      () =>
+        this.#isCancelled || (this.#readyBytes < SEND_AHEAD_BYTES_MAX && this.#ready.length < SEND_AHEAD_BATCHES_MAX),
+    );
   }
 
   async #until(holds: () => boolean): Promise<void> {
@@ -190,7 +210,7 @@ export class ReadAhead implements ChangeSink {
 
   async *#changesOf({ items }: Batch): AsyncGenerator<readonly Change[], void, undefined> {
     let changes: Change[] = [];
-let bytes = 0;
+    let bytes = 0;
     for (const listed of items) {
       const item = listed.kind === 'share' ? await this.#resolved(listed) : listed;
       if (item.kind !== 'read') {
@@ -210,10 +230,10 @@ let bytes = 0;
         const data = result.subarray(at, at + CHANGE_DATA_BYTES_MAX);
         changes.push({ kind: 'data', offset: item.read.extent.offset + at, bytes: data.length, data });
         bytes += data.length;
-if (bytes < BATCH_BYTES) continue;
+        if (bytes < BATCH_BYTES) continue;
         yield changes;
         changes = [];
-bytes = 0;
+        bytes = 0;
       }
     }
     if (changes.length > 0) yield changes;

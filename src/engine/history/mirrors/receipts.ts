@@ -56,7 +56,12 @@ export function asReceiver(change: MetadataTransaction): void {
 }
 
 /** Writes the row of a mirror; undefined makes the directory an ordinary one. */
-export function putMirror(change: MetadataTransaction, { mirrors }: MetadataStore, directory: Ino, row: MirrorRow | undefined): void {
+export function putMirror(
+  change: MetadataTransaction,
+  { mirrors }: MetadataStore,
+  directory: Ino,
+  row: MirrorRow | undefined,
+): void {
   if (row === undefined) change.delete(mirrorKey(directory));
   else change.put(mirrorKey(directory), encodeMirror(row));
   change.onCommit(() => mirrors.set(directory, row));
@@ -69,7 +74,12 @@ export function receivingAt({ mirrors }: MetadataStore, directory: Ino): MirrorR
 }
 
 /** A transaction may call this only once. */
-export function changeReceipt(change: MetadataTransaction, metadataStore: MetadataStore, directory: Ino, changes: Partial<Receipt>): void {
+export function changeReceipt(
+  change: MetadataTransaction,
+  metadataStore: MetadataStore,
+  directory: Ino,
+  changes: Partial<Receipt>,
+): void {
   const row = receivingAt(metadataStore, directory);
   putMirror(change, metadataStore, directory, { ...row, receipt: { ...row.receipt, ...changes } });
 }

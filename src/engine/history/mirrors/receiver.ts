@@ -1,8 +1,17 @@
-/** The receiving end of one transfer. It makes the directory a mirror, spools the changes, and hands them over for publication. */
+/**
+ * The receiving end of one transfer. It makes the directory a mirror, spools the changes, and hands them over for
+ * publication.
+ */
 import { must } from '../../../base/assert.js';
 import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
 import type { OptionalFeature } from '../../../data/disk/identity/features.js';
-import { INODE_LOCK_FLAGS, INODE_ORDINARY_PATH, INODE_SOFT_RETENTION, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import {
+  INODE_LOCK_FLAGS,
+  INODE_ORDINARY_PATH,
+  INODE_SOFT_RETENTION,
+  type InodeRow,
+  ROOT_INO,
+} from '../../../metadata/index/schema/inode-row.js';
 import type { Receipt } from '../../../metadata/index/schema/mirror-rows.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -38,7 +47,8 @@ function featuresOf(change: Change): OptionalFeature[] {
   const bucket = change.kind === 'bucket' ? change.bucket : undefined;
   const { flags = 0, lockedUntilMs = 0, version = 0 } = 'attributes' in change ? change.attributes : {};
   const locks = bucket?.objectLock === true || (flags & INODE_LOCK_FLAGS) !== 0 || lockedUntilMs !== 0;
-  const versions = bucket?.versioning !== undefined || (flags & (INODE_SOFT_RETENTION | INODE_ORDINARY_PATH)) !== 0 || version !== 0;
+  const versions =
+    bucket?.versioning !== undefined || (flags & (INODE_SOFT_RETENTION | INODE_ORDINARY_PATH)) !== 0 || version !== 0;
   return [...(locks ? ['locks' as const] : []), ...(versions ? ['versions' as const] : [])];
 }
 
@@ -48,8 +58,13 @@ function addedInodes(change: Change | ChangeRecord): number {
 }
 
 function checkSnapshotRoom({ snapshots }: ReceiverDependencies): void {
-  if (snapshots.all().length >= SNAPSHOTS_MAX - SNAPSHOTS_FOR_OWN_USE)
-    refuse('ENOSPC', `the pool has ${snapshots.all().length} snapshots, and receives no more`, 'Delete some snapshots.');
+  if (snapshots.all().length >= SNAPSHOTS_MAX - SNAPSHOTS_FOR_OWN_USE) {
+    refuse(
+      'ENOSPC',
+      `the pool has ${snapshots.all().length} snapshots, and receives no more`,
+      'Delete some snapshots.',
+    );
+  }
 }
 
 /** Returns the directory after it has made the missing ones on its path. */
@@ -59,9 +74,14 @@ async function directoryFor(
   path: readonly string[],
 ): Promise<{ top: InodeRow; isMade: boolean }> {
   let top = must(await change.inode(ROOT_INO), 'the root');
-let depth = 0;
-  for (let entry; depth < path.length && (entry = await change.dirent(top.ino, path[depth] ?? '')) !== undefined; depth++)
+  let depth = 0;
+  for (
+    let entry;
+    depth < path.length && (entry = await change.dirent(top.ino, path[depth] ?? '')) !== undefined;
+    depth++
+  ) {
     top = (await change.inode(entry.ino)) ?? refuse('EIO', `inode ${entry.ino} is missing`);
+  }
   await checkPlace(dependencies.metadataStore, pathText(path), top, depth === path.length);
   for (const name of path.slice(depth)) {
     checkName(name);
@@ -70,19 +90,31 @@ let depth = 0;
   return { top, isMade: depth < path.length };
 }
 
-/** Returns true if the directory has an interrupted transfer that the sender continues. @throws OperatingError ESTALE */
-function resumes({ metadataStore }: ReceiverDependencies, { transfer, from, path }: ReceiveOptions, receipt: Receipt | undefined): boolean {
+/**
+ * Returns true if the directory has an interrupted transfer that the sender continues.
+ * @throws OperatingError ESTALE
+ */
+function resumes(
+  { metadataStore }: ReceiverDependencies,
+  { transfer, from, path }: ReceiveOptions,
+  receipt: Receipt | undefined,
+): boolean {
   const isSame = receipt?.transfer.target.id === transfer.target.id && receipt.transfer.base?.id === transfer.base?.id;
   // A recovered index may refer to a spool that was freed since (I14).
   const position =
-    isSame && receipt.transfer.source === transfer.source && receipt.recovery === metadataStore.changesMin ? receipt.position : undefined;
+    isSame && receipt.transfer.source === transfer.source && receipt.recovery === metadataStore.changesMin
+      ? receipt.position
+      : undefined;
   if (from === 'any' || isSamePosition(from, position ?? START)) return position !== undefined;
   if (isSamePosition(from, START)) return false;
   const why = position === undefined ? 'has no interrupted transfer of that snapshot' : 'has stopped at another point';
   return refuse('ESTALE', `the stream resumes a transfer, but ${pathText(path)} ${why}`, 'Send the whole stream.');
 }
 
-/** A commit may have succeeded without becoming durable, and no receiver then exists to make the directory writable again. */
+/**
+ * A commit may have succeeded without becoming durable, and no receiver then exists to make the directory writable
+ * again.
+ */
 function interrupting({ metadataStore }: ReceiverDependencies, directory: () => Ino): (error: unknown) => never {
   return (error) => {
     metadataStore.mirrors.interrupt(directory());
@@ -91,21 +123,33 @@ function interrupting({ metadataStore }: ReceiverDependencies, directory: () => 
 }
 
 /** The directory of an interrupted restore becomes read-only again, and may have changed until then. */
-async function reopenReceipt({ metadataStore, changes }: ReceiverDependencies, options: ReceiveOptions, directory: Ino): Promise<Ino> {
+async function reopenReceipt(
+  { metadataStore, changes }: ReceiverDependencies,
+  options: ReceiveOptions,
+  directory: Ino,
+): Promise<Ino> {
   const promotes = options.promote === true;
-  if (promotes || metadataStore.mirrors.interrupted.has(directory))
+  if (promotes || metadataStore.mirrors.interrupted.has(directory)) {
     await changes.run(async (change) => {
       const top = await rowAt(metadataStore, options.path);
-const shown = pathText(options.path);
+      const shown = pathText(options.path);
       const row = metadataStore.mirrors.stored(directory);
       if (top?.ino !== directory || row?.receipt === undefined) refuse('EBUSY', `${shown} has just changed`);
       await checkPlace(metadataStore, shown, top, true);
-      putMirror(change, metadataStore, directory, { ...row, adopted: row.adopted || top.size > 0, receipt: { ...row.receipt, promotes } });
+      putMirror(change, metadataStore, directory, {
+        ...row,
+        adopted: row.adopted || top.size > 0,
+        receipt: { ...row.receipt, promotes },
+      });
     });
+  }
   return directory;
 }
 
-/** Takes over what an interrupted restore of the same state has received, if its own directory has got other files since. */
+/**
+ * Takes over what an interrupted restore of the same state has received, if its own directory has got other files
+ * since.
+ */
 async function takeSpool(
   change: MetadataTransaction,
   dependencies: ReceiverDependencies,
@@ -117,9 +161,14 @@ async function takeSpool(
     if (receipt === undefined || !resumes(dependencies, options, receipt) || dependencies.isInUse(directory)) continue;
     const { records, data, position } = receipt;
     const old = await change.inode(directory);
-const spool = await change.inode(data);
-    if ((old?.size ?? 0) === 0 || spool === undefined || change.quotas.effective(spool.quota) !== change.quotas.effective(top.quota))
+    const spool = await change.inode(data);
+    if (
+      (old?.size ?? 0) === 0 ||
+      spool === undefined ||
+      change.quotas.effective(spool.quota) !== change.quotas.effective(top.quota)
+    ) {
       continue;
+    }
     putMirror(change, dependencies.metadataStore, directory, undefined);
     return { records, data, position };
   }
@@ -127,11 +176,16 @@ const spool = await change.inode(data);
 }
 
 /** Gives the directory a receipt, unless it continues the one that it has. */
-async function openReceipt(dependencies: ReceiverDependencies, options: ReceiveOptions, found: InodeRow | undefined): Promise<Ino> {
+async function openReceipt(
+  dependencies: ReceiverDependencies,
+  options: ReceiveOptions,
+  found: InodeRow | undefined,
+): Promise<Ino> {
   const { metadataStore, changes, writeBack } = dependencies;
   const old = found && metadataStore.mirrors.stored(found.ino)?.receipt;
-  if (resumes(dependencies, options, old) && found !== undefined)
+  if (resumes(dependencies, options, old) && found !== undefined) {
     return reopenReceipt(dependencies, options, found.ino).catch(interrupting(dependencies, () => found.ino));
+  }
   if (found !== undefined && old !== undefined) await discardReceipt(dependencies, found.ino, false);
   await writeBack.room();
   let directory = 0;
@@ -139,16 +193,23 @@ async function openReceipt(dependencies: ReceiverDependencies, options: ReceiveO
     .first('replicas', async (change) => {
       const { top, isMade } = await directoryFor(change, dependencies, options.path);
       const mirror = metadataStore.mirrors.stored(top.ino);
-      if (mirror?.receipt !== undefined || (!isMade && top.ino !== found?.ino))
+      if (mirror?.receipt !== undefined || (!isMade && top.ino !== found?.ino)) {
         refuse('EBUSY', `${pathText(options.path)} has just changed`);
-      if (mirror === undefined && metadataStore.mirrors.allStored().length >= MIRRORS_MAX)
+      }
+      if (mirror === undefined && metadataStore.mirrors.allStored().length >= MIRRORS_MAX) {
         refuse('ENOSPC', `a pool has at most ${MIRRORS_MAX} mirrors`);
+      }
       const spool = (await takeSpool(change, dependencies, options, top)) ?? {
         records: newSpoolFile(change, top),
         data: newSpoolFile(change, top),
         position: START,
       };
-      const start = { recovery: metadataStore.changesMin, promotes: options.promote === true, before: 0, madeDirectory: isMade };
+      const start = {
+        recovery: metadataStore.changesMin,
+        promotes: options.promote === true,
+        before: 0,
+        madeDirectory: isMade,
+      };
       const receipt = { transfer: options.transfer, phase: 'staging', ...spool, ...start } as const;
       const adopted = top.size > 0 || options.transfer.base !== undefined;
       putMirror(change, metadataStore, top.ino, { directory: top.ino, adopted, ...mirror, receipt });
@@ -178,17 +239,25 @@ export class Receiver implements Incoming<Received> {
   }
 
   /** @param found the directory, if it exists */
-  static async open(dependencies: ReceiverDependencies, options: ReceiveOptions, found: InodeRow | undefined, host: ReceiverHost): Promise<Receiver> {
+  static async open(
+    dependencies: ReceiverDependencies,
+    options: ReceiveOptions,
+    found: InodeRow | undefined,
+    host: ReceiverHost,
+  ): Promise<Receiver> {
     const { metadataStore } = dependencies;
     const shown = pathText(options.path);
     checkSnapshotRoom(dependencies);
     if (found !== undefined) await metadataStore.exclusively(() => checkPlace(metadataStore, shown, found, true));
     const { base, discards } = await admit(metadataStore, options, found);
     // A mirror would refuse the writes that are still in memory.
-    if (found !== undefined && found.size > 0 && metadataStore.mirrors.get(found.ino) === undefined)
+    if (found !== undefined && found.size > 0 && metadataStore.mirrors.get(found.ino) === undefined) {
       await dependencies.snapshots.commitOpenFiles();
+    }
     // The check is repeated at the end, but a refusal should not wait for the whole stream.
-    if (found !== undefined && base !== undefined && !discards) await checkUnchanged(dependencies, shown, found.ino, base);
+    if (found !== undefined && base !== undefined && !discards) {
+      await checkUnchanged(dependencies, shown, found.ino, base);
+    }
     const receiver = new Receiver(dependencies, options, await openReceipt(dependencies, options, found), host);
     await receiver.#countSpooled().catch(async (error: unknown) => {
       await receiver.close();
@@ -233,7 +302,9 @@ export class Receiver implements Incoming<Received> {
     const { metadataStore, checkRunning } = this.dependencies;
     checkRunning();
     for (const change of changes) {
-      for (const feature of featuresOf(change)) if (!metadataStore.features.has(feature)) await this.#gain(feature);
+      for (const feature of featuresOf(change)) {
+        if (!metadataStore.features.has(feature)) await this.#gain(feature);
+      }
       this.#inodes += addedInodes(change);
       await this.#spool.add(change);
     }
@@ -250,12 +321,21 @@ export class Receiver implements Incoming<Received> {
       .then(() => this.#checkInodes())
       .catch(this.#explain);
     const plan = await this.options.plan?.();
-    if (plan !== undefined) await storePlan(this.dependencies, receivingAt(this.dependencies.metadataStore, this.directory).receipt.records, plan);
+    if (plan !== undefined) {
+      await storePlan(
+        this.dependencies,
+        receivingAt(this.dependencies.metadataStore, this.directory).receipt.records,
+        plan,
+      );
+    }
     this.#restores = plan && (plan.isCopy ? 'copy' : 'all');
     const publication = Object.assign(new Publication(this.dependencies, this.directory), { onProgress });
     await this.host.publish(publication, () => this.#begin());
     if (publication.refusal !== undefined) throw publication.refusal;
-    return { snapshot: must(publication.published, 'a transfer is published or refused'), notes: [...publication.notes] };
+    return {
+      snapshot: must(publication.published, 'a transfer is published or refused'),
+      notes: [...publication.notes],
+    };
   }
 
   /** Makes readers see a snapshot of the present state, so that the live rows may change. */
@@ -271,14 +351,15 @@ export class Receiver implements Incoming<Received> {
     if (base !== undefined && !discards) await checkUnchanged(dependencies, pathText(options.path), directory, base);
     const same = adopted ? (discards ? undefined : base?.id) : holds?.snapshot;
     const last = (): Snapshot | undefined => snapshots.all().find(({ id }) => id === same);
-    if (last() === undefined)
+    if (last() === undefined) {
       await snapshots.createForMirror(discards ? 'before-receive' : 'receiving', (change, before) =>
         this.#start(change, admission, before, discards),
       );
-    else
+    } else {
       await dependencies.changes.run(async (change) =>
         this.#start(change, admission, last() ?? refuse('EBUSY', 'a snapshot has just been deleted'), true),
       );
+    }
   }
 
   #start(change: MetadataTransaction, { base, discards }: Admission, before: Snapshot, keepsBefore: boolean): void {
@@ -302,8 +383,9 @@ export class Receiver implements Incoming<Received> {
     await this.#spool.close();
     // A transfer that has brought nothing leaves nothing.
     const receipt = metadataStore.mirrors.get(this.directory)?.receipt;
-    if (receipt?.phase === 'staging' && isSamePosition(receipt.position, START))
+    if (receipt?.phase === 'staging' && isSamePosition(receipt.position, START)) {
       await discardReceipt(this.dependencies, this.directory, false).catch(ignoreFailure);
+    }
     metadataStore.mirrors.interrupt(this.directory);
     await changes.settled().catch(ignoreFailure);
     this.host.release();

@@ -1,9 +1,15 @@
 /**
- * Applies the records of a restore by the rules of a restore from a snapshot (I17). It acts before readers see the files, and keeps nothing
- * between two transactions that the next daemon would lack.
+ * Applies the records of a restore by the rules of a restore from a snapshot (I17). It acts before readers see the
+ * files, and keeps nothing between two transactions that the next daemon would lack.
  */
 import { LRUCache } from 'lru-cache';
-import { changedInode, hasName, INODE_IMPLICIT, type InodeRow, INODE_LOCK_FLAGS } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  hasName,
+  INODE_IMPLICIT,
+  type InodeRow,
+  INODE_LOCK_FLAGS,
+} from '../../../metadata/index/schema/inode-row.js';
 import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
 import { heldText } from '../../namespace/api/lifecycle.js';
@@ -59,11 +65,15 @@ export class Restoring {
     const { isCopy } = this.plan;
     if ('offset' in record) return step.apply(record);
     if (record.kind === 'xattr') {
-      if (record.name !== S3_ACL_XATTR || !(isCopy || this.#namesStranger(record.value?.toString()))) return step.apply(record);
+      if (record.name !== S3_ACL_XATTR || !(isCopy || this.#namesStranger(record.value?.toString()))) {
+        return step.apply(record);
+      }
       note(`The S3 ACLs ${isCopy ? 'of the files' : "that name this pool's own users"} are left out. ${EXACT}`);
       return true;
     }
-    if (isCopy && 'place' in record && record.place.kind === 'version') note(`Older versions and delete markers are left out. ${EXACT}`);
+    if (isCopy && 'place' in record && record.place.kind === 'version') {
+      note(`Older versions and delete markers are left out. ${EXACT}`);
+    }
     if (isCopy && record.kind === 'marker') return true;
     await this.endNode(step);
     return isCopy && record.kind === 'node' ? this.#copyNode(step, record) : step.apply(record);
@@ -71,15 +81,24 @@ export class Restoring {
 
   async #copyNode(step: ApplyStep, record: Extract<ChangeRecord, { kind: 'node' }>): Promise<boolean> {
     const { place } = record;
-    if ((record.attributes.flags & INODE_LOCK_FLAGS) !== 0 || record.attributes.lockedUntilMs !== 0)
+    if ((record.attributes.flags & INODE_LOCK_FLAGS) !== 0 || record.attributes.lockedUntilMs !== 0) {
       this.applying.note(`The copies of locked files are not locked. ${EXACT}`);
-    const attributes = { ...record.attributes, flags: record.attributes.flags & INODE_IMPLICIT, lockedUntilMs: 0, version: 0 };
+    }
+    const attributes = {
+      ...record.attributes,
+      flags: record.attributes.flags & INODE_IMPLICIT,
+      lockedUntilMs: 0,
+      version: 0,
+    };
     if (place.kind !== 'version') return step.apply({ ...record, attributes });
     // Later files may share the data of an older version, so it waits in the holding directory, and ends with that.
     const { links, change } = step;
     const named = { kind: 'name', parent: place.bucket, name: holdingName(change.newIno()) } as const;
     await step.apply({ ...record, attributes, place: named });
-    const row = await links.remove(await links.row(step.cursor.node), { ...named, parent: await step.inoOf(place.bucket) });
+    const row = await links.remove(await links.row(step.cursor.node), {
+      ...named,
+      parent: await step.inoOf(place.bucket),
+    });
     await links.hold(row, true, this.dependencies.clock.now());
     return true;
   }
@@ -94,7 +113,8 @@ export class Restoring {
     if (row === undefined || !hasName(row) || row.parent === links.holding) return;
     const { path, ino } = await this.#counterpart(step, row);
     const found = ino === 0 ? undefined : await change.inode(ino);
-    const present = found && identityOf(found) === identityOf(row) && fileType(found.mode) === fileType(row.mode) ? [found] : [];
+    const present =
+      found && identityOf(found) === identityOf(row) && fileType(found.mode) === fileType(row.mode) ? [found] : [];
     if (present.length > 0) {
       const made = await restoreAccess(
         change,
@@ -104,27 +124,27 @@ export class Restoring {
       );
       ({ row } = made);
       this.dependencies.xattrs.changedBy(change, node);
-      for (const { reason } of made.reductions)
-        {
-this.#reduced++;
-this.applying.note(
+      for (const { reason } of made.reductions) {
+        this.#reduced++;
+        this.applying.note(
           this.#reduced > NAMED_FILES_MAX
             ? 'More files have reduced permissions.'
             : `For ${path === '' ? 'the restored directory' : toText(path.slice(1))}, ${reason}.`,
         );
-}
+      }
     }
     // A copy is new to the lifecycle rules of a bucket into which it is moved.
     const now = this.dependencies.clock.now();
     change.putInode(isDirectory(row.mode) ? row : changedInode({ ...row, btime: now }, { ctime: now }));
-    const opensTop = node === directory && (isExposed || (replaced !== undefined && replaced !== (await accessText(change, row))));
+    const opensTop =
+      node === directory && (isExposed || (replaced !== undefined && replaced !== (await accessText(change, row))));
     // An original that was moved or replaced may be closed now, wherever it is.
     if (opensTop || (original !== 0 && present.length === 0)) await this.#closeTop(step);
   }
 
   async #closeTop({ change, links }: ApplyStep): Promise<void> {
     const top = await links.row(this.applying.directory);
-const { keepers } = this.plan;
+    const { keepers } = this.plan;
     const uid = keepers.includes(top.uid) ? top.uid : (keepers[0] ?? 0);
     if (uid === top.uid && (top.mode & 0o077) === 0) return;
     change.putInode(changedInode(await madePrivate(change, top), { uid }));
@@ -138,7 +158,8 @@ const { keepers } = this.plan;
   async #counterpart(step: ApplyStep, row: InodeRow): Promise<Counterpart> {
     const { original } = this.plan;
     if (row.ino === this.applying.directory || original === 0) return { path: '', ino: original };
-    const above = this.#directories.get(row.parent) ?? (await this.#counterpart(step, await step.links.row(row.parent)));
+    const above =
+      this.#directories.get(row.parent) ?? (await this.#counterpart(step, await step.links.row(row.parent)));
     this.#directories.set(row.parent, above);
     if (above.ino === 0) return above;
     const name = (await nameOf(step.change, row)) ?? '';
@@ -148,7 +169,9 @@ const { keepers } = this.plan;
   /** A policy or an ACL is JSON, in which the name of a user is a whole text, or ends the ARN of a user. */
   #namesStranger(json = ''): boolean {
     if (this.#strangers.size === 0) return false;
-    return [...json.matchAll(/(?:"|:user\\?\/)([\w+=,.@-]+)"(?!\s*:)/g)].some(([, name = '']) => this.#strangers.has(name));
+    return [...json.matchAll(/(?:"|:user\\?\/)([\w+=,.@-]+)"(?!\s*:)/g)].some(([, name = '']) =>
+      this.#strangers.has(name),
+    );
   }
 
   /** Returns the bucket as it comes back, if it does. */
@@ -165,12 +188,17 @@ const { keepers } = this.plan;
       note('The restored buckets have Block Public Access, because their server had it.');
     }
     const owner = this.#strangers.has(carried.owner) ? '' : carried.owner;
-    const leftOut = [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl].some((each) => this.#namesStranger(settings.get(each)))
+    const leftOut = [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl].some((each) =>
+      this.#namesStranger(settings.get(each)),
+    )
       ? removeGrants(settings)
       : [];
     if (owner !== carried.owner) leftOut.push(`its owner "${carried.owner}"`);
-    for (const what of leftOut)
-      note(`The bucket "${name}" is restored without ${what}, because this pool has its own user of a name that it uses. ${EXACT}`);
+    for (const what of leftOut) {
+      note(
+        `The bucket "${name}" is restored without ${what}, because this pool has its own user of a name that it uses. ${EXACT}`,
+      );
+    }
     return { ...carried, owner, settings };
   }
 

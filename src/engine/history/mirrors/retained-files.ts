@@ -1,6 +1,7 @@
 /**
- * Verifies, before a new state is published, that it has every file that the old one retains in compliance mode (I12). A whole copy gives
- * such a file a new inode, which must have the same place, the same bytes and at least the same lock.
+ * Verifies, before a new state is published, that it has every file that the old one retains in compliance mode (I12).
+ * A whole copy gives such a file a new inode, which must have the same place, the same bytes and at least the same
+ * lock.
  */
 import { Buffer } from 'node:buffer';
 import { MiB } from '../../../base/limits.js';
@@ -27,7 +28,12 @@ import { inodeAt, SavedTree } from './saved-tree.js';
 const COMPARED_BYTES = 2 * MiB;
 
 /** @throws LockError */
-export async function checkRetainedFiles(dependencies: ReceiverDependencies, directory: Ino, before: Snapshot, locks: KeptLocks): Promise<void> {
+export async function checkRetainedFiles(
+  dependencies: ReceiverDependencies,
+  directory: Ino,
+  before: Snapshot,
+  locks: KeptLocks,
+): Promise<void> {
   const { metadataStore, clock, checkRunning } = dependencies;
   if (!metadataStore.hasLocks) return;
   const old = await SavedTree.open(metadataStore.index, clock, before, directory);
@@ -36,7 +42,9 @@ export async function checkRetainedFiles(dependencies: ReceiverDependencies, dir
   for await (const key of changedKeys(metadataStore.index, clock, before.id, Infinity, TABLES.inode)) {
     checkRunning();
     const row = await old.state.linkedInode(parseNumberKey(key));
-    if (row === undefined || !isRetainedStrictly(row, metadataStore.clockWatch.trustedMs) || !(await old.has(row))) continue;
+    if (row === undefined || !isRetainedStrictly(row, metadataStore.clockWatch.trustedMs) || !(await old.has(row))) {
+      continue;
+    }
     const next = await live.linkedInode(row.ino);
     if (next === undefined) replaced.add(row.ino);
     else checkLockKept('compliance', row, next, metadataStore.clockWatch.trustedMs);
@@ -47,7 +55,8 @@ export async function checkRetainedFiles(dependencies: ReceiverDependencies, dir
     if (!replaced.has(ino)) return;
     const row = await old.row(ino);
     const next = await successorOf(dependencies, live, directory, await old.pathOf(place), row.version);
-    const isSame = next !== undefined && (await isSameFile(dependencies, { state: old.state, row }, { state: live, row: next }));
+    const isSame =
+      next !== undefined && (await isSameFile(dependencies, { state: old.state, row }, { state: live, row: next }));
     checkLockKept(locks, row, isSame ? next : undefined, metadataStore.clockWatch.trustedMs);
   });
 }
@@ -64,11 +73,14 @@ async function successorOf(
   const same = await live.linkedInode(await inodeAt(live, top, place));
   if (same?.version === version) return same;
   let bucket = top;
-let depth = 0;
-  for (; depth < path.length && !metadataStore.buckets.has(bucket); depth++)
+  let depth = 0;
+  for (; depth < path.length && !metadataStore.buckets.has(bucket); depth++) {
     bucket = (await live.dirent(bucket, path[depth] ?? ''))?.ino ?? 0;
+  }
   if (!metadataStore.buckets.has(bucket)) return undefined;
-  if (place.version !== undefined) return depth < path.length ? undefined : (await findObject(live, bucket, place.version.key))?.row;
+  if (place.version !== undefined) {
+    return depth < path.length ? undefined : (await findObject(live, bucket, place.version.key))?.row;
+  }
   const joined = path
     .slice(depth + 1)
     .join('/')
@@ -86,7 +98,7 @@ async function isSameFile(dependencies: ReceiverDependencies, old: SavedFile, ne
   for (let start = 0; start < size; await dependencies.clock.yield()) {
     dependencies.checkRunning();
     const a = await runAt(dependencies, old, start);
-const b = await runAt(dependencies, next, start);
+    const b = await runAt(dependencies, next, start);
     const isRead = a.kind !== 'lost' && (a.kind === 'data' || b.kind === 'data');
     const span = { start, end: Math.min(a.end, b.end, isRead ? start + COMPARED_BYTES : Infinity) };
     const bytesOf = async ({ state, row }: SavedFile, { kind }: Run): Promise<Buffer> =>

@@ -10,7 +10,13 @@ import { decodeDirent, decodeOrder } from '../../../metadata/index/schema/dirent
 import { hasName, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
 import { orderRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import { bucketVersionRange, decodeVersion, decodeVersionLink, versionLinkKey, type VersionRow } from '../../../metadata/index/schema/version-rows.js';
+import {
+  bucketVersionRange,
+  decodeVersion,
+  decodeVersionLink,
+  versionLinkKey,
+  type VersionRow,
+} from '../../../metadata/index/schema/version-rows.js';
 import { withAclId } from '../../namespace/api/access-settings.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -35,7 +41,8 @@ export interface Link {
   readonly deleted?: Time | undefined;
 }
 
-export const directoryOf = (place: NamePlace | VersionPlace): Ino => (place.kind === 'name' ? place.parent : place.bucket);
+export const directoryOf = (place: NamePlace | VersionPlace): Ino =>
+  place.kind === 'name' ? place.parent : place.bucket;
 
 function linkOfVersion({ bucket, key, version, order, ino, deleted }: VersionRow): Link {
   return { place: { kind: 'version', bucket, key, version, order }, ino, type: S_IFREG, deleted };
@@ -76,36 +83,48 @@ export class SavedTree {
   }
 
   /** @param snapshot the id Infinity selects the live rows, of a tree that does not change meanwhile */
-  static async open(source: Source, clock: Pick<Clock, 'yield'>, snapshot: Pick<Snapshot, 'id' | 'full'>, top: Ino): Promise<SavedTree> {
+  static async open(
+    source: Source,
+    clock: Pick<Clock, 'yield'>,
+    snapshot: Pick<Snapshot, 'id' | 'full'>,
+    top: Ino,
+  ): Promise<SavedTree> {
     const tree = new SavedTree(source, clock, snapshot, top);
-    for await (const bucket of tableRows(tree.state, 'bucket', clock)) tree.buckets.set(bucket.directory, withAclId(bucket));
+    for await (const bucket of tableRows(tree.state, 'bucket', clock)) {
+      tree.buckets.set(bucket.directory, withAclId(bucket));
+    }
     return tree;
   }
 
   /** Lets other work run now and then. */
   pause(): Promise<void> | undefined {
     this.#steps++;
-return this.#steps % YIELD_LINKS === 0 ? this.clock.yield() : undefined;
+    return this.#steps % YIELD_LINKS === 0 ? this.clock.yield() : undefined;
   }
 
   async row(ino: Ino): Promise<InodeRow> {
-    return (await this.state.linkedInode(ino)) ?? refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the pool.');
+    return (
+      (await this.state.linkedInode(ino)) ??
+      refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the pool.')
+    );
   }
 
   /** Visits the entries of a directory in the order of their creation, and then its versions. */
   async eachLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
-    for await (const rows of pages(this.state, orderRange(directory, 0, CHANGE_STEP_ROWS)))
+    for await (const rows of pages(this.state, orderRange(directory, 0, CHANGE_STEP_ROWS))) {
       for (const { value } of rows) {
         const { name, ino, type } = decodeOrder(value);
         await visit({ place: { kind: 'name', parent: directory, name }, ino, type });
         await this.pause();
       }
+    }
     if (this.buckets.get(directory)?.versioning === undefined) return;
-    for await (const rows of pages(this.state, bucketVersionRange(directory, CHANGE_STEP_ROWS), this.clock))
+    for await (const rows of pages(this.state, bucketVersionRange(directory, CHANGE_STEP_ROWS), this.clock)) {
       for (const row of rows) {
         await visit(linkOfRow(row));
         await this.pause();
       }
+    }
   }
 
   /** Visits every link of the tree. */
@@ -160,13 +179,21 @@ return this.#steps % YIELD_LINKS === 0 ? this.clock.yield() : undefined;
   async placeOfDirectory(ino: Ino): Promise<Place> {
     if (ino === this.top) return { kind: 'top' };
     const name = await this.#paths.directory(ino);
-    return { kind: 'name', ...(name ?? refuse('EIO', `directory ${ino} has no name`, 'Run "ostraka check" on the pool.')) };
+    return {
+      kind: 'name',
+      ...(name ?? refuse('EIO', `directory ${ino} has no name`, 'Run "ostraka check" on the pool.')),
+    };
   }
 
   async pathOf(place: NamePlace | VersionPlace): Promise<TreePath> {
     const path = place.kind === 'name' ? [place.name] : [];
-    for (let at = await this.placeOfDirectory(directoryOf(place)); at.kind === 'name'; at = await this.placeOfDirectory(at.parent))
+    for (
+      let at = await this.placeOfDirectory(directoryOf(place));
+      at.kind === 'name';
+      at = await this.placeOfDirectory(at.parent)
+    ) {
       path.unshift(at.name);
+    }
     return { path, ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }) };
   }
 

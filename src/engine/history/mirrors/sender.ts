@@ -1,9 +1,18 @@
-/** The sending end of a transfer. It reads snapshots, or present files that do not change, so it needs no lock for long and writes nothing. */
+/**
+ * The sending end of a transfer. It reads snapshots, or present files that do not change, so it needs no lock for long
+ * and writes nothing.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, isErrno, refuse } from '../../../base/errors.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
-import { FILE_RANGE_BYTES_MAX, type FileRange, type MissingFile, MissingList, NO_FILES } from '../../namespace/api/missing-files.js';
+import {
+  FILE_RANGE_BYTES_MAX,
+  type FileRange,
+  type MissingFile,
+  MissingList,
+  NO_FILES,
+} from '../../namespace/api/missing-files.js';
 import { fileType, isDirectory } from '../../namespace/api/modes.js';
 import { isPresent } from '../../namespace/api/present-files.js';
 import type { PoolOutgoing, ReadRange, SendOptions } from '../../namespace/api/mirrors.js';
@@ -50,31 +59,50 @@ export class Sender implements PoolOutgoing {
     const shown = pathText(path);
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
     const row = await rowAt(state, path);
-const parent = await rowAt(state, path.slice(0, -1));
+    const parent = await rowAt(state, path.slice(0, -1));
     if (!isPresent(snapshot)) checkLive(metadataStore, snapshot);
-    if (row === undefined || parent === undefined) return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
+    if (row === undefined || parent === undefined) {
+      return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
+    }
     const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
     const only = isDirectory(row.mode) ? undefined : { place, ino: row.ino, type: fileType(row.mode) };
     if (isPresent(snapshot)) await checkNoMixture(dependencies, only === undefined ? row.ino : parent.ino);
     if (since !== undefined) {
-      if (only !== undefined) refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
+      if (only !== undefined) {
+        refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
+      }
       await checkBase(dependencies, options, since, row.ino);
     }
     const base = since && (await stateOf(metadataStore, pool, since, row.ino));
-const target = await stateOf(metadataStore, pool, snapshot, row.ino);
+    const target = await stateOf(metadataStore, pool, snapshot, row.ino);
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
     return new Sender(dependencies, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
   }
 
-  async *changes(from?: Position, mayReuse = false, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
+  async *changes(
+    from?: Position,
+    mayReuse = false,
+    mayShare = false,
+  ): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
     let tree: SavedTree | undefined;
     const onLost = async (place: Link['place'], range: Span): Promise<void> => {
       this.#check();
-      tree ??= await SavedTree.open(this.dependencies.metadataStore.index, this.dependencies.clock, this.options.snapshot, this.top);
+      tree ??= await SavedTree.open(
+        this.dependencies.metadataStore.index,
+        this.dependencies.clock,
+        this.options.snapshot,
+        this.top,
+      );
       this.missing.add(await missingAt(tree, place, range));
     };
-    const ahead = new ReadAhead(this.dependencies, resumption, mayReuse, onLost, mayShare ? await this.#sharing() : undefined);
+    const ahead = new ReadAhead(
+      this.dependencies,
+      resumption,
+      mayReuse,
+      onLost,
+      mayShare ? await this.#sharing() : undefined,
+    );
     for await (const changes of ahead.batches(() => this.#list(ahead))) {
       this.#check();
       yield changes;
@@ -122,7 +150,11 @@ const target = await stateOf(metadataStore, pool, snapshot, row.ino);
     const { metadataStore, clock } = this.dependencies;
     const { since, missing = NO_FILES } = this.options;
     const tree = since && (await SavedTree.open(metadataStore.index, clock, since, this.top));
-    const base = tree && { tree, missing: await rangesByInode(tree, missing), list: (sink: ChangeSink) => this.#list(sink) };
+    const base = tree && {
+      tree,
+      missing: await rangesByInode(tree, missing),
+      list: (sink: ChangeSink) => this.#list(sink),
+    };
     return new SharedExtents(metadataStore, base, async () => {
       if (signal?.aborted === true) refuse('ECANCELED', 'the transfer has ended');
       this.#check();
@@ -130,18 +162,27 @@ const target = await stateOf(metadataStore, pool, snapshot, row.ino);
     });
   }
 
-  async #dataBytes(file: SavedFile, base: SavedFile | undefined, start: number, sharing: SharedExtents | undefined): Promise<number> {
+  async #dataBytes(
+    file: SavedFile,
+    base: SavedFile | undefined,
+    start: number,
+    sharing: SharedExtents | undefined,
+  ): Promise<number> {
     if (base === undefined && start === 0 && sharing === undefined) return file.row.allocatedBytes;
     await sharing?.begin(file, base, start);
     const { metadataStore, clock } = this.dependencies;
     let bytes = 0;
     for (let at = start; at < file.row.size;) {
       const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
-      for (const piece of pieces)
-        for (const part of piece.kind === 'blob' && sharing !== undefined ? await sharing.divide(file.row.ino, piece) : [piece])
+      for (const piece of pieces) {
+        for (const part of piece.kind === 'blob' && sharing !== undefined
+          ? await sharing.divide(file.row.ino, piece)
+          : [piece]) {
           if (part.kind === 'inline' || (part.kind === 'blob' && part.blob !== GIVEN_UP)) bytes += part.bytes;
+        }
+      }
       at = end;
-if (at < file.row.size) await clock.yield();
+      if (at < file.row.size) await clock.yield();
     }
     return bytes;
   }
@@ -149,13 +190,16 @@ if (at < file.row.size) await clock.yield();
   /** What was read of a snapshot is valid if the snapshot still exists afterwards. */
   #check(): void {
     const { snapshot, since = snapshot } = this.options;
-    for (const each of [snapshot, since]) if (!isPresent(each)) checkLive(this.dependencies.metadataStore, each);
-    if (isPresent(snapshot) && this.dependencies.metadataStore.changeCount !== this.changeCount)
+    for (const each of [snapshot, since]) {
+      if (!isPresent(each)) checkLive(this.dependencies.metadataStore, each);
+    }
+    if (isPresent(snapshot) && this.dependencies.metadataStore.changeCount !== this.changeCount) {
       refuse(
         'EAGAIN',
         'the pool has changed while its present files were being sent',
         'Try again, with a snapshot if the pool can take one.',
       );
+    }
     if (this.dependencies.stopped()) refuse('ECANCELED', 'the pool is closing');
   }
 
@@ -166,10 +210,17 @@ if (at < file.row.size) await clock.yield();
     const dependencies = { index, clock, classes };
     try {
       const after = await SavedTree.open(index, clock, snapshot, this.top);
-      if (since === undefined) await new TreeListing(dependencies, after, sink).whole(this.only);
-      else {
+      if (since === undefined) {
+        await new TreeListing(dependencies, after, sink).whole(this.only);
+      } else {
         const before = await SavedTree.open(index, clock, since, this.top);
-        await new TreeDiff(dependencies, before, after, sink, await rangesByInode(before, this.options.missing ?? NO_FILES)).changes();
+        await new TreeDiff(
+          dependencies,
+          before,
+          after,
+          sink,
+          await rangesByInode(before, this.options.missing ?? NO_FILES),
+        ).changes();
       }
     } catch (error) {
       crashOnBug(error);
@@ -180,10 +231,18 @@ if (at < file.row.size) await clock.yield();
   }
 
   async readFile(file: MissingFile): Promise<FileRange | undefined> {
-    const tree = await SavedTree.open(this.dependencies.metadataStore.index, this.dependencies.clock, this.options.snapshot, this.top);
+    const tree = await SavedTree.open(
+      this.dependencies.metadataStore.index,
+      this.dependencies.clock,
+      this.options.snapshot,
+      this.top,
+    );
     for (const [ino, { start, end }] of await rangesByInode(tree, { files: [file], count: 1 })) {
       const { size, mtime, ctime } = await tree.row(ino);
-      const data = start < end && end <= Math.min(size, start + FILE_RANGE_BYTES_MAX) && (await this.read(ino, start, end - start));
+      const data =
+        start < end &&
+        end <= Math.min(size, start + FILE_RANGE_BYTES_MAX) &&
+        (await this.read(ino, start, end - start));
       if (data) return { size, mtime, ctime, data };
     }
     return undefined;
@@ -191,7 +250,12 @@ if (at < file.row.size) await clock.yield();
 
   readonly read: ReadRange = async (id, start, bytes) => {
     const { dependencies, options } = this;
-    const state = new SavedState(dependencies.metadataStore.index, options.snapshot.id, dependencies.clock, options.snapshot.full);
+    const state = new SavedState(
+      dependencies.metadataStore.index,
+      options.snapshot.id,
+      dependencies.clock,
+      options.snapshot.full,
+    );
     const row = await state.linkedInode(id);
     if (row === undefined) return undefined;
     const data = await readExtents(dependencies, state, row, { start, end: start + bytes }).catch((thrown: unknown) => {
@@ -207,12 +271,16 @@ if (at < file.row.size) await clock.yield();
 async function checkNoMixture({ metadataStore }: SenderDependencies, top: number): Promise<void> {
   const changing = metadataStore.mirrors.changing?.directory;
   if (changing === undefined) return;
-  if ((await ancestry(metadataStore, top)).includes(changing) || (await ancestry(metadataStore, changing)).includes(top))
+  if (
+    (await ancestry(metadataStore, top)).includes(changing) ||
+    (await ancestry(metadataStore, changing)).includes(top)
+  ) {
     refuse(
       'EBUSY',
       'a mirror in this tree has not finished applying a transfer',
       'Send a snapshot of it, and the other directories with --path.',
     );
+  }
 }
 
 async function checkBase(
@@ -223,13 +291,19 @@ async function checkBase(
 ): Promise<void> {
   const row = await new SavedState(metadataStore.index, since.id, clock).inode(top);
   checkLive(metadataStore, since);
-  if (row === undefined)
-    refuse('ESTALE', `the directory that is ${pathText(path)} in "${snapshot.name}" is not in "${since.name}"`, 'Send the whole tree.');
+  if (row === undefined) {
+    refuse(
+      'ESTALE',
+      `the directory that is ${pathText(path)} in "${snapshot.name}" is not in "${since.name}"`,
+      'Send the whole tree.',
+    );
+  }
   const partial = [since, snapshot].find(({ full }) => !full);
-  if (partial !== undefined && metadataStore.countsChanges)
+  if (partial !== undefined && metadataStore.countsChanges) {
     refuse(
       'EINVAL',
       `the snapshot "${partial.name}" is from a release whose snapshots hold no buckets or versions`,
       'Send the whole tree.',
     );
+  }
 }

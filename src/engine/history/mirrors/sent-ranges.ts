@@ -1,6 +1,6 @@
 /**
- * Remembers in which file a receiver has each stored range, so that a sender can refer to that file. The ranges lie in containers that never
- * change: the blobs of a pool, or the packs of a repository.
+ * Remembers in which file a receiver has each stored range, so that a sender can refer to that file. The ranges lie in
+ * containers that never change: the blobs of a pool, or the packs of a repository.
  */
 import { partitionPoint } from '../../../base/data/sorted.js';
 import type { NodeId } from '../../namespace/api/tree-changes.js';
@@ -19,9 +19,14 @@ interface FileRange {
 /** With a source, the receiver has these bytes already. */
 export type RangePart = FileRange & { readonly source?: { readonly node: NodeId; readonly from: number } };
 
-/** A table that is more than half full takes ever larger ranges, so that many small files do not use up the room for the large ones. */
+/**
+ * A table that is more than half full takes ever larger ranges, so that many small files do not use up the room for the
+ * large ones.
+ */
 export function isWorthRemembering(bytes: number, fullness: number): boolean {
-  return fullness < 1 && bytes >= SHARED_BYTES_MIN * (SHARED_BYTES_MAX / SHARED_BYTES_MIN) ** Math.max(0, 2 * fullness - 1);
+  return (
+    fullness < 1 && bytes >= SHARED_BYTES_MIN * (SHARED_BYTES_MAX / SHARED_BYTES_MIN) ** Math.max(0, 2 * fullness - 1)
+  );
 }
 
 /** Returns the index of the first range that ends after an offset. */
@@ -36,7 +41,10 @@ export class SentRanges<Container> {
 
   constructor(private readonly sizeMax = SENT_RANGES_MAX) {}
 
-  /** Divides a range of a node, which begins at `start` in its container. The node becomes the source of the parts that have none. */
+  /**
+   * Divides a range of a node, which begins at `start` in its container. The node becomes the source of the parts that
+   * have none.
+   */
   divide(container: Container, start: number, node: NodeId, { offset, bytes }: FileRange): RangePart[] {
     const parts: RangePart[] = [];
     for (let at = start, end; at < start + bytes; at = end) {
@@ -55,16 +63,18 @@ export class SentRanges<Container> {
   knownUpTo(container: Container, start: number): number {
     const ranges = this.#containers.get(container) ?? [];
     let at = start;
-    for (let index = firstAfter(ranges, at); (ranges[index] ?? Infinity) <= at; index += FIELDS) at = ranges[index + 1] ?? at;
+    for (let index = firstAfter(ranges, at); (ranges[index] ?? Infinity) <= at; index += FIELDS) {
+      at = ranges[index + 1] ?? at;
+    }
     return at;
   }
 
   #add(container: Container, index: number, start: number, node: NodeId, { offset, bytes }: FileRange): void {
     const ranges = this.#containers.get(container);
     const [first = 0, last, source, from = 0] = ranges?.slice(Math.max(0, index - FIELDS), index) ?? [];
-    if (ranges !== undefined && last === start && source === node && from + last - first === offset)
+    if (ranges !== undefined && last === start && source === node && from + last - first === offset) {
       ranges[index - FIELDS + 1] = start + bytes;
-    else if (isWorthRemembering(bytes, this.#size / this.sizeMax)) {
+    } else if (isWorthRemembering(bytes, this.#size / this.sizeMax)) {
       this.#size += ranges === undefined ? 1 + CONTAINER_RANGES : 1;
       if (ranges === undefined) this.#containers.set(container, [start, start + bytes, node, offset]);
       else ranges.splice(index, 0, start, start + bytes, node, offset);

@@ -1,4 +1,7 @@
-/** Finds the extents of a transfer whose bytes the receiver has in another place, of the transfer or of its base. It reads no data. */
+/**
+ * Finds the extents of a transfer whose bytes the receiver has in another place, of the transfer or of its base. It
+ * reads no data.
+ */
 import type { BlobId } from '../../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
@@ -50,29 +53,39 @@ export class SharedExtents {
     private readonly pause: () => Promise<void>,
   ) {}
 
-  /** Precedes the content of each file. @param start the receiver has the file up to this offset, from an interrupted transfer */
+  /**
+   * Precedes the content of each file.
+   * @param start the receiver has the file up to this offset, from an interrupted transfer
+   */
   async begin(file: SavedFile, base: SavedFile | undefined, start: number): Promise<void> {
     if (!this.#isSearched && this.base !== undefined) await this.#search(this.base);
     this.#isSearched = true;
     if (start > 0) await this.#remember(file.row.ino, file, base, { start: 0, end: start });
   }
 
-  /** Divides an extent into the parts that must be sent and those that are shared. The extents must come in the order of the changes. */
+  /**
+   * Divides an extent into the parts that must be sent and those that are shared. The extents must come in the order of
+   * the changes.
+   */
   async divide(ino: Ino, extent: BlobExtent): Promise<(BlobExtent | ShareChange)[]> {
     if (!(await this.#isShared(extent.blob))) return [extent];
     const parts: (BlobExtent | ShareChange)[] = [];
     for (const { offset, bytes, source } of this.#ranges.divide(extent.blob, extent.blobOffset, ino, extent)) {
       const inBase = source !== undefined && source.node < 0 ? await this.#pathInBase(-source.node) : undefined;
-      if (source === undefined || (source.node < 0 && inBase === undefined))
+      if (source === undefined || (source.node < 0 && inBase === undefined)) {
         parts.push({ ...extent, offset, bytes, blobOffset: extent.blobOffset + offset - extent.offset });
-      else parts.push({ kind: 'share', offset, bytes, node: Math.abs(source.node), from: source.from, inBase });
+      } else {
+        parts.push({ kind: 'share', offset, bytes, node: Math.abs(source.node), from: source.from, inBase });
+      }
     }
     this.hasFound ||= parts.some(({ kind }) => kind === 'share');
     return parts;
   }
 
   async #isShared(blob: BlobId): Promise<boolean> {
-    if (blob !== this.#last.blob) this.#last = { blob, isShared: (await this.metadataStore.index.get(referencesKey(blob))) !== undefined };
+    if (blob !== this.#last.blob) {
+      this.#last = { blob, isShared: (await this.metadataStore.index.get(referencesKey(blob))) !== undefined };
+    }
     return this.#last.isShared;
   }
 
@@ -84,21 +97,31 @@ export class SharedExtents {
     return found !== undefined && found.path.join('/').length <= SHARE_PATH_BYTES_MAX ? found : undefined;
   }
 
-  async #eachShared(file: SavedFile, base: SavedFile | undefined, span: Span, visit: (extent: BlobExtent) => unknown): Promise<void> {
+  async #eachShared(
+    file: SavedFile,
+    base: SavedFile | undefined,
+    span: Span,
+    visit: (extent: BlobExtent) => unknown,
+  ): Promise<void> {
     const { metadataStore } = this;
     const last = Math.min(span.end, file.row.size);
     const isInside = (piece: Piece): piece is BlobExtent => piece.kind === 'blob' && piece.offset < last;
     for (let at = span.start; at < last;) {
       const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
-      for (const piece of pieces.filter(isInside))
-        if (await this.#isShared(piece.blob)) await visit({ ...piece, bytes: Math.min(piece.bytes, last - piece.offset) });
+      for (const piece of pieces.filter(isInside)) {
+        if (await this.#isShared(piece.blob)) {
+          await visit({ ...piece, bytes: Math.min(piece.bytes, last - piece.offset) });
+        }
+      }
       at = end;
-if (at < last) await this.pause();
+      if (at < last) await this.pause();
     }
   }
 
   #remember(node: number, file: SavedFile, base: SavedFile | undefined, span: Span): Promise<void> {
-    return this.#eachShared(file, base, span, (extent) => this.#ranges.divide(extent.blob, extent.blobOffset, node, extent));
+    return this.#eachShared(file, base, span, (extent) =>
+      this.#ranges.divide(extent.blob, extent.blobOffset, node, extent),
+    );
   }
 
   /** Returns the blobs to which both the changes and something else refer. */
@@ -107,9 +130,9 @@ if (at < last) await this.pause();
     const count = async ({ blob, blobOffset: start, bytes }: BlobExtent): Promise<void> => {
       const known = wanted.get(blob) ?? { start, end: 0, references: await referencesTo(this.metadataStore, blob) };
       known.start = Math.min(known.start, start);
-known.end = Math.max(known.end, start + bytes);
+      known.end = Math.max(known.end, start + bytes);
       known.references--;
-if (known.references <= 0) wanted.delete(blob);
+      if (known.references <= 0) wanted.delete(blob);
       else if (wanted.size < BASE_SEARCH_BLOBS_MAX) wanted.set(blob, known);
     };
     let changes = 0;
@@ -120,14 +143,25 @@ if (known.references <= 0) wanted.delete(blob);
     return wanted;
   }
 
-  /** No row leads from a blob to its files. This scans the extents, newest file first, for as long as that costs less than it could save. */
+  /**
+   * No row leads from a blob to its files. This scans the extents, newest file first, for as long as that costs less
+   * than it could save.
+   */
   async #search(base: SharingBase): Promise<void> {
     const { metadataStore } = this;
     const wanted = await this.#wanted(base);
     let budget = BASE_SEARCH_BYTES_MIN;
     for (const { start, end } of wanted.values()) budget += end - start;
-    for (let end: Buffer | undefined = extentKey(base.tree.state.id, 0, 0); end !== undefined && wanted.size > 0 && budget > 0;) {
-      const rows: Row[] = await metadataStore.index.scan({ start: extentKey(0, 0, 0), end, limit: SEARCH_ROWS, reverse: true });
+    for (
+      let end: Buffer | undefined = extentKey(base.tree.state.id, 0, 0);
+      end !== undefined && wanted.size > 0 && budget > 0;
+    ) {
+      const rows: Row[] = await metadataStore.index.scan({
+        start: extentKey(0, 0, 0),
+        end,
+        limit: SEARCH_ROWS,
+        reverse: true,
+      });
       for (const row of rows) {
         budget -= BASE_SEARCH_ROW_BYTES + row.value.length;
         const user = blobUserOf(metadataStore, row, (blob) => wanted.has(blob));
@@ -139,12 +173,19 @@ if (known.references <= 0) wanted.delete(blob);
   }
 
   /** The extent only points to a range of a file. What counts is what the base has there. */
-  async #examine({ tree, missing }: SharingBase, { ino, extent }: BlobUser, wanted: Map<BlobId, Wanted>): Promise<void> {
+  async #examine(
+    { tree, missing }: SharingBase,
+    { ino, extent }: BlobUser,
+    wanted: Map<BlobId, Wanted>,
+  ): Promise<void> {
     const { blob, blobOffset, offset, bytes } = extent;
     const { start = 0, end = 0 } = wanted.get(blob) ?? {};
     if (this.#ranges.knownUpTo(blob, Math.max(start, blobOffset)) >= Math.min(end, blobOffset + bytes)) return;
     if (missing.has(ino) || (await this.#pathInBase(ino)) === undefined) return;
-    await this.#remember(-ino, { state: tree.state, row: await tree.row(ino) }, undefined, { start: offset, end: offset + bytes });
+    await this.#remember(-ino, { state: tree.state, row: await tree.row(ino) }, undefined, {
+      start: offset,
+      end: offset + bytes,
+    });
     if (this.#ranges.knownUpTo(blob, start) >= end) wanted.delete(blob);
   }
 }

@@ -1,10 +1,11 @@
 /**
- * Keeps received changes out of sight, in two files without a name: one for the records and one for the data. Each append also commits the
- * position, so a crash loses only what was still in memory. The files of the mirror later share the blobs of the data, which is therefore
- * written only once. A chunk that the spool holds already becomes a `share` of it.
+ * Keeps received changes out of sight, in two files without a name: one for the records and one for the data. Each
+ * append also commits the position, so a crash loses only what was still in memory. The files of the mirror later share
+ * the blobs of the data, which is therefore written only once. A chunk that the spool holds already becomes a `share`
+ * of it.
  *
- * A record has a length, and may end with a trailer from which a resumed transfer rebuilds its table of chunks: whether the record's data
- * begins a blob (one byte), and the hash of each chunk.
+ * A record has a length, and may end with a trailer from which a resumed transfer rebuilds its table of chunks: whether
+ * the record's data begins a blob (one byte), and the hash of each chunk.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -20,7 +21,13 @@ import type { StoredBlob } from '../../../data/storage/api/storage.js';
 import { type ChangeRecord, getChange, isShareRecord, putChange } from '../../namespace/api/change-codec.js';
 import { S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { type Change, type NodeId, type Position, positionAfter, type ShareChange } from '../../namespace/api/tree-changes.js';
+import {
+  type Change,
+  type NodeId,
+  type Position,
+  positionAfter,
+  type ShareChange,
+} from '../../namespace/api/tree-changes.js';
 import { putExtent } from '../../namespace/content/content.js';
 import { DEDUP_CHUNKS_PER_BLOB, DIRECT_WRITE_OFFSET_MIN } from '../../namespace/limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
@@ -38,7 +45,10 @@ const READ_BYTES = 128 * KiB;
 const LENGTH_BYTES = 4;
 /** In a `share`, this id stands for the spool of the data. */
 export const SPOOL_NODE: NodeId = 0;
-/** A set of a sender's ids is kept modulo this number, which bounds it to 8 MiB of bits. A binding too many does no harm. */
+/**
+ * A set of a sender's ids is kept modulo this number, which bounds it to 8 MiB of bits. A binding too many does no
+ * harm.
+ */
 const SOURCE_IDS = 2 ** 26;
 /** The chunks of one record. */
 const RUN_CHUNKS_MAX = 1024;
@@ -48,8 +58,13 @@ type Run = ShareChange | { readonly kind: 'data'; readonly offset: number; reado
 function continues(run: Run, next: Run): boolean {
   if (run.offset + run.bytes !== next.offset) return false;
   if (run.kind === 'data' || next.kind === 'data') return run.kind === next.kind;
-  if (run.node !== next.node || run.from + run.bytes !== next.from || (run.inBase === undefined) !== (next.inBase === undefined))
+  if (
+    run.node !== next.node ||
+    run.from + run.bytes !== next.from ||
+    (run.inBase === undefined) !== (next.inBase === undefined)
+  ) {
     return false;
+  }
   // The node may be the file itself, whose shared range must end before the record begins.
   return run.node === SPOOL_NODE || run.from >= run.offset || next.from + next.bytes <= run.offset;
 }
@@ -60,7 +75,12 @@ export function newSpoolFile(change: MetadataTransaction, top: InodeRow): Ino {
   const empty = { links: 0, size: 0, parent: 0, cookie: 0, nextCookie: 0, etag: '', version: 0, lockedUntilMs: 0 };
   const quota = change.quotas.effective(top.quota);
   const writer = change.ownerQuotas.writerOf(UNCHARGED);
-  change.putInode(changedInode({ ...top, ino }, { ...empty, mode: S_IFREG | 0o600, flags: top.flags & INODE_CLASS_MASK, quota, writer }));
+  change.putInode(
+    changedInode(
+      { ...top, ino },
+      { ...empty, mode: S_IFREG | 0o600, flags: top.flags & INODE_CLASS_MASK, quota, writer },
+    ),
+  );
   change.put(orphanKey(ino), encodeNumber(SPOOL_SESSION));
   change.count(1, 0);
   return ino;
@@ -102,9 +122,12 @@ export class SpoolWriter {
     if (change.kind === 'data') return this.#addData(change.offset, change.data);
     if (this.#openBytes > 0) await this.#endChunk();
     // A large file begins a blob, so that its deletion frees whole blobs.
-    if (change.kind === 'node' && change.attributes.size >= this.dependencies.windows.bytes && this.#dataBytes > 0) await this.#flush();
-    if (change.kind === 'share') this.#addRun(change);
-    else {
+    if (change.kind === 'node' && change.attributes.size >= this.dependencies.windows.bytes && this.#dataBytes > 0) {
+      await this.#flush();
+    }
+    if (change.kind === 'share') {
+      this.#addRun(change);
+    } else {
       this.#endRun();
       this.#put(change);
     }
@@ -117,7 +140,7 @@ export class SpoolWriter {
     const { metadataStore } = this.dependencies;
     const { records, data } = receivingAt(metadataStore, this.directory).receipt;
     let start = 0;
-let blobStart = 0;
+    let blobStart = 0;
     await eachRecord(this.dependencies, await spoolRow(metadataStore, records), (encoded) => {
       const reader = new ByteReader(encoded);
       const record = getChange(reader, BLOB_BYTES_MAX);
@@ -145,10 +168,14 @@ let blobStart = 0;
     if (this.#openBytes > 0 && offset !== this.position.offset) await this.#endChunk();
     for (let at = 0; at < data.length;) {
       const rest = this.#restOfChunk(offset + at);
-      if (this.#openBytes === 0 && (this.#dataBytes + rest > this.dependencies.windows.bytes || this.#records.length >= RECORDS_BYTES))
+      if (
+        this.#openBytes === 0 &&
+        (this.#dataBytes + rest > this.dependencies.windows.bytes || this.#records.length >= RECORDS_BYTES)
+      ) {
         await this.#flush();
+      }
       this.#data ??= this.dependencies.windows.take();
-const buffer = this.#data;
+      const buffer = this.#data;
       const bytes = data.copy(buffer, this.#dataBytes, at, Math.min(data.length, at + rest));
       at += bytes;
       this.#dataBytes += bytes;
@@ -162,7 +189,7 @@ const buffer = this.#data;
   async #endChunk(): Promise<void> {
     const bytes = this.#openBytes;
     const start = this.#dataBytes - bytes;
-const offset = this.position.offset - bytes;
+    const offset = this.position.offset - bytes;
     const buffer = must(this.#data, 'an open chunk has a buffer');
     const chunk = buffer.subarray(start, start + bytes);
     const hash = hashOf(chunk);
@@ -182,7 +209,10 @@ const offset = this.position.offset - bytes;
     this.#addRun({ kind: 'data', offset, bytes }, hash, start === 0);
   }
 
-  /** Returns the spooled data from an offset on, or undefined if it cannot be read. Small files that repeat in order share one read. */
+  /**
+   * Returns the spooled data from an offset on, or undefined if it cannot be read. Small files that repeat in order
+   * share one read.
+   */
   async #readBack(from: number, bytes: number): Promise<Buffer | undefined> {
     const { metadataStore } = this.dependencies;
     const { start, data } = this.#compared;
@@ -190,16 +220,21 @@ const offset = this.position.offset - bytes;
     const ino = receivingAt(metadataStore, this.directory).receipt.data;
     if ((await spoolRow(metadataStore, ino)).size < from + bytes) await this.#appended();
     const ahead = from >= start && from <= start + 2 * data.length ? Math.min(this.#chunkBytes, 4 * data.length) : 0;
-    const read = await readSpool(this.dependencies, await spoolRow(metadataStore, ino), from, Math.max(bytes, ahead)).catch(ignoreFailure);
+    const read = await readSpool(
+      this.dependencies,
+      await spoolRow(metadataStore, ino),
+      from,
+      Math.max(bytes, ahead),
+    ).catch(ignoreFailure);
     if (read !== undefined) this.#compared = { start: from, data: read };
     return read;
   }
 
   #addRun(next: Run, hash?: number, beginsBlob = false): void {
     if (next.kind === 'share') this.#sharedBytes += next.bytes;
-    if (this.#run !== undefined && this.#run.hashes.length < RUN_CHUNKS_MAX && continues(this.#run.record, next))
+    if (this.#run !== undefined && this.#run.hashes.length < RUN_CHUNKS_MAX && continues(this.#run.record, next)) {
       this.#run.record = { ...this.#run.record, bytes: this.#run.record.bytes + next.bytes };
-    else {
+    } else {
       this.#endRun();
       this.#run = { record: next, beginsBlob, hashes: [] };
     }
@@ -248,11 +283,11 @@ const offset = this.position.offset - bytes;
     this.#endRun();
     if (this.#records.length === 0) return;
     const records = this.#records.view();
-const buffer = this.#data;
-const bytes = this.#dataBytes;
+    const buffer = this.#data;
+    const bytes = this.#dataBytes;
     this.#records = new ByteWriter(4 * KiB);
-this.#data = undefined;
-this.#dataBytes = 0;
+    this.#data = undefined;
+    this.#dataBytes = 0;
     this.#dataStart += bytes;
     this.#appending = this.#append(records, buffer?.subarray(0, bytes) ?? Buffer.alloc(0), this.position)
       .catch((error: unknown) => {
@@ -270,7 +305,10 @@ this.#dataBytes = 0;
     const refusal = sharedBytes > 0 ? metadataStore.quotas.refusal(file.quota, sharedBytes + data.length) : undefined;
     if (refusal !== undefined) throw refusal;
     await writeBack.room(records.length + data.length, classOf(file));
-    const pieces = [...split(receipt.records, records, storage.blobBytesMax), ...split(receipt.data, data, storage.blobBytesMax)];
+    const pieces = [
+      ...split(receipt.records, records, storage.blobBytesMax),
+      ...split(receipt.data, data, storage.blobBytesMax),
+    ];
     const store = async ({ bytes }: { bytes: Buffer }): Promise<StoredBlob | undefined> =>
       bytes.length < storage.smallBytesMax
         ? undefined
@@ -278,21 +316,30 @@ this.#dataBytes = 0;
     const results = await allSettled(pieces.map(store));
     const stored = results.map((result) => (result.status === 'fulfilled' ? result.value : undefined));
     try {
-      for (const result of results) if (result.status === 'rejected') throw result.reason;
+      for (const result of results) {
+        if (result.status === 'rejected') throw result.reason;
+      }
       await metadataStore.change(async (change) => {
         asReceiver(change);
-        for (const [at, { ino, bytes }] of pieces.entries()) appendExtent(change, await spoolRow(change, ino), bytes, stored[at]);
+        for (const [at, { ino, bytes }] of pieces.entries()) {
+          appendExtent(change, await spoolRow(change, ino), bytes, stored[at]);
+        }
         changeReceipt(change, metadataStore, this.directory, { position });
       });
     } catch (error) {
-      for (const blob of stored) if (blob !== undefined) await writer.abandon(blob);
+      for (const blob of stored) {
+        if (blob !== undefined) await writer.abandon(blob);
+      }
       throw error;
     }
   }
 }
 
 function split(ino: Ino, bytes: Buffer, size: number): { ino: Ino; bytes: Buffer }[] {
-  return Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) => ({ ino, bytes: bytes.subarray(at * size, (at + 1) * size) }));
+  return Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) => ({
+    ino,
+    bytes: bytes.subarray(at * size, (at + 1) * size),
+  }));
 }
 
 function appendExtent(change: MetadataTransaction, row: InodeRow, data: Buffer, stored: StoredBlob | undefined): void {
@@ -317,14 +364,21 @@ export interface SpooledRecord {
 }
 
 /** Returns at least one record from an offset on. @throws OperatingError, DecodeError */
-export async function readRecords(dependencies: ReceiverDependencies, file: InodeRow, offset: number): Promise<SpooledRecord[]> {
+export async function readRecords(
+  dependencies: ReceiverDependencies,
+  file: InodeRow,
+  offset: number,
+): Promise<SpooledRecord[]> {
   return (await readEncoded(dependencies, file, offset)).map((encoded) => ({
     record: getChange(new ByteReader(encoded), BLOB_BYTES_MAX),
     bytes: LENGTH_BYTES + encoded.length,
   }));
 }
 
-/** Returns the new nodes that a `share` refers to. Only these need a binding, which would cost each file two more changes of a row. */
+/**
+ * Returns the new nodes that a `share` refers to. Only these need a binding, which would cost each file two more
+ * changes of a row.
+ */
 export async function sharedNodes(dependencies: ReceiverDependencies, file: InodeRow): Promise<Pick<IdSet, 'has'>> {
   const nodes = new IdSet();
   await eachRecord(dependencies, file, (encoded) => {
@@ -334,7 +388,11 @@ export async function sharedNodes(dependencies: ReceiverDependencies, file: Inod
   return { has: (id) => nodes.has(id % SOURCE_IDS) };
 }
 
-async function eachRecord(dependencies: ReceiverDependencies, file: InodeRow, visit: (encoded: Buffer) => void): Promise<void> {
+async function eachRecord(
+  dependencies: ReceiverDependencies,
+  file: InodeRow,
+  visit: (encoded: Buffer) => void,
+): Promise<void> {
   for (let at = 0; at < file.size; await dependencies.clock.yield()) {
     dependencies.checkRunning();
     for (const encoded of await readEncoded(dependencies, file, at)) {

@@ -1,7 +1,8 @@
 /**
- * Lists the changes that turn a tree of one snapshot into that tree of another, which may be earlier or later. It reads the rows that were
- * saved between the two, and the directories that are new or gone. Only a changed file with several names, or one whose row does not lead
- * to a name, needs a walk of the whole tree. The same two snapshots always give the same list. README.md describes its order.
+ * Lists the changes that turn a tree of one snapshot into that tree of another, which may be earlier or later. It reads
+ * the rows that were saved between the two, and the directories that are new or gone. Only a changed file with several
+ * names, or one whose row does not lead to a name, needs a walk of the whole tree. The same two snapshots always give
+ * the same list. README.md describes its order.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Awaitable } from '../../../base/async/awaitable.js';
@@ -26,7 +27,10 @@ import { directoryOf, type Link, linkOfRow, type SavedTree } from './saved-tree.
 
 const LINKS: Record<TablesWith<'sent', 'link'>, number> = { dirent: TABLES.dirent, version: TABLES.version };
 
-/** A new file is compared with the one that it replaces if both have at least this size. A smaller one costs little to send again. */
+/**
+ * A new file is compared with the one that it replaces if both have at least this size. A smaller one costs little to
+ * send again.
+ */
 const COMPARED_BYTES_MIN = 16 * 1024;
 
 export interface ChangeSink {
@@ -90,8 +94,9 @@ export class TreeListing {
     if (hasLinks || base !== undefined) this.sent.add(row.ino);
     const attributes = await attributesOf(state, row, this.dependencies.classes);
     await this.sink.add({ kind: 'node', id: row.ino, place, attributes, base: base?.row.ino ?? 0, hasLinks });
-    if ((row.flags & INODE_HAS_XATTRS) !== 0)
+    if ((row.flags & INODE_HAS_XATTRS) !== 0) {
       for await (const xattr of xattrsOf(state, row)) await this.sink.add({ kind: 'xattr', ...xattr });
+    }
     if (place.kind !== 'top' && row.allocatedBytes > 0) await this.sink.content({ state, row }, base, place);
   }
 }
@@ -129,7 +134,9 @@ export class TreeDiff extends TreeListing {
     if (!this.#deferred.isEmpty) await this.#search();
   }
 
-  /** Lists the changes that empty the tree instead. A bucket without versioning stays. The two trees must be the same. */
+  /**
+   * Lists the changes that empty the tree instead. A bucket without versioning stays. The two trees must be the same.
+   */
   async removal(): Promise<void> {
     const { before, sink } = this;
     const id = before.top;
@@ -137,7 +144,11 @@ export class TreeDiff extends TreeListing {
     await before.eachLink(id, (link) => this.#removed(link, true));
     if (before.buckets.get(id)?.versioning !== undefined) await sink.add({ kind: 'bucket', id, bucket: undefined });
     const row = await before.row(id);
-    await sink.add({ kind: 'update', id, attributes: await attributesOf(before.state, row, this.dependencies.classes) });
+    await sink.add({
+      kind: 'update',
+      id,
+      attributes: await attributesOf(before.state, row, this.dependencies.classes),
+    });
     for await (const { name } of xattrsOf(before.state, row)) await sink.add({ kind: 'xattr', name, value: undefined });
   }
 
@@ -155,22 +166,27 @@ export class TreeDiff extends TreeListing {
   }
 
   /** Visits the names and versions that differ, in the directories that both trees have. */
-  async #eachChangedLink(visit: (old: Link | undefined, now: Link | undefined) => Promise<void> | undefined): Promise<void> {
+  async #eachChangedLink(
+    visit: (old: Link | undefined, now: Link | undefined) => Promise<void> | undefined,
+  ): Promise<void> {
     const linkAt = async ({ state }: SavedTree, key: Buffer): Promise<Link | undefined> => {
       const value = await state.get(key);
       return value && linkOfRow({ key, value });
     };
-    for (const table of Object.values(LINKS))
+    for (const table of Object.values(LINKS)) {
       for await (const key of this.#keys(table)) {
         if (!(await this.#survives(new KeyReader(key).number()))) continue;
         const old = await linkAt(this.before, key);
-const now = await linkAt(this.after, key);
+        const now = await linkAt(this.after, key);
         if (old?.ino !== now?.ino || (table === TABLES.version && !isDeepStrictEqual(old, now))) await visit(old, now);
       }
+    }
   }
 
   async #locateDirectory(ino: Ino): Promise<void> {
-    if (!this.#located.has(ino) && (await this.before.contains(ino))) await this.#locateAt(ino, await this.before.placeOfDirectory(ino));
+    if (!this.#located.has(ino) && (await this.before.contains(ino))) {
+      await this.#locateAt(ino, await this.before.placeOfDirectory(ino));
+    }
   }
 
   async #locateAt(id: Ino, place: Place): Promise<void> {
@@ -199,19 +215,24 @@ const now = await linkAt(this.after, key);
   /** A bucket ends before any other begins, because that may take its name or lie inside its directory. */
   async #buckets(): Promise<void> {
     const { before, after } = this;
-    for (const [id, { name }] of before.buckets)
+    for (const [id, { name }] of before.buckets) {
       if (after.buckets.get(id)?.name !== name && (await this.#survives(id))) {
         await this.#locateDirectory(id);
         await this.sink.add({ kind: 'bucket', id, bucket: undefined });
       }
-    for (const [id, bucket] of after.buckets)
+    }
+    for (const [id, bucket] of after.buckets) {
       if (!isDeepStrictEqual(before.buckets.get(id), bucket) && (await this.#survives(id))) {
         await this.#locateDirectory(id);
         await this.sink.add({ kind: 'bucket', id, bucket });
       }
+    }
   }
 
-  /** Returns the file with which a new link may share data: the one that had its name, or the current version of its key. */
+  /**
+   * Returns the file with which a new link may share data: the one that had its name, or the current version of its
+   * key.
+   */
   async #replacedBy({ place, ino }: Link, old: Link | undefined): Promise<InodeRow | undefined> {
     const { state } = this.before;
     if (place.kind === 'name') return old && state.inode(old.ino);
@@ -222,8 +243,12 @@ const now = await linkAt(this.after, key);
     const id = row.ino;
     const old = await this.before.member(id);
     if (old === undefined) {
-      const isCompared = [row, replaced].every((file) => file !== undefined && isRegular(file.mode) && file.size >= COMPARED_BYTES_MIN);
-      if (replaced === undefined || !isCompared || !(await this.#locateFile(replaced))) return super.firstLink({ row, place });
+      const isCompared = [row, replaced].every(
+        (file) => file !== undefined && isRegular(file.mode) && file.size >= COMPARED_BYTES_MIN,
+      );
+      if (replaced === undefined || !isCompared || !(await this.#locateFile(replaced))) {
+        return super.firstLink({ row, place });
+      }
       return this.node(row, place, this.#base(replaced));
     }
     // A directory that has moved was located when it was unlinked.
@@ -233,7 +258,10 @@ const now = await linkAt(this.after, key);
     return isNew ? this.node(row, place, this.#base(old)) : this.sink.add({ kind: 'link', id, place });
   }
 
-  /** The receiver gives such a file a new inode, so that its open handles and the kernel's cache keep showing the old content. */
+  /**
+   * The receiver gives such a file a new inode, so that its open handles and the kernel's cache keep showing the old
+   * content.
+   */
   async #needsNode(old: InodeRow, row: InodeRow): Promise<boolean> {
     if (isDirectory(row.mode)) return false;
     if (this.missing.has(row.ino)) return true;
@@ -258,7 +286,12 @@ const now = await linkAt(this.after, key);
     const attributes = await attributesOf(after.state, row, dependencies.classes);
     const xattrs = this.#changedXattrs(old, row);
     let next = await xattrs.next();
-    if (next.done === true && haveSameAttributes(await attributesOf(before.state, old, dependencies.classes), attributes)) return;
+    if (
+      next.done === true &&
+      haveSameAttributes(await attributesOf(before.state, old, dependencies.classes), attributes)
+    ) {
+      return;
+    }
     if (isDirectory(row.mode)) await this.#locateDirectory(row.ino);
     else if (!(await this.#locateFile(old))) return this.#deferred.add(row.ino);
     await sink.add({ kind: 'update', id: row.ino, attributes });
@@ -269,12 +302,15 @@ const now = await linkAt(this.after, key);
     const olds = xattrsOf(this.before.state, old);
     let other = (await olds.next()).value;
     for await (const { name, value } of xattrsOf(this.after.state, row)) {
-      for (; other !== undefined && other.name < name; other = (await olds.next()).value)
+      for (; other !== undefined && other.name < name; other = (await olds.next()).value) {
         yield { kind: 'xattr', name: other.name, value: undefined };
+      }
       if (other?.name !== name || !other.value.equals(value)) yield { kind: 'xattr', name, value };
       if (other?.name === name) other = (await olds.next()).value;
     }
-    for (; other !== undefined; other = (await olds.next()).value) yield { kind: 'xattr', name: other.name, value: undefined };
+    for (; other !== undefined; other = (await olds.next()).value) {
+      yield { kind: 'xattr', name: other.name, value: undefined };
+    }
   }
 
   /** Repeats one of the links that a file has. */
@@ -299,7 +335,7 @@ const now = await linkAt(this.after, key);
       await this.#locateDirectory(directoryOf(place));
       if (this.sent.has(id)) return this.sink.add({ kind: 'link', id, place });
       const old = await before.row(id);
-const row = await after.row(id);
+      const row = await after.row(id);
       if (await this.#needsNode(old, row)) return this.node(row, place, this.#base(old));
       this.sent.add(id);
       await this.sink.add({ kind: 'link', id, place });

@@ -33,8 +33,9 @@ export async function directoriesOn(tree: TreeReader, path: readonly string[], f
 /** @param depth the number of directories that are left out, from the root down */
 export async function barriersAbove(state: SavedState, path: readonly string[], depth = 0): Promise<string[]> {
   const found: string[] = [];
-  for (const row of (await directoriesOn(state, path)).slice(depth, path.length))
+  for (const row of (await directoriesOn(state, path)).slice(depth, path.length)) {
     if (!(await admitsEveryone(state, row))) found.push(barrierOf(row));
+  }
   return found;
 }
 
@@ -64,23 +65,35 @@ export async function readSettings(
     return names && joined(names);
   };
   const quotas: TreeSettings['quotas'][number][] = [];
-const rules: TreeSettings['rules'][number][] = [];
+  const rules: TreeSettings['rules'][number][] = [];
   for await (const [ino, quota] of tableRows(state, 'quota', clock)) {
     const path = await pathOf(ino);
-    if (path !== undefined && quota.state !== 'clearing') quotas.push([path, quota.bytesMax ?? null, quota.inodesMax ?? null]);
+    if (path !== undefined && quota.state !== 'clearing') {
+      quotas.push([path, quota.bytesMax ?? null, quota.inodesMax ?? null]);
+    }
   }
   for await (const bucket of tableRows(state, 'bucket', clock)) {
     if (!hasRules(bucket)) continue;
     const path = await pathOf(bucket.directory);
-const { notification, replication } = rulesOf(bucket);
+    const { notification, replication } = rulesOf(bucket);
     if (path !== undefined) rules.push({ path, notification: [...notification], replicates: replication.length > 0 });
   }
   const number = classOf((await directoriesOn(state, top))[top.length] ?? { flags: 0 });
-  return { ...settingsWithin({ topClass: '', quotas, rules }, top), topClass: number === 0 ? '' : classes.nameOf(number) };
+  return {
+    ...settingsWithin({ topClass: '', quotas, rules }, top),
+    topClass: number === 0 ? '' : classes.nameOf(number),
+  };
 }
 
-/** It follows the files, which may be over a limit, and can be repeated. A quota, class or rule that the top has already stays. */
-export async function applySettings(dependencies: ReceiverDependencies, { directory: top, note }: ApplyPlan, settings: TreeSettings): Promise<void> {
+/**
+ * It follows the files, which may be over a limit, and can be repeated. A quota, class or rule that the top has already
+ * stays.
+ */
+export async function applySettings(
+  dependencies: ReceiverDependencies,
+  { directory: top, note }: ApplyPlan,
+  settings: TreeSettings,
+): Promise<void> {
   const { metadataStore, changes, buckets } = dependencies;
   const find = async (path: string): Promise<Ino | undefined> => {
     dependencies.checkRunning();
@@ -90,7 +103,7 @@ export async function applySettings(dependencies: ReceiverDependencies, { direct
   };
   await changes.commit(async (change) => {
     const row = await change.inode(top);
-const number = change.classes.numberOf(settings.topClass);
+    const number = change.classes.numberOf(settings.topClass);
     if (row !== undefined && number !== undefined && classOf(row) === 0) change.putInode(withClass(row, number));
   });
   for (const [path, bytesMax, inodesMax] of settings.quotas) {
@@ -102,14 +115,21 @@ const number = change.classes.numberOf(settings.topClass);
   for (const { path, notification, replicates } of settings.rules) {
     const bucket = metadataStore.buckets.get((await find(path)) ?? 0);
     if (bucket === undefined) continue;
-    if (replicates) note(`The bucket "${bucket.name}" comes without its rules for replication, which could overwrite newer copies.`);
+    if (replicates) {
+      note(`The bucket "${bucket.name}" comes without its rules for replication, which could overwrite newer copies.`);
+    }
     if (notification.length === 0 || bucket.settings.has(NOTIFICATION_SETTING)) continue;
     await changes.first('outbox', async (change) => {
       asReceiver(change);
       try {
-        buckets.putIn(change, { ...bucket, settings: new Map(bucket.settings).set(NOTIFICATION_SETTING, JSON.stringify(notification)) });
+        buckets.putIn(change, {
+          ...bucket,
+          settings: new Map(bucket.settings).set(NOTIFICATION_SETTING, JSON.stringify(notification)),
+        });
       } catch (thrown) {
-        note(`The bucket "${bucket.name}" comes without its rules for notifications, because ${asOperatingError(thrown).message}.`);
+        note(
+          `The bucket "${bucket.name}" comes without its rules for notifications, because ${asOperatingError(thrown).message}.`,
+        );
       }
     });
   }

@@ -8,7 +8,12 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { checksum } from '../../../base/native/checksums.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
-import { decodeReceived, receivedKey, receivedRange, type TreeState } from '../../../metadata/index/schema/mirror-rows.js';
+import {
+  decodeReceived,
+  receivedKey,
+  receivedRange,
+  type TreeState,
+} from '../../../metadata/index/schema/mirror-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { isPresent } from '../../namespace/api/present-files.js';
@@ -32,7 +37,10 @@ export async function rowAt(tree: TreeReader, path: readonly string[]): Promise<
   return row;
 }
 
-/** Returns the state of an inode in a snapshot of this pool. A recovered pool may repeat a snapshot's id, but not its time. */
+/**
+ * Returns the state of an inode in a snapshot of this pool. A recovered pool may repeat a snapshot's id, but not its
+ * time.
+ */
 export function ownState(pool: Uuid, { id, name, created }: Snapshot, ino: Ino): TreeState {
   return { id: idOf([pool, id, created.seconds, created.nanoseconds, ino]), name, createdSeconds: created.seconds };
 }
@@ -49,17 +57,26 @@ export async function stateOf({ index }: MetadataStore, pool: Uuid, snapshot: Sn
     // The id lasts until the next commit, so that a transfer can be resumed, and is not repeated.
     const view = index.view();
     view.close();
-    return { id: idOf([pool, view.epoch, view.position, ino]), name: snapshot.name, createdSeconds: snapshot.created.seconds };
+    return {
+      id: idOf([pool, view.epoch, view.position, ino]),
+      name: snapshot.name,
+      createdSeconds: snapshot.created.seconds,
+    };
   }
   const key = receivedKey(ino, snapshot.id);
   const value = await index.get(key);
   return value === undefined ? ownState(pool, snapshot, ino) : decodeReceived({ key, value }).state;
 }
 
-export async function keptStates({ index, snapshots }: MetadataStore, pool: Uuid, directory: Ino): Promise<KeptState[]> {
+export async function keptStates(
+  { index, snapshots }: MetadataStore,
+  pool: Uuid,
+  directory: Ino,
+): Promise<KeptState[]> {
   const received = new Map<number, TreeState>();
-  for await (const rows of pages(index, receivedRange(directory, CHANGE_STEP_ROWS)))
+  for await (const rows of pages(index, receivedRange(directory, CHANGE_STEP_ROWS))) {
     for (const { snapshot, state } of rows.map(decodeReceived)) received.set(snapshot, state);
+  }
   return snapshots.live
     .filter(({ id }) => id > directory)
     .map((snapshot) => ({

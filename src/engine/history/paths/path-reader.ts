@@ -1,4 +1,7 @@
-/** Lists and reads the live tree or a snapshot by path. It counts no lookups, so the kernel's references are not affected. */
+/**
+ * Lists and reads the live tree or a snapshot by path. It counts no lookups, so the kernel's references are not
+ * affected.
+ */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { DecodeError } from '../../../base/data/bytes.js';
@@ -39,7 +42,11 @@ export function checkPath(path: Path): void {
 }
 
 /** @throws OperatingError ENOENT, ENOTDIR */
-export async function resolve(tree: Pick<TreeReader, 'dirent'>, path: Path, top = ROOT_INO): Promise<Pick<DirentRow, 'ino' | 'type'>> {
+export async function resolve(
+  tree: Pick<TreeReader, 'dirent'>,
+  path: Path,
+  top = ROOT_INO,
+): Promise<Pick<DirentRow, 'ino' | 'type'>> {
   let found = { ino: top, type: S_IFDIR };
   for (const name of path) {
     if (found.type !== S_IFDIR) refuse('ENOTDIR', 'a part of the path is not a directory');
@@ -56,11 +63,18 @@ class OpenFile extends OpenObject implements FileReader {
 
   override unchanged(now: InodeRow | undefined): InodeRow {
     const { generation, size, mtime } = this.row;
-    return super.unchanged(now?.generation === generation && now.size === size && sameTime(now.mtime, mtime) ? now : undefined);
+    return super.unchanged(
+      now?.generation === generation && now.size === size && sameTime(now.mtime, mtime) ? now : undefined,
+    );
   }
 }
 
-async function* piecesOf(tree: SnapshotTree, ino: Ino, start: number, end: number): AsyncGenerator<Uint8Array, void, undefined> {
+async function* piecesOf(
+  tree: SnapshotTree,
+  ino: Ino,
+  start: number,
+  end: number,
+): AsyncGenerator<Uint8Array, void, undefined> {
   for (let at = start; at < end; at += PIECE_BYTES) {
     const fetched = await tree.read(ino, at, Math.min(PIECE_BYTES, end - at));
     try {
@@ -94,19 +108,22 @@ export class PathReader {
     if (type !== S_IFDIR) refuse('ENOTDIR', 'the path is not a directory');
     const first = direntKey(ino, prefix);
     const start = after < prefix ? first : keyAfter(direntKey(ino, after));
-const end = prefixEnd(first);
+    const end = prefixEnd(first);
     const rows = Buffer.compare(start, end) < 0 ? await this.#state.scan({ start, end, limit: limit + 1 }) : [];
     const entries: PathEntry[] = [];
     let name = '';
     for (const { key, value } of rows.slice(0, limit)) {
       ({ name } = nameInKey(key));
-      const entry = ino === ROOT_INO && name === CONTROL_NAME ? undefined : await this.#entry(name, decodeDirent(value));
+      const entry =
+        ino === ROOT_INO && name === CONTROL_NAME ? undefined : await this.#entry(name, decodeDirent(value));
       if (entry !== undefined) entries.push(entry);
     }
     return this.#checked({ ino, entries, next: rows.length > limit ? name : undefined });
   }
 
-  /** Returns undefined if the inode was removed since the scan. A damaged row must not hide the rest of its directory. */
+  /**
+   * Returns undefined if the inode was removed since the scan. A damaged row must not hide the rest of its directory.
+   */
   async #entry(name: string, { ino, type }: DirentRow): Promise<PathEntry | undefined> {
     try {
       const row = await this.#state.inode(ino);
@@ -116,7 +133,9 @@ const end = prefixEnd(first);
         size: type === S_IFDIR ? row.size : summaryOf('', row).size,
         mode: row.mode,
         modified: row.mtime,
-        protection: hasLock(row) ? protectionOf(row, this.options.metadataStore.clockWatch.trustedMs, false) : undefined,
+        protection: hasLock(row)
+          ? protectionOf(row, this.options.metadataStore.clockWatch.trustedMs, false)
+          : undefined,
         hasCustomerKey: hasCustomerKey(row),
         target: link && Buffer.from(decodeBytes(link, 'symlink')).toString('latin1'),
       };
@@ -142,7 +161,7 @@ const end = prefixEnd(first);
 
   async open(path: Path): Promise<FileReader> {
     const { options, snapshot } = this;
-    if (snapshot === undefined)
+    if (snapshot === undefined) {
       return options.metadataStore.exclusively(async () => {
         const row = await this.#readable(path);
         return new OpenFile(options, row, {
@@ -153,8 +172,13 @@ const end = prefixEnd(first);
           lock: lockOf(row),
         });
       });
+    }
     const { ino, size } = await this.#readable(path);
-    return { size, read: (start, end) => piecesOf(options.snapshots.tree(snapshot), ino, start, end), close: () => Promise.resolve() };
+    return {
+      size,
+      read: (start, end) => piecesOf(options.snapshots.tree(snapshot), ino, start, end),
+      close: () => Promise.resolve(),
+    };
   }
 
   async metadata(path: Path): Promise<Metadata> {

@@ -1,6 +1,7 @@
 /**
- * The path store of one pool. It collects content in the object store's drafts, names it as a restore does, and commits through the object
- * store's change feed. The lock guard, the quotas and `objects/mount-versions.ts` judge each of these transactions.
+ * The path store of one pool. It collects content in the object store's drafts, names it as a restore does, and commits
+ * through the object store's change feed. The lock guard, the quotas and `objects/mount-versions.ts` judge each of
+ * these transactions.
  */
 import { must } from '../../../base/assert.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
@@ -29,7 +30,10 @@ import { descend, checkWritablePath } from '../../namespace/tree/mirror-director
 import type { Renames } from '../../namespace/tree/rename.js';
 import { checkPath, PathReader, resolve, type PathReaderOptions } from './path-reader.js';
 
-/** The directories that one change may make. They must fit in one transaction, and in the mount's record of outdated names. */
+/**
+ * The directories that one change may make. They must fit in one transaction, and in the mount's record of outdated
+ * names.
+ */
 const NEW_DIRECTORIES_MAX = 64;
 /** The removals between two yields. */
 const YIELD_STEPS = 8;
@@ -51,7 +55,9 @@ async function walkTo(tree: TreeReader, path: Path): Promise<Walk> {
   const found = await walk(tree, ROOT_INO, path);
   const missing = path.length - found.parents.length;
   if (missing > 0 && found.entry !== undefined) refuse('ENOTDIR', 'a part of the path is not a directory');
-  if (missing > NEW_DIRECTORIES_MAX) refuse('ENAMETOOLONG', `the path needs more than ${NEW_DIRECTORIES_MAX} new directories`);
+  if (missing > NEW_DIRECTORIES_MAX) {
+    refuse('ENAMETOOLONG', `the path needs more than ${NEW_DIRECTORIES_MAX} new directories`);
+  }
   return found;
 }
 
@@ -64,9 +70,23 @@ function checkVacant({ entry: found }: Walk, overwrite: boolean): void {
 const lastOf = <T>(items: readonly T[]): T => must(items.at(-1), 'a path has a name, and a walk begins at the root');
 
 /** Returns the row of a new file with the owner, the permissions and the ACL of `old`, but without its set-id bits. */
-async function rowLike(change: MetadataTransaction, old: InodeRow, parent: Ino, ino: Ino, now: Time): Promise<InodeRow> {
+async function rowLike(
+  change: MetadataTransaction,
+  old: InodeRow,
+  parent: Ino,
+  ino: Ino,
+  now: Time,
+): Promise<InodeRow> {
   const { uid, gid, mode } = old;
-  const row = fresh(change, await directory(change, parent), undefined, S_IFREG | (mode & 0o777), { uid, gid, pid: 0 }, now, ino);
+  const row = fresh(
+    change,
+    await directory(change, parent),
+    undefined,
+    S_IFREG | (mode & 0o777),
+    { uid, gid, pid: 0 },
+    now,
+    ino,
+  );
   const acl = await change.get(xattrKey(old.ino, ACCESS_ACL));
   if (acl !== undefined) change.put(xattrKey(ino, ACCESS_ACL), acl);
   return changedInode(row, { gid, flags: row.flags | (acl === undefined ? 0 : INODE_HAS_XATTRS) });
@@ -85,10 +105,15 @@ export class PoolPaths implements PathStore {
     this.#begin(path);
     if (path.length === 0) refuse('EINVAL', "the path is the pool's root directory");
     this.options.checkWritable();
-    if (this.options.changes.isMountedExclusively === true)
-      throw new OperatingError('EROFS', 'only the mount can change files while the pool is mounted with the fuse-native binding', {
-        hint: 'Mount the pool with the default binding, or unmount it and run "ostraka serve".',
-      });
+    if (this.options.changes.isMountedExclusively === true) {
+      throw new OperatingError(
+        'EROFS',
+        'only the mount can change files while the pool is mounted with the fuse-native binding',
+        {
+          hint: 'Mount the pool with the default binding, or unmount it and run "ostraka serve".',
+        },
+      );
+    }
     await checkWritablePath(this.options.metadataStore, path);
   }
 
@@ -105,7 +130,8 @@ export class PoolPaths implements PathStore {
     if (snapshot !== undefined || mirrors.size === 0) return read(new PathReader(this.options, snapshot), path);
     const { transitions, changing } = mirrors;
     const { mirror, depth } = await descend(metadataStore, ROOT_INO, path);
-    const old = mirror === changing?.directory ? snapshots.live.find(({ id }) => id === changing?.receipt?.before) : undefined;
+    const old =
+      mirror === changing?.directory ? snapshots.live.find(({ id }) => id === changing?.receipt?.before) : undefined;
     if (old !== undefined) return read(new PathReader(this.options, old, mirror), path.slice(depth));
     const result = await read(new PathReader(this.options, undefined), path);
     if (mirrors.transitions === transitions) return result;
@@ -133,7 +159,8 @@ export class PoolPaths implements PathStore {
   async bucketOf(path: Path): Promise<{ bucket: Bucket; names: Path } | undefined> {
     const { metadataStore } = this.options;
     this.#begin(path);
-    const { parents, entry: last } = path.length === 0 ? { parents: [ROOT_INO] } : await walk(metadataStore, ROOT_INO, path);
+    const { parents, entry: last } =
+      path.length === 0 ? { parents: [ROOT_INO] } : await walk(metadataStore, ROOT_INO, path);
     for (const [depth, ino] of [...parents, last?.ino ?? 0].entries()) {
       const bucket = metadataStore.buckets.get(ino);
       if (bucket !== undefined) return { bucket, names: path.slice(depth) };
@@ -149,23 +176,35 @@ export class PoolPaths implements PathStore {
       checkVacant(found, overwrite);
       const old = found.entry && (await metadataStore.inode(found.entry.ino));
       const protection =
-        old !== undefined && hasLock(old) ? protectionOf(old, this.options.metadataStore.clockWatch.trustedMs, false) : undefined;
+        old !== undefined && hasLock(old)
+          ? protectionOf(old, this.options.metadataStore.clockWatch.trustedMs, false)
+          : undefined;
       if (protection !== undefined) throw new LockError(`the file ${protection}`);
       const above = (await metadataStore.inode(lastOf(found.parents))) ?? { quota: 0, flags: 0 };
       const refusal = metadataStore.quotas.refusal(above.quota, bytes - (old?.allocatedBytes ?? 0));
       if (refusal !== undefined) throw refusal;
       return classOf(above);
     };
-    const storageClass = await Promise.resolve(metadataStore.exclusively(check)).catch((error: unknown) => changes.refuse(error));
+    const storageClass = await Promise.resolve(metadataStore.exclusively(check)).catch((error: unknown) =>
+      changes.refuse(error),
+    );
     await writeBack.room(bytes, bytes > 0 ? storageClass : undefined);
     return Object.assign(new ContentDraft(this.options, bytes), { storageClass });
   }
 
   /** Makes the missing directories above the last name. Returns the last of them, and the owner of new entries. */
-  async #makeParents(change: MetadataTransaction, { names, parents }: Walk, now: Time): Promise<{ parent: Ino; owner: Owner }> {
+  async #makeParents(
+    change: MetadataTransaction,
+    { names, parents }: Walk,
+    now: Time,
+  ): Promise<{ parent: Ino; owner: Owner }> {
     let parent = lastOf(parents);
-    const owner = (await bucketAround(change, this.options.metadataStore.buckets, parent))?.files ?? (await directory(change, parent));
-    for (const name of names.slice(parents.length - 1, -1)) parent = (await makeDirectory(change, { parent, name }, owner, now)).ino;
+    const owner =
+      (await bucketAround(change, this.options.metadataStore.buckets, parent))?.files ??
+      (await directory(change, parent));
+    for (const name of names.slice(parents.length - 1, -1)) {
+      parent = (await makeDirectory(change, { parent, name }, owner, now)).ino;
+    }
     return { parent, owner };
   }
 
@@ -182,7 +221,13 @@ export class PoolPaths implements PathStore {
         found.entry?.type === S_IFREG
           ? await rowLike(change, await target(change, found.entry), parent, ino, now)
           : await newRow(change, parent, S_IFREG | 0o666, owner, now, ino);
-      await publishFile(change, directories, changedInode(row, { size, allocatedBytes, generation }), { parent, name: lastOf(path) }, now);
+      await publishFile(
+        change,
+        directories,
+        changedInode(row, { size, allocatedBytes, generation }),
+        { parent, name: lastOf(path) },
+        now,
+      );
     });
   }
 
@@ -203,7 +248,9 @@ export class PoolPaths implements PathStore {
     await this.#beginChange(from);
     await this.#beginChange(to);
     const source = async (tree: TreeReader): Promise<{ parent: Ino; name: string }> => {
-      if ((await resolve(tree, from)).ino !== ino) refuse('ESTALE', 'another file has taken this name since it was listed');
+      if ((await resolve(tree, from)).ino !== ino) {
+        refuse('ESTALE', 'another file has taken this name since it was listed');
+      }
       return { parent: (await resolve(tree, from.slice(0, -1))).ino, name: lastOf(from) };
     };
     const before = await source(metadataStore);
@@ -227,9 +274,11 @@ export class PoolPaths implements PathStore {
       const result = { removed: 0, done: false };
       try {
         while (!result.done && result.removed < limit) {
-          result.done = await changes.commit((change, now) => this.#removeOne(change, path, ino, result.removed === 0, now));
+          result.done = await changes.commit((change, now) =>
+            this.#removeOne(change, path, ino, result.removed === 0, now),
+          );
           result.removed++;
-if (result.removed % YIELD_STEPS === 0) await clock.yield();
+          if (result.removed % YIELD_STEPS === 0) await clock.yield();
         }
       } finally {
         if (result.removed > 0) await changes.settled();
@@ -239,19 +288,23 @@ if (result.removed % YIELD_STEPS === 0) await clock.yield();
   }
 
   /**
-   * Removes the first file or empty directory of a tree, and returns true if that was its top. Each step starts at the pool's root, so it
-   * never reaches a directory that has been moved out of the tree.
+   * Removes the first file or empty directory of a tree, and returns true if that was its top. Each step starts at the
+   * pool's root, so it never reaches a directory that has been moved out of the tree.
    */
   async #removeOne(change: MetadataTransaction, path: Path, ino: Ino, isFirst: boolean, now: Time): Promise<boolean> {
     const { directories, metadataStore } = this.options;
     let found = await resolve(change, path);
     if (found.ino !== ino) refuse('ESTALE', 'another file has taken this name since it was listed');
-    const inner = isFirst && found.type === S_IFDIR ? await bucketWithin(change, metadataStore.buckets, ino) : undefined;
+    const inner =
+      isFirst && found.type === S_IFDIR ? await bucketWithin(change, metadataStore.buckets, ino) : undefined;
     let place = { parent: (await resolve(change, path.slice(0, -1))).ino, name: lastOf(path) };
     while (found.type === S_IFDIR) {
       const bucket = inner ?? metadataStore.buckets.get(found.ino);
-      if (bucket !== undefined)
-        throw new OperatingError('EBUSY', `the directory is or contains the bucket "${bucket.name}"`, { hint: 'Delete the bucket first.' });
+      if (bucket !== undefined) {
+        throw new OperatingError('EBUSY', `the directory is or contains the bucket "${bucket.name}"`, {
+          hint: 'Delete the bucket first.',
+        });
+      }
       const [first] = await change.scan(direntRange(found.ino, 1));
       if (first === undefined) break;
       place = nameInKey(first.key);

@@ -1,4 +1,7 @@
-/** Returns the buckets to those of the snapshot: removes newer ones, brings deleted ones back, and restores their settings. */
+/**
+ * Returns the buckets to those of the snapshot: removes newer ones, brings deleted ones back, and restores their
+ * settings.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { deletedUserKey } from '../../../metadata/index/schema/account-rows.js';
@@ -6,7 +9,13 @@ import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-ro
 import { savedRowRange } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
 import { withAclId, PRIVATE_FILES_SETTING } from '../../namespace/api/access-settings.js';
-import { heldText, isLifecycleHeld, LIFECYCLE_SETTING, lifecycleOf, withHeldLifecycle } from '../../namespace/api/lifecycle.js';
+import {
+  heldText,
+  isLifecycleHeld,
+  LIFECYCLE_SETTING,
+  lifecycleOf,
+  withHeldLifecycle,
+} from '../../namespace/api/lifecycle.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
 import { hasRules, withRulesOf } from '../../namespace/api/outbox.js';
@@ -23,7 +32,10 @@ async function pathOfDirectory(paths: StatePaths, ino: Ino): Promise<Path | unde
   return name && paths.pathOf(name);
 }
 
-/** Versioning, Object Lock and the owner of new files cannot be taken back, so a bucket that differs in them is made again. */
+/**
+ * Versioning, Object Lock and the owner of new files cannot be taken back, so a bucket that differs in them is made
+ * again.
+ */
 const canBecome = (live: Bucket, saved: Bucket | undefined): boolean =>
   saved?.name === live.name &&
   isDeepStrictEqual(live.files, saved.files) &&
@@ -56,7 +68,10 @@ export class BucketMatcher {
     return this.#saved.get(directory);
   }
 
-  /** Yields the live buckets in or above the top, each with the snapshot's bucket that it stands for, and the prefix of its keys. */
+  /**
+   * Yields the live buckets in or above the top, each with the snapshot's bucket that it stands for, and the prefix of
+   * its keys.
+   */
   async *#overlapping(): AsyncGenerator<Versioned & { readonly prefix: string }, void> {
     const { run, top } = this;
     const { buckets, metadataStore, clock } = run.parts;
@@ -65,7 +80,13 @@ export class BucketMatcher {
       await run.pause();
       const path = await pathOfDirectory(paths, live.directory);
       if (path === undefined || !(startsWith(path, top) || startsWith(top, path))) continue;
-      if ((await ancestors(metadataStore, live.directory)).some((ino) => metadataStore.isSparedByRollback(ino, run.snapshot.id))) continue;
+      if (
+        (await ancestors(metadataStore, live.directory)).some((ino) =>
+          metadataStore.isSparedByRollback(ino, run.snapshot.id),
+        )
+      ) {
+        continue;
+      }
       const named = this.#savedByName.get(live.name);
       const oldPath = named && (await pathOfDirectory(run.paths, named.directory));
       const movesBack = named?.directory === live.directory && startsWith(path, top) && startsWith(oldPath ?? [], top);
@@ -80,11 +101,15 @@ export class BucketMatcher {
     for await (const bucket of tableRows(run.state, 'bucket', run.parts.clock)) {
       this.#saved.set(bucket.directory, bucket);
       this.#savedByName.set(bucket.name, bucket);
-      if (run.parts.buckets.get(bucket.name) === undefined && (await run.options.moved?.find(bucket.name))) this.away.add(bucket.directory);
+      if (run.parts.buckets.get(bucket.name) === undefined && (await run.options.moved?.find(bucket.name))) {
+        this.away.add(bucket.directory);
+      }
     }
     for await (const { prefix, ...bucket } of this.#overlapping()) {
       if (bucket.live.versioning !== undefined) await this.histories.unwind(bucket, prefix);
-      if (prefix === '' && !canBecome(bucket.live, bucket.saved)) await run.attempt(() => this.#delete(bucket.live, bucket.path));
+      if (prefix === '' && !canBecome(bucket.live, bucket.saved)) {
+        await run.attempt(() => this.#delete(bucket.live, bucket.path));
+      }
     }
   }
 
@@ -106,8 +131,12 @@ export class BucketMatcher {
   /** Returns the directories of the snapshot whose buckets may differ from the live ones. */
   *differing(): Generator<Ino, void> {
     const { buckets } = this.run.parts.metadataStore;
-    for (const [directory, saved] of this.#saved) if (!isDeepStrictEqual(saved, buckets.get(directory))) yield directory;
-    for (const directory of buckets.keys()) if (directory < this.run.snapshot.id && !this.#saved.has(directory)) yield directory;
+    for (const [directory, saved] of this.#saved) {
+      if (!isDeepStrictEqual(saved, buckets.get(directory))) yield directory;
+    }
+    for (const directory of buckets.keys()) {
+      if (directory < this.run.snapshot.id && !this.#saved.has(directory)) yield directory;
+    }
   }
 
   /** Makes a live directory the bucket that `source` was, or no bucket. */
@@ -127,10 +156,16 @@ export class BucketMatcher {
     const isInForce = live !== undefined && live.settings.get(LIFECYCLE_SETTING) === lifecycleOf(saved.settings);
     const settings = isInForce ? saved.settings : withHeldLifecycle(saved.settings);
     await this.#configure({ ...saved, settings }, live, source, directory).catch(forPath);
-    if (isLifecycleHeld(settings) && settings.get(LIFECYCLE_SETTING) !== live?.settings.get(LIFECYCLE_SETTING))
+    if (isLifecycleHeld(settings) && settings.get(LIFECYCLE_SETTING) !== live?.settings.get(LIFECYCLE_SETTING)) {
       run.omit(path, 'bucket-setting', `the ${heldText(saved.name)}`);
-    if (live === undefined && hasRules(saved))
-      run.omit(path, 'bucket-setting', `the bucket "${saved.name}" is restored without its rules for notifications and replication`);
+    }
+    if (live === undefined && hasRules(saved)) {
+      run.omit(
+        path,
+        'bucket-setting',
+        `the bucket "${saved.name}" is restored without its rules for notifications and replication`,
+      );
+    }
   }
 
   async #configure(saved: Bucket, found: Bucket | undefined, creator: InodeRow, directory: Ino): Promise<void> {
@@ -140,7 +175,8 @@ export class BucketMatcher {
     const settings = withRulesOf(found, withAclId(saved).settings);
     if (found?.settings.get(PRIVATE_FILES_SETTING) === 'refuse') settings.set(PRIVATE_FILES_SETTING, 'refuse');
     // The name of a deleted user may belong to a new one by now.
-    const wasDeleted = (await parts.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length > 0;
+    const wasDeleted =
+      (await parts.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length > 0;
     const owner = wasDeleted ? (found?.owner ?? '') : saved.owner;
     this.run.checkLive();
     if (found === undefined) {
@@ -151,15 +187,23 @@ export class BucketMatcher {
     }
     const live = found.owner === owner ? found : await buckets.setOwner(found, owner);
     const present = withAclId(live).settings;
-    for (const setting of new Set([...settings.keys(), ...present.keys()]))
+    for (const setting of new Set([...settings.keys(), ...present.keys()])) {
       if (settings.get(setting) !== present.get(setting)) await buckets.configure(live, setting, settings.get(setting));
-    if (!isDeepStrictEqual([state, objectLock, defaultRetention], [live.versioning, live.objectLock, live.defaultRetention]))
+    }
+    if (
+      !isDeepStrictEqual(
+        [state, objectLock, defaultRetention],
+        [live.versioning, live.objectLock, live.defaultRetention],
+      )
+    ) {
       await buckets.setVersioning(live, { state, objectLock, defaultRetention: defaultRetention ?? null });
+    }
   }
 
   /** Puts back the deleted versions, once the tree is as in the snapshot. */
   async finish(): Promise<void> {
-    for await (const { prefix, ...bucket } of this.#overlapping())
+    for await (const { prefix, ...bucket } of this.#overlapping()) {
       if (bucket.live.versioning !== undefined) await this.histories.restore(bucket, prefix);
+    }
   }
 }

@@ -1,4 +1,7 @@
-/** Finds the names and keys that a rollback must examine, from the table of changes. Beyond its bounds, it examines more than it must. */
+/**
+ * Finds the names and keys that a rollback must examine, from the table of changes. Beyond its bounds, it examines more
+ * than it must.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { KeyReader } from '../../../metadata/index/kv/keys.js';
 import { INODE_LOCK_FLAGS, ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -35,7 +38,7 @@ export class NameSets {
     if (names === ALL) return;
     if (name !== undefined) names.add(name);
     this.#held++;
-const isFull = this.#held > ROLLBACK_NAMES_MAX;
+    const isFull = this.#held > ROLLBACK_NAMES_MAX;
     if (isFull) this.#held -= names.size;
     this.#sets.set(directory, isFull ? ALL : names);
     if (this.#sets.size > ROLLBACK_NAMES_MAX) this.#isEverything = true;
@@ -65,8 +68,10 @@ export class MarkedNames extends NameSets {
 /** Returns false if only the names of a file have changed. */
 async function differs(old: Seen, now: Seen): Promise<boolean> {
   const a = old.row;
-const b = now.row;
-  if (a.etag !== b.etag || a.changes !== b.changes || a.version !== b.version || !sameTime(a.atime, b.atime)) return true;
+  const b = now.row;
+  if (a.etag !== b.etag || a.changes !== b.changes || a.version !== b.version || !sameTime(a.atime, b.atime)) {
+    return true;
+  }
   return a.lockedUntilMs !== b.lockedUntilMs || ((a.flags ^ b.flags) & INODE_LOCK_FLAGS) !== 0 || hasChanged(old, now);
 }
 
@@ -82,12 +87,13 @@ export interface ChangeSource {
 /** Marks each name that leads to another inode than in the snapshot, or to one that has changed. */
 export async function markChanges({ view, clock, since, pause }: ChangeSource, marks: MarkedNames): Promise<void> {
   const state = new SavedState(view, since, clock);
-const live = new SavedState(view, Infinity, clock);
+  const live = new SavedState(view, Infinity, clock);
   const paths = new StatePaths(state, clock);
   for await (const key of changedKeys(view, clock, since, Infinity, TABLES.dirent)) {
     const { parent, name } = nameInKey(key);
-    if (parent < since && (await state.dirent(parent, name))?.ino !== (await live.dirent(parent, name))?.ino)
+    if (parent < since && (await state.dirent(parent, name))?.ino !== (await live.dirent(parent, name))?.ino) {
       await marks.mark(parent, name);
+    }
     await pause();
   }
   /** The changed files whose rows do not lead to all their names, with the number of those. */
@@ -108,8 +114,9 @@ const live = new SavedState(view, Infinity, clock);
     const old: InodeRow | undefined = await state.inode(parseNumberKey(key));
     const row = old && (await live.inode(old.ino));
     if (old === undefined || row === undefined) continue;
-    if (isDirectory(old.mode)) await marks.mark(old.ino, undefined);
-    else if (await differs({ state, row: old }, { state: live, row })) {
+    if (isDirectory(old.mode)) {
+      await marks.mark(old.ino, undefined);
+    } else if (await differs({ state, row: old }, { state: live, row })) {
       const name: Name | undefined = old.links > 1 ? undefined : await hintedName(paths, old);
       if (name === undefined) searched.set(old.ino, old.links);
       else await marks.mark(name.parent, name.name);
@@ -122,7 +129,7 @@ const live = new SavedState(view, Infinity, clock);
 /** Returns the keys whose older versions or delete markers have changed. */
 export async function changedHistories({ view, clock, since, pause }: ChangeSource): Promise<NameSets> {
   const keys = new NameSets();
-const state = new SavedState(view, since, clock, true);
+  const state = new SavedState(view, since, clock, true);
   for await (const written of changedKeys(view, clock, since, Infinity, TABLES.version)) {
     const reader = new KeyReader(written);
     keys.add(reader.number(), reader.text());

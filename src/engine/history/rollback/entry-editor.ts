@@ -1,4 +1,7 @@
-/** The transactions of a rollback that change names. Each leaves a valid tree, and valid versions, if it is the last before a crash. */
+/**
+ * The transactions of a rollback that change names. Each leaves a valid tree, and valid versions, if it is the last
+ * before a crash.
+ */
 import type { Time } from '../../../base/async/clock.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { withClass } from '../../../metadata/index/schema/class-rows.js';
@@ -73,8 +76,11 @@ export class EntryEditor {
       const row = await target(change, found);
       const key = keyOf(place, row);
       if (key !== undefined && isDirectory(row.mode) && row.etag !== '') await this.histories.openKey(change, key);
-      if (isDirectory(row.mode)) await run.parts.directories.rmdirIn(change, await directory(change, place.parent), place.name, now);
-      else await this.#unlink(change, place, row, now);
+      if (isDirectory(row.mode)) {
+        await run.parts.directories.rmdirIn(change, await directory(change, place.parent), place.name, now);
+      } else {
+        await this.#unlink(change, place, row, now);
+      }
       if (key !== undefined) await this.histories.closeKey(change, key, now);
       change.onCommit(() => run.counts.removed++);
     });
@@ -110,8 +116,9 @@ export class EntryEditor {
       return;
     }
     const name = ASIDE_PREFIX + String(row.ino);
-    if (!this.spares || place.bucket !== undefined || (await change.dirent(place.parent, name)) !== undefined)
+    if (!this.spares || place.bucket !== undefined || (await change.dirent(place.parent, name)) !== undefined) {
       refuse('ENOTEMPTY', 'a directory that cannot be removed is in its place');
+    }
     await this.#unname(change, place, row, now);
     await addEntry(change, place.parent, name, changedInode(row, { ctime: now }), now);
     await this.onAside(place, name);
@@ -121,25 +128,40 @@ export class EntryEditor {
   #isEnclosed(above: readonly Ino[]): boolean {
     const { metadataStore } = this.run.parts;
     return above.some(
-      (ino) => metadataStore.isSparedByRollback(ino, this.run.snapshot.id) || metadataStore.buckets.get(ino)?.versioning !== undefined,
+      (ino) =>
+        metadataStore.isSparedByRollback(ino, this.run.snapshot.id) ||
+        metadataStore.buckets.get(ino)?.versioning !== undefined,
     );
   }
 
-  /** Moves the source's own inode back from its present name. Returns false if that is not possible, so that a copy is needed. */
+  /**
+   * Moves the source's own inode back from its present name. Returns false if that is not possible, so that a copy is
+   * needed.
+   */
   async moveBack(source: InodeRow, place: Place): Promise<boolean> {
     const { run } = this;
     const { buckets, mirrors } = run.parts.metadataStore;
     const moving = run.step(async (change, now) => {
       const row = await change.inode(source.ino);
       const name = row && hasName(row) ? await nameOf(change, row) : undefined;
-      if (row === undefined || name === undefined || place.bucket !== undefined || mirrors.get(row.ino) !== undefined) return false;
+      if (row === undefined || name === undefined || place.bucket !== undefined || mirrors.get(row.ino) !== undefined) {
+        return false;
+      }
       const above = await ancestors(change, row.parent);
-      if (!above.includes(this.top) || this.#isEnclosed(above) || (await ancestors(change, place.parent)).includes(row.ino)) return false;
+      if (
+        !above.includes(this.top) ||
+        this.#isEnclosed(above) ||
+        (await ancestors(change, place.parent)).includes(row.ino)
+      ) {
+        return false;
+      }
       if (isDirectory(row.mode) && buckets.size > 0) await checkNoNesting(change, buckets, row, place.parent);
       await this.#vacate(change, place, source, now);
       await this.#unname(change, { parent: row.parent, name }, row, now);
       await addEntry(change, place.parent, place.name, changedInode(row, { ctime: now }), now);
-      if (change.quotas.any) await moveToQuota(change, row.ino, change.quotas.effective((await directory(change, place.parent)).quota));
+      if (change.quotas.any) {
+        await moveToQuota(change, row.ino, change.quotas.effective((await directory(change, place.parent)).quota));
+      }
       change.onCommit(() => run.counts.moved++);
       return true;
     });
@@ -173,10 +195,16 @@ export class EntryEditor {
       await this.#vacate(change, place, source, now);
       const above = await directory(change, place.parent);
       const key = keyOf(place, source);
-const same = withIdentity(copy, source, place);
+      const same = withIdentity(copy, source, place);
       const current = key === undefined ? same : await this.histories.asCurrent(change, key, same, now);
       const named = changedInode(current, { links: 1, quota: change.quotas.effective(above.quota) });
-      await addEntry(change, place.parent, place.name, withClass(named, run.settings.classOfCopy(source, place.oldParent, above)), now);
+      await addEntry(
+        change,
+        place.parent,
+        place.name,
+        withClass(named, run.settings.classOfCopy(source, place.oldParent, above)),
+        now,
+      );
     });
     run.counts.restored++;
     return ino;
@@ -188,8 +216,17 @@ const same = withIdentity(copy, source, place);
     return run.step(async (change, now) => {
       await this.#vacate(change, place, source, now);
       const above = await directory(change, place.parent);
-      const row = changedInode(run.copier.emptyCopy(change, source, now), { etag: '', quota: change.quotas.effective(above.quota) });
-      await addEntry(change, place.parent, place.name, withClass(row, run.settings.classOfCopy(source, place.oldParent, above)), now);
+      const row = changedInode(run.copier.emptyCopy(change, source, now), {
+        etag: '',
+        quota: change.quotas.effective(above.quota),
+      });
+      await addEntry(
+        change,
+        place.parent,
+        place.name,
+        withClass(row, run.settings.classOfCopy(source, place.oldParent, above)),
+        now,
+      );
       return row.ino;
     });
   }

@@ -2,7 +2,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Time } from '../../../base/async/clock.js';
 import { orElse, refuse } from '../../../base/errors.js';
-import { changedInode, INODE_COMPLIANCE, INODE_IMPLICIT, INODE_SOFT_RETENTION, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_COMPLIANCE,
+  INODE_IMPLICIT,
+  INODE_SOFT_RETENTION,
+  type InodeRow,
+} from '../../../metadata/index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { symlinkKey } from '../../../metadata/index/schema/tables.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
@@ -37,24 +43,41 @@ export function withIdentity(row: InodeRow, source: InodeRow, { hadKeys, version
   return changedInode(named, { flags, lockedUntilMs: source.lockedUntilMs });
 }
 
-/** Returns the row with the source's attributes, except its permissions and locks. A directory's times follow after its entries. */
+/**
+ * Returns the row with the source's attributes, except its permissions and locks. A directory's times follow after its
+ * entries.
+ */
 function withAttributes(row: InodeRow, source: InodeRow, publication: Publication): InodeRow {
   const named = withIdentity(row, source, publication);
   if (!isDirectory(source.mode)) return changedInode(named, { atime: source.atime, mtime: source.mtime });
-  return changedInode({ ...named, btime: source.btime }, { flags: (named.flags & ~INODE_IMPLICIT) | (source.flags & INODE_IMPLICIT) });
+  return changedInode(
+    { ...named, btime: source.btime },
+    { flags: (named.flags & ~INODE_IMPLICIT) | (source.flags & INODE_IMPLICIT) },
+  );
 }
 
 export class InodeMatcher {
   constructor(private readonly run: RollbackRun) {}
 
-  /** It may return false for a file with equal bytes in other blobs, which then is replaced. Only a locked file is read. */
+  /**
+   * It may return false for a file with equal bytes in other blobs, which then is replaced. Only a locked file is read.
+   */
   async hasContent(source: InodeRow, row: InodeRow): Promise<boolean> {
     const { state, live, parts, snapshot } = this.run;
-    if (fileType(source.mode) !== fileType(row.mode) || source.size !== row.size || source.rdev !== row.rdev) return false;
+    if (fileType(source.mode) !== fileType(row.mode) || source.size !== row.size || source.rdev !== row.rdev) {
+      return false;
+    }
     if (parts.activeInodes.get(row.ino)?.top !== undefined) return false;
-    if (row.ino === source.ino && row.generation === source.generation && (await state.firstSaving(source)) === Infinity) return true;
-    if (fileType(row.mode) === S_IFLNK)
+    if (
+      row.ino === source.ino &&
+      row.generation === source.generation &&
+      (await state.firstSaving(source)) === Infinity
+    ) {
+      return true;
+    }
+    if (fileType(row.mode) === S_IFLNK) {
       return isDeepStrictEqual(await state.get(symlinkKey(source.ino)), await live.get(symlinkKey(row.ino)));
+    }
     if (row.lockedUntilMs !== 0 || hasLock(row)) return isCopyOf(parts, snapshot, source, row).catch(orElse(false));
     return row.ino !== source.ino && row.allocatedBytes === source.allocatedBytes && this.#hasExtents(source, row);
   }
@@ -68,14 +91,17 @@ export class InodeMatcher {
       next = await parts.metadataStore.exclusively(async () => {
         const { end } = await state.extents(source, { start, end: source.size });
         const present = await live.extents(row, { start, end });
-        return isDeepStrictEqual(await state.extents(source, { start, end: present.end }), present) ? present.end : undefined;
+        return isDeepStrictEqual(await state.extents(source, { start, end: present.end }), present)
+          ? present.end
+          : undefined;
       });
     }
     return true;
   }
 
   /**
-   * Changes the attributes of a directory, or of a file that has the source's content. Returns false if they were right.
+   * Changes the attributes of a directory, or of a file that has the source's content. Returns false if they were
+   * right.
    * @param last runs in the transaction that changes the ETag
    */
   async setAttributes(
@@ -86,12 +112,19 @@ export class InodeMatcher {
     last?: (change: MetadataTransaction, now: Time) => Promise<void>,
   ): Promise<boolean> {
     const { run } = this;
-    const row = (await run.parts.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the rollback');
+    const row =
+      (await run.parts.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the rollback');
     const hasXattrs = !(await haveOtherXattrs({ state: run.state, row: source }, { state: run.live, row }));
     const hasAccess = row.mode === source.mode && row.uid === source.uid && row.gid === source.gid;
     const hasObjectRows = source.etag === '' || (await this.#hasObjectRows(source, ino));
-    if (hasXattrs && hasAccess && hasObjectRows && isDeepStrictEqual(withAttributes(row, source, publication), changedInode(row, {})))
+    if (
+      hasXattrs &&
+      hasAccess &&
+      hasObjectRows &&
+      isDeepStrictEqual(withAttributes(row, source, publication), changedInode(row, {}))
+    ) {
       return false;
+    }
     for (let next: string | undefined = ''; next !== undefined;) {
       const from: string = next;
       next = await run.step(async (change, ctime) => {
@@ -99,8 +132,9 @@ export class InodeMatcher {
         if (
           !isDirectory(row.mode) &&
           (size !== row.size || !sameTime(mtime, row.mtime) || run.parts.activeInodes.get(ino)?.top !== undefined)
-        )
+        ) {
           refuse('EPERM', 'the file was written during the rollback');
+        }
         const rest = await run.copier.copyDirectoryAttributes(change, source, ino, from, ctime);
         const before = await change.inode(ino);
         if (rest !== undefined || before === undefined) return rest;
@@ -124,8 +158,9 @@ export class InodeMatcher {
   /** Two objects with the same ETag can have different checksums. */
   async #hasObjectRows(source: InodeRow, ino: Ino): Promise<boolean> {
     const { state, live } = this.run;
-    for (const keyOf of [objectKey, objectPartsKey])
+    for (const keyOf of [objectKey, objectPartsKey]) {
       if (!isDeepStrictEqual(await state.get(keyOf(source.ino)), await live.get(keyOf(ino)))) return false;
+    }
     return true;
   }
 
@@ -141,7 +176,8 @@ export class InodeMatcher {
     const { run } = this;
     await run.settings.lock(source, ino, path, obstacle);
     const row = await run.parts.metadataStore.inode(ino);
-    if (row !== undefined && hasLock(row) && !isDeepStrictEqual(lockOf(row), lockOf(source)))
+    if (row !== undefined && hasLock(row) && !isDeepStrictEqual(lockOf(row), lockOf(source))) {
       run.omit(path, 'lock', 'its present lock stays, because a rollback never weakens a lock');
+    }
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Returns the older versions and delete markers of keys to those of the snapshot. The newer ones are deleted before the tree is changed, as
- * S3 would delete them, and the missing ones are put back afterwards. A key with a newer version that is locked keeps all its versions,
- * and gets the snapshot's content as a new one, or a delete marker.
+ * Returns the older versions and delete markers of keys to those of the snapshot. The newer ones are deleted before the
+ * tree is changed, as S3 would delete them, and the missing ones are put back afterwards. A key with a newer version
+ * that is locked keeps all its versions, and gets the snapshot's content as a new one, or a delete marker.
  */
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -16,7 +16,12 @@ import {
   INODE_APPEND_ONLY,
   INODE_IMMUTABLE,
 } from '../../../metadata/index/schema/inode-row.js';
-import { decodeVersion, versionKey, versionRange, type VersionRow } from '../../../metadata/index/schema/version-rows.js';
+import {
+  decodeVersion,
+  versionKey,
+  versionRange,
+  type VersionRow,
+} from '../../../metadata/index/schema/version-rows.js';
 import { checkRemovable, LockError, protectionOf } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
@@ -49,7 +54,8 @@ export interface Key extends Versioned {
 const pathOf = ({ path, key }: Key): Path => [...path, ...key.split('/').filter((name) => name !== '')];
 
 /** A newer bucket would have to be deleted, which its locked versions prevent. */
-const keepsLocked = ({ live, saved, key }: Key): boolean => live.objectLock === true && saved !== undefined && !key.endsWith('/');
+const keepsLocked = ({ live, saved, key }: Key): boolean =>
+  live.objectLock === true && saved !== undefined && !key.endsWith('/');
 
 export class KeyHistories {
   readonly #restored: RestoredVersions;
@@ -62,11 +68,16 @@ export class KeyHistories {
     this.#restored = new RestoredVersions(run, run.settings);
   }
 
-  /** Yields the keys with a prefix that may differ from the snapshot's. If that is not known, they are all that have rows in `source`. */
+  /**
+   * Yields the keys with a prefix that may differ from the snapshot's. If that is not known, they are all that have
+   * rows in `source`.
+   */
   async *#keys(bucket: Versioned, source: Source, { directory }: Bucket, prefix: string): AsyncGenerator<Key, void> {
     const changed = bucket.saved?.directory === bucket.live.directory ? (this.changed.of(directory) ?? []) : ALL;
     if (changed !== ALL) {
-      for (const key of changed) if (key.startsWith(prefix)) yield { ...bucket, key };
+      for (const key of changed) {
+        if (key.startsWith(prefix)) yield { ...bucket, key };
+      }
       return;
     }
     for (let start = versionKey(directory, prefix, 0); ; await this.run.pause()) {
@@ -98,7 +109,11 @@ export class KeyHistories {
       const reason = await this.run.attempt(() =>
         this.#unwind(at).catch((error: unknown) => {
           if (!(error instanceof LockError) || !keepsLocked(at)) throw error;
-          this.run.omit(pathOf(at), 'version', `the newer versions stay in the history of the key, because ${error.message}`);
+          this.run.omit(
+            pathOf(at),
+            'version',
+            `the newer versions stay in the history of the key, because ${error.message}`,
+          );
         }),
       );
       if (reason !== undefined) this.run.fail(pathOf(at), reason);
@@ -111,8 +126,10 @@ export class KeyHistories {
     const { metadataStore, keyTree, changes } = run.parts;
     const old = await run.savedObject(at.saved, key);
     const isWanted = async (row: VersionRow): Promise<boolean> =>
-      (row.version === old?.version && row.ino !== 0 && (row.version !== 0 || row.order > run.snapshot.id)) || this.#isSavedRow(at, row);
-    const rows = (): AsyncGenerator<VersionRow, void> => this.#rows(run.live, versionRange(live.directory, key, CHANGE_STEP_ROWS));
+      (row.version === old?.version && row.ino !== 0 && (row.version !== 0 || row.order > run.snapshot.id)) ||
+      this.#isSavedRow(at, row);
+    const rows = (): AsyncGenerator<VersionRow, void> =>
+      this.#rows(run.live, versionRange(live.directory, key, CHANGE_STEP_ROWS));
     const newerCurrent = async (): Promise<InodeRow | undefined> => {
       const row = (await findObject(metadataStore, live.directory, key))?.row;
       if (row === undefined || row.version === old?.version) return undefined;
@@ -136,25 +153,39 @@ export class KeyHistories {
 
     const current = await newerCurrent();
     await check(current, current?.version ?? 0);
-    for await (const row of rows()) if (!(await isWanted(row))) await check(await metadataStore.inode(row.ino), row.order);
+    for await (const row of rows()) {
+      if (!(await isWanted(row))) await check(await metadataStore.inode(row.ino), row.order);
+    }
     // Delete markers go last, so that no newer version becomes the current one on the way.
-    for (const isMarker of [false, true])
-      for await (const row of rows()) if ((row.ino === 0) === isMarker && !(await isWanted(row))) await remove(row.version);
-    if (current !== undefined && (await newestOlder(run.live, live.directory, key)) !== undefined) await remove(current.version);
+    for (const isMarker of [false, true]) {
+      for await (const row of rows()) {
+        if ((row.ino === 0) === isMarker && !(await isWanted(row))) await remove(row.version);
+      }
+    }
+    if (current !== undefined && (await newestOlder(run.live, live.directory, key)) !== undefined) {
+      await remove(current.version);
+    }
   }
 
-  /** Removes the marker that `closeKey` has added for the time being. @throws OperatingError EPERM if the key still has an older version that the snapshot lacks */
+  /**
+   * Removes the marker that `closeKey` has added for the time being.
+   * @throws OperatingError EPERM if the key still has an older version that the snapshot lacks
+   */
   async openKey(change: MetadataTransaction, at: Key): Promise<void> {
     let newest = await newestOlder(change, at.live.directory, at.key);
     if (newest?.ino === 0 && newest.order > this.run.present.id) {
       deleteVersion(change, newest);
       newest = await newestOlder(change, at.live.directory, at.key);
     }
-    if (newest !== undefined && !keepsLocked(at) && !(await this.#isSavedRow(at, newest)))
+    if (newest !== undefined && !keepsLocked(at) && !(await this.#isSavedRow(at, newest))) {
       refuse('EPERM', 'the key has a newer version that cannot be removed');
+    }
   }
 
-  /** Returns true if the key keeps an older version that the snapshot lacks, so that its current one cannot have the snapshot's id. */
+  /**
+   * Returns true if the key keeps an older version that the snapshot lacks, so that its current one cannot have the
+   * snapshot's id.
+   */
   async hasNewer(rows: Parameters<typeof newestOlder>[0], at: Key): Promise<boolean> {
     const newest = keepsLocked(at) ? await newestOlder(rows, at.live.directory, at.key) : undefined;
     return newest !== undefined && !(await this.#isSavedRow(at, newest));
@@ -163,12 +194,20 @@ export class KeyHistories {
   /** Returns a copy that is about to become current, as a new version if it has to be one. */
   async asCurrent(change: MetadataTransaction, at: Key, copy: InodeRow, now: Time): Promise<InodeRow> {
     if (!(await this.hasNewer(change, at))) return copy;
-    if ((await findObject(change, at.live.directory, at.key)) !== undefined)
+    if ((await findObject(change, at.live.directory, at.key)) !== undefined) {
       refuse('EPERM', 'the key has another file that cannot be removed');
-    return withSoftRetention(changedInode(copy, { version: change.newPublicId() }), at.live, change.clockWatch.retentionStartMs(now));
+    }
+    return withSoftRetention(
+      changedInode(copy, { version: change.newPublicId() }),
+      at.live,
+      change.clockWatch.retentionStartMs(now),
+    );
   }
 
-  /** Makes a file that loses its name an older version, if it is one in the snapshot or the key keeps all. Returns false otherwise. */
+  /**
+   * Makes a file that loses its name an older version, if it is one in the snapshot or the key keeps all. Returns false
+   * otherwise.
+   */
   async keep(change: MetadataTransaction, at: Key, row: InodeRow, ctime: Time): Promise<boolean> {
     const saved = await this.#savedRow(at, row.version);
     const isSaved = saved !== undefined && saved.ino !== 0 && (row.version !== 0 || saved.ino === row.ino);
@@ -177,16 +216,28 @@ export class KeyHistories {
       const protection = protectionOf(withBindingRetention(row), change.clockWatch.trustedMs);
       if (protection === undefined && !(await this.hasNewer(change, at))) return false;
       // `unwind` has reported the keys that have older versions.
-      if ((await newestOlder(change, at.live.directory, at.key)) === undefined)
-        change.onCommit(() => this.run.omit(pathOf(at), 'version', `the file stays as an older version, because it ${protection ?? ''}`));
+      if ((await newestOlder(change, at.live.directory, at.key)) === undefined) {
+        change.onCommit(() =>
+          this.run.omit(pathOf(at), 'version', `the file stays as an older version, because it ${protection ?? ''}`),
+        );
+      }
     }
     const isOrdinary = isSaved
       ? ((await this.run.source(saved.ino)).flags & INODE_ORDINARY_PATH) !== 0
       : await isOrdinaryPath(change, row.parent, at.live.directory);
     const order = isSaved ? saved.order : row.version || change.newPublicId();
     allowDespiteLock(change, row.ino, 'versioning');
-    change.putInode(changedInode(row, { cookie: 0, flags: row.flags | INODE_HIDDEN | (isOrdinary ? INODE_ORDINARY_PATH : 0), ctime }));
-    putVersion(change, { bucket: at.live.directory, key: at.key, version: row.version, order, ino: row.ino, deleted: undefined });
+    change.putInode(
+      changedInode(row, { cookie: 0, flags: row.flags | INODE_HIDDEN | (isOrdinary ? INODE_ORDINARY_PATH : 0), ctime }),
+    );
+    putVersion(change, {
+      bucket: at.live.directory,
+      key: at.key,
+      version: row.version,
+      order,
+      ino: row.ino,
+      deleted: undefined,
+    });
     change.onCommit(() => this.run.parts.activeInodes.get(row.ino)?.endVersion());
     return true;
   }
@@ -194,9 +245,13 @@ export class KeyHistories {
   /** A key with older versions and no file needs a delete marker, also if the rollback is interrupted. */
   async closeKey(change: MetadataTransaction, { live, saved, key }: Key, now: Time): Promise<void> {
     const newest = await newestOlder(change, live.directory, key);
-    if (newest === undefined || newest.ino === 0 || (await findObject(change, live.directory, key)) !== undefined) return;
+    if (newest === undefined || newest.ino === 0 || (await findObject(change, live.directory, key)) !== undefined) {
+      return;
+    }
     const marker = saved && (await newestOlder(this.run.state, saved.directory, key));
-    if (marker?.ino === 0 && marker.order > newest.order) return putVersion(change, { ...marker, bucket: live.directory });
+    if (marker?.ino === 0 && marker.order > newest.order) {
+      return putVersion(change, { ...marker, bucket: live.directory });
+    }
     const version = change.newPublicId();
     putVersion(change, { bucket: live.directory, key, version, order: version, ino: 0, deleted: markerTime(now) });
   }
@@ -213,7 +268,9 @@ export class KeyHistories {
           const found = row.ino === 0 ? undefined : await olderVersion(run.live, live.directory, at.key, row.version);
           if (found?.order !== row.order || found.ino === 0) continue;
           const publication = { hadKeys: true, versions: 'both' } as const;
-          if (await this.matcher.setAttributes(await run.source(row.ino), found.ino, pathOf(at), publication)) run.counts.restored++;
+          if (await this.matcher.setAttributes(await run.source(row.ino), found.ino, pathOf(at), publication)) {
+            run.counts.restored++;
+          }
         }
       });
       if (reason !== undefined) run.fail(pathOf(at), reason);

@@ -21,7 +21,9 @@ import { KeyHistories } from './key-histories.js';
 import { ancestors, RollbackRun, type RollbackDependencies } from './rollback-run.js';
 import { NOT_ROLLED_BACK, OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
 
-type PoolRollbacksOptions = RollbackDependencies & { readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'> };
+type PoolRollbacksOptions = RollbackDependencies & {
+  readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'>;
+};
 
 export class PoolRollbacks implements Rollbacks {
   #isRunning = false;
@@ -32,34 +34,49 @@ export class PoolRollbacks implements Rollbacks {
     const { metadataStore, changes, clock } = this.parts;
     for (const name of path) checkName(name);
     checkLive(metadataStore, snapshot);
-    if (changes.isMountedExclusively === true)
+    if (changes.isMountedExclusively === true) {
       refuse(
         'EBUSY',
         'nothing can be rolled back while the pool is mounted with the fuse-native binding',
         'Unmount the pool and run the command again, or mount it with the default binding.',
       );
-    if (!snapshot.full && metadataStore.buckets.size > 0)
-      refuse('ENOTSUP', 'an earlier release took the snapshot, so it holds no buckets or versions', 'Use "ostraka snapshot restore".');
+    }
+    if (!snapshot.full && metadataStore.buckets.size > 0) {
+      refuse(
+        'ENOTSUP',
+        'an earlier release took the snapshot, so it holds no buckets or versions',
+        'Use "ostraka snapshot restore".',
+      );
+    }
     await checkWritablePath(metadataStore, path);
     const { directory: deepest } = await descend(metadataStore, ROOT_INO, path);
-    if ((await ancestors(metadataStore, deepest)).some((ino) => metadataStore.isSparedByRollback(ino, snapshot.id)))
+    if ((await ancestors(metadataStore, deepest)).some((ino) => metadataStore.isSparedByRollback(ino, snapshot.id))) {
       refuse(
         'EINVAL',
         'the bucket has gained keys from another partition since the snapshot',
         'Use "ostraka snapshot restore", which deletes nothing.',
       );
+    }
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
     let old: Ino = ROOT_INO;
-let live: Ino | undefined = ROOT_INO;
+    let live: Ino | undefined = ROOT_INO;
     for (const name of path) {
       const entry = await state.dirent(old, name);
       const present: DirentRow | undefined = live === undefined ? undefined : await metadataStore.dirent(live, name);
       live = present?.ino;
-      if (entry === undefined)
-        refuse('ENOENT', `the snapshot "${snapshot.name}" has no such directory`, "Give the path from the pool's root.");
-      if (entry.type !== S_IFDIR) refuse('ENOTDIR', 'only a directory can be rolled back', 'For a file, use "ostraka snapshot restore".');
-      if (present && present.type !== S_IFDIR)
+      if (entry === undefined) {
+        refuse(
+          'ENOENT',
+          `the snapshot "${snapshot.name}" has no such directory`,
+          "Give the path from the pool's root.",
+        );
+      }
+      if (entry.type !== S_IFDIR) {
+        refuse('ENOTDIR', 'only a directory can be rolled back', 'For a file, use "ostraka snapshot restore".');
+      }
+      if (present && present.type !== S_IFDIR) {
         refuse('ENOTDIR', 'a file is in the place of the directory', 'Roll back the directory above it.');
+      }
       old = entry.ino;
     }
   }
@@ -98,7 +115,11 @@ async function rollBack(run: RollbackRun, path: Path): Promise<RollbackProgress>
 }
 
 /** Returns the directory at a path. The directories on the way that are missing are made as the snapshot has them. */
-async function findTop(run: RollbackRun, { inodes, histories, buckets }: Matchers, top: Path): Promise<[Pair, Surroundings]> {
+async function findTop(
+  run: RollbackRun,
+  { inodes, histories, buckets }: Matchers,
+  top: Path,
+): Promise<[Pair, Surroundings]> {
   const editor = new EntryEditor(run, histories, ROOT_INO, () => Promise.resolve());
   let pair: Pair = { source: await run.source(ROOT_INO), ino: ROOT_INO, path: [] };
   let outer = OUTSIDE_BUCKETS;
@@ -109,8 +130,12 @@ async function findTop(run: RollbackRun, { inodes, histories, buckets }: Matcher
     if (buckets.away.has(source.ino)) refuse('EINVAL', NOT_ROLLED_BACK);
     const found = await run.parts.metadataStore.dirent(pair.ino, name);
     if (found !== undefined && found.type !== S_IFDIR) refuse('ENOTDIR', 'a file is in the place of the directory');
-    const ino: Ino = found?.ino ?? (await editor.makeDirectory(source, { ...outer, parent: pair.ino, name, path, oldParent: pair.source }));
-    if (found === undefined) await inodes.setAttributes(changedInode(source, { etag: '', version: 0 }), ino, path, outer);
+    const ino: Ino =
+      found?.ino ??
+      (await editor.makeDirectory(source, { ...outer, parent: pair.ino, name, path, oldParent: pair.source }));
+    if (found === undefined) {
+      await inodes.setAttributes(changedInode(source, { etag: '', version: 0 }), ino, path, outer);
+    }
     pair = { source, ino, path };
   }
   return [pair, outer];

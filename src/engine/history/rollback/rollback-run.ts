@@ -24,8 +24,13 @@ export type RollbackDependencies = RestoreDependencies & { readonly clock: Pick<
 /** Returns a directory and those above it, as far as they exist. */
 export async function ancestors(tree: Pick<MetadataTransaction, 'inode'>, ino: Ino): Promise<Ino[]> {
   const found: Ino[] = [];
-  for (let row = await tree.inode(ino); row !== undefined && found.length < DIRECTORY_DEPTH_MAX; row = await tree.inode(row.parent))
+  for (
+    let row = await tree.inode(ino);
+    row !== undefined && found.length < DIRECTORY_DEPTH_MAX;
+    row = await tree.inode(row.parent)
+  ) {
     if (found.push(row.ino) > 0 && row.ino === ROOT_INO) break;
+  }
   return found;
 }
 
@@ -46,7 +51,12 @@ export class RollbackRun extends RestoreRun {
     readonly present: Snapshot,
     private readonly rollback: RollbackOptions,
   ) {
-    super(dependencies, snapshot, { ...rollback, onProgress: () => rollback.onProgress?.(this.report()), oldPermissions: true }, true);
+    super(
+      dependencies,
+      snapshot,
+      { ...rollback, onProgress: () => rollback.onProgress?.(this.report()), oldPermissions: true },
+      true,
+    );
     this.counts = { restored: 0, removed: 0, moved: 0, examined: 0, toExamine: 0 };
     this.live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
     this.#saved = new SavedState(dependencies.metadataStore.index, present.id, dependencies.clock, true);
@@ -57,7 +67,14 @@ export class RollbackRun extends RestoreRun {
   report(): RollbackProgress {
     const { restored, removed, moved, examined, toExamine } = this.counts;
     const { versions, failed, omitted } = this.progress;
-    return { restored: restored + versions, removed, moved, failed, omitted, fraction: Math.min(1, examined / Math.max(1, toExamine)) };
+    return {
+      restored: restored + versions,
+      removed,
+      moved,
+      failed,
+      omitted,
+      fraction: Math.min(1, examined / Math.max(1, toExamine)),
+    };
   }
 
   /** Without the snapshot of the present, a change could not be undone. */
@@ -81,7 +98,13 @@ export class RollbackRun extends RestoreRun {
       return undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (!PATH_ERRORS.has(error.code) && !['ENOTEMPTY', 'EMLINK'].includes(error.code) && !(error instanceof MirrorError)) throw error;
+      if (
+        !PATH_ERRORS.has(error.code) &&
+        !['ENOTEMPTY', 'EMLINK'].includes(error.code) &&
+        !(error instanceof MirrorError)
+      ) {
+        throw error;
+      }
       return error.message;
     }
   }
@@ -104,7 +127,10 @@ export class RollbackRun extends RestoreRun {
     return bucket && (await findObject(this.state, bucket.directory, key))?.row;
   }
 
-  /** @throws OperatingError EPERM if a file has data that the snapshot of the present lacks, so that removing it would lose that data */
+  /**
+   * @throws OperatingError EPERM if a file has data that the snapshot of the present lacks, so that removing it would
+   * lose that data
+   */
   async checkSaved(row: InodeRow): Promise<void> {
     if (this.dependencies.activeInodes.get(row.ino)?.top === undefined) {
       if (row.size === 0) return;

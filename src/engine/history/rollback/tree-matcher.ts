@@ -1,9 +1,9 @@
 /**
- * Walks the marked names from the top down, and makes each lead to what the snapshot has there. It decides from the present rows alone, so
- * it can begin again after an interruption.
+ * Walks the marked names from the top down, and makes each lead to what the snapshot has there. It decides from the
+ * present rows alone, so it can begin again after an interruption.
  *
- * The first pass keeps the snapshot's own inodes, to move them back when their places are reached. It marks them, and whatever fails, for
- * the second pass, which removes what is left and reports the failures.
+ * The first pass keeps the snapshot's own inodes, to move them back when their places are reached. It marks them, and
+ * whatever fails, for the second pass, which removes what is left and reports the failures.
  */
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -41,9 +41,14 @@ export const NOT_ROLLED_BACK =
 export const OUTSIDE_BUCKETS: Surroundings = { hadKeys: false, versions: 'none', bucket: undefined };
 
 /** Returns what holds for the entries of a directory. */
-export function within(run: RollbackRun, buckets: BucketMatcher, { source, ino, path }: Pair, outer: Surroundings): Surroundings {
+export function within(
+  run: RollbackRun,
+  buckets: BucketMatcher,
+  { source, ino, path }: Pair,
+  outer: Surroundings,
+): Surroundings {
   const live = run.parts.metadataStore.buckets.get(ino);
-const saved = buckets.savedAt(source.ino);
+  const saved = buckets.savedAt(source.ino);
   const hadKeys = outer.hadKeys || saved !== undefined;
   if (live?.versioning === undefined) return { hadKeys, versions: outer.versions, bucket: outer.bucket };
   const same = saved?.name === live.name ? saved : undefined;
@@ -64,7 +69,9 @@ export class TreeMatcher {
     private marks: MarkedNames,
   ) {
     this.#later = new MarkedNames(run.paths);
-    this.#editor = new EntryEditor(run, matchers.histories, top.ino, ({ oldParent }, name) => this.#later.mark(oldParent.ino, name));
+    this.#editor = new EntryEditor(run, matchers.histories, top.ino, ({ oldParent }, name) =>
+      this.#later.mark(oldParent.ino, name),
+    );
   }
 
   get #isFirstPass(): boolean {
@@ -127,7 +134,12 @@ export class TreeMatcher {
     await trying(async () => {
       await matchers.inodes.setTimes(source, ino);
       await run.settings.quota(source, ino, path);
-      await matchers.inodes.setLock(source, ino, path, this.#failures > failures ? 'a path below it still differs' : undefined);
+      await matchers.inodes.setLock(
+        source,
+        ino,
+        path,
+        this.#failures > failures ? 'a path below it still differs' : undefined,
+      );
     });
   }
 
@@ -194,11 +206,15 @@ export class TreeMatcher {
     return true;
   }
 
-  /** Empties the place of a directory. One that holds only inodes of the snapshot stays, and is put aside by the next change. */
+  /**
+   * Empties the place of a directory. One that holds only inodes of the snapshot stays, and is put aside by the next
+   * change.
+   */
   async #clear(place: Place, row: InodeRow | undefined): Promise<void> {
     const failures = this.#failures;
-    if (row !== undefined && isDirectory(row.mode) && !(await this.#remove(place)) && this.#failures > failures)
+    if (row !== undefined && isDirectory(row.mode) && !(await this.#remove(place)) && this.#failures > failures) {
       refuse('ENOTEMPTY', 'a directory that cannot be removed is in its place');
+    }
   }
 
   async #entry(source: InodeRow, place: Place, isWhole: boolean): Promise<void> {
@@ -206,8 +222,9 @@ export class TreeMatcher {
     if (this.#isSpared(row) || this.matchers.buckets.away.has(source.ino)) {
       this.#spare(place, row);
       if (this.#isFirstPass) await this.#later.mark(place.oldParent.ino, place.name);
-    } else if (!isDirectory(source.mode)) await this.#file(source, place, row);
-    else {
+    } else if (!isDirectory(source.mode)) {
+      await this.#file(source, place, row);
+    } else {
       const { ino, isNew } = await this.#directoryAt(source, place, row);
       await this.#directory({ source, ino, path: place.path }, place, isWhole || (isNew && !this.#isFirstPass));
     }
@@ -218,10 +235,13 @@ export class TreeMatcher {
     const { run } = this;
     if (row?.ino === source.ino) return { ino: source.ino, isNew: false };
     const original = await run.live.inode(source.ino);
-    if (original !== undefined && this.#isFirstPass && (await this.#editor.moveBack(source, place)))
+    if (original !== undefined && this.#isFirstPass && (await this.#editor.moveBack(source, place))) {
       return { ino: source.ino, isNew: false };
+    }
     // A directory that the snapshot does not know can stand for the source.
-    if (row !== undefined && isDirectory(row.mode) && (await run.state.inode(row.ino)) === undefined) return { ino: row.ino, isNew: false };
+    if (row !== undefined && isDirectory(row.mode) && (await run.state.inode(row.ino)) === undefined) {
+      return { ino: row.ino, isNew: false };
+    }
     await this.#clear(place, row);
     return { ino: await this.#editor.makeDirectory(source, place), isNew: true };
   }
@@ -234,19 +254,29 @@ export class TreeMatcher {
     const ino = isInPlace ? row.ino : await this.#bringBack(source, place);
     const wanted = await this.#wanted(source, place);
     const versions = wanted === source ? place.versions : 'none';
-    if ((await inodes.setAttributes(source, ino, place.path, { ...place, versions })) && isInPlace) run.counts.restored++;
+    if ((await inodes.setAttributes(source, ino, place.path, { ...place, versions })) && isInPlace) {
+      run.counts.restored++;
+    }
     // The snapshot's lock belongs to the snapshot's version.
     if (wanted !== source) return;
     // A locked file takes no further names.
-    if (source.links > 1 && hasLock(source) && this.#isFirstPass) await this.#later.mark(place.oldParent.ino, place.name);
-    else await inodes.setLock(source, ino, place.path);
+    if (source.links > 1 && hasLock(source) && this.#isFirstPass) {
+      await this.#later.mark(place.oldParent.ino, place.name);
+    } else {
+      await inodes.setLock(source, ino, place.path);
+    }
   }
 
   /** Returns the source, with the id of the present file if the key keeps newer versions. */
   async #wanted(source: InodeRow, place: Place): Promise<InodeRow> {
     const key = keyOf(place, source);
-    const row = key !== undefined && (await this.matchers.histories.hasNewer(this.run.live, key)) ? await this.#row(place) : undefined;
-    return row === undefined || row.version === source.version ? source : changedInode(source, { version: row.version });
+    const row =
+      key !== undefined && (await this.matchers.histories.hasNewer(this.run.live, key))
+        ? await this.#row(place)
+        : undefined;
+    return row === undefined || row.version === source.version
+      ? source
+      : changedInode(source, { version: row.version });
   }
 
   async #standsFor(source: InodeRow, row: InodeRow, { versions }: Place): Promise<boolean> {
@@ -265,8 +295,11 @@ export class TreeMatcher {
     const copy = this.#copies.get(source.ino);
     if (copy !== undefined && (await editor.link(source, copy, place))) return copy;
     const original = await this.run.parts.metadataStore.inode(source.ino);
-    if (original !== undefined && hasName(original) && (await this.matchers.inodes.hasContent(source, original)))
-      if (await (source.links > 1 ? editor.link(source, source.ino, place) : editor.moveBack(source, place))) return source.ino;
+    if (original !== undefined && hasName(original) && (await this.matchers.inodes.hasContent(source, original))) {
+      if (await (source.links > 1 ? editor.link(source, source.ino, place) : editor.moveBack(source, place))) {
+        return source.ino;
+      }
+    }
     const ino = await editor.copy(source, place);
     if (source.links > 1 && this.#copies.size < RESTORED_LINKS_MAX) this.#copies.set(source.ino, ino);
     return ino;

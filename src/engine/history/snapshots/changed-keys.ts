@@ -9,7 +9,8 @@ import type { Source } from './saved-state.js';
 const PAGE_ROWS = 32;
 
 /**
- * Yields each key of a table once. While the first snapshot exists, the deletion of others changes neither the list nor its order.
+ * Yields each key of a table once. While the first snapshot exists, the deletion of others changes neither the list nor
+ * its order.
  * @param last a later snapshot, or Infinity for the live rows
  */
 export async function* changedKeys(
@@ -23,12 +24,22 @@ export async function* changedKeys(
     const [next] = await source.scan(changeRange(from, last, 1));
     if (next === undefined) return;
     const { id } = parseChangeKey(next.key);
-    const range = { start: changeKey(id, Buffer.of(table)), end: changeKey(id, Buffer.of(table + 1)), limit: PAGE_ROWS };
-    for await (const rows of pages(source, range, clock))
-      for (const { key } of rows.map((row) => parseChangeKey(row.key)))
+    const range = {
+      start: changeKey(id, Buffer.of(table)),
+      end: changeKey(id, Buffer.of(table + 1)),
+      limit: PAGE_ROWS,
+    };
+    for await (const rows of pages(source, range, clock)) {
+      for (const { key } of rows.map((row) => parseChangeKey(row.key))) {
         // A row that changed after several snapshots is listed under each of them.
-        if (id === first || (await source.scan({ start: savedRowKey(key, first), end: savedRowKey(key, id), limit: 1 })).length === 0)
+        if (
+          id === first ||
+          (await source.scan({ start: savedRowKey(key, first), end: savedRowKey(key, id), limit: 1 })).length === 0
+        ) {
           yield key;
+        }
+      }
+    }
     from = id + 1;
   }
 }

@@ -1,4 +1,7 @@
-/** Decides whether a file has changed between two states, without reading its content, and whether one is a copy of another. */
+/**
+ * Decides whether a file has changed between two states, without reading its content, and whether one is a copy of
+ * another.
+ */
 import { Buffer } from 'node:buffer';
 import { orElse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
@@ -20,10 +23,13 @@ export interface Seen {
   readonly row: InodeRow;
 }
 
-/** Compares the content, the owner, the mode and the extended attributes of one inode, and the modification time unless it is a directory. */
+/**
+ * Compares the content, the owner, the mode and the extended attributes of one inode, and the modification time unless
+ * it is a directory.
+ */
 export async function hasChanged(before: Seen, after: Seen): Promise<boolean> {
   const a = before.row;
-const b = after.row;
+  const b = after.row;
   if (a.mode !== b.mode || a.uid !== b.uid || a.gid !== b.gid) return true;
   if (!isDirectory(a.mode)) {
     if (a.size !== b.size || a.generation !== b.generation || !sameTime(a.mtime, b.mtime)) return true;
@@ -33,16 +39,25 @@ const b = after.row;
   return haveOtherXattrs(before, after);
 }
 
-/** Returns true if a live file that cannot change has the content and the time of a file in a snapshot. It reads both. */
-export async function isCopyOf(options: SnapshotFilesOptions, snapshot: Snapshot, source: InodeRow, row: InodeRow): Promise<boolean> {
-  if (fileType(source.mode) !== fileType(row.mode) || source.size !== row.size || !sameTime(source.mtime, row.mtime)) return false;
+/**
+ * Returns true if a live file that cannot change has the content and the time of a file in a snapshot. It reads both.
+ */
+export async function isCopyOf(
+  options: SnapshotFilesOptions,
+  snapshot: Snapshot,
+  source: InodeRow,
+  row: InodeRow,
+): Promise<boolean> {
+  if (fileType(source.mode) !== fileType(row.mode) || source.size !== row.size || !sameTime(source.mtime, row.mtime)) {
+    return false;
+  }
   if (hasCustomerKey(source) || hasCustomerKey(row)) return source.etag === row.etag;
   const old = new SnapshotFiles(options, snapshot);
-const live = new SnapshotFiles(options, undefined);
+  const live = new SnapshotFiles(options, undefined);
   if (fileType(row.mode) === S_IFLNK) return (await old.readlink(source.ino)).equals(await live.readlink(row.ino));
   for (let at = 0; isRegular(row.mode) && at < row.size; at += MiB) {
     const a = await old.read(source.ino, at, MiB);
-const b = await live.read(row.ino, at, MiB);
+    const b = await live.read(row.ino, at, MiB);
     const isEqual = Buffer.concat(a.pieces).equals(Buffer.concat(b.pieces));
     for (const fetched of [a, b]) fetched.release();
     if (!isEqual) return false;
@@ -51,20 +66,41 @@ const b = await live.read(row.ino, at, MiB);
   return source.rdev === row.rdev;
 }
 
-/** Returns true if a live file has the content, the time and the S3 metadata of a file in a snapshot. A damaged file counts as another. */
-export async function isSameObject(options: SnapshotFilesOptions, snapshot: Snapshot, saved: Seen, live: Seen): Promise<boolean> {
+/**
+ * Returns true if a live file has the content, the time and the S3 metadata of a file in a snapshot. A damaged file
+ * counts as another.
+ */
+export async function isSameObject(
+  options: SnapshotFilesOptions,
+  snapshot: Snapshot,
+  saved: Seen,
+  live: Seen,
+): Promise<boolean> {
   const source = saved.row;
-const row = live.row;
-  if (!isRegular(source.mode) || !isRegular(row.mode) || source.size !== row.size || !sameTime(source.mtime, row.mtime)) return false;
+  const row = live.row;
+  if (
+    !isRegular(source.mode) ||
+    !isRegular(row.mode) ||
+    source.size !== row.size ||
+    !sameTime(source.mtime, row.mtime)
+  ) {
+    return false;
+  }
   if (await haveOtherXattrs(saved, live, ACCESS_XATTRS)) return false;
   // Any write clears a stored ETag, so an equal one saves reading the content.
   if (source.etag !== '' || row.etag !== '') return row.etag === (source.etag || summaryOf('', source).etag);
   return isCopyOf(options, snapshot, source, row).catch(orElse(false));
 }
 
-async function* xattrsOf({ state, row }: Seen, ignored: readonly string[]): AsyncGenerator<[string, Buffer], undefined> {
-  for await (const rows of pages(state, xattrRange(row.ino)))
-    for (const { key, value } of rows) if (!ignored.includes(parseXattrKey(key).name)) yield [parseXattrKey(key).name, value];
+async function* xattrsOf(
+  { state, row }: Seen,
+  ignored: readonly string[],
+): AsyncGenerator<[string, Buffer], undefined> {
+  for await (const rows of pages(state, xattrRange(row.ino))) {
+    for (const { key, value } of rows) {
+      if (!ignored.includes(parseXattrKey(key).name)) yield [parseXattrKey(key).name, value];
+    }
+  }
 }
 
 export async function haveOtherXattrs(a: Seen, b: Seen, ignored: readonly string[] = []): Promise<boolean> {

@@ -1,7 +1,8 @@
 /**
- * Lists the steps that turn one state of the tree into another: removals, then moves, then additions and changes. It reads the table of
- * changes between their snapshots and the directories that are new or gone, so its cost follows what changed. Only a changed file with
- * several names, or one whose row does not lead to a name, needs a search of all entries.
+ * Lists the steps that turn one state of the tree into another: removals, then moves, then additions and changes. It
+ * reads the table of changes between their snapshots and the directories that are new or gone, so its cost follows what
+ * changed. Only a changed file with several names, or one whose row does not lead to a name, needs a search of all
+ * entries.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
@@ -28,7 +29,13 @@ interface Changed {
 }
 
 /** @param to the later snapshot, or Infinity for the live tree; `view` must not change meanwhile */
-export function differences(view: Source, clock: Pick<Clock, 'yield'>, from: number, to: number, movesMax?: number): Lines {
+export function differences(
+  view: Source,
+  clock: Pick<Clock, 'yield'>,
+  from: number,
+  to: number,
+  movesMax?: number,
+): Lines {
   const side = (id: number): StatePaths => new StatePaths(new SavedState(view, id, clock), clock);
   return new Differences(view, clock, new Moves(side(from), side(to), movesMax)).all();
 }
@@ -53,11 +60,16 @@ class Differences {
 
   async *all(): Lines {
     const { moves } = this;
-    for await (const { old } of this.#names()) if (old !== undefined) await moves.examine(old);
+    for await (const { old } of this.#names()) {
+      if (old !== undefined) await moves.examine(old);
+    }
     await this.#order.prepare(() => this.#pause());
     // The entries of a directory that is removed or added are listed with it.
-    for await (const name of this.#names())
-      if (name.old !== undefined && !this.#isReplaced(name) && (await moves.survives(name.parent))) yield* this.#removed(name.old);
+    for await (const name of this.#names()) {
+      if (name.old !== undefined && !this.#isReplaced(name) && (await moves.survives(name.parent))) {
+        yield* this.#removed(name.old);
+      }
+    }
     for await (const move of this.#order.lines()) {
       yield move;
       await this.#pause();
@@ -76,7 +88,7 @@ class Differences {
 
   async #pause(): Promise<void> {
     this.#steps++;
-if (this.#steps % STEP_ROWS === 0) await this.clock.yield();
+    if (this.#steps % STEP_ROWS === 0) await this.clock.yield();
   }
 
   #keys(table: number): AsyncGenerator<Buffer, void, undefined> {
@@ -89,8 +101,10 @@ if (this.#steps % STEP_ROWS === 0) await this.clock.yield();
       const name = nameInKey(key);
       if (name.parent >= before.state.id) continue;
       const old = await before.state.dirent(name.parent, name.name);
-const now = await after.state.dirent(name.parent, name.name);
-      if (old?.ino !== now?.ino) yield { parent: name.parent, old: old && { ...name, ...old }, now: now && { ...name, ...now } };
+      const now = await after.state.dirent(name.parent, name.name);
+      if (old?.ino !== now?.ino) {
+        yield { parent: name.parent, old: old && { ...name, ...old }, now: now && { ...name, ...now } };
+      }
     }
   }
 
@@ -100,8 +114,14 @@ const now = await after.state.dirent(name.parent, name.name);
     return now.ino >= this.moves.before.state.id && this.moves.at('from', old) === undefined;
   }
 
-  /** Yields an entry and all below it, except what is moved. A directory comes twice: before its contents, and after them. */
-  async *#walk(end: 'from' | 'to', first: Entry): AsyncGenerator<{ entry: Entry; isFirst: boolean; isLast: boolean }, void, undefined> {
+  /**
+   * Yields an entry and all below it, except what is moved. A directory comes twice: before its contents, and after
+   * them.
+   */
+  async *#walk(
+    end: 'from' | 'to',
+    first: Entry,
+  ): AsyncGenerator<{ entry: Entry; isFirst: boolean; isLast: boolean }, void, undefined> {
     const side = end === 'from' ? this.moves.before : this.moves.after;
     const walks: { directory: Entry; entries: AsyncGenerator<Entry, void, undefined> }[] = [];
     for (let entry: Entry | undefined = first; entry !== undefined || walks.length > 0; await this.#pause()) {
@@ -116,24 +136,32 @@ const now = await after.state.dirent(name.parent, name.name);
   }
 
   async *#removed(first: Entry): Lines {
-    for await (const { entry, isLast } of this.#walk('from', first))
+    for await (const { entry, isLast } of this.#walk('from', first)) {
       if (isLast && !this.#order.remains.has(entry.ino)) yield line('removed', this.moves.before, entry, entry.type);
+    }
   }
 
   async *#added(first: Entry): Lines {
-    for await (const { entry, isFirst } of this.#walk('to', first))
+    for await (const { entry, isFirst } of this.#walk('to', first)) {
       if (isFirst && !this.#order.hasAdded(entry.ino)) yield line('added', this.moves.after, entry, entry.type);
+    }
   }
 
   async *#inode(ino: Ino): Lines {
     const { before, after } = this.moves;
     const old = await before.state.inode(ino);
     const row = old && (await after.state.inode(ino));
-    if (old === undefined || row === undefined || !(await hasChanged({ state: before.state, row: old }, { state: after.state, row })))
+    if (
+      old === undefined ||
+      row === undefined ||
+      !(await hasChanged({ state: before.state, row: old }, { state: after.state, row }))
+    ) {
       return;
+    }
     const type = fileType(row.mode);
     if (ino === ROOT_INO) return yield { change: 'changed', type, path: [] };
-    const name = type === S_IFDIR ? await after.directory(ino) : row.links > 1 ? undefined : await hintedName(after, row);
+    const name =
+      type === S_IFDIR ? await after.directory(ino) : row.links > 1 ? undefined : await hintedName(after, row);
     if (name === undefined) this.#searched.set(ino, type === S_IFDIR ? 1 : row.links);
     else yield* this.#changed({ ...name, ino }, type);
   }
@@ -141,7 +169,9 @@ const now = await after.state.dirent(name.parent, name.name);
   /** A name that was listed as added needs no further line. */
   async *#changed(entry: Name & { readonly ino: Ino }, type: number): Lines {
     const { moves } = this;
-    const isKept = (await moves.before.state.dirent(entry.parent, entry.name))?.ino === entry.ino && (await moves.survives(entry.parent));
+    const isKept =
+      (await moves.before.state.dirent(entry.parent, entry.name))?.ino === entry.ino &&
+      (await moves.survives(entry.parent));
     if (isKept || moves.at('to', entry) !== undefined) yield line('changed', moves.after, entry, type);
   }
 

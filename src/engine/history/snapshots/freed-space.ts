@@ -1,6 +1,6 @@
 /**
- * Computes what deleting one snapshot would free: the data that no older snapshot needs. A blob in which extents overlap, or which
- * older versions use, counts only if nothing else refers to it.
+ * Computes what deleting one snapshot would free: the data that no older snapshot needs. A blob in which extents
+ * overlap, or which older versions use, counts only if nothing else refers to it.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
@@ -20,7 +20,11 @@ import { usageOf } from '../../namespace/transactions/usage-change.js';
 /** The extents that are examined under the lock at a time. */
 const STEP_ROWS = 32;
 
-export async function freedBytesOf(metadataStore: MetadataStore, clock: Pick<Clock, 'yield'>, id: number): Promise<number> {
+export async function freedBytesOf(
+  metadataStore: MetadataStore,
+  clock: Pick<Clock, 'yield'>,
+  id: number,
+): Promise<number> {
   const { index, snapshots, locations } = metadataStore;
   /** The references that would be left, for the blobs that were seen last. */
   const left = new Map<BlobId, number>();
@@ -43,7 +47,9 @@ export async function freedBytesOf(metadataStore: MetadataStore, clock: Pick<Clo
     const { blob } = extent;
     const usage = await usageOf(index, blob);
     // No other extent covers the range, so the repacker can reclaim it (I18).
-    if (usage?.state === 'plain') freedBytes += Math.round(((extent.bytes - needed) * usage.storedBytes) / usage.contentBytes);
+    if (usage?.state === 'plain') {
+      freedBytes += Math.round(((extent.bytes - needed) * usage.storedBytes) / usage.contentBytes);
+    }
     if (usage?.state === 'plain' || needed > 0) return;
     const references = (left.get(blob) ?? referencesOf(await index.get(referencesKey(blob)))) - 1;
     left.delete(blob);
@@ -51,17 +57,22 @@ export async function freedBytesOf(metadataStore: MetadataStore, clock: Pick<Clo
     else if (left.set(blob, references).size > FREED_BLOBS_MAX) left.delete(left.keys().next().value ?? blob);
   };
 
-  const listed = { start: changeKey(id, Buffer.of(TABLES.savedRange)), end: changeKey(id, Buffer.of(TABLES.savedRange + 1)) };
-  for await (const changes of pages(index, { ...listed, limit: CHANGE_STEP_ROWS }, clock))
+  const listed = {
+    start: changeKey(id, Buffer.of(TABLES.savedRange)),
+    end: changeKey(id, Buffer.of(TABLES.savedRange + 1)),
+  };
+  for await (const changes of pages(index, { ...listed, limit: CHANGE_STEP_ROWS }, clock)) {
     for (const change of changes) {
       const content = parseContentKey(parseChangeKey(change.key).key);
       const { ino, generation } = savedContent(content.ino, id);
-      for await (const rows of pages(index, extentRange(ino, generation, 0, undefined, STEP_ROWS), clock))
+      for await (const rows of pages(index, extentRange(ino, generation, 0, undefined, STEP_ROWS), clock)) {
         await metadataStore.exclusively(async () => {
           for (const row of rows) await count(content, extentOfRow(row));
         });
+      }
       steps++;
-if (steps % STEP_ROWS === 0) await clock.yield();
+      if (steps % STEP_ROWS === 0) await clock.yield();
     }
+  }
   return freedBytes;
 }

@@ -1,13 +1,19 @@
 /**
- * Copies one inode of a snapshot, in steps that each fit in a transaction. The copy has a new number and change time. The caller gives it its
- * permissions, class, lock and quota.
+ * Copies one inode of a snapshot, in steps that each fit in a transaction. The copy has a new number and change time.
+ * The caller gives it its permissions, class, lock and quota.
  */
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Range } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
-import { changedInode, INODE_HAS_XATTRS, INODE_IMPLICIT, type InodeRow, UNCHARGED } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HAS_XATTRS,
+  INODE_IMPLICIT,
+  type InodeRow,
+  UNCHARGED,
+} from '../../../metadata/index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { orphanKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
@@ -22,7 +28,10 @@ import type { Xattrs } from '../../namespace/tree/xattrs.js';
 import { ACCESS_XATTRS } from '../../namespace/tree/restored-access.js';
 import type { SavedState } from './saved-state.js';
 
-/** The extended attributes of a directory that one step replaces. Each has up to 64 KiB, and so has the one that a snapshot saves. */
+/**
+ * The extended attributes of a directory that one step replaces. Each has up to 64 KiB, and so has the one that a
+ * snapshot saves.
+ */
 const REPLACED_XATTRS = 4;
 /** A step reads this many groups of extents at most. */
 const EXTENT_READS = CHANGE_STEP_ROWS / 32;
@@ -57,7 +66,10 @@ export class InodeCopier {
     return Object.assign(row, { btime: source.btime, mode: mode & ~0o077, flags: source.flags & INODE_IMPLICIT });
   }
 
-  /** Copies the next part of an inode other than a directory. After the last part, `next` is undefined and the caller must link `row`. */
+  /**
+   * Copies the next part of an inode other than a directory. After the last part, `next` is undefined and the caller
+   * must link `row`.
+   */
   async copyStep(
     change: MetadataTransaction,
     source: InodeRow,
@@ -65,7 +77,9 @@ export class InodeCopier {
     now: Time,
   ): Promise<{ row: InodeRow; next: Cursor | undefined }> {
     let row = from
-      ? changedInode((await change.inode(from.ino)) ?? refuse('EIO', 'the copy of a file is missing'), { writer: source.writer })
+      ? changedInode((await change.inode(from.ino)) ?? refuse('EIO', 'the copy of a file is missing'), {
+          writer: source.writer,
+        })
       : this.emptyCopy(change, source, now);
     const { ino } = row;
     const link = fileType(source.mode) === S_IFLNK ? await this.state.get(symlinkKey(source.ino)) : undefined;
@@ -74,10 +88,14 @@ export class InodeCopier {
     const first = (source.flags & INODE_HAS_XATTRS) === 0 ? undefined : xattrRange(source.ino);
     const xattrs = await this.#copyXattrs(change, from ? from.xattrs : first, ino);
     let offset = from?.offset ?? (source.allocatedBytes === 0 ? source.size : 0);
-    for (let reads = 0; offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2; reads++) {
+    for (
+      let reads = 0;
+      offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2;
+      reads++
+    ) {
       const { extents, end } = await this.state.extents(source, { start: offset, end: source.size });
       row = withExtents(change, row, extents, this.dependencies.packer);
-offset = end;
+      offset = end;
     }
     // A long list of parts leaves no room for what the snapshots must save of a replaced file.
     const isDone = xattrs === undefined && offset >= source.size && change.entryBytes < 2 * CHANGE_STEP_BYTES;
@@ -102,7 +120,9 @@ offset = end;
     const rows = await this.state.scan(range);
     for (const [at, { key, value }] of rows.entries()) {
       change.put(xattrKey(ino, parseXattrKey(key).name), value);
-      if (at === range.limit - 1 || change.entryBytes > CHANGE_STEP_BYTES / 2) return { ...range, start: keyAfter(key) };
+      if (at === range.limit - 1 || change.entryBytes > CHANGE_STEP_BYTES / 2) {
+        return { ...range, start: keyAfter(key) };
+      }
     }
     return undefined;
   }
@@ -127,12 +147,14 @@ offset = end;
       return new Map(rows.map(({ key, value }) => [parseXattrKey(key).name, value]));
     };
     const wanted = await page(this.state, source);
-const present = await page({ scan: async (range) => change.scan(range) }, row);
+    const present = await page({ scan: async (range) => change.scan(range) }, row);
     const names = [...new Set([...wanted.keys(), ...present.keys()])].sort();
     for (const name of names.slice(0, REPLACED_XATTRS)) {
       if (ACCESS_XATTRS.includes(name)) continue;
       const value = wanted.get(name);
-      if (value === undefined || present.get(name)?.equals(value) !== true) row = await withXattr(change, row, name, value);
+      if (value === undefined || present.get(name)?.equals(value) !== true) {
+        row = await withXattr(change, row, name, value);
+      }
     }
     this.dependencies.xattrs.changedBy(change, ino);
     change.putInode(changedInode(row, { ctime }));
@@ -142,6 +164,8 @@ const present = await page({ scan: async (range) => change.scan(range) }, row);
   /** Sets the times of a directory, after its entries were restored. */
   async copyTimes(change: MetadataTransaction, { atime, mtime }: InodeRow, ino: Ino, ctime: Time): Promise<void> {
     const row = await directory(change, ino);
-    if (!sameTime(row.atime, atime) || !sameTime(row.mtime, mtime)) change.putInode(changedInode(row, { atime, mtime, ctime }));
+    if (!sameTime(row.atime, atime) || !sameTime(row.mtime, mtime)) {
+      change.putInode(changedInode(row, { atime, mtime, ctime }));
+    }
   }
 }

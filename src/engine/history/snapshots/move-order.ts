@@ -1,8 +1,10 @@
 /**
- * Orders the moves of a diff so that each can be applied after the one before it. Every path is the one that the tree has at that moment.
+ * Orders the moves of a diff so that each can be applied after the one before it. Every path is the one that the tree
+ * has at that moment.
  *
- * A move waits until all directories above its target are in their final places, which keeps a directory from being moved into itself.
- * Whatever has the target's name goes first. If that cannot go to its own final place yet, as in a swap, it gets a temporary name.
+ * A move waits until all directories above its target are in their final places, which keeps a directory from being
+ * moved into itself. Whatever has the target's name goes first. If that cannot go to its own final place yet, as in a
+ * swap, it gets a temporary name.
  */
 import { refuse } from '../../../base/errors.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
@@ -28,12 +30,16 @@ export function lostPath(directory: Ino): never {
   return refuse('EIO', `the path of directory ${Math.abs(directory)} cannot be found; run "ostraka check"`);
 }
 
-const nameIn = async (side: StatePaths, directory: Ino): Promise<Name> => (await side.directory(directory)) ?? lostPath(directory);
+const nameIn = async (side: StatePaths, directory: Ino): Promise<Name> =>
+  (await side.directory(directory)) ?? lostPath(directory);
 
 export class MoveOrder {
   /** The removed directories whose lines come from here. */
   readonly remains = new Map<Ino, Remains>();
-  /** The current names of all that has left its earlier one. An added directory has its negated number, here and as a parent. */
+  /**
+   * The current names of all that has left its earlier one. An added directory has its negated number, here and as a
+   * parent.
+   */
   readonly #names = new Map<Ino, Name>();
   readonly #placed = new Set<Ino>();
   /** The moves that wait for their targets to become free. */
@@ -47,7 +53,11 @@ export class MoveOrder {
     for (const move of moves.byInode.values()) {
       await pause();
       let child: Ino | undefined;
-      for (let at = move.from.parent; !(await moves.survives(at)); [child, at] = [at, (await nameIn(moves.before, at)).parent]) {
+      for (
+        let at = move.from.parent;
+        !(await moves.survives(at));
+        [child, at] = [at, (await nameIn(moves.before, at)).parent]
+      ) {
         const known = remains.get(at);
         const left = known ?? { moves: [], directories: [] };
         remains.set(at, left);
@@ -63,7 +73,10 @@ export class MoveOrder {
     return this.#names.has(-directory);
   }
 
-  /** Yields the moves, the new directories above their targets, and the removal of `remains`. All other removals must precede them. */
+  /**
+   * Yields the moves, the new directories above their targets, and the removal of `remains`. All other removals must
+   * precede them.
+   */
   async *lines(): Lines {
     const all = [...this.moves.byInode.values()];
     // If files go first, most of them are listed under their earlier paths.
@@ -121,7 +134,12 @@ export class MoveOrder {
   }
 
   async #renamed({ ino, type, from }: Move, to: Name): Promise<Difference> {
-    const line = { change: 'renamed', type, from: await this.#pathOf(this.#names.get(ino) ?? from), path: await this.#pathOf(to) } as const;
+    const line = {
+      change: 'renamed',
+      type,
+      from: await this.#pathOf(this.#names.get(ino) ?? from),
+      path: await this.#pathOf(to),
+    } as const;
     this.#names.set(ino, to);
     return line;
   }
@@ -136,7 +154,10 @@ export class MoveOrder {
   /** Takes a file or a directory away from its earlier name. */
   async *#evict(move: Move): Lines {
     if (this.#names.has(move.ino)) return;
-    const mayPlace = !this.#waiting.has(move.ino) && this.#waiting.size < CHAIN_MAX && (await this.#unsettled(move.to.parent)).length === 0;
+    const mayPlace =
+      !this.#waiting.has(move.ino) &&
+      this.#waiting.size < CHAIN_MAX &&
+      (await this.#unsettled(move.to.parent)).length === 0;
     if (mayPlace) yield* this.#place(move);
     else yield await this.#renamed(move, await this.#temporaryName(move.ino));
   }
@@ -155,12 +176,15 @@ export class MoveOrder {
     // The loop also visits the directories that it adds.
     for (const directory of directories) {
       const left = this.remains.get(directory);
-      for (const below of left?.directories ?? []) if (this.remains.has(below)) directories.push(below);
+      for (const below of left?.directories ?? []) {
+        if (this.remains.has(below)) directories.push(below);
+      }
       moves.push(left?.moves ?? []);
       this.remains.delete(directory);
     }
     for (const move of moves.flat()) yield* this.#evict(move);
-    for (const directory of directories.reverse())
+    for (const directory of directories.reverse()) {
       yield { change: 'removed', type: S_IFDIR, path: await this.#pathOf(await nameIn(this.moves.before, directory)) };
+    }
   }
 }

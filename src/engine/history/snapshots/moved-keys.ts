@@ -1,6 +1,6 @@
 /**
- * Restores the keys of a bucket that has been split or moved to another partition since the snapshot. Each key is written to its present
- * owner as a new object, which shares the data of the snapshot.
+ * Restores the keys of a bucket that has been split or moved to another partition since the snapshot. Each key is
+ * written to its present owner as a new object, which shares the data of the snapshot.
  */
 import { must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
@@ -31,8 +31,9 @@ export class MovedKeys {
   /** @param rows the inodes from the directory of the snapshot's bucket down to the source */
   async restore(rows: readonly InodeRow[], path: Path): Promise<void> {
     const { run, bucket } = this;
-    if (run.inPlace && bucket.versioning !== undefined)
+    if (run.inPlace && bucket.versioning !== undefined) {
       run.omit(path, 'version', `the bucket "${bucket.name}" has moved, so its deleted older versions are left out`);
+    }
     let isPrivate = false;
     for (const row of rows.slice(1)) isPrivate ||= isDirectory(row.mode) && !(await admitsEveryone(run.state, row));
     await this.#below(must(rows.at(-1), 'the bucket has a directory'), path, isPrivate);
@@ -43,8 +44,11 @@ export class MovedKeys {
     const isFolder = isDirectory(row.mode);
     const key = keyAt({ bucket, names: path.slice(depth) }, isFolder);
     const isPrivate =
-      isInPrivate || (path.length > depth && (isFolder ? !(await admitsEveryone(run.state, row)) : (row.mode & 0o004) === 0));
-    const isObject = isFolder ? row.etag !== '' || (row.size === 0 && (row.flags & INODE_IMPLICIT) === 0) : isRegular(row.mode);
+      isInPrivate ||
+      (path.length > depth && (isFolder ? !(await admitsEveryone(run.state, row)) : (row.mode & 0o004) === 0));
+    const isObject = isFolder
+      ? row.etag !== '' || (row.size === 0 && (row.flags & INODE_IMPLICIT) === 0)
+      : isRegular(row.mode);
     await run.pause();
     if (isObject && key !== undefined) await run.trying(path, () => this.#put(row, path, toText(key), isPrivate));
     else if (!isFolder) run.omit(path, 'path', `it is no object, and the bucket "${bucket.name}" has moved`);
@@ -65,14 +69,19 @@ export class MovedKeys {
     const { state, options, progress } = run;
     const size = isRegular(row.mode) ? row.size : 0;
     const metadata = new Map(await readMetadata(state, row));
-const stored = await state.get(objectKey(row.ino));
+    const stored = await state.get(objectKey(row.ino));
     const dropsAcl = options.oldPermissions !== true && metadata.delete(ACL_ENTRY);
     const isWritten = await must(options.moved, 'it has found the bucket').put(bucket, key, {
-      size, isPrivate: isPrivate && options.oldPermissions !== true, extents: () => this.#extents(row, size),
+      size,
+      isPrivate: isPrivate && options.oldPermissions !== true,
+      extents: () => this.#extents(row, size),
       storageClass: classOf(row),
       options: {
-        owner: { uid: row.uid, gid: row.gid }, etag: summaryOf(key, row).etag, metadata,
-        encryption: parseEtag(row.etag).encryption, checksum: stored && decodeObject(stored).checksum,
+        owner: { uid: row.uid, gid: row.gid },
+        etag: summaryOf(key, row).etag,
+        metadata,
+        encryption: parseEtag(row.etag).encryption,
+        checksum: stored && decodeObject(stored).checksum,
       },
     });
     if (!isWritten) return void progress.unchanged++;

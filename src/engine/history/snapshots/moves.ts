@@ -1,6 +1,7 @@
 /**
- * Knows which files and directories have moved between two states of the tree, and so which directories of the earlier state live on in
- * the later one. A move beyond DIFF_MOVES_MAX is not recorded, and then counts as a removal and an addition.
+ * Knows which files and directories have moved between two states of the tree, and so which directories of the earlier
+ * state live on in the later one. A move beyond DIFF_MOVES_MAX is not recorded, and then counts as a removal and an
+ * addition.
  */
 import { LRUCache } from 'lru-cache';
 import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -35,13 +36,16 @@ export class Moves {
     private readonly movesMax = DIFF_MOVES_MAX,
   ) {}
 
-  /** Examines an entry that the later state lacks. All such entries must be examined before the other methods are called. */
+  /**
+   * Examines an entry that the later state lacks. All such entries must be examined before the other methods are
+   * called.
+   */
   async examine(gone: Entry): Promise<void> {
     const { before, after, byInode } = this;
     const { ino, type, parent, name } = gone;
     if (byInode.size >= this.movesMax || byInode.has(ino)) return;
     const old = await before.state.inode(ino);
-const now = await after.state.inode(ino);
+    const now = await after.state.inode(ino);
     const to = now && (await hintedName(after, now));
     if (old === undefined || now === undefined || to === undefined) return;
     if ((await before.state.dirent(to.parent, to.name))?.ino === ino) return;
@@ -65,9 +69,12 @@ const now = await after.state.inode(ino);
       if (survives !== undefined) break;
       visited.push(at);
       const old = await this.before.directory(at);
-const now = await this.after.directory(at);
-      if (old === undefined || now === undefined || !isSameName(old, now) || visited.includes(old.parent)) survives = false;
-      else at = old.parent;
+      const now = await this.after.directory(at);
+      if (old === undefined || now === undefined || !isSameName(old, now) || visited.includes(old.parent)) {
+        survives = false;
+      } else {
+        at = old.parent;
+      }
     }
     for (const ino of visited) this.#survivors.set(ino, survives);
     return survives;

@@ -1,13 +1,15 @@
 /**
- * Shows a mirror as it was, while received changes are applied to its live rows. The files keep their inode numbers, and are read from the
- * snapshot `receipt.before`.
+ * Shows a mirror as it was, while received changes are applied to its live rows. The files keep their inode numbers,
+ * and are read from the snapshot `receipt.before`.
  *
- * The kernel must show no mixture either. Each transaction of the change makes it drop what that has outdated, and it may not cache what it
- * gets from here. At the flip it therefore holds only what both states share, except for listings and the ctimes of files, which it always
- * caches. It drops a listing when the directory's mtime changes, and `outdate` drops the rest.
+ * The kernel must show no mixture either. Each transaction of the change makes it drop what that has outdated, and it
+ * may not cache what it gets from here. At the flip it therefore holds only what both states share, except for listings
+ * and the ctimes of files, which it always caches. It drops a listing when the directory's mtime changes, and `outdate`
+ * drops the rest.
  *
- * A received change never alters the content of an inode. A file that still has its live inode is therefore opened as usual, and keeps its
- * content like any deleted file. Only one that is already gone gets a handle from here, which works for as long as the snapshot exists.
+ * A received change never alters the content of an inode. A file that still has its live inode is therefore opened as
+ * usual, and keeps its content like any deleted file. Only one that is already gone gets a handle from here, which
+ * works for as long as the snapshot exists.
  */
 import { LRUCache } from 'lru-cache';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
@@ -17,7 +19,12 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
-import { changeRange, parseChangeKey, parseSavedRowKey, savedRowRange } from '../../../metadata/index/schema/snapshot-rows.js';
+import {
+  changeRange,
+  parseChangeKey,
+  parseSavedRowKey,
+  savedRowRange,
+} from '../../../metadata/index/schema/snapshot-rows.js';
 import { inodeKey, parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Attributes, DirectoryEntry, Handle, Ino } from '../../namespace/api/namespace.js';
@@ -118,18 +125,23 @@ export class OldState {
     this.#wasShown = isTakeover;
   }
 
-  /** The old state of the mirror that is changing. If its snapshot is missing, which `check` reports, only the live rows are left. */
+  /**
+   * The old state of the mirror that is changing. If its snapshot is missing, which `check` reports, only the live rows
+   * are left.
+   */
   get tree(): OldTree | undefined {
     const { mirrors, snapshots } = this.options.metadataStore;
     const { changing } = mirrors;
     if (changing === undefined) {
-this.#tree = undefined;
-return this.#tree;
-}
-    if (this.#tree?.top === changing.directory && this.#tree.snapshot.id === changing.receipt?.before) return this.#tree;
+      this.#tree = undefined;
+      return this.#tree;
+    }
+    if (this.#tree?.top === changing.directory && this.#tree.snapshot.id === changing.receipt?.before) {
+      return this.#tree;
+    }
     const snapshot = snapshots.live.find(({ id }) => id === changing.receipt?.before);
     this.#tree = snapshot && new OldTree(this.options, changing.directory, snapshot);
-return this.#tree;
+    return this.#tree;
   }
 
   /** Returns the old state if an inode is to be read from that. */
@@ -166,7 +178,10 @@ return this.#tree;
     if (handles.size === 0) this.#open.delete(ino);
   }
 
-  /** Reopens the files that an earlier daemon read from an old state. The last snapshot that has such a file has its only content. */
+  /**
+   * Reopens the files that an earlier daemon read from an old state. The last snapshot that has such a file has its
+   * only content.
+   */
   async inherit(files: readonly TakenOverFile[]): Promise<void> {
     const { metadataStore, activeInodes } = this.options;
     if (!metadataStore.features.has('replicas')) return;
@@ -175,12 +190,15 @@ return this.#tree;
       const [last] = await metadataStore.index.scan({ ...savedRowRange(inodeKey(ino), 0, 1), reverse: true });
       const id = last && metadataStore.snapshots.upTo(parseSavedRowKey(last.key).id);
       const snapshot = metadataStore.snapshots.live.find((each) => each.id === id);
-      if (snapshot !== undefined) this.#opened(ino, new SnapshotFiles(this.options, snapshot), this.options.files.reserveHandle(handle));
+      if (snapshot !== undefined) {
+        this.#opened(ino, new SnapshotFiles(this.options, snapshot), this.options.files.reserveHandle(handle));
+      }
     }
   }
 
   /**
-   * Makes the kernel drop what it may have kept of an old state. It follows the flip, while the snapshot `before` still exists.
+   * Makes the kernel drop what it may have kept of an old state. It follows the flip, while the snapshot `before` still
+   * exists.
    * @throws OperatingError EBUSY while the mount cannot be notified; EIO
    */
   async outdate(before: number): Promise<void> {
@@ -189,8 +207,11 @@ return this.#tree;
     for await (const rows of pages(metadataStore.index, changeRange(before, Infinity, CHANGE_STEP_ROWS), clock)) {
       const keys = rows.map(({ key }) => parseChangeKey(key).key).filter((key) => key[0] === TABLES.inode);
       const inodes = [];
-      for (const ino of keys.map(parseNumberKey))
-        if (activeInodes.isLookedUp(ino)) inodes.push({ ino, isDirectory: isDirectory((await metadataStore.inode(ino))?.mode ?? 0) });
+      for (const ino of keys.map(parseNumberKey)) {
+        if (activeInodes.isLookedUp(ino)) {
+          inodes.push({ ino, isDirectory: isDirectory((await metadataStore.inode(ino))?.mode ?? 0) });
+        }
+      }
       if (inodes.length > 0) await changes.outdate({ names: [], inodes });
     }
     this.#wasShown = this.tree !== undefined;

@@ -1,4 +1,6 @@
-/** The snapshots of one pool. This file creates, holds and deletes them, and connects the other parts of this folder. */
+/**
+ * The snapshots of one pool. This file creates, holds and deletes them, and connects the other parts of this folder.
+ */
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -110,7 +112,9 @@ export class PoolSnapshots implements api.SnapshotStore {
   #existing(name: string): api.Snapshot {
     const snapshot = this.get(name);
     if (snapshot !== undefined) return snapshot;
-    throw new OperatingError('ENOENT', `there is no snapshot "${name}"`, { hint: 'Run "ostraka snapshot list" to see the snapshots.' });
+    throw new OperatingError('ENOENT', `there is no snapshot "${name}"`, {
+      hint: 'Run "ostraka snapshot list" to see the snapshots.',
+    });
   }
 
   #put(change: MetadataTransaction, snapshot: api.Snapshot): api.Snapshot {
@@ -141,27 +145,41 @@ export class PoolSnapshots implements api.SnapshotStore {
     return snapshot;
   }
 
-  /** Lets the next snapshot hold what was written to files that are still open, because the caller may then remove those. */
+  /**
+   * Lets the next snapshot hold what was written to files that are still open, because the caller may then remove
+   * those.
+   */
   async commitOpenFiles(): Promise<void> {
     const { activeInodes, changes, scheduler } = this.#options;
-    for (const { ino, openForWriting } of activeInodes.all()) if (openForWriting) await changes.flushKernel?.(ino);
+    for (const { ino, openForWriting } of activeInodes.all()) {
+      if (openForWriting) await changes.flushKernel?.(ino);
+    }
     await scheduler.commitAll(activeInodes.all().filter(({ top }) => top !== undefined));
   }
 
   /**
-   * While a node of the cluster could not lead a partition with full snapshots, the snapshot has the earlier format, unless `needsFull`.
+   * While a node of the cluster could not lead a partition with full snapshots, the snapshot has the earlier format,
+   * unless `needsFull`.
    * @param needsRoom with 'index', a pool that has no room for file data takes the snapshot too
    */
-  async create(name: string, scheduled = false, needsRoom: 'data' | 'index' = 'data', needsFull = false): Promise<api.Snapshot> {
+  async create(
+    name: string,
+    scheduled = false,
+    needsRoom: 'data' | 'index' = 'data',
+    needsFull = false,
+  ): Promise<api.Snapshot> {
     const { activeInodes, scheduler, writeBack, metadataStore, nodesKnow } = this.#options;
     checkName(name);
     const hasFull = (): boolean => metadataStore.features.has('full-snapshots');
     const full = needsFull || nodesKnow === undefined || hasFull() || (await nodesKnow('full-snapshots'));
     if (needsRoom === 'data' || !this.#set.indexHasRoom()) await writeBack.room();
-    // The kernel sends the times of a file, and its mapped pages, after the close. A file that is still being written stays as committed.
-    await scheduler.commitAll(activeInodes.all().filter((active) => active.top !== undefined && !active.openForWriting));
+    // The kernel sends the times of a file, and its mapped pages, after the close. A file that is still being written
+    // stays as committed.
+    await scheduler.commitAll(
+      activeInodes.all().filter((active) => active.top !== undefined && !active.openForWriting),
+    );
     // The live rows of a mirror are a mixture of two states while received changes are applied.
-    for (;;)
+    for (;;) {
       try {
         if (metadataStore.mirrors.changing !== undefined) await this.afterMirrorChange();
         return await this.#take((change) => {
@@ -174,13 +192,18 @@ export class PoolSnapshots implements api.SnapshotStore {
       } catch (error) {
         if (!(error instanceof MirrorChanging)) throw error;
       }
+    }
   }
 
   /**
-   * Takes a snapshot for a receiver, also while its mirror changes and on a full pool. A number is appended to a name that is taken.
+   * Takes a snapshot for a receiver, also while its mirror changes and on a full pool. A number is appended to a name
+   * that is taken.
    * @param more runs in the same transaction
    */
-  createForMirror(wanted: string, more: (change: MetadataTransaction, snapshot: api.Snapshot) => void): Promise<api.Snapshot> {
+  createForMirror(
+    wanted: string,
+    more: (change: MetadataTransaction, snapshot: api.Snapshot) => void,
+  ): Promise<api.Snapshot> {
     const stem = isName(`${wanted}-${SNAPSHOTS_MAX}`) && isName(wanted) ? wanted : 'received';
     return this.#take((change) => {
       const taken = new Set(this.#set.live.map(({ name }) => name));
@@ -200,8 +223,8 @@ export class PoolSnapshots implements api.SnapshotStore {
 
   #newRow(change: MetadataTransaction, name: string, scheduled: boolean): api.Snapshot {
     const id = change.newIno();
-const slot = change.newSnapshotSlot();
-const created = this.#options.clock.now();
+    const slot = change.newSnapshotSlot();
+    const created = this.#options.clock.now();
     return { id, slot, name, created, heldUntilSeconds: 0, scheduled, deleted: false, full: true };
   }
 
@@ -211,24 +234,36 @@ const created = this.#options.clock.now();
     this.#existing(name);
     await this.#announced('deleted', async (change) => {
       const snapshot = this.#existing(name);
-      if (snapshot.heldUntilSeconds * 1000 > change.clockWatch.trustedMs)
+      if (snapshot.heldUntilSeconds * 1000 > change.clockWatch.trustedMs) {
         refuse('EPERM', `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}`);
+      }
       const { before, reverts, work } = metadataStore.mirrors.changing?.receipt ?? {};
-      if (!byReceiver && [before, reverts, work].includes(snapshot.id))
+      if (!byReceiver && [before, reverts, work].includes(snapshot.id)) {
         refuse('EBUSY', `a mirror needs the snapshot "${name}" while it applies received changes`, 'Try again later.');
-      if (metadataStore.features.has('replicas'))
-        for await (const rows of pages(change, tableRange(TABLES.received, CHANGE_STEP_ROWS)))
-          for (const { key } of rows) if (parseReceivedKey(key).snapshot === snapshot.id) change.delete(key);
+      }
+      if (metadataStore.features.has('replicas')) {
+        for await (const rows of pages(change, tableRange(TABLES.received, CHANGE_STEP_ROWS))) {
+          for (const { key } of rows) {
+            if (parseReceivedKey(key).snapshot === snapshot.id) change.delete(key);
+          }
+        }
+      }
       return { ...snapshot, deleted: true };
     });
   }
 
   async hold(name: string, untilSeconds: number): Promise<api.Snapshot> {
-    if (!Number.isSafeInteger(untilSeconds) || untilSeconds < 0) refuse('EINVAL', 'the end of the hold is out of range');
+    if (!Number.isSafeInteger(untilSeconds) || untilSeconds < 0) {
+      refuse('EINVAL', 'the end of the hold is out of range');
+    }
     return this.#options.changes.run(async (change) => {
       const snapshot = this.#existing(name);
-      if (untilSeconds < snapshot.heldUntilSeconds)
-        refuse('EPERM', `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}, and a hold cannot be shortened`);
+      if (untilSeconds < snapshot.heldUntilSeconds) {
+        refuse(
+          'EPERM',
+          `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}, and a hold cannot be shortened`,
+        );
+      }
       return this.#put(change, { ...snapshot, heldUntilSeconds: untilSeconds });
     });
   }
@@ -241,7 +276,9 @@ const created = this.#options.clock.now();
   async released(): Promise<void> {
     while (this.deleting > 0) {
       this.resume();
-      if (this.#releasing.stopped) refuse('ECANCELED', 'the pool is closing; its next start releases the rest of the deleted snapshots');
+      if (this.#releasing.stopped) {
+        refuse('ECANCELED', 'the pool is closing; its next start releases the rest of the deleted snapshots');
+      }
       await this.#releasing.settled();
     }
   }
@@ -256,8 +293,9 @@ const created = this.#options.clock.now();
 
   async *diff(from: api.Snapshot, to: api.Snapshot | undefined): AsyncGenerator<api.Difference, void, undefined> {
     const { metadataStore, clock } = this.#options;
-    if (to !== undefined && to.id < from.id)
+    if (to !== undefined && to.id < from.id) {
       refuse('EINVAL', `the snapshot "${to.name}" is older than "${from.name}"; name the older one first`);
+    }
     for (const snapshot of [from, to ?? from]) checkLive(metadataStore, snapshot);
     const view = metadataStore.index.view();
     try {

@@ -1,9 +1,10 @@
 /**
- * Releases what was saved for deleted snapshots, in bounded steps that continue after a crash (I10). It needs no free space: it deletes
- * rows, or moves them without growing.
+ * Releases what was saved for deleted snapshots, in bounded steps that continue after a crash (I10). It needs no free
+ * space: it deletes rows, or moves them without growing.
  *
- * A saved row stays where it is if it is the first one after an older snapshot, which reads it too. Saved ranges move to the older snapshot
- * as far as that lacks them, so that a reader never has to look through more sets of ranges than there are snapshots.
+ * A saved row stays where it is if it is the first one after an older snapshot, which reads it too. Saved ranges move
+ * to the older snapshot as far as that lacks them, so that a reader never has to look through more sets of ranges than
+ * there are snapshots.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -47,7 +48,10 @@ export class SnapshotRelease {
     private readonly stopped: () => boolean,
   ) {}
 
-  /** Works until no deleted snapshot is left. The oldest goes first, so that its ranges arrive before those of later ones. */
+  /**
+   * Works until no deleted snapshot is left. The oldest goes first, so that its ranges arrive before those of later
+   * ones.
+   */
   async run(): Promise<void> {
     const { metadataStore, clock, stopped } = this;
     while (!stopped() && metadataStore.snapshots.deleted.length > 0) {

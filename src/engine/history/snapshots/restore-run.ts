@@ -1,4 +1,6 @@
-/** What the parts of one restore share: the snapshot's rows, the pace of the transactions, the counts and the reports. */
+/**
+ * What the parts of one restore share: the snapshot's rows, the pace of the transactions, the counts and the reports.
+ */
 import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../../base/errors.js';
@@ -19,7 +21,11 @@ import { restoreAccess, type Limits } from '../../namespace/tree/restored-access
 import { SavedState } from './saved-state.js';
 import { checkLive, type SnapshotFilesOptions } from './snapshot-tree.js';
 
-export interface RestoreDependencies extends CopierDependencies, SnapshotFilesOptions, Pick<NamespaceDependencies, 'activeInodes' | 'directories' | 'stopped'> {
+export interface RestoreDependencies
+  extends
+    CopierDependencies,
+    SnapshotFilesOptions,
+    Pick<NamespaceDependencies, 'activeInodes' | 'directories' | 'stopped'> {
   readonly changes: ObjectChanges;
   readonly buckets: Buckets;
   readonly keyTree: KeyTree;
@@ -86,7 +92,7 @@ export class RestoreRun {
     const { changes, clock, stopped } = this.dependencies;
     if (stopped()) refuse('ECANCELED', 'the pool is closing');
     this.#steps++;
-if (this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
+    if (this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
     if (this.#steps % YIELD_STEPS !== 0) return;
     await clock.yield();
     await this.options.onProgress?.({ ...this.progress });
@@ -110,8 +116,19 @@ if (this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
   }
 
   /** Returns the row with the permissions that it may have; see `restored-access.ts`. The caller must write it. */
-  async withAccess(change: MetadataTransaction, source: InodeRow, row: InodeRow, path: Path, limits: Limits): Promise<InodeRow> {
-    const made = await restoreAccess(change, this.state, { source, row }, this.options.oldPermissions === true ? undefined : limits);
+  async withAccess(
+    change: MetadataTransaction,
+    source: InodeRow,
+    row: InodeRow,
+    path: Path,
+    limits: Limits,
+  ): Promise<InodeRow> {
+    const made = await restoreAccess(
+      change,
+      this.state,
+      { source, row },
+      this.options.oldPermissions === true ? undefined : limits,
+    );
     change.onCommit(() => {
       for (const { kind, reason } of made.reductions) this.omit(path, kind, reason);
     });
@@ -119,10 +136,14 @@ if (this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
   }
 
   /**
-   * Copies an inode other than a directory. Until its last step the copy is an orphan, which the next daemon frees after a crash (I10).
+   * Copies an inode other than a directory. Until its last step the copy is an orphan, which the next daemon frees
+   * after a crash (I10).
    * @param link gives the complete copy its link, in that last step (I3)
    */
-  async copy(source: InodeRow, link: (change: MetadataTransaction, row: InodeRow, now: Time) => Promise<void>): Promise<InodeRow> {
+  async copy(
+    source: InodeRow,
+    link: (change: MetadataTransaction, row: InodeRow, now: Time) => Promise<void>,
+  ): Promise<InodeRow> {
     let cursor: Cursor | undefined;
     try {
       for (;;) {

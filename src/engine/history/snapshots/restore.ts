@@ -1,12 +1,19 @@
 /**
- * Copies a file or a tree from a snapshot into the live tree. This file walks the tree and gives the copies their names. The files named
- * `restored-*.ts` decide their permissions, locks, quotas, classes, buckets and versions. A restore that was interrupted can be repeated.
+ * Copies a file or a tree from a snapshot into the live tree. This file walks the tree and gives the copies their
+ * names. The files named `restored-*.ts` decide their permissions, locks, quotas, classes, buckets and versions. A
+ * restore that was interrupted can be repeated.
  */
 import { must } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { withClass } from '../../../metadata/index/schema/class-rows.js';
-import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HAD_NAMES,
+  ROOT_INO,
+  type InodeRow,
+  hasName,
+} from '../../../metadata/index/schema/inode-row.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { hasLock } from '../../namespace/api/locks.js';
 import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
@@ -60,7 +67,7 @@ export class Restore {
     options: RestoreOptions,
   ) {
     const run = new RestoreRun(dependencies, snapshot, options, paths.from.join('/') === paths.to.join('/'));
-this.#run = run;
+    this.#run = run;
     this.#paths = new StatePaths(run.state, dependencies.clock);
     this.#live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
     this.#settings = new RestoredSettings(run);
@@ -72,25 +79,37 @@ this.#run = run;
     const { from, to } = this.paths;
     const run = this.#run;
     for (const name of [...from, ...to]) checkName(name);
-    if (to[0] === CONTROL_NAME && from[0] !== CONTROL_NAME) refuse('EINVAL', `nothing can be restored into /${CONTROL_NAME}`);
+    if (to[0] === CONTROL_NAME && from[0] !== CONTROL_NAME) {
+      refuse('EINVAL', `nothing can be restored into /${CONTROL_NAME}`);
+    }
     // The commit path would refuse the first name, but only after the attributes of some directories had changed.
-    if (this.dependencies.changes.isMountedExclusively === true)
-      throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
-        hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
-      });
+    if (this.dependencies.changes.isMountedExclusively === true) {
+      throw new OperatingError(
+        'EBUSY',
+        'nothing can be restored while the pool is mounted with the fuse-native binding',
+        {
+          hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
+        },
+      );
+    }
     await this.#settings.load();
     await this.#buckets.load();
     const sources = await this.#walk(from);
     const source = must(sources.at(-1), 'a walk begins at the root');
-    if (await (run.inPlace ? this.#restoreMoved(sources, from) : this.#copyToMoved(sources))) return { ...run.progress };
+    if (await (run.inPlace ? this.#restoreMoved(sources, from) : this.#copyToMoved(sources))) {
+      return { ...run.progress };
+    }
     await checkWritablePath(this.dependencies.metadataStore, to);
-    if (to.length === 0 && !isDirectory(source.mode)) refuse('ENOTDIR', "a file cannot replace the pool's root directory");
-    if (!run.snapshot.full && this.dependencies.metadataStore.features.has('s3'))
+    if (to.length === 0 && !isDirectory(source.mode)) {
+      refuse('ENOTDIR', "a file cannot replace the pool's root directory");
+    }
+    if (!run.snapshot.full && this.dependencies.metadataStore.features.has('s3')) {
       run.omit(
         to,
         'not-in-snapshot',
         'an earlier release took the snapshot, so it holds no S3 checksums, parts, older versions or buckets',
       );
+    }
     const place = await this.#topPlace(sources);
     await this.#restore(source, place);
     if (place.bucket !== undefined) await this.#versions.restore(place.bucket, source, from, to);
@@ -99,7 +118,10 @@ this.#run = run;
     return { ...run.progress };
   }
 
-  /** Returns the bucket that a path lay in, with the inodes from its directory down. @param rows the inodes at the end of the path */
+  /**
+   * Returns the bucket that a path lay in, with the inodes from its directory down.
+   * @param rows the inodes at the end of the path
+   */
   #savedBucket(rows: readonly InodeRow[]): { saved: Bucket; within: readonly InodeRow[] } | undefined {
     const at = rows.findIndex(({ ino }) => this.#buckets.savedAt(ino) !== undefined);
     const saved = this.#buckets.savedAt(rows[at]?.ino ?? 0);
@@ -109,19 +131,29 @@ this.#run = run;
   /** Returns false unless the files return into a bucket that has moved. */
   async #restoreMoved(rows: readonly InodeRow[], path: Path): Promise<boolean> {
     const run = this.#run;
-const found = this.#savedBucket(rows);
+    const found = this.#savedBucket(rows);
     const live = found && (await run.options.moved?.find(found.saved.name));
     if (found === undefined || live === undefined) return false;
     const { name, createdSeconds, owner } = found.saved;
     if (!run.inPlace) {
       // The other partitions write their keys into the same bucket.
-      if (this.dependencies.buckets.get(this.paths.to[0] ?? '') === undefined)
-        run.omit(path, 'part', `the bucket "${name}" is split or has moved, so this copy has only the keys that one partition had`);
+      if (this.dependencies.buckets.get(this.paths.to[0] ?? '') === undefined) {
+        run.omit(
+          path,
+          'part',
+          `the bucket "${name}" is split or has moved, so this copy has only the keys that one partition had`,
+        );
+      }
       return false;
     }
     // The restore of another partition may just have brought a deleted bucket back.
-    if (live.createdSeconds !== createdSeconds && live.owner !== owner)
-      refuse('EEXIST', `the name "${name}" now belongs to a bucket of another owner`, 'Restore the files into a new bucket with --to.');
+    if (live.createdSeconds !== createdSeconds && live.owner !== owner) {
+      refuse(
+        'EEXIST',
+        `the name "${name}" now belongs to a bucket of another owner`,
+        'Restore the files into a new bucket with --to.',
+      );
+    }
     await new MovedKeys(run, this.#paths, live, path.length - found.within.length + 1).restore(found.within, path);
     return true;
   }
@@ -129,19 +161,21 @@ const found = this.#savedBucket(rows);
   /** Returns false unless the copy goes into a bucket that is split or in another partition. */
   async #copyToMoved(rows: readonly InodeRow[]): Promise<boolean> {
     const run = this.#run;
-const { to } = this.paths;
-const found = this.#savedBucket(rows);
+    const { to } = this.paths;
+    const found = this.#savedBucket(rows);
     const [name = ''] = to;
     const live = name === '' ? undefined : await run.options.moved?.find(name);
     const entry = live && (await this.dependencies.metadataStore.dirent(ROOT_INO, name));
-    if (live === undefined || (entry !== undefined && entry.ino !== this.dependencies.buckets.get(name)?.directory))
+    if (live === undefined || (entry !== undefined && entry.ino !== this.dependencies.buckets.get(name)?.directory)) {
       return this.#restoreMoved(rows, this.paths.from);
-    if (found === undefined)
+    }
+    if (found === undefined) {
       refuse(
         'EXDEV',
         `the bucket "${name}" is split or in another partition, so it takes only the keys of a bucket`,
         'Choose another directory.',
       );
+    }
     await new MovedKeys(run, this.#paths, live, 1).restore(found.within, to);
     return true;
   }
@@ -151,7 +185,11 @@ const found = this.#savedBucket(rows);
     const rows = [await this.#source(ROOT_INO)];
     for (const name of path) {
       const entry = await this.#run.state.dirent(rows.at(-1)?.ino ?? ROOT_INO, name);
-      rows.push(await this.#source(entry?.ino ?? refuse('ENOENT', `the snapshot "${this.#run.snapshot.name}" has no such file`)));
+      rows.push(
+        await this.#source(
+          entry?.ino ?? refuse('ENOENT', `the snapshot "${this.#run.snapshot.name}" has no such file`),
+        ),
+      );
     }
     return rows;
   }
@@ -163,10 +201,15 @@ const found = this.#savedBucket(rows);
   }
 
   async #row(ino: Ino): Promise<InodeRow> {
-    return (await this.dependencies.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the restore');
+    return (
+      (await this.dependencies.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the restore')
+    );
   }
 
-  /** Returns the place that the caller has named. Missing parents are made: as they were, or else for the owner of the restored file. */
+  /**
+   * Returns the place that the caller has named. Missing parents are made: as they were, or else for the owner of the
+   * restored file.
+   */
   async #topPlace(sources: readonly InodeRow[]): Promise<Place> {
     const { to } = this.paths;
     const source = must(sources.at(-1), 'a walk begins at the root');
@@ -175,7 +218,12 @@ const found = this.#savedBucket(rows);
     const parents = [await this.#row(ROOT_INO)];
     const made: Ino[] = [];
     for (const [depth, name] of to.slice(0, -1).entries()) {
-      const place = { ...plain, parent: must(parents.at(-1), 'the root is there').ino, name, path: to.slice(0, depth + 1) };
+      const place = {
+        ...plain,
+        parent: must(parents.at(-1), 'the root is there').ino,
+        name,
+        path: to.slice(0, depth + 1),
+      };
       const old = this.#run.inPlace ? olds[depth + 1] : undefined;
       const { ino, isNew } = await (old === undefined
         ? this.#plainParent(place, source, await this.#isExposed(olds, parents, source))
@@ -196,25 +244,42 @@ const found = this.#savedBucket(rows);
     };
   }
 
-  /** Returns true if a directory above the source kept users out, and the live `parents` have nothing that stands for it. */
+  /**
+   * Returns true if a directory above the source kept users out, and the live `parents` have nothing that stands for
+   * it.
+   */
   async #isExposed(olds: readonly InodeRow[], parents: readonly InodeRow[], source: InodeRow): Promise<boolean> {
     if (this.#run.options.oldPermissions === true) return false;
     for (const [depth, old] of olds.entries()) {
       const standsFor = (row: InodeRow, at: number): boolean =>
-        row.ino === old.ino || (this.#run.inPlace && at === depth && isSameFile(old, row)) || admitsOnly(row, source.uid);
+        row.ino === old.ino ||
+        (this.#run.inPlace && at === depth && isSameFile(old, row)) ||
+        admitsOnly(row, source.uid);
       if (!parents.some(standsFor) && !(await admitsEveryone(this.#run.state, old))) return true;
     }
     return false;
   }
 
-  /** Returns the snapshot's bucket above the source. If the restore has `made` its directory again, the bucket comes back too. */
-  async #bucketAbove(olds: readonly InodeRow[], parents: readonly InodeRow[], made: readonly Ino[]): Promise<BucketAbove | undefined> {
+  /**
+   * Returns the snapshot's bucket above the source. If the restore has `made` its directory again, the bucket comes
+   * back too.
+   */
+  async #bucketAbove(
+    olds: readonly InodeRow[],
+    parents: readonly InodeRow[],
+    made: readonly Ino[],
+  ): Promise<BucketAbove | undefined> {
     const depth = olds.findIndex(({ ino }) => this.#buckets.savedAt(ino) !== undefined);
     const saved = this.#buckets.savedAt(olds[depth]?.ino ?? 0);
     if (saved === undefined) return undefined;
     const row = this.#run.inPlace ? parents[depth] : undefined;
-    if (row !== undefined && made.includes(row.ino))
-      return { saved, depth, live: await this.#buckets.restore(saved, changedInode(row, { size: 0 }), this.paths.to.slice(0, depth)) };
+    if (row !== undefined && made.includes(row.ino)) {
+      return {
+        saved,
+        depth,
+        live: await this.#buckets.restore(saved, changedInode(row, { size: 0 }), this.paths.to.slice(0, depth)),
+      };
+    }
     const live = this.dependencies.buckets.get(saved.name);
     return { saved, depth, live: row !== undefined && live?.directory === row.ino ? live : undefined };
   }
@@ -244,7 +309,13 @@ const found = this.#savedBucket(rows);
       const above = await directory(change, place.parent);
       const row = changedInode(copier.emptyCopy(change, source, now), { quota: change.quotas.effective(above.quota) });
       await copier.copyObjectRows(change, source, row.ino);
-      return addEntry(change, place.parent, place.name, withClass(row, this.#settings.classOfCopy(source, place.oldParent, above)), now);
+      return addEntry(
+        change,
+        place.parent,
+        place.name,
+        withClass(row, this.#settings.classOfCopy(source, place.oldParent, above)),
+        now,
+      );
     });
   }
 
@@ -256,27 +327,38 @@ const found = this.#savedBucket(rows);
       await directory(change, place.parent);
       const entry = await change.dirent(place.parent, place.name);
       if (entry?.type === S_IFDIR) return { ino: entry.ino, isNew: false };
-      if (entry !== undefined && !(await moveKeyBack(this.#run, change, now, place)))
+      if (entry !== undefined && !(await moveKeyBack(this.#run, change, now, place))) {
         refuse('ENOTDIR', 'a file is in the place of the directory');
+      }
       return { ino: (await make(change, now)).ino, isNew: true };
     });
   }
 
   async #restore(source: InodeRow, place: Place): Promise<void> {
     if (!isDirectory(source.mode)) return this.#file(source, await placeOfKey(this.#run, source, place));
-    const { ino, isNew } = place.path.length === 0 ? { ino: ROOT_INO, isNew: false } : await this.#directoryAt(place, source);
+    const { ino, isNew } =
+      place.path.length === 0 ? { ino: ROOT_INO, isNew: false } : await this.#directoryAt(place, source);
     if (this.dependencies.metadataStore.mirrors.get(ino) !== undefined) throw new MirrorError();
-    if (this.dependencies.metadataStore.splitBuckets.get(ino) !== undefined) throw this.dependencies.metadataStore.splitBuckets.refusal();
+    if (this.dependencies.metadataStore.splitBuckets.get(ino) !== undefined) {
+      throw this.dependencies.metadataStore.splitBuckets.refusal();
+    }
     if (isNew) this.#run.progress.files++;
     else await this.#checkMergeable(source, await this.#row(ino));
     await this.#fill(source, ino, place);
   }
 
-  /** If two users' directories were merged, one of them would get the files of the other. @throws OperatingError EPERM */
+  /**
+   * If two users' directories were merged, one of them would get the files of the other.
+   * @throws OperatingError EPERM
+   */
   async #checkMergeable(source: InodeRow, row: InodeRow): Promise<void> {
     if (row.uid === source.uid || row.uid === 0 || row.size === 0 || isSameFile(source, row)) return;
-    if (this.#run.options.oldPermissions !== true && !(await admitsEveryone(this.#run.state, source)))
-      refuse('EPERM', `the directory was private to user ${source.uid}, and one of user ${row.uid} has taken its place`);
+    if (this.#run.options.oldPermissions !== true && !(await admitsEveryone(this.#run.state, source))) {
+      refuse(
+        'EPERM',
+        `the directory was private to user ${source.uid}, and one of user ${row.uid} has taken its place`,
+      );
+    }
   }
 
   async #fill(source: InodeRow, ino: Ino, own: Place): Promise<void> {
@@ -287,13 +369,19 @@ const found = this.#savedBucket(rows);
     await run.trying(path, () => this.#copyAttributes(source, ino, own));
     await this.#compareClass(source, ino, own);
     const saved = this.#buckets.savedAt(source.ino);
-    const bucket = saved && { saved, live: await this.#buckets.restore(saved, await this.#row(ino), path), depth: path.length };
+    const bucket = saved && {
+      saved,
+      live: await this.#buckets.restore(saved, await this.#row(ino), path),
+      depth: path.length,
+    };
     const below = { parent: ino, oldParent: source, bucket: bucket ?? own.bucket, isTop: false, isExposed: false };
     for await (const entry of this.#paths.entries(source.ino)) {
       const place = { ...below, name: entry.name, path: [...path, entry.name] };
       await run.trying(place.path, async () => {
         // The entry would hide the mount's own directory, and with it the snapshots.
-        if (ino === ROOT_INO && source.ino !== ROOT_INO && entry.name === CONTROL_NAME) refuse('EINVAL', 'the name is reserved');
+        if (ino === ROOT_INO && source.ino !== ROOT_INO && entry.name === CONTROL_NAME) {
+          refuse('EINVAL', 'the name is reserved');
+        }
         const row = await this.#source(entry.ino);
         if (!(await this.#restoreMoved([row], place.path))) await this.#restore(row, place);
       });
@@ -303,12 +391,22 @@ const found = this.#savedBucket(rows);
     if (bucket !== undefined) await this.#versions.restore(bucket, source, path, path);
     await run.trying(path, () => run.step((change, now) => run.copier.copyTimes(change, source, ino, now)));
     await this.#settings.quota(source, ino, path);
-    await this.#settings.lock(source, ino, path, run.progress.failed > failed ? 'a path below it could not be restored' : undefined);
+    await this.#settings.lock(
+      source,
+      ino,
+      path,
+      run.progress.failed > failed ? 'a path below it could not be restored' : undefined,
+    );
   }
 
   async #compareClass(source: InodeRow, ino: Ino, { path, oldParent, parent, isTop }: Place): Promise<void> {
     if (this.#settings.classOf(source) === 0 && !this.dependencies.metadataStore.classes.areUsed) return;
-    this.#settings.compareClass(source, await this.#row(ino), path, isTop ? undefined : [oldParent, await this.#row(parent)]);
+    this.#settings.compareClass(
+      source,
+      await this.#row(ino),
+      path,
+      isTop ? undefined : [oldParent, await this.#row(parent)],
+    );
   }
 
   /** Makes an existing directory the S3 object that it was. */
@@ -316,7 +414,12 @@ const found = this.#savedBucket(rows);
     if (source.etag === '' || path.length === 0) return;
     // All such objects are empty, so only their metadata tells two versions apart.
     const live = { state: this.#live, row: await this.#row(ino) };
-    if (live.row.etag === source.etag && !(await haveOtherXattrs({ state: this.#run.state, row: source }, live, ACCESS_XATTRS))) return;
+    if (
+      live.row.etag === source.etag &&
+      !(await haveOtherXattrs({ state: this.#run.state, row: source }, live, ACCESS_XATTRS))
+    ) {
+      return;
+    }
     const { metadataStore, keyTree } = this.dependencies;
     await this.#run.step(async (change, now) => {
       const place = await placeOf(change, (at) => metadataStore.buckets.get(at), parent, name);
@@ -358,22 +461,39 @@ const found = this.#savedBucket(rows);
   }
 
   /**
-   * Returns true if the inode needs no replacing. An earlier restore may have left a locked copy, which could not be replaced, or a version,
-   * which would be doubled. Such a version only gets the permissions that a new copy would get.
+   * Returns true if the inode needs no replacing. An earlier restore may have left a locked copy, which could not be
+   * replaced, or a version, which would be doubled. Such a version only gets the permissions that a new copy would get.
    */
   async #isRestored(source: InodeRow, ino: Ino, { path, bucket, isExposed }: Place): Promise<boolean> {
     if (ino === source.ino) return this.#isUnchanged(source);
     const run = this.#run;
-const row = await this.#live.inode(ino);
+    const row = await this.#live.inode(ino);
     if (row === undefined) return false;
     if (hasLock(source) && hasLock(row)) return isCopyOf(this.dependencies, run.snapshot, source, row);
     if ((row.version === 0 && bucket?.live?.versioning === undefined) || row.links > 1) return false;
-    if (!(await isSameObject(this.dependencies, run.snapshot, { state: run.state, row: source }, { state: this.#live, row }))) return false;
+    if (
+      !(await isSameObject(
+        this.dependencies,
+        run.snapshot,
+        { state: run.state, row: source },
+        { state: this.#live, row },
+      ))
+    ) {
+      return false;
+    }
     return run.step(async (change, ctime) => {
       const latest = await change.inode(ino);
-      if (latest === undefined || !sameTime(latest.ctime, row.ctime) || this.dependencies.activeInodes.mayBeDirty(ino)) return false;
+      if (
+        latest === undefined ||
+        !sameTime(latest.ctime, row.ctime) ||
+        this.dependencies.activeInodes.mayBeDirty(ino)
+      ) {
+        return false;
+      }
       const present = [latest, ...(await originalOf(change, source, ino))];
-      change.putInode(changedInode(await run.withAccess(change, source, latest, path, { present, isExposed }), { ctime }));
+      change.putInode(
+        changedInode(await run.withAccess(change, source, latest, path, { present, isExposed }), { ctime }),
+      );
       this.dependencies.xattrs.changedBy(change, ino);
       return true;
     });
@@ -395,10 +515,19 @@ const row = await this.#live.inode(ino);
     }
     await this.#compareClass(source, ino, place);
     const locked = ino;
-    const lock = hasLock(source) ? () => run.trying(place.path, () => this.#settings.lock(source, locked, place.path)) : undefined;
-    if (copy === undefined && !isLast && (ino !== source.ino || lock !== undefined) && this.#copies.size < RESTORED_LINKS_MAX)
+    const lock = hasLock(source)
+      ? () => run.trying(place.path, () => this.#settings.lock(source, locked, place.path))
+      : undefined;
+    if (
+      copy === undefined &&
+      !isLast &&
+      (ino !== source.ino || lock !== undefined) &&
+      this.#copies.size < RESTORED_LINKS_MAX
+    ) {
       this.#copies.set(source.ino, { ino, left: source.links - 1, lock });
-    else if (copy?.ino !== ino) await lock?.();
+    } else if (copy?.ino !== ino) {
+      await lock?.();
+    }
     if (isLast && this.#copies.delete(source.ino)) await copy?.lock?.();
   }
 
@@ -415,7 +544,9 @@ const row = await this.#live.inode(ino);
   async #link(change: MetadataTransaction, ino: Ino, place: Place, now: Time): Promise<boolean> {
     const row = await change.inode(ino);
     const quota = change.quotas.effective((await directory(change, place.parent)).quota);
-    if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) return false;
+    if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) {
+      return false;
+    }
     if ((await change.dirent(place.parent, place.name))?.ino === ino) return true;
     // The file must not become private under its other names.
     if (place.isExposed) return false;

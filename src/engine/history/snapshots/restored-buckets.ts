@@ -1,8 +1,9 @@
 /**
  * Brings deleted buckets back. A bucket that still exists keeps its present settings, and the differences are reported.
  *
- * Nothing records what a deleted bucket allowed at its end, so it comes back without the grants of its policy and ACL. The statements that
- * deny access do come back. Only an empty directory becomes a bucket again, because its other files were never published.
+ * Nothing records what a deleted bucket allowed at its end, so it comes back without the grants of its policy and ACL.
+ * The statements that deny access do come back. Only an empty directory becomes a bucket again, because its other files
+ * were never published.
  */
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
@@ -28,7 +29,12 @@ export interface BucketAbove {
 }
 
 const statement = v.looseObject({ Effect: v.string() });
-const policySchema = v.pipe(v.string(), v.trim(), v.parseJson(), v.looseObject({ Statement: v.union([v.array(statement), statement]) }));
+const policySchema = v.pipe(
+  v.string(),
+  v.trim(),
+  v.parseJson(),
+  v.looseObject({ Statement: v.union([v.array(statement), statement]) }),
+);
 
 /** Returns a policy without the statements that allow something, or undefined if none is left. */
 function denials(policy: string): string | undefined {
@@ -47,7 +53,10 @@ export function removeGrants(settings: Map<string, string>): string[] {
   const kept = policy === undefined ? undefined : denials(policy);
   if (kept === undefined) settings.delete(ACCESS_SETTINGS.policy);
   else settings.set(ACCESS_SETTINGS.policy, kept);
-  return [...(kept === policy ? [] : ['the Allow statements of its policy']), ...(settings.delete(ACCESS_SETTINGS.acl) ? ['its ACL'] : [])];
+  return [
+    ...(kept === policy ? [] : ['the Allow statements of its policy']),
+    ...(settings.delete(ACCESS_SETTINGS.acl) ? ['its ACL'] : []),
+  ];
 }
 
 /** Returns the names of the settings in which two buckets differ. */
@@ -76,7 +85,9 @@ export class RestoredBuckets {
   constructor(private readonly run: RestoreRun) {}
 
   async load(): Promise<void> {
-    for await (const bucket of tableRows(this.run.state, 'bucket', this.run.parts.clock)) this.#saved.set(bucket.directory, bucket);
+    for await (const bucket of tableRows(this.run.state, 'bucket', this.run.parts.clock)) {
+      this.#saved.set(bucket.directory, bucket);
+    }
   }
 
   /** Returns the bucket that a directory was in the snapshot. */
@@ -91,17 +102,21 @@ export class RestoredBuckets {
     const live = run.parts.buckets.get(name);
     if (run.inPlace && live?.directory === row.ino) return this.#compare(saved, live, path);
     let why = 'the directory holds other files';
-    if (!run.inPlace) why = 'a copy at another path is not published';
-    else if (live !== undefined) why = 'a bucket with this name has another directory';
-    else if (row.size === 0)
+    if (!run.inPlace) {
+      why = 'a copy at another path is not published';
+    } else if (live !== undefined) {
+      why = 'a bucket with this name has another directory';
+    } else if (row.size === 0) {
       try {
         return await this.#create(saved, row, path);
       } catch (thrown) {
         const error = asOperatingError(thrown);
-        // The name is taken in the cluster, the directory is in another bucket, or the pool has too many buckets or settings.
+        // The name is taken in the cluster, the directory is in another bucket, or the pool has too many buckets or
+        // settings.
         if (!['EEXIST', 'EINVAL', 'E2BIG', 'ENOSPC'].includes(error.code)) throw error;
         why = error.message;
       }
+    }
     run.omit(path, 'bucket', `the bucket "${name}" is left out with its settings, because ${why}`);
     return undefined;
   }
@@ -111,11 +126,19 @@ export class RestoredBuckets {
     const { run } = this;
     const { buckets } = run.parts;
     run.checkLive();
-    for (const name of run.options.oldPermissions === true ? [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl] : [])
-      if (saved.settings.get(name) !== live.settings.get(name)) await buckets.configure(live, name, saved.settings.get(name));
+    for (const name of run.options.oldPermissions === true ? [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl] : []) {
+      if (saved.settings.get(name) !== live.settings.get(name)) {
+        await buckets.configure(live, name, saved.settings.get(name));
+      }
+    }
     const bucket = buckets.get(saved.name) ?? live;
-    for (const name of differingSettings(saved, bucket))
-      run.omit(path, 'bucket-setting', `the bucket "${saved.name}" keeps its present setting "${name}", which differs from the snapshot's`);
+    for (const name of differingSettings(saved, bucket)) {
+      run.omit(
+        path,
+        'bucket-setting',
+        `the bucket "${saved.name}" keeps its present setting "${name}", which differs from the snapshot's`,
+      );
+    }
     return bucket;
   }
 
@@ -124,10 +147,13 @@ export class RestoredBuckets {
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
     const settings = withHeldLifecycle(withRulesOf(undefined, saved.settings));
     const leftOut = hasRules(saved) ? ['its rules for notifications and replication'] : [];
-    if (run.options.oldPermissions !== true)
+    if (run.options.oldPermissions !== true) {
       leftOut.push(...removeGrants(settings).map((what) => `${what}, which may have been withdrawn since`));
+    }
     settings.delete(ACCESS_SETTINGS.aclId);
-    if (settings.delete(ACCESS_SETTINGS.objectAcls)) leftOut.push('the ACLs of its objects, which ended with the deleted bucket');
+    if (settings.delete(ACCESS_SETTINGS.objectAcls)) {
+      leftOut.push('the ACLs of its objects, which ended with the deleted bucket');
+    }
     const owner = (await this.#wasDeleted(saved.owner)) ? '' : saved.owner;
     if (owner !== saved.owner) leftOut.push(`its owner, because the user "${saved.owner}" was deleted since`);
     run.checkLive();

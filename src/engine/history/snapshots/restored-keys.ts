@@ -27,15 +27,17 @@ export interface Place extends Name {
 }
 
 /**
- * A file goes into `.s3-keys`, as a PUT would, if other keys have made a directory at its path. One that has left `.s3-keys` is restored
- * where it is now. Every other file keeps its place.
+ * A file goes into `.s3-keys`, as a PUT would, if other keys have made a directory at its path. One that has left
+ * `.s3-keys` is restored where it is now. Every other file keeps its place.
  */
 export async function placeOfKey(run: RestoreRun, source: InodeRow, place: Place): Promise<Place> {
   const { bucket: { live: bucket, depth = 0 } = {}, path } = place;
   if (bucket === undefined || !isRegular(source.mode)) return place;
   const there = await run.parts.metadataStore.dirent(place.parent, place.name);
   const isEscaped = path[depth] === ESCAPED_KEYS_DIRECTORY;
-  const key = (isEscaped ? there === undefined : there?.type === S_IFDIR) ? keyAt({ bucket, names: path.slice(depth) }) : undefined;
+  const key = (isEscaped ? there === undefined : there?.type === S_IFDIR)
+    ? keyAt({ bucket, names: path.slice(depth) })
+    : undefined;
   if (key === undefined) return place;
   const at = (parent: number | undefined, names: readonly string[]): Place => ({
     ...place,
@@ -51,26 +53,41 @@ export async function placeOfKey(run: RestoreRun, source: InodeRow, place: Place
     const { flags = 0 } = (await change.inode(there?.ino ?? 0)) ?? {};
     const escaped = await walk(change, bucket.directory, escapedPathOf(key));
     if ((flags & INODE_IMPLICIT) === 0 || !takes(escaped, S_IFREG)) return place;
-    const parent = await makeDirectories({ change, now, bucket, key }, escaped, escaped.names.length - 1, bucket.files ?? source);
+    const parent = await makeDirectories(
+      { change, now, bucket, key },
+      escaped,
+      escaped.names.length - 1,
+      bucket.files ?? source,
+    );
     const isExposed = place.isExposed || !(await isOrdinaryPath(change, place.parent, bucket.directory));
-    change.onCommit(() => run.omit(path, 'path', `the file goes into ${ESCAPED_KEYS_DIRECTORY}, because other keys need a directory here`));
+    change.onCommit(() =>
+      run.omit(path, 'path', `the file goes into ${ESCAPED_KEYS_DIRECTORY}, because other keys need a directory here`),
+    );
     return { ...at(parent, escaped.names), isExposed };
   });
 }
 
 /** Frees the place of a directory from a file that the snapshot has in `.s3-keys`. Returns false for any other file. */
-export async function moveKeyBack(run: RestoreRun, change: MetadataTransaction, now: Time, { bucket, path }: Place): Promise<boolean> {
+export async function moveKeyBack(
+  run: RestoreRun,
+  change: MetadataTransaction,
+  now: Time,
+  { bucket, path }: Place,
+): Promise<boolean> {
   if (bucket?.live === undefined) return false;
   const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.depth) });
   if (key === undefined) return false;
   const saved = await findEscaped(run.state, bucket.saved.directory, key);
-  return saved !== undefined && run.parts.keyTree.moveFromPath({ change, now, bucket: bucket.live, key }, saved.row.ino);
+  return (
+    saved !== undefined && run.parts.keyTree.moveFromPath({ change, now, bucket: bucket.live, key }, saved.row.ino)
+  );
 }
 
 /** A second file in `.s3-keys` would be hidden by the one at the key's path, and appear when the key is removed. */
 export async function refuseMovedKey(change: MetadataTransaction, { bucket, path }: Place): Promise<void> {
   if (bucket?.live === undefined || path[bucket.depth] !== ESCAPED_KEYS_DIRECTORY) return;
   const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.depth) });
-  if (key !== undefined && (await findAtPath(change, bucket.live.directory, key)) !== undefined)
+  if (key !== undefined && (await findAtPath(change, bucket.live.directory, key)) !== undefined) {
     refuse('EEXIST', 'its key has moved to an ordinary path; restore the file to another place');
+  }
 }

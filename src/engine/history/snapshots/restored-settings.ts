@@ -1,6 +1,6 @@
 /**
- * Restores the locks, quotas and storage classes of files and directories. A lock is only ever added or extended. A quota or a class that the
- * operator has chosen since the snapshot stays, and the difference is reported.
+ * Restores the locks, quotas and storage classes of files and directories. A lock is only ever added or extended. A
+ * quota or a class that the operator has chosen since the snapshot stays, and the difference is reported.
  */
 import { asOperatingError } from '../../../base/errors.js';
 import { classOf } from '../../../metadata/index/schema/class-rows.js';
@@ -8,7 +8,15 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeQuota } from '../../../metadata/index/schema/quota-row.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
 import { quotaKey } from '../../../metadata/index/schema/tables.js';
-import { addsLock, fileLockedUntilMs, hasLock, lockOf, protectionOf, type LockChange, type TrustedMs } from '../../namespace/api/locks.js';
+import {
+  addsLock,
+  fileLockedUntilMs,
+  hasLock,
+  lockOf,
+  protectionOf,
+  type LockChange,
+  type TrustedMs,
+} from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { changeLock } from '../../namespace/transactions/lock-changes.js';
@@ -17,11 +25,14 @@ import type { Path, RestoreRun } from './restore-run.js';
 /** Returns the parts of the lock of `source` that `row` lacks. */
 function missingLock(source: InodeRow, row: InodeRow, nowMs: TrustedMs): LockChange {
   const old = lockOf(source);
-const present = lockOf(row);
-  const part = (name: 'legalHold' | 'immutable' | 'appendOnly'): true | undefined => (old[name] && !present[name] ? true : undefined);
+  const present = lockOf(row);
+  const part = (name: 'legalHold' | 'immutable' | 'appendOnly'): true | undefined =>
+    old[name] && !present[name] ? true : undefined;
   const isComplying = present.retention?.mode === 'compliance' && present.retention.untilMs > nowMs;
   const isLonger = old.retention !== undefined && fileLockedUntilMs(source) > row.lockedUntilMs;
-  const retention = isLonger ? { untilMs: source.lockedUntilMs, mode: isComplying ? 'compliance' : old.retention.mode } : undefined;
+  const retention = isLonger
+    ? { untilMs: source.lockedUntilMs, mode: isComplying ? 'compliance' : old.retention.mode }
+    : undefined;
   // The bypass only lets a longer retention change the mode.
   return {
     retention,
@@ -42,9 +53,14 @@ export class RestoredSettings {
     for await (const { number, name } of tableRows(this.run.state, 'storageClass')) this.#classNames.set(number, name);
   }
 
-  /** Returns the present number of the class that an inode had, unless that class is gone. A number may have been given to another. */
+  /**
+   * Returns the present number of the class that an inode had, unless that class is gone. A number may have been given
+   * to another.
+   */
   classOf(source: InodeRow): number | undefined {
-    return classOf(source) === 0 ? 0 : this.run.parts.metadataStore.classes.numberOf(this.#classNames.get(classOf(source)) ?? '');
+    return classOf(source) === 0
+      ? 0
+      : this.run.parts.metadataStore.classes.numberOf(this.#classNames.get(classOf(source)) ?? '');
   }
 
   /** Returns the class for a copy. If the original had the class of its directory, so has the copy. */
@@ -57,12 +73,22 @@ export class RestoredSettings {
    * Reports a class that differs from the snapshot's.
    * @param parents the directories above both, if they have been compared already
    */
-  compareClass(source: InodeRow, row: InodeRow, path: Path, parents: readonly [old: InodeRow, present: InodeRow] | undefined): void {
+  compareClass(
+    source: InodeRow,
+    row: InodeRow,
+    path: Path,
+    parents: readonly [old: InodeRow, present: InodeRow] | undefined,
+  ): void {
     if (this.classOf(source) === classOf(row) || (!isDirectory(source.mode) && !isRegular(source.mode))) return;
-    if (parents !== undefined && classOf(parents[0]) === classOf(source) && classOf(parents[1]) === classOf(row)) return;
+    if (parents !== undefined && classOf(parents[0]) === classOf(source) && classOf(parents[1]) === classOf(row)) {
+      return;
+    }
     const { classes } = this.run.parts.metadataStore;
     const old = classOf(source) === 0 ? classes.nameOf(0) : this.#classNames.get(classOf(source));
-    const why = this.classOf(source) === undefined ? 'no longer exists' : 'was changed since, or is not that of the new directory';
+    const why =
+      this.classOf(source) === undefined
+        ? 'no longer exists'
+        : 'was changed since, or is not that of the new directory';
     const reason = old === undefined ? 'the snapshot does not hold the names of classes' : `${old} ${why}`;
     this.run.omit(path, 'storage-class', `the storage class is ${classes.nameOf(classOf(row))}, because ${reason}`);
   }
@@ -76,19 +102,31 @@ export class RestoredSettings {
     run.checkLive();
     const present = metadataStore.quotas.get(ino)?.state === 'clearing' ? undefined : metadataStore.quotas.get(ino);
     if (value === undefined) {
-      if (present === undefined) run.omit(path, 'quota', 'the directory had a quota, but the snapshot does not hold its limits');
+      if (present === undefined) {
+        run.omit(path, 'quota', 'the directory had a quota, but the snapshot does not hold its limits');
+      }
       return;
     }
     const { state, bytesMax, inodesMax } = decodeQuota(value);
-    if (state === 'clearing' || (present !== undefined && present.bytesMax === bytesMax && present.inodesMax === inodesMax)) return;
+    if (
+      state === 'clearing' ||
+      (present !== undefined && present.bytesMax === bytesMax && present.inodesMax === inodesMax)
+    ) {
+      return;
+    }
     const leftOut = (why: string): void =>
       run.omit(
         path,
         'quota',
         `the quota of ${bytesMax ?? 'unlimited'} bytes and ${inodesMax ?? 'unlimited'} files is left out, because ${why}`,
       );
-    if (present !== undefined || ino === source.ino) leftOut('the quota of the directory was changed or cleared since');
-    else await quotas.set(ino, { bytesMax, inodesMax }).catch((error: unknown) => leftOut(asOperatingError(error).message));
+    if (present !== undefined || ino === source.ino) {
+      leftOut('the quota of the directory was changed or cleared since');
+    } else {
+      await quotas
+        .set(ino, { bytesMax, inodesMax })
+        .catch((error: unknown) => leftOut(asOperatingError(error).message));
+    }
   }
 
   /**
@@ -108,8 +146,11 @@ export class RestoredSettings {
       if (why === undefined) {
         change.skipVersioning();
         changeLock(change, row, lock, now);
-      } else if (protection !== undefined)
-        change.onCommit(() => run.omit(path, 'lock', `the original ${protection}, and its lock is left out, because ${why}`));
+      } else if (protection !== undefined) {
+        change.onCommit(() =>
+          run.omit(path, 'lock', `the original ${protection}, and its lock is left out, because ${why}`),
+        );
+      }
       return undefined;
     });
     if (busy !== undefined) await run.parts.locker.set(ino, undefined, busy);

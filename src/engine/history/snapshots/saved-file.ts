@@ -1,7 +1,8 @@
 /**
- * Reads the content of one file of a snapshot, and remembers its extents. The bytes of a snapshot never change, but a repack may move them
- * to another blob. A remembered extent is therefore either right, or its blob has no row and the read starts again. A blob is pinned before
- * its location is looked up, so the collector cannot free one that is found (I5).
+ * Reads the content of one file of a snapshot, and remembers its extents. The bytes of a snapshot never change, but a
+ * repack may move them to another blob. A remembered extent is therefore either right, or its blob has no row and the
+ * read starts again. A blob is pinned before its location is looked up, so the collector cannot free one that is found
+ * (I5).
  */
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -69,8 +70,9 @@ export class SavedFile {
         this.#known = undefined;
         // Data that was given up may have been restored since its extent was remembered.
         if (!(error instanceof BlobGone || (mayBeOutdated && error instanceof OperatingError))) throw error;
-        if (tries === READ_TRIES_MAX)
+        if (tries === READ_TRIES_MAX) {
           refuse('EIO', `inode ${this.row.ino} of the snapshot refers to a blob that is missing from the index`);
+        }
       }
     }
   }
@@ -79,8 +81,11 @@ export class SavedFile {
   #find({ start, end }: Span, onwards: boolean): Awaitable<Extent[]> {
     const found: Extent[] = [];
     // A small file that is read whole stays in the kernel's cache, so nothing is remembered of it.
-    if (start === 0 && end === this.row.size && end > 0 && this.#known === undefined)
-      return when(this.source.wholeExtent(this.row), (whole) => (whole ? [whole] : this.#lookUp({ start, end }, onwards, found)));
+    if (start === 0 && end === this.row.size && end > 0 && this.#known === undefined) {
+      return when(this.source.wholeExtent(this.row), (whole) =>
+        whole ? [whole] : this.#lookUp({ start, end }, onwards, found),
+      );
+    }
     const at = this.#known?.gather(start, end, found) ?? start;
     return at >= end ? found : this.#lookUp({ start: at, end }, onwards, found);
   }
@@ -92,7 +97,10 @@ export class SavedFile {
       const asked = this.#rangeAround({ start: at, end }, onwards);
       const { extents, end: reached } = await source.extents(row, asked);
       if (!onwards && reached < asked.end) this.#isFragmented = true;
-      const known = this.#known !== undefined && this.#known.bytes <= SNAPSHOT_CACHE_BYTES_MAX / 2 ? this.#known : new KnownExtents();
+      const known =
+        this.#known !== undefined && this.#known.bytes <= SNAPSHOT_CACHE_BYTES_MAX / 2
+          ? this.#known
+          : new KnownExtents();
       known.add({ start: asked.start, end: reached, extents });
       this.#known = known;
       source.resized(this);
@@ -115,7 +123,7 @@ export class SavedFile {
     for (const extent of extents) {
       // Extents from different lookups may overlap, and then hold the same bytes.
       const from = Math.max(extent.offset, at);
-const to = Math.min(extent.offset + extent.bytes, end);
+      const to = Math.min(extent.offset + extent.bytes, end);
       if (from >= to) continue;
       zeros(pieces, from - at);
       pieces.push(extentPiece(extent, from, to));

@@ -1,4 +1,7 @@
-/** Reads the rows and contents of the tree as they were at a snapshot, by merging what was saved since then over the live rows. */
+/**
+ * Reads the rows and contents of the tree as they were at a snapshot, by merging what was saved since then over the
+ * live rows.
+ */
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_BYTES } from '../../../base/limits.js';
@@ -33,7 +36,10 @@ const PIECES_MAX = 256;
 /** The snapshots whose saved ranges are examined between two yields. */
 const YIELD_SNAPSHOTS = 64;
 
-/** Extents in order, cut to the range that was asked for. The list is complete up to `end`, which is past the start of that range. */
+/**
+ * Extents in order, cut to the range that was asked for. The list is complete up to `end`, which is past the start of
+ * that range.
+ */
 export interface Extents {
   readonly extents: readonly Extent[];
   readonly end: number;
@@ -43,7 +49,10 @@ export interface Extents {
 async function extentsIn(from: Source, { ino, generation }: ContentId, { start, end }: Span): Promise<Extents> {
   const before = start === 0 ? [] : await from.scan(extentRange(ino, generation, 0, start, 1, true));
   const rows = await from.scan(extentRange(ino, generation, start, end, EXTENT_ROWS));
-  return limited(slices([...before, ...rows].map(extentOfRow), [{ start, end }]), rows.length < EXTENT_ROWS ? end : undefined);
+  return limited(
+    slices([...before, ...rows].map(extentOfRow), [{ start, end }]),
+    rows.length < EXTENT_ROWS ? end : undefined,
+  );
 }
 
 /** Shortens a list to what one transaction can write. Without `end`, the list is complete up to its last extent. */
@@ -71,13 +80,17 @@ export class SavedState {
     readonly full = false,
   ) {}
 
-  /** The live row is read first. If a commit replaces it between the two reads, it saves the row, so no lock is needed. */
+  /**
+   * The live row is read first. If a commit replaces it between the two reads, it saves the row, so no lock is needed.
+   */
   get(key: Uint8Array): Awaitable<Buffer | undefined> {
     const { source, id } = this;
     if (id === Infinity) return source.get(key);
     if (!holdsRow(this, key)) return undefined;
     return when(source.get(key), (live) =>
-      when(source.scan(savedRowRange(key, id, 1)), ([saved]) => (saved === undefined ? live : decodeSavedRow(saved).value)),
+      when(source.scan(savedRowRange(key, id, 1)), ([saved]) =>
+        saved === undefined ? live : decodeSavedRow(saved).value,
+      ),
     );
   }
 
@@ -105,8 +118,12 @@ export class SavedState {
     const savedRange = { start: savedRowKey(range.start, 0), end: savedRowKey(liveEnd ?? range.end, 0), limit };
     const saved = (await this.source.scan(savedRange)).map(decodeSavedRow);
     if (saved.length === 0) return { rows: live, next: liveEnd };
-    const merged = new Map<string, { key: Buffer; value: Buffer | undefined }>(live.map((row) => [row.key.toString('latin1'), row]));
-    for (const row of saved.toReversed()) if (row.id >= this.id) merged.set(row.key.toString('latin1'), row);
+    const merged = new Map<string, { key: Buffer; value: Buffer | undefined }>(
+      live.map((row) => [row.key.toString('latin1'), row]),
+    );
+    for (const row of saved.toReversed()) {
+      if (row.id >= this.id) merged.set(row.key.toString('latin1'), row);
+    }
     // The page may end among the saved rows of one key.
     const cut = saved.length < limit ? undefined : saved.at(-1)?.key;
     if (cut !== undefined) merged.set(cut.toString('latin1'), { key: cut, value: await this.get(cut) });
@@ -142,13 +159,18 @@ export class SavedState {
 
   #firstRange({ ino, generation }: ContentId, id: number): Awaitable<SavedRange | undefined> {
     if (id === Infinity) return undefined;
-    const range = { start: savedRangeKey({ ino, generation, id, start: 0 }), end: prefixEnd(savedRangesPrefix(ino, generation)), limit: 1 };
+    const range = {
+      start: savedRangeKey({ ino, generation, id, start: 0 }),
+      end: prefixEnd(savedRangesPrefix(ino, generation)),
+      limit: 1,
+    };
     return when(this.source.scan(range), ([row]) => row && decodeSavedRange(row));
   }
 
   /**
-   * Returns an extent that begins with all bytes of a file, or undefined if `extents` must be asked. It needs no lock: the live extent is
-   * read first, as in `get`, and a saved one that moves to an older snapshot meanwhile is merely not found.
+   * Returns an extent that begins with all bytes of a file, or undefined if `extents` must be asked. It needs no lock:
+   * the live extent is read first, as in `get`, and a saved one that moves to an older snapshot meanwhile is merely not
+   * found.
    */
   wholeExtent(row: InodeRow): Awaitable<Extent | undefined> {
     const covering = ({ ino, generation }: ContentId): Awaitable<Extent | undefined> =>
@@ -165,8 +187,9 @@ export class SavedState {
   }
 
   /**
-   * Returns the first extents in a range of a file. Each byte comes from the first snapshot that has saved it, or else from the live
-   * content. The source must not change meanwhile: it is a view, or the caller holds the lock of the `MetadataStore`.
+   * Returns the first extents in a range of a file. Each byte comes from the first snapshot that has saved it, or else
+   * from the live content. The source must not change meanwhile: it is a view, or the caller holds the lock of the
+   * `MetadataStore`.
    */
   async extents(content: ContentId, range: Span): Promise<Extents> {
     const { source } = this;
@@ -175,12 +198,13 @@ export class SavedState {
     const found: Extent[] = [];
     for (let id = this.id, examined = 1; ; id++, examined++) {
       const first = left[0];
-const last = left.at(-1);
+      const last = left.at(-1);
       if (first === undefined || last === undefined) break;
       if (examined % YIELD_SNAPSHOTS === 0) await this.clock.yield();
       const wanted = { start: first.start, end: last.end };
       if (id < Infinity) id = await this.firstSaving(content, id);
-      const saved = id === Infinity ? { spans: [wanted], reached: wanted.end } : await savedIn(source, content, id, wanted);
+      const saved =
+        id === Infinity ? { spans: [wanted], reached: wanted.end } : await savedIn(source, content, id, wanted);
       if (saved.reached < wanted.end) end = saved.reached;
       const rest = without(left, saved.spans);
       const taken = clipped(without(left, rest), range.start, end);

@@ -1,6 +1,7 @@
 /**
- * Serves the files of one snapshot. It caches inode rows and extents, which cannot go stale, and checks for each call that the snapshot
- * still exists. It shares the cache, the locations and the pins of blobs with the readers of the live tree (I5).
+ * Serves the files of one snapshot. It caches inode rows and extents, which cannot go stale, and checks for each call
+ * that the snapshot still exists. It shares the cache, the locations and the pins of blobs with the readers of the live
+ * tree (I5).
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -12,7 +13,15 @@ import { NAME_BYTES_MAX } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { decodeBytes, decodeOrder, FIRST_COOKIE } from '../../../metadata/index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { orderKey, orderRange, parseOrderKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
+import {
+  orderKey,
+  orderRange,
+  parseOrderKey,
+  parseXattrKey,
+  symlinkKey,
+  xattrKey,
+  xattrRange,
+} from '../../../metadata/index/schema/tables.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
 import { needsCustomerKey } from '../../namespace/api/object-store.js';
 import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
@@ -97,7 +106,9 @@ export class SnapshotFiles implements SnapshotTree {
   }
 
   #directory(ino: Ino): Awaitable<InodeRow> {
-    return when(this.#row(ino), (row) => (isDirectory(row.mode) ? row : refuse('ENOTDIR', `inode ${ino} is not a directory`)));
+    return when(this.#row(ino), (row) =>
+      isDirectory(row.mode) ? row : refuse('ENOTDIR', `inode ${ino} is not a directory`),
+    );
   }
 
   async getattr(ino: Ino): Promise<Attributes> {
@@ -107,7 +118,11 @@ export class SnapshotFiles implements SnapshotTree {
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
     if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
     const found = when(this.#directory(parent), (above) =>
-      name === '.' ? parent : name === '..' ? above.parent : when(this.#checked(this.#state.dirent(parent, name)), (row) => row?.ino),
+      name === '.'
+        ? parent
+        : name === '..'
+          ? above.parent
+          : when(this.#checked(this.#state.dirent(parent, name)), (row) => row?.ino),
     );
     return when(found, (ino) => (ino === undefined ? undefined : when(this.#row(ino), attributesOf)));
   }
@@ -124,12 +139,13 @@ export class SnapshotFiles implements SnapshotTree {
     if (offset >= nextCookie - 1) return;
     // Entries that were added later have higher cookies, and need not be read.
     const range = { ...orderRange(ino, Math.max(offset, FIRST_COOKIE - 1), LIST_ROWS), end: orderKey(ino, nextCookie) };
-    for await (const rows of pages({ scan: (page) => this.#checked(this.#state.scan(page)) }, range))
+    for await (const rows of pages({ scan: (page) => this.#checked(this.#state.scan(page)) }, range)) {
       for (const { key, value } of rows) {
         const entry = decodeOrder(value);
         const row = plus ? (await this.#find(entry.ino))?.row : undefined;
         if (!room({ ...entry, nextOffset: parseOrderKey(key).cookie, attributes: row && attributesOf(row) })) return;
       }
+    }
   }
 
   async #extents(row: InodeRow, range: Span): Promise<Extents> {
@@ -168,8 +184,9 @@ export class SnapshotFiles implements SnapshotTree {
   async listxattr(ino: Ino): Promise<string[]> {
     const names: string[] = [];
     if (((await this.#row(ino)).flags & INODE_HAS_XATTRS) === 0) return names;
-    for await (const rows of pages({ scan: (page) => this.#checked(this.#state.scan(page)) }, xattrRange(ino)))
+    for await (const rows of pages({ scan: (page) => this.#checked(this.#state.scan(page)) }, xattrRange(ino))) {
       names.push(...rows.map(({ key }) => parseXattrKey(key).name));
+    }
     return names;
   }
 }

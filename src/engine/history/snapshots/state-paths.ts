@@ -36,15 +36,21 @@ export class StatePaths {
 
   /** Yields the entries of a directory in order of their names, or those of all directories. */
   async *entries(directory: Ino | undefined): AsyncGenerator<Entry, void, undefined> {
-    const range: Range = directory === undefined ? tableRange(TABLES.dirent, CHANGE_STEP_ROWS) : direntRange(directory, CHANGE_STEP_ROWS);
-    for await (const rows of pages(this.state, range, this.clock))
+    const range: Range =
+      directory === undefined ? tableRange(TABLES.dirent, CHANGE_STEP_ROWS) : direntRange(directory, CHANGE_STEP_ROWS);
+    for await (const rows of pages(this.state, range, this.clock)) {
       for (const { key, value } of rows) yield { ...nameInKey(key), ...decodeDirent(value) };
+    }
   }
 
   /** Returns undefined if a damaged row hides one of the directories. */
   async pathOf(last: Name): Promise<string[] | undefined> {
     const names: string[] = [];
-    for (let at: Name | undefined = last; at !== undefined && names.length < DIRECTORY_DEPTH_MAX; at = await this.directory(at.parent)) {
+    for (
+      let at: Name | undefined = last;
+      at !== undefined && names.length < DIRECTORY_DEPTH_MAX;
+      at = await this.directory(at.parent)
+    ) {
       names.push(at.name);
       if (at.parent === ROOT_INO) return names.reverse();
     }
@@ -57,7 +63,11 @@ export class StatePaths {
     const row = known === undefined ? await this.state.inode(ino) : undefined;
     if (row === undefined) return known;
     let name = await nameOf(this.state, row);
-    if (name === undefined) for await (const entry of this.entries(row.parent)) if (entry.ino === ino) ({ name } = entry);
+    if (name === undefined) {
+      for await (const entry of this.entries(row.parent)) {
+        if (entry.ino === ino) ({ name } = entry);
+      }
+    }
     if (name === undefined) return undefined;
     this.#directories.set(ino, { parent: row.parent, name });
     return { parent: row.parent, name };

@@ -12,15 +12,24 @@ export const ACCESS_SETTINGS = {
   publicBlocks: 'public-access-block',
   /** It is set before the first object of the bucket gets an ACL. It is empty, or holds what `aclIdOf` returns. */
   objectAcls: 'object-acls',
-  /** It holds what `aclIdOf` returned before the bucket first moved, because the bucket has another directory in each partition. */
+  /**
+   * It holds what `aclIdOf` returned before the bucket first moved, because the bucket has another directory in each
+   * partition.
+   */
   aclId: 'acl-id',
 } as const;
 
 export const WEBSITE_SETTING = 'website';
-/** If it is `refuse`, anonymous requests get no private file. It is `serve` by the operator's choice, and absent in websites of release 0.3.0. */
+/**
+ * If it is `refuse`, anonymous requests get no private file. It is `serve` by the operator's choice, and absent in
+ * websites of release 0.3.0.
+ */
 export const PRIVATE_FILES_SETTING = 'private-files';
 
-/** An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published again. */
+/**
+ * An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published
+ * again.
+ */
 export function aclIdOf({ name, directory, createdSeconds, settings }: BucketRow): string {
   const stored = settings.get(ACCESS_SETTINGS.objectAcls) ?? '';
   return stored === '' ? (settings.get(ACCESS_SETTINGS.aclId) ?? `${name}/${directory}/${createdSeconds}`) : stored;

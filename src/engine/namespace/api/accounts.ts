@@ -1,8 +1,14 @@
 /**
- * The users, groups, roles, stored policies and access keys of the S3 API. Reads are synchronous, and return immutable objects that a
- * change replaces. The store keeps the references between them valid, but does not interpret policies.
+ * The users, groups, roles, stored policies and access keys of the S3 API. Reads are synchronous, and return immutable
+ * objects that a change replaces. The store keeps the references between them valid, but does not interpret policies.
  */
-import type { AccessKeyRow, GroupRow, PolicyRow, RoleRow, UserRow } from '../../../metadata/index/schema/account-rows.js';
+import type {
+  AccessKeyRow,
+  GroupRow,
+  PolicyRow,
+  RoleRow,
+  UserRow,
+} from '../../../metadata/index/schema/account-rows.js';
 import type { ProviderRow, TrustPolicyRow } from '../../../metadata/index/schema/sso-rows.js';
 
 export type User = UserRow;
@@ -10,7 +16,10 @@ export type Group = GroupRow;
 export type Role = RoleRow;
 export type StoredPolicy = PolicyRow;
 export interface AccessKey extends AccessKeyRow {
-  /** The stored secrets of a key that cannot be used, because the pool cannot open them. Its other secrets are then worthless. */
+  /**
+   * The stored secrets of a key that cannot be used, because the pool cannot open them. Its other secrets are then
+   * worthless.
+   */
   readonly unopened?: Pick<AccessKeyRow, 'secret' | 'tokenSecret'> | undefined;
 }
 export type TrustPolicy = TrustPolicyRow;
@@ -22,9 +31,18 @@ export interface Provider extends ProviderRow {
 }
 
 /** These policies can be attached although they have no row. The S3 front end has their documents. */
-export const BUILT_IN_POLICY_NAMES: readonly string[] = ['admin', 'own-buckets', 'read-only', 'read-write', 'write-only'];
+export const BUILT_IN_POLICY_NAMES: readonly string[] = [
+  'admin',
+  'own-buckets',
+  'read-only',
+  'read-write',
+  'write-only',
+];
 
-/** An access key can be the name of a user, as in MinIO. Signatures have no room for a comma, an equals sign, a colon or a slash. */
+/**
+ * An access key can be the name of a user, as in MinIO. Signatures have no room for a comma, an equals sign, a colon or
+ * a slash.
+ */
 export const KEY_ID = /^[\w+.@-]{3,128}$/;
 
 /** Lists are in no particular order. After damage to the index, a name in a row may refer to nothing. */
@@ -49,8 +67,9 @@ export interface AccountView {
 }
 
 /**
- * One transaction, whose reads include its own changes. A `put` method creates or replaces. The methods throw an `OperatingError`: EINVAL
- * for a bad name or value, ENOENT for a name that refers to nothing, EBUSY for deleting what is in use, and ENOSPC at a limit.
+ * One transaction, whose reads include its own changes. A `put` method creates or replaces. The methods throw an
+ * `OperatingError`: EINVAL for a bad name or value, ENOENT for a name that refers to nothing, EBUSY for deleting what
+ * is in use, and ENOSPC at a limit.
  */
 export interface AccountEdit extends AccountView {
   readonly nowSeconds: number;
@@ -72,7 +91,9 @@ export interface AccountEdit extends AccountView {
   putPolicy(policy: StoredPolicy): StoredPolicy;
   deletePolicy(name: string): void;
   /** @throws OperatingError EEXIST */
-  addKey(key: Pick<AccessKey, 'id' | 'secret' | 'user'> & Partial<Pick<AccessKey, 'expiresSeconds' | 'policy'>>): AccessKey;
+  addKey(
+    key: Pick<AccessKey, 'id' | 'secret' | 'user'> & Partial<Pick<AccessKey, 'expiresSeconds' | 'policy'>>,
+  ): AccessKey;
   changeKey(id: string, change: Partial<Pick<AccessKey, 'disabled' | 'expiresSeconds'>>): AccessKey;
   /** Returns the deleted key. */
   deleteKey(id: string): AccessKey;
@@ -82,8 +103,8 @@ export interface Accounts extends AccountView {
   /** Changes with every committed change, so that a cache can tell when it is outdated. */
   readonly revision: number;
   /**
-   * Runs `body` as one transaction, and resolves when that is durable. Nothing changes if it throws. It may run more than once, and must
-   * have no other effect.
+   * Runs `body` as one transaction, and resolves when that is durable. Nothing changes if it throws. It may run more
+   * than once, and must have no other effect.
    */
   edit<T>(body: (edit: AccountEdit) => T): Promise<T>;
   /** Returns a copy in memory, on which changes can be tried. */

@@ -1,6 +1,7 @@
 /**
- * POSIX ACLs, as described in acl(5) and linux/posix_acl_xattr.h. The kernel enforces them. This file does the file system's share: it
- * encodes the two attributes, keeps a file's mode consistent with its ACL, and applies a directory's default ACL to new inodes.
+ * POSIX ACLs, as described in acl(5) and linux/posix_acl_xattr.h. The kernel enforces them. This file does the file
+ * system's share: it encodes the two attributes, keeps a file's mode consistent with its ACL, and applies a directory's
+ * default ACL to new inodes.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import { refuse } from '../../../base/errors.js';
@@ -44,7 +45,8 @@ export function decodeAcl(value: Uint8Array): Acl {
   const count = (tag: number): number => entries.filter((entry) => entry.tag === tag).length;
   const inOrder = entries.every(({ tag }, at) => at === 0 || tag >= (entries[at - 1]?.tag ?? 0));
   const known = entries.every(({ tag, permissions }) => KNOWN_TAGS.has(tag) && permissions <= 7);
-  const once = count(Tag.USER_OBJ) === 1 && count(Tag.GROUP_OBJ) === 1 && count(Tag.OTHER) === 1 && count(Tag.MASK) <= 1;
+  const once =
+    count(Tag.USER_OBJ) === 1 && count(Tag.GROUP_OBJ) === 1 && count(Tag.OTHER) === 1 && count(Tag.MASK) <= 1;
   const masked = count(Tag.USER) + count(Tag.GROUP) === 0 || count(Tag.MASK) === 1;
   if (!inOrder || !known || !once || !masked) refuse('EINVAL', 'the ACL is not valid');
   return entries;
@@ -52,11 +54,12 @@ export function decodeAcl(value: Uint8Array): Acl {
 
 export function encodeAcl(acl: Acl): Buffer {
   const writer = new ByteWriter(4 + acl.length * 8).u32(VERSION);
-  for (const { tag, permissions, id } of acl)
+  for (const { tag, permissions, id } of acl) {
     writer
       .u16(tag)
       .u16(permissions)
       .u32(tag === Tag.USER || tag === Tag.GROUP ? id : NO_ID);
+  }
   return writer.copy();
 }
 
@@ -106,18 +109,19 @@ function granteeOf({ tag, id }: AclEntry, { gid }: Grants): string | undefined {
 }
 
 /**
- * Returns the entries of `wanted`, reduced so that no user gets a permission that `limit` denies. The members of groups are unknown here, so
- * an entry that `limit` lacks keeps only what `limit` grants to all who might match it.
+ * Returns the entries of `wanted`, reduced so that no user gets a permission that `limit` denies. The members of groups
+ * are unknown here, so an entry that `limit` lacks keeps only what `limit` grants to all who might match it.
  */
 export function aclWithin(wanted: Grants, limit: Grants): Acl {
   const entries = entriesOf(wanted);
-const limits = entriesOf(limit);
+  const limits = entriesOf(limit);
   const mask = find(limits, Tag.MASK) ?? 7;
   const allowed = new Map<string, number>();
   for (const entry of limits) {
     const grantee = granteeOf(entry, limit);
-    if (grantee !== undefined)
+    if (grantee !== undefined) {
       allowed.set(grantee, (allowed.get(grantee) ?? 0) | (entry.permissions & (entry.tag === Tag.OTHER ? 7 : mask)));
+    }
   }
   const listed = new Set(entries.map((entry) => granteeOf(entry, wanted)));
   const common = (matches: (grantee: string) => boolean): number =>
@@ -144,7 +148,10 @@ export function aclWithMode(acl: Acl, mode: number): Acl {
   });
 }
 
-/** Returns the access ACL and the mode of an inode created with `mode` under this default ACL. The umask does not apply then. */
+/**
+ * Returns the access ACL and the mode of an inode created with `mode` under this default ACL. The umask does not apply
+ * then.
+ */
 export function inheritedAcl(defaultAcl: Acl, mode: number): { readonly acl: Acl; readonly mode: number } {
   const acl = changed(defaultAcl, ({ tag, permissions }, groupTag) => {
     const shift = modeShift(tag, groupTag);

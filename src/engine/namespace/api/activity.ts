@@ -1,10 +1,19 @@
-/** Measures how busy the requests that may reach a disk keep the pool, so that background services can give way to users. */
+/**
+ * Measures how busy the requests that may reach a disk keep the pool, so that background services can give way to
+ * users.
+ */
 import { withFinally, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 
-/** This much of the pause before a request counts as busy. A program that sends one request after another leaves no room for a seek. */
+/**
+ * This much of the pause before a request counts as busy. A program that sends one request after another leaves no room
+ * for a seek.
+ */
 const GAP_MS = 2;
-/** The time constant of the load's moving average. It spans several pauses of a light user, and a burst shows within a second. */
+/**
+ * The time constant of the load's moving average. It spans several pauses of a light user, and a burst shows within a
+ * second.
+ */
 const AVERAGE_MS = 400;
 /** The shortest period that is added to the average, which keeps its arithmetic away from most requests. */
 const SAMPLE_MS = 20;
@@ -29,7 +38,10 @@ export class Activity {
     this.#sampleFromMs = clock.monotonicMs();
   }
 
-  /** The recent share of the time, from 0 to 1, in which a request was in progress. Requests that wait for busy disks raise it. */
+  /**
+   * The recent share of the time, from 0 to 1, in which a request was in progress. Requests that wait for busy disks
+   * raise it.
+   */
   get load(): number {
     this.#advance(this.#clock.monotonicMs());
     return this.#load;

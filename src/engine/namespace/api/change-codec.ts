@@ -1,6 +1,7 @@
 /**
- * Encodes the changes of a tree; history/mirrors/README.md lays out the bytes. The bytes of a `data` change are not part of its record. The
- * decoder trusts nothing: what it returns is within every limit that does not depend on other changes.
+ * Encodes the changes of a tree; history/mirrors/README.md lays out the bytes. The bytes of a `data` change are not
+ * part of its record. The decoder trusts nothing: what it returns is within every limit that does not depend on other
+ * changes.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
@@ -29,7 +30,9 @@ import {
   type VersionPlace,
 } from './tree-changes.js';
 
-/** The flags of an inode that travel with it. The others follow from its links, its extended attributes and its class. */
+/**
+ * The flags of an inode that travel with it. The others follow from its links, its extended attributes and its class.
+ */
 export const CARRIED_FLAGS = INODE_IMPLICIT | INODE_LOCK_FLAGS | INODE_SOFT_RETENTION | INODE_ORDINARY_PATH;
 const PARTS_MAX = 10_000;
 /** This has room for that many parts with checksums that a customer key has sealed. No other field is as large. */
@@ -46,12 +49,27 @@ const U32_MAX = 2 ** 32 - 1;
 /** FIFO, character device, directory, block device, regular file, symbolic link and socket. */
 const FILE_TYPES = [1, 2, 4, 6, 8, 10, 12].map((type) => type << 12);
 /** The number of a kind is its place in this list. */
-const KINDS = ['locate', 'unlink', 'node', 'update', 'xattr', 'link', 'marker', 'bucket', 'keep', 'lost', 'data', 'share'] as const;
+const KINDS = [
+  'locate',
+  'unlink',
+  'node',
+  'update',
+  'xattr',
+  'link',
+  'marker',
+  'bucket',
+  'keep',
+  'lost',
+  'data',
+  'share',
+] as const;
 const PLACE_KINDS = ['top', 'name', 'version'] as const;
 
 /** A change as its record describes it. */
 export type ChangeRecord =
-  StructureChange | ShareChange | { readonly kind: 'keep' | 'lost' | 'data'; readonly offset: number; readonly bytes: number };
+  | StructureChange
+  | ShareChange
+  | { readonly kind: 'keep' | 'lost' | 'data'; readonly offset: number; readonly bytes: number };
 
 function check(holds: boolean, what: string): void {
   if (!holds) throw new DecodeError(`invalid ${what}`);
@@ -65,7 +83,8 @@ function upTo(reader: ByteReader, max: number, what: string): number {
 
 const getBytes = (reader: ByteReader, max: number, what: string): Buffer => reader.bytes(upTo(reader, max, what));
 const putName = (to: ByteWriter, name: string): ByteWriter => to.sized(Buffer.from(name, 'latin1'));
-const getName = (reader: ByteReader, max: number, what: string): string => getBytes(reader, max, what).toString('latin1');
+const getName = (reader: ByteReader, max: number, what: string): string =>
+  getBytes(reader, max, what).toString('latin1');
 const getFlag = (reader: ByteReader): boolean => upTo(reader, 1, 'flag') === 1;
 
 function putTime(to: ByteWriter, { seconds, nanoseconds }: Time): void {
@@ -86,7 +105,9 @@ export function putAttributes(to: ByteWriter, attributes: NodeAttributes): void 
     .varint(size)
     .varint(flags)
     .u8(Number(btime !== undefined));
-  for (const time of [atime, mtime, ctime, btime]) if (time !== undefined) putTime(to, time);
+  for (const time of [atime, mtime, ctime, btime]) {
+    if (time !== undefined) putTime(to, time);
+  }
   to.varint(attributes.lockedUntilMs).varint(attributes.version).text(attributes.etag).text(attributes.storageClass);
   to.sized(attributes.target).sized(attributes.object).sized(attributes.parts);
 }
@@ -95,28 +116,31 @@ export function putAttributes(to: ByteWriter, attributes: NodeAttributes): void 
 export function getAttributes(reader: ByteReader): NodeAttributes {
   const mode = upTo(reader, 0xffff, 'mode');
   const uid = upTo(reader, U32_MAX, 'owner');
-const gid = upTo(reader, U32_MAX, 'group');
-const rdev = upTo(reader, U32_MAX, 'device');
+  const gid = upTo(reader, U32_MAX, 'group');
+  const rdev = upTo(reader, U32_MAX, 'device');
   const size = upTo(reader, FILE_BYTES_MAX, 'size');
-const flags = upTo(reader, CARRIED_FLAGS, 'flags');
-const hasBirth = getFlag(reader);
+  const flags = upTo(reader, CARRIED_FLAGS, 'flags');
+  const hasBirth = getFlag(reader);
   const atime = getTime(reader);
-const mtime = getTime(reader);
-const ctime = getTime(reader);
-const btime = hasBirth ? getTime(reader) : undefined;
+  const mtime = getTime(reader);
+  const ctime = getTime(reader);
+  const btime = hasBirth ? getTime(reader) : undefined;
   const lockedUntilMs = upTo(reader, DATE_MS_MAX, 'retention');
-const version = upTo(reader, VERSION_MAX, 'version id');
+  const version = upTo(reader, VERSION_MAX, 'version id');
   const etag = getName(reader, KiB, 'ETag');
-const storageClass = getName(reader, NAME_BYTES_MAX, 'storage class');
+  const storageClass = getName(reader, NAME_BYTES_MAX, 'storage class');
   const target = getBytes(reader, SYMLINK_BYTES_MAX, 'link target');
   const object = getBytes(reader, KiB, 'checksum');
-const parts = getBytes(reader, PARTS_BYTES_MAX, 'list of parts');
+  const parts = getBytes(reader, PARTS_BYTES_MAX, 'list of parts');
   check(FILE_TYPES.includes(fileType(mode)), 'file type');
   check((flags & ~CARRIED_FLAGS) === 0, 'flags');
   check(fileType(mode) === S_IFLNK ? size > 0 && !target.includes(0) : target.length === 0, 'link target');
   check(isRegular(mode) || size === target.length, 'size');
   check(Math.max(Math.abs(ctime.seconds), Math.abs(btime?.seconds ?? 0)) <= CLOCK_SECONDS_MAX, 'time');
-  check(etag === '' || (/^([!-~]+|\w+(-\d{1,5})? \d{1,16} \w+)$/.test(etag) && (isRegular(mode) || isDirectory(mode))), 'ETag');
+  check(
+    etag === '' || (/^([!-~]+|\w+(-\d{1,5})? \d{1,16} \w+)$/.test(etag) && (isRegular(mode) || isDirectory(mode))),
+    'ETag',
+  );
   check((etag !== '' || object.length === 0) && (etag.includes('-') || parts.length === 0), 'checksum');
   if (object.length > 0) check(/^\w*$/.test(decodeObject(object).checksum?.algorithm ?? ''), 'checksum');
   if (parts.length > 0) check(decodeObjectParts(parts).length <= PARTS_MAX, 'list of parts');
@@ -151,15 +175,15 @@ function getPlace(reader: ByteReader): Place {
   const kind = PLACE_KINDS[upTo(reader, PLACE_KINDS.length - 1, 'place')];
   if (kind === 'name') {
     const parent = reader.varint();
-const name = getName(reader, NAME_BYTES_MAX, 'name');
+    const name = getName(reader, NAME_BYTES_MAX, 'name');
     check(!['', '.', '..'].includes(name) && !name.includes('/') && !name.includes('\0'), 'name');
     return { kind, parent, name };
   }
   if (kind !== 'version') return { kind: 'top' };
   const bucket = reader.varint();
-const key = getName(reader, KEY_BYTES_MAX, 'key');
+  const key = getName(reader, KEY_BYTES_MAX, 'key');
   const version = upTo(reader, VERSION_MAX, 'version id');
-const order = upTo(reader, VERSION_MAX, 'version id');
+  const order = upTo(reader, VERSION_MAX, 'version id');
   check(key !== '' && isUtf8(Buffer.from(key, 'latin1')), 'key');
   check(order > 0 && (version === 0 || version === order), 'version');
   return { kind, bucket, key, version, order };
@@ -195,8 +219,8 @@ function putShare(to: ByteWriter, { offset, bytes, node, from, inBase }: ShareCh
 
 function getShare(reader: ByteReader, offset: number, bytes: number): ShareChange {
   const node = reader.varint();
-const from = upTo(reader, FILE_BYTES_MAX - bytes, 'offset');
-const form = upTo(reader, 2, 'place');
+  const from = upTo(reader, FILE_BYTES_MAX - bytes, 'offset');
+  const form = upTo(reader, 2, 'place');
   if (form === 0) return { kind: 'share', offset, bytes, node, from };
   const names = getName(reader, SHARE_PATH_BYTES_MAX, 'path');
   const path = names === '' ? [] : names.split('/');
@@ -204,7 +228,10 @@ const form = upTo(reader, 2, 'place');
     path.every(({ length }) => length > 0 && length <= NAME_BYTES_MAX),
     'path',
   );
-  const version = form === 2 ? { key: getName(reader, KEY_BYTES_MAX, 'key'), id: upTo(reader, VERSION_MAX, 'version id') } : undefined;
+  const version =
+    form === 2
+      ? { key: getName(reader, KEY_BYTES_MAX, 'key'), id: upTo(reader, VERSION_MAX, 'version id') }
+      : undefined;
   return { kind: 'share', offset, bytes, node, from, inBase: { path, version } };
 }
 
@@ -216,12 +243,17 @@ export function putChange(to: ByteWriter, change: ChangeRecord): void {
   if ('id' in change) to.varint(change.id);
   if ('place' in change) putPlace(to, change.place);
   if ('attributes' in change) putAttributes(to, change.attributes);
-  if (change.kind === 'share') putShare(to, change);
-  else if ('offset' in change) to.varint(change.offset).varint(change.bytes);
-  else if (change.kind === 'unlink') to.u8(Number(change.isGone));
-  else if (change.kind === 'node') to.varint(change.base).u8(Number(change.hasLinks));
-  else if (change.kind === 'marker') putTime(to, change.deleted);
-  else if (change.kind === 'xattr') {
+  if (change.kind === 'share') {
+    putShare(to, change);
+  } else if ('offset' in change) {
+    to.varint(change.offset).varint(change.bytes);
+  } else if (change.kind === 'unlink') {
+    to.u8(Number(change.isGone));
+  } else if (change.kind === 'node') {
+    to.varint(change.base).u8(Number(change.hasLinks));
+  } else if (change.kind === 'marker') {
+    putTime(to, change.deleted);
+  } else if (change.kind === 'xattr') {
     putName(to, change.name).u8(Number(change.value !== undefined));
     if (change.value !== undefined) to.sized(change.value);
   } else if (change.kind === 'bucket') {
@@ -251,15 +283,20 @@ export function getChange(reader: ByteReader, dataBytesMax = CHANGE_DATA_BYTES_M
       return { kind, id: reader.varint(), attributes: getAttributes(reader) };
     case 'xattr': {
       const name = getName(reader, NAME_BYTES_MAX, 'attribute name');
-      return { kind, name, value: getFlag(reader) ? getBytes(reader, XATTR_VALUE_BYTES_MAX, 'attribute value') : undefined };
+      return {
+        kind,
+        name,
+        value: getFlag(reader) ? getBytes(reader, XATTR_VALUE_BYTES_MAX, 'attribute value') : undefined,
+      };
     }
     case 'link':
       return { kind, id: reader.varint(), place: getLink(reader) };
     case 'marker': {
       const place = getPlace(reader);
-const deleted = getTime(reader);
-      if (place.kind !== 'version' || deleted.seconds < 0 || deleted.seconds * 1000 >= DATE_MS_MAX)
+      const deleted = getTime(reader);
+      if (place.kind !== 'version' || deleted.seconds < 0 || deleted.seconds * 1000 >= DATE_MS_MAX) {
         throw new DecodeError('invalid delete marker');
+      }
       return { kind, place, deleted };
     }
     case 'bucket':
@@ -269,7 +306,11 @@ const deleted = getTime(reader);
     case 'share':
     case 'data': {
       const offset = upTo(reader, FILE_BYTES_MAX, 'offset');
-      const bytes = upTo(reader, Math.min(FILE_BYTES_MAX - offset, kind === 'data' ? dataBytesMax : Infinity), 'length');
+      const bytes = upTo(
+        reader,
+        Math.min(FILE_BYTES_MAX - offset, kind === 'data' ? dataBytesMax : Infinity),
+        'length',
+      );
       check(bytes > 0, 'length');
       return kind === 'share' ? getShare(reader, offset, bytes) : { kind, offset, bytes };
     }

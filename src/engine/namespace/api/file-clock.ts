@@ -1,7 +1,7 @@
 /**
- * The clock for file timestamps. The kernel timestamps cached writes with its own coarse clock, which can be one tick ahead of the time
- * that programs read. This clock therefore never runs behind the last timestamp from the kernel, so a file that changed later never looks
- * older than one that changed earlier.
+ * The clock for file timestamps. The kernel timestamps cached writes with its own coarse clock, which can be one tick
+ * ahead of the time that programs read. This clock therefore never runs behind the last timestamp from the kernel, so a
+ * file that changed later never looks older than one that changed earlier.
  */
 import type { Cancel, Clock, Time } from '../../../base/async/clock.js';
 import { FILE_CLOCK_AHEAD_SECONDS } from '../limits.js';

@@ -3,17 +3,24 @@
 /** The name of the bucket setting that holds the rules. */
 export const LIFECYCLE_SETTING = 'lifecycle';
 
-/** Returns true if a rule has a transition to the class. The rules are compact JSON, in which a text cannot hold a bare quote. */
+/**
+ * Returns true if a rule has a transition to the class. The rules are compact JSON, in which a text cannot hold a bare
+ * quote.
+ */
 export function movesToClass(settings: ReadonlyMap<string, string>, name: string): boolean {
   return settings.get(LIFECYCLE_SETTING)?.includes(`"StorageClass":${JSON.stringify(name)}`) === true;
 }
 
-/** Rules that wait for the operator are stored after this text. A release that does not know it cannot read them, and applies none. */
+/**
+ * Rules that wait for the operator are stored after this text. A release that does not know it cannot read them, and
+ * applies none.
+ */
 const HELD = 'held:';
 
 type Settings = ReadonlyMap<string, string>;
 
-export const isLifecycleHeld = (settings: Settings): boolean => settings.get(LIFECYCLE_SETTING)?.startsWith(HELD) === true;
+export const isLifecycleHeld = (settings: Settings): boolean =>
+  settings.get(LIFECYCLE_SETTING)?.startsWith(HELD) === true;
 
 /** Returns the JSON of the rules, whether they are held or not. */
 export function lifecycleOf(settings: Settings): string | undefined {

@@ -1,4 +1,7 @@
-/** Loans let the extents of one partition refer to blobs that another one stores. partitioning/loans/README.md has the design. */
+/**
+ * Loans let the extents of one partition refer to blobs that another one stores. partitioning/loans/README.md has the
+ * design.
+ */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import type { BlobSource } from '../../../data/storage/api/direct.js';
@@ -41,7 +44,10 @@ export interface BlobOrigin extends Claim {
 /** Changes the loans of one borrower at one lender. */
 export interface LoanRequest {
   readonly borrower: number;
-  /** It rises with each request, also from one leader to the next. The lender refuses a request that a later one has overtaken. */
+  /**
+   * It rises with each request, also from one leader to the next. The lender refuses a request that a later one has
+   * overtaken.
+   */
   readonly serial: number;
   readonly claims: readonly Claim[];
   readonly returns: readonly BlobId[];
@@ -84,10 +90,15 @@ export interface LoanService {
   /** Returns the most shards that a blob of a borrower is known to lack. */
   lacking(borrower: number): Promise<number>;
   /** Returns those of the blobs that are lost. Without a depth, only the index is read. */
-  examine(request: { readonly blobs: readonly BlobId[]; readonly depth: 'headers' | 'frames' | undefined }): Promise<BlobId[]>;
+  examine(request: {
+    readonly blobs: readonly BlobId[];
+    readonly depth: 'headers' | 'frames' | undefined;
+  }): Promise<BlobId[]>;
   /** Decides whether data may be given up. @throws OperatingError EBUSY if it may still come back */
   prove(blob: BlobId): Promise<Loss>;
-  /** Counts the called partition's extents in a blob, and the bytes that they cover. Only the lender names borrowers. */
+  /**
+   * Counts the called partition's extents in a blob, and the bytes that they cover. Only the lender names borrowers.
+   */
   uses(origin: { readonly lender: number; readonly blob: BlobId }): Promise<BlobUses>;
   /** Gains some space for a write of another partition. Resolves with false if there is none to gain. */
   reclaim(nothing: undefined): Promise<boolean>;
@@ -112,10 +123,16 @@ export interface LoanPeers {
   readonly partition: number;
   /** Returns the numbers of all partitions. */
   readonly partitions: () => readonly number[];
-  /** Calls a partition's leader, which may be the caller. Except for data, an answer must come from a confirmed leader and be durable. */
+  /**
+   * Calls a partition's leader, which may be the caller. Except for data, an answer must come from a confirmed leader
+   * and be durable.
+   */
   readonly call: LoanCall;
   /** Without them, the lenders' leaders read all borrowed data. */
   readonly stores?: OtherStores | undefined;
-  /** Implements `LoanService.prove` for a blob of this partition. That takes the state of the disks, which a namespace does not know. */
+  /**
+   * Implements `LoanService.prove` for a blob of this partition. That takes the state of the disks, which a namespace
+   * does not know.
+   */
   readonly proveLoss: (location: Location) => Promise<Loss>;
 }

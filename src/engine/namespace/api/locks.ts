@@ -1,6 +1,6 @@
 /**
- * Locks on files (I12): the retention periods and legal holds of S3's Object Lock, and the attributes `i` and `a` of chattr(1). This file
- * has the rules. `transactions/lock-guard.ts` applies them to every transaction.
+ * Locks on files (I12): the retention periods and legal holds of S3's Object Lock, and the attributes `i` and `a` of
+ * chattr(1). This file has the rules. `transactions/lock-guard.ts` applies them to every transaction.
  */
 import type { Time } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -16,7 +16,10 @@ import {
 import { S_ISGID, S_ISUID } from './modes.js';
 
 export interface Retention {
-  /** A caller with the bypass can shorten or lift a retention in governance mode. No caller can do that in compliance mode. */
+  /**
+   * A caller with the bypass can shorten or lift a retention in governance mode. No caller can do that in compliance
+   * mode.
+   */
   readonly mode: 'governance' | 'compliance';
   /** In milliseconds since 1970. */
   readonly untilMs: number;
@@ -37,7 +40,10 @@ export interface LockChange {
   readonly legalHold?: boolean | undefined;
   readonly immutable?: boolean | undefined;
   readonly appendOnly?: boolean | undefined;
-  /** Allows a retention in governance mode to be shortened, removed or changed to compliance mode. The caller checks the permission. */
+  /**
+   * Allows a retention in governance mode to be shortened, removed or changed to compliance mode. The caller checks the
+   * permission.
+   */
   readonly bypassGovernance?: boolean | undefined;
 }
 
@@ -48,16 +54,21 @@ export class LockError extends OperatingError {
   }
 }
 
-/** A time by which a lock may end. It comes from `ClockWatch`, so that no caller judges a lock by a clock that is in doubt. */
+/**
+ * A time by which a lock may end. It comes from `ClockWatch`, so that no caller judges a lock by a clock that is in
+ * doubt.
+ */
 export type TrustedMs = 0 | (number & { readonly isTrusted: true });
 
 export const toMs = ({ seconds, nanoseconds }: Time): number => seconds * 1000 + Math.floor(nanoseconds / 1e6);
 
 /** Returns the end of the retention that locks the file itself, or 0. See INODE_SOFT_RETENTION. */
-export const fileLockedUntilMs = (row: InodeRow): number => ((row.flags & INODE_SOFT_RETENTION) === 0 ? row.lockedUntilMs : 0);
+export const fileLockedUntilMs = (row: InodeRow): number =>
+  (row.flags & INODE_SOFT_RETENTION) === 0 ? row.lockedUntilMs : 0;
 
 /** Returns false if the file has no part of a lock, not even a retention that has ended. */
-export const hasLock = (row: InodeRow): boolean => (row.flags & INODE_LOCK_FLAGS & ~INODE_COMPLIANCE) !== 0 || fileLockedUntilMs(row) !== 0;
+export const hasLock = (row: InodeRow): boolean =>
+  (row.flags & INODE_LOCK_FLAGS & ~INODE_COMPLIANCE) !== 0 || fileLockedUntilMs(row) !== 0;
 
 /** Returns true if the change may forbid something that was allowed. */
 export function addsLock({ retention, legalHold, immutable, appendOnly }: LockChange): boolean {
@@ -66,7 +77,8 @@ export function addsLock({ retention, legalHold, immutable, appendOnly }: LockCh
 
 export function lockOf({ flags, lockedUntilMs: untilMs }: InodeRow): Lock {
   return {
-    retention: untilMs === 0 ? undefined : { mode: (flags & INODE_COMPLIANCE) === 0 ? 'governance' : 'compliance', untilMs },
+    retention:
+      untilMs === 0 ? undefined : { mode: (flags & INODE_COMPLIANCE) === 0 ? 'governance' : 'compliance', untilMs },
     legalHold: (flags & INODE_LEGAL_HOLD) !== 0,
     immutable: (flags & INODE_IMMUTABLE) !== 0,
     appendOnly: (flags & INODE_APPEND_ONLY) !== 0,
@@ -81,8 +93,13 @@ function retained({ mode, untilMs }: Retention): string {
 export function protectionOf(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): string | undefined {
   if (!hasLock(row) || row.links === 0) return undefined;
   const { retention, legalHold, immutable, appendOnly } = lockOf(row);
-  if (retention !== undefined && fileLockedUntilMs(row) > nowMs && !(bypassGovernance && retention.mode === 'governance'))
+  if (
+    retention !== undefined &&
+    fileLockedUntilMs(row) > nowMs &&
+    !(bypassGovernance && retention.mode === 'governance')
+  ) {
     return retained(retention);
+  }
   if (legalHold) return 'is under a legal hold';
   if (immutable) return 'is immutable';
   return appendOnly ? 'is append-only' : undefined;
@@ -94,7 +111,8 @@ export function isSealed(row: InodeRow, nowMs: TrustedMs): boolean {
 }
 
 /** Returns true if the new mode is the old one, perhaps without set-id bits. */
-export const onlyLosesSetIds = (old: number, mode: number): boolean => (mode & ~old) === 0 && ((old ^ mode) & ~(S_ISUID | S_ISGID)) === 0;
+export const onlyLosesSetIds = (old: number, mode: number): boolean =>
+  (mode & ~old) === 0 && ((old ^ mode) & ~(S_ISUID | S_ISGID)) === 0;
 
 /** @throws LockError unless the inode may be removed or replaced */
 export function checkRemovable(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): void {
@@ -103,11 +121,18 @@ export function checkRemovable(row: InodeRow, nowMs: TrustedMs, bypassGovernance
 }
 
 /** @throws LockError unless S3's rules allow `next` to replace `old` */
-export function checkRetention(old: Retention | undefined, next: Retention | undefined, nowMs: TrustedMs, bypassGovernance: boolean): void {
+export function checkRetention(
+  old: Retention | undefined,
+  next: Retention | undefined,
+  nowMs: TrustedMs,
+  bypassGovernance: boolean,
+): void {
   if (old === undefined || old.untilMs <= nowMs) return;
   if (next?.mode === old.mode && next.untilMs >= old.untilMs) return;
   if (old.mode === 'compliance') throw new LockError(`the file ${retained(old)}, which can only be extended`);
-  if (!bypassGovernance) throw new LockError(`the file ${retained(old)}, which can only be extended without the governance bypass`);
+  if (!bypassGovernance) {
+    throw new LockError(`the file ${retained(old)}, which can only be extended without the governance bypass`);
+  }
 }
 
 /**

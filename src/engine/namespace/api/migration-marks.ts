@@ -1,4 +1,7 @@
-/** The marks that a migration leaves on buckets and versions. ../../../copies/migration/README.md describes their formats. */
+/**
+ * The marks that a migration leaves on buckets and versions. ../../../copies/migration/README.md describes their
+ * formats.
+ */
 import { unescape } from 'node:querystring';
 import { sha256Of } from '../../../base/crypto/sha256.js';
 import { toMs } from './locks.js';
@@ -19,7 +22,8 @@ export interface Mark {
   readonly isSuspect: boolean;
 }
 
-export const digestOf = (text: string): string => (text === '' ? '-' : sha256Of(text).toString('base64url').slice(0, 12));
+export const digestOf = (text: string): string =>
+  text === '' ? '-' : sha256Of(text).toString('base64url').slice(0, 12);
 
 /** Decodes the id with which a mark begins. */
 export const sourceIdOf = (mark: string): string => unescape(mark.split(' ')[0] ?? '');
@@ -32,7 +36,10 @@ export function markText(content: Content, { id, tags, lock, isSuspect }: Mark):
   return `${id} ${contentDigest(content)} ${tags} ${lock}${isSuspect ? ' suspect' : ''}`;
 }
 
-/** A file that was written to, copied or renamed through the mount keeps its attributes, but the mark then does not count. */
+/**
+ * A file that was written to, copied or renamed through the mount keeps its attributes, but the mark then does not
+ * count.
+ */
 export function markOf(info: Content & Pick<ObjectInfo, 'metadata'>): Mark | undefined {
   const [id = '', content, tags = '', lock = '', note] = info.metadata.get(MARK_ENTRY)?.split(' ') ?? [];
   return content === contentDigest(info) ? { id, tags, lock, isSuspect: note === 'suspect' } : undefined;

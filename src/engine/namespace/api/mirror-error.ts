@@ -1,4 +1,7 @@
-/** The refusal of a change in a read-only tree. Front ends tell it apart from a pool that is read-only, because a retry cannot succeed. */
+/**
+ * The refusal of a change in a read-only tree. Front ends tell it apart from a pool that is read-only, because a retry
+ * cannot succeed.
+ */
 import { OperatingError } from '../../../base/errors.js';
 
 export class MirrorError extends OperatingError {

@@ -1,6 +1,7 @@
 /**
- * The interface for copying trees between pools. A sender turns snapshots into changes (tree-changes.ts). A receiver stores them out of
- * sight, and then applies them to a mirror: a read-only directory that shows one complete state at a time.
+ * The interface for copying trees between pools. A sender turns snapshots into changes (tree-changes.ts). A receiver
+ * stores them out of sight, and then applies them to a mirror: a read-only directory that shows one complete state at a
+ * time.
  *
  * Paths are lists of names from the pool's root, with one character for each byte.
  */
@@ -18,12 +19,17 @@ export interface Outgoing {
   readonly missing?: MissingFiles | undefined;
   /**
    * Yields batches of at most about 2 MiB, and reads ahead by a bounded amount.
-   * @param mayReuse the caller has copied the data of a batch when it asks for the next. Otherwise it may keep what it gets.
+   * @param mayReuse the caller has copied the data of a batch when it asks for the next. Otherwise it may keep what it
+   * gets.
    * @param mayShare the caller takes `share` changes
    */
   changes(from?: Position, mayReuse?: boolean, mayShare?: boolean): AsyncGenerator<readonly Change[], void, undefined>;
   /** Returns where the changes end, and the bytes of their data, for an estimate. It reads all their metadata. */
-  measure(signal: AbortSignal, from?: Position, mayShare?: boolean): Promise<{ readonly count: number; readonly bytes: number }>;
+  measure(
+    signal: AbortSignal,
+    from?: Position,
+    mayShare?: boolean,
+  ): Promise<{ readonly count: number; readonly bytes: number }>;
   /** Tells whether the changes would have a `share`. It reads their metadata up to the first. */
   sharesData?(signal: AbortSignal): Promise<boolean>;
 }
@@ -72,13 +78,16 @@ export interface ReceiveOptions {
   /** It is made if it is missing, with its parents. */
   readonly path: readonly string[];
   readonly transfer: Transfer;
-  /** Where the sender's changes begin. With `any`, an interrupted transfer continues if there is one; see `Incoming.position`. */
+  /**
+   * Where the sender's changes begin. With `any`, an interrupted transfer continues if there is one; see
+   * `Incoming.position`.
+   */
   readonly from: Position | 'any';
   /** Lets a writable directory that is still in the base state become a mirror, as when changes are sent back. */
   readonly adopt?: boolean | undefined;
   /**
-   * Works like `adopt`, and first returns the directory to the base if a snapshot has that. A transfer without a base replaces whatever the
-   * directory holds. The present files stay in a snapshot.
+   * Works like `adopt`, and first returns the directory to the base if a snapshot has that. A transfer without a base
+   * replaces whatever the directory holds. The present files stay in a snapshot.
    */
   readonly force?: boolean | undefined;
   /** The directory is writable afterwards, as for a restore. */
@@ -109,9 +118,10 @@ export interface KeptState {
 }
 
 /**
- * The methods throw an OperatingError that names the cause. They refuse a transfer with EXDEV if it comes from another pool than the
- * mirror, ESTALE if it does not follow the present state, EALREADY if the mirror has its target, ENOTEMPTY if the directory holds other
- * files, EBUSY if another transfer is running, and EBADMSG if its changes contradict each other. None of these changes what readers see.
+ * The methods throw an OperatingError that names the cause. They refuse a transfer with EXDEV if it comes from another
+ * pool than the mirror, ESTALE if it does not follow the present state, EALREADY if the mirror has its target,
+ * ENOTEMPTY if the directory holds other files, EBUSY if another transfer is running, and EBADMSG if its changes
+ * contradict each other. None of these changes what readers see.
  */
 export interface MirrorStore {
   outgoing(options: SendOptions): Promise<PoolOutgoing>;
@@ -123,11 +133,17 @@ export interface MirrorStore {
   at(path: readonly string[]): Promise<Mirror | undefined>;
   /** Returns the states of a directory, oldest first. Two pools can continue from any state whose id both list. */
   states(pool: Uuid, path: readonly string[]): Promise<KeptState[]>;
-  /** Makes a mirror writable, and discards an interrupted transfer. Returns the buckets whose lifecycle rules it has held. */
+  /**
+   * Makes a mirror writable, and discards an interrupted transfer. Returns the buckets whose lifecycle rules it has
+   * held.
+   */
   promote(path: readonly string[]): Promise<string[]>;
   /** Discards an interrupted transfer, and frees its space. Returns false if there is none. */
   abort(path: readonly string[]): Promise<boolean>;
-  /** Ends the application of changes at its next step, as before a stop or a takeover. `resume` or the next daemon continues it. */
+  /**
+   * Ends the application of changes at its next step, as before a stop or a takeover. `resume` or the next daemon
+   * continues it.
+   */
   pause(): Promise<void>;
   resume(): void;
 }

@@ -42,7 +42,9 @@ export const NO_FILES: MissingFiles = { files: [], count: 0 };
 
 /** Returns the path as text. @param top the path of the tree, as text */
 export function missingPath({ path, version }: MissingFile, top: readonly string[] = []): string {
-  const names = [...path, ...(version === undefined ? [] : [version.key])].map((name) => Buffer.from(name, 'latin1').toString());
+  const names = [...path, ...(version === undefined ? [] : [version.key])].map((name) =>
+    Buffer.from(name, 'latin1').toString(),
+  );
   return `/${[...top, ...names].join('/')}${version === undefined ? '' : ' (an older version)'}`;
 }
 
@@ -59,10 +61,12 @@ export class MissingList implements MissingFiles {
       this.#lastName = name;
       this.count++;
       this.#bytes += Buffer.byteLength(JSON.stringify(file));
-if (this.#bytes <= LISTED_BYTES_MAX) this.files.push(file);
+      if (this.#bytes <= LISTED_BYTES_MAX) this.files.push(file);
       return;
     }
     const last = this.files[this.count - 1];
-    if (last?.range !== undefined) this.files[this.count - 1] = { ...last, range: file.range && { ...last.range, end: file.range.end } };
+    if (last?.range !== undefined) {
+      this.files[this.count - 1] = { ...last, range: file.range && { ...last.range, end: file.range.end } };
+    }
   }
 }

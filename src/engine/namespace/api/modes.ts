@@ -38,15 +38,16 @@ export const appends = (flags: number): boolean => (flags & O_APPEND) !== 0;
 export const truncatesOnOpen = (flags: number): boolean => (flags & O_TRUNC) !== 0;
 
 /**
- * Returns the mode bits to clear when an unprivileged caller writes to the file, or when its owner changes (setattr_should_drop_suidgid in
- * the kernel's fs/attr.c). Directories keep their bits.
+ * Returns the mode bits to clear when an unprivileged caller writes to the file, or when its owner changes
+ * (setattr_should_drop_suidgid in the kernel's fs/attr.c). Directories keep their bits.
  */
 export function privilegesLost(
   { mode, gid }: { readonly mode: number; readonly gid: number },
   caller: Pick<Caller, 'uid' | 'gid' | 'inGroup'>,
 ): number {
   if (isDirectory(mode) || (mode & (S_ISUID | S_ISGID)) === 0) return 0;
-  // Set-group-id without group execute permission marks mandatory locking and grants nothing. A caller outside the group still clears it.
+  // Set-group-id without group execute permission marks mandatory locking and grants nothing. A caller outside the
+  // group still clears it.
   const belongs = (): boolean => caller.uid === 0 || caller.gid === gid || caller.inGroup?.(gid) === true;
   const keepsGroup = (mode & S_ISGID) === 0 || ((mode & S_IXGRP) === 0 && belongs());
   return mode & (keepsGroup ? S_ISUID : S_ISUID | S_ISGID);

@@ -1,8 +1,10 @@
 /**
- * The interface that front ends use: a POSIX namespace addressed by inode number. A method returns its result directly when it does not
- * have to wait, and a promise otherwise. It fails with an `OperatingError` whose code is the errno that POSIX specifies.
+ * The interface that front ends use: a POSIX namespace addressed by inode number. A method returns its result directly
+ * when it does not have to wait, and a promise otherwise. It fails with an `OperatingError` whose code is the errno
+ * that POSIX specifies.
  *
- * Names are byte strings with one character for each byte (latin1). They have 1 to NAME_BYTES_MAX bytes and contain neither / nor NUL.
+ * Names are byte strings with one character for each byte (latin1). They have 1 to NAME_BYTES_MAX bytes and contain
+ * neither / nor NUL.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Time } from '../../../base/async/clock.js';
@@ -23,15 +25,24 @@ export interface Caller {
   /** Tests for a supplementary group. The namespace calls it only to decide whether a set-group-id bit stays. */
   inGroup?(gid: number): boolean;
   /**
-   * True if the caller timestamps content changes itself and sends the times by setattr before it flushes, as the kernel does with its
-   * write-back cache. `write`, `allocate` and `copyRange` then leave the times alone.
+   * True if the caller timestamps content changes itself and sends the times by setattr before it flushes, as the
+   * kernel does with its write-back cache. `write`, `allocate` and `copyRange` then leave the times alone.
    */
   readonly datesContent?: boolean;
-  /** True if a write carries pages that the kernel has already accepted from a program. Only fsync or close can then report an error. */
+  /**
+   * True if a write carries pages that the kernel has already accepted from a program. Only fsync or close can then
+   * report an error.
+   */
   readonly writesFromCache?: boolean;
-  /** True if the program waits for this write, and gets its error. The kernel may not have dated it, despite `datesContent`. */
+  /**
+   * True if the program waits for this write, and gets its error. The kernel may not have dated it, despite
+   * `datesContent`.
+   */
   readonly writesThrough?: boolean;
-  /** Makes the kernel send an inode's dirty pages and drop its cache of the inode. `setattr` calls it before it locks an open file. */
+  /**
+   * Makes the kernel send an inode's dirty pages and drop its cache of the inode. `setattr` calls it before it locks an
+   * open file.
+   */
   readonly flushKernel?: (ino: Ino) => Promise<void>;
   /** Labels of security modules for a new inode. They are stored in the transaction that creates it. */
   readonly contexts?: readonly SecurityContext[];
@@ -60,13 +71,21 @@ export interface Attributes {
   readonly ctime: Time;
   /** The creation time, or undefined if none was recorded. */
   readonly btime: Time | undefined;
-  /** If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a write error. */
+  /**
+   * If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a
+   * write error.
+   */
   readonly fleeting?: boolean;
-  /** If true, the caller must cache neither these attributes nor the name that led to them. They show a mirror that is changing. */
+  /**
+   * If true, the caller must cache neither these attributes nor the name that led to them. They show a mirror that is
+   * changing.
+   */
   readonly provisional?: boolean;
   /** The bits INODE_IMMUTABLE and INODE_APPEND_ONLY. */
   readonly chattrFlags?: number;
-  /** Tells apart the inodes that have had this number. Only the files of snapshots in a mount need it; the default is 0. */
+  /**
+   * Tells apart the inodes that have had this number. Only the files of snapshots in a mount need it; the default is 0.
+   */
   readonly generation?: number;
 }
 
@@ -138,11 +157,13 @@ export interface StaleFile {
   readonly uncutSize: number | undefined;
   /** Reads one byte of the open file. Resolves to undefined past its end. @throws OperatingError EIO */
   byteAt(offset: number): Promise<number | undefined>;
-  /** Returns true if the kernel takes some of this range for content, although the writes that supplied it were lost. */
+  /**
+   * Returns true if the kernel takes some of this range for content, although the writes that supplied it were lost.
+   */
   lacks(start: number, end: number): boolean;
   /**
-   * Checks that a write through this handle may leave zeros in a range that the file `lacks`. It may once it has known of the error for some
-   * time, as a logger that carries on has.
+   * Checks that a write through this handle may leave zeros in a range that the file `lacks`. It may once it has known
+   * of the error for some time, as a logger that carries on has.
    * @throws OperatingError ENOSPC or EDQUOT if that caused the loss, or else EIO
    */
   checkPadding(handle: Handle): void;
@@ -153,19 +174,24 @@ export interface StaleFile {
 }
 
 export interface Namespace {
-  /** Returns undefined if the name does not exist. Half of all lookups find nothing, and an exception would cost more than the lookup. */
+  /**
+   * Returns undefined if the name does not exist. Half of all lookups find nothing, and an exception would cost more
+   * than the lookup.
+   */
   lookup(parent: Ino, name: string, caller: Caller): Awaitable<Attributes | undefined>;
   /**
-   * @param handle the kernel passes it just before a write through that handle, which lets this call report an earlier write error
+   * @param handle the kernel passes it just before a write through that handle, which lets this call report an earlier
+   * write error
    * @throws OperatingError ESTALE; once, the error of a failed write-back
    */
   getattr(ino: Ino, handle?: Handle): Awaitable<Attributes>;
   setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes>;
   /**
-   * Subtracts `count` lookups that the kernel has dropped. An unlinked inode is forgotten when its count reaches zero. Each result of
-   * lookup, symlink, mknod, mkdir, link and create counts as one lookup, and so does each entry with attributes (except . and ..) that the
-   * `room` callback of readdir accepted.
-   * @param delivered false if the kernel never received these lookups; it may still know the inode from an earlier daemon
+   * Subtracts `count` lookups that the kernel has dropped. An unlinked inode is forgotten when its count reaches zero.
+   * Each result of lookup, symlink, mknod, mkdir, link and create counts as one lookup, and so does each entry with
+   * attributes (except . and ..) that the `room` callback of readdir accepted.
+   * @param delivered false if the kernel never received these lookups; it may still know the inode from an earlier
+   * daemon
    */
   forget(ino: Ino, count: number, delivered?: boolean): void;
   /**
@@ -175,34 +201,67 @@ export interface Namespace {
   hold(ino: Ino): Promise<() => Promise<void>>;
   readlink(ino: Ino): Awaitable<Buffer>;
   symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes>;
-  /** Creates a regular file, FIFO, socket or device. The caller's umask applies to `mode` unless the directory has a default ACL. */
+  /**
+   * Creates a regular file, FIFO, socket or device. The caller's umask applies to `mode` unless the directory has a
+   * default ACL.
+   */
   mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes>;
   mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes>;
   unlink(parent: Ino, name: string, caller: Caller): Awaitable<void>;
   rmdir(parent: Ino, name: string, caller: Caller): Awaitable<void>;
   /** Returns the directories, at most two, whose `..` has changed. */
-  rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags, caller: Caller): Awaitable<readonly Ino[]>;
+  rename(
+    parent: Ino,
+    name: string,
+    newParent: Ino,
+    newName: string,
+    flags: RenameFlags,
+    caller: Caller,
+  ): Awaitable<readonly Ino[]>;
   link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Awaitable<Attributes>;
 
   /** `flags` are those of open(2). */
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle>;
-  create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }>;
-  /** Creates a file without a name (O_TMPFILE). Unless `link` gives it one, it is removed when its last handle is released. */
-  createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }>;
+  create(
+    parent: Ino,
+    name: string,
+    mode: number,
+    flags: number,
+    caller: Caller,
+  ): Awaitable<{ attributes: Attributes; handle: Handle }>;
   /**
-   * Returns verified content as pieces in order. They add up to less than `bytes` only at the end of the file. The pieces belong to the
-   * namespace: the caller must not change them, and must not use them after calling `release`.
+   * Creates a file without a name (O_TMPFILE). Unless `link` gives it one, it is removed when its last handle is
+   * released.
    */
-  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }>;
+  createUnnamed(
+    parent: Ino,
+    mode: number,
+    flags: number,
+    caller: Caller,
+  ): Awaitable<{ attributes: Attributes; handle: Handle }>;
   /**
-   * Returns the whole verified content of a file of 1 to `bytesMax` bytes, if that needs no disk read. Returns undefined otherwise, and
-   * also if the caller's own cache may be newer: another handle is open, or the file has uncommitted or lost changes. Errors are left for
-   * `read` to report. The pieces are valid until the next call or `await`.
+   * Returns verified content as pieces in order. They add up to less than `bytes` only at the end of the file. The
+   * pieces belong to the namespace: the caller must not change them, and must not use them after calling `release`.
+   */
+  read(
+    ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+  ): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }>;
+  /**
+   * Returns the whole verified content of a file of 1 to `bytesMax` bytes, if that needs no disk read. Returns
+   * undefined otherwise, and also if the caller's own cache may be newer: another handle is open, or the file has
+   * uncommitted or lost changes. Errors are left for `read` to report. The pieces are valid until the next call or
+   * `await`.
    */
   contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined;
   /** Copies `data` before it returns. It returns a promise if it has to wait for memory or disks. */
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number>;
-  /** Handles the close of a descriptor: commits the file's changes, and reports a failed write-back once for each handle. */
+  /**
+   * Handles the close of a descriptor: commits the file's changes, and reports a failed write-back once for each
+   * handle.
+   */
   flush(ino: Ino, handle: Handle): Awaitable<void>;
   /** Commits the file's changes and waits until they are durable. */
   fsync(ino: Ino, handle: Handle, dataOnly: boolean): Awaitable<void>;
@@ -210,7 +269,10 @@ export interface Namespace {
 
   /** Returns true if the file is open for writing, so that the kernel may hold content that it has not sent yet. */
   openForWriting(ino: Ino): boolean;
-  /** Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold refused changes. */
+  /**
+   * Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold refused
+   * changes.
+   */
   distrustsCache?(ino: Ino): boolean;
   /** Returns undefined unless a failed write may have left the kernel with a wrong size for this file. */
   staleFile?(ino: Ino): StaleFile | undefined;
@@ -223,20 +285,32 @@ export interface Namespace {
   /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */
   seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Awaitable<number>;
   /** Implements fallocate(2). */
-  allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Awaitable<void>;
-  /** Implements copy_file_range(2) by sharing blobs. Returns the number of bytes copied, which may be less than `bytes`. */
+  allocate(
+    ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+    mode: AllocateMode,
+    caller: Caller,
+  ): Awaitable<void>;
+  /**
+   * Implements copy_file_range(2) by sharing blobs. Returns the number of bytes copied, which may be less than `bytes`.
+   */
   copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Awaitable<number>;
 
   /**
-   * Passes the entries after `offset` to `room` until that returns false. Offset 0 starts with . and .. The directory need not be open: the
-   * offset is all the state that a listing has.
+   * Passes the entries after `offset` to `room` until that returns false. Offset 0 starts with . and .. The directory
+   * need not be open: the offset is all the state that a listing has.
    */
   readdir(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void>;
   fsyncdir(ino: Ino): Awaitable<void>;
 
   /** `flags` may contain XATTR_CREATE (1) or XATTR_REPLACE (2). */
   setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: Caller): Awaitable<void>;
-  /** Returns undefined if the attribute does not exist. That case is frequent, because the kernel asks before the first write to a file. */
+  /**
+   * Returns undefined if the attribute does not exist. That case is frequent, because the kernel asks before the first
+   * write to a file.
+   */
   getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined>;
   listxattr(ino: Ino): Awaitable<string[]>;
   removexattr(ino: Ino, name: string, caller: Caller): Awaitable<void>;
@@ -253,7 +327,10 @@ export interface Namespace {
 export const CONTROL_NAME = '.ostraka';
 
 /** The settings that a namespace reads while it is open. */
-/** The namespace reads a value each time it needs it. All but `writeBackBytesMax` may change while the namespace is open. */
+/**
+ * The namespace reads a value each time it needs it. All but `writeBackBytesMax` may change while the namespace is
+ * open.
+ */
 export interface NamespaceSettings {
   /** Data written to a file that stays open is committed after this time. */
   readonly commitIntervalMs: number;

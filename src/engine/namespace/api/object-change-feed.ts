@@ -5,7 +5,10 @@ import type { Ino } from './namespace.js';
 export interface Outdated {
   /** Names that were created, replaced or removed. */
   readonly names: readonly { readonly parent: Ino; readonly name: string; readonly isNewDirectory?: true }[];
-  /** Inodes whose attributes have changed. For a directory, that includes its listing. The content of a file never changes. */
+  /**
+   * Inodes whose attributes have changed. For a directory, that includes its listing. The content of a file never
+   * changes.
+   */
   readonly inodes: readonly { readonly ino: Ino; readonly isDirectory: boolean }[];
 }
 
@@ -13,7 +16,10 @@ export interface Outdated {
 export interface ObjectChangeFeed {
   /** Is called inside each transaction, with all that it may outdate. The transaction fails if this throws. */
   beforeCommit: ((outdated: Outdated) => void) | undefined;
-  /** Is called at the moment of a commit, and resolves when the kernel has dropped what this and earlier commits have outdated. */
+  /**
+   * Is called at the moment of a commit, and resolves when the kernel has dropped what this and earlier commits have
+   * outdated.
+   */
   onOutdated: ((outdated: Outdated) => Promise<void>) | undefined;
   /** Makes the kernel send a file's dirty pages and drop its cache of the file, before the file is locked. */
   flushKernel?: ((ino: Ino) => Promise<void>) | undefined;
@@ -22,6 +28,8 @@ export interface ObjectChangeFeed {
   readonly hasBuckets: boolean;
   /** True once this process has used the path store, which makes changes in a pool without buckets too. */
   readonly usesPaths?: boolean;
-  /** Returns true if this process has given the inode to the kernel, and the kernel has not reported that it forgot it. */
+  /**
+   * Returns true if this process has given the inode to the kernel, and the kernel has not reported that it forgot it.
+   */
   hasLookups(ino: Ino): boolean;
 }

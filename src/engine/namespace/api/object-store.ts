@@ -1,10 +1,11 @@
 /**
- * The interface that the S3 front end uses: the files of the namespace, addressed by bucket and key. Every change is durable, and known to
- * the mount, when its promise resolves (I11). So is the state for which a change is refused. The store checks no permissions.
+ * The interface that the S3 front end uses: the files of the namespace, addressed by bucket and key. Every change is
+ * durable, and known to the mount, when its promise resolves (I11). So is the state for which a change is refused. The
+ * store checks no permissions.
  *
- * Keys are well-formed strings of 1 to KEY_BYTES_MAX bytes in UTF-8, and are ordered by those bytes. A method fails with an `ObjectError`,
- * or with another `OperatingError`: EDQUOT, ENOSPC, EROFS, EIO, or EAGAIN if too many requests are in progress. A `LockError` (EPERM) means
- * that a lock forbids the change.
+ * Keys are well-formed strings of 1 to KEY_BYTES_MAX bytes in UTF-8, and are ordered by those bytes. A method fails
+ * with an `ObjectError`, or with another `OperatingError`: EDQUOT, ENOSPC, EROFS, EIO, or EAGAIN if too many requests
+ * are in progress. A `LockError` (EPERM) means that a lock forbids the change.
  */
 import type { Cancel, Time } from '../../../base/async/clock.js';
 import type { KeySpan } from '../../../base/data/bucket-layout.js';
@@ -23,8 +24,8 @@ export type { Checksum, DefaultRetention, Metadata, ObjectPart };
 export type Bucket = BucketRow;
 
 /**
- * Identifies a version or a delete marker of a key. 0 is the null version, which is all that a bucket without versioning has. Other ids are
- * safe integers that increase with time, and never denote two contents (I12).
+ * Identifies a version or a delete marker of a key. 0 is the null version, which is all that a bucket without
+ * versioning has. Other ids are safe integers that increase with time, and never denote two contents (I12).
  */
 export type VersionId = number;
 
@@ -33,7 +34,9 @@ export const ACL_ENTRY = '\0acl';
 /** The extended attribute that stores the entry. Only root can see or change it through the mount. */
 export const S3_ACL_XATTR = 'trusted.s3.acl';
 
-/** Runs inside the transaction that changes an object in place, and throws to prevent that. It may run more than once. */
+/**
+ * Runs inside the transaction that changes an object in place, and throws to prevent that. It may run more than once.
+ */
 export type MetadataCheck = (metadata: Metadata) => void;
 
 /** The parts of a lock that S3 knows. */
@@ -60,7 +63,9 @@ const ERRNOS = {
   NoObjectLock: 'EINVAL',
   /** The pool's mount cannot learn of changes that do not pass through it. */
   MountedExclusively: 'EROFS',
-  /** The key lies in a mirror to which changes are being applied. The caller may try again. Nodes exchange this name. */
+  /**
+   * The key lies in a mirror to which changes are being applied. The caller may try again. Nodes exchange this name.
+   */
   ReplicaChanging: 'EAGAIN',
   /** The key belongs to another partition of the cluster, or is on its way there. Nothing was changed. */
   KeyMoved: 'EAGAIN',
@@ -97,13 +102,18 @@ export interface ClassNames {
   nameOf(number?: number): string;
 }
 
-/** The owner of the files that a request creates, unless the bucket names one. They also count in the quota of the user `name`. */
+/**
+ * The owner of the files that a request creates, unless the bucket names one. They also count in the quota of the user
+ * `name`.
+ */
 export type Owner = Pick<User, 'uid' | 'gid'> & Partial<Pick<User, 'name'>>;
 
 /** What lifecycle rules judge. Times are milliseconds since 1970. */
 export interface ObjectAge {
   readonly isCurrent: boolean;
-  /** When the version arrived, or when it became noncurrent. Unlike the modification time, no program can set it back. */
+  /**
+   * When the version arrived, or when it became noncurrent. Unlike the modification time, no program can set it back.
+   */
   readonly sinceMs: number;
   /** The end of its last lock: 0 if it has none, and Infinity for one without an end. */
   readonly lockedUntilMs: number;
@@ -115,7 +125,10 @@ export interface ObjectAge {
 export interface ObjectSummary {
   readonly key: string;
   readonly size: number;
-  /** Without quotes: an MD5 in hexadecimal, `md5-N` after a multipart upload, or a value ending in `-1` after a write through the mount. */
+  /**
+   * Without quotes: an MD5 in hexadecimal, `md5-N` after a multipart upload, or a value ending in `-1` after a write
+   * through the mount.
+   */
   readonly etag: string;
   readonly modified: Time;
   readonly version: VersionId;
@@ -133,7 +146,10 @@ export interface ObjectInfo extends ObjectSummary {
   readonly lock: ObjectLock;
   /** Only in a website: the mode of the file, or of a directory above it in the bucket, keeps other users out. */
   readonly isPrivate?: boolean;
-  /** Set if the content is encrypted with a customer key. `size` is then that of the plaintext, but a reader yields the stored bytes. */
+  /**
+   * Set if the content is encrypted with a customer key. `size` is then that of the plaintext, but a reader yields the
+   * stored bytes.
+   */
   readonly customerKey?: { readonly check: string; readonly storedBytes: number } | undefined;
 }
 
@@ -145,17 +161,22 @@ export interface DeleteMarker {
 }
 
 /** An item of a listing of versions. */
-export type ListedVersion = (DeleteMarker | (ObjectSummary & { readonly isMarker: false })) & { readonly isLatest: boolean };
+export type ListedVersion = (DeleteMarker | (ObjectSummary & { readonly isMarker: false })) & {
+  readonly isLatest: boolean;
+};
 
 /**
- * Runs inside the transaction that replaces or deletes an object, and throws to prevent that. It may run more than once, and must have no
- * other effect.
+ * Runs inside the transaction that replaces or deletes an object, and throws to prevent that. It may run more than
+ * once, and must have no other effect.
  */
 export type Precondition = (current: ObjectSummary | undefined) => void;
 
 /** A range of an object that is read into the caller's buffers. The caller must close it before the object. */
 export interface ObjectRange {
-  /** Fills `target` with the next verified bytes. Calls may overlap. @throws ObjectError ObjectChanged, like `ObjectReader.read` */
+  /**
+   * Fills `target` with the next verified bytes. Calls may overlap.
+   * @throws ObjectError ObjectChanged, like `ObjectReader.read`
+   */
   fill(target: Uint8Array): Promise<void>;
   close(): Promise<void>;
 }
@@ -166,7 +187,8 @@ export interface ObjectReader extends DirectReader {
   /** Returns the parts of a multipart object in order, or none. @throws ObjectError ObjectChanged */
   parts(): Promise<readonly ObjectPart[]>;
   /**
-   * Yields the verified bytes from `start` to `end` in pieces of at most 1 MiB. A piece is valid until the caller asks for the next one.
+   * Yields the verified bytes from `start` to `end` in pieces of at most 1 MiB. A piece is valid until the caller asks
+   * for the next one.
    * @throws ObjectError ObjectChanged, normally before the first piece; later only if the range has very many extents
    */
   read(start: number, end: number): AsyncGenerator<Uint8Array, void, undefined>;
@@ -175,7 +197,10 @@ export interface ObjectReader extends DirectReader {
   close(): Promise<void>;
 }
 
-/** The content of a new object or part. Nothing of it is visible before `put` or `putPart`. The caller must close it in any case. */
+/**
+ * The content of a new object or part. Nothing of it is visible before `put` or `putPart`. The caller must close it in
+ * any case.
+ */
 export interface Draft extends DirectDraft {
   readonly size: number;
   /** Appends bytes. They are copied by the time the promise resolves. The caller makes one call at a time. */
@@ -189,7 +214,8 @@ export interface Draft extends DirectDraft {
 /** A draft in the process that owns the pool. */
 export interface OwnDraft extends Draft {
   /**
-   * Appends at most `blobBytesMax` bytes without copying them, in the place of `write`. They must not change until the promise settles.
+   * Appends at most `blobBytesMax` bytes without copying them, in the place of `write`. They must not change until the
+   * promise settles.
    * @param isLast true if nothing follows, so that a few bytes need no blob
    */
   append(data: Uint8Array, isLast: boolean): Promise<void>;
@@ -220,7 +246,10 @@ export interface DeleteOptions {
   readonly bypassGovernance?: boolean | undefined;
   /** Nothing is removed unless `version` is a delete marker whose removal makes no version current. */
   readonly onlyIdleMarker?: true;
-  /** Nothing is removed unless `version` is noncurrent, and at least this many noncurrent versions are newer. It is at least 1. */
+  /**
+   * Nothing is removed unless `version` is noncurrent, and at least this many noncurrent versions are newer. It is at
+   * least 1.
+   */
   readonly newerVersionsMin?: number | undefined;
   /** The current version is not deleted while the mount has it open for writing, or has uncommitted changes of it. */
   readonly sparesWriters?: true;
@@ -261,20 +290,38 @@ export interface VersionListing {
 }
 
 export interface Versions {
-  /** With `afterVersion`, the older versions of the key `after` are listed too, even if that version has been removed. */
-  list(bucket: Bucket, options: ListOptions & { readonly afterVersion?: VersionId | undefined }): Promise<VersionListing>;
-  /** Returns at most `limit` versions of one key, from the newest or from the one that follows `after`. The key may be a deleted one. */
+  /**
+   * With `afterVersion`, the older versions of the key `after` are listed too, even if that version has been removed.
+   */
+  list(
+    bucket: Bucket,
+    options: ListOptions & { readonly afterVersion?: VersionId | undefined },
+  ): Promise<VersionListing>;
+  /**
+   * Returns at most `limit` versions of one key, from the newest or from the one that follows `after`. The key may be a
+   * deleted one.
+   */
   of(bucket: Bucket, key: string, limit: number, after?: VersionId): Promise<ListedVersion[]>;
-  /** Returns the given version, or by default the latest, if it is a delete marker. It explains why `head` or `open` found nothing. */
+  /**
+   * Returns the given version, or by default the latest, if it is a delete marker. It explains why `head` or `open`
+   * found nothing.
+   */
   marker(bucket: Bucket, key: string, version?: VersionId): Promise<DeleteMarker | undefined>;
-  /** Returns the version that a migration has made of the one with this id at its source. It may have been deleted since. */
+  /**
+   * Returns the version that a migration has made of the one with this id at its source. It may have been deleted
+   * since.
+   */
   bySourceId(bucket: Bucket, key: string, id: string): Promise<VersionId | undefined>;
   /**
-   * Makes a copy of a version the key's current one. It shares the blobs, and has the version's mode, owner, times and extended attributes,
-   * but not its lock. The result is undefined if there is no such version, or if it is a delete marker.
+   * Makes a copy of a version the key's current one. It shares the blobs, and has the version's mode, owner, times and
+   * extended attributes, but not its lock. The result is undefined if there is no such version, or if it is a delete
+   * marker.
    */
   restore(bucket: Bucket, key: string, version: VersionId): Promise<ObjectSummary | undefined>;
-  /** Changes a version's lock, by default the current one's. Returns false if it has no content. @throws ObjectError, LockError */
+  /**
+   * Changes a version's lock, by default the current one's. Returns false if it has no content.
+   * @throws ObjectError, LockError
+   */
   lock(
     bucket: Bucket,
     key: string,
@@ -322,7 +369,10 @@ export interface PartName {
 export interface UploadUsage {
   readonly parts: number;
   readonly bytes: number;
-  /** When the upload was started or last received a part, in milliseconds since 1970. It is Infinity while a request is using it. */
+  /**
+   * When the upload was started or last received a part, in milliseconds since 1970. It is Infinity while a request is
+   * using it.
+   */
   readonly activeMs: number;
 }
 
@@ -348,11 +398,17 @@ export interface MultipartUploads {
   /** Lists by key, then by id. With `afterId`, later uploads of the key `after` are listed too. */
   list(bucket: Bucket, options: ListOptions & { readonly afterId?: number | undefined }): Promise<UploadListing>;
   /** Adds or replaces a part. */
-  putPart(bucket: Bucket, name: UploadName, draft: Draft, part: Pick<Part, 'number' | 'etag' | 'checksum'>): Promise<Part>;
+  putPart(
+    bucket: Bucket,
+    name: UploadName,
+    draft: Draft,
+    part: Pick<Part, 'number' | 'etag' | 'checksum'>,
+  ): Promise<Part>;
   /** Returns at most `limit` parts whose numbers are greater than `after`, in order. */
   parts(bucket: Bucket, name: UploadName, after: number, limit: number): Promise<Part[]>;
   /**
-   * Joins parts without moving data, and publishes the object with the upload's metadata and lock. The upload stays if that fails.
+   * Joins parts without moving data, and publishes the object with the upload's metadata and lock. The upload stays if
+   * that fails.
    * @param parts as `parts` returned them; the caller has checked their order and sizes
    * @param trailer bytes that follow the last part
    */
@@ -367,7 +423,10 @@ export interface MultipartUploads {
   abort(bucket: Bucket, name: UploadName, check?: (usage: UploadUsage) => void): Promise<void>;
   /** Reads all parts of an upload. */
   usage(upload: Upload): Promise<UploadUsage>;
-  /** Returns the totals by the directories of the buckets that have uploads. With very many parts, the figures may be some minutes old. */
+  /**
+   * Returns the totals by the directories of the buckets that have uploads. With very many parts, the figures may be
+   * some minutes old.
+   */
   totals(): Promise<ReadonlyMap<Ino, UploadTotals>>;
 }
 
@@ -405,7 +464,8 @@ export interface Buckets {
   create(bucket: NewBucket): Promise<Bucket>;
   /**
    * Removes a bucket and aborts its uploads. Its directory is removed if `create` made it and it is empty.
-   * @param keepFiles remove the bucket although it has keys, and leave its directory; older versions and delete markers still prevent it
+   * @param keepFiles remove the bucket although it has keys, and leave its directory; older versions and delete markers
+   * still prevent it
    */
   delete(bucket: Bucket, keepFiles?: boolean): Promise<void>;
   /**
@@ -431,16 +491,25 @@ export interface ObjectStore extends DraftSizes {
   readonly outbox: Outbox;
   /** While this is false, so is every result of `isInMirror`. */
   readonly hasMirrors: boolean;
-  /** Calls `changed`, which must not throw, at each commit, or at those that change the accounts, buckets, classes or `hasMirrors`. */
+  /**
+   * Calls `changed`, which must not throw, at each commit, or at those that change the accounts, buckets, classes or
+   * `hasMirrors`.
+   */
   watch(what: 'commits' | 'settings', changed: () => void): Cancel;
-  /** Waits until all that the caller has seen is durable. An answer that rests on a read, such as a failed condition, needs this. */
+  /**
+   * Waits until all that the caller has seen is durable. An answer that rests on a read, such as a failed condition,
+   * needs this.
+   */
   settled(): Promise<void>;
   /** @throws OperatingError if the pool refuses all changes now */
   checkWritable(): void;
   /** Returns true if the key lies in a mirror, and so cannot be changed. The empty key stands for the bucket. */
   isInMirror(bucket: Bucket, key: string): Promise<boolean>;
   space(): Promise<StoreSpace>;
-  /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
+  /**
+   * Returns a version, by default the current one. The result is undefined for a delete marker too; see
+   * `Versions.marker`.
+   */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;
   list(bucket: Bucket, options: ListOptions): Promise<Listing>;
@@ -450,11 +519,19 @@ export interface ObjectStore extends DraftSizes {
    * @param part given if the draft is for `putPart`
    * @param owner its quotas are tested at once too, and a part counts in them
    */
-  draft(bucket: Bucket, key: string, bytes: number | undefined, storageClass?: number, part?: PartName, owner?: Owner): Promise<OwnDraft>;
+  draft(
+    bucket: Bucket,
+    key: string,
+    bytes: number | undefined,
+    storageClass?: number,
+    part?: PartName,
+    owner?: Owner,
+  ): Promise<OwnDraft>;
   /** Makes the draft the key's content with one transaction (I3). */
   put(bucket: Bucket, key: string, draft: Draft, options: PutOptions): Promise<ObjectSummary>;
   /**
-   * Sets entries of an object's metadata in place, or removes those that are undefined. The ETag and the modification time stay.
+   * Sets entries of an object's metadata in place, or removes those that are undefined. The ETag and the modification
+   * time stay.
    * @returns false if the key or the version does not exist, or is a delete marker
    */
   updateMetadata(
@@ -466,12 +543,17 @@ export interface ObjectStore extends DraftSizes {
     cause?: Cause,
   ): Promise<boolean>;
   /**
-   * Changes the storage class of a version, by default the current one, and queues its data for conversion. Its content, times, ETag and
-   * id stay, and a lock does not prevent the change.
+   * Changes the storage class of a version, by default the current one, and queues its data for conversion. Its
+   * content, times, ETag and id stay, and a lock does not prevent the change.
    * @returns false if the key or the version does not exist, or is a delete marker or a directory
    * @throws OperatingError EINVAL if the class is not defined
    */
-  setClass(bucket: Bucket, key: string, storageClass: number, options?: Pick<DeleteOptions, 'version' | 'precondition'>): Promise<boolean>;
+  setClass(
+    bucket: Bucket,
+    key: string,
+    storageClass: number,
+    options?: Pick<DeleteOptions, 'version' | 'precondition'>,
+  ): Promise<boolean>;
   /** Concurrent calls share the wait for the disks. */
   delete(bucket: Bucket, key: string, options?: DeleteOptions): Promise<Deleted>;
 }

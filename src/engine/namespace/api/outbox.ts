@@ -1,4 +1,7 @@
-/** The rules by which a bucket's changes go to targets, and what the S3 front end needs of the outbox. See objects/outbox/README.md. */
+/**
+ * The rules by which a bucket's changes go to targets, and what the S3 front end needs of the outbox. See
+ * objects/outbox/README.md.
+ */
 import * as v from 'valibot';
 import type { Cancel } from '../../../base/async/clock.js';
 import { about, count, flag, type Infer, text, texts } from '../../../base/data/schemas.js';
@@ -12,12 +15,19 @@ export const NOTIFICATION_SETTING = 'notification';
 export const REPLICATION_SETTING = 'replication';
 
 /**
- * Returns a bucket's settings with the rules of `present` in place of its own. No snapshot or stream holds the targets, and a name may stand
- * for another server by now, so the rules from there are never applied.
+ * Returns a bucket's settings with the rules of `present` in place of its own. No snapshot or stream holds the targets,
+ * and a name may stand for another server by now, so the rules from there are never applied.
  */
-export function withRulesOf(present: BucketRow | undefined, settings: ReadonlyMap<string, string>): Map<string, string> {
-  const isRules = ([name]: readonly [string, string]): boolean => name === NOTIFICATION_SETTING || name === REPLICATION_SETTING;
-  return new Map([...[...settings].filter((entry) => !isRules(entry)), ...[...(present?.settings ?? [])].filter(isRules)]);
+export function withRulesOf(
+  present: BucketRow | undefined,
+  settings: ReadonlyMap<string, string>,
+): Map<string, string> {
+  const isRules = ([name]: readonly [string, string]): boolean =>
+    name === NOTIFICATION_SETTING || name === REPLICATION_SETTING;
+  return new Map([
+    ...[...settings].filter((entry) => !isRules(entry)),
+    ...[...(present?.settings ?? [])].filter(isRules),
+  ]);
 }
 
 export function hasRules({ settings }: Pick<BucketRow, 'settings'>): boolean {
@@ -66,7 +76,10 @@ export const notificationRuleSchema = v.object({
   ...rule,
   suffix: v.optional(text, ''),
   events: about('Such as "s3:ObjectCreated:*".', texts),
-  element: about('The kind of XML element that the S3 API shows.', v.optional(v.picklist(['Queue', 'Topic', 'CloudFunction']))),
+  element: about(
+    'The kind of XML element that the S3 API shows.',
+    v.optional(v.picklist(['Queue', 'Topic', 'CloudFunction'])),
+  ),
 });
 export type NotificationRule = Infer<typeof notificationRuleSchema>;
 export type EventFilter = Pick<NotificationRule, 'events' | 'prefix' | 'suffix'>;
@@ -74,7 +87,10 @@ export type EventFilter = Pick<NotificationRule, 'events' | 'prefix' | 'suffix'>
 export const replicationRuleSchema = v.object({
   ...rule,
   enabled: v.optional(flag, true),
-  priority: about('Of the rules for one target that select a version, the one with the highest counts.', v.optional(count, 0)),
+  priority: about(
+    'Of the rules for one target that select a version, the one with the highest counts.',
+    v.optional(count, 0),
+  ),
   tags: v.optional(v.array(v.object({ key: text, value: text })), []),
   delete_markers: v.optional(flag, true),
   existing: about('The versions that are older than the rule are copied too.', v.optional(flag, true)),
@@ -122,7 +138,10 @@ export function isEventPattern(pattern: string): boolean {
   return FOREIGN_EVENTS.test(pattern) || OTHER_EVENTS.test(pattern);
 }
 
-export function selects({ events, prefix, suffix }: EventFilter, { name, key }: Pick<EventRow, 'name' | 'key'>): boolean {
+export function selects(
+  { events, prefix, suffix }: EventFilter,
+  { name, key }: Pick<EventRow, 'name' | 'key'>,
+): boolean {
   return key.startsWith(prefix) && key.endsWith(suffix) && events.some((pattern) => namesEvent(pattern, name));
 }
 
@@ -139,7 +158,13 @@ export function replicationRuleFor(
   let best: ReplicationRule | undefined;
   for (const each of rules) {
     const matches = each.enabled && each.target === target && key.startsWith(each.prefix);
-    if (matches && each.tags.every((tag) => tags?.get(tag.key) === tag.value) && each.priority > (best?.priority ?? -Infinity)) best = each;
+    if (
+      matches &&
+      each.tags.every((tag) => tags?.get(tag.key) === tag.value) &&
+      each.priority > (best?.priority ?? -Infinity)
+    ) {
+      best = each;
+    }
   }
   return tags === undefined && best?.delete_markers !== true ? undefined : best;
 }
@@ -151,7 +176,8 @@ export interface Outbox {
   /**
    * Replaces the rules of one kind, or of both.
    * @param change runs inside the transaction
-   * @throws OperatingError EINVAL if a rule is not valid, or names a target that the bucket may not use; ObjectError InvalidBucketState
+   * @throws OperatingError EINVAL if a rule is not valid, or names a target that the bucket may not use; ObjectError
+   * InvalidBucketState
    */
   setRules(bucket: BucketRow, change: (old: BucketRules) => Partial<BucketRules>): Promise<BucketRules>;
   /** It must precede a change whose cause has `isReplica`. */
@@ -160,8 +186,8 @@ export interface Outbox {
   /** Whether a target of the bucket's rules lacks the version, or a running scan may still find that it does. */
   awaitsCopy(bucket: BucketRow, key: string, version: number): Promise<boolean>;
   /**
-   * Calls `hear` with each event of a bucket, or of all buckets, when it is committed. The event is not durable yet. A call without
-   * an event means that some were missed.
+   * Calls `hear` with each event of a bucket, or of all buckets, when it is committed. The event is not durable yet. A
+   * call without an event means that some were missed.
    * @throws OperatingError EAGAIN if there are too many listeners
    */
   listen(bucket: BucketRow | undefined, hear: (event?: EventRow) => void): Promise<Cancel>;

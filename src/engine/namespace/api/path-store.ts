@@ -1,8 +1,10 @@
 /**
- * The interface that the console uses: all files of the pool, addressed by path. Every change is durable, and known to the mount, when its
- * promise resolves (I11). Quotas, locks and versioned buckets treat it like a change through the mount. The store checks no permissions.
+ * The interface that the console uses: all files of the pool, addressed by path. Every change is durable, and known to
+ * the mount, when its promise resolves (I11). Quotas, locks and versioned buckets treat it like a change through the
+ * mount. The store checks no permissions.
  *
- * A path is a list of names from the pool's root, and a name has one character for each byte. No method follows a symbolic link.
+ * A path is a list of names from the pool's root, and a name has one character for each byte. No method follows a
+ * symbolic link.
  */
 import type { Time } from '../../../base/async/clock.js';
 import type { Ino } from './namespace.js';
@@ -60,13 +62,15 @@ export interface PathStore {
   open(path: Path, snapshot?: Snapshot): Promise<FileReader>;
   /** Returns the S3 metadata of a file. */
   metadata(path: Path, snapshot?: Snapshot): Promise<Metadata>;
-  /** Returns the bucket that is or contains a directory, and the names below the bucket. The directory need not exist. */
+  /**
+   * Returns the bucket that is or contains a directory, and the names below the bucket. The directory need not exist.
+   */
   bucketOf(path: Path): Promise<{ readonly bucket: Bucket; readonly names: Path } | undefined>;
   /** Begins a file of the given size. It reports now what would most likely make `put` fail. */
   draft(path: Path, bytes: number, overwrite: boolean): Promise<Draft>;
   /**
-   * Gives the draft its name with one transaction (I3), and makes missing directories. A new file belongs to the owner of its directory or
-   * of its bucket's files. A file that replaces another takes over its owner and permissions.
+   * Gives the draft its name with one transaction (I3), and makes missing directories. A new file belongs to the owner
+   * of its directory or of its bucket's files. A file that replaces another takes over its owner and permissions.
    * @throws OperatingError EEXIST unless `overwrite` is set, EISDIR, ENOTDIR, EDQUOT, EPERM
    */
   put(path: Path, draft: Draft, overwrite: boolean): Promise<void>;
@@ -75,13 +79,15 @@ export interface PathStore {
   /**
    * Gives a file or a directory another path, in a directory that exists. It never replaces anything.
    * @param ino the inode that `from` must lead to
-   * @throws OperatingError ENOENT, ESTALE (another inode), EEXIST, EINVAL (into itself), EBUSY (nested buckets), EXDEV, EDQUOT, EPERM
+   * @throws OperatingError ENOENT, ESTALE (another inode), EEXIST, EINVAL (into itself), EBUSY (nested buckets), EXDEV,
+   * EDQUOT, EPERM
    */
   rename(from: Path, ino: Ino, to: Path): Promise<void>;
   /**
    * Removes a file, or at most `limit` entries of a tree. The caller repeats the call until the result is `done`.
    * @param ino the inode that the path must lead to
-   * @throws OperatingError ENOENT, ESTALE (another inode), EBUSY (the tree contains a bucket), EPERM; earlier removals stay
+   * @throws OperatingError ENOENT, ESTALE (another inode), EBUSY (the tree contains a bucket), EPERM; earlier removals
+   * stay
    */
   remove(path: Path, ino: Ino, limit: number): Promise<{ readonly removed: number; readonly done: boolean }>;
 }

@@ -1,4 +1,7 @@
-/** A pool that cannot take a snapshot sends its present files instead. Such a transfer fails with EAGAIN if the pool changes meanwhile. */
+/**
+ * A pool that cannot take a snapshot sends its present files instead. Such a transfer fails with EAGAIN if the pool
+ * changes meanwhile.
+ */
 import type { Time } from '../../../base/async/clock.js';
 import type { Snapshot } from './snapshots.js';
 
@@ -7,7 +10,16 @@ export const PRESENT_FILES = 'present-files';
 
 /** Returns what stands for the live rows in `SendOptions`. */
 export function presentFiles(created: Time): Snapshot {
-  return { id: Infinity, slot: 0, name: PRESENT_FILES, created, heldUntilSeconds: 0, scheduled: false, deleted: false, full: true };
+  return {
+    id: Infinity,
+    slot: 0,
+    name: PRESENT_FILES,
+    created,
+    heldUntilSeconds: 0,
+    scheduled: false,
+    deleted: false,
+    full: true,
+  };
 }
 
 export const isPresent = ({ id }: Pick<Snapshot, 'id'>): boolean => id === Infinity;

@@ -1,4 +1,6 @@
-/** What the restore of a backup knows and decides beyond its changes. Names and paths have one character for each byte. */
+/**
+ * What the restore of a backup knows and decides beyond its changes. Names and paths have one character for each byte.
+ */
 import * as v from 'valibot';
 import type { Time } from '../../../base/async/clock.js';
 import { flag, type Infer, integer, text, texts } from '../../../base/data/schemas.js';
@@ -24,7 +26,10 @@ const limit = v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1));
 /** Each has its holder, and the limits of the bytes and of the inodes. */
 export const quotasSchema = v.pipe(v.array(v.tuple([text, limit, limit])), v.maxLength(QUOTAS_MAX));
 
-/** The settings of a tree's directories that no change carries. A path leads from the top, and each of its names follows a slash. */
+/**
+ * The settings of a tree's directories that no change carries. A path leads from the top, and each of its names follows
+ * a slash.
+ */
 export const treeSettingsSchema = v.object({
   topClass: text,
   quotas: quotasSchema,
@@ -46,7 +51,10 @@ export const restorePlanSchema = v.object({
   replaced: v.optional(text),
   /** The Block Public Access settings that each bucket gets, as it stores them. */
   publicBlocks: v.optional(text),
-  /** The directory of this pool that the top may be a copy of, or 0. The originals limit the permissions of their copies. */
+  /**
+   * The directory of this pool that the top may be a copy of, or 0. The originals limit the permissions of their
+   * copies.
+   */
   original: integer(0),
   /** The S3 users of this pool who must not get what the source gave to users of their names. */
   strangers: texts,

@@ -1,4 +1,7 @@
-/** The interface for returning a tree to a snapshot. Paths are lists of names from the pool's root, with one character for each byte. */
+/**
+ * The interface for returning a tree to a snapshot. Paths are lists of names from the pool's root, with one character
+ * for each byte.
+ */
 import type { MovedBuckets, Omission, Snapshot } from './snapshots.js';
 
 export interface RollbackProgress {
@@ -29,11 +32,14 @@ export interface RollbackOptions {
 }
 
 export interface Rollbacks {
-  /** @throws OperatingError what `run` would throw before its first change: ENOENT, ENOTDIR, EBUSY, ENOTSUP, EROFS (a mirror) */
+  /**
+   * @throws OperatingError what `run` would throw before its first change: ENOENT, ENOTDIR, EBUSY, ENOTSUP, EROFS (a
+   * mirror)
+   */
   check(snapshot: Snapshot, path: readonly string[]): Promise<void>;
   /**
-   * Takes a snapshot of the present, and then makes a directory equal to the snapshot's by ordinary changes. It destroys nothing that the
-   * new snapshot lacks. A rollback that was interrupted can be repeated.
+   * Takes a snapshot of the present, and then makes a directory equal to the snapshot's by ordinary changes. It
+   * destroys nothing that the new snapshot lacks. A rollback that was interrupted can be repeated.
    * @throws OperatingError also ENOSPC, ESTALE
    */
   run(snapshot: Snapshot, path: readonly string[], options: RollbackOptions): Promise<RollbackProgress>;

@@ -1,6 +1,6 @@
 /**
- * The interface of a pool's snapshots. A snapshot is the committed state of the whole tree at one moment, and never changes (I12). Every
- * change below is durable when its promise resolves. The store checks no permissions.
+ * The interface of a pool's snapshots. A snapshot is the committed state of the whole tree at one moment, and never
+ * changes (I12). Every change below is durable when its promise resolves. The store checks no permissions.
  *
  * Paths are lists of names from the pool's root, and names have one character for each byte, as in `Namespace`.
  */
@@ -11,7 +11,10 @@ import type { Attributes, DirectoryEntry, Ino } from './namespace.js';
 
 export type Snapshot = SnapshotRow;
 
-/** The files of one snapshot, by the inode numbers that they had in the pool. Every method fails with ESTALE once it is deleted. */
+/**
+ * The files of one snapshot, by the inode numbers that they had in the pool. Every method fails with ESTALE once it is
+ * deleted.
+ */
 export interface SnapshotTree {
   getattr(ino: Ino): Promise<Attributes>;
   /** Accepts . and .. too. The root is its own parent. */
@@ -28,14 +31,17 @@ export interface SnapshotTree {
 }
 
 /**
- * One line of a diff. Applied in order, the lines turn the earlier tree into the later one. A file that was renamed and changed has two. The
- * contents of a renamed directory have none.
+ * One line of a diff. Applied in order, the lines turn the earlier tree into the later one. A file that was renamed and
+ * changed has two. The contents of a renamed directory have none.
  */
 export interface Difference {
   readonly change: 'added' | 'changed' | 'removed' | 'renamed';
   /** File type bits of the mode (S_IFMT). */
   readonly type: number;
-  /** The path once the lines before this one are applied. For an added or changed file, that is its path in the later state. */
+  /**
+   * The path once the lines before this one are applied. For an added or changed file, that is its path in the later
+   * state.
+   */
   readonly path: readonly string[];
   /** The path that a renamed file leaves. */
   readonly from?: readonly string[];
@@ -96,7 +102,10 @@ export interface RestoreOptions {
   readonly moved?: MovedBuckets | undefined;
   /** Is called after each step. If it throws, the restore ends; what was restored stays. */
   readonly onProgress?: (progress: RestoreProgress) => Promise<void> | void;
-  /** Is called for a path that cannot be restored, such as one that a locked file or a directory occupies. The restore continues. */
+  /**
+   * Is called for a path that cannot be restored, such as one that a locked file or a directory occupies. The restore
+   * continues.
+   */
   readonly onFailure?: (path: readonly string[], reason: string) => void;
   readonly onOmission?: (omission: Omission) => void;
   /** Restores owners, modes, ACLs and bucket policies exactly, even if they grant more than the present ones do. */
@@ -109,7 +118,10 @@ export interface SnapshotStore {
   get(name: string): Snapshot | undefined;
   /** Returns the snapshot with this `slot`. */
   inSlot(slot: number): Snapshot | undefined;
-  /** The file data that only snapshots still show. As in `Counters.usedBytes`, data that is shared with a copy counts in full. */
+  /**
+   * The file data that only snapshots still show. As in `Counters.usedBytes`, data that is shared with a copy counts in
+   * full.
+   */
   readonly savedBytes: number;
   /** The number of deleted snapshots whose data is still being released. */
   readonly deleting: number;
@@ -122,26 +134,45 @@ export interface SnapshotStore {
    */
   create(name: string, scheduled?: boolean, needsRoom?: 'data' | 'index', needsFull?: boolean): Promise<Snapshot>;
   /**
-   * Removes a snapshot at once. Its data is released in the background, also after a crash; see `released`. It works on a full pool.
+   * Removes a snapshot at once. Its data is released in the background, also after a crash; see `released`. It works on
+   * a full pool.
    * @throws OperatingError ENOENT, EPERM (it is held), EROFS
    */
   delete(name: string): Promise<void>;
-  /** Resolves when the data of all deleted snapshots has gone to the collector. @throws OperatingError if that work failed */
+  /**
+   * Resolves when the data of all deleted snapshots has gone to the collector.
+   * @throws OperatingError if that work failed
+   */
   released(): Promise<void>;
-  /** Keeps a snapshot until a time in seconds since 1970. @throws OperatingError ENOENT, EPERM (a hold cannot be shortened), EROFS */
+  /**
+   * Keeps a snapshot until a time in seconds since 1970.
+   * @throws OperatingError ENOENT, EPERM (a hold cannot be shortened), EROFS
+   */
   hold(name: string, untilSeconds: number): Promise<Snapshot>;
 
   /** Returns a new reader of a snapshot. It has a cache, so a caller that reads much should keep it. */
   tree(snapshot: Snapshot): SnapshotTree;
-  /** Returns the file data that deleting only this snapshot would free. It costs in proportion to what changed up to the next one. */
+  /**
+   * Returns the file data that deleting only this snapshot would free. It costs in proportion to what changed up to the
+   * next one.
+   */
   freedBytes(snapshot: Snapshot): Promise<number>;
-  /** Yields what changed from one snapshot to a later one, or to the live tree. @throws OperatingError EINVAL, ESTALE */
+  /**
+   * Yields what changed from one snapshot to a later one, or to the live tree.
+   * @throws OperatingError EINVAL, ESTALE
+   */
   diff(from: Snapshot, to: Snapshot | undefined): AsyncGenerator<Difference, void, undefined>;
   /**
-   * Copies a file or a tree into the live tree, with all its attributes, by sharing its blobs. Each file appears with one transaction (I3)
-   * and replaces the file at its path. Directories are merged, so files that the snapshot lacks stay. Missing parents of `to` are made.
-   * A restore to the same path also brings back locks, buckets and older versions. No restore widens access.
+   * Copies a file or a tree into the live tree, with all its attributes, by sharing its blobs. Each file appears with
+   * one transaction (I3) and replaces the file at its path. Directories are merged, so files that the snapshot lacks
+   * stay. Missing parents of `to` are made. A restore to the same path also brings back locks, buckets and older
+   * versions. No restore widens access.
    * @throws OperatingError ENOENT, ENOTDIR, ENOSPC, EDQUOT, EROFS, ESTALE
    */
-  restore(snapshot: Snapshot, path: readonly string[], to: readonly string[], options?: RestoreOptions): Promise<RestoreProgress>;
+  restore(
+    snapshot: Snapshot,
+    path: readonly string[],
+    to: readonly string[],
+    options?: RestoreOptions,
+  ): Promise<RestoreProgress>;
 }

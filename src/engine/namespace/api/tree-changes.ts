@@ -1,9 +1,10 @@
 /**
- * The changes that turn one state of a tree, the base, into another, the target. They describe files and ranges of bytes, and no blob, code
- * or key. Without a base, they build the whole tree. history/mirrors/README.md gives their order and their encoding.
+ * The changes that turn one state of a tree, the base, into another, the target. They describe files and ranges of
+ * bytes, and no blob, code or key. Without a base, they build the whole tree. history/mirrors/README.md gives their
+ * order and their encoding.
  *
- * A node is an inode. Its id is its number in the pool that sends it, and stays the same from one state to the next. Names and keys have one
- * character for each byte.
+ * A node is an inode. Its id is its number in the pool that sends it, and stays the same from one state to the next.
+ * Names and keys have one character for each byte.
  */
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -38,7 +39,10 @@ export interface NodeAttributes {
   readonly etag: string;
   /** It is empty for STANDARD. */
   readonly storageClass: string;
-  /** The target of a symbolic link, and the values of the rows "object" and "object parts". Each is empty if there is none. */
+  /**
+   * The target of a symbolic link, and the values of the rows "object" and "object parts". Each is empty if there is
+   * none.
+   */
   readonly target: Buffer;
   readonly object: Buffer;
   readonly parts: Buffer;
@@ -70,7 +74,10 @@ export interface TreePath {
   readonly version?: { readonly key: string; readonly id: number } | undefined;
 }
 
-/** The range is as in `node` from the offset `from` on, where it has no hole. Only a receiver that is known to take this change gets it. */
+/**
+ * The range is as in `node` from the offset `from` on, where it has no hole. Only a receiver that is known to take this
+ * change gets it.
+ */
 export interface ShareChange {
   readonly kind: 'share';
   readonly offset: number;
@@ -91,13 +98,16 @@ export type ContentChange =
   | ShareChange;
 
 export type StructureChange =
-  /** Says where the base has a node. It precedes every other use of that node, and a receiver that knows the ids can ignore it. */
+  /**
+   * Says where the base has a node. It precedes every other use of that node, and a receiver that knows the ids can
+   * ignore it.
+   */
   | { readonly kind: 'locate'; readonly id: NodeId; readonly place: Place }
   /** Removes a link. `isGone` means that the target lacks the node. The id is 0 for a delete marker. */
   | { readonly kind: 'unlink'; readonly id: NodeId; readonly place: NamePlace | VersionPlace; readonly isGone: boolean }
   /**
-   * Gives an id a new node, without content or extended attributes, and links it as `link` does. `base` is the node of the base that `keep`
-   * refers to, or 0. If `hasLinks` is true, a `link` follows for each other name.
+   * Gives an id a new node, without content or extended attributes, and links it as `link` does. `base` is the node of
+   * the base that `keep` refers to, or 0. If `hasLinks` is true, a `link` follows for each other name.
    */
   | {
       readonly kind: 'node';
@@ -128,8 +138,9 @@ export function isContent(change: { readonly kind: string }): change is ContentC
 }
 
 /**
- * A point in a list of changes. A sender repeats the same structure changes for the same two states, but may divide the content in another
- * way. A position therefore counts the former, and gives an offset in the content that follows the last of them.
+ * A point in a list of changes. A sender repeats the same structure changes for the same two states, but may divide the
+ * content in another way. A position therefore counts the former, and gives an offset in the content that follows the
+ * last of them.
  */
 export interface Position {
   readonly count: number;
@@ -159,12 +170,14 @@ export class Resumption {
   /** Takes each structure change, and returns true if the receiver lacks it. @throws OperatingError ESTALE */
   needs(change: StructureChange): boolean {
     this.#reached = positionAfter(this.#reached, change);
-const { count, hash } = this.#reached;
+    const { count, hash } = this.#reached;
     if (count === this.from.count && hash !== this.from.hash) this.#refuse();
     return count > this.from.count;
   }
 
-  /** The offset from which the receiver lacks the content that follows the last structure change. It may be Infinity. */
+  /**
+   * The offset from which the receiver lacks the content that follows the last structure change. It may be Infinity.
+   */
   get contentOffset(): number {
     if (this.#reached.count === this.from.count) return this.from.offset;
     return this.#reached.count < this.from.count ? Infinity : 0;
@@ -176,6 +189,10 @@ const { count, hash } = this.#reached;
   }
 
   #refuse(): never {
-    return refuse('ESTALE', 'the interrupted transfer had other contents, and cannot be resumed', 'Discard it, and send again.');
+    return refuse(
+      'ESTALE',
+      'the interrupted transfer had other contents, and cannot be resumed',
+      'Discard it, and send again.',
+    );
   }
 }

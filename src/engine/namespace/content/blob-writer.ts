@@ -34,23 +34,34 @@ export class BlobWriter {
     return this.#slots.run(() => this.#store(data, storageClass, streamed));
   }
 
-  /** Has another node write a blob. Resolves with undefined after any failure, which `store` then overcomes or reports. */
+  /**
+   * Has another node write a blob. Resolves with undefined after any failure, which `store` then overcomes or reports.
+   */
   async storeFrom(content: RemoteContent, storageClass: number): Promise<StoredBlob | undefined> {
     if (this.#storage.syncBlocked) return undefined;
     const stored = await this.#storage.storeFrom?.(content, this.#storage.profileOf(storageClass)).catch(ignoreFailure);
     return stored && this.#expect(stored);
   }
 
-  /** Stores several pieces as one blob. They are copied together only when the store can begin, which bounds the buffers in use. */
+  /**
+   * Stores several pieces as one blob. They are copied together only when the store can begin, which bounds the buffers
+   * in use.
+   */
   gather(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
     return this.#slots.run(() => this.#joined(parts, (data) => this.#store(data, storageClass, false)));
   }
 
-  /** Works like `gather`, for the repacker and the packer. It waits for no slot and no space, because the other writers may wait for it. */
+  /**
+   * Works like `gather`, for the repacker and the packer. It waits for no slot and no space, because the other writers
+   * may wait for it.
+   */
   gatherIntoReserve(parts: readonly Uint8Array[], storageClass: number, compresses = false): Promise<StoredBlob> {
     const profile = this.#storage.profileOf(storageClass);
-    const compressionLevel = compresses && profile.compressionLevel === 0 ? COMPRESSION_LEVEL_DEFAULT : profile.compressionLevel;
-    return this.#joined(parts, (data) => this.#storeOnce(data, false, { ...profile, compressionLevel, usesReserve: true }));
+    const compressionLevel =
+      compresses && profile.compressionLevel === 0 ? COMPRESSION_LEVEL_DEFAULT : profile.compressionLevel;
+    return this.#joined(parts, (data) =>
+      this.#storeOnce(data, false, { ...profile, compressionLevel, usesReserve: true }),
+    );
   }
 
   async #joined(parts: readonly Uint8Array[], store: (data: Uint8Array) => Promise<StoredBlob>): Promise<StoredBlob> {
@@ -68,7 +79,7 @@ export class BlobWriter {
   }
 
   async #store(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
-    for (;;)
+    for (;;) {
       try {
         return await this.#storeOnce(data, streamed, this.#storage.profileOf(storageClass));
       } catch (thrown) {
@@ -76,10 +87,12 @@ export class BlobWriter {
         // The disks have refused the blob, whatever the last measurement says.
         const bytes = Math.max(data.length, this.#space.blobRoomOf(storageClass) + 1);
         const hasGained = await this.#space.reclaim({ bytes, storageClass });
-        // Other work, or a new measurement, may have shown that much room. Nothing was reclaimed then, so the disks are asked again.
+        // Other work, or a new measurement, may have shown that much room. Nothing was reclaimed then, so the disks are
+        // asked again.
         const fitsNow = this.#space.blobRoomOf(storageClass) >= bytes;
         if (!hasGained && !fitsNow) throw thrown;
       }
+    }
   }
 
   async #storeOnce(data: Uint8Array, streamed: boolean, profile: BlobProfile): Promise<StoredBlob> {

@@ -1,7 +1,7 @@
 /**
- * Bounded steps that change a file's content inside a transaction. A content is the set of extents of one generation of an inode. In every
- * committed state the extents do not overlap and none extends past the inode's size, except during a truncation in several steps, which a
- * garbage row records.
+ * Bounded steps that change a file's content inside a transaction. A content is the set of extents of one generation of
+ * an inode. In every committed state the extents do not overlap and none extends past the inode's size, except during a
+ * truncation in several steps, which a garbage row records.
  *
  * Every byte that leaves a content passes through this file, which saves it first if a snapshot shows it (I12).
  */
@@ -10,7 +10,13 @@ import { CHANGE_STEP_ROWS, KiB, CHANGE_STEP_BYTES } from '../../../base/limits.j
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { decodeExtent, sliceExtent } from '../../../metadata/index/schema/extent-row.js';
 import { type InodeRow, changedInode } from '../../../metadata/index/schema/inode-row.js';
-import { extentKey, extentRange, garbageKey, parseExtentKey, xattrRange } from '../../../metadata/index/schema/tables.js';
+import {
+  extentKey,
+  extentRange,
+  garbageKey,
+  parseExtentKey,
+  xattrRange,
+} from '../../../metadata/index/schema/tables.js';
 import { encodeNumber, decodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { IndexStore, Row } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
@@ -27,7 +33,9 @@ export interface Step {
   readonly droppedBytes: number;
   /** The work is complete up to this offset. */
   readonly reached: number;
-  /** True if the range replaced a single extent that began at the same offset. The next write probably does the same. */
+  /**
+   * True if the range replaced a single extent that began at the same offset. The next write probably does the same.
+   */
   readonly inPlace: boolean;
 }
 
@@ -47,7 +55,11 @@ function dropExtent(change: MetadataTransaction, content: ContentId, extent: Ext
 }
 
 /** Returns the extent that begins before `offset` and extends past it. */
-function straddling(change: MetadataTransaction, { ino, generation }: ContentId, offset: number): Awaitable<Extent | undefined> {
+function straddling(
+  change: MetadataTransaction,
+  { ino, generation }: ContentId,
+  offset: number,
+): Awaitable<Extent | undefined> {
   if (offset === 0) return undefined;
   return when(change.scan(extentRange(ino, generation, 0, offset, 1, true)), ([row]) => {
     const extent = row === undefined ? undefined : extentOfRow(row);
@@ -61,8 +73,8 @@ const NEAR_ROWS = 3;
 const PAGE_BYTES = 4 * KiB;
 
 /**
- * Returns the extents that overlap `start` … `end` in order, perhaps with some earlier ones, using one backward scan. Returns undefined if
- * there may be more than `limit`.
+ * Returns the extents that overlap `start` … `end` in order, perhaps with some earlier ones, using one backward scan.
+ * Returns undefined if there may be more than `limit`.
  * @param end undefined means the end of the file
  */
 export function extentsBackFrom(
@@ -98,8 +110,15 @@ interface Overlapping {
   readonly all: boolean;
 }
 
-/** Returns the extents that overlap `start` … `end`, at most CHANGE_STEP_ROWS and the one that begins before `start`. */
-export function overlapping(change: MetadataTransaction, content: ContentId, start: number, end: number): Awaitable<Overlapping> {
+/**
+ * Returns the extents that overlap `start` … `end`, at most CHANGE_STEP_ROWS and the one that begins before `start`.
+ */
+export function overlapping(
+  change: MetadataTransaction,
+  content: ContentId,
+  start: number,
+  end: number,
+): Awaitable<Overlapping> {
   const to = end === Infinity ? undefined : end;
   return when(extentsBackFrom(change, content, start, to, end - start <= PAGE_BYTES ? PAGE_ROWS : NEAR_ROWS), (near) =>
     near === undefined
@@ -108,7 +127,12 @@ export function overlapping(change: MetadataTransaction, content: ContentId, sta
   );
 }
 
-function manyOverlapping(change: MetadataTransaction, content: ContentId, start: number, to: number | undefined): Awaitable<Overlapping> {
+function manyOverlapping(
+  change: MetadataTransaction,
+  content: ContentId,
+  start: number,
+  to: number | undefined,
+): Awaitable<Overlapping> {
   return when(straddling(change, content, start), (over) =>
     when(change.scan(extentRange(content.ino, content.generation, start, to, CHANGE_STEP_ROWS)), (rows) => ({
       extents: [...(over === undefined ? [] : [over]), ...rows.map(extentOfRow)],
@@ -119,11 +143,20 @@ function manyOverlapping(change: MetadataTransaction, content: ContentId, start:
 
 /**
  * Drops the range `start` … `end` from at most CHANGE_STEP_ROWS extents, keeping their parts outside the range.
- * @param inPlace an extent probably begins at `start`, as when a database overwrites a page; a point read is then cheaper than a scan
+ * @param inPlace an extent probably begins at `start`, as when a database overwrites a page; a point read is then
+ * cheaper than a scan
  */
-export function clearRange(change: MetadataTransaction, content: ContentId, start: number, end: number, inPlace = false): Awaitable<Step> {
+export function clearRange(
+  change: MetadataTransaction,
+  content: ContentId,
+  start: number,
+  end: number,
+  inPlace = false,
+): Awaitable<Step> {
   if (change.isInSnapshot(content.ino)) return clearSaving(change, content, start, end, inPlace);
-  return when(extentsToClear(change, content, start, end, inPlace), (old) => dropOverlapping(change, content, start, end, old));
+  return when(extentsToClear(change, content, start, end, inPlace), (old) =>
+    dropOverlapping(change, content, start, end, old),
+  );
 }
 
 function extentsToClear(
@@ -134,11 +167,19 @@ function extentsToClear(
   inPlace: boolean,
 ): Awaitable<Overlapping> {
   const one = inPlace ? beginningAt(change, content, start, end) : undefined;
-  return when(one, (extent) => (extent === undefined ? overlapping(change, content, start, end) : { extents: [extent], all: true }));
+  return when(one, (extent) =>
+    extent === undefined ? overlapping(change, content, start, end) : { extents: [extent], all: true },
+  );
 }
 
 /** Works like `clearRange`, and saves the bytes and holes that snapshots show. That may end the step earlier. */
-async function clearSaving(change: MetadataTransaction, content: ContentId, start: number, end: number, inPlace: boolean): Promise<Step> {
+async function clearSaving(
+  change: MetadataTransaction,
+  content: ContentId,
+  start: number,
+  end: number,
+  inPlace: boolean,
+): Promise<Step> {
   const { spans, reached } = await unsavedIn(change, change.snapshots, content, { start, end });
   const found = await extentsToClear(change, content, start, reached, inPlace);
   const old = spans.length === 0 ? found : withinBudget(change, found);
@@ -154,7 +195,13 @@ export function withinBudget(change: MetadataTransaction, found: Overlapping): O
   return count < 0 ? found : { extents: found.extents.slice(0, count), all: false };
 }
 
-function dropOverlapping(change: MetadataTransaction, content: ContentId, start: number, end: number, { extents, all }: Overlapping): Step {
+function dropOverlapping(
+  change: MetadataTransaction,
+  content: ContentId,
+  start: number,
+  end: number,
+  { extents, all }: Overlapping,
+): Step {
   let droppedBytes = 0;
   let reached = start;
   for (const extent of extents) {
@@ -173,8 +220,14 @@ function cutContent(change: MetadataTransaction, content: ContentId, from: numbe
   return clearRange(change, content, from, Infinity);
 }
 
-/** Returns the extent that makes up a whole content, or undefined. Most files have one extent, and a point read is cheaper than a scan. */
-export function onlyExtent(from: Pick<IndexStore, 'get'>, { ino, generation, allocatedBytes }: InodeRow): Awaitable<Extent | undefined> {
+/**
+ * Returns the extent that makes up a whole content, or undefined. Most files have one extent, and a point read is
+ * cheaper than a scan.
+ */
+export function onlyExtent(
+  from: Pick<IndexStore, 'get'>,
+  { ino, generation, allocatedBytes }: InodeRow,
+): Awaitable<Extent | undefined> {
   return when(from.get(extentKey(ino, generation, 0)), (value) => {
     const first = value === undefined ? undefined : decodeExtent(0, value);
     return first?.bytes === allocatedBytes ? first : undefined;
@@ -182,8 +235,8 @@ export function onlyExtent(from: Pick<IndexStore, 'get'>, { ino, generation, all
 }
 
 /**
- * Drops a whole content. A small one goes at once; a large one gets a garbage row, which the collector processes with `dropGarbage`. The
- * same transaction must delete the inode or give it a new generation.
+ * Drops a whole content. A small one goes at once; a large one gets a garbage row, which the collector processes with
+ * `dropGarbage`. The same transaction must delete the inode or give it a new generation.
  */
 export function dropContent(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
   if (row.allocatedBytes === 0) return;
@@ -196,7 +249,10 @@ export function dropContent(change: MetadataTransaction, row: InodeRow): Awaitab
   });
 }
 
-/** Most deleted files have one extent and have not changed since the newest snapshot. That extent is saved without any scan. */
+/**
+ * Most deleted files have one extent and have not changed since the newest snapshot. That extent is saved without any
+ * scan.
+ */
 function dropSaving(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
   return when(onlyExtent(change, row), (only) =>
     when(only && unchangedBytes(change, row), (bytes) => {
@@ -219,10 +275,13 @@ async function dropFirstExtents(change: MetadataTransaction, content: ContentId)
   return cutContent(change, content, parseExtentKey(first.key).offset);
 }
 
-/** Deletes the extended attributes of a removed inode. If a snapshot needs more than one step can save, a garbage row stands for the rest. */
+/**
+ * Deletes the extended attributes of a removed inode. If a snapshot needs more than one step can save, a garbage row
+ * stands for the rest.
+ */
 export async function dropXattrs(change: MetadataTransaction, ino: number): Promise<boolean> {
   const garbage = garbageKey(ino, XATTRS_GENERATION);
-  for await (const rows of pages(change, xattrRange(ino)))
+  for await (const rows of pages(change, xattrRange(ino))) {
     for (const { key, value } of rows) {
       if (change.isInSnapshot(ino) && change.entryBytes > CHANGE_STEP_BYTES) {
         change.put(garbage, encodeNumber(0));
@@ -230,13 +289,17 @@ export async function dropXattrs(change: MetadataTransaction, ino: number): Prom
       }
       change.delete(key, value.length);
     }
+  }
   return true;
 }
 
 function dropExtents(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
   return when(change.scan(extentRange(row.ino, row.generation, 0, undefined, CHANGE_STEP_ROWS)), (rows) => {
-    if (rows.length < CHANGE_STEP_ROWS) for (const extent of rows) dropExtent(change, row, extentOfRow(extent));
-    else change.put(garbageKey(row.ino, row.generation), encodeNumber(0));
+    if (rows.length < CHANGE_STEP_ROWS) {
+      for (const extent of rows) dropExtent(change, row, extentOfRow(extent));
+    } else {
+      change.put(garbageKey(row.ino, row.generation), encodeNumber(0));
+    }
   });
 }
 
@@ -244,27 +307,37 @@ function dropExtents(change: MetadataTransaction, row: InodeRow): Awaitable<void
 export async function dropGarbage(change: MetadataTransaction, content: ContentId): Promise<boolean> {
   const { ino, generation } = content;
   const done =
-    generation === XATTRS_GENERATION ? await dropXattrs(change, ino) : (await dropFirstExtents(change, content)).reached === Infinity;
+    generation === XATTRS_GENERATION
+      ? await dropXattrs(change, ino)
+      : (await dropFirstExtents(change, content)).reached === Infinity;
   if (done) change.delete(garbageKey(ino, generation));
   return done;
 }
 
 /**
- * Runs one step of truncating a content at `offset`. The first step shortens the inode. A garbage row records the offset from which extents
- * remain past its end; they must be dropped before the file may grow again. Returns true when none is left.
+ * Runs one step of truncating a content at `offset`. The first step shortens the inode. A garbage row records the
+ * offset from which extents remain past its end; they must be dropped before the file may grow again. Returns true when
+ * none is left.
  */
 export async function cutStep(change: MetadataTransaction, ino: number, offset: number): Promise<boolean> {
   const row = await change.inode(ino);
   if (row === undefined) return true;
   const begun = row.size > offset ? undefined : await change.get(garbageKey(ino, row.generation));
-  const { droppedBytes, reached } = await cutContent(change, row, Math.max(offset, begun === undefined ? 0 : decodeNumber(begun)));
+  const { droppedBytes, reached } = await cutContent(
+    change,
+    row,
+    Math.max(offset, begun === undefined ? 0 : decodeNumber(begun)),
+  );
   // A step may save nothing but holes. It is still a change of content, which a full index does not refuse.
   change.touch(ino);
   const done = reached === Infinity;
   if (done) change.delete(garbageKey(ino, row.generation));
   else change.put(garbageKey(ino, row.generation), encodeNumber(reached));
   change.count(0, -droppedBytes);
-  const cut = changedInode(row, { size: Math.min(row.size, offset), allocatedBytes: row.allocatedBytes - droppedBytes });
+  const cut = changedInode(row, {
+    size: Math.min(row.size, offset),
+    allocatedBytes: row.allocatedBytes - droppedBytes,
+  });
   change.putInode(change.withChangedContent(cut));
   return done;
 }

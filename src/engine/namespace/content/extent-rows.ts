@@ -1,4 +1,7 @@
-/** Writes and deletes extent rows, together with their references and back references. Only the packer replaces inline rows directly. */
+/**
+ * Writes and deletes extent rows, together with their references and back references. Only the packer replaces inline
+ * rows directly.
+ */
 import { encodeExtent, type Extent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import { extentKey } from '../../../metadata/index/schema/tables.js';
 import { PACK_EXTENT_BYTES_MIN } from '../limits.js';

@@ -1,6 +1,7 @@
 /**
- * Decides whether the index may grow. A commit reaches the voters' replicas seconds later, so the free space that the disks report is too
- * high by what is still on its way. That backlog is subtracted, and a writer that finds no room waits for the replicas before it is refused.
+ * Decides whether the index may grow. A commit reaches the voters' replicas seconds later, so the free space that the
+ * disks report is too high by what is still on its way. That backlog is subtracted, and a writer that finds no room
+ * waits for the replicas before it is refused.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
@@ -11,7 +12,10 @@ import type { Storage } from '../../../data/storage/api/storage.js';
 /** Disk space for each byte of a log entry: once in the log, and twice in a replica whose pages are half full. */
 const GROWTH_FACTOR = 3;
 const POLL_MS = 50;
-/** The log entries of deletions that may wait for the replicas of a full index. They and SQLite's journal fit in a small disk's margin. */
+/**
+ * The log entries of deletions that may wait for the replicas of a full index. They and SQLite's journal fit in a small
+ * disk's margin.
+ */
 const FULL_BACKLOG_BYTES_MAX = 512 * KiB;
 
 export class IndexSpace {
@@ -54,7 +58,9 @@ export class IndexSpace {
     this.#appliedBytes = appliedBytes;
   }
 
-  /** If there is no room, waits until the replicas have what is committed now. Returns true if it waited and they have. */
+  /**
+   * If there is no room, waits until the replicas have what is committed now. Returns true if it waited and they have.
+   */
   async awaitBacklog(): Promise<boolean> {
     const index = this.#index;
     const target = index.appendedBytes;

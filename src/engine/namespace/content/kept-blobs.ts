@@ -1,11 +1,12 @@
 /**
- * Keeps the blobs out of which a rewrite moves data, for as long as the newest index backup may refer to them (I14). Otherwise a recovery
- * from that backup would lose files that no user has changed.
+ * Keeps the blobs out of which a rewrite moves data, for as long as the newest index backup may refer to them (I14).
+ * Otherwise a recovery from that backup would lose files that no user has changed.
  *
  *   a rewrite leaves a blob ─▶ kept ──a later backup is complete──▶ released
  *
- * A kept blob is a staged blob of the write-back KEPT_WRITE_BACK, which no start removes. It has an ordinary reference, so it is checked,
- * healed and drained like any other blob. Its row holds the stamp of the last move, and each backup begins a new stamp.
+ * A kept blob is a staged blob of the write-back KEPT_WRITE_BACK, which no start removes. It has an ordinary reference,
+ * so it is checked, healed and drained like any other blob. Its row holds the stamp of the last move, and each backup
+ * begins a new stamp.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -14,7 +15,13 @@ import type { IndexStore, IndexView } from '../../../metadata/index/api/index-st
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { referencesOf, lentRange, parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
 import { type BlobExtent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
-import { parseStagedBlobKey, referencesKey, stagedBlobKey, stagedBlobRange, writeBackKey } from '../../../metadata/index/schema/tables.js';
+import {
+  parseStagedBlobKey,
+  referencesKey,
+  stagedBlobKey,
+  stagedBlobRange,
+  writeBackKey,
+} from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber, encodeWriteBack } from '../../../metadata/index/schema/work-rows.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -34,11 +41,16 @@ export async function usesOf(index: Pick<IndexStore, 'get'>, blob: BlobId): Prom
 /** Returns the partitions that have borrowed a blob. Each counts in `usesOf`. @throws DecodeError */
 export async function borrowersOf(index: Pick<IndexStore, 'scan'>, blob: BlobId): Promise<number[]> {
   const borrowers: number[] = [];
-  for await (const rows of pages(index, lentRange(blob, CHANGE_STEP_ROWS))) borrowers.push(...rows.map(({ key }) => parseLoanKey(key)[1]));
+  for await (const rows of pages(index, lentRange(blob, CHANGE_STEP_ROWS))) {
+    borrowers.push(...rows.map(({ key }) => parseLoanKey(key)[1]));
+  }
   return borrowers;
 }
 
-/** Returns the number of references that this partition's own extents and write-backs have to a blob. @throws DecodeError */
+/**
+ * Returns the number of references that this partition's own extents and write-backs have to a blob.
+ * @throws DecodeError
+ */
 export async function ownUsesOf({ index, features }: MetadataStore, blob: BlobId): Promise<number> {
   return (await usesOf(index, blob)) - (features.has('loans') ? (await borrowersOf(index, blob)).length : 0);
 }
@@ -67,13 +79,16 @@ export class KeptBlobs {
     this.#stamp = options.epoch * 2 ** 32;
   }
 
-  /** Deletes an extent whose data moves to another blob. Every rewrite must do that here, before it writes the new extent. */
+  /**
+   * Deletes an extent whose data moves to another blob. Every rewrite must do that here, before it writes the new
+   * extent.
+   */
   async leave(change: MetadataTransaction, content: ContentId, extent: BlobExtent): Promise<void> {
     const { blob } = extent;
     deleteExtentRow(change, content, extent);
     if (blob === GIVEN_UP || blob >= this.#backedUpBelow) return;
     const key = keptKey(blob);
-const stamp = encodeNumber(this.#stamp);
+    const stamp = encodeNumber(this.#stamp);
     const before = await change.get(key);
     if (before?.equals(stamp) === true) return;
     change.put(key, stamp);
@@ -98,11 +113,13 @@ const stamp = encodeNumber(this.#stamp);
     return (await this.#options.metadataStore.index.scan(stagedBlobRange(KEPT_WRITE_BACK, 1))).length > 0;
   }
 
-  /** Releases the blobs that were last left before this stamp. The caller must have completed the backup that has it. */
+  /**
+   * Releases the blobs that were last left before this stamp. The caller must have completed the backup that has it.
+   */
   async release(stamp: number): Promise<void> {
     const { metadataStore, clock } = this.#options;
     this.bytes = 0;
-    for await (const rows of pages(metadataStore.index, stagedBlobRange(KEPT_WRITE_BACK, CHANGE_STEP_ROWS), clock))
+    for await (const rows of pages(metadataStore.index, stagedBlobRange(KEPT_WRITE_BACK, CHANGE_STEP_ROWS), clock)) {
       await metadataStore.cleanUp(async (change) => {
         for (const { key } of rows) {
           const value = await change.get(key);
@@ -110,7 +127,10 @@ const stamp = encodeNumber(this.#stamp);
           change.delete(key);
           change.addReferences(parseStagedBlobKey(key).blob, -1);
         }
-        if ((await change.scan(stagedBlobRange(KEPT_WRITE_BACK, 1))).length === 0) change.delete(writeBackKey(KEPT_WRITE_BACK));
+        if ((await change.scan(stagedBlobRange(KEPT_WRITE_BACK, 1))).length === 0) {
+          change.delete(writeBackKey(KEPT_WRITE_BACK));
+        }
       });
+    }
   }
 }

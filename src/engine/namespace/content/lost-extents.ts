@@ -1,6 +1,7 @@
 /**
- * Replaces an extent whose blob is lost. The bytes that are known go into a new blob, and the others are marked as given up: reading them
- * still fails, but they no longer hold the lost blob. The inode, its lock and the snapshots that show it stay as they are.
+ * Replaces an extent whose blob is lost. The bytes that are known go into a new blob, and the others are marked as
+ * given up: reading them still fails, but they no longer hold the lost blob. The inode, its lock and the snapshots that
+ * show it stay as they are.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -68,16 +69,25 @@ export class LostExtents {
     }
   }
 
-  /** Points an extent to the blobs that `replace` has made of the same bytes. @throws OperatingError EBUSY if one is no longer in use */
+  /**
+   * Points an extent to the blobs that `replace` has made of the same bytes.
+   * @throws OperatingError EBUSY if one is no longer in use
+   */
   share(row: Row, pieces: readonly SharedPiece[]): Promise<void> {
     return this.options.commit(false, async (change) => {
-      for (const { blob } of pieces)
+      for (const { blob } of pieces) {
         if ((await change.get(blobKey(blob))) === undefined || (await usesOf(change, blob)) === 0) hasChanged();
+      }
       await this.#write(change, row, pieces);
     });
   }
 
-  async #write(change: MetadataTransaction, { key, value }: Row, pieces: readonly SharedPiece[], stored?: BlobId): Promise<void> {
+  async #write(
+    change: MetadataTransaction,
+    { key, value }: Row,
+    pieces: readonly SharedPiece[],
+    stored?: BlobId,
+  ): Promise<void> {
     const { ino, generation, offset: start } = parseExtentKey(key);
     const old = decodeExtent(start, value);
     if (old.kind !== 'blob' || (await change.get(key))?.equals(value) !== true) hasChanged();

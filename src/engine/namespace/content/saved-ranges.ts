@@ -1,7 +1,7 @@
 /**
- * Saves the bytes that a change removes from a file, if a snapshot shows them. Snapshots keep ranges of bytes rather than extent rows, so
- * packing and defragmentation, which change rows but no bytes, save nothing. The saved data are ordinary extents in a generation of their
- * own, and hold references like any other (I5).
+ * Saves the bytes that a change removes from a file, if a snapshot shows them. Snapshots keep ranges of bytes rather
+ * than extent rows, so packing and defragmentation, which change rows but no bytes, save nothing. The saved data are
+ * ordinary extents in a generation of their own, and hold references like any other (I5).
  */
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -49,11 +49,14 @@ export function savedContent(ino: number, id: number): Content {
   return { ino, generation: SAVED_GENERATION + id };
 }
 
-export const bytesOfSpans = (spans: readonly Span[]): number => spans.reduce((sum, { start, end }) => sum + end - start, 0);
+export const bytesOfSpans = (spans: readonly Span[]): number =>
+  spans.reduce((sum, { start, end }) => sum + end - start, 0);
 
 export function clipped<T extends Span>(spans: readonly T[], start: number, end: number): T[] {
   return spans.flatMap((span) =>
-    span.end > start && span.start < end ? { ...span, start: Math.max(span.start, start), end: Math.min(span.end, end) } : [],
+    span.end > start && span.start < end
+      ? { ...span, start: Math.max(span.start, start), end: Math.min(span.end, end) }
+      : [],
   );
 }
 
@@ -77,26 +80,38 @@ export function without<T extends Span>(spans: readonly T[], taken: readonly Spa
 export function slices(extents: readonly Extent[], spans: readonly Span[]): Extent[] {
   const found: Extent[] = [];
   let next = 0;
-  for (const { start, end } of spans)
+  for (const { start, end } of spans) {
     for (let extent = extents[next]; extent !== undefined && extent.offset < end; extent = extents[++next]) {
       const extentEnd = extent.offset + extent.bytes;
       if (extentEnd > start) found.push(sliceExtent(extent, Math.max(extent.offset, start), Math.min(extentEnd, end)));
       if (extentEnd > end) break;
     }
+  }
   return found;
 }
 
 /** Returns the parts of a finite range that are saved for one snapshot. */
-export async function savedIn(from: Source, { ino, generation }: Content, id: number, { start, end }: Span): Promise<Spans<Span>> {
+export async function savedIn(
+  from: Source,
+  { ino, generation }: Content,
+  id: number,
+  { start, end }: Span,
+): Promise<Spans<Span>> {
   const key = (offset: number): Buffer => savedRangeKey({ ino, generation, id, start: offset });
-  const before = (await from.scan({ start: key(0), end: key(start + 1), limit: 1, reverse: true })).map(decodeSavedRange);
-  const rows = (before[0]?.end ?? 0) >= end ? [] : await from.scan({ start: key(start + 1), end: key(end), limit: CHANGE_STEP_ROWS });
+  const before = (await from.scan({ start: key(0), end: key(start + 1), limit: 1, reverse: true })).map(
+    decodeSavedRange,
+  );
+  const rows =
+    (before[0]?.end ?? 0) >= end
+      ? []
+      : await from.scan({ start: key(start + 1), end: key(end), limit: CHANGE_STEP_ROWS });
   const spans = clipped([...before, ...rows.map(decodeSavedRange)], start, end);
   return { spans, reached: rows.length < CHANGE_STEP_ROWS ? end : (spans.at(-1)?.end ?? end) };
 }
 
 /**
- * Returns the parts of a range that snapshots show and that are not saved yet. The caller holds the lock of the `MetadataStore`.
+ * Returns the parts of a range that snapshots show and that are not saved yet. The caller holds the lock of the
+ * `MetadataStore`.
  * @param below only snapshots with lower ids count
  */
 export async function unsavedIn(
@@ -114,7 +129,10 @@ export async function unsavedIn(
     let reached = end;
     let left: Unsaved[] = [{ id, start, end }];
     // The ranges of a later snapshot that is being deleted serve this one, until they are moved to it.
-    for (const holder of [id, ...snapshots.deleted.flatMap((each) => (each.id > id && each.id < below ? each.id : []))]) {
+    for (const holder of [
+      id,
+      ...snapshots.deleted.flatMap((each) => (each.id > id && each.id < below ? each.id : [])),
+    ]) {
       const saved = await savedIn(from, content, holder, { start, end: reached });
       left = without(clipped(left, start, saved.reached), saved.spans);
       reached = left[CHANGE_STEP_ROWS]?.start ?? saved.reached;
@@ -128,19 +146,32 @@ export async function unsavedIn(
   return { spans, reached: range.end };
 }
 
-/** Returns the size of a content if the newest snapshot shows it as committed, and has saved none of it. Undefined means "perhaps not". */
-export function unchangedBytes(change: MetadataTransaction, { ino, generation }: Content): Awaitable<number | undefined> {
+/**
+ * Returns the size of a content if the newest snapshot shows it as committed, and has saved none of it. Undefined means
+ * "perhaps not".
+ */
+export function unchangedBytes(
+  change: MetadataTransaction,
+  { ino, generation }: Content,
+): Awaitable<number | undefined> {
   const { snapshots } = change;
   if (!snapshots.newestIsLast) return undefined;
   const listing = changeKey(snapshots.newestId, savedRangesPrefix(ino, generation));
   const hasChanged = when(change.get(listing), (listed) => listed !== undefined || snapshots.hasSaved(inodeKey(ino)));
   return when(hasChanged, (changed) =>
-    when(changed ? undefined : change.before(ino), (row) => (row?.generation === generation && hasName(row) ? row.size : undefined)),
+    when(changed ? undefined : change.before(ino), (row) =>
+      row?.generation === generation && hasName(row) ? row.size : undefined,
+    ),
   );
 }
 
 /** Saves ranges of a content. `extents` are all its extents in those ranges, in order. */
-export function saveRanges(change: MetadataTransaction, content: Content, spans: readonly Unsaved[], extents: readonly Extent[]): void {
+export function saveRanges(
+  change: MetadataTransaction,
+  content: Content,
+  spans: readonly Unsaved[],
+  extents: readonly Extent[],
+): void {
   const { ino, generation } = content;
   for (const id of new Set(spans.map((span) => span.id))) {
     const own = spans.filter((span) => span.id === id);

@@ -1,6 +1,7 @@
 /**
- * Tracks how much more data the pool can take. It asks the storage layer periodically and subtracts what was stored since, so reading the
- * figure never waits and every write can afford it. The pool also counts as full when its index may not grow.
+ * Tracks how much more data the pool can take. It asks the storage layer periodically and subtracts what was stored
+ * since, so reading the figure never waits and every write can afford it. The pool also counts as full when its index
+ * may not grow.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure, type OperatingError } from '../../../base/errors.js';
@@ -10,7 +11,12 @@ import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../../base
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import { addTotals, decodeSpaceTotalsRow, NO_SPACE, type SpaceTotals } from '../../../metadata/index/schema/usage-rows.js';
+import {
+  addTotals,
+  decodeSpaceTotalsRow,
+  NO_SPACE,
+  type SpaceTotals,
+} from '../../../metadata/index/schema/usage-rows.js';
 import type { PoolCapacity, Storage } from '../../../data/storage/api/storage.js';
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
@@ -19,7 +25,10 @@ import { diskBytesOf } from '../transactions/blob-usage.js';
 import type { ClassSet } from '../transactions/class-set.js';
 
 export interface SpaceFigures extends PoolCapacity {
-  /** The user data that fits once the repacker has done its work. A write waits for that, so users see this as the free space. */
+  /**
+   * The user data that fits once the repacker has done its work. A write waits for that, so users see this as the free
+   * space.
+   */
   readonly availableBytes: number;
 }
 
@@ -40,7 +49,11 @@ const FILES_FREE = 2 ** 32;
  * Returns the statfs(2) figures of a pool.
  * @param dirtyBytes the bytes that are written but not stored yet
  */
-export function statusOf({ usableBytes, availableBytes }: SpaceFigures, dirtyBytes: number, inodes: number): FileSystemStatus {
+export function statusOf(
+  { usableBytes, availableBytes }: SpaceFigures,
+  dirtyBytes: number,
+  inodes: number,
+): FileSystemStatus {
   const blocksFree = Math.max(0, Math.floor((availableBytes - dirtyBytes) / BLOCK_BYTES));
   return {
     blockBytes: BLOCK_BYTES,
@@ -52,7 +65,13 @@ export function statusOf({ usableBytes, availableBytes }: SpaceFigures, dirtyByt
   };
 }
 
-const NO_CAPACITY: PoolCapacity = { rawFreeBytes: 0, rawTotalBytes: 0, usableBytes: 0, usableFreeBytes: 0, refusal: undefined };
+const NO_CAPACITY: PoolCapacity = {
+  rawFreeBytes: 0,
+  rawTotalBytes: 0,
+  usableBytes: 0,
+  usableFreeBytes: 0,
+  refusal: undefined,
+};
 
 export class Space {
   /** Frees the space of deleted data, and returns true if there was any. The collector sets it while it runs. */
@@ -115,12 +134,20 @@ export class Space {
     const isIndexFull = await this.#indexSpace.isExhaustedAfter(isReclaimable ? totals.keptDiskBytes : 0);
     if (isIndexFull) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
     const diskBytes = totals.sparseDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
-    const reclaimableBytes = isReclaimable ? this.userBytesOf(Math.max(0, diskBytes - (capacity.rawOverdrawnBytes ?? 0)), storageClass) : 0;
+    const reclaimableBytes = isReclaimable
+      ? this.userBytesOf(Math.max(0, diskBytes - (capacity.rawOverdrawnBytes ?? 0)), storageClass)
+      : 0;
     const { usableBytes, usableFreeBytes } = capacity;
-    return { ...capacity, availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)) };
+    return {
+      ...capacity,
+      availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)),
+    };
   }
 
-  /** Returns the space for a pool that uses this one as a store. When that is short, it must include what that pool has just deleted. */
+  /**
+   * Returns the space for a pool that uses this one as a store. When that is short, it must include what that pool has
+   * just deleted.
+   */
   async storeSpace(): Promise<StoreSpace> {
     await this.refreshIfOld();
     if (this.blobRoomOf(0) < this.usableBytesOf(0) * FREE_SHARE_OF_POOL) await this.freeDeleted();
@@ -161,12 +188,20 @@ export class Space {
   /** Returns the most user data of a class for which the repacker, and a release of the kept blobs, can make room. */
   async reclaimableOf(storageClass: number | undefined): Promise<{ sparseBytes: number; keptBytes: number }> {
     const { sparseDiskBytes, keptDiskBytes } = await this.#sumOf((other) => this.#mayShareDisks(storageClass, other));
-    return { sparseBytes: this.userBytesOf(sparseDiskBytes, storageClass), keptBytes: this.userBytesOf(keptDiskBytes, storageClass) };
+    return {
+      sparseBytes: this.userBytesOf(sparseDiskBytes, storageClass),
+      keptBytes: this.userBytesOf(keptDiskBytes, storageClass),
+    };
   }
 
-  /** Returns the classes with sparse blobs on the disks of a class, or on any disk. The one with most to gain comes first. */
+  /**
+   * Returns the classes with sparse blobs on the disks of a class, or on any disk. The one with most to gain comes
+   * first.
+   */
   async sparseClasses(storageClass?: number): Promise<number[]> {
-    const near = (await this.#totals()).filter(([number]) => this.#mayShareDisks(storageClass, this.#classes.get(number)));
+    const near = (await this.#totals()).filter(([number]) =>
+      this.#mayShareDisks(storageClass, this.#classes.get(number)),
+    );
     const sparse = near.filter(([, totals]) => totals.sparseDiskBytes > 0);
     return sparse.sort(([, a], [, b]) => b.sparseDiskBytes - a.sparseDiskBytes).map(([number]) => number);
   }
@@ -195,8 +230,8 @@ export class Space {
   }
 
   /**
-   * Gains some space for a caller that has found no room, in the cheapest way that has any. The caller repeats this until it has room, and
-   * fails once the result is false (I18).
+   * Gains some space for a caller that has found no room, in the cheapest way that has any. The caller repeats this
+   * until it has room, and fails once the result is false (I18).
    * @param need without it, no data is moved
    */
   async reclaim(need?: Need): Promise<boolean> {
@@ -232,7 +267,8 @@ export class Space {
   }
 
   #gainBy(reclaimer: Reclaimer): Promise<boolean> {
-    const gaining = this.#reclaiming.get(reclaimer) ?? this.#measureGain(reclaimer).finally(() => this.#reclaiming.delete(reclaimer));
+    const gaining =
+      this.#reclaiming.get(reclaimer) ?? this.#measureGain(reclaimer).finally(() => this.#reclaiming.delete(reclaimer));
     this.#reclaiming.set(reclaimer, gaining);
     return gaining;
   }
@@ -248,10 +284,13 @@ export class Space {
 
   /** Resolves with true if a class has more room than by the last measurement. */
   async #measureAgain(): Promise<boolean> {
-    // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have missed the freed
-    // space.
+    // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have
+    // missed the freed space.
     while (this.#asking !== undefined) await this.#asking;
-    const before = [...this.#capacities.keys()].map((number) => ({ number, bytes: this.#knownFreeBytes(number) + this.#unpackedBytes }));
+    const before = [...this.#capacities.keys()].map((number) => ({
+      number,
+      bytes: this.#knownFreeBytes(number) + this.#unpackedBytes,
+    }));
     await this.refresh(true);
     return before.some(({ number, bytes }) => this.#knownFreeBytes(number) > bytes);
   }
@@ -262,7 +301,9 @@ export class Space {
     const unpackedBytes = this.#unpackedBytes;
     const [standard] = await Promise.all([this.#storage.capacity(uncached), this.#indexSpace.measure()]);
     const capacities = new Map([[0, standard]]);
-    for (const { number } of this.#classes.all().slice(1)) capacities.set(number, await this.#storage.capacity(false, number));
+    for (const { number } of this.#classes.all().slice(1)) {
+      capacities.set(number, await this.#storage.capacity(false, number));
+    }
     this.#capacities = capacities;
     this.#mostFreeBytes = Math.max(...[...capacities.values()].map(({ usableFreeBytes }) => usableFreeBytes));
     this.#storedBytes -= before;
@@ -287,14 +328,20 @@ export class Space {
     return this.freeBytesOf() > 0 || this.#indexSpace.available;
   }
 
-  /** Reclaims space until the index may grow, and resolves with false if it cannot. The repacker may have taken that room for a while. */
+  /**
+   * Reclaims space until the index may grow, and resolves with false if it cannot. The repacker may have taken that
+   * room for a while.
+   */
   async makeIndexRoom(): Promise<boolean> {
     let hasGained = true;
     while (hasGained && !this.indexHasRoom) hasGained = await this.reclaim({ bytes: 1, storageClass: undefined });
     return this.indexHasRoom;
   }
 
-  /** Makes a deletion wait for the replicas while the index is full, because its log entries take room until they are applied. */
+  /**
+   * Makes a deletion wait for the replicas while the index is full, because its log entries take room until they are
+   * applied.
+   */
   paceDeletion(): Promise<unknown> | undefined {
     return this.indexHasRoom || !this.#indexSpace.hasLongBacklog ? undefined : this.#indexSpace.awaitBacklog();
   }
@@ -308,7 +355,10 @@ export class Space {
     return this.#indexSpace.available ? this.blobRoomOf(storageClass) : 0;
   }
 
-  /** Works like `freeBytesOf`, whether or not the index may grow. Everything stored since the measurement counts as used. */
+  /**
+   * Works like `freeBytesOf`, whether or not the index may grow. Everything stored since the measurement counts as
+   * used.
+   */
   blobRoomOf(storageClass: number | undefined): number {
     return (
       (storageClass === undefined ? this.#mostFreeBytes : this.#capacityOf(storageClass).usableFreeBytes) -

@@ -1,12 +1,19 @@
 /**
- * Implements setattr. A new size goes to the write buffer, and so do times while the file has one. Everything else goes to the inode row.
+ * Implements setattr. A new size goes to the write buffer, and so do times while the file has one. Everything else goes
+ * to the inode row.
  */
 import { LRUCache } from 'lru-cache';
 import { withRollback, when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
-import { changedInode, INODE_HAS_XATTRS, TIME_SECONDS_MAX, type InodeRow, INODE_HIDDEN } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HAS_XATTRS,
+  TIME_SECONDS_MAX,
+  type InodeRow,
+  INODE_HIDDEN,
+} from '../../../metadata/index/schema/inode-row.js';
 import { xattrKey } from '../../../metadata/index/schema/tables.js';
 import { later, sameTime, type FileClock } from '../api/file-clock.js';
 import { ACCESS_ACL, aclWithMode, decodeAcl, encodeAcl } from '../api/acl.js';
@@ -51,7 +58,13 @@ export class AttributeChanges {
   readonly #clock: FileClock;
   readonly #kernelCtimes = new LRUCache<Ino, Time>({ max: KERNEL_CTIMES_MAX });
 
-  constructor(metadataStore: MetadataStore, activeInodes: ActiveInodes, files: Files, writeBack: WriteBack, clock: FileClock) {
+  constructor(
+    metadataStore: MetadataStore,
+    activeInodes: ActiveInodes,
+    files: Files,
+    writeBack: WriteBack,
+    clock: FileClock,
+  ) {
     this.#metadataStore = metadataStore;
     this.#activeInodes = activeInodes;
     this.#files = files;
@@ -71,7 +84,9 @@ export class AttributeChanges {
     const { ctime } = wanted;
     const owned = mode !== undefined || uid !== undefined || gid !== undefined;
     if (ctime !== undefined) {
-      if (!owned && size === undefined && atime === undefined && this.#isOvertaken(ino, ctime)) return this.#files.attributes(ino);
+      if (!owned && size === undefined && atime === undefined && this.#isOvertaken(ino, ctime)) {
+        return this.#files.attributes(ino);
+      }
       this.#clock.observe(ctime);
     }
     const given = atime !== undefined || mtime !== undefined || ctime !== undefined;
@@ -92,7 +107,10 @@ export class AttributeChanges {
 
   /** Returns true for a removed file, and for one that has become an older version. */
   #isGone(ino: Ino): boolean {
-    return this.#activeInodes.ghost(ino) !== undefined || ((this.#metadataStore.cachedInode(ino)?.flags ?? 0) & INODE_HIDDEN) !== 0;
+    return (
+      this.#activeInodes.ghost(ino) !== undefined ||
+      ((this.#metadataStore.cachedInode(ino)?.flags ?? 0) & INODE_HIDDEN) !== 0
+    );
   }
 
   #change(ino: Ino, dated: Dated, caller: Caller): Awaitable<void> {
@@ -105,10 +123,16 @@ export class AttributeChanges {
     return owned || !folded ? this.#changeRow(ino, dated, folded ? undefined : times, caller) : undefined;
   }
 
-  #changeRow(ino: Ino, { mode, uid, gid, ctime }: Dated, times: GivenTimes | undefined, caller: Caller): Awaitable<void> {
+  #changeRow(
+    ino: Ino,
+    { mode, uid, gid, ctime }: Dated,
+    times: GivenTimes | undefined,
+    caller: Caller,
+  ): Awaitable<void> {
     const changed = this.#metadataStore.change((change) =>
       when(change.inode(ino), (committed) => {
-        const row = committed ?? this.#activeInodes.ghost(ino) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
+        const row =
+          committed ?? this.#activeInodes.ghost(ino) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
         let newMode = mode === undefined ? row.mode : (row.mode & ~PERMISSION_BITS) | (mode & PERMISSION_BITS);
         if (mode === undefined && (uid !== undefined || gid !== undefined)) newMode &= ~privilegesLost(row, caller);
         const now = changedInode(row, { atime: times?.atime, mtime: times?.mtime, mode: newMode, uid, gid, ctime });
@@ -116,14 +140,17 @@ export class AttributeChanges {
           this.#activeInodes.changeGhost(now);
           return;
         }
-        if (mode !== undefined)
+        if (mode !== undefined) {
           change.onCommit(() => {
             // Earlier writes must not clear bits of the mode that is set now.
             const active = this.#activeInodes.get(ino);
-            for (const writeBuffer of [active?.committing, active?.current]) if (writeBuffer !== undefined) writeBuffer.modeLost = 0;
+            for (const writeBuffer of [active?.committing, active?.current]) {
+              if (writeBuffer !== undefined) writeBuffer.modeLost = 0;
+            }
           });
-        // Many requests change nothing: the kernel repeats the times after a rename or link, and rsync and tar set the existing mode and
-        // owner.
+        }
+        // Many requests change nothing: the kernel repeats the times after a rename or link, and rsync and tar set the
+        // existing mode and owner.
         if (same(now, committed)) return;
         return when(mode === undefined ? undefined : this.#changeAcl(change, row, newMode), () => {
           change.putInode(now);
@@ -138,8 +165,9 @@ export class AttributeChanges {
   }
 
   /**
-   * The kernel's flusher reads a file's times without its lock, so they can arrive after a truncate(2) with a later timestamp. The kernel
-   * keeps the later times and never sends them again, so the older ones must be ignored, unless the clock was set back.
+   * The kernel's flusher reads a file's times without its lock, so they can arrive after a truncate(2) with a later
+   * timestamp. The kernel keeps the later times and never sends them again, so the older ones must be ignored, unless
+   * the clock was set back.
    */
   #isOvertaken(ino: Ino, ctime: Time): boolean {
     const known = this.#kernelCtimes.get(ino);
@@ -151,11 +179,15 @@ export class AttributeChanges {
     if ((row.flags & INODE_HAS_XATTRS) === 0) return;
     const key = xattrKey(row.ino, ACCESS_ACL);
     return when(change.get(key), (value) => {
-      if (value !== undefined) change.put(key, encodeBytes(encodeAcl(aclWithMode(decodeAcl(decodeBytes(value, 'xattr')), mode))));
+      if (value !== undefined) {
+        change.put(key, encodeBytes(encodeAcl(aclWithMode(decodeAcl(decodeBytes(value, 'xattr')), mode))));
+      }
     });
   }
 
-  /** Puts the times in the write buffer, if there is one. The kernel sends them between the last write and the flush. */
+  /**
+   * Puts the times in the write buffer, if there is one. The kernel sends them between the last write and the flush.
+   */
   #fold(ino: Ino, times: GivenTimes): boolean {
     const active = this.#activeInodes.get(ino);
     if (active?.top === undefined) return false;

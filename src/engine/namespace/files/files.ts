@@ -1,6 +1,7 @@
 /**
- * Open files and the operations on their handles. The kernel merges writes and sends them late, with any handle of the file, so written
- * data belongs to the inode. A handle knows only whether it may write, which error it still has to report, and its read pattern.
+ * Open files and the operations on their handles. The kernel merges writes and sends them late, with any handle of the
+ * file, so written data belongs to the inode. A handle knows only whether it may write, which error it still has to
+ * report, and its read pattern.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { Buffer } from 'node:buffer';
@@ -14,7 +15,15 @@ import { type InodeRow, hasName } from '../../../metadata/index/schema/inode-row
 import type { Committer } from '../write/commits.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
 import { needsCustomerKey } from '../api/object-store.js';
-import { isDirectory, isRegular, opensForWrite, staysUnnamed, truncatesOnOpen, privilegesLost, appends } from '../api/modes.js';
+import {
+  isDirectory,
+  isRegular,
+  opensForWrite,
+  staysUnnamed,
+  truncatesOnOpen,
+  privilegesLost,
+  appends,
+} from '../api/modes.js';
 import type { Attributes, Caller, Handle, Ino, NamespaceSettings, StaleFile } from '../api/namespace.js';
 import { attributesOf, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
@@ -99,7 +108,7 @@ export class Files {
   #add(active: ActiveInode, flags: number): OpenFile {
     // O_TRUNC counts as a write in any access mode, because the kernel has checked write permission for it.
     this.#lastHandle++;
-return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags), appends(flags));
+    return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags), appends(flags));
   }
 
   #put(active: ActiveInode, handle: Handle, writes: boolean, isAppending: boolean): OpenFile {
@@ -123,11 +132,14 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
     return file;
   }
 
-  /** @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; when opening for writing with too few disks, EIO or EROFS */
+  /**
+   * @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; when opening for writing with too few disks, EIO or EROFS
+   */
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
     this.checkCount();
     const room = opensForWrite(flags) ? this.#options.writeBack.room() : undefined;
-    // A full pool does not refuse the open: truncating a file and punching holes need a descriptor that is open for writing.
+    // A full pool does not refuse the open: truncating a file and punching holes need a descriptor that is open for
+    // writing.
     const checked = room?.catch((error: unknown) => {
       if (!isErrno(error, 'ENOSPC')) throw error;
     });
@@ -142,7 +154,8 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
       this.#options.lockedFiles.checkOpen(active, flags);
       const file = this.#add(active, flags);
       file.openerPid = caller.pid;
-      // The truncation belongs to the write-back that begins here. Until that commits, the index keeps the whole old file.
+      // The truncation belongs to the write-back that begins here. Until that commits, the index keeps the whole old
+      // file.
       if (truncatesOnOpen(flags)) this.#truncate(active, 0, caller, 'now');
       return file.handle;
     });
@@ -161,7 +174,7 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
    */
   async inherit(files: readonly TakenOverFile[], lastHandle: Handle): Promise<void> {
     this.#lastHandle = lastHandle;
-    for (const { ino, handle, writes, linkable } of files)
+    for (const { ino, handle, writes, linkable } of files) {
       try {
         await this.#options.activeInodes.attach(ino, (active) => {
           active.linkable ||= linkable && active.row.links === 0;
@@ -170,6 +183,7 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
       } catch (error) {
         if (!isErrno(error, 'ESTALE')) throw error;
       }
+    }
   }
 
   /** Drops a handle that never reached its caller. */
@@ -203,13 +217,20 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
     const file = this.#file(ino, handle);
     const { active } = file;
     const { lockedFiles, writeBack } = this.#options;
-    if (caller.writesThrough !== true || active.row.allocatedBytes >= active.row.size) return lockedFiles.write(file, offset, data, caller);
+    if (caller.writesThrough !== true || active.row.allocatedBytes >= active.row.size) {
+      return lockedFiles.write(file, offset, data, caller);
+    }
     const pendingBytes = (active.current?.liveBytes() ?? 0) + (active.committing?.liveBytes() ?? 0);
     const isChecked = writeBack.isReplacing(active) || writeBack.fitsQuota(active, pendingBytes + data.length);
-    return isChecked ? lockedFiles.write(file, offset, data, caller) : this.#writeAlone(file, offset, Buffer.from(data), caller);
+    return isChecked
+      ? lockedFiles.write(file, offset, data, caller)
+      : this.#writeAlone(file, offset, Buffer.from(data), caller);
   }
 
-  /** Only a commit finds out how much a write into a hole adds. One that may not fit gets a commit of its own, and fails alone. */
+  /**
+   * Only a commit finds out how much a write into a hole adds. One that may not fit gets a commit of its own, and fails
+   * alone.
+   */
   async #writeAlone(file: OpenFile, offset: number, data: Buffer, caller: Caller): Promise<number> {
     await this.#commit(file.active);
     const bytes = await this.#options.lockedFiles.write(file, offset, data, caller);
@@ -225,8 +246,9 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
   }
 
   /**
-   * Sets a file's size. While the file is open for writing, the change is committed with the writes that follow it. Otherwise it is
-   * committed at once. So is a truncation by another program on a full pool, because the writer's next refused write would undo it.
+   * Sets a file's size. While the file is open for writing, the change is committed with the writes that follow it.
+   * Otherwise it is committed at once. So is a truncation by another program on a full pool, because the writer's next
+   * refused write would undo it.
    * @param times the times to commit with it; undefined means now, if the size changes
    * @throws OperatingError ESTALE, EISDIR, EINVAL; the error of a failed commit
    */
@@ -240,14 +262,17 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
       this.#options.lockedFiles.checkChange(found);
       refused = this.#options.writeBack.staleSizes.asking(found);
       // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.
-      const byWriter = handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
+      const byWriter =
+        handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
       if (!byWriter) found.endVersion();
       urgent = !byWriter && size < found.size && this.#options.writeBack.full;
       // If the size stays the same, the kernel does not update the times.
       this.#truncate(found, size, caller, times ?? (size === found.size ? undefined : 'now'));
       return found;
     });
-    return when(attached, (active) => (active.openForWriting && !urgent ? undefined : withRollback(() => this.#commit(active), refused)));
+    return when(attached, (active) =>
+      active.openForWriting && !urgent ? undefined : withRollback(() => this.#commit(active), refused),
+    );
   }
 
   /** Reports a write error to fsync, once. */
@@ -259,7 +284,10 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
     throw error;
   }
 
-  /** Reports a write error to a writer before it closes the file. fsync reports it again, because earlier writes were lost too. */
+  /**
+   * Reports a write error to a writer before it closes the file. fsync reports it again, because earlier writes were
+   * lost too.
+   */
   #reportToWriter(ino: Ino, handle: Handle): void {
     const file = this.#files.get(handle);
     if (file?.active.ino !== ino) return;
@@ -353,8 +381,8 @@ return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOp
   }
 
   /**
-   * Commits an inode's changes, and then calls `link` to name it. An O_TMPFILE inode is held meanwhile, so that it and its data survive a
-   * concurrent close.
+   * Commits an inode's changes, and then calls `link` to name it. An O_TMPFILE inode is held meanwhile, so that it and
+   * its data survive a concurrent close.
    * @throws the error of a failed commit; whatever `link` throws
    */
   named<T>(ino: Ino, link: () => Awaitable<T>): Awaitable<T> {

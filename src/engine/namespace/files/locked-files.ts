@@ -1,11 +1,12 @@
 /**
- * Refuses requests on locked files before they reach a write buffer, where readers would see them and only the commit would fail. These
- * checks give early errors; `../transactions/lock-guard.ts` is what protects the stored file. The kernel enforces nothing itself, because
- * FUSE cannot mark its inodes as immutable or append-only.
+ * Refuses requests on locked files before they reach a write buffer, where readers would see them and only the commit
+ * would fail. These checks give early errors; `../transactions/lock-guard.ts` is what protects the stored file. The
+ * kernel enforces nothing itself, because FUSE cannot mark its inodes as immutable or append-only.
  *
  * A file that is open gets its lock in three steps (`whileLocking`), so that no acknowledged write is lost:
  *
- *   write(2) fails ──the kernel has sent its dirty pages──▶ every change fails ──write buffers committed──▶ the lock is committed
+ *   write(2) fails ──the kernel has sent its dirty pages──▶ every change fails ──write buffers committed──▶ the lock is
+ *   committed
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -13,7 +14,16 @@ import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { sameTime } from '../api/file-clock.js';
-import { checkRemovable, hasLock, isSealed, LockError, lockOf, onlyLosesSetIds, protectionOf, type TrustedMs } from '../api/locks.js';
+import {
+  checkRemovable,
+  hasLock,
+  isSealed,
+  LockError,
+  lockOf,
+  onlyLosesSetIds,
+  protectionOf,
+  type TrustedMs,
+} from '../api/locks.js';
 import { appends, isDirectory, opensForWrite, PERMISSION_BITS, truncatesOnOpen } from '../api/modes.js';
 import type { AttributeChange, Caller, Handle, Ino } from '../api/namespace.js';
 import type { ActiveInode, OpenFile } from '../inodes/active-inode.js';
@@ -76,12 +86,18 @@ export class LockedFiles {
     else if (opensForWrite(flags)) this.checkChange(active, appends(flags));
   }
 
-  /** Checks the getattr that precedes a write(2), which the kernel would otherwise accept into its cache. @throws LockError */
+  /**
+   * Checks the getattr that precedes a write(2), which the kernel would otherwise accept into its cache.
+   * @throws LockError
+   */
   checkWriter(file: OpenFile): void {
     if (file.writes) this.checkChange(file.active, file.appends);
   }
 
-  /** Checks the source of a rename, so that EPERM comes before an EXDEV that would make mv copy it. @throws LockError */
+  /**
+   * Checks the source of a rename, so that EPERM comes before an EXDEV that would make mv copy it.
+   * @throws LockError
+   */
   checkMove(ino: Ino): Awaitable<void> {
     const { metadataStore } = this.#options;
     if (!metadataStore.hasLocks) return;
@@ -93,8 +109,9 @@ export class LockedFiles {
   }
 
   /**
-   * Returns false if a setattr must succeed without any effect. That is the case for the times of earlier writes, which the kernel sends
-   * late: an error would reach a close or syncfs(2). They come with a handle, or repeat the stored time.
+   * Returns false if a setattr must succeed without any effect. That is the case for the times of earlier writes, which
+   * the kernel sends late: an error would reach a close or syncfs(2). They come with a handle, or repeat the stored
+   * time.
    * @throws LockError
    */
   admits(ino: Ino, wanted: AttributeChange, handle: Handle | undefined): Awaitable<boolean> {
@@ -105,7 +122,11 @@ export class LockedFiles {
     return when(activeInodes.row(ino), (row) => this.#admits(row, wanted, handle));
   }
 
-  #admits(row: InodeRow, { size, mode, uid, gid, atime, mtime, ctime }: AttributeChange, handle: Handle | undefined): boolean {
+  #admits(
+    row: InodeRow,
+    { size, mode, uid, gid, atime, mtime, ctime }: AttributeChange,
+    handle: Handle | undefined,
+  ): boolean {
     if (!hasLock(row) || protectionOf(row, this.#nowMs) === undefined) return true;
     const sealed = isSealed(row, this.#nowMs);
     if (size === undefined && uid === undefined && gid === undefined) {
@@ -117,20 +138,33 @@ export class LockedFiles {
       }
       // As on ext4, an append-only file may be touched, and a write clears its set-id bits.
       const old = row.mode & PERMISSION_BITS;
-      if (!sealed && (timesOnly ? atime === 'now' : (mode & PERMISSION_BITS) !== old && onlyLosesSetIds(old, mode & PERMISSION_BITS)))
+      if (
+        !sealed &&
+        (timesOnly ? atime === 'now' : (mode & PERMISSION_BITS) !== old && onlyLosesSetIds(old, mode & PERMISSION_BITS))
+      ) {
         return true;
+      }
     }
     this.#check(row, false);
     return true;
   }
 
-  /** Returns true if a new handle must not use the pages that the kernel has cached, because they may hold refused changes. */
+  /**
+   * Returns true if a new handle must not use the pages that the kernel has cached, because they may hold refused
+   * changes.
+   */
   distrustsCache(ino: Ino): boolean {
     if (!this.#options.metadataStore.hasLocks) return false;
     const active = this.#options.activeInodes.get(ino);
     // A shared mapping changes pages without any request.
-    if (active !== undefined && active.handles.length > 1 && active.openForWriting && protectionOf(active.row, this.#nowMs) !== undefined)
+    if (
+      active !== undefined &&
+      active.handles.length > 1 &&
+      active.openForWriting &&
+      protectionOf(active.row, this.#nowMs) !== undefined
+    ) {
       return true;
+    }
     return this.#refused.delete(ino);
   }
 
@@ -151,7 +185,10 @@ export class LockedFiles {
       : this.#append(file, offset, data, caller, error);
   }
 
-  /** Handles a page of an append-only file that begins before its end. The kernel sends whole pages, so only the rest may be new. */
+  /**
+   * Handles a page of an append-only file that begins before its end. The kernel sends whole pages, so only the rest
+   * may be new.
+   */
   async #append(file: OpenFile, offset: number, data: Uint8Array, caller: Caller, error: LockError): Promise<number> {
     const { active } = file;
     const { writeBack } = this.#options;
@@ -179,13 +216,17 @@ export class LockedFiles {
     }
   }
 
-  /** Drops pages that the kernel had accepted. The writers get the error at fsync or close; readers and earlier writes are not affected. */
+  /**
+   * Drops pages that the kernel had accepted. The writers get the error at fsync or close; readers and earlier writes
+   * are not affected.
+   */
   #refuseCached(active: ActiveInode, end: number, error: LockError): void {
-    for (const file of active.handles)
+    for (const file of active.handles) {
       if (file.writes && file.error === undefined) {
         file.error = error;
         file.reportedTo = 'none';
       }
+    }
     this.#options.writeBack.staleSizes.add(active, [], end);
     this.#refused.set(active.ino, true);
     this.#options.onInvalidate(active.ino);

@@ -1,9 +1,9 @@
 /**
- * Operations on ranges of open files: finding and punching holes, and copies that share extents instead of moving bytes. They commit the
- * file's write buffer first, so that they only have to change rows.
+ * Operations on ranges of open files: finding and punching holes, and copies that share extents instead of moving
+ * bytes. They commit the file's write buffer first, so that they only have to change rows.
  *
- * Each step is one transaction that changes extents, size, times and references together (I3). Punching a hole through very many extents
- * takes several steps, each of which leaves a shorter hole.
+ * Each step is one transaction that changes extents, size, times and references together (I3). Punching a hole through
+ * very many extents takes several steps, each of which leaves a shorter hole.
  */
 import { must } from '../../../base/assert.js';
 import { withRollback } from '../../../base/async/awaitable.js';
@@ -59,9 +59,11 @@ export class Ranges {
   }
 
   /**
-   * Implements lseek(2) with SEEK_DATA or SEEK_HOLE. While the file is open for writing, all of it counts as data, because the kernel may
-   * hold pages that it has not sent and a program that skips holes would miss them. The front end must bring the size up to date first.
-   * @throws OperatingError ENXIO if `offset` is at or past the end, or only a hole follows; the error of a failed commit
+   * Implements lseek(2) with SEEK_DATA or SEEK_HOLE. While the file is open for writing, all of it counts as data,
+   * because the kernel may hold pages that it has not sent and a program that skips holes would miss them. The front
+   * end must bring the size up to date first.
+   * @throws OperatingError ENXIO if `offset` is at or past the end, or only a hole follows; the error of a failed
+   * commit
    */
   async seek(active: ActiveInode, offset: number, whence: 'data' | 'hole'): Promise<number> {
     if (active.openForWriting) {
@@ -95,10 +97,17 @@ export class Ranges {
   }
 
   /**
-   * Implements fallocate(2). Without `punch` or `zero` it reserves nothing: it checks that there is room now, and extends the file.
+   * Implements fallocate(2). Without `punch` or `zero` it reserves nothing: it checks that there is room now, and
+   * extends the file.
    * @throws OperatingError EFBIG, ENOSPC, EDQUOT; the error of a failed commit
    */
-  async allocate(active: ActiveInode, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
+  async allocate(
+    active: ActiveInode,
+    offset: number,
+    bytes: number,
+    mode: AllocateMode,
+    caller: Caller,
+  ): Promise<void> {
     const end = offset + bytes;
     if (end > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
     const { writeBack, lockedFiles } = this.#options;
@@ -131,7 +140,9 @@ export class Ranges {
         if (from >= stop) return end;
         const { droppedBytes, reached } = await clearRange(change, row, from, stop);
         change.count(0, -droppedBytes);
-        change.putInode(change.withChangedContent(changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes })));
+        change.putInode(
+          change.withChangedContent(changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes })),
+        );
         change.onCommit(() => {
           active.contentVersion++;
         });
@@ -144,7 +155,8 @@ export class Ranges {
   }
 
   /**
-   * Implements copy_file_range(2): the target shares the source's blobs. It uses one transaction, so it may copy less than `bytes`.
+   * Implements copy_file_range(2): the target shares the source's blobs. It uses one transaction, so it may copy less
+   * than `bytes`.
    * @returns the bytes copied, which is 0 at the end of the source
    * @throws OperatingError EFBIG, EDQUOT; the error of a failed commit of either file
    */
@@ -164,11 +176,18 @@ export class Ranges {
     const { value, position } = await metadataStore.change(async (change) => {
       const from = await this.#row(change, source.active);
       const to = await this.#row(change, target.active);
-      const { extents, end } = await extentsToCopy(change, from, source.offset, Math.min(source.offset + bytes, from.size));
+      const { extents, end } = await extentsToCopy(
+        change,
+        from,
+        source.offset,
+        Math.min(source.offset + bytes, from.size),
+      );
       const wanted = target.offset + end - source.offset;
       if (wanted <= target.offset) return 0;
       const { droppedBytes, reached } =
-        target.offset >= to.size ? { droppedBytes: 0, reached: wanted } : await clearRange(change, to, target.offset, wanted);
+        target.offset >= to.size
+          ? { droppedBytes: 0, reached: wanted }
+          : await clearRange(change, to, target.offset, wanted);
       const shift = target.offset - source.offset;
       let copiedBytes = 0;
       packableBytes = 0;
@@ -183,13 +202,18 @@ export class Ranges {
       }
       const size = Math.max(to.size, reached);
       change.count(0, copiedBytes - droppedBytes);
-      change.putInode(change.withChangedContent({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes }));
+      change.putInode(
+        change.withChangedContent({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes }),
+      );
       if (packableBytes > 0) change.put(packableKey(to.ino), encodeNumber(0));
       change.onCommit(() => {
         target.active.contentVersion++;
         // Other pages may have been written meanwhile, and their write buffer must not shorten the file again.
-        for (const writeBuffer of [target.active.committing, target.active.current])
-          if (writeBuffer !== undefined && writeBuffer.cutOffset === Infinity) writeBuffer.size = Math.max(writeBuffer.size, size);
+        for (const writeBuffer of [target.active.committing, target.active.current]) {
+          if (writeBuffer !== undefined && writeBuffer.cutOffset === Infinity) {
+            writeBuffer.size = Math.max(writeBuffer.size, size);
+          }
+        }
       });
       return reached - target.offset;
     });
@@ -202,7 +226,10 @@ export class Ranges {
     return (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} does not exist any more`);
   }
 
-  /** Prepares a content change: it sets the times unless the caller does, and clears set-id bits unless the caller is root. */
+  /**
+   * Prepares a content change: it sets the times unless the caller does, and clears set-id bits unless the caller is
+   * root.
+   */
   #changed(active: ActiveInode, caller: Caller): void {
     const writeBuffer = this.#options.writeBack.open(active);
     if (caller.datesContent !== true) writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
@@ -222,7 +249,12 @@ export class Ranges {
 }
 
 /** Returns the extents that overlap `start` … `end`, as many as one transaction may copy. */
-export async function extentsToCopy(change: MetadataTransaction, row: InodeRow, start: number, end: number): Promise<ExtentRun> {
+export async function extentsToCopy(
+  change: MetadataTransaction,
+  row: InodeRow,
+  start: number,
+  end: number,
+): Promise<ExtentRun> {
   if (start >= end) return { extents: [], end: start };
   const { extents: found, all } = await overlapping(change, row, start, end);
   const extents: Extent[] = [];

@@ -1,4 +1,7 @@
-/** Describes a file with a stale size (../write/stale-sizes.ts) to the front end, which keeps readers from the lost bytes. */
+/**
+ * Describes a file with a stale size (../write/stale-sizes.ts) to the front end, which keeps readers from the lost
+ * bytes.
+ */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -18,7 +21,10 @@ interface Dependencies {
 }
 
 /** See `Namespace.staleFile`. */
-export function staleFileOf(ino: Ino, { index, clock, activeInodes, writeBack, reader }: Dependencies): StaleFile | undefined {
+export function staleFileOf(
+  ino: Ino,
+  { index, clock, activeInodes, writeBack, reader }: Dependencies,
+): StaleFile | undefined {
   const { staleSizes } = writeBack;
   if (!staleSizes.has(ino)) return undefined;
   const file = activeInodes.get(ino)?.handles[0];

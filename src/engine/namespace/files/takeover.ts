@@ -1,10 +1,10 @@
 /**
- * Restores the namespace's state when this daemon takes over the mount of an earlier one: open files with their handles, ghosts, and
- * changes that the kernel believes to be saved.
+ * Restores the namespace's state when this daemon takes over the mount of an earlier one: open files with their
+ * handles, ghosts, and changes that the kernel believes to be saved.
  *
- * Those changes were only in the earlier daemon's memory. The kernel usually still caches the pages, so they are fetched from it and
- * written again before any request is served. If a page is gone, through memory pressure or direct I/O, the file loses all its uncommitted
- * changes and its handles get an error.
+ * Those changes were only in the earlier daemon's memory. The kernel usually still caches the pages, so they are
+ * fetched from it and written again before any request is served. If a page is gone, through memory pressure or direct
+ * I/O, the file loses all its uncommitted changes and its handles get an error.
  */
 import type { SlotTable } from '../../../base/data/slot-table.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
@@ -67,9 +67,13 @@ export class NamespaceTakeover {
       if (file.state === 'fsync-error') {
         if (active !== undefined) this.#dependencies.writeBack.restoreFsyncError(active, file.end > 0);
         this.#notes.unsaved?.remove(file.place);
-      } else if (file.state === 'dirty' && restoring.has(file.ino)) this.#notes.unsaved?.remove(file.place);
-      else if (file.state !== 'stale-size' && file.known && active !== undefined) this.#restorable.push({ file, active });
-      else await this.#lose(file, active);
+      } else if (file.state === 'dirty' && restoring.has(file.ino)) {
+        this.#notes.unsaved?.remove(file.place);
+      } else if (file.state !== 'stale-size' && file.known && active !== undefined) {
+        this.#restorable.push({ file, active });
+      } else {
+        await this.#lose(file, active);
+      }
     }
   }
 
@@ -80,11 +84,14 @@ export class NamespaceTakeover {
   }
 
   /**
-   * Drops a write up to `end` that the earlier daemon accepted and that cannot be repeated. The file's other unsaved changes go with it.
+   * Drops a write up to `end` that the earlier daemon accepted and that cannot be repeated. The file's other unsaved
+   * changes go with it.
    */
   loseWrite(ino: Ino, end: number): void {
     const active = this.#dependencies.activeInodes.get(ino);
-    if (active !== undefined) this.#dependencies.writeBack.lose({ cutOffset: Infinity, end, state: 'dirty' }, active.row, active);
+    if (active !== undefined) {
+      this.#dependencies.writeBack.lose({ cutOffset: Infinity, end, state: 'dirty' }, active.row, active);
+    }
   }
 
   /** Removes the earlier daemon's records. This daemon has made its own where they still matter. */
@@ -94,10 +101,13 @@ export class NamespaceTakeover {
     for (const date of dates) this.#notes.written?.remove(date.place);
   }
 
-  /** Writes the unsaved data again. It must be called before any request is served. Returns the files that were restored completely. */
+  /**
+   * Writes the unsaved data again. It must be called before any request is served. Returns the files that were restored
+   * completely.
+   */
   async restore(cached: CachedContent): Promise<Ino[]> {
     const restored: Ino[] = [];
-    for (const { file, active } of this.#restorable.splice(0))
+    for (const { file, active } of this.#restorable.splice(0)) {
       try {
         active.restoring = true;
         await this.#write(file, active, cached);
@@ -109,6 +119,7 @@ export class NamespaceTakeover {
       } finally {
         active.restoring = false;
       }
+    }
     return restored;
   }
 

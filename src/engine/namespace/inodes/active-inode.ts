@@ -1,19 +1,28 @@
 /**
- * The state of an inode in use, beyond its row: open files, uncommitted changes and write errors. An `ActiveInode` exists while the inode
- * has a handle, a hold or a write buffer.
+ * The state of an inode in use, beyond its row: open files, uncommitted changes and write errors. An `ActiveInode`
+ * exists while the inode has a handle, a hold or a write buffer.
  */
 import { must } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import type { OperatingError } from '../../../base/errors.js';
 import { NO_PLACE } from '../../../base/data/slot-table.js';
-import { draftOf, type InodeRow, INODE_APPEND_ONLY, INODE_IMMUTABLE, hasName } from '../../../metadata/index/schema/inode-row.js';
+import {
+  draftOf,
+  type InodeRow,
+  INODE_APPEND_ONLY,
+  INODE_IMMUTABLE,
+  hasName,
+} from '../../../metadata/index/schema/inode-row.js';
 import { later, sameTime } from '../api/file-clock.js';
 import { hasLock, isSealed } from '../api/locks.js';
 import type { WriteBuffer } from './write-buffer.js';
 import { isRegular } from '../api/modes.js';
 import type { Attributes, Handle } from '../api/namespace.js';
 
-/** Marks a handle that left its write error unread for too long. It no longer blocks other writers, even after a daemon takeover. */
+/**
+ * Marks a handle that left its write error unread for too long. It no longer blocks other writers, even after a daemon
+ * takeover.
+ */
 export const PASSED_OVER = -Infinity;
 
 /** One open file. */
@@ -27,22 +36,28 @@ export interface OpenFile {
   readonly appends: boolean;
   /** The thread that opened an existing file, if that is known. */
   openerPid: number | undefined;
-  /** The error of a write-back that failed while this handle was open. The next fsync reports it, even if another call already has. */
+  /**
+   * The error of a write-back that failed while this handle was open. The next fsync reports it, even if another call
+   * already has.
+   */
   error: OperatingError | undefined;
   /**
-   * The last call that reported `error`. Each close reports it until a write has, because the first close may be that of an exiting child
-   * process. One more close reports it after that.
+   * The last call that reported `error`. Each close reports it until a write has, because the first close may be that
+   * of an exiting child process. One more close reports it after that.
    */
   reportedTo: 'none' | 'writer' | 'closer';
   /** The monotonic time since which `error` has been unreported, or PASSED_OVER. */
   unreportedSinceMs: number;
   /**
-   * Set if an earlier daemon ended with unsaved data of this writer. Reads fail with it, rather than return other bytes than were written.
+   * Set if an earlier daemon ended with unsaved data of this writer. Reads fail with it, rather than return other bytes
+   * than were written.
    */
   lost: OperatingError | undefined;
   /** The offset at which a sequential read would continue. */
   expectedOffset: number;
-  /** Counts recent reads that began near the end of the previous one. After many, a read elsewhere only decrements it. */
+  /**
+   * Counts recent reads that began near the end of the previous one. After many, a read elsewhere only decrements it.
+   */
   nearReads: number;
   /** What the present sequence of reads has read. */
   sequentialBytes: number;
@@ -57,7 +72,9 @@ export class ActiveInode {
   holds = 0;
   /** The number of those that are readers of the object store. */
   readers = 0;
-  /** True while the unsaved data of an earlier daemon is written again. Nothing is committed until all of it is there. */
+  /**
+   * True while the unsaved data of an earlier daemon is written again. Nothing is committed until all of it is there.
+   */
   restoring = false;
   /** The kernel shows older times, because writes have bypassed its cache. */
   staleTimes = false;
@@ -79,7 +96,10 @@ export class ActiveInode {
   contentVersion = 0;
   /** True if the last committed extent replaced one that began at the same offset. It predicts the next one. */
   writesInPlace = false;
-  /** True while further commits belong to the version that the last one began, so that they need not keep the previous content. */
+  /**
+   * True while further commits belong to the version that the last one began, so that they need not keep the previous
+   * content.
+   */
   writesVersion = false;
   /** The row at the last `endVersion`. */
   endedVersion: InodeRow | undefined;
@@ -92,7 +112,10 @@ export class ActiveInode {
   dateNote = NO_PLACE;
   /** The place of the record that fsync still has to report an error. */
   fsyncErrorNote = NO_PLACE;
-  /** The row with the lock that is about to be committed. `isFlushed` is true once the kernel has sent the earlier writes. */
+  /**
+   * The row with the lock that is about to be committed. `isFlushed` is true once the kernel has sent the earlier
+   * writes.
+   */
   lockToCome: { readonly row: InodeRow; readonly isFlushed: boolean } | undefined;
   /** In an append-only file, only holes from this offset on may still be filled. */
   appendsFrom: number;
@@ -137,7 +160,9 @@ export class ActiveInode {
   }
 
   get openForWriting(): boolean {
-    for (const file of this.handles) if (file.writes) return true;
+    for (const file of this.handles) {
+      if (file.writes) return true;
+    }
     return false;
   }
 
@@ -154,12 +179,18 @@ export class ActiveInode {
 
   get idle(): boolean {
     return (
-      this.handles.length + this.holds === 0 && this.current === undefined && this.committing === undefined && this.commitDone === undefined
+      this.handles.length + this.holds === 0 &&
+      this.current === undefined &&
+      this.committing === undefined &&
+      this.commitDone === undefined
     );
   }
 }
 
-/** Returns true if the handle may write and has not been given its write error yet. Its next write fails with that error. */
+/**
+ * Returns true if the handle may write and has not been given its write error yet. Its next write fails with that
+ * error.
+ */
 export function hasUnreportedError({ writes, error, reportedTo }: OpenFile): boolean {
   return writes && error !== undefined && reportedTo === 'none';
 }
@@ -205,7 +236,9 @@ export function dateWriteBuffer(
   }
   writeBuffer.times.ctime = ctime;
   // By the time this buffer is committed, the row has the ctime of the buffer before it.
-  writeBuffer.replacedCtime = fromKernel ? (committing === undefined ? row : withWriteBuffer(row, committing, row)).ctime : undefined;
+  writeBuffer.replacedCtime = fromKernel
+    ? (committing === undefined ? row : withWriteBuffer(row, committing, row)).ctime
+    : undefined;
 }
 
 /** Returns the stat(2) attributes: the committed row, with the changes in the inode's write buffers. */
@@ -226,8 +259,8 @@ export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
     gid: row.gid,
     rdev: row.rdev,
     size: seen.size,
-    // A regular file has at least one block. While a file is open and written, the kernel keeps showing the last figure that it received,
-    // and programs such as tar -S take 0 to mean that the file is one hole.
+    // A regular file has at least one block. While a file is open and written, the kernel keeps showing the last figure
+    // that it received, and programs such as tar -S take 0 to mean that the file is one hole.
     blocks: Math.max(Math.ceil(allocatedBytes / 512), isRegular(row.mode) ? 1 : 0),
     atime: seen.atime,
     mtime: seen.mtime,

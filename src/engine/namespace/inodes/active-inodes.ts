@@ -1,7 +1,7 @@
 /**
- * Tracks the inodes in use, and removes those that have lost their last name. An unlinked file keeps its content while it is open or held;
- * an orphan row lets the next daemon remove it after a crash. A removed inode that the kernel still knows, for example as a working
- * directory, keeps only its attributes, in memory, and is called a ghost.
+ * Tracks the inodes in use, and removes those that have lost their last name. An unlinked file keeps its content while
+ * it is open or held; an orphan row lets the next daemon remove it after a crash. A removed inode that the kernel still
+ * knows, for example as a working directory, keeps only its attributes, in memory, and is called a ghost.
  *
  *   linked ──last name gone, open──▶ orphan ──last close──▶ removed (ghost while looked up) ──forgotten──▶ nothing
  *      └──────last name gone, not open─────────────────────────▲
@@ -11,7 +11,13 @@ import { OperatingError } from '../../../base/errors.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import { type Supervisor, tryEach } from '../../../base/tasks/supervisor.js';
 import type { Task } from '../../../base/tasks/task.js';
-import { changedInode, INODE_HAS_XATTRS, type InodeRow, ROOT_INO, UNCHARGED } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HAS_XATTRS,
+  type InodeRow,
+  ROOT_INO,
+  UNCHARGED,
+} from '../../../metadata/index/schema/inode-row.js';
 import { orphanKey, packableKey, symlinkKey } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -121,7 +127,12 @@ export class ActiveInodes {
    * @throws OperatingError ESTALE
    */
   row(ino: Ino): Awaitable<InodeRow> {
-    return this.#activeInodes.get(ino)?.row ?? this.#metadataStore.cachedInode(ino) ?? this.#ghosts.get(ino) ?? this.#readRow(ino);
+    return (
+      this.#activeInodes.get(ino)?.row ??
+      this.#metadataStore.cachedInode(ino) ??
+      this.#ghosts.get(ino) ??
+      this.#readRow(ino)
+    );
   }
 
   #readRow(ino: Ino): Awaitable<InodeRow> {
@@ -133,8 +144,8 @@ export class ActiveInodes {
   }
 
   /**
-   * Calls `use` with the inode's `ActiveInode`, creating that if needed. The lock of the `MetadataStore` is held throughout, so no commit
-   * can remove the inode before `use` has taken hold of it.
+   * Calls `use` with the inode's `ActiveInode`, creating that if needed. The lock of the `MetadataStore` is held
+   * throughout, so no commit can remove the inode before `use` has taken hold of it.
    * @throws OperatingError ESTALE
    */
   attach<T>(ino: Ino, use: (active: ActiveInode) => T): Awaitable<T> {
@@ -176,7 +187,10 @@ export class ActiveInodes {
     this.#unsaved.dropped(active);
   }
 
-  /** Creates the `ActiveInode` of an inode that has none. For a new inode, the caller must be an `onCommit` effect of its transaction. */
+  /**
+   * Creates the `ActiveInode` of an inode that has none. For a new inode, the caller must be an `onCommit` effect of
+   * its transaction.
+   */
   adopt(row: InodeRow): ActiveInode {
     const active = new ActiveInode(row);
     this.#activeInodes.set(row.ino, active);
@@ -188,7 +202,8 @@ export class ActiveInodes {
     const active = this.#activeInodes.get(row.ino);
     if (active === undefined) return this.remove(change, row);
     // A download or a copy cannot add to the file, and must not keep another file from taking its place in the quota.
-    const isOnlyRead = active.readers > 0 && active.readers === active.holds && active.handles.length === 0 && active.top === undefined;
+    const isOnlyRead =
+      active.readers > 0 && active.readers === active.holds && active.handles.length === 0 && active.top === undefined;
     change.putInode(isOnlyRead ? changedInode(row, { quota: 0, writer: change.ownerQuotas.writerOf(UNCHARGED) }) : row);
     change.put(orphanKey(row.ino), encodeNumber(this.#epoch));
     change.onCommit(() => {

@@ -1,12 +1,14 @@
 /**
- * The memory budget for the dirty data of all files. Data is always accepted, because the kernel has already released it. A writer that
- * overdraws the budget then waits, in order of arrival, until usage is back within it. The excess is bounded by the requests in flight.
- * Waiters hold no lock, and `relieve` commits the oldest write buffers, so memory is always released eventually.
+ * The memory budget for the dirty data of all files. Data is always accepted, because the kernel has already released
+ * it. A writer that overdraws the budget then waits, in order of arrival, until usage is back within it. The excess is
+ * bounded by the requests in flight. Waiters hold no lock, and `relieve` commits the oldest write buffers, so memory is
+ * always released eventually.
  *
- * Large writes also wait while much is being stored. A large budget is meant for many files, and not for a long queue at the disks.
+ * Large writes also wait while much is being stored. A large budget is meant for many files, and not for a long queue
+ * at the disks.
  *
- * Small writes do not wait behind large ones: the bytes of waiting large writes are not counted against them, and they may overdraw a
- * little.
+ * Small writes do not wait behind large ones: the bytes of waiting large writes are not counted against them, and they
+ * may overdraw a little.
  */
 import { BUDGET_LEAVING_BYTES_MAX, BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../limits.js';
 
@@ -36,7 +38,8 @@ export class Budget {
   }
 
   /**
-   * True if data that is not being stored uses over three quarters. At half, a large file's windows would be stored before they are full.
+   * True if data that is not being stored uses over three quarters. At half, a large file's windows would be stored
+   * before they are full.
    */
   get tight(): boolean {
     return this.#usedBytes - this.#leavingBytes > (this.bytesMax * 3) / 4;

@@ -1,11 +1,17 @@
 /**
- * Builds an inode from parts that exist already, as a restore, a rollback, a received backup and a move do. It keeps the pool's counters,
- * the queue of the packer and the inode's flags in step with the rows. Each function returns the new row, which the caller must write.
+ * Builds an inode from parts that exist already, as a restore, a rollback, a received backup and a move do. It keeps
+ * the pool's counters, the queue of the packer and the inode's flags in step with the rows. Each function returns the
+ * new row, which the caller must write.
  */
 import type { Time } from '../../../base/async/clock.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { FIRST_COOKIE } from '../../../metadata/index/schema/dirent-row.js';
-import { changedInode, INODE_HAS_XATTRS, type InodeDraft, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HAS_XATTRS,
+  type InodeDraft,
+  type InodeRow,
+} from '../../../metadata/index/schema/inode-row.js';
 import { packableKey, xattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { isDirectory } from '../api/modes.js';
@@ -62,7 +68,7 @@ export function withExtents(
   packer: { noteCopied(ino: Ino, bytes: number): void },
 ): InodeRow {
   let bytes = 0;
-let packableBytes = 0;
+  let packableBytes = 0;
   for (const extent of extents) {
     putExtent(change, row, extent);
     bytes += extent.bytes;
@@ -76,8 +82,16 @@ let packableBytes = 0;
   return changedInode(row, { allocatedBytes: row.allocatedBytes + bytes });
 }
 
-/** Sets an extended attribute to an encoded value, or removes it. If the inode is not new, the caller must call `Xattrs.changedBy`. */
-export async function withXattr(change: MetadataTransaction, row: InodeRow, name: string, value: Buffer | undefined): Promise<InodeRow> {
+/**
+ * Sets an extended attribute to an encoded value, or removes it. If the inode is not new, the caller must call
+ * `Xattrs.changedBy`.
+ */
+export async function withXattr(
+  change: MetadataTransaction,
+  row: InodeRow,
+  name: string,
+  value: Buffer | undefined,
+): Promise<InodeRow> {
   const key = xattrKey(row.ino, name);
   if (value === undefined) change.delete(key, (await change.get(key))?.length);
   else change.put(key, value);

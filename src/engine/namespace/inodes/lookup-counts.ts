@@ -1,7 +1,8 @@
 /**
- * The kernel's outstanding lookups of each inode. The kernel caches inodes as long as it has memory, which can mean millions. A Map of that
- * size blocks the event loop for 100 ms or more whenever it grows, and at two million entries no longer fits in the V8 heap. Here each
- * count takes one byte outside the heap, in pages of consecutive inode numbers, since so many inodes were usually created in sequence.
+ * The kernel's outstanding lookups of each inode. The kernel caches inodes as long as it has memory, which can mean
+ * millions. A Map of that size blocks the event loop for 100 ms or more whenever it grows, and at two million entries
+ * no longer fits in the V8 heap. Here each count takes one byte outside the heap, in pages of consecutive inode
+ * numbers, since so many inodes were usually created in sequence.
  */
 import { must } from '../../../base/assert.js';
 import type { Ino } from '../api/namespace.js';
@@ -58,7 +59,9 @@ export class LookupCounts {
   #releasePage(ino: Ino, place: number): void {
     const slab = this.#slabOf(place);
     const start = (place % SLAB_PAGES) * PAGE_INODES;
-    for (let index = start; index < start + PAGE_INODES; index++) if (slab[index] !== 0) return;
+    for (let index = start; index < start + PAGE_INODES; index++) {
+      if (slab[index] !== 0) return;
+    }
     this.#places.delete(pageOf(ino));
     this.#free.push(place);
     if (this.#places.size > 0) return;

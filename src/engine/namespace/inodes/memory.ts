@@ -7,8 +7,8 @@ import { BufferPool } from '../../../base/data/buffers.js';
 import { WINDOW_PIECES_BYTES_MAX } from '../limits.js';
 
 /**
- * Uncommitted bytes of a file. A `dirty` chunk is in memory and may change. A `storing` chunk is in memory and must not change. A `stored`
- * chunk is a staged blob. A `gone` chunk is no longer used.
+ * Uncommitted bytes of a file. A `dirty` chunk is in memory and may change. A `storing` chunk is in memory and must not
+ * change. A `stored` chunk is a staged blob. A `gone` chunk is no longer used.
  */
 export interface Chunk {
   /** File offset of the chunk's first byte. */
@@ -24,13 +24,18 @@ export interface Chunk {
   /** The bytes of the file for which this chunk has the newest data. */
   liveBytes: number;
   stored: StoredBlob | undefined;
-  /** The file offset at which its blob begins. It is past `base` if an earlier commit has taken the start of the window. */
+  /**
+   * The file offset at which its blob begins. It is past `base` if an earlier commit has taken the start of the window.
+   */
   storedFrom: number;
   /** Is set when the store begins, and resolves when it has succeeded or failed. It never rejects. */
   settled: Promise<void> | undefined;
 }
 
-/** The sizes of piece buffers and how many free ones are kept, 10 MiB in all. Small files must not depend on the garbage collector. */
+/**
+ * The sizes of piece buffers and how many free ones are kept, 10 MiB in all. Small files must not depend on the garbage
+ * collector.
+ */
 const PIECE_POOLS: readonly [bytes: number, keepMax: number][] = [
   [4 * KiB, 128],
   [16 * KiB, 64],

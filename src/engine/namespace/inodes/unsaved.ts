@@ -1,7 +1,8 @@
 /**
- * Records which files have changes that only this daemon knows of: uncommitted writes, and losses that not every handle has reported yet.
- * The records lie in shared memory and are written before the request is answered. A daemon that takes the mount over therefore knows what
- * the kernel believes to be saved but is not (I4). unsaved-records.ts has the encoding.
+ * Records which files have changes that only this daemon knows of: uncommitted writes, and losses that not every handle
+ * has reported yet. The records lie in shared memory and are written before the request is answered. A daemon that
+ * takes the mount over therefore knows what the kernel believes to be saved but is not (I4). unsaved-records.ts has the
+ * encoding.
  */
 import { MISSING, NO_PLACE, type SlotTable } from '../../../base/data/slot-table.js';
 import type { WriteBuffer } from './write-buffer.js';
@@ -42,27 +43,34 @@ export class Unsaved {
       return;
     }
     if (lastNote !== NO_PLACE) {
-writeBuffer.notes ??= [];
-writeBuffer.notes.push(lastNote);
-}
+      writeBuffer.notes ??= [];
+      writeBuffer.notes.push(lastNote);
+    }
     writeBuffer.lastNote = place;
   }
 
-  /** Records an explicitly set modification time, so that a restore keeps it. If the table is full, a restore sets the current time. */
+  /**
+   * Records an explicitly set modification time, so that a restore keeps it. If the table is full, a restore sets the
+   * current time.
+   */
   dated(active: ActiveInode, { mtimeGiven, times: { mtime } }: WriteBuffer): void {
     if (this.#written === undefined || mtime === undefined || !mtimeGiven) return;
     active.dateNote = this.#written.put(active.dateNote, -active.ino, mtime.seconds, mtime.nanoseconds);
   }
 
-  /** Trims the recorded ranges after a truncation to `size`, which is already recorded. The kernel has dropped the pages past it. */
+  /**
+   * Trims the recorded ranges after a truncation to `size`, which is already recorded. The kernel has dropped the pages
+   * past it.
+   */
   cut(writeBuffer: WriteBuffer, size: number): void {
     const written = this.#written;
     if (written === undefined || writeBuffer.lastNote === NO_PLACE) return;
     const kept: number[] = [];
     for (const place of [...(writeBuffer.notes ?? []), writeBuffer.lastNote]) {
       const start = written.get(place, 1);
-      if (start >= size) written.remove(place);
-      else {
+      if (start >= size) {
+        written.remove(place);
+      } else {
         kept.push(place);
         if (written.get(place, 2) > size) written.change(place, start, size);
       }
@@ -87,7 +95,11 @@ writeBuffer.notes.push(lastNote);
   changed(active: ActiveInode): void {
     const { current, committing } = active;
     if (this.#table === undefined) return;
-    const known = this.#written !== undefined && current?.unnoted !== true && committing?.unnoted !== true && !hasUnreportedLoss(active);
+    const known =
+      this.#written !== undefined &&
+      current?.unnoted !== true &&
+      committing?.unnoted !== true &&
+      !hasUnreportedLoss(active);
     this.#note(active, known);
   }
 
@@ -149,9 +161,15 @@ writeBuffer.notes.push(lastNote);
   }
 }
 
-/** Returns true if a writer has not received its error yet. A handle that only reads, like that of `tail -f`, has lost nothing. */
+/**
+ * Returns true if a writer has not received its error yet. A handle that only reads, like that of `tail -f`, has lost
+ * nothing.
+ */
 function hasUnreportedLoss({ poisons, handles }: ActiveInode): boolean {
   return (
-    poisons > 0 && handles.some((file) => file.lost !== undefined || (hasUnreportedError(file) && file.unreportedSinceMs !== PASSED_OVER))
+    poisons > 0 &&
+    handles.some(
+      (file) => file.lost !== undefined || (hasUnreportedError(file) && file.unreportedSinceMs !== PASSED_OVER),
+    )
   );
 }

@@ -1,9 +1,9 @@
 /**
- * A write buffer holds the changes to one file since its last commit, and overlays the committed content. A file has at most two: the one
- * being committed, and above it the one that takes new writes.
+ * A write buffer holds the changes to one file since its last commit, and overlays the committed content. A file has at
+ * most two: the one being committed, and above it the one that takes new writes.
  *
- * Data is kept in windows, which are aligned ranges of the file of one blob's size. A window starts as a few small pieces and then gets one
- * buffer, so that a full window can be stored without another copy.
+ * Data is kept in windows, which are aligned ranges of the file of one blob's size. A window starts as a few small
+ * pieces and then gets one buffer, so that a full window can be stored without another copy.
  *
  *   open ──freeze──▶ frozen ──committed──▶ (dropped)
  *     └──────────poison──────┴──────────▶ dead
@@ -54,7 +54,10 @@ export class WriteBuffer {
   notes: number[] | undefined;
   /** True if some range could not be recorded there because the table was full. */
   unnoted = false;
-  /** The quota reservation: `written` counts the bytes written past the stored content, and `bytes` the certain growth in usage. */
+  /**
+   * The quota reservation: `written` counts the bytes written past the stored content, and `bytes` the certain growth
+   * in usage.
+   */
   reserved: {
     readonly quotas?: readonly number[];
     readonly owners?: readonly OwnerId[];
@@ -119,14 +122,18 @@ export class WriteBuffer {
   /** Returns the memory of the chunks that are not being stored yet. */
   dirtyMemoryBytes(): number {
     let bytes = 0;
-    for (const chunk of this.#chunks()) if (chunk.state === 'dirty') bytes += chunk.bytes;
+    for (const chunk of this.#chunks()) {
+      if (chunk.state === 'dirty') bytes += chunk.bytes;
+    }
     return bytes;
   }
 
   #chunks(): Iterable<Chunk> {
     const { ranges } = this.ranges;
     const [first] = ranges;
-    if (first !== undefined && ranges.length === 1 && this.staged.length === 0 && this.#windows === undefined) return [first.value];
+    if (first !== undefined && ranges.length === 1 && this.staged.length === 0 && this.#windows === undefined) {
+      return [first.value];
+    }
     const chunks = new Set<Chunk>(this.staged);
     for (const { value } of ranges) chunks.add(value);
     for (const chunk of this.#windows?.values() ?? []) chunks.add(chunk);
@@ -149,7 +156,10 @@ export class WriteBuffer {
     return full;
   }
 
-  /** A window in which the file ended when this buffer began is full once the rest of it is appended, unless that is little. */
+  /**
+   * A window in which the file ended when this buffer began is full once the rest of it is appended, unless that is
+   * little.
+   */
   #isFull(chunk: Chunk): boolean {
     const end = chunk.base + chunk.bytes;
     const from = end - chunk.liveBytes;
@@ -176,7 +186,10 @@ export class WriteBuffer {
     this.ranges.set(start, end, chunk);
   }
 
-  /** Returns a buffer for the whole window if `more` bytes exceed the limits for pieces. Existing pieces are copied into it. */
+  /**
+   * Returns a buffer for the whole window if `more` bytes exceed the limits for pieces. Existing pieces are copied into
+   * it.
+   */
   #dense(window: number, more: number): Chunk | undefined {
     const pieces = this.#pieces.get(window) ?? { count: 0, bytes: 0 };
     pieces.count++;
@@ -220,7 +233,9 @@ export class WriteBuffer {
         this.#windows?.delete(window);
         this.#drop(chunk);
       }
-      for (const window of this.#pieces.keys()) if (window * this.#memory.windowBytes >= size) this.#pieces.delete(window);
+      for (const window of this.#pieces.keys()) {
+        if (window * this.#memory.windowBytes >= size) this.#pieces.delete(window);
+      }
     }
     this.size = size;
   }
@@ -230,6 +245,8 @@ export class WriteBuffer {
     const chunks = this.#chunks();
     this.ranges.clear();
     this.#windows = undefined;
-    for (const chunk of chunks) if (chunk.state === 'dirty' || chunk.state === 'stored') this.#drop(chunk);
+    for (const chunk of chunks) {
+      if (chunk.state === 'dirty' || chunk.state === 'stored') this.#drop(chunk);
+    }
   }
 }

@@ -1,9 +1,10 @@
 /**
- * Copies the used ranges of some blobs into one new blob of a class, and points their extents to it. A range that several extents share is
- * copied once, so copies, versions and snapshots still share it.
+ * Copies the used ranges of some blobs into one new blob of a class, and points their extents to it. A range that
+ * several extents share is copied once, so copies, versions and snapshots still share it.
  *
- * The new blob is staged first. Bounded steps then replace each extent whose row has not changed, so a concurrent write wins. An old blob
- * is freed like any other (I5), once no index backup needs it (I14). A crash at any point loses and strands nothing (I10).
+ * The new blob is staged first. Bounded steps then replace each extent whose row has not changed, so a concurrent write
+ * wins. An old blob is freed like any other (I5), once no index backup needs it (I14). A crash at any point loses and
+ * strands nothing (I10).
  */
 import { Buffer } from 'node:buffer';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
@@ -71,7 +72,10 @@ interface Copy {
   readonly blobOffset: number;
 }
 
-/** Returns what takes the place of those users whose data lies in a copy. They must be in the order of their offsets in the old blob. */
+/**
+ * Returns what takes the place of those users whose data lies in a copy. They must be in the order of their offsets in
+ * the old blob.
+ */
 function movesInto(blob: BlobId, { source, blobOffset: first }: Copy, users: readonly BlobUser[]): Moved[] {
   const moves: Moved[] = [];
   let spanOffset = first;
@@ -80,7 +84,9 @@ function movesInto(blob: BlobId, { source, blobOffset: first }: Copy, users: rea
     for (let user = users[next]; user !== undefined && user.extent.blobOffset < end; user = users[++next]) {
       const { blobOffset, bytes } = user.extent;
       const isCopied = blobOffset >= start && blobOffset + bytes <= end;
-      if (isCopied) moves.push({ user, extents: [{ ...user.extent, blob, blobOffset: spanOffset + blobOffset - start }] });
+      if (isCopied) {
+        moves.push({ user, extents: [{ ...user.extent, blob, blobOffset: spanOffset + blobOffset - start }] });
+      }
     }
     spanOffset += end - start;
   }
@@ -103,7 +109,9 @@ export interface Rewritten {
 export interface RewriteOptions {
   /** The new blob may use the reserve of the disks. Only a rewrite that frees more than it takes may ask for that. */
   readonly usesReserve?: boolean;
-  /** Such a blob is compressed even if its class no longer is, because it could otherwise be larger than the old ones. */
+  /**
+   * Such a blob is compressed even if its class no longer is, because it could otherwise be larger than the old ones.
+   */
   readonly compresses?: boolean;
   /** Accepts a new blob that lacks the shards of offline disks. */
   readonly mayLack?: boolean;
@@ -134,7 +142,10 @@ export class BlobRewriter {
     }
   }
 
-  /** A write may split an extent during the copy. If the pieces stayed, the old blob would keep its space beside the new one. */
+  /**
+   * A write may split an extent during the copy. If the pieces stayed, the old blob would keep its space beside the new
+   * one.
+   */
   async #moveAll(blob: BlobId, copies: readonly Copy[], { emptiesSources }: RewriteOptions): Promise<number> {
     const { metadataStore, clock } = this.options;
     let moves = copies.flatMap((copy) => movesInto(blob, copy, copy.source.users));
@@ -160,7 +171,9 @@ export class BlobRewriter {
     { usesReserve = false, mayLack = false, compresses = false }: RewriteOptions = {},
   ): Promise<T> {
     const { metadataStore, writer, epoch, clock, newWriteBackId } = this.options;
-    const stored = await (usesReserve ? writer.gatherIntoReserve(parts, storageClass, compresses) : writer.gather(parts, storageClass));
+    const stored = await (usesReserve
+      ? writer.gatherIntoReserve(parts, storageClass, compresses)
+      : writer.gather(parts, storageClass));
     const { blob } = stored.location;
     const writeBackId = newWriteBackId();
     try {
@@ -185,13 +198,20 @@ export class BlobRewriter {
     const { metadataStore, clock } = this.options;
     let bytes = 0;
     for (const step of stepsOf(moved)) {
-      bytes += (await metadataStore.change(async (change) => ((await allows?.(step)) === false ? 0 : this.#replace(change, step)))).value;
+      bytes += (
+        await metadataStore.change(async (change) =>
+          (await allows?.(step)) === false ? 0 : this.#replace(change, step),
+        )
+      ).value;
       await clock.yield();
     }
     return bytes;
   }
 
-  async #readAll(sources: readonly Source[], content: Buffer): Promise<{ copies: Copy[] } & Omit<Rewritten, 'extentBytes' | 'diskBytes'>> {
+  async #readAll(
+    sources: readonly Source[],
+    content: Buffer,
+  ): Promise<{ copies: Copy[] } & Omit<Rewritten, 'extentBytes' | 'diskBytes'>> {
     const copies: Copy[] = [];
     let blobBytes = 0;
     let unreadable: string | undefined;
@@ -211,7 +231,10 @@ export class BlobRewriter {
     return { copies, blobBytes, unreadable, unreadableBlobs };
   }
 
-  /** Joins the spans at the start of `out`. Returns false if the blob is gone. One read is cheaper than many, even with the gaps. */
+  /**
+   * Joins the spans at the start of `out`. Returns false if the blob is gone. One read is cheaper than many, even with
+   * the gaps.
+   */
   async #read({ blob, spans, bytes }: Source, out: Buffer): Promise<boolean> {
     const { metadataStore, storage, pins, windows } = this.options;
     assert(bytes <= out.length, 'the sources must fit in a blob');
@@ -255,12 +278,12 @@ export class BlobRewriter {
 
 function* stepsOf(moved: readonly Moved[]): Generator<readonly Moved[]> {
   let first = 0;
-let rows = 0;
+  let rows = 0;
   for (const [at, { extents }] of moved.entries()) {
     rows += extents.length;
     if (rows < CHANGE_STEP_ROWS && at < moved.length - 1) continue;
     yield moved.slice(first, at + 1);
     first = at + 1;
-rows = 0;
+    rows = 0;
   }
 }

@@ -26,7 +26,11 @@ export function blobExtentOf(metadataStore: MetadataStore, row: Row): BlobUser['
 }
 
 /** Also returns undefined if the blob is not wanted. */
-export function blobUserOf(metadataStore: MetadataStore, row: Row, isWanted?: (blob: BlobId) => boolean): BlobUser | undefined {
+export function blobUserOf(
+  metadataStore: MetadataStore,
+  row: Row,
+  isWanted?: (blob: BlobId) => boolean,
+): BlobUser | undefined {
   const extent = blobExtentOf(metadataStore, row);
   if (extent === undefined || isWanted?.(extent.blob) === false) return undefined;
   // A view would keep the whole page in memory, which may hold much inline data.
@@ -40,7 +44,9 @@ export function locationOf(metadataStore: MetadataStore, blob: BlobId): Promise<
 
 /** Returns 1 if the row is damaged. */
 export async function referencesTo(metadataStore: MetadataStore, blob: BlobId): Promise<number> {
-  return (await metadataStore.unlessDamaged(`the references of blob ${blob}`, () => ownUsesOf(metadataStore, blob))) ?? 1;
+  return (
+    (await metadataStore.unlessDamaged(`the references of blob ${blob}`, () => ownUsesOf(metadataStore, blob))) ?? 1
+  );
 }
 
 /** Returns the extents whose rows are still as they were read. @param pause is called after each page */
@@ -58,7 +64,11 @@ export async function unchangedUsers(
 }
 
 /** Returns the extents of a blob as its back references describe them, at most CONVERT_EXTENTS_MAX. */
-export async function usersOf({ index }: MetadataStore, blob: BlobId, clock: Pick<Clock, 'yield'>): Promise<BlobUser[]> {
+export async function usersOf(
+  { index }: MetadataStore,
+  blob: BlobId,
+  clock: Pick<Clock, 'yield'>,
+): Promise<BlobUser[]> {
   const references = await backReferencesOf(index, blob, clock);
   return references.map(({ ino, generation, extent }) => ({
     key: extentKey(ino, generation, extent.offset),

@@ -1,7 +1,8 @@
 /**
- * Joins the small extents of files that were written page by page, such as databases and disk images, which otherwise read sequentially at
- * a fraction of the disks' rate. A write queues the window of each small extent in the index, and the data of a window with many is
- * rewritten into one blob (pack-store.ts). File contents never change, and an extent that changes meanwhile is left alone.
+ * Joins the small extents of files that were written page by page, such as databases and disk images, which otherwise
+ * read sequentially at a fraction of the disks' rate. A write queues the window of each small extent in the index, and
+ * the data of a window with many is rewritten into one blob (pack-store.ts). File contents never change, and an extent
+ * that changes meanwhile is left alone.
  */
 import { Buffer } from 'node:buffer';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
@@ -29,7 +30,10 @@ import {
   SHARED_BYTES_SHARE,
 } from '../limits.js';
 
-export interface DefragmenterOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'stopped'> {
+export interface DefragmenterOptions extends Pick<
+  CoreDependencies,
+  'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'stopped'
+> {
   readonly packs: PackStore;
   /** Called between two steps. */
   readonly between: () => Promise<void>;
@@ -43,7 +47,10 @@ export interface Defragmented {
 
 export class Defragmenter {
   readonly #options: DefragmenterOptions;
-  /** The key at which the last pass reached its limit. The next one starts there, so that busy files do not use up every pass. */
+  /**
+   * The key at which the last pass reached its limit. The next one starts there, so that busy files do not use up every
+   * pass.
+   */
   #from: Buffer | undefined;
 
   constructor(options: DefragmenterOptions) {
@@ -82,14 +89,22 @@ export class Defragmenter {
   /** Returns true if the window can leave the queue. */
   async #tryDefragment(key: Buffer, bytesMax: number, done: Defragmented): Promise<boolean> {
     const { metadataStore } = this.#options;
-    const window = this.#isOver ? undefined : metadataStore.unlessDamaged('a fragmented window', () => parseExtentKey(key));
+    const window = this.#isOver
+      ? undefined
+      : metadataStore.unlessDamaged('a fragmented window', () => parseExtentKey(key));
     if (window === undefined) return false;
-    const outcome = await metadataStore.unlessDamaged(`inode ${window.ino}`, () => this.#defragment(window, bytesMax, done));
+    const outcome = await metadataStore.unlessDamaged(`inode ${window.ino}`, () =>
+      this.#defragment(window, bytesMax, done),
+    );
     if (outcome === 'limit') this.#from = Buffer.from(key);
     return outcome === 'done';
   }
 
-  async #defragment(window: FragmentedWindow, bytesMax: number, done: Defragmented): Promise<'done' | 'limit' | 'later'> {
+  async #defragment(
+    window: FragmentedWindow,
+    bytesMax: number,
+    done: Defragmented,
+  ): Promise<'done' | 'limit' | 'later'> {
     const { metadataStore, clock, stopped, between, storage } = this.#options;
     // A deleted or replaced content is already being dropped in steps.
     if ((await metadataStore.inode(window.ino))?.generation !== window.generation) return 'done';
@@ -121,7 +136,11 @@ export class Defragmenter {
   async #extents({ ino, generation }: FragmentedWindow, start: number, end: number): Promise<Row[]> {
     const { metadataStore, clock } = this.#options;
     const found: Row[] = [];
-    for await (const rows of pages(metadataStore.index, extentRange(ino, generation, start, end, CHANGE_STEP_ROWS), clock)) {
+    for await (const rows of pages(
+      metadataStore.index,
+      extentRange(ino, generation, start, end, CHANGE_STEP_ROWS),
+      clock,
+    )) {
       found.push(...rows);
       if (found.length >= PACK_EXTENTS_MAX) break;
     }
@@ -138,18 +157,27 @@ export class Defragmenter {
     return (await this.#sharedBytes(window, extents)) <= bytes * SHARED_BYTES_SHARE;
   }
 
-  /** Returns the length of the extents whose data a copy uses too. They would take extra space once rewritten. @throws DecodeError */
+  /**
+   * Returns the length of the extents whose data a copy uses too. They would take extra space once rewritten.
+   * @throws DecodeError
+   */
   async #sharedBytes({ ino, generation }: FragmentedWindow, extents: readonly Extent[]): Promise<number> {
     const { metadataStore, clock } = this.#options;
     const byBlob = new Map<BlobId, BlobExtent[]>();
-    for (const extent of extents) if (extent.kind === 'blob') byBlob.set(extent.blob, [...(byBlob.get(extent.blob) ?? []), extent]);
+    for (const extent of extents) {
+      if (extent.kind === 'blob') byBlob.set(extent.blob, [...(byBlob.get(extent.blob) ?? []), extent]);
+    }
     let sharedBytes = 0;
     for (const [blob, own] of byBlob) {
-      const isAlone = (await usesOf(metadataStore.index, blob)) === 1 || (await usageOf(metadataStore.index, blob))?.state === 'plain';
+      const isAlone =
+        (await usesOf(metadataStore.index, blob)) === 1 ||
+        (await usageOf(metadataStore.index, blob))?.state === 'plain';
       if (isAlone) continue;
       const references = await backReferencesOf(metadataStore.index, blob, clock);
       const others = references.filter((other) => other.ino !== ino || other.generation !== generation);
-      for (const extent of own) if (others.some((other) => overlaps(other, extent))) sharedBytes += extent.bytes;
+      for (const extent of own) {
+        if (others.some((other) => overlaps(other, extent))) sharedBytes += extent.bytes;
+      }
       await clock.yield();
     }
     return sharedBytes;

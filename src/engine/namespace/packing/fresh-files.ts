@@ -1,7 +1,7 @@
 /**
- * Remembers small files that were just committed, so that the packer can pack them without a search while the index still has their rows in
- * memory. `MetadataStore` reports content that has changed since. The list is bounded; the packer finds the remaining files through its
- * queue in the index.
+ * Remembers small files that were just committed, so that the packer can pack them without a search while the index
+ * still has their rows in memory. `MetadataStore` reports content that has changed since. The list is bounded; the
+ * packer finds the remaining files through its queue in the index.
  *
  *   waiting ──take──▶ taken ──done──▶ (forgotten)
  *      └──content changed──┴──▶ (forgotten)
@@ -9,7 +9,10 @@
 import { NumberMap } from '../../../base/data/number-map.js';
 import { FRESH_BYTES_MAX } from '../limits.js';
 
-/** The position of an inline extent. A second copy of its data would be promoted in the V8 heap, and double the major collections. */
+/**
+ * The position of an inline extent. A second copy of its data would be promoted in the V8 heap, and double the major
+ * collections.
+ */
 export interface FreshExtent {
   readonly offset: number;
   readonly bytes: number;
@@ -87,6 +90,8 @@ export class FreshFiles {
 
   /** Drops taken files, whether they were packed or not. */
   done(files: readonly FreshFile[]): void {
-    for (const file of files) if (this.holds(file)) this.#taken.delete(file.ino);
+    for (const file of files) {
+      if (this.holds(file)) this.#taken.delete(file.ino);
+    }
   }
 }

@@ -1,13 +1,21 @@
 /**
- * The packer's queue: the files that have a row in the packable table, and the search for their inline extents. Only the packer calls it,
- * one round at a time.
+ * The packer's queue: the files that have a row in the packable table, and the search for their inline extents. Only
+ * the packer calls it, one round at a time.
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Range, Row } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { extentKey, extentRange, packableKey, parseExtentKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import {
+  extentKey,
+  extentRange,
+  packableKey,
+  parseExtentKey,
+  parseNumberKey,
+  tableRange,
+  TABLES,
+} from '../../../metadata/index/schema/tables.js';
 import { extentOfRow } from '../content/content.js';
 import { classOfExtent } from './extent-class.js';
 import { packedRow, type Packed } from './pack-store.js';
@@ -35,7 +43,10 @@ function packable(row: Row): Inline | undefined {
   return extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN ? { row, data: extent.data } : undefined;
 }
 
-export interface PackQueueOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'space' | 'activeInodes' | 'clock'> {
+export interface PackQueueOptions extends Pick<
+  CoreDependencies,
+  'metadataStore' | 'storage' | 'space' | 'activeInodes' | 'clock'
+> {
   /** Called when a search skips a file that is about to change, so that a later round looks at it again. */
   readonly onSkipped: () => void;
 }
@@ -94,7 +105,10 @@ export class PackQueue {
     }
   }
 
-  /** The files of a class whose disks are full or offline stay in the queue, and do not keep those of other classes from being packed. */
+  /**
+   * The files of a class whose disks are full or offline stay in the queue, and do not keep those of other classes from
+   * being packed.
+   */
   async #hasRoom(ino: number, bytes: number): Promise<boolean> {
     const { space, metadataStore } = this.#options;
     const storageClass = await classOfExtent(metadataStore, ino, undefined);
@@ -102,10 +116,16 @@ export class PackQueue {
     if (freeBytes >= bytes) return true;
     // The store then waits for the repacker, or uses the room that is reserved for this data in the next index backup.
     const { sparseBytes, keptBytes } = await space.reclaimableOf(storageClass);
-    return space.refusalOf(storageClass) === undefined && freeBytes + sparseBytes + keptBytes + metadataStore.unpackedBytes >= bytes;
+    return (
+      space.refusalOf(storageClass) === undefined &&
+      freeBytes + sparseBytes + keptBytes + metadataStore.unpackedBytes >= bytes
+    );
   }
 
-  /** Skips a small file that is about to be rewritten. A large file is not skipped, because a database is always about to change. */
+  /**
+   * Skips a small file that is about to be rewritten. A large file is not skipped, because a database is always about
+   * to change.
+   */
   #isChanging(ino: number): boolean {
     const active = this.#options.activeInodes.get(ino);
     return active?.top !== undefined && active.row.size < this.#options.storage.blobBytesMax;
@@ -131,8 +151,9 @@ export class PackQueue {
   }
 
   /**
-   * Scans the extents of a file that were not scanned yet. For a file with many extents, `SmallExtents` records the offsets of the small
-   * ones (the first ones, if there are very many). For other files, the first small extents are returned.
+   * Scans the extents of a file that were not scanned yet. For a file with many extents, `SmallExtents` records the
+   * offsets of the small ones (the first ones, if there are very many). For other files, the first small extents are
+   * returned.
    */
   async #scanFile({ ino, generation }: InodeRow): Promise<{ found: Inline[]; complete: boolean }> {
     const { metadataStore } = this.#options;

@@ -1,10 +1,10 @@
 /**
- * Combines extents into one blob for each storage class. The blob is stored and staged first. Bounded steps then replace each extent whose row has not changed
- * with its range of the blob; adjacent extents of a file become one. Finally the staging reference is dropped, which frees the blob if no
- * extent was replaced.
+ * Combines extents into one blob for each storage class. The blob is stored and staged first. Bounded steps then
+ * replace each extent whose row has not changed with its range of the blob; adjacent extents of a file become one.
+ * Finally the staging reference is dropped, which frees the blob if no extent was replaced.
  *
- * Unless the caller allows it, a blob that lacks shards is dropped, so moved data is never less protected than before. File contents and
- * sizes never change, and a crash at any point loses and strands nothing.
+ * Unless the caller allows it, a blob that lacks shards is dropped, so moved data is never less protected than before.
+ * File contents and sizes never change, and a crash at any point loses and strands nothing.
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { Awaitable } from '../../../base/async/awaitable.js';
@@ -78,8 +78,9 @@ export class PackStore {
    */
   async store(extents: readonly Packed[], options: PackOptions = {}): Promise<boolean> {
     if (!this.#options.metadataStore.classes.areUsed) return this.#store(extents, 0, options);
-    for (const [storageClass, own] of await this.#byClass(extents))
+    for (const [storageClass, own] of await this.#byClass(extents)) {
       if (!(await this.#store(own, storageClass, { mayLack: options.mayLack === true }))) return false;
+    }
     await options.settled?.();
     return true;
   }
@@ -89,7 +90,11 @@ export class PackStore {
     const packs = new Map<number, Packed[]>();
     for (const [at, extent] of extents.entries()) {
       if (at % CHANGE_STEP_ROWS === CHANGE_STEP_ROWS - 1) await this.#options.clock.yield();
-      const storageClass = await classOfExtent(this.#options.metadataStore, parseExtentKey(extent.key).ino, extent.from?.blob);
+      const storageClass = await classOfExtent(
+        this.#options.metadataStore,
+        parseExtentKey(extent.key).ino,
+        extent.from?.blob,
+      );
       const pack = packs.get(storageClass) ?? [];
       const last = pack.at(-1);
       pack.push({ ...extent, blobOffset: last === undefined ? 0 : last.blobOffset + last.data.length });
@@ -98,7 +103,11 @@ export class PackStore {
     return packs;
   }
 
-  async #store(extents: readonly Packed[], storageClass: number, { settled, mayLack = false }: PackOptions): Promise<boolean> {
+  async #store(
+    extents: readonly Packed[],
+    storageClass: number,
+    { settled, mayLack = false }: PackOptions,
+  ): Promise<boolean> {
     const { metadataStore, writer, epoch, clock } = this.#options;
     const stored = await this.#gather(extents, storageClass);
     if (!mayLack && stored.missing.length > 0) {
@@ -127,7 +136,10 @@ export class PackStore {
     return true;
   }
 
-  /** The disks keep room for unpacked data in the next index backup. Packing releases more of it than it takes, so it may use the reserve. */
+  /**
+   * The disks keep room for unpacked data in the next index backup. Packing releases more of it than it takes, so it
+   * may use the reserve.
+   */
   async #gather(extents: readonly Packed[], storageClass: number): Promise<StoredBlob> {
     const { metadataStore, writer, space } = this.#options;
     const parts = extents.map(({ data }) => data);
@@ -195,7 +207,12 @@ async function isUnchanged(change: MetadataTransaction, piece: Piece, blob: Blob
 }
 
 function follows({ ino, generation, offset, bytes, blobOffset }: Piece, next: Omit<Piece, 'bytes'>): boolean {
-  return next.ino === ino && next.generation === generation && next.offset === offset + bytes && next.blobOffset === blobOffset + bytes;
+  return (
+    next.ino === ino &&
+    next.generation === generation &&
+    next.offset === offset + bytes &&
+    next.blobOffset === blobOffset + bytes
+  );
 }
 
 /** Returns true if the next extent continues the previous step's last piece. */

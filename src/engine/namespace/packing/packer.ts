@@ -1,11 +1,14 @@
 /**
- * The packer moves small data out of the index. Inline extents, which every voter's log and replica holds in full, become ranges of
- * erasure-coded blobs called packs. It packs in inode order, which keeps files together that were created together.
+ * The packer moves small data out of the index. Inline extents, which every voter's log and replica holds in full,
+ * become ranges of erasure-coded blobs called packs. It packs in inode order, which keeps files together that were
+ * created together.
  *
- * Files that were just committed are packed from memory (fresh-files.ts), before the durable replicas ever see their inline rows. All
- * others are found through a queue in the index (pack-queue.ts). Every few minutes it lets the defragmenter and the repacker run.
+ * Files that were just committed are packed from memory (fresh-files.ts), before the durable replicas ever see their
+ * inline rows. All others are found through a queue in the index (pack-queue.ts). Every few minutes it lets the
+ * defragmenter and the repacker run.
  *
- * While disks are offline, small data stays in the index: every voter has a copy, which protects it better than a blob that lacks shards.
+ * While disks are offline, small data stays in the index: every voter has a copy, which protects it better than a blob
+ * that lacks shards.
  */
 import { BACKGROUND_INTERVAL_MS, INDEX_WAITERS_MAX } from '../../../base/limits.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
@@ -54,7 +57,10 @@ export class Packer {
   readonly #packBytesMax: number;
   readonly #fresh = new FreshFiles();
   readonly #small = new SmallExtents();
-  /** An estimate of the bytes committed since the last round. It starts at 1, so that the queue is searched once after a start. */
+  /**
+   * An estimate of the bytes committed since the last round. It starts at 1, so that the queue is searched once after a
+   * start.
+   */
   #waitingBytes = 1;
   #lastMs: number;
   #repackedMs: number;
@@ -72,7 +78,12 @@ export class Packer {
     this.#packs = new PackStore({ ...options, onPacked: (ino) => this.#fresh.forget(ino) });
     this.#queue = new PackQueue({ ...options, onSkipped: () => (this.#waitingBytes ||= 1) }, this.#small);
     const packBytesMin = options.storage.smallBytesMax;
-    this.#savedQueue = new SavedQueue({ ...options, stopped: () => this.#stopped, packBytesMin, packBytesMax: this.#packBytesMax });
+    this.#savedQueue = new SavedQueue({
+      ...options,
+      stopped: () => this.#stopped,
+      packBytesMin,
+      packBytesMax: this.#packBytesMax,
+    });
     options.metadataStore.snapshots.onPackable = (key, bytes) => {
       this.#savedQueue.note(key);
       this.#waitingBytes += bytes;
@@ -84,10 +95,16 @@ export class Packer {
       between: () => this.#keepUp(),
     });
     const { tasks } = options;
-const effect = 'writes';
-const everyMs = BACKGROUND_INTERVAL_MS;
+    const effect = 'writes';
+    const everyMs = BACKGROUND_INTERVAL_MS;
     const retry = { firstMs: REPACK_INTERVAL_MS, maxMs: REPACK_BUSY_INTERVAL_MS };
-    this.#packing = tasks.add({ name: 'packing', what: 'packing of small files', effect, everyMs, step: (isRetry) => this.#pack(isRetry) });
+    this.#packing = tasks.add({
+      name: 'packing',
+      what: 'packing of small files',
+      effect,
+      everyMs,
+      step: (isRetry) => this.#pack(isRetry),
+    });
     this.#repacking = tasks.add({ name: 'repacking', what: 'repacking', effect, retry, step: () => this.repackAll() });
     options.metadataStore.onContent = (ino) => {
       this.#waitingBytes += this.#fresh.forget(ino);
@@ -111,9 +128,13 @@ const everyMs = BACKGROUND_INTERVAL_MS;
     if (isRetry) return this.packAll();
     if (this.#running) return;
     const bytesMin = this.#isIdle ? this.#options.storage.smallBytesMax : this.#packBytesMax;
-    if (this.#fresh.bytes >= bytesMin) await this.#alone(() => this.#packWaiting(bytesMin));
-    else if (this.#waitingBytes >= (this.#isIdle ? 1 : PACK_WAITING_BYTES_MIN) && !this.#waitsForDisks) await this.packAll();
-    else if (this.#repackDue()) this.#repacking.run();
+    if (this.#fresh.bytes >= bytesMin) {
+      await this.#alone(() => this.#packWaiting(bytesMin));
+    } else if (this.#waitingBytes >= (this.#isIdle ? 1 : PACK_WAITING_BYTES_MIN) && !this.#waitsForDisks) {
+      await this.packAll();
+    } else if (this.#repackDue()) {
+      this.#repacking.run();
+    }
   }
 
   /** Records committed inline bytes that could be packed. With `file`, the caller must be an `onCommit` effect. */
@@ -167,7 +188,9 @@ const everyMs = BACKGROUND_INTERVAL_MS;
         const extents = await this.#extentsOf(files);
         stored = extents.length > 0 && (await this.#packs.store(extents));
       } finally {
-        if (!stored) for (const { bytes } of files) this.#waitingBytes += bytes;
+        if (!stored) {
+          for (const { bytes } of files) this.#waitingBytes += bytes;
+        }
         fresh.done(files);
       }
       await this.#options.clock.yield();
@@ -208,7 +231,9 @@ const everyMs = BACKGROUND_INTERVAL_MS;
     await this.#packWaiting(storage.smallBytesMax);
     await this.#packFiles(mayLack);
     if (!this.#options.metadataStore.features.has('snapshots')) return;
-    if (!(await this.#savedQueue.packAll((extents) => this.#packs.store(extents, { mayLack })))) this.#waitingBytes ||= 1;
+    if (!(await this.#savedQueue.packAll((extents) => this.#packs.store(extents, { mayLack })))) {
+      this.#waitingBytes ||= 1;
+    }
   }
 
   async #packFiles(mayLack: boolean): Promise<void> {
@@ -224,16 +249,23 @@ const everyMs = BACKGROUND_INTERVAL_MS;
       const worthIt = pack.bytes >= storage.smallBytesMax;
       if (worthIt) {
         if (!(await this.#storeFound(pack, mayLack))) return;
-      } else if (pack.extents.length === 0) await this.#queue.remove(pack.files);
+      } else if (pack.extents.length === 0) {
+        await this.#queue.remove(pack.files);
+      }
       // A smaller blob costs more than it saves, so these extents wait for more.
-      else this.#queue.putBack(pack.extents);
+      else {
+        this.#queue.putBack(pack.extents);
+      }
       if (pack.next === undefined) return;
       from = worthIt || pack.extents.length === 0 ? pack.next : keyAfter(pack.next);
       await this.#options.clock.yield();
     }
   }
 
-  /** Packs between the steps of a repack, which may take minutes. Otherwise a database's writes would pile up in the index. */
+  /**
+   * Packs between the steps of a repack, which may take minutes. Otherwise a database's writes would pile up in the
+   * index.
+   */
   async #keepUp(): Promise<void> {
     if (this.#waitingBytes >= PACK_WAITING_BYTES_MIN) await this.#packAll();
     else await this.#packWaiting(this.#packBytesMax);

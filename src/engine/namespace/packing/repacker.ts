@@ -1,7 +1,7 @@
 /**
- * Reclaims the space of partly unused blobs (I18). It copies what is in use into new blobs, and takes the most profitable ones first
- * (sparse-blobs.ts). File contents never change, and a concurrent write always wins. An old blob is freed as usual (I5),
- * once no index backup needs it (I14), so the work goes in batches that each end with a backup.
+ * Reclaims the space of partly unused blobs (I18). It copies what is in use into new blobs, and takes the most
+ * profitable ones first (sparse-blobs.ts). File contents never change, and a concurrent write always wins. An old blob
+ * is freed as usual (I5), once no index backup needs it (I14), so the work goes in batches that each end with a backup.
  *
  * It works for four reasons:
  * - The packer calls `repackSparse` every few minutes, for the blobs that are at most half in use.
@@ -82,7 +82,13 @@ export class Repacker {
     this.#rewriter = new BlobRewriter(options);
     this.#sharedMeasuredMs = options.clock.monotonicMs() - SHARED_MEASURE_URGENT_MS;
     const what = 'reclaiming unused space';
-    this.#task = options.tasks.add({ name: 'reclaiming', what, effect: 'writes', everyMs: RECLAIM_POLL_MS, step: () => this.#keepFree() });
+    this.#task = options.tasks.add({
+      name: 'reclaiming',
+      what,
+      effect: 'writes',
+      everyMs: RECLAIM_POLL_MS,
+      step: () => this.#keepFree(),
+    });
   }
 
   start(): void {
@@ -95,15 +101,23 @@ export class Repacker {
     this.#task.wake(RECLAIM_DELAY_MS);
   }
 
-  /** Repacks the blobs that are at most half in use, and returns their number. @param pause is called after each step */
+  /**
+   * Repacks the blobs that are at most half in use, and returns their number.
+   * @param pause is called after each step
+   */
   async repackSparse(pause: () => Promise<void>): Promise<number> {
     const run = new Run(REPACK_RANKS / 2);
     await this.#measure(SHARED_MEASURE_INTERVAL_MS, pause);
-    for (const storageClass of await this.#options.space.sparseClasses()) await this.#repackWhile(run, storageClass, () => true, pause);
+    for (const storageClass of await this.#options.space.sparseClasses()) {
+      await this.#repackWhile(run, storageClass, () => true, pause);
+    }
     return run.blobs;
   }
 
-  /** Frees deleted data, and brings the figures of all blobs up to date. @param pause is called after each step, and may wait or throw */
+  /**
+   * Frees deleted data, and brings the figures of all blobs up to date.
+   * @param pause is called after each step, and may wait or throw
+   */
   async measureAll(pause: () => Promise<void>): Promise<void> {
     await this.#options.space.freeDeleted();
     this.#sparse.retryAll();
@@ -115,7 +129,8 @@ export class Repacker {
   async repackAll(after: AfterGroup): Promise<{ blobs: number; obstacles: string[] }> {
     const { space } = this.#options;
     const run = new Run();
-    // Writes may make blobs sparse as fast as they are repacked, so the run ends once it has gained twice what there was at its start.
+    // Writes may make blobs sparse as fast as they are repacked, so the run ends once it has gained twice what there
+    // was at its start.
     for (const storageClass of await space.sparseClasses()) {
       let leftBytes = 2 * (await space.totalsOf(storageClass)).sparseDiskBytes;
       await this.#repackWhile(
@@ -180,7 +195,10 @@ export class Repacker {
     const { sparseBytes, keptBytes } = await space.reclaimableOf(storageClass);
     const freeBytes = space.blobRoomOf(storageClass);
     const unusedBytes = freeBytes + sparseBytes + keptBytes;
-    const targetBytes = Math.min(space.usableBytesOf(storageClass) * FREE_SHARE_OF_POOL, unusedBytes * FREE_SHARE_OF_UNUSED);
+    const targetBytes = Math.min(
+      space.usableBytesOf(storageClass) * FREE_SHARE_OF_POOL,
+      unusedBytes * FREE_SHARE_OF_UNUSED,
+    );
     return { freeBytes, keptBytes, targetBytes };
   }
 
@@ -208,7 +226,9 @@ export class Repacker {
       const { sparseBytes, keptBytes } = await space.reclaimableOf(need.storageClass);
       // A request that cannot fit is refused at once.
       if (sparseBytes + keptBytes < missingBytes()) return;
-      for (const storageClass of await space.sparseClasses(need.storageClass)) await this.#repackWhile(run, storageClass, wantsMore);
+      for (const storageClass of await space.sparseClasses(need.storageClass)) {
+        await this.#repackWhile(run, storageClass, wantsMore);
+      }
     };
     if (stopped()) return false;
     await repack();
@@ -224,7 +244,10 @@ export class Repacker {
 
   /** True if a release is worth its index backup. */
   get #isBatchComplete(): boolean {
-    return this.#batch.gainBytes >= this.#options.storage.blobBytesMax && this.#batch.ms >= RELEASE_TIME_FACTOR * this.#releaseMs;
+    return (
+      this.#batch.gainBytes >= this.#options.storage.blobBytesMax &&
+      this.#batch.ms >= RELEASE_TIME_FACTOR * this.#releaseMs
+    );
   }
 
   /** Frees the old blobs. Resolves with true if there were any. */
@@ -237,7 +260,12 @@ export class Repacker {
     return freed.includes(true);
   }
 
-  async #repackWhile(run: Run, storageClass: number, isWanted: () => boolean | Promise<boolean>, after?: AfterGroup): Promise<void> {
+  async #repackWhile(
+    run: Run,
+    storageClass: number,
+    isWanted: () => boolean | Promise<boolean>,
+    after?: AfterGroup,
+  ): Promise<void> {
     const { stopped, clock } = this.#options;
     const { unreadableBlobs } = run;
     try {
@@ -253,7 +281,10 @@ export class Repacker {
     }
   }
 
-  /** Repacks one group. If even the reserve has no room for it, this frees the old blobs, and then tries ever smaller groups. */
+  /**
+   * Repacks one group. If even the reserve has no room for it, this frees the old blobs, and then tries ever smaller
+   * groups.
+   */
   async #repackNext(run: Run, storageClass: number): Promise<Gain | undefined> {
     const { storage, stopped } = this.#options;
     let bytesMax = Infinity;
@@ -264,7 +295,9 @@ export class Repacker {
         return { group: next, outcome: lacksDisks ? ('offline' as const) : next && (await this.#rewrite(run, next)) };
       });
       if (outcome === 'offline') run.obstacles.add('disks are offline, so new blobs would lack shards');
-      if (group === undefined && bytesMax < Infinity) run.obstacles.add('the disks have no room for the data that is still in use');
+      if (group === undefined && bytesMax < Infinity) {
+        run.obstacles.add('the disks have no room for the data that is still in use');
+      }
       if (group === undefined || outcome === 'offline') return undefined;
       if (outcome !== 'full') return outcome;
       // A disk that has refused a write has released its reserve file, so the same size is tried once more.
@@ -273,7 +306,10 @@ export class Repacker {
     return undefined;
   }
 
-  async #rewrite(run: Run, { sources, storageClass, bytes, oldBytes, isCompressed }: Group): Promise<Gain | 'full' | 'offline'> {
+  async #rewrite(
+    run: Run,
+    { sources, storageClass, bytes, oldBytes, isCompressed }: Group,
+  ): Promise<Gain | 'full' | 'offline'> {
     const { meter, clock, metadataStore } = this.#options;
     const startMs = clock.monotonicMs();
     const options = { usesReserve: true, mayLack: run.mayLack, emptiesSources: true, compresses: isCompressed };

@@ -1,6 +1,6 @@
 /**
- * Finds the inline extents that snapshots have saved, so that they leave the index like those of files. Only the packer calls it, one
- * round at a time.
+ * Finds the inline extents that snapshots have saved, so that they leave the index like those of files. Only the packer
+ * calls it, one round at a time.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -26,7 +26,10 @@ export interface SavedQueueOptions {
 }
 
 export class SavedQueue {
-  /** The contents of the pack that is being collected. Their rows leave the queue with it, unless they have gained extents meanwhile. */
+  /**
+   * The contents of the pack that is being collected. Their rows leave the queue with it, unless they have gained
+   * extents meanwhile.
+   */
   readonly #scanned = new Map<string, Buffer>();
 
   constructor(private readonly options: SavedQueueOptions) {}
@@ -48,22 +51,25 @@ export class SavedQueue {
       if (isStored) await this.#remove(done);
       for (const key of done) this.note(key);
       extents = [];
-bytes = 0;
-done = [];
+      bytes = 0;
+      done = [];
       return true;
     };
     this.#scanned.clear();
-    for await (const queue of pages(metadataStore.index, tableRange(TABLES.savedPackable, CHANGE_STEP_ROWS), clock))
+    for await (const queue of pages(metadataStore.index, tableRange(TABLES.savedPackable, CHANGE_STEP_ROWS), clock)) {
       for (const { key } of queue) {
         this.#scanned.set(key.toString('latin1'), key);
         for await (const { row, data } of this.#inlineExtents(key)) {
-          if ((bytes + data.length > packBytesMax || extents.length >= PACK_EXTENTS_MAX) && !(await flush())) return false;
+          if ((bytes + data.length > packBytesMax || extents.length >= PACK_EXTENTS_MAX) && !(await flush())) {
+            return false;
+          }
           if (stopped()) return true;
           extents.push(packedRow(row, data, bytes));
           bytes += data.length;
         }
         if (done.push(key) >= PACK_EXTENTS_MAX && !(await flush())) return false;
       }
+    }
     return flush();
   }
 
@@ -71,20 +77,28 @@ done = [];
     const { metadataStore, clock } = this.options;
     try {
       const { ino, generation } = parseContentKey(key);
-      for await (const rows of pages(metadataStore.index, extentRange(ino, generation, 0, undefined, SCAN_ROWS), clock))
+      for await (const rows of pages(
+        metadataStore.index,
+        extentRange(ino, generation, 0, undefined, SCAN_ROWS),
+        clock,
+      )) {
         for (const row of rows) {
           const extent = extentOfRow(row);
           if (extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN) yield { row, data: extent.data };
         }
+      }
     } catch (error) {
       metadataStore.skipDamaged('a file of a snapshot', error);
     }
   }
 
   async #remove(keys: readonly Buffer[]): Promise<void> {
-    for (let at = 0; at < keys.length; at += CHANGE_STEP_ROWS)
+    for (let at = 0; at < keys.length; at += CHANGE_STEP_ROWS) {
       await this.options.metadataStore.change((change) => {
-        for (const key of keys.slice(at, at + CHANGE_STEP_ROWS)) if (this.#scanned.has(key.toString('latin1'))) change.delete(key);
+        for (const key of keys.slice(at, at + CHANGE_STEP_ROWS)) {
+          if (this.#scanned.has(key.toString('latin1'))) change.delete(key);
+        }
       });
+    }
   }
 }

@@ -1,9 +1,11 @@
 /**
- * Remembers where large files have inline extents that wait for the packer. A file with many extents that keeps gaining small ones, such as
- * a database, is scanned once; after that, commits report the offsets. An unreported change, such as a punched hole, leaves either a
- * harmless stale offset or an extent that stays inline until the first scan after the next start.
+ * Remembers where large files have inline extents that wait for the packer. A file with many extents that keeps gaining
+ * small ones, such as a database, is scanned once; after that, commits report the offsets. An unreported change, such
+ * as a punched hole, leaves either a harmless stale offset or an extent that stays inline until the first scan after
+ * the next start.
  *
- * For a file with very many small extents, only the first ones are remembered, with the offset at which the scan has to continue.
+ * For a file with very many small extents, only the first ones are remembered, with the offset at which the scan has to
+ * continue.
  */
 import { SMALL_EXTENTS_MAX, SMALL_EXTENTS_PER_FILE_MAX } from '../limits.js';
 

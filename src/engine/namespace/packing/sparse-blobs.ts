@@ -1,6 +1,6 @@
 /**
- * Chooses the blobs that the repacker rewrites next. It reads the index's list of sparse blobs, which is ordered by the gain, and their
- * back references, so its cost does not depend on the size of the pool.
+ * Chooses the blobs that the repacker rewrites next. It reads the index's list of sparse blobs, which is ordered by the
+ * gain, and their back references, so its cost does not depend on the size of the pool.
  */
 import { LRUCache } from 'lru-cache';
 import { type BlobId, EPOCH_MAX, makeBlobId } from '../../../base/data/ids.js';
@@ -132,7 +132,10 @@ export class SparseBlobs {
     }
   }
 
-  /** Yields the sparse blobs of a class, the most profitable first. It passes over those that a recovery keeps from being freed (I14). */
+  /**
+   * Yields the sparse blobs of a class, the most profitable first. It passes over those that a recovery keeps from
+   * being freed (I14).
+   */
   async *#listed({ storageClass, rankEnd }: Choice): AsyncGenerator<BlobId, void, undefined> {
     const { metadataStore, clock } = this.options;
     const { index } = metadataStore;

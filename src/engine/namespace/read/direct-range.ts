@@ -1,6 +1,7 @@
 /**
- * Reads a range of an object into its caller's buffers, past the read cache. The caller reads ahead by filling several buffers at a time,
- * and should make each as large as a blob, so that all disks work at once and a missing shard costs no further read.
+ * Reads a range of an object into its caller's buffers, past the read cache. The caller reads ahead by filling several
+ * buffers at a time, and should make each as large as a blob, so that all disks work at once and a missing shard costs
+ * no further read.
  */
 import { allEnded } from '../../../base/async/in-parallel.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -13,7 +14,10 @@ import { DIRECT_READS_MAX } from '../limits.js';
 
 export interface RangeSource {
   readonly pins: Pins;
-  /** Adds the extents from `start` on to `extents`, and pins their blobs. Returns the offset up to which the list is complete. */
+  /**
+   * Adds the extents from `start` on to `extents`, and pins their blobs. Returns the offset up to which the list is
+   * complete.
+   */
   pin(extents: Extent[], start: number, end: number): Promise<number>;
   /** Reads from a pinned blob. */
   load(extent: Extent & { kind: 'blob' }, into: Uint8Array): Promise<void>;
@@ -54,21 +58,21 @@ export class DirectRange implements ObjectRange {
   /** Starts the reads for the next bytes. Their failures are left to `fill`. */
   async #plan(target: Uint8Array, loads: Promise<void>[]): Promise<void> {
     const start = this.#at;
-const stop = this.#at + target.length;
+    const stop = this.#at + target.length;
     if (this.#failure !== undefined) throw this.#failure;
     if (stop > this.end) throw new OperatingError('EINVAL', 'the buffer reaches beyond the range');
     while (this.#at < stop) {
       if (this.#at === this.#reached) await this.#pinMore();
       const at = this.#at;
-const extent = this.#extents[0];
+      const extent = this.#extents[0];
       if (extent === undefined || extent.offset > at) {
         this.#at = Math.min(extent?.offset ?? this.#reached, stop);
-target.fill(0, at - start, this.#at - start);
+        target.fill(0, at - start, this.#at - start);
         continue;
       }
       const extentEnd = extent.offset + extent.bytes;
       this.#at = Math.min(extentEnd, stop);
-const part = sliceExtent(extent, at, this.#at);
+      const part = sliceExtent(extent, at, this.#at);
       const into = target.subarray(at - start, this.#at - start);
       if (part.kind === 'inline') into.set(part.data);
       else loads.push(this.#load(part, into));
@@ -81,7 +85,7 @@ const part = sliceExtent(extent, at, this.#at);
       this.#reached = await this.source.pin(this.#extents, this.#at, this.end);
     } catch (thrown) {
       this.#failure = asOperatingError(thrown);
-throw this.#failure;
+      throw this.#failure;
     }
   }
 

@@ -1,9 +1,9 @@
 /**
- * Fetches ranges of blobs into memory by the cheapest route: from the cache; in whole cache units for a sequential reader, with read-ahead;
- * as a cached granule of a pack when several of its files are read; or else as just the range.
+ * Fetches ranges of blobs into memory by the cheapest route: from the cache; in whole cache units for a sequential
+ * reader, with read-ahead; as a cached granule of a pack when several of its files are read; or else as just the range.
  *
- * A unit is a whole extent, and so usually a whole blob. The shards needed to rebuild a missing one are then wanted anyway, so a degraded
- * read costs the disks no more than a healthy one.
+ * A unit is a whole extent, and so usually a whole blob. The shards needed to rebuild a missing one are then wanted
+ * anyway, so a degraded read costs the disks no more than a healthy one.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -28,7 +28,9 @@ export class BlobGone extends Error {
 }
 
 function withoutRow(blob: BlobId): Error {
-  return blob === GIVEN_UP ? new OperatingError('EIO', 'this data was lost, and has been given up') : new BlobGone(`blob ${blob}`);
+  return blob === GIVEN_UP
+    ? new OperatingError('EIO', 'this data was lost, and has been given up')
+    : new BlobGone(`blob ${blob}`);
 }
 
 export interface Fetched {
@@ -84,7 +86,8 @@ export class Fetcher {
     this.#smallReplies = new BufferPool(SMALL_REPLY_BYTES, { keepMax: SMALL_REPLY_BUFFERS_KEPT, resting });
     this.#units = new BufferPool(storage.blobBytesMax, { keepMax: UNITS_KEPT, resting });
     this.#granules = new BufferPool(Math.min(READ_GRANULE_BYTES, storage.blobBytesMax), { keepMax: 4, resting });
-    const unitOf = ({ blobOffset, bytes }: BlobExtent): BlobRange => pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
+    const unitOf = ({ blobOffset, bytes }: BlobExtent): BlobRange =>
+      pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
     this.readAhead = new ReadAhead({
       unitBytes: this.#units.bytes,
       room: () => Math.floor(this.#cache.roomBytes / this.#units.bytes),
@@ -103,7 +106,9 @@ export class Fetcher {
     for (const pool of [this.#replies, this.#smallReplies, this.#units, this.#granules]) pool.close();
   }
 
-  /** Returns the range without a promise if it is cached. Failures (BlobGone, OperatingError EIO) are always rejections. */
+  /**
+   * Returns the range without a promise if it is cached. Failures (BlobGone, OperatingError EIO) are always rejections.
+   */
   fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
     const { extent, access } = hint;
     const byUnit = extent !== undefined && this.#takesUnit(blob, extent, access);
@@ -113,8 +118,9 @@ export class Fetcher {
 
   #fetchSmall(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
     if (hint.extent !== undefined && hint.extent.bytes < this.#granules.bytes) {
-      if (this.#recentPacks.get(blob))
+      if (this.#recentPacks.get(blob)) {
         return when(this.#fromPack(blob, offset, bytes), (cached) => cached ?? this.#range(blob, offset, bytes));
+      }
       this.#recentPacks.set(blob, true);
     }
     return this.#range(blob, offset, bytes);
@@ -136,7 +142,9 @@ export class Fetcher {
     return pieces;
   }
 
-  /** A random reader never uses units, because it would keep alive those that their sequential readers have abandoned. */
+  /**
+   * A random reader never uses units, because it would keep alive those that their sequential readers have abandoned.
+   */
   #takesUnit(blob: BlobId, extent: BlobRange, access: Access): boolean {
     if (access === 'random' || !this.readAhead.isWorthwhile(extent.bytes)) return false;
     return access === 'sequential' || this.#cache.has(keyOf(blob, extent));
@@ -157,7 +165,9 @@ export class Fetcher {
   /** Reads a range of a pinned blob past the cache. It fails like `fetch`. */
   load(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
     const location = this.#locations.known(blob);
-    return location === undefined ? this.#findAndLoad(blob, offset, out) : this.#locations.read(this.#storage, location, offset, out);
+    return location === undefined
+      ? this.#findAndLoad(blob, offset, out)
+      : this.#locations.read(this.#storage, location, offset, out);
   }
 
   /** `load` asks for the location again, because shards may move while the read is queued. */
@@ -187,7 +197,8 @@ export class Fetcher {
   /**
    * Reads a range through the cache.
    * @param within the range that may be fetched along with it
-   * @returns undefined if the cache has no room, caching is not worthwhile, or a cached piece is unreadable, perhaps outside the range
+   * @returns undefined if the cache has no room, caching is not worthwhile, or a cached piece is unreadable, perhaps
+   * outside the range
    */
   #cached(blob: BlobId, range: BlobRange, within: BlobRange, pool: BufferPool): Awaitable<Fetched | undefined> {
     const entries: CachedRange[] = [];
@@ -243,7 +254,10 @@ function keyOf(blob: BlobId, { offset, bytes }: BlobRange): string {
   return `${blob}/${offset}/${bytes}`;
 }
 
-/** Returns the piece of `within` that holds byte `at`. Pieces are aligned in the blob, so that they span as few shards as possible. */
+/**
+ * Returns the piece of `within` that holds byte `at`. Pieces are aligned in the blob, so that they span as few shards
+ * as possible.
+ */
 function pieceAt(at: number, within: BlobRange, pieceBytes: number): BlobRange {
   const from = at - (at % pieceBytes);
   const offset = Math.max(from, within.offset);

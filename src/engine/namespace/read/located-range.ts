@@ -36,23 +36,29 @@ export class LocatedRange implements PinnedRange {
   next(bytesMax: number): Promise<Span> {
     return this.#planning.enqueue(async () => {
       const at = this.#at;
-      if (at >= this.end || !Number.isInteger(bytesMax) || bytesMax <= 0) refuse('EINVAL', 'the range has no such span');
+      if (at >= this.end || !Number.isInteger(bytesMax) || bytesMax <= 0) {
+        refuse('EINVAL', 'the range has no such span');
+      }
       this.#keepFrom(this.#last);
       if (at === this.#reached) this.#reached = await this.source.pin(this.#extents, at, this.end);
       const span = await this.#spanAt(at, Math.min(at + bytesMax, this.#reached));
       this.#last = at;
-this.#at = at + span.bytes;
+      this.#at = at + span.bytes;
       return span;
     });
   }
 
   async read(offset: number, target: Uint8Array): Promise<void> {
     const { source } = this;
-const end = offset + target.length;
+    const end = offset + target.length;
     const pin = async (extents: Extent[]): Promise<number> => {
-      if (!Number.isInteger(offset) || offset < this.#kept || end > this.#at) refuse('EINVAL', 'the bytes are not pinned');
+      if (!Number.isInteger(offset) || offset < this.#kept || end > this.#at) {
+        refuse('EINVAL', 'the bytes are not pinned');
+      }
       extents.push(...this.#extents.filter((extent) => extent.offset < end && endOf(extent) > offset));
-      for (const extent of extents) if (extent.kind === 'blob') source.pins.pin(extent.blob);
+      for (const extent of extents) {
+        if (extent.kind === 'blob') source.pins.pin(extent.blob);
+      }
       return end;
     };
     const range = new DirectRange({ ...source, pin }, offset, end);
@@ -75,7 +81,8 @@ const end = offset + target.length;
   #keepFrom(offset: number): void {
     this.#kept = offset;
     const first = this.#extents.findIndex((extent) => endOf(extent) > offset);
-    for (const extent of this.#extents.splice(0, first < 0 ? Infinity : first))
+    for (const extent of this.#extents.splice(0, first < 0 ? Infinity : first)) {
       if (extent.kind === 'blob') this.source.pins.unpin(extent.blob);
+    }
   }
 }

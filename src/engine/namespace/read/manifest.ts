@@ -1,7 +1,8 @@
 /**
- * Finds committed extents for readers. A file's list of extents is its manifest. It is read from the index one range at a time and cached
- * until the content changes. A sequential reader thus reads the index once in many reads, and a random reader of a file with few or large
- * extents soon not at all. A random reader of a file with many small extents reads only the rows that it needs.
+ * Finds committed extents for readers. A file's list of extents is its manifest. It is read from the index one range at
+ * a time and cached until the content changes. A sequential reader thus reads the index once in many reads, and a
+ * random reader of a file with few or large extents soon not at all. A random reader of a file with many small extents
+ * reads only the rows that it needs.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -29,13 +30,18 @@ const EXTENT_OBJECT_BYTES = 128;
 const INLINE_OBJECT_BYTES = 200;
 /** The cached manifest of one file is dropped when it exceeds this. */
 const FILE_BYTES_MAX = EXTENT_CACHE_BYTES_MAX / 2;
-/** If extents are this large and the file has not changed during CALM_SCANS scans, a random reader fetches many extents at once. */
+/**
+ * If extents are this large and the file has not changed during CALM_SCANS scans, a random reader fetches many extents
+ * at once.
+ */
 const LARGE_EXTENT_BYTES = MiB;
 const CALM_SCANS = 4;
 
 /** Copies inline data that is a view into a large log buffer, which the cache would otherwise keep alive. */
 function kept(extent: Extent): Extent {
-  if (extent.kind === 'blob' || extent.data.buffer.byteLength <= 2 * Math.max(extent.bytes, Buffer.poolSize)) return extent;
+  if (extent.kind === 'blob' || extent.data.buffer.byteLength <= 2 * Math.max(extent.bytes, Buffer.poolSize)) {
+    return extent;
+  }
   return { ...extent, data: Buffer.from(extent.data) };
 }
 
@@ -67,7 +73,9 @@ export class KnownExtents {
 
   /** Yields the cached extents from `at` on, up to the first gap. */
   *from(at: number): Generator<Extent> {
-    for (const { value } of this.#onwards(at, Infinity)) if (value !== undefined) yield value;
+    for (const { value } of this.#onwards(at, Infinity)) {
+      if (value !== undefined) yield value;
+    }
   }
 
   /** Returns true if the byte before `at` is cached. */
@@ -112,26 +120,32 @@ class Known extends KnownExtents {
   override add(found: Found): void {
     super.add(found);
     const { extents } = found;
-    this.extentBytes = extents.length === 0 ? Infinity : extents.reduce((sum, { bytes }) => sum + bytes, 0) / extents.length;
+    this.extentBytes =
+      extents.length === 0 ? Infinity : extents.reduce((sum, { bytes }) => sum + bytes, 0) / extents.length;
     this.scans++;
   }
 }
 
 export class Manifests {
   readonly #index: IndexStore;
-  readonly #known = new LRUCache<number, Known>({ maxSize: EXTENT_CACHE_BYTES_MAX, sizeCalculation: ({ bytes }) => bytes });
+  readonly #known = new LRUCache<number, Known>({
+    maxSize: EXTENT_CACHE_BYTES_MAX,
+    sizeCalculation: ({ bytes }) => bytes,
+  });
 
   constructor(index: IndexStore) {
     this.#index = index;
   }
 
   /**
-   * Returns the extents that overlap `start` … `end`, in order. If the content changed meanwhile it returns undefined, and the caller
-   * retries.
+   * Returns the extents that overlap `start` … `end`, in order. If the content changed meanwhile it returns undefined,
+   * and the caller retries.
    * @param onwards true if the reader is sequential and will want what follows
    */
   find(active: ActiveInode, start: number, end: number, onwards: boolean): Awaitable<Extent[] | undefined> {
-    if (start > 0 || end < active.row.size || this.#known.has(active.ino)) return this.#findOn(this.#of(active), start, end, onwards, []);
+    if (start > 0 || end < active.row.size || this.#known.has(active.ino)) {
+      return this.#findOn(this.#of(active), start, end, onwards, []);
+    }
     // A small file that is read whole stays in the kernel's cache, so nothing is cached here.
     const version = active.contentVersion;
     return when(onlyExtent(this.#index, active.row), (only) => {
@@ -163,7 +177,9 @@ export class Manifests {
   #of(active: ActiveInode): Known {
     const known = this.#known.get(active.ino);
     if (known?.active !== active) return new Known(active, active.contentVersion, Infinity);
-    return known.current && known.bytes <= FILE_BYTES_MAX ? known : new Known(active, active.contentVersion, known.extentBytes);
+    return known.current && known.bytes <= FILE_BYTES_MAX
+      ? known
+      : new Known(active, active.contentVersion, known.extentBytes);
   }
 
   /** Reads extents from `at` up to at least `end`, unless there are very many. */
@@ -192,7 +208,10 @@ export class Manifests {
     return when(onlyExtent(this.#index, row), (only) => only && { start: 0, end: Infinity, extents: [only] });
   }
 
-  /** Reads the extents from `at` on, and those before it unless they are cached, because the last of those may extend past `at`. */
+  /**
+   * Reads the extents from `at` on, and those before it unless they are cached, because the last of those may extend
+   * past `at`.
+   */
   #widely(known: Known, at: number): Awaitable<Found> {
     const { ino, row } = known.active;
     const reached = at === 0 || known.reaches(at);

@@ -1,4 +1,7 @@
-/** The steps of a read that live files and snapshots share: recognising a sequential reader, and fetching the pieces of a range. */
+/**
+ * The steps of a read that live files and snapshots share: recognising a sequential reader, and fetching the pieces of
+ * a range.
+ */
 import { Buffer } from 'node:buffer';
 import { withFinally, type Awaitable } from '../../../base/async/awaitable.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -34,9 +37,15 @@ const EMPTY: Fetched = { pieces: [], release: () => undefined };
 const ZEROS = Buffer.alloc(FUSE_IO_BYTES_MAX);
 /** A first read of at least this size starts a sequential read. */
 const SEQUENTIAL_START_BYTES = 64 * KiB;
-/** A reader counts as sequential after this many adjacent reads. In a small file, a few random reads are adjacent by chance. */
+/**
+ * A reader counts as sequential after this many adjacent reads. In a small file, a few random reads are adjacent by
+ * chance.
+ */
 const ONWARDS_READS = 4;
-/** This many reads elsewhere do not end a sequence. A congested kernel skips read-ahead pages and requests them megabytes later. */
+/**
+ * This many reads elsewhere do not end a sequence. A congested kernel skips read-ahead pages and requests them
+ * megabytes later.
+ */
 const STRAY_READS = 4;
 
 /** Adds a read to the history, and classifies it. */
@@ -75,7 +84,9 @@ export class PieceFetcher {
   }
 
   pin(pieces: readonly Piece[]): void {
-    for (const piece of pieces) if (!(piece instanceof Uint8Array)) this.#pins.pin(piece.blob);
+    for (const piece of pieces) {
+      if (!(piece instanceof Uint8Array)) this.#pins.pin(piece.blob);
+    }
   }
 
   /** Fetches the pieces that are in blobs, and unpins them. */

@@ -31,15 +31,21 @@ export interface Placement {
  * Returns the page that starts at offset `from`.
  * @throws OperatingError ESTALE
  */
-export async function placementOf(metadataStore: MetadataStore, activeInodes: ActiveInodes, ino: Ino, from: number): Promise<Placement> {
+export async function placementOf(
+  metadataStore: MetadataStore,
+  activeInodes: ActiveInodes,
+  ino: Ino,
+  from: number,
+): Promise<Placement> {
   const row = await activeInodes.row(ino);
   const rows = await metadataStore.index.scan(extentRange(ino, row.generation, from, undefined, EXTENT_RANGE_ROWS));
   const extents = rows.map(extentOfRow);
   let inlineBytes = 0;
   const used = new Map<number, number>();
-  for (const extent of extents)
+  for (const extent of extents) {
     if (extent.kind === 'inline') inlineBytes += extent.bytes;
     else used.set(extent.blob, (used.get(extent.blob) ?? 0) + extent.bytes);
+  }
   const blobs: BlobUse[] = [];
   for (const [blob, bytes] of used) {
     // A blob that was deleted meanwhile is no longer part of the file.

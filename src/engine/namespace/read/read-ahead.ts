@@ -1,9 +1,10 @@
 /**
  * Decides which extents are fetched ahead of sequential readers, and in which order the disks get them.
  *
- * A rotating disk needs nearly as long for a seek as for a shard. While the disks are busy, a reader therefore asks for more only when it
- * has reached its last fetched extent, and then for a run of them. Runs wait in one queue, so the disks read each without a break. The
- * disks themselves hold only a few of these reads, which keeps the wait of other reads short, and a slow disk recognisable.
+ * A rotating disk needs nearly as long for a seek as for a shard. While the disks are busy, a reader therefore asks for
+ * more only when it has reached its last fetched extent, and then for a run of them. Runs wait in one queue, so the
+ * disks read each without a break. The disks themselves hold only a few of these reads, which keeps the wait of other
+ * reads short, and a slow disk recognisable.
  */
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
@@ -47,7 +48,8 @@ export class ReadAhead {
   /**
    * Fetches more for a reader, if it needs that now.
    * @param next the extents that follow, in order; those that begin before `offset` are ignored
-   * @param doneBytes what the reader has read in sequence. The more that is, the less likely it stops before it uses the extents.
+   * @param doneBytes what the reader has read in sequence. The more that is, the less likely it stops before it uses
+   * the extents.
    */
   advance(next: Iterable<Extent>, offset: number, doneBytes: number): void {
     const units = this.#units;
@@ -61,7 +63,7 @@ export class ReadAhead {
     for (const extent of next) {
       if (extent.offset < offset) continue;
       looked++;
-if (looked > lookMax) return;
+      if (looked > lookMax) return;
       if (extent.kind === 'inline' || !this.isWorthwhile(extent.bytes)) continue;
       if (units.touch(extent)) {
         ahead++;
@@ -88,9 +90,9 @@ if (looked > lookMax) return;
   async inOrder(storageClass: number, read: () => Promise<void>): Promise<void> {
     let queue = this.#queues.get(storageClass);
     if (queue === undefined) {
-queue = new Semaphore(READ_AHEAD_IN_FLIGHT_MAX);
-this.#queues.set(storageClass, queue);
-}
+      queue = new Semaphore(READ_AHEAD_IN_FLIGHT_MAX);
+      this.#queues.set(storageClass, queue);
+    }
     this.#reads++;
     await queue.run(read).finally(() => this.#reads--);
   }

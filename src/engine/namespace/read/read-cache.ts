@@ -1,9 +1,11 @@
 /**
- * A bounded cache of blob contents: units for sequential readers, and granules of packs. Blobs never change, so entries never go stale.
+ * A bounded cache of blob contents: units for sequential readers, and granules of packs. Blobs never change, so entries
+ * never go stale.
  *
- * An entry is pinned while it is filled or read. Other entries are evicted in LRU order, except those that a sequential reader has not
- * finished: otherwise several readers would evict each other's read-ahead, and the disks would read everything many times. If that leaves
- * no room, a reader bypasses the cache. An abandoned entry is evicted after many other requests, or after a timeout.
+ * An entry is pinned while it is filled or read. Other entries are evicted in LRU order, except those that a sequential
+ * reader has not finished: otherwise several readers would evict each other's read-ahead, and the disks would read
+ * everything many times. If that leaves no room, a reader bypasses the cache. An abandoned entry is evicted after many
+ * other requests, or after a timeout.
  */
 import { assert } from '../../../base/assert.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
@@ -40,7 +42,9 @@ export interface CacheRequest {
   readonly wanted: boolean;
 }
 
-/** An entry unused for this many requests counts as abandoned, because a reader touches all its units with each read. */
+/**
+ * An entry unused for this many requests counts as abandoned, because a reader touches all its units with each read.
+ */
 const GIVEN_UP_REQUESTS = 128;
 /** In a large cache, a reader may wait until the others have read all that is held for them. */
 const GIVEN_UP_REQUESTS_PER_MIB = 2;
@@ -139,7 +143,8 @@ export class ReadCache {
     if (!entry.wanted) return;
     this.#unwant(entry);
     this.#finished.add(entry);
-    // Older ones go although there may be room. A new page costs more than reading it, so streams reuse the memory that they have.
+    // Older ones go although there may be room. A new page costs more than reading it, so streams reuse the memory that
+    // they have.
     for (const older of this.#finished) {
       if (this.#finished.size <= READ_FINISHED_UNITS_MAX) return;
       this.#drop(older);

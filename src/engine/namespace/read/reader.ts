@@ -1,7 +1,7 @@
 /**
- * Serves reads: the committed extents, overlaid with the file's write buffers, and zeros for holes. The blobs of a read plan are pinned
- * synchronously with the check that the plan is valid, so the collector cannot free them before the bytes arrive (I5). Bytes from blobs are
- * verified (I6).
+ * Serves reads: the committed extents, overlaid with the file's write buffers, and zeros for holes. The blobs of a read
+ * plan are pinned synchronously with the check that the plan is valid, so the collector cannot free them before the
+ * bytes arrive (I5). Bytes from blobs are verified (I6).
  */
 import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
@@ -76,14 +76,18 @@ export class Reader {
   }
 
   #try(request: ReadRequest, tries: number): Awaitable<ReadResult> {
-    if (tries === TRIES_MAX)
+    if (tries === TRIES_MAX) {
       throw new OperatingError('EIO', `inode ${request.active.ino} refers to a blob that is missing from the index`, {
         hint: 'Run "ostraka check" on the pool.',
       });
-    const planned = tries < OPTIMISTIC_TRIES ? this.#plan(request) : this.#metadataStore.exclusively(() => this.#plan(request));
+    }
+    const planned =
+      tries < OPTIMISTIC_TRIES ? this.#plan(request) : this.#metadataStore.exclusively(() => this.#plan(request));
     return when(planned, (pieces) => {
       if (pieces === undefined) return this.#try(request, tries + 1);
-      const fetched = request.steady ? this.#fetchOnwards(pieces, request) : this.#pieceFetcher.fetch(pieces, request.access);
+      const fetched = request.steady
+        ? this.#fetchOnwards(pieces, request)
+        : this.#pieceFetcher.fetch(pieces, request.access);
       if (!(fetched instanceof Promise)) return fetched;
       return fetched.catch((error: unknown) => {
         if (!(error instanceof BlobGone)) throw error;
@@ -97,7 +101,9 @@ export class Reader {
       () => this.#pieceFetcher.fetch(pieces, 'sequential'),
       () => {
         const end = offset + bytes;
-        if (end < baseEnd(active, Infinity)) this.#pieceFetcher.readAhead(this.#manifests.known(active, end), end, file);
+        if (end < baseEnd(active, Infinity)) {
+          this.#pieceFetcher.readAhead(this.#manifests.known(active, end), end, file);
+        }
       },
     );
   }
@@ -126,10 +132,17 @@ export class Reader {
       if (start < stop) plan.set(start, stop, extent);
     }
     const { committing, current } = active;
-    if (committing !== undefined)
-      for (const { start, end: stop, value } of committing.ranges.within(offset, Math.min(end, current?.cutOffset ?? Infinity)))
+    if (committing !== undefined) {
+      for (const { start, end: stop, value } of committing.ranges.within(
+        offset,
+        Math.min(end, current?.cutOffset ?? Infinity),
+      )) {
         plan.set(start, stop, value);
-    if (current !== undefined) for (const { start, end: stop, value } of current.ranges.within(offset, end)) plan.set(start, stop, value);
+      }
+    }
+    if (current !== undefined) {
+      for (const { start, end: stop, value } of current.ranges.within(offset, end)) plan.set(start, stop, value);
+    }
     return this.#pieces(plan, offset, end);
   }
 
@@ -149,7 +162,12 @@ export class Reader {
 
 /** Returns the end of the committed content that write buffers do not hide, or `end` if that is less. */
 function baseEnd(active: ActiveInode, end: number): number {
-  return Math.min(end, active.row.size, active.committing?.cutOffset ?? Infinity, active.current?.cutOffset ?? Infinity);
+  return Math.min(
+    end,
+    active.row.size,
+    active.committing?.cutOffset ?? Infinity,
+    active.current?.cutOffset ?? Infinity,
+  );
 }
 
 function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
@@ -157,7 +175,12 @@ function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
   // The data is copied, because the buffer may be overwritten or reused before the reply is sent.
   if (chunk.buffer !== undefined) return Buffer.from(chunk.buffer.subarray(skip, skip + stop - start));
   if (chunk.stored === undefined) throw new OperatingError('EIO', 'the data written to this range is lost');
-  return { blob: chunk.stored.location.blob, blobOffset: start - chunk.storedFrom, bytes: stop - start, extent: undefined };
+  return {
+    blob: chunk.stored.location.blob,
+    blobOffset: start - chunk.storedFrom,
+    bytes: stop - start,
+    extent: undefined,
+  };
 }
 
 /** Leaves index errors for the real read to report, and rethrows programmer errors. */

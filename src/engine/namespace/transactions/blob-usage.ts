@@ -1,4 +1,7 @@
-/** Computes how much of a blob extents cover, what space that takes, and what a repack would gain. These are pure functions. */
+/**
+ * Computes how much of a blob extents cover, what space that takes, and what a repack would gain. These are pure
+ * functions.
+ */
 import { contentBytesOf, type Location } from '../../../base/data/location.js';
 import type { BlobUsage, SpaceTotals } from '../../../metadata/index/schema/usage-rows.js';
 import { isCompressed } from '../../../data/storage/codec/layout.js';
@@ -15,11 +18,14 @@ export interface WeightedRange {
   readonly weight: 1 | -1;
 }
 
-/** Returns the bytes that at least one range covers, and those that several do. Negative ranges cancel positive ones. */
+/**
+ * Returns the bytes that at least one range covers, and those that several do. Negative ranges cancel positive ones.
+ */
 export function coveredBytes(ranges: readonly WeightedRange[]): { once: number; repeatedly: number } {
   const edges: { at: number; step: number }[] = [];
-  for (const { blobOffset, bytes, weight } of ranges)
+  for (const { blobOffset, bytes, weight } of ranges) {
     edges.push({ at: blobOffset, step: weight }, { at: blobOffset + bytes, step: -weight });
+  }
   edges.sort((a, b) => a.at - b.at);
   const covered = { once: 0, repeatedly: 0 };
   let depth = 0;
@@ -47,17 +53,26 @@ export function diskBytesOf({ k, m }: Pick<Coverage, 'k' | 'm'>, storedBytes: nu
   return (k + m) * recordBytesOf(Math.ceil(storedBytes), k);
 }
 
-/** Returns the content from which a repacked blob wastes little space on headers and padding. Any two smaller ones fit in one blob. */
+/**
+ * Returns the content from which a repacked blob wastes little space on headers and padding. Any two smaller ones fit
+ * in one blob.
+ */
 export function repackedBytesMin(k: number, blobBytesMax: number): number {
   return Math.min(k * REPACKED_SHARD_BYTES_MIN, blobBytesMax / 2);
 }
 
 /** Estimates the stored size of this much of the content that is in use. */
-export function storedBytesOf({ storedBytes, scaledBytes = storedBytes, contentBytes }: Coverage, bytes: number): number {
+export function storedBytesOf(
+  { storedBytes, scaledBytes = storedBytes, contentBytes }: Coverage,
+  bytes: number,
+): number {
   return (bytes * scaledBytes) / contentBytes;
 }
 
-/** Returns the space that this much of a blob's content needs after a repack. Little content shares a blob with that of others. */
+/**
+ * Returns the space that this much of a blob's content needs after a repack. Little content shares a blob with that of
+ * others.
+ */
 function repackedDiskBytes(coverage: Coverage, usedBytes: number, blobBytesMax: number): number {
   const newBytes = Math.max(usedBytes, repackedBytesMin(coverage.k, blobBytesMax));
   const storedBytes = storedBytesOf(coverage, newBytes);
@@ -86,7 +101,10 @@ export function withSpace(coverage: Coverage, blobBytesMax: number): BlobUsage {
   };
 }
 
-/** Returns the share of a blob's space that a repack would keep, in units of 1 / REPACK_RANKS. Returns undefined if it gains too little. */
+/**
+ * Returns the share of a blob's space that a repack would keep, in units of 1 / REPACK_RANKS. Returns undefined if it
+ * gains too little.
+ */
 export function rankOf({ liveDiskBytes, historyDiskBytes, sparseDiskBytes }: BlobUsage): number | undefined {
   const neededBytes = liveDiskBytes + historyDiskBytes;
   return sparseDiskBytes === 0 ? undefined : Math.floor((REPACK_RANKS * neededBytes) / (neededBytes + sparseDiskBytes));

@@ -1,4 +1,7 @@
-/** The committed storage classes and groups of disks, in memory. Each change is passed on to the storage layer, which places the blobs. */
+/**
+ * The committed storage classes and groups of disks, in memory. Each change is passed on to the storage layer, which
+ * places the blobs.
+ */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -19,7 +22,15 @@ export class ClassSet implements ClassNames {
   readonly #standard: ClassRow;
 
   constructor(private readonly storage: Pick<Storage, 'k' | 'm' | 'setClasses'>) {
-    this.#standard = { number: 0, name: STANDARD_CLASS, k: storage.k, m: storage.m, compressionLevel: 0, group: '', firstBlob: 0 };
+    this.#standard = {
+      number: 0,
+      name: STANDARD_CLASS,
+      k: storage.k,
+      m: storage.m,
+      compressionLevel: 0,
+      group: '',
+      firstBlob: 0,
+    };
   }
 
   /** Reads the rows, and returns a description of the damage if one cannot be read. */
@@ -42,7 +53,10 @@ export class ClassSet implements ClassNames {
 
   /** Returns all classes in the order of their numbers, with STANDARD first. */
   all(): ClassRow[] {
-    return [this.get(0), ...[...this.#rows.values()].filter(({ number }) => number > 0).sort((a, b) => a.number - b.number)];
+    return [
+      this.get(0),
+      ...[...this.#rows.values()].filter(({ number }) => number > 0).sort((a, b) => a.number - b.number),
+    ];
   }
 
   /** A number without a definition stands for STANDARD. */
@@ -96,8 +110,11 @@ export class ClassSet implements ClassNames {
   matches({ blob, storageClass = 0, k, m, shards, loan }: Location, number: number | undefined): boolean {
     const wanted = this.get(number ?? storageClass);
     // The lender's class of that name may have less parity. A blob whose code is unknown has a k of 0.
-    if (loan !== undefined)
-      return storageClass === wanted.number && (k === 0 || m >= wanted.m) && loan.layout === this.layoutOf(storageClass);
+    if (loan !== undefined) {
+      return (
+        storageClass === wanted.number && (k === 0 || m >= wanted.m) && loan.layout === this.layoutOf(storageClass)
+      );
+    }
     if (storageClass !== wanted.number || k !== wanted.k || m !== wanted.m || blob < wanted.firstBlob) return false;
     return wanted.group === '' || shards.every(({ disk }) => disk === 0 || this.#groups.get(disk) === wanted.group);
   }
@@ -109,7 +126,8 @@ export class ClassSet implements ClassNames {
   }
 
   #publish(): void {
-    const disksOf = (group: string): Set<DiskNumber> => new Set([...this.#groups].flatMap(([disk, own]) => (own === group ? disk : [])));
+    const disksOf = (group: string): Set<DiskNumber> =>
+      new Set([...this.#groups].flatMap(([disk, own]) => (own === group ? disk : [])));
     this.storage.setClasses(
       [...this.#rows.values()].map(({ number, k, m, compressionLevel, group }) => ({
         storageClass: number,

@@ -1,14 +1,21 @@
 /**
- * Queues the conversions that a transaction makes necessary. It runs at the end of every transaction in a pool with storage classes, so no
- * operation has to ask for one. An inode is queued if its class changes, or if it gains an extent in a blob that does not match its class,
- * as after a copy from another class or a write that raced with a change of class.
+ * Queues the conversions that a transaction makes necessary. It runs at the end of every transaction in a pool with
+ * storage classes, so no operation has to ask for one. An inode is queued if its class changes, or if it gains an
+ * extent in a blob that does not match its class, as after a copy from another class or a write that raced with a
+ * change of class.
  */
 import { Buffer } from 'node:buffer';
 import { each, when, type Awaitable } from '../../../base/async/awaitable.js';
 import { attempt } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Transaction } from '../../../metadata/index/api/index-store.js';
-import { classOf, conversionKey, decodeConversion, encodeConversion, type ConversionRow } from '../../../metadata/index/schema/class-rows.js';
+import {
+  classOf,
+  conversionKey,
+  decodeConversion,
+  encodeConversion,
+  type ConversionRow,
+} from '../../../metadata/index/schema/class-rows.js';
 import { decodeExtent } from '../../../metadata/index/schema/extent-row.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { parseExtentKey } from '../../../metadata/index/schema/tables.js';
@@ -74,8 +81,9 @@ export class ClassWatch {
     const { change } = this;
     const { ino } = before;
     const isLinked = row !== undefined && row.links > 0;
-    if (isLinked && classOf(row) !== classOf(before) && (row.allocatedBytes > 0 || change.isInSnapshot(ino)))
+    if (isLinked && classOf(row) !== classOf(before) && (row.allocatedBytes > 0 || change.isInSnapshot(ino))) {
       return queueConversion(change, conversionOf(row));
+    }
     if (before.links > 0 || row?.links === 0) return;
     // An inode that was being filled gets its link, or is dropped.
     return when(queuedConversion(change, ino), (queued) => {

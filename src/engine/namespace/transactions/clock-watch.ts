@@ -1,6 +1,7 @@
 /**
- * Decides whether to believe the time of day. After a leap ahead every object would look old and every lock ended (I12). The watch
- * compares the clock with the monotonic time, and after a start with the day that the index has recorded.
+ * Decides whether to believe the time of day. After a leap ahead every object would look old and every lock ended
+ * (I12). The watch compares the clock with the monotonic time, and after a start with the day that the index has
+ * recorded.
  */
 import * as v from 'valibot';
 import type { Clock, Time } from '../../../base/async/clock.js';
@@ -14,14 +15,17 @@ import { toMs, type TrustedMs } from '../api/locks.js';
 const LEAP_DAYS_MIN = 30;
 /** The operator has this long to see the warning. A clock that then still shows the new time is believed. */
 export const DOUBT_MS = DAY_MS;
-/** A leap of this size may be a wrong year. Only the operator can accept it, or a leap back, which no pause explains. */
+/**
+ * A leap of this size may be a wrong year. Only the operator can accept it, or a leap back, which no pause explains.
+ */
 const WRONG_YEAR_DAYS_MIN = 180;
 
 /** The days that a slow clock has shown, and the day on which it was right again. Days count from 1970. */
 const misdatedSchema = v.object({ first: v.number(), last: v.number(), corrected: v.optional(v.number()) });
 const recordSchema = v.object({ day: v.number(), misdated: v.optional(misdatedSchema) });
 
-const isGrave = (aheadMs: number): boolean => aheadMs >= WRONG_YEAR_DAYS_MIN * DAY_MS || aheadMs <= -LEAP_DAYS_MIN * DAY_MS;
+const isGrave = (aheadMs: number): boolean =>
+  aheadMs >= WRONG_YEAR_DAYS_MIN * DAY_MS || aheadMs <= -LEAP_DAYS_MIN * DAY_MS;
 const dayOf = (ms: number): number => Math.floor(ms / DAY_MS);
 
 export class ClockWatch {
@@ -39,20 +43,23 @@ export class ClockWatch {
   async load(): Promise<void> {
     const record = await jsonSetting(this.index, clockKey(), recordSchema);
     this.#offsetMs = record && record.day * DAY_MS - this.clock.monotonicMs();
-this.#misdated = record?.misdated;
+    this.#misdated = record?.misdated;
     this.#read();
   }
 
   /** Doubts a clock that is earlier than a time that the pool has seen. It serves a pool that has no record yet. */
   async notBefore(seconds: number): Promise<void> {
-    if (seconds > this.clock.now().seconds && (await this.index.get(clockKey())) === undefined)
+    if (seconds > this.clock.now().seconds && (await this.index.get(clockKey())) === undefined) {
       this.#offsetMs = 1000 * seconds - this.clock.monotonicMs();
+    }
   }
 
   /** It writes at most once a day, so that idle disks can sleep. */
   async save(): Promise<void> {
     const value = encodeSetting(JSON.stringify({ day: dayOf(this.#read().believedMs), misdated: this.#misdated }));
-    if ((await this.index.get(clockKey()))?.equals(value) !== true) await this.index.transact((tx) => tx.put(clockKey(), value));
+    if ((await this.index.get(clockKey()))?.equals(value) !== true) {
+      await this.index.transact((tx) => tx.put(clockKey(), value));
+    }
   }
 
   /** Believes the clock from now on. */
@@ -92,10 +99,13 @@ this.#misdated = record?.misdated;
     return Math.min(shownMs, believedMs) as TrustedMs;
   }
 
-  /** Returns the time from which a period counts. What a slow clock has dated must not look old once that clock is corrected. */
+  /**
+   * Returns the time from which a period counts. What a slow clock has dated must not look old once that clock is
+   * corrected.
+   */
   readonly startMs = (datedMs: number): number => {
     const { first = Infinity, last = 0, corrected } = this.#misdated ?? {};
-const day = dayOf(datedMs);
+    const day = dayOf(datedMs);
     if (day < first || day > last + 1) return datedMs;
     return Math.max(datedMs, ((corrected ?? dayOf(this.#read().believedMs)) + 1) * DAY_MS);
   };
@@ -108,17 +118,20 @@ const day = dayOf(datedMs);
 
   #read(): { shownMs: number; believedMs: number } {
     const elapsedMs = this.clock.monotonicMs();
-const shownMs = toMs(this.clock.now());
+    const shownMs = toMs(this.clock.now());
     const believedMs = this.#offsetMs === undefined ? shownMs : Math.floor(this.#offsetMs + elapsedMs);
-const day = dayOf(shownMs);
+    const day = dayOf(shownMs);
     const days = Math.abs(shownMs - believedMs) / DAY_MS;
-    if (isGrave(shownMs - believedMs) || (days >= LEAP_DAYS_MIN && elapsedMs - (this.#leapMs ??= elapsedMs) < DOUBT_MS)) {
+    if (
+      isGrave(shownMs - believedMs) ||
+      (days >= LEAP_DAYS_MIN && elapsedMs - (this.#leapMs ??= elapsedMs) < DOUBT_MS)
+    ) {
       const { first = day, last = day } = this.#misdated ?? {};
       if (shownMs < believedMs) this.#misdated = { first: Math.min(first, day), last: Math.max(last, day) };
       return { shownMs, believedMs };
     }
     this.#offsetMs = shownMs - elapsedMs;
-this.#leapMs = undefined;
+    this.#leapMs = undefined;
     if (this.#misdated !== undefined) this.#misdated.corrected ??= day;
     return { shownMs, believedMs: shownMs };
   }

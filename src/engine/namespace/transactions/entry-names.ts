@@ -1,4 +1,6 @@
-/** Finds the names of an inode. One of them usually needs no search, because the row has its directory and its cookie. */
+/**
+ * Finds the names of an inode. One of them usually needs no search, because the row has its directory and its cookie.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -8,8 +10,14 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { orderKey, parseOrderKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { EntryName } from '../api/namespace.js';
 
-/** Returns the inode's name in the directory `parent`, or undefined if the row's hint is missing or outdated. The caller must then search. */
-export async function nameOf(from: Pick<IndexStore, 'get'>, { ino, parent, cookie }: InodeRow): Promise<string | undefined> {
+/**
+ * Returns the inode's name in the directory `parent`, or undefined if the row's hint is missing or outdated. The caller
+ * must then search.
+ */
+export async function nameOf(
+  from: Pick<IndexStore, 'get'>,
+  { ino, parent, cookie }: InodeRow,
+): Promise<string | undefined> {
   const value = cookie === 0 ? undefined : await from.get(orderKey(parent, cookie));
   const order = value && decodeOrder(value);
   return order?.ino === ino ? order.name : undefined;

@@ -11,13 +11,17 @@ export interface InstalledHooks {
   raiseEvents(change: MetadataTransaction, reports: KeyReports): Awaitable<void>;
 }
 
-/** A hook sees what the body and the hooks above it wrote, and throws to refuse the transaction. Each stands below all that it must see. */
+/**
+ * A hook sees what the body and the hooks above it wrote, and throws to refuse the transaction. Each stands below all
+ * that it must see.
+ */
 const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) => Awaitable<void>)[] = [
   // The hooks below add only what follows from the body, and no version is copied for a change that this one refuses.
   (change, installed) => change.mirrorKeys && installed.guardMirrors(change),
   // Keeping a version changes inodes, names and content as an operation does, and all other hooks must see that.
   (change, installed) => change.unlinked && installed.keepVersions(change, change.unlinked),
-  // A locked file is refused with EPERM before a quota can fail with EDQUOT. No later hook changes an inode, a name or content (I12).
+  // A locked file is refused with EPERM before a quota can fail with EDQUOT. No later hook changes an inode, a name or
+  // content (I12).
   (change, installed) => change.writtenKeys && installed.guardLocks(change),
   // These four do not depend on each other.
   (change) => change.classWatch?.finish(),
@@ -34,8 +38,16 @@ const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) 
   (change) => change.saveOldRows(),
 ];
 
-/** Runs the hooks once the body has ended, and returns the body's result. It makes no promise and no closure unless something waits. */
-export function withHooks<T>(change: MetadataTransaction, installed: InstalledHooks, result: Awaitable<T>, first = 0): Awaitable<T> {
+/**
+ * Runs the hooks once the body has ended, and returns the body's result. It makes no promise and no closure unless
+ * something waits.
+ */
+export function withHooks<T>(
+  change: MetadataTransaction,
+  installed: InstalledHooks,
+  result: Awaitable<T>,
+  first = 0,
+): Awaitable<T> {
   if (result instanceof Promise) return resume(change, installed, result, result, first);
   for (let next = first; next < HOOKS.length;) {
     const done = HOOKS[next++]?.(change, installed);

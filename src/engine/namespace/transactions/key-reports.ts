@@ -15,7 +15,9 @@ export interface KeyEvent extends KeyVersion {
   /** It is undefined for a removal. */
   readonly row?: InodeRow | undefined;
   readonly cause?: Cause | undefined;
-  /** The permanent removal of the current version, or of a delete marker, has left the key without a current version. */
+  /**
+   * The permanent removal of the current version, or of a delete marker, has left the key without a current version.
+   */
   readonly vacates?: 'version' | 'marker' | undefined;
 }
 
@@ -45,12 +47,17 @@ export class KeyReports {
     { existed, marker }: Deleted,
     [old, row]: readonly (InodeRow | undefined)[],
   ): void {
-    const vacates = row !== undefined ? undefined : old !== undefined ? 'version' : marker !== undefined ? 'marker' : undefined;
+    const vacates =
+      row !== undefined ? undefined : old !== undefined ? 'version' : marker !== undefined ? 'marker' : undefined;
     const kind = cause?.way === 'lifecycle' ? 'LifecycleExpiration' : 'ObjectRemoved';
-    if (version === undefined && marker !== undefined) this.only({ ...at, name: `${kind}:DeleteMarkerCreated`, version: marker, cause });
-    else this.only(existed ? { ...at, name: `${kind}:Delete`, version: version ?? 0, cause, vacates } : undefined);
-    if (row !== undefined && row.version !== old?.version)
+    if (version === undefined && marker !== undefined) {
+      this.only({ ...at, name: `${kind}:DeleteMarkerCreated`, version: marker, cause });
+    } else {
+      this.only(existed ? { ...at, name: `${kind}:Delete`, version: version ?? 0, cause, vacates } : undefined);
+    }
+    if (row !== undefined && row.version !== old?.version) {
       this.only({ ...at, name: 'ObjectCreated:Put', version: row.version, row, cause });
+    }
     if (version !== undefined && existed && at.bucket.versioning !== undefined) this.removed.push({ ...at, version });
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Hashes of every name that has existed in each directory created since the daemon started. A name whose hash is missing does not exist,
- * which saves an index lookup. That helps programs that fill new directories (tar, rsync, git), because the kernel looks up each name
- * before it creates it.
+ * Hashes of every name that has existed in each directory created since the daemon started. A name whose hash is
+ * missing does not exist, which saves an index lookup. That helps programs that fill new directories (tar, rsync, git),
+ * because the kernel looks up each name before it creates it.
  *
- * Hashes are never removed, so a deleted name or a collision merely costs the usual lookup. Memory is bounded: the directories that have
- * not gained a name for the longest time are dropped first.
+ * Hashes are never removed, so a deleted name or a collision merely costs the usual lookup. Memory is bounded: the
+ * directories that have not gained a name for the longest time are dropped first.
  */
 import type { Ino } from '../api/namespace.js';
 import { KNOWN_DIRECTORIES_MAX, KNOWN_NAMES_SLOTS_MAX } from '../limits.js';
@@ -42,10 +42,12 @@ class Hashes {
   add(hash: number): void {
     if (this.has(hash)) return;
     this.#count++;
-if (2 * this.#count > this.slots.length) {
+    if (2 * this.#count > this.slots.length) {
       const before = this.slots;
       this.slots = new Int32Array(Math.max(SLOTS_MIN, before.length * 2));
-      for (const known of before) if (known !== 0) this.slots[this.#find(known)] = known;
+      for (const known of before) {
+        if (known !== 0) this.slots[this.#find(known)] = known;
+      }
     }
     this.slots[this.#find(hash)] = hash;
   }
@@ -59,7 +61,10 @@ export class KnownNames {
   readonly #slotsMax: number;
   readonly #directoriesMax: number;
 
-  /** @param slotsMax the 4-byte slots of all directories together; a directory that needs more than a quarter of them is dropped */
+  /**
+   * @param slotsMax the 4-byte slots of all directories together; a directory that needs more than a quarter of them is
+   * dropped
+   */
   constructor(slotsMax = KNOWN_NAMES_SLOTS_MAX, directoriesMax = KNOWN_DIRECTORIES_MAX) {
     this.#slotsMax = slotsMax;
     this.#directoriesMax = directoriesMax;
@@ -76,8 +81,9 @@ export class KnownNames {
     if (names === undefined) return;
     const before = this.#young.has(directory) ? names.slots.length : 0;
     names.add(hashOf(name));
-    if (names.slots.length <= this.#slotsMax / 4) this.#keep(directory, names, names.slots.length - before);
-    else {
+    if (names.slots.length <= this.#slotsMax / 4) {
+      this.#keep(directory, names, names.slots.length - before);
+    } else {
       this.#young.delete(directory);
       this.#old.delete(directory);
       this.#youngSlots -= before;

@@ -1,12 +1,13 @@
 /**
- * Protects the directories above every name of a locked file (I12). The table of locked entries knows only the name in the file's row, and
- * no table leads from a file to its other names. Before a directory moves, this file therefore searches its tree for such a file.
+ * Protects the directories above every name of a locked file (I12). The table of locked entries knows only the name in
+ * the file's row, and no table leads from a file to its other names. Before a directory moves, this file therefore
+ * searches its tree for such a file.
  *
- * A survey of the locked entries runs in step with the search, and ends it if the pool has no such file. The survey's result is kept, so in
- * most pools a rename searches nothing.
+ * A survey of the locked entries runs in step with the search, and ends it if the pool has no such file. The survey's
+ * result is kept, so in most pools a rename searches nothing.
  *
- * A locked file keeps its names, and the directories above them cannot move. A search therefore needs no lock, and its result holds until
- * the lock of such a file changes.
+ * A locked file keeps its names, and the directories above them cannot move. A search therefore needs no lock, and its
+ * result holds until the lock of such a file changes.
  */
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
@@ -39,7 +40,11 @@ export function unrecordedUntilMs(row: InodeRow | undefined): number {
 }
 
 function newSurvey(): Survey {
-  return { left: tableRange(TABLES.lockedEntry, CHANGE_STEP_ROWS), untilMs: 0, free: new LRUCache({ max: SEARCHED_DIRECTORIES_MAX }) };
+  return {
+    left: tableRange(TABLES.lockedEntry, CHANGE_STEP_ROWS),
+    untilMs: 0,
+    free: new LRUCache({ max: SEARCHED_DIRECTORIES_MAX }),
+  };
 }
 
 export class LinkedLocks {
@@ -62,7 +67,8 @@ export class LinkedLocks {
   }
 
   /**
-   * Returns the end of a lock in force on a file with unrecorded names below the directory, or 0. It reads the committed state.
+   * Returns the end of a lock in force on a file with unrecorded names below the directory, or 0. It reads the
+   * committed state.
    * @param latest find the latest end, and not just the first
    */
   async below(directory: number, latest = false): Promise<number> {
@@ -78,9 +84,10 @@ export class LinkedLocks {
       const rows = await this.index.scan(range);
       const last = rows[CHANGE_STEP_ROWS - 1];
       if (last !== undefined) ranges.push({ ...range, start: keyAfter(last.key) });
-      for (const { ino, type } of rows.map(({ value }) => decodeOrder(value)))
+      for (const { ino, type } of rows.map(({ value }) => decodeOrder(value))) {
         if (type === S_IFDIR) ranges.push(orderRange(ino, 0, CHANGE_STEP_ROWS));
         else foundMs = Math.max(foundMs, await this.#untilMs(ino));
+      }
       if (foundMs > nowMs && !latest) break;
       if (ranges.length > 0) await this.clock.yield();
     }

@@ -1,8 +1,10 @@
 /**
- * Caches decoded blob locations for readers, and is the only place that changes a location, after a rebuild or a failed sync moved shards.
+ * Caches decoded blob locations for readers, and is the only place that changes a location, after a rebuild or a failed
+ * sync moved shards.
  *
- * `swap` and `move` commit directly to the index, without the lock of the `MetadataStore`. A flush may need them while a transaction that
- * holds the lock waits for that flush. They change only blob rows, which the `MetadataStore` does not cache.
+ * `swap` and `move` commit directly to the index, without the lock of the `MetadataStore`. A flush may need them while
+ * a transaction that holds the lock waits for that flush. They change only blob rows, which the `MetadataStore` does
+ * not cache.
  */
 import { LRUCache } from 'lru-cache';
 import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
@@ -17,7 +19,13 @@ import {
   unusedKey,
   usedKey,
 } from '../../../metadata/index/schema/blob-rows.js';
-import { blobKey, endangeredKey, freeKey, freeRangeOfBlob, parseFreeKey } from '../../../metadata/index/schema/tables.js';
+import {
+  blobKey,
+  endangeredKey,
+  freeKey,
+  freeRangeOfBlob,
+  parseFreeKey,
+} from '../../../metadata/index/schema/tables.js';
 import {
   decodeLocation,
   disputedShards,
@@ -36,7 +44,10 @@ import type { BlobSource } from '../../../data/storage/api/direct.js';
 
 /** A blob that is stored but has no row in the index yet. */
 export interface PendingBlob extends StoredBlob {
-  /** Earlier places of shards that have moved. They are freed only when the row is committed, because the row may still name them. */
+  /**
+   * Earlier places of shards that have moved. They are freed only when the row is committed, because the row may still
+   * name them.
+   */
   readonly left?: readonly Location[];
 }
 
@@ -74,14 +85,19 @@ export class Locations {
     return this.#cache.get(blob) ?? this.#pendingBlobs.get(blob)?.location;
   }
 
-  /** Returns the blob's location, or undefined if nothing refers to the blob. A borrowed blob has one until it is returned. */
+  /**
+   * Returns the blob's location, or undefined if nothing refers to the blob. A borrowed blob has one until it is
+   * returned.
+   */
   async find(blob: BlobId): Promise<Location | undefined> {
     const known = this.known(blob);
     if (known !== undefined) return known;
     const version = this.#version;
     const row = await (isBorrowed(blob) ? borrowedRow(this.#index, blob) : this.#index.get(blobKey(blob)));
     if (row === undefined) return undefined;
-    const location = isBorrowed(blob) ? borrowedLocation(blob, decodeLoan(row)) : decodeLocation(decodeLocationRow(row));
+    const location = isBorrowed(blob)
+      ? borrowedLocation(blob, decodeLoan(row))
+      : decodeLocation(decodeLocationRow(row));
     if (version === this.#version) this.#cache.set(blob, location);
     return location;
   }
@@ -99,7 +115,9 @@ export class Locations {
     this.#pendingBlobs.set(stored.location.blob, stored);
   }
 
-  /** Returns what to write into a pending blob's row and free rows. The caller must be in the body of the transaction. */
+  /**
+   * Returns what to write into a pending blob's row and free rows. The caller must be in the body of the transaction.
+   */
   expected(blob: BlobId): PendingBlob | undefined {
     const stored = this.#pendingBlobs.get(blob);
     if (stored === undefined) return undefined;
@@ -114,7 +132,10 @@ export class Locations {
     return moved;
   }
 
-  /** Ends the pending state after the row from `expected` was committed. Returns the new location if shards have moved since. */
+  /**
+   * Ends the pending state after the row from `expected` was committed. Returns the new location if shards have moved
+   * since.
+   */
   registered(stored: StoredBlob): StoredBlob | undefined {
     const now = this.expected(stored.location.blob);
     this.#pendingBlobs.delete(stored.location.blob);
@@ -122,7 +143,10 @@ export class Locations {
     return now === undefined || now.location === stored.location ? undefined : now;
   }
 
-  /** Records that the blob's row was deleted. Readers that know the location may use it until the collector frees the space. */
+  /**
+   * Records that the blob's row was deleted. Readers that know the location may use it until the collector frees the
+   * space.
+   */
   forget(blob: BlobId): void {
     this.#version++;
     this.#cache.delete(blob);
@@ -136,21 +160,24 @@ export class Locations {
   }
 
   /**
-   * Works like `swap` for an optional move, but refuses if the blob has changed since `old`. Two concurrent moves do not know of each
-   * other, and may have chosen the same disk or too many disks of one zone. It also refuses if a failed sync has already moved one of the
-   * new shards: no row named that shard yet, so `swap` has queued its next place for the collector.
+   * Works like `swap` for an optional move, but refuses if the blob has changed since `old`. Two concurrent moves do
+   * not know of each other, and may have chosen the same disk or too many disks of one zone. It also refuses if a
+   * failed sync has already moved one of the new shards: no row named that shard yet, so `swap` has queued its next
+   * place for the collector.
    * @returns false if the blob changed or has no references; the caller may then free the new shards
    */
   async move(old: Location, now: Location): Promise<boolean> {
     const haveStayed = (fresh: Location): boolean => samePlaces(this.#current(fresh), fresh);
     // Shards that were copied before the blob gained its digests were not compared with them.
-    const isCurrent = (row: Location): boolean => samePlaces(row, old) && (row.digests === undefined || old.digests !== undefined);
+    const isCurrent = (row: Location): boolean =>
+      samePlaces(row, old) && (row.digests === undefined || old.digests !== undefined);
     return this.#swap(old, now, (row) => isCurrent(row) && haveStayed(replacedShards(now, old)));
   }
 
   /**
-   * Records shards that had to leave their places. One transaction updates them in the blob's row, queues the unused places for the
-   * collector, and records what heal has to do. A shard that another caller has moved since `old` keeps its new place.
+   * Records shards that had to leave their places. One transaction updates them in the blob's row, queues the unused
+   * places for the collector, and records what heal has to do. A shard that another caller has moved since `old` keeps
+   * its new place.
    * @param old the location from which `now` was derived
    * @returns false if nothing refers to the blob
    */
@@ -189,7 +216,9 @@ export class Locations {
       // A shard that was recorded as bad stays so until it is in another place, whatever else has moved.
       const endangered = await tx.get(endangeredKey(blob));
       const recorded = endangered === undefined ? [] : decodeEndangered(endangered);
-      const still = recorded.filter((shard) => samePlace(before.shards[shard] ?? MISSING, after.shards[shard] ?? MISSING));
+      const still = recorded.filter((shard) =>
+        samePlace(before.shards[shard] ?? MISSING, after.shards[shard] ?? MISSING),
+      );
       const missing = [...new Set([...endangeredShards(after), ...still])].sort((a, b) => a - b);
       tx.put(blobKey(blob), encodeLocationRow(encodeLocation(after)));
       if (missing.length > 0) tx.put(endangeredKey(blob), encodeEndangered(missing));
@@ -197,9 +226,9 @@ export class Locations {
       const last = (await tx.scan(freeRangeOfBlob(blob, 1, true)))[0];
       let serial = last === undefined ? 0 : parseFreeKey(last.key).serial;
       for (const left of leftPlaces(before, after, fresh)) {
-serial++;
-tx.put(freeKey(blob, serial), encodeLocationRow(encodeLocation(left)));
-}
+        serial++;
+        tx.put(freeKey(blob, serial), encodeLocationRow(encodeLocation(left)));
+      }
       known = after;
       return true;
     };
@@ -214,12 +243,20 @@ tx.put(freeKey(blob, serial), encodeLocationRow(encodeLocation(left)));
   }
 }
 
-/** Returns the places that no row names after a move from `before` to `after`: the old ones, and the `fresh` ones that lost a race. */
+/**
+ * Returns the places that no row names after a move from `before` to `after`: the old ones, and the `fresh` ones that
+ * lost a race.
+ */
 function leftPlaces(before: Location, after: Location, fresh: Location): Location[] {
-  return [replacedShards(before, after), replacedShards(fresh, after)].filter(({ shards }) => shards.some(({ disk }) => disk !== 0));
+  return [replacedShards(before, after), replacedShards(fresh, after)].filter(({ shards }) =>
+    shards.some(({ disk }) => disk !== 0),
+  );
 }
 
-/** Returns the shards that give no protection: missing ones, those that share a disk, and parity that disagrees with the data. */
+/**
+ * Returns the shards that give no protection: missing ones, those that share a disk, and parity that disagrees with the
+ * data.
+ */
 export function endangeredShards(location: Location): number[] {
   const disputed = disputedShards(location);
   return location.shards.flatMap(({ disk }, shard) =>
@@ -227,7 +264,10 @@ export function endangeredShards(location: Location): number[] {
   );
 }
 
-/** Returns the row of a borrowed blob, used or not. The third read finds a row that came into use again between the first two. */
+/**
+ * Returns the row of a borrowed blob, used or not. The third read finds a row that came into use again between the
+ * first two.
+ */
 export async function borrowedRow(from: Pick<Transaction, 'get'>, local: BlobId): Promise<Buffer | undefined> {
   return (await from.get(usedKey(local))) ?? (await from.get(unusedKey(local))) ?? from.get(usedKey(local));
 }
@@ -236,5 +276,14 @@ export async function borrowedRow(from: Pick<Transaction, 'get'>, local: BlobId)
 export function borrowedLocation(local: BlobId, loan: Loan): Location {
   const origin = loan.hint.length === 0 ? undefined : decodeLocation(loan.hint);
   const { k = 0, m = 0 } = origin ?? {};
-  return { blob: local, codec: 0, k, m, bytes: origin ? contentBytesOf(origin) : 0, shards: [], storageClass: loan.storageClass, loan };
+  return {
+    blob: local,
+    codec: 0,
+    k,
+    m,
+    bytes: origin ? contentBytesOf(origin) : 0,
+    shards: [],
+    storageClass: loan.storageClass,
+    loan,
+  };
 }

@@ -1,21 +1,28 @@
 /** Changes locks inside a transaction, and records the exceptions that `lock-guard.ts` grants to that transaction. */
 import type { Time } from '../../../base/async/clock.js';
-import { changedInode, type InodeRow, INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  type InodeRow,
+  INODE_APPEND_ONLY,
+  INODE_IMMUTABLE,
+} from '../../../metadata/index/schema/inode-row.js';
 import { withLock, type LockChange, protectionOf } from '../api/locks.js';
 import type { MetadataTransaction } from './metadata-transaction.js';
 
 /**
  * - `governance`: a retention in governance mode does not count, so the transaction may shorten it or remove the file.
  * - `tags`: the S3 tags of a file under retention or a legal hold may change.
- * - `versioning`: a file under retention or a legal hold may lose its name by becoming an older version (INODE_HIDDEN), and get it back.
+ * - `versioning`: a file under retention or a legal hold may lose its name by becoming an older version (INODE_HIDDEN),
+ *   and get it back.
  */
 export type LockException = 'governance' | 'tags' | 'versioning';
 
 /**
  * - `layout`: the transaction rewrites extents without changing any content, as the packer does.
- * - `repair`: `check --repair` corrects rows that contradict each other. It discards no data, and has its own rules for locked entries.
- * - `replica`: the transaction applies received changes to a mirror, and may therefore write there. The sender has enforced the locks.
- *   A move between partitions has this exemption too.
+ * - `repair`: `check --repair` corrects rows that contradict each other. It discards no data, and has its own rules for
+ *   locked entries.
+ * - `replica`: the transaction applies received changes to a mirror, and may therefore write there. The sender has
+ *   enforced the locks. A move between partitions has this exemption too.
  * - `own-key`: the transaction changes a key of a split bucket that belongs to this partition. All locks still apply.
  */
 type LockExemption = 'layout' | 'repair' | 'replica' | 'own-key';
@@ -43,12 +50,16 @@ export function isAllowed(change: MetadataTransaction, ino: number, exception: L
 /** Returns true if neither its own lock nor that of its parent forbids the removal of an empty directory. */
 export async function mayRemoveDirectory(change: MetadataTransaction, row: InodeRow): Promise<boolean> {
   const { flags = 0 } = (await change.inode(row.parent)) ?? {};
-  return protectionOf(row, change.clockWatch.trustedMs) === undefined && (flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0;
+  return (
+    protectionOf(row, change.clockWatch.trustedMs) === undefined &&
+    (flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0
+  );
 }
 
 /**
- * Writes the inode with its changed lock, and returns the new row. The pool must have the feature `locks` or gain it in this transaction
- * (`ObjectChanges.first`). The lock applies from the next transaction on, so this one may still give the inode its name and content.
+ * Writes the inode with its changed lock, and returns the new row. The pool must have the feature `locks` or gain it in
+ * this transaction (`ObjectChanges.first`). The lock applies from the next transaction on, so this one may still give
+ * the inode its name and content.
  * @param row the inode as this transaction sees it
  * @throws LockError if the rules for retention forbid the change
  */

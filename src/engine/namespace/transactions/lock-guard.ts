@@ -1,13 +1,20 @@
 /**
- * Enforces locks (I12). The guard runs at the end of every transaction in a pool with the feature `locks`. It compares what the transaction
- * wrote with the committed state, so it needs no help from the operation, and no operation can avoid it. It also maintains the table of
- * locked entries. `lock-changes.ts` lists the exceptions. Heal and drain change only blob rows, which are not locked.
+ * Enforces locks (I12). The guard runs at the end of every transaction in a pool with the feature `locks`. It compares
+ * what the transaction wrote with the committed state, so it needs no help from the operation, and no operation can
+ * avoid it. It also maintains the table of locked entries. `lock-changes.ts` lists the exceptions. Heal and drain
+ * change only blob rows, which are not locked.
  *
  * A lock counts as it was before the transaction. An inode's ctime, quota and version number may always change.
  */
 import { each, when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { DirentRow } from '../../../metadata/index/schema/dirent-row.js';
-import { changedInode, INODE_APPEND_ONLY, INODE_HIDDEN, INODE_IMMUTABLE, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_APPEND_ONLY,
+  INODE_HIDDEN,
+  INODE_IMMUTABLE,
+  type InodeRow,
+} from '../../../metadata/index/schema/inode-row.js';
 import { NO_DIRECTORY } from '../../../metadata/index/schema/lock-rows.js';
 import { parseExtentKey, parseNumberKey, parseXattrKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { ACCESS_ACL } from '../api/acl.js';
@@ -65,13 +72,17 @@ class Judgement {
   /** It waits for nothing unless the transaction touches a lock or removes the name of a directory. */
   run(): Awaitable<void> {
     const { change, committed } = this;
-    const inodes = each(change.inodes, ([ino, after]) => when(committed.inode(ino), (before) => this.#checkInode(before, after)));
+    const inodes = each(change.inodes, ([ino, after]) =>
+      when(committed.inode(ino), (before) => this.#checkInode(before, after)),
+    );
     const names = when(inodes, () =>
       each(change.names.values(), ({ parent, name, row }) =>
         when(committed.dirent(parent, name), (old) => this.#checkName(parent, old, row)),
       ),
     );
-    const keys = when(names, () => (isExempt(change, 'layout') ? undefined : each(change.writtenKeys ?? [], (key) => this.#checkKey(key))));
+    const keys = when(names, () =>
+      isExempt(change, 'layout') ? undefined : each(change.writtenKeys ?? [], (key) => this.#checkKey(key)),
+    );
     return when(keys, () => (this.#outdated.size === 0 ? undefined : this.#updateEntries()));
   }
 
@@ -92,14 +103,27 @@ class Judgement {
     const protection = this.#protection(before);
     if (before === undefined || protection === undefined) return;
     if (after === undefined || after.links === 0) refuse(before, protection);
-    if (fileLockedUntilMs(before) !== 0)
-      checkRetention(lockOf(before).retention, lockOf(after).retention, this.nowMs, isAllowed(this.change, before.ino, 'governance'));
-    if (((before.flags ^ after.flags) & INODE_HIDDEN) !== 0 && !this.#allows(before, 'versioning')) refuse(before, protection);
+    if (fileLockedUntilMs(before) !== 0) {
+      checkRetention(
+        lockOf(before).retention,
+        lockOf(after).retention,
+        this.nowMs,
+        isAllowed(this.change, before.ino, 'governance'),
+      );
+    }
+    if (((before.flags ^ after.flags) & INODE_HIDDEN) !== 0 && !this.#allows(before, 'versioning')) {
+      refuse(before, protection);
+    }
     const isNarrowed = this.#returns(before) && (after.mode | (before.mode & 0o077)) === before.mode;
-    if (!this.#keeps(before, isNarrowed ? changedInode(after, { mode: before.mode }) : after)) refuse(before, protection);
+    if (!this.#keeps(before, isNarrowed ? changedInode(after, { mode: before.mode }) : after)) {
+      refuse(before, protection);
+    }
   }
 
-  /** Returns true if an older version becomes the current one. It may then lose permissions, because its directories may be gone. */
+  /**
+   * Returns true if an older version becomes the current one. It may then lose permissions, because its directories may
+   * be gone.
+   */
   #returns(before: InodeRow): boolean {
     const after = this.change.inodes.get(before.ino) ?? before;
     return (before.flags & ~after.flags & INODE_HIDDEN) !== 0 && this.#allows(before, 'versioning');
@@ -109,12 +133,25 @@ class Judgement {
   #keeps(before: InodeRow, after: InodeRow): boolean {
     if (before.uid !== after.uid || before.gid !== after.gid || before.rdev !== after.rdev) return false;
     const sameTimes = sameTime(before.mtime, after.mtime) && sameTime(before.atime, after.atime);
-    if (isDirectory(before.mode))
-      return before.mode === after.mode && before.etag === after.etag && (sameTimes || (before.flags & INODE_IMMUTABLE) === 0);
-    if (before.links !== after.links || before.generation !== after.generation || after.size < before.size) return false;
+    if (isDirectory(before.mode)) {
+      return (
+        before.mode === after.mode &&
+        before.etag === after.etag &&
+        (sameTimes || (before.flags & INODE_IMMUTABLE) === 0)
+      );
+    }
+    if (before.links !== after.links || before.generation !== after.generation || after.size < before.size) {
+      return false;
+    }
     if (!isSealed(before, this.nowMs)) return onlyLosesSetIds(before.mode, after.mode);
-    const sameContent = before.allocatedBytes === after.allocatedBytes && before.etag === after.etag && before.changes === after.changes;
-    return before.mode === after.mode && before.size === after.size && sameTimes && (sameContent || isExempt(this.change, 'layout'));
+    const sameContent =
+      before.allocatedBytes === after.allocatedBytes && before.etag === after.etag && before.changes === after.changes;
+    return (
+      before.mode === after.mode &&
+      before.size === after.size &&
+      sameTimes &&
+      (sameContent || isExempt(this.change, 'layout'))
+    );
   }
 
   #checkName(parent: number, old: DirentRow | undefined, row: DirentRow | undefined): Awaitable<void> {
@@ -125,8 +162,9 @@ class Judgement {
     }
     return when(this.committed.inode(parent), (above) => {
       const forbidding = old === undefined ? INODE_IMMUTABLE : CHATTR_FLAGS;
-      if (above !== undefined && (above.flags & forbidding) !== 0 && !isExempt(this.change, 'replica'))
+      if (above !== undefined && (above.flags & forbidding) !== 0 && !isExempt(this.change, 'replica')) {
         refuse(above, (above.flags & INODE_IMMUTABLE) === 0 ? 'is append-only' : 'is immutable');
+      }
       return when(old && this.#checkNamed(old.ino), () => row && this.#checkNamed(row.ino));
     });
   }
@@ -137,7 +175,9 @@ class Judgement {
       const protection = this.#protection(before);
       if (before === undefined || protection === undefined) return;
       const flags = this.change.inodes.get(ino)?.flags ?? before.flags;
-      if (((flags ^ before.flags) & INODE_HIDDEN) === 0 || !this.#allows(before, 'versioning')) refuse(before, protection);
+      if (((flags ^ before.flags) & INODE_HIDDEN) === 0 || !this.#allows(before, 'versioning')) {
+        refuse(before, protection);
+      }
     });
   }
 
@@ -148,7 +188,12 @@ class Judgement {
       const protection = this.#protection(before);
       if (before === undefined || protection === undefined) return;
       // An earlier generation is garbage. An overwrite always deletes the extents in its way, and an append never does.
-      if (extent !== undefined && (extent.generation !== before.generation || (!isDeleted && !isSealed(before, this.nowMs)))) return;
+      if (
+        extent !== undefined &&
+        (extent.generation !== before.generation || (!isDeleted && !isSealed(before, this.nowMs)))
+      ) {
+        return;
+      }
       if (xattr?.name === ACCESS_ACL && this.#returns(before)) return;
       if (!UNLOCKED_XATTRS.includes(xattr?.name ?? '') || !this.#allows(before, 'tags')) refuse(before, protection);
     });
@@ -160,17 +205,25 @@ class Judgement {
       const row = change.inodes.get(ino);
       if (row === undefined || !hasLock(row) || isDirectory(row.mode) || (row.flags & INODE_HIDDEN) !== 0) continue;
       // An outdated hint would keep an unrelated directory from being renamed.
-      if ((await nameOf(change, row)) === undefined) change.putInode(changedInode(row, { parent: NO_DIRECTORY, cookie: 0 }));
+      if ((await nameOf(change, row)) === undefined) {
+        change.putInode(changedInode(row, { parent: NO_DIRECTORY, cookie: 0 }));
+      }
     }
-    for (const ino of this.#outdated)
-      if (change.inodes.has(ino) && unrecordedUntilMs(await committed.inode(ino)) !== unrecordedUntilMs(change.inodes.get(ino)))
+    for (const ino of this.#outdated) {
+      if (
+        change.inodes.has(ino) &&
+        unrecordedUntilMs(await committed.inode(ino)) !== unrecordedUntilMs(change.inodes.get(ino))
+      ) {
         change.onCommit(() => this.linked.changed());
+      }
+    }
     await new LockedEntries(change, (ino) => committed.inode(ino)).update(this.#outdated);
     // This comes last, because a transaction may take the last locked file out of a directory and then remove that.
     for (const ino of isExempt(change, 'replica') ? [] : this.#moved) {
       await checkNothingLockedBelow(change, ino, this.nowMs);
-      if (((await change.inode(ino))?.size ?? 0) > 0 && (await this.linked.below(ino)) > 0)
+      if (((await change.inode(ino))?.size ?? 0) > 0 && (await this.linked.below(ino)) > 0) {
         throw new LockError('the directory holds locked files');
+      }
     }
   }
 }
@@ -179,7 +232,11 @@ class Judgement {
 function sameForEntries(a: InodeRow | undefined, b: InodeRow | undefined): boolean {
   if (a === undefined || b === undefined) return false;
   return (
-    a.flags === b.flags && a.lockedUntilMs === b.lockedUntilMs && a.parent === b.parent && a.cookie === b.cookie && a.links === b.links
+    a.flags === b.flags &&
+    a.lockedUntilMs === b.lockedUntilMs &&
+    a.parent === b.parent &&
+    a.cookie === b.cookie &&
+    a.links === b.links
   );
 }
 

@@ -1,6 +1,7 @@
 /**
- * Maintains the table of locked entries. An inode has one row there if it, or anything below it, has a lock. Time changes no row: a lock
- * that has ended keeps its row. A change costs at most one row for each directory above the inode.
+ * Maintains the table of locked entries. An inode has one row there if it, or anything below it, has a lock. Time
+ * changes no row: a lock that has ended keeps its row. A change costs at most one row for each directory above the
+ * inode.
  */
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -13,7 +14,13 @@ import {
   type InodeRow,
 } from '../../../metadata/index/schema/inode-row.js';
 import type { LockedEntry } from '../../../metadata/index/schema/lock-rows.js';
-import { lastLockedEntryRange, lockedEntryKey, NO_DIRECTORY, NO_END, parseLockedEntryKey } from '../../../metadata/index/schema/lock-rows.js';
+import {
+  lastLockedEntryRange,
+  lockedEntryKey,
+  NO_DIRECTORY,
+  NO_END,
+  parseLockedEntryKey,
+} from '../../../metadata/index/schema/lock-rows.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { LockError, fileLockedUntilMs, type TrustedMs } from '../api/locks.js';
 import { isDirectory } from '../api/modes.js';
@@ -23,7 +30,9 @@ type Scanner = Pick<IndexStore, 'scan'>;
 
 /** Returns the latest end of a lock below a directory, or 0. For NO_DIRECTORY, that is the latest end in the pool. */
 export function lockedBelowUntilMs(from: Scanner, directory: number): Awaitable<number> {
-  return when(from.scan(lastLockedEntryRange(directory)), ([row]) => (row === undefined ? 0 : parseLockedEntryKey(row.key).untilMs));
+  return when(from.scan(lastLockedEntryRange(directory)), ([row]) =>
+    row === undefined ? 0 : parseLockedEntryKey(row.key).untilMs,
+  );
 }
 
 /** @throws LockError if a lock below the directory is in force */

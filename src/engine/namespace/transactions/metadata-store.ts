@@ -1,10 +1,10 @@
 /**
- * Runs the namespace's transactions one at a time, and keeps the row caches consistent with them. Every change of a namespace row goes
- * through `change`, and every read of an inode or a name through `inode` or `dirent`.
+ * Runs the namespace's transactions one at a time, and keeps the row caches consistent with them. Every change of a
+ * namespace row goes through `change`, and every read of an inode or a name through `inode` or `dirent`.
  *
- * A transaction holds the lock from its first read until its results are in the caches. Inside a transaction a cached row is therefore the
- * committed one, and nothing that runs in `exclusively` can come between a decision and its commit. Readers without the lock also see
- * committed rows, but a row may be one commit old by the time they use it.
+ * A transaction holds the lock from its first read until its results are in the caches. Inside a transaction a cached
+ * row is therefore the committed one, and nothing that runs in `exclusively` can come between a decision and its
+ * commit. Readers without the lock also see committed rows, but a row may be one commit old by the time they use it.
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
@@ -63,7 +63,9 @@ export class MetadataStore {
   readonly ownerQuotas = new OwnerQuotas();
   /** The optional features that the pool has used. */
   readonly features = new Set<OptionalFeature>();
-  /** Repeats a transaction once the copies for its versions are there. It is undefined until a bucket has versioning. */
+  /**
+   * Repeats a transaction once the copies for its versions are there. It is undefined until a bucket has versioning.
+   */
   withVersionCopies: (<T>(transact: () => Awaitable<T>) => Awaitable<T>) | undefined;
   readonly hooks: InstalledHooks = {
     keepVersions: () => undefined,
@@ -71,19 +73,30 @@ export class MetadataStore {
     raiseEvents: () => undefined,
     guardMirrors: (change) => guardMirrors(change, this),
   };
-  /** Called first at each commit, before the commit is visible to other callers. The S3 workers' caches rely on it (I11). */
+  /**
+   * Called first at each commit, before the commit is visible to other callers. The S3 workers' caches rely on it
+   * (I11).
+   */
   onCommit: () => void = () => undefined;
-  /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
+  /**
+   * Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other
+   * callers.
+   */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
   onContent: (ino: number) => void = () => undefined;
   /** Called for each name that a commit removed. */
   onNameRemoved: (parent: number, name: string) => void = () => undefined;
-  /** Called after a commit that has changed the usage of blobs. `isUnmeasured` says that it has left work for the meter. */
+  /**
+   * Called after a commit that has changed the usage of blobs. `isUnmeasured` says that it has left work for the meter.
+   */
   onUsage: (isUnmeasured: boolean) => void = () => undefined;
   /** The inline data that was committed since the start, and is not packed yet. */
   unpackedBytes = 0;
-  /** The least change count that a change of content gives. A recovery raises it, so that no ETag denotes two contents (I14). */
+  /**
+   * The least change count that a change of content gives. A recovery raises it, so that no ETag denotes two contents
+   * (I14).
+   */
   changesMin = 0;
   /** The commits of `change`. While this stays the same, so do all files. */
   changeCount = 0;
@@ -111,7 +124,8 @@ export class MetadataStore {
 
   /**
    * Reads the counters, quotas, snapshots and classes. It must be called first.
-   * @returns why they cannot be trusted, if so; the caller must then allow no change, or inode numbers could repeat and quotas miscount
+   * @returns why they cannot be trusted, if so; the caller must then allow no change, or inode numbers could repeat and
+   * quotas miscount
    */
   async load(): Promise<string | undefined> {
     for (const feature of await featuresOf(this.index)) this.features.add(feature);
@@ -169,7 +183,10 @@ export class MetadataStore {
     return (this.mirrors.get(directory) ?? this.splitBuckets.get(directory)) !== undefined;
   }
 
-  /** A rollback also spares a bucket that has gained keys from another partition since its snapshot, which would all count as newer. */
+  /**
+   * A rollback also spares a bucket that has gained keys from another partition since its snapshot, which would all
+   * count as newer.
+   */
   isSparedByRollback(directory: number, snapshot: number): boolean {
     return this.isReadOnlyTree(directory) || snapshot < (this.splitBuckets.arrivals.get(directory) ?? 0);
   }
@@ -188,12 +205,16 @@ export class MetadataStore {
   }
 
   /**
-   * Runs one atomic transaction under the lock. `body` may run more than once, and may await only the transaction itself or `Clock.yield`.
-   * It passes its side effects to `onCommit`. The result is no promise if the lock was free, the body did not wait and the log had room.
-   * @throws OperatingError as `IndexStore.transact` does; EROFS while nothing can become durable (`Storage.syncBlocked`)
+   * Runs one atomic transaction under the lock. `body` may run more than once, and may await only the transaction
+   * itself or `Clock.yield`. It passes its side effects to `onCommit`. The result is no promise if the lock was free,
+   * the body did not wait and the log had room.
+   * @throws OperatingError as `IndexStore.transact` does; EROFS while nothing can become durable
+   * (`Storage.syncBlocked`)
    */
   change<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
-    return this.withVersionCopies === undefined ? this.#change(body, false) : this.#changeKeeping(body, this.withVersionCopies);
+    return this.withVersionCopies === undefined
+      ? this.#change(body, false)
+      : this.#changeKeeping(body, this.withVersionCopies);
   }
 
   #changeKeeping<T>(
@@ -207,7 +228,10 @@ export class MetadataStore {
     return withVersionCopies(() => this.#change(keeping, false));
   }
 
-  /** Works like `change`, for a transaction that drops what no file refers to. It runs during `Storage.syncBlocked` too, and may end that. */
+  /**
+   * Works like `change`, for a transaction that drops what no file refers to. It runs during `Storage.syncBlocked` too,
+   * and may end that.
+   */
   cleanUp<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
     return this.#change(body, true);
   }
@@ -225,7 +249,9 @@ export class MetadataStore {
 
   #changeLocked<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {
     const result = this.#transact(body, cleansUp);
-    return this.snapshots.newestId === 0 || !(result instanceof Promise) ? result : this.#savingFirst(result, body, cleansUp);
+    return this.snapshots.newestId === 0 || !(result instanceof Promise)
+      ? result
+      : this.#savingFirst(result, body, cleansUp);
   }
 
   /** Repeats a transaction that needs a row to be saved for a snapshot in a transaction of its own. */
@@ -249,7 +275,8 @@ export class MetadataStore {
         last = new MetadataTransaction(this, tx);
         return withHooks(last, this.hooks, body(last));
       },
-      // The caches are updated at commit, not when the promise resolves. Otherwise a reader could see new rows under the old version.
+      // The caches are updated at commit, not when the promise resolves. Otherwise a reader could see new rows under
+      // the old version.
       () => {
         if (!cleansUp) this.changeCount++;
         this.#apply(must(last, 'the body ran'));
@@ -261,8 +288,9 @@ export class MetadataStore {
     this.#version++;
     this.onCommit();
     for (const [ino, row] of change.inodes) {
-      if (row === undefined) this.#inodes.delete(ino);
-      else {
+      if (row === undefined) {
+        this.#inodes.delete(ino);
+      } else {
         this.#inodes.set(ino, row);
         if (ino >= this.#counters.nextIno && isDirectory(row.mode)) this.#names.made(ino);
       }
@@ -273,7 +301,9 @@ export class MetadataStore {
       if (row !== undefined) this.#names.add(parent, name);
       else this.onNameRemoved(parent, name);
     }
-    if (change.usesQuotas) for (const [quota, row] of change.quotas.rows) this.quotas.set(quota, row);
+    if (change.usesQuotas) {
+      for (const [quota, row] of change.quotas.rows) this.quotas.set(quota, row);
+    }
     this.#counters = change.counters;
     this.unpackedBytes = Math.max(0, this.unpackedBytes + change.unpackedBytes);
     this.snapshots.totals = change.snapshotTotals;
@@ -282,7 +312,10 @@ export class MetadataStore {
     if (change.usageIfUsed !== undefined) this.onUsage(change.usageIfUsed.isUnmeasured);
   }
 
-  /** Corrects the row of a blob that moved while the row was being committed. If that fails, the next start finds the new places. */
+  /**
+   * Corrects the row of a blob that moved while the row was being committed. If that fails, the next start finds the
+   * new places.
+   */
   fix(old: Location, now: Location): void {
     this.locations.swap(old, now).then(
       (taken) => {
@@ -290,13 +323,16 @@ export class MetadataStore {
       },
       (error: unknown) => {
         this.#storage.leave();
-        this.#log('warn', `blob ${now.blob} keeps its old location in the index`, { error: asOperatingError(error).message });
+        this.#log('warn', `blob ${now.blob} keeps its old location in the index`, {
+          error: asOperatingError(error).message,
+        });
       },
     );
   }
 
   /**
-   * Lets background work skip a damaged row, so that one row does not keep all other space from being freed. `check` repairs the row.
+   * Lets background work skip a damaged row, so that one row does not keep all other space from being freed. `check`
+   * repairs the row.
    * @param what names the skipped item in the log
    * @throws `error`, unless it reports a damaged row
    */
@@ -338,7 +374,8 @@ export class MetadataStore {
     return when(this.index.get(inodeKey(ino)), (value) => {
       if (value === undefined) return undefined;
       const row = decodeInode(ino, value);
-      // The kernel would cache an outdated row, and the commit has not notified it of an inode that it had not looked up yet.
+      // The kernel would cache an outdated row, and the commit has not notified it of an inode that it had not looked
+      // up yet.
       if (version !== this.#version) return this.#inodes.get(ino) ?? row;
       this.#inodes.set(ino, row);
       return row;

@@ -1,12 +1,13 @@
 /**
- * One transaction of the namespace, used once by the body that `MetadataStore` runs. Inodes, counters, quotas and blob references are
- * collected as objects and written as rows by `hooks.ts`. Reads see the transaction's own writes.
+ * One transaction of the namespace, used once by the body that `MetadataStore` runs. Inodes, counters, quotas and blob
+ * references are collected as objects and written as rows by `hooks.ts`. Reads see the transaction's own writes.
  *
- * Every row that the transaction writes passes through `put` or `delete`. The index's transaction is private, so there is no other way.
- * Those two methods save the old row if a snapshot shows it.
+ * Every row that the transaction writes passes through `put` or `delete`. The index's transaction is private, so there
+ * is no other way. Those two methods save the old row if a snapshot shows it.
  *
- * Blob references are summed over the whole transaction, so a blob whose extents are split or moved costs at most one row. When the count
- * reaches zero, the location goes to the collector's queue; the transaction itself frees nothing (I5).
+ * Blob references are summed over the whole transaction, so a blob whose extents are split or moved costs at most one
+ * row. When the count reaches zero, the location goes to the collector's queue; the transaction itself frees nothing
+ * (I5).
  */
 import { assert, must } from '../../../base/assert.js';
 import { each, when, type Awaitable } from '../../../base/async/awaitable.js';
@@ -14,13 +15,24 @@ import { OperatingError } from '../../../base/errors.js';
 import { looksLikeNumber, type BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import type { Transaction, Range, Row, IndexStore } from '../../../metadata/index/api/index-store.js';
-import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf, unusedKey, usedKey } from '../../../metadata/index/schema/blob-rows.js';
+import {
+  encodeEndangered,
+  encodeLocationRow,
+  encodeReferences,
+  referencesOf,
+  unusedKey,
+  usedKey,
+} from '../../../metadata/index/schema/blob-rows.js';
 import { type DirentRow, decodeDirent, encodeDirent, encodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import { type InodeRow, hasName, decodeInode, draftOf, encodeInode } from '../../../metadata/index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { encodeQuota } from '../../../metadata/index/schema/quota-row.js';
-import { encodeSnapshotTotals, snapshotTotalsKey, type SnapshotTotals } from '../../../metadata/index/schema/snapshot-rows.js';
+import {
+  encodeSnapshotTotals,
+  snapshotTotalsKey,
+  type SnapshotTotals,
+} from '../../../metadata/index/schema/snapshot-rows.js';
 import {
   blobKey,
   countersKey,
@@ -50,8 +62,9 @@ import type { SnapshotSet } from './snapshot-set.js';
 import { type BlobSizes, changesUsage, UsageChange } from './usage-change.js';
 
 /**
- * Estimates of the bytes that one collected inode and one collected blob add to the log entry. The row of a full compressed blob with the
- * widest code takes almost three times its estimate, for which the margin between CHANGE_STEP_BYTES and LOG_ENTRY_BYTES_MAX has room.
+ * Estimates of the bytes that one collected inode and one collected blob add to the log entry. The row of a full
+ * compressed blob with the widest code takes almost three times its estimate, for which the margin between
+ * CHANGE_STEP_BYTES and LOG_ENTRY_BYTES_MAX has room.
  */
 const INODE_ENTRY_BYTES = 96;
 const BLOB_ENTRY_BYTES = 384;
@@ -115,13 +128,19 @@ export class MetadataTransaction implements Transaction {
   /** True if the transaction creates or deletes a snapshot. */
   changesSnapshots = false;
   readonly classes: ClassSet;
-  /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
+  /**
+   * The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its
+   * first one now.
+   */
   writtenKeys: WrittenKey[] | undefined;
   readonly clockWatch: ClockWatch;
   readonly mirrors: MirrorSet;
   /** The same for `mirror-guard.ts`, which runs only if the pool has a mirror or a split bucket. */
   readonly mirrorKeys: WrittenKey[] | undefined;
-  /** The files that have lost their last link, and that `keepVersions` keeps or removes. It is undefined if that hook does not run. */
+  /**
+   * The files that have lost their last link, and that `keepVersions` keeps or removes. It is undefined if that hook
+   * does not run.
+   */
   unlinked: Set<number> | undefined;
   readonly classWatch: ClassWatch | undefined;
   /** The input of the outbox. It is undefined in a pool that has never had a target or a listener. */
@@ -156,18 +175,18 @@ export class MetadataTransaction implements Transaction {
   /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
   get quotas(): QuotaChange {
     this.#quotas ??= new QuotaChange(this.#metadataStore.quotas);
-return this.#quotas;
+    return this.#quotas;
   }
 
   get ownerQuotas(): OwnerQuotaChange {
     this.#ownerQuotas ??= new OwnerQuotaChange(this.#metadataStore.ownerQuotas, this.#metadataStore.recordsWriters);
-return this.#ownerQuotas;
+    return this.#ownerQuotas;
   }
 
   /** Keeps the rows that tell how much of each blob is in use. */
   get usage(): UsageChange {
     this.#usage ??= new UsageChange(this, this.#metadataStore.locations, this.#metadataStore.blobSizes);
-return this.#usage;
+    return this.#usage;
   }
 
   /** Undefined unless the transaction has used `usage`. */
@@ -198,7 +217,10 @@ return this.#usage;
     return this.#tx.scan(range);
   }
 
-  /** Writes one row. Inodes, names, quotas and references are cached or counted, so callers change them with the methods below. */
+  /**
+   * Writes one row. Inodes, names, quotas and references are cached or counted, so callers change them with the methods
+   * below.
+   */
   put(key: Uint8Array, value: Uint8Array): void {
     this.save(key);
     this.#showGuards(key, false);
@@ -229,9 +251,9 @@ return this.#usage;
   save(key: Uint8Array, valueBytes = 0): void {
     const { newestId } = this.snapshots;
     if (this.snapshots.holds(newestId, key)) {
-this.#saver ??= new RowSaver(this.snapshots);
-this.#saver.add(key, valueBytes);
-}
+      this.#saver ??= new RowSaver(this.snapshots);
+      this.#saver.add(key, valueBytes);
+    }
   }
 
   /** Returns true if a snapshot may show this inode, so that its bytes must be saved before they are dropped (I12). */
@@ -278,7 +300,10 @@ this.#saver.add(key, valueBytes);
     this.inodes.set(ino, undefined);
   }
 
-  /** Returns the row of a file whose content this transaction changes. The ETag and checksums that S3 stored no longer apply. */
+  /**
+   * Returns the row of a file whose content this transaction changes. The ETag and checksums that S3 stored no longer
+   * apply.
+   */
   withChangedContent(row: InodeRow): InodeRow {
     if (!this.#metadataStore.countsChanges) return row;
     this.dropObjectRows(row);
@@ -308,7 +333,10 @@ this.#saver.add(key, valueBytes);
     return nextIno;
   }
 
-  /** Returns an unused inode number as the id of a version or an upload. Clients see it in hexadecimal, which must not look like a number. */
+  /**
+   * Returns an unused inode number as the id of a version or an upload. Clients see it in hexadecimal, which must not
+   * look like a number.
+   */
   newPublicId(): number {
     for (;;) {
       const id = this.newIno();
@@ -319,7 +347,11 @@ this.#saver.add(key, valueBytes);
   /** Adjusts the pool's counters. The caller must report every inode and byte that it adds or removes. */
   count(inodes: number, usedBytes: number): void {
     const { counters } = this;
-    this.counters = { inodes: counters.inodes + inodes, usedBytes: counters.usedBytes + usedBytes, nextIno: counters.nextIno };
+    this.counters = {
+      inodes: counters.inodes + inodes,
+      usedBytes: counters.usedBytes + usedBytes,
+      nextIno: counters.nextIno,
+    };
     assert(this.counters.inodes >= 0 && this.counters.usedBytes >= 0, 'counters below zero');
   }
 
@@ -357,7 +389,10 @@ this.#saver.add(key, valueBytes);
     this.delete(orderKey(parent, row.cookie));
   }
 
-  /** Makes this transaction write the row of a pending blob, and its endangered row if shards are missing (I2). It adds no reference. */
+  /**
+   * Makes this transaction write the row of a pending blob, and its endangered row if shards are missing (I2). It adds
+   * no reference.
+   */
   registerBlob(blob: BlobId): void {
     this.#registered ??= new Map();
     if (this.#registered.has(blob)) return;
@@ -391,13 +426,15 @@ this.#saver.add(key, valueBytes);
   }
 
   /**
-   * Under a snapshot, removing a name or changing attributes frees nothing and makes the index grow. That must leave room for deleting the
-   * snapshot. Writes have asked for room earlier, and cleaning up must always go on.
+   * Under a snapshot, removing a name or changing attributes frees nothing and makes the index grow. That must leave
+   * room for deleting the snapshot. Writes have asked for room earlier, and cleaning up must always go on.
    */
   #mayGrowIndex(): boolean {
     if (this.snapshots.indexHasRoom()) return true;
     const rows = [...this.inodes.values()];
-    return this.names.size === 0 && (this.contents.length > 0 || !rows.some((row) => row !== undefined && hasName(row)));
+    return (
+      this.names.size === 0 && (this.contents.length > 0 || !rows.some((row) => row !== undefined && hasName(row)))
+    );
   }
 
   putCollectedRows(): void {
@@ -406,10 +443,15 @@ this.#saver.add(key, valueBytes);
       else this.put(inodeKey(ino), encodeInode(row));
     }
     if (this.counters !== this.#metadataStore.counters) this.put(countersKey(), encodeCounters(this.counters));
-    if (this.snapshotTotals !== this.snapshots.totals) this.put(snapshotTotalsKey(), encodeSnapshotTotals(this.snapshotTotals));
+    if (this.snapshotTotals !== this.snapshots.totals) {
+      this.put(snapshotTotalsKey(), encodeSnapshotTotals(this.snapshotTotals));
+    }
   }
 
-  /** Charges the difference between each inode's old and new row, whichever operation caused it. @throws OperatingError EDQUOT */
+  /**
+   * Charges the difference between each inode's old and new row, whichever operation caused it.
+   * @throws OperatingError EDQUOT
+   */
   chargeQuotas(): Awaitable<void> {
     const { quotas } = this;
     if (!quotas.any && quotas.rows.size === 0) return;
@@ -446,8 +488,9 @@ this.#saver.add(key, valueBytes);
     const location = encodeLocationRow(encodeLocation(registered.location));
     assert(delta >= 0, () => `blob ${blob} is registered with ${delta} references`);
     if (delta === 0) this.#usage?.remove(blob);
-    if (delta === 0) this.put(freeKey(blob, 0), location);
-    else {
+    if (delta === 0) {
+      this.put(freeKey(blob, 0), location);
+    } else {
       this.put(blobKey(blob), location);
       if (delta > 1) this.put(referencesKey(blob), encodeReferences(delta));
       if (registered.missing.length > 0) this.put(endangeredKey(blob), encodeEndangered(registered.missing));
@@ -475,8 +518,11 @@ this.#saver.add(key, valueBytes);
         this.delete(endangeredKey(blob));
         return;
       }
-      if (value === undefined)
-        throw new OperatingError('EIO', `the index has no location of blob ${blob}`, { hint: 'Run "ostraka check" on the pool.' });
+      if (value === undefined) {
+        throw new OperatingError('EIO', `the index has no location of blob ${blob}`, {
+          hint: 'Run "ostraka check" on the pool.',
+        });
+      }
       if (after > 0) return;
       this.delete(usedKey(blob));
       this.delete(endangeredKey(blob));

@@ -18,11 +18,18 @@ export interface MirrorRows {
   dirent(parent: number, name: string): Awaitable<DirentRow | undefined>;
 }
 
-/** The session in the orphan row of a spool. No daemon has this epoch, and no start removes such an orphan while a mirror refers to it. */
+/**
+ * The session in the orphan row of a spool. No daemon has this epoch, and no start removes such an orphan while a
+ * mirror refers to it.
+ */
 export const SPOOL_SESSION = 0;
 
-/** Returns true while the live rows of a mirror are a mixture of two states. Readers must then see the snapshot `receipt.before`. */
-export const isChanging = (row: MirrorRow | undefined): boolean => row?.receipt?.phase === 'applying' || row?.receipt?.phase === 'undoing';
+/**
+ * Returns true while the live rows of a mirror are a mixture of two states. Readers must then see the snapshot
+ * `receipt.before`.
+ */
+export const isChanging = (row: MirrorRow | undefined): boolean =>
+  row?.receipt?.phase === 'applying' || row?.receipt?.phase === 'undoing';
 
 export const isStagedRestore = ({ holds, receipt }: MirrorRow): boolean =>
   holds === undefined && receipt?.phase === 'staging' && receipt.promotes;
@@ -30,7 +37,10 @@ export const isStagedRestore = ({ holds, receipt }: MirrorRow): boolean =>
 /** A set of directories whose trees `mirror-guard.ts` keeps from changing. */
 export abstract class ReadOnlyTrees<Row> {
   readonly #rows = new Map<number, Row>();
-  /** The tree around each directory, or 0. No directory moves into or out of a tree, so this holds until one begins or ends. */
+  /**
+   * The tree around each directory, or 0. No directory moves into or out of a tree, so this holds until one begins or
+   * ends.
+   */
   #around: LRUCache<number, number> | undefined;
 
   constructor(private readonly committed: MirrorRows) {}
@@ -60,9 +70,9 @@ export abstract class ReadOnlyTrees<Row> {
   around(directory: number): Awaitable<number | undefined> {
     if (this.size === 0) return undefined;
     this.#around ??= new LRUCache({ max: MIRROR_MEMBERS_MAX });
-const cache = this.#around;
+    const cache = this.#around;
     let at = directory;
-let depth = 0;
+    let depth = 0;
     let found: number | undefined;
     const climbed = repeat(() => {
       found = this.#rows.has(at) ? at : at === ROOT_INO ? 0 : cache.get(at);
@@ -79,12 +89,17 @@ let depth = 0;
     });
   }
 
-  /** Returns the top of the tree that has an inode. An older version belongs to its bucket, and an orphan to no tree. */
+  /**
+   * Returns the top of the tree that has an inode. An older version belongs to its bucket, and an orphan to no tree.
+   */
   of({ ino, mode, links, flags, parent }: InodeRow): Awaitable<number | undefined> {
     if (this.size === 0 || links === 0) return undefined;
     if ((flags & INODE_HIDDEN) === 0) return this.around(isDirectory(mode) ? ino : parent);
     const key = versionLinkKey(ino);
-    return when(this.committed.index.get(key), (value) => value && this.around(decodeVersionLink({ key, value }).bucket));
+    return when(
+      this.committed.index.get(key),
+      (value) => value && this.around(decodeVersionLink({ key, value }).bucket),
+    );
   }
 }
 
@@ -96,7 +111,10 @@ export class MirrorSet extends ReadOnlyTrees<MirrorRow> {
   /** Is called when a mirror has begun or ended. */
   onChange: (() => void) | undefined;
 
-  /** The restores that wait to be repeated. Their directories are ordinary ones meanwhile, so `get` and `all` leave them out. */
+  /**
+   * The restores that wait to be repeated. Their directories are ordinary ones meanwhile, so `get` and `all` leave them
+   * out.
+   */
   readonly interrupted = new Map<number, MirrorRow>();
   /** Is called when the directory of one of them was removed. */
   onAbandoned: (() => void) | undefined;
@@ -114,7 +132,10 @@ export class MirrorSet extends ReadOnlyTrees<MirrorRow> {
     return [...this.all(), ...this.interrupted.values()];
   }
 
-  /** Makes a directory writable if a restore has only staged changes for it. This writes nothing, so it cannot fail. `set` undoes it. */
+  /**
+   * Makes a directory writable if a restore has only staged changes for it. This writes nothing, so it cannot fail.
+   * `set` undoes it.
+   */
   interrupt(directory: number): void {
     const row = this.get(directory);
     if (row === undefined || !isStagedRestore(row)) return;

@@ -1,14 +1,21 @@
 /**
- * Owner quotas limit the inodes and bytes of a uid, a gid or an S3 user, wherever they are in the tree. What an inode adds to which of them
- * follows from its row alone, so a transaction charges the difference between the old and new rows, and `check` can add the rows up.
+ * Owner quotas limit the inodes and bytes of a uid, a gid or an S3 user, wherever they are in the tree. What an inode
+ * adds to which of them follows from its row alone, so a transaction charges the difference between the old and new
+ * rows, and `check` can add the rows up.
  *
- * `OwnerQuotas` holds all committed quotas in memory, and `OwnerQuotaChange` is their state inside one transaction. A pool without owner
- * quotas pays only for one test of `size` in each transaction.
+ * `OwnerQuotas` holds all committed quotas in memory, and `OwnerQuotaChange` is their state inside one transaction. A
+ * pool without owner quotas pays only for one test of `size` in each transaction.
  */
 import { each, when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { UNCHARGED, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { encodeOwnerQuota, ownerQuotaKey, parseOwnerId, type OwnerId, type OwnerQuotaRow } from '../../../metadata/index/schema/quota-row.js';
+import {
+  encodeOwnerQuota,
+  ownerQuotaKey,
+  parseOwnerId,
+  type OwnerId,
+  type OwnerQuotaRow,
+} from '../../../metadata/index/schema/quota-row.js';
 import { loadTable } from '../../../metadata/index/schema/table-rows.js';
 import { QuotaError } from '../api/quota-error.js';
 import { exceededLimit, isPart, limitOfGrowth, NOTHING, type Usage } from './quotas.js';
@@ -23,7 +30,10 @@ export function ownersOf({ uid, gid, writer, links }: Owned): readonly OwnerId[]
   return writer === '' ? [`uid:${uid}`, `gid:${gid}`] : [`user:${writer}`, `uid:${uid}`, `gid:${gid}`];
 }
 
-/** Returns the totals with an inode added, or with a sign of -1 removed. The parts of an upload count only with their bytes. */
+/**
+ * Returns the totals with an inode added, or with a sign of -1 removed. The parts of an upload count only with their
+ * bytes.
+ */
 export function charged(quota: OwnerQuotaRow, row: InodeRow, sign: 1 | -1): OwnerQuotaRow {
   // Wrong totals are for `check` to repair, and must not block users.
   const usedInodes = Math.max(0, quota.usedInodes + (isPart(row) ? 0 : sign));
@@ -33,7 +43,8 @@ export function charged(quota: OwnerQuotaRow, row: InodeRow, sign: 1 | -1): Owne
 export const isCounting = ({ countFrom, countEnd }: OwnerQuotaRow): boolean => countFrom < countEnd;
 
 /** Returns false while the count of the existing inodes has yet to reach this one. */
-export const isCounted = ({ countFrom, countEnd }: OwnerQuotaRow, ino: number): boolean => ino < countFrom || ino >= countEnd;
+export const isCounted = ({ countFrom, countEnd }: OwnerQuotaRow, ino: number): boolean =>
+  ino < countFrom || ino >= countEnd;
 
 /** Names an owner in a sentence. */
 export function ownerTitle(owner: OwnerId): string {
@@ -91,8 +102,10 @@ export class OwnerQuotas {
   refusal(owners: readonly OwnerId[], bytes: number, inodes = 0): QuotaError | undefined {
     for (const owner of owners) {
       const row = this.rows.get(owner);
-const used = this.usage(owner);
-      const limit = row && exceededLimit(row, { ...used, bytes: used.bytes + (this.#reservedBytes.get(owner) ?? 0) }, { bytes, inodes });
+      const used = this.usage(owner);
+      const limit =
+        row &&
+        exceededLimit(row, { ...used, bytes: used.bytes + (this.#reservedBytes.get(owner) ?? 0) }, { bytes, inodes });
       if (limit !== undefined) return new QuotaError(ownerTitle(owner), limit);
     }
     return undefined;
@@ -127,11 +140,15 @@ interface Changed {
 }
 
 function chargesAlike(a: InodeRow, b: InodeRow): boolean {
-  const sameOwners = a.uid === b.uid && a.gid === b.gid && a.writer === b.writer && (a.writer !== UNCHARGED || a.links === b.links);
+  const sameOwners =
+    a.uid === b.uid && a.gid === b.gid && a.writer === b.writer && (a.writer !== UNCHARGED || a.links === b.links);
   return sameOwners && a.allocatedBytes === b.allocatedBytes && isPart(a) === isPart(b);
 }
 
-/** The owner quotas inside one transaction. Usage is charged at its end, so a file that replaces another needs only the difference. */
+/**
+ * The owner quotas inside one transaction. Usage is charged at its end, so a file that replaces another needs only the
+ * difference.
+ */
 export class OwnerQuotaChange {
   /** The rows written; undefined marks a deleted one. The maps are created on first use. */
   #rows: Map<OwnerId, OwnerQuotaRow | undefined> | undefined;
@@ -159,13 +176,13 @@ export class OwnerQuotaChange {
 
   put(owner: OwnerId, row: OwnerQuotaRow | undefined): void {
     this.#rows ??= new Map();
-this.#rows.set(owner, row);
+    this.#rows.set(owner, row);
   }
 
   /** Works like `QuotaChange.join`. The caller passes the part to `OwnerQuotas.joinPart` at the commit. */
   join(part: InodeRow): void {
     this.#joinedBytes ??= new Map<OwnerId, number>();
-addTo(this.#joinedBytes, ownersOf(part), part.allocatedBytes);
+    addTo(this.#joinedBytes, ownersOf(part), part.allocatedBytes);
   }
 
   /** Charges the difference between each inode's old and new row, and writes the quotas. @throws QuotaError */
@@ -199,7 +216,7 @@ addTo(this.#joinedBytes, ownersOf(part), part.allocatedBytes);
     }
     if (change.quotas.enforced) {
       const joined = this.#joinedBytes?.get(owner) ?? 0;
-const now = committed.usage(owner, row);
+      const now = committed.usage(owner, row);
       const limit = limitOfGrowth(row, committed.usage(owner), { ...now, bytes: now.bytes - joined }, joined);
       if (limit !== undefined) throw new QuotaError(ownerTitle(owner), limit);
     }

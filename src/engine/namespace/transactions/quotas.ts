@@ -1,13 +1,15 @@
 /**
- * Directory quotas limit the inodes and bytes in a directory's whole tree. Each inode row names the quota that it counts in, which a new
- * inode takes from its directory. Each quota names the enclosing one, and usage counts in all enclosing quotas too. Bytes are those of
- * stored content, without holes and before redundancy; copies that share blobs count in full.
+ * Directory quotas limit the inodes and bytes in a directory's whole tree. Each inode row names the quota that it
+ * counts in, which a new inode takes from its directory. Each quota names the enclosing one, and usage counts in all
+ * enclosing quotas too. Bytes are those of stored content, without holes and before redundancy; copies that share blobs
+ * count in full.
  *
- * The stored totals include every inode that names the quota. Some of that usage is exempt from the limits: the inode of each part of a
- * multipart upload, and the bytes of the parts of a completed upload, which its object counts already. Exemptions exist only in memory.
+ * The stored totals include every inode that names the quota. Some of that usage is exempt from the limits: the inode
+ * of each part of a multipart upload, and the bytes of the parts of a completed upload, which its object counts
+ * already. Exemptions exist only in memory.
  *
- * `Quotas` holds all committed quotas in memory, and `QuotaChange` is their state inside one transaction. A pool without quotas pays only
- * for one test of `size` in each transaction.
+ * `Quotas` holds all committed quotas in memory, and `QuotaChange` is their state inside one transaction. A pool
+ * without quotas pays only for one test of `size` in each transaction.
  */
 import { plural } from '../../../base/plural.js';
 import { INODE_HIDDEN, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -59,9 +61,14 @@ function* chain(get: Lookup, quota: number): Generator<[number, Quota]> {
   }
 }
 
-/** Returns the quota in force for an inode that names `quota`, or 0 for none. A quota being cleared defers to the enclosing one. */
+/**
+ * Returns the quota in force for an inode that names `quota`, or 0 for none. A quota being cleared defers to the
+ * enclosing one.
+ */
 function effective(get: Lookup, quota: number): number {
-  for (const [at, { state }] of chain(get, quota)) if (state !== 'clearing') return at;
+  for (const [at, { state }] of chain(get, quota)) {
+    if (state !== 'clearing') return at;
+  }
   return 0;
 }
 
@@ -106,33 +113,44 @@ export class Quotas {
 
   /** Exempts the inode of a stored part. It is called for each when the pool opens. */
   loadPart(row: InodeRow): void {
-    if (isPart(row)) for (const [at, quota] of this.chain(row.quota)) this.#rows.set(at, exempted(quota, 1, 0));
+    if (isPart(row)) {
+      for (const [at, quota] of this.chain(row.quota)) this.#rows.set(at, exempted(quota, 1, 0));
+    }
   }
 
   /** Returns the usage that counts against a quota's limits, in all partitions. */
   totalUsage(quota: number, row: Quota | undefined): Usage {
     const own = row === undefined ? NOTHING : usageOf(row);
-const other = this.elsewhere.get(quota);
+    const other = this.elsewhere.get(quota);
     return other === undefined ? own : { bytes: own.bytes + other.bytes, inodes: own.inodes + other.inodes };
   }
 
   /** Returns what may still be added under a quota, less the reserved bytes. It is Infinity if there is no limit. */
   room(quota: number): Usage {
     let bytes = Infinity;
-let inodes = Infinity;
+    let inodes = Infinity;
     for (const [at, row] of chain(this.#get, quota)) {
       const used = this.totalUsage(at, row);
-      if (row.bytesMax !== undefined) bytes = Math.min(bytes, row.bytesMax - used.bytes - (this.#reservedBytes.get(at) ?? 0));
+      if (row.bytesMax !== undefined) {
+        bytes = Math.min(bytes, row.bytesMax - used.bytes - (this.#reservedBytes.get(at) ?? 0));
+      }
       if (row.inodesMax !== undefined) inodes = Math.min(inodes, row.inodesMax - used.inodes);
     }
     return { bytes: Math.max(0, bytes), inodes: Math.max(0, inodes) };
   }
 
-  /** Returns the error for an addition that certainly does not fit under a quota, which names the innermost limit in its way. */
+  /**
+   * Returns the error for an addition that certainly does not fit under a quota, which names the innermost limit in its
+   * way.
+   */
   refusal(quota: number, bytes: number, inodes = 0): QuotaError | undefined {
     for (const [at, row] of chain(this.#get, quota)) {
       const used = this.totalUsage(at, row);
-      const limit = exceededLimit(row, { ...used, bytes: used.bytes + (this.#reservedBytes.get(at) ?? 0) }, { bytes, inodes });
+      const limit = exceededLimit(
+        row,
+        { ...used, bytes: used.bytes + (this.#reservedBytes.get(at) ?? 0) },
+        { bytes, inodes },
+      );
       if (limit !== undefined) return this.error(at, limit);
     }
     return undefined;
@@ -143,7 +161,10 @@ let inodes = Infinity;
     return new QuotaError(bucket === undefined ? `directory ${quota}` : `bucket "${bucket.name}"`, limit);
   }
 
-  /** Returns the statfs result under a quota: the size is the innermost limit, and the available space is what all limits allow. */
+  /**
+   * Returns the statfs result under a quota: the size is the innermost limit, and the available space is what all
+   * limits allow.
+   */
   statusBelow(quota: number, pool: FileSystemStatus): FileSystemStatus {
     const limits = this.chain(quota);
     const bytes = limits.find(([, { bytesMax }]) => bytesMax !== undefined)?.[1];
@@ -164,7 +185,10 @@ let inodes = Infinity;
     return status;
   }
 
-  /** Reserves bytes for a coming commit, or releases them if negative. This only allows an early error; the commit enforces the limits. */
+  /**
+   * Reserves bytes for a coming commit, or releases them if negative. This only allows an early error; the commit
+   * enforces the limits.
+   */
   reserve(quotas: readonly number[], bytes: number): void {
     for (const at of quotas) {
       const reserved = (this.#reservedBytes.get(at) ?? 0) + bytes;
@@ -174,13 +198,19 @@ let inodes = Infinity;
   }
 }
 
-/** The quotas inside one transaction. Usage is charged at its end, so a file that replaces another needs only the difference. */
+/**
+ * The quotas inside one transaction. Usage is charged at its end, so a file that replaces another needs only the
+ * difference.
+ */
 export class QuotaChange {
   /** The rows written; undefined marks a deleted one. The map is created on first use. */
   #rows: Map<number, Quota | undefined> | undefined;
   /** The bytes of the parts that this transaction joins, by quota. */
   #joinedBytes: Map<number, number> | undefined;
-  /** Counting and repairs switch this off, because they add nothing that was not stored before. So do deletions, which must succeed. */
+  /**
+   * Counting and repairs switch this off, because they add nothing that was not stored before. So do deletions, which
+   * must succeed.
+   */
   enforced = true;
   readonly #quotas: Quotas;
   readonly #get: Lookup = (quota) => this.get(quota);
@@ -235,13 +265,13 @@ export class QuotaChange {
   }
 
   /**
-   * Exempts the bytes of a part whose upload this transaction completes. The object is then judged as if its parts had never counted. The
-   * caller adds the part to `Quotas.joinedParts` at the commit.
+   * Exempts the bytes of a part whose upload this transaction completes. The object is then judged as if its parts had
+   * never counted. The caller adds the part to `Quotas.joinedParts` at the commit.
    */
   join({ quota, allocatedBytes: bytes }: InodeRow): void {
     this.#add(quota, 1, NOTHING, { inodes: 0, bytes });
     this.#joinedBytes ??= new Map<number, number>();
-const joined = this.#joinedBytes;
+    const joined = this.#joinedBytes;
     for (const [at] of chain(this.#get, quota)) joined.set(at, (joined.get(at) ?? 0) + bytes);
   }
 
@@ -260,8 +290,9 @@ const joined = this.#joinedBytes;
     const row = this.get(quota);
     if (row === undefined) return;
     this.put(quota, { ...row, state: 'clearing', bytesMax: undefined, inodesMax: undefined });
-    for (const each of new Set([...this.#quotas.all().map(([below]) => below), ...this.rows.keys()]))
+    for (const each of new Set([...this.#quotas.all().map(([below]) => below), ...this.rows.keys()])) {
       if (this.get(each)?.parent === quota) this.moveBelow(each, row.parent);
+    }
   }
 
   /**
@@ -286,13 +317,24 @@ const joined = this.#joinedBytes;
 type Limits = Pick<QuotaRow, 'bytesMax' | 'inodesMax'>;
 
 /** Returns the limit, in words, that `added` would exceed. Usage that does not grow exceeds none. */
-export function exceededLimit({ bytesMax = Infinity, inodesMax = Infinity }: Limits, used: Usage, added: Usage): string | undefined {
+export function exceededLimit(
+  { bytesMax = Infinity, inodesMax = Infinity }: Limits,
+  used: Usage,
+  added: Usage,
+): string | undefined {
   if (added.bytes > 0 && used.bytes + added.bytes > bytesMax) return plural(bytesMax, 'byte');
   return added.inodes > 0 && used.inodes + added.inodes > inodesMax ? plural(inodesMax, 'inode') : undefined;
 }
 
-/** The same for a transaction. @param joinedBytes those of the parts that it joins, which are judged as if they had never counted */
+/**
+ * The same for a transaction.
+ * @param joinedBytes those of the parts that it joins, which are judged as if they had never counted
+ */
 export function limitOfGrowth(limits: Limits, before: Usage, now: Usage, joinedBytes = 0): string | undefined {
   const bytes = before.bytes - joinedBytes;
-  return exceededLimit(limits, { bytes, inodes: before.inodes }, { bytes: now.bytes - bytes, inodes: now.inodes - before.inodes });
+  return exceededLimit(
+    limits,
+    { bytes, inodes: before.inodes },
+    { bytes: now.bytes - bytes, inodes: now.inodes - before.inodes },
+  );
 }

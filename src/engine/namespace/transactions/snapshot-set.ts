@@ -1,4 +1,7 @@
-/** The committed snapshots of a pool, in memory. Transactions ask it whether, and for which snapshot, they must save what they replace. */
+/**
+ * The committed snapshots of a pool, in memory. Transactions ask it whether, and for which snapshot, they must save
+ * what they replace.
+ */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { partitionPoint } from '../../../base/data/sorted.js';
@@ -46,7 +49,10 @@ export class SnapshotSet {
   indexHasRoom: () => boolean = () => true;
   /** See `Space.makeIndexRoom`. */
   makeIndexRoom: () => Promise<boolean> = async () => false;
-  /** The id of the first full snapshot. It needs the rows that are saved for all later ones, even for one whose own row was lost. */
+  /**
+   * The id of the first full snapshot. It needs the rows that are saved for all later ones, even for one whose own row
+   * was lost.
+   */
   #firstFullId = Infinity;
   /** Nothing is saved under a higher id. Rows may stay under the id of a snapshot that is gone. */
   #highestId = 0;
@@ -61,12 +67,13 @@ export class SnapshotSet {
     const decoded = <T>(decode: () => T): T | undefined =>
       attempt(decode, ({ message }) => (damage = `a row of the snapshots cannot be read: ${message}`));
     const all: SnapshotRow[] = [];
-    for await (const rows of pages(this.index, tableRange(TABLES.snapshot, CHANGE_STEP_ROWS)))
+    for await (const rows of pages(this.index, tableRange(TABLES.snapshot, CHANGE_STEP_ROWS))) {
       for (const row of rows) {
         // Repairs must go on saving rows for a snapshot whose own row is damaged.
         const snapshot = decoded(() => decodeSnapshot(row)) ?? decoded(() => unknownSnapshot(parseNumberKey(row.key)));
         if (snapshot !== undefined) all.push(snapshot);
       }
+    }
     const [last] = await this.index.scan({ ...tableRange(TABLES.change, 1), reverse: true });
     if (last !== undefined) this.#highestId = attempt(() => parseChangeKey(last.key).id) ?? Infinity;
     this.#replaceAll(all);
@@ -96,12 +103,18 @@ export class SnapshotSet {
     return id > 0 && holdsRow({ id, full: id >= this.#firstFullId }, key);
   }
 
-  /** True if no later snapshot than the newest has left anything. What the newest has saved is then found without a scan. */
+  /**
+   * True if no later snapshot than the newest has left anything. What the newest has saved is then found without a
+   * scan.
+   */
   get newestIsLast(): boolean {
     return this.newestId === this.#highestId;
   }
 
-  /** Returns true if a row is saved for the newest snapshot. One that was saved for a later snapshot, now deleted, serves it too. */
+  /**
+   * Returns true if a row is saved for the newest snapshot. One that was saved for a later snapshot, now deleted,
+   * serves it too.
+   */
   hasSaved(key: Uint8Array): Awaitable<boolean> {
     const { index, newestId } = this;
     if (this.newestIsLast) return when(index.get(savedRowKey(key, newestId)), (value) => value !== undefined);
@@ -128,17 +141,23 @@ export class SnapshotSet {
   }
 
   /**
-   * Returns the snapshots for which bytes of a content are saved, newest first. A byte belongs to the newest snapshot that shows it, so each
-   * snapshot in the list has a larger size than the one before it. The caller holds the lock of the `MetadataStore`.
+   * Returns the snapshots for which bytes of a content are saved, newest first. A byte belongs to the newest snapshot
+   * that shows it, so each snapshot in the list has a larger size than the one before it. The caller holds the lock of
+   * the `MetadataStore`.
    * @param below only snapshots with lower ids count
    */
-  async viewersOf({ ino, generation }: Pick<InodeRow, 'ino' | 'generation'>, below = Infinity): Promise<readonly Viewer[]> {
+  async viewersOf(
+    { ino, generation }: Pick<InodeRow, 'ino' | 'generation'>,
+    below = Infinity,
+  ): Promise<readonly Viewer[]> {
     const name = `${ino}/${generation}/${below}`;
     const known = this.#viewers.get(name);
     if (known !== undefined) return known;
     const key = inodeKey(ino);
     const states: { id: number; value: Buffer | undefined }[] = [];
-    for await (const rows of pages(this.index, savedRowRange(key, 0, CHANGE_STEP_ROWS))) states.push(...rows.map(savedInode));
+    for await (const rows of pages(this.index, savedRowRange(key, 0, CHANGE_STEP_ROWS))) {
+      states.push(...rows.map(savedInode));
+    }
     states.push({ id: Infinity, value: await this.index.get(key) });
     const viewers: Viewer[] = [];
     for (const [at, { id: last, value }] of [...states.entries()].reverse()) {
@@ -166,8 +185,16 @@ function savedInode(row: Row): { id: number; value: Buffer | undefined } {
   return attempt(() => decodeSavedRow(row)) ?? { id: parseSavedRowKey(row.key).id, value: Buffer.alloc(0) };
 }
 
-/** Returns how much of a content an inode row shows. A damaged row may show all, and must not keep the file from being changed. */
-async function sizeShown(ino: number, generation: number, value: Buffer, isVersion: () => Promise<boolean>): Promise<number> {
+/**
+ * Returns how much of a content an inode row shows. A damaged row may show all, and must not keep the file from being
+ * changed.
+ */
+async function sizeShown(
+  ino: number,
+  generation: number,
+  value: Buffer,
+  isVersion: () => Promise<boolean>,
+): Promise<number> {
   const row = attempt(() => decodeInode(ino, value));
   const isShown = row && row.links > 0 && row.generation === generation && (hasName(row) || (await attempt(isVersion)));
   if (row === undefined || isShown === undefined) return FILE_BYTES_MAX;

@@ -1,10 +1,24 @@
-/** Knows which keys of a bucket belong to this partition, and which of them are being handed over. Most buckets have no entry here. */
-import { ALL_KEYS, covers, holds, isSplit, overlaps, rangesOf, type KeySpan, type Layout } from '../../../base/data/bucket-layout.js';
+/**
+ * Knows which keys of a bucket belong to this partition, and which of them are being handed over. Most buckets have no
+ * entry here.
+ */
+import {
+  ALL_KEYS,
+  covers,
+  holds,
+  isSplit,
+  overlaps,
+  rangesOf,
+  type KeySpan,
+  type Layout,
+} from '../../../base/data/bucket-layout.js';
 import { ObjectError } from '../api/object-store.js';
 import { MirrorError } from '../api/mirror-error.js';
 import { ReadOnlyTrees } from './mirror-set.js';
 
-/** Each stage also forbids what the earlier ones do: first copies to replication targets, then changes, and last reads. */
+/**
+ * Each stage also forbids what the earlier ones do: first copies to replication targets, then changes, and last reads.
+ */
 const STAGES = ['copy', 'change', 'read'] as const;
 export type KeyUse = (typeof STAGES)[number];
 
@@ -67,11 +81,14 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
 
   /** @throws ObjectError KeyMoved, KeyMoving */
   check(directory: number, span: KeySpan, use: KeyUse): void {
-    if (!this.ownSpans(directory).some((own) => covers(own, span)))
+    if (!this.ownSpans(directory).some((own) => covers(own, span))) {
       throw new ObjectError('KeyMoved', 'the key belongs to another partition');
-    if (this.isFrozen(directory, span, use))
+    }
+    if (this.isFrozen(directory, span, use)) {
       throw new ObjectError('KeyMoving', 'the key is moving to another partition', 'Try again in a moment.');
+    }
   }
 }
 
-export const isKeyAway = (thrown: unknown): boolean => thrown instanceof ObjectError && ['KeyMoved', 'KeyMoving'].includes(thrown.reason);
+export const isKeyAway = (thrown: unknown): boolean =>
+  thrown instanceof ObjectError && ['KeyMoved', 'KeyMoving'].includes(thrown.reason);

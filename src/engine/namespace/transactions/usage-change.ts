@@ -1,7 +1,7 @@
 /**
- * Updates the usage rows of the blobs whose extents one transaction changes, together with the order of sparse blobs and the totals. Where
- * the new figures do not follow from the old ones, the blob is queued to be measured (../usage/meter.ts). Until then its figures may show
- * too little reclaimable space, but never too much.
+ * Updates the usage rows of the blobs whose extents one transaction changes, together with the order of sparse blobs
+ * and the totals. Where the new figures do not follow from the old ones, the blob is queued to be measured
+ * (../usage/meter.ts). Until then its figures may show too little reclaimable space, but never too much.
  *
  * A damaged row counts as a missing one, because a hint must not keep a file from being written or deleted.
  */
@@ -62,7 +62,9 @@ export function usageOf(from: Pick<Transaction, 'get'>, blob: BlobId): Awaitable
 /** Returns the key of a blob among the sparse ones, if it belongs there. */
 export function sparseKeyOf(blob: BlobId, usage: BlobUsage | undefined): Buffer | undefined {
   const rank = usage && rankOf(usage);
-  return usage === undefined || rank === undefined ? undefined : sparseBlobKey({ storageClass: usage.storageClass, rank, blob });
+  return usage === undefined || rank === undefined
+    ? undefined
+    : sparseBlobKey({ storageClass: usage.storageClass, rank, blob });
 }
 
 export class UsageChange {
@@ -134,7 +136,9 @@ export class UsageChange {
         when(this.#coverageAfter(blob, before, change), (after) => this.#put(blob, before, after)),
       ),
     );
-    return when(settled, () => each(this.#totals, ([storageClass, difference]) => this.#addToTotals(storageClass, difference)));
+    return when(settled, () =>
+      each(this.#totals, ([storageClass, difference]) => this.#addToTotals(storageClass, difference)),
+    );
   }
 
   #coverageAfter(blob: BlobId, before: BlobUsage | undefined, change: BlobChange): Awaitable<Coverage | undefined> {
@@ -186,12 +190,22 @@ export class UsageChange {
   }
 }
 
-/** Returns the figures of a blob that has no row yet. They are exact if these are its first extents, and none of them overlap. */
-function firstCoverage(blob: BlobId, empty: Coverage, { ranges, liveBytes, savedBytes, outcome }: BlobChange): Coverage {
+/**
+ * Returns the figures of a blob that has no row yet. They are exact if these are its first extents, and none of them
+ * overlap.
+ */
+function firstCoverage(
+  blob: BlobId,
+  empty: Coverage,
+  { ranges, liveBytes, savedBytes, outcome }: BlobChange,
+): Coverage {
   const { once, repeatedly } = coveredBytes(ranges);
-  const isExact = outcome === undefined && !isBorrowed(blob) && once > 0 && repeatedly === 0 && once === liveBytes + savedBytes;
+  const isExact =
+    outcome === undefined && !isBorrowed(blob) && once > 0 && repeatedly === 0 && once === liveBytes + savedBytes;
   const needsChunks = empty.state !== 'plain' && once < empty.contentBytes;
-  if (isExact && !needsChunks && Math.min(liveBytes, savedBytes) >= 0) return { ...empty, liveBytes, historyBytes: savedBytes };
+  if (isExact && !needsChunks && Math.min(liveBytes, savedBytes) >= 0) {
+    return { ...empty, liveBytes, historyBytes: savedBytes };
+  }
   return { ...empty, state: 'outdated', liveBytes: empty.contentBytes };
 }
 

@@ -12,18 +12,30 @@ export type BucketDirectories = ReadonlyMap<Ino, BucketRow>;
 /** Returns a directory and those above it. */
 async function upFrom(change: MetadataTransaction, ino: Ino): Promise<Ino[]> {
   const path = [ino];
-  for (let at = ino; at !== ROOT_INO && path.length < DIRECTORY_DEPTH_MAX; path.push(at)) at = (await change.inode(at))?.parent ?? ROOT_INO;
+  for (let at = ino; at !== ROOT_INO && path.length < DIRECTORY_DEPTH_MAX; path.push(at)) {
+    at = (await change.inode(at))?.parent ?? ROOT_INO;
+  }
   return path;
 }
 
 /** Returns the bucket whose directory is `ino` or lies above it. */
-export async function bucketAround(change: MetadataTransaction, buckets: BucketDirectories, ino: Ino): Promise<BucketRow | undefined> {
+export async function bucketAround(
+  change: MetadataTransaction,
+  buckets: BucketDirectories,
+  ino: Ino,
+): Promise<BucketRow | undefined> {
   return buckets.get((await upFrom(change, ino)).find((each) => buckets.has(each)) ?? 0);
 }
 
 /** Returns a bucket whose directory is `ino` or lies below it. */
-export async function bucketWithin(change: MetadataTransaction, buckets: BucketDirectories, ino: Ino): Promise<BucketRow | undefined> {
-  for (const bucket of buckets.values()) if ((await upFrom(change, bucket.directory)).includes(ino)) return bucket;
+export async function bucketWithin(
+  change: MetadataTransaction,
+  buckets: BucketDirectories,
+  ino: Ino,
+): Promise<BucketRow | undefined> {
+  for (const bucket of buckets.values()) {
+    if ((await upFrom(change, bucket.directory)).includes(ino)) return bucket;
+  }
   return undefined;
 }
 
@@ -34,10 +46,17 @@ export function checkNotBucket(buckets: BucketDirectories, ino: Ino): void {
 }
 
 /** @throws OperatingError EBUSY if moving the directory to `parent` would put one bucket inside another */
-export async function checkNoNesting(change: MetadataTransaction, buckets: BucketDirectories, moved: InodeRow, parent: Ino): Promise<void> {
+export async function checkNoNesting(
+  change: MetadataTransaction,
+  buckets: BucketDirectories,
+  moved: InodeRow,
+  parent: Ino,
+): Promise<void> {
   const outer = await bucketAround(change, buckets, parent);
   // A directory that is inside a bucket contains none, which saves the search.
   if (outer === undefined || (await bucketAround(change, buckets, moved.parent)) !== undefined) return;
   const inner = await bucketWithin(change, buckets, moved.ino);
-  if (inner !== undefined) throw new OperatingError('EBUSY', `the bucket "${inner.name}" cannot be inside the bucket "${outer.name}"`);
+  if (inner !== undefined) {
+    throw new OperatingError('EBUSY', `the bucket "${inner.name}" cannot be inside the bucket "${outer.name}"`);
+  }
 }

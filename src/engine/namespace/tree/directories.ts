@@ -1,6 +1,7 @@
 /**
- * Creates, looks up, removes and lists names. Each change is one transaction that updates the entry, the inode and the directory together
- * (I3). The kernel checks permissions (default_permissions); this file checks only what the file system itself must refuse.
+ * Creates, looks up, removes and lists names. Each change is one transaction that updates the entry, the inode and the
+ * directory together (I3). The kernel checks permissions (default_permissions); this file checks only what the file
+ * system itself must refuse.
  */
 import { Buffer } from 'node:buffer';
 import { repeat, when, type Awaitable } from '../../../base/async/awaitable.js';
@@ -21,7 +22,14 @@ import {
   hasName,
   INODE_CLASS_MASK,
 } from '../../../metadata/index/schema/inode-row.js';
-import { direntRange, orderRange, orphanKey, parseOrderKey, symlinkKey, xattrKey } from '../../../metadata/index/schema/tables.js';
+import {
+  direntRange,
+  orderRange,
+  orphanKey,
+  parseOrderKey,
+  symlinkKey,
+  xattrKey,
+} from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from '../api/acl.js';
 import { emptyInode } from '../inodes/inode-writer.js';
@@ -34,7 +42,10 @@ import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { LINKS_MAX } from '../limits.js';
 import { checkNotBucket } from './bucket-directories.js';
 
-/** The entries fetched at once for a listing. The first batch fills one page, which is all that many kernels ask for; later ones grow. */
+/**
+ * The entries fetched at once for a listing. The first batch fills one page, which is all that many kernels ask for;
+ * later ones grow.
+ */
 const LIST_ROWS_MIN = 32;
 const LIST_ROWS_MAX = 128;
 /** The cookies of . and ..; see also FIRST_COOKIE. */
@@ -45,7 +56,9 @@ const DAMAGED = 'damaged';
 /** @throws OperatingError ENAMETOOLONG, EINVAL */
 export function checkName(name: string): void {
   if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
-  if (name === '' || name === '.' || name === '..' || name.includes('/') || name.includes('\0')) refuse('EINVAL', 'the name is not valid');
+  if (name === '' || name === '.' || name === '..' || name.includes('/') || name.includes('\0')) {
+    refuse('EINVAL', 'the name is not valid');
+  }
 }
 
 /**
@@ -81,7 +94,10 @@ function checkFree(change: MetadataTransaction, parent: Ino, name: string): Awai
 
 /** Returns the inode that an entry points to. */
 export function target(change: MetadataTransaction, { ino }: DirentRow): Awaitable<InodeRow> {
-  return when(change.inode(ino), (row) => row ?? refuse('EIO', `an entry points to inode ${ino}, which does not exist`));
+  return when(
+    change.inode(ino),
+    (row) => row ?? refuse('EIO', `an entry points to inode ${ino}, which does not exist`),
+  );
 }
 
 /** @throws OperatingError ENOTEMPTY */
@@ -115,7 +131,10 @@ export class Directories {
    * Runs one transaction on the directory `parent`.
    * @throws OperatingError ENOENT, ENOTDIR; whatever `make` throws
    */
-  #changeIn<T>(parent: Ino, make: (change: MetadataTransaction, above: InodeRow, now: Time) => Awaitable<T>): Awaitable<Committed<T>> {
+  #changeIn<T>(
+    parent: Ino,
+    make: (change: MetadataTransaction, above: InodeRow, now: Time) => Awaitable<T>,
+  ): Awaitable<Committed<T>> {
     const now = this.#clock.now();
     return this.#metadataStore.change((change) => when(directory(change, parent), (above) => make(change, above, now)));
   }
@@ -131,7 +150,10 @@ export class Directories {
     return this.#named(parent, name, 0);
   }
 
-  /** @param gone the inode that the name led to a moment ago; the object store can replace it while the kernel has the directory locked */
+  /**
+   * @param gone the inode that the name led to a moment ago; the object store can replace it while the kernel has the
+   * directory locked
+   */
   #named(parent: Ino, name: string, gone: Ino): Awaitable<Attributes | undefined> {
     return when(this.#metadataStore.dirent(parent, name), (dirent) => {
       if (dirent === undefined || dirent.ino === gone) return this.#missed(parent);
@@ -153,7 +175,8 @@ export class Directories {
   }
 
   /**
-   * Creates an inode and its name. `more` writes further rows in the same transaction, and `made` runs as an `onCommit` effect.
+   * Creates an inode and its name. `more` writes further rows in the same transaction, and `made` runs as an `onCommit`
+   * effect.
    * @throws OperatingError EEXIST, ENOENT, ENOTDIR, …
    */
   make(
@@ -198,7 +221,13 @@ export class Directories {
    * Creates a file without a name, which is an orphan from the start. `made` runs as an `onCommit` effect.
    * @throws OperatingError ENOENT, ENOTDIR
    */
-  makeUnnamed(parent: Ino, mode: number, caller: Caller, session: number, made: (row: InodeRow) => void): Awaitable<Committed<InodeRow>> {
+  makeUnnamed(
+    parent: Ino,
+    mode: number,
+    caller: Caller,
+    session: number,
+    made: (row: InodeRow) => void,
+  ): Awaitable<Committed<InodeRow>> {
     return this.#changeIn(parent, (change, above, now) =>
       when(defaultAclOf(change, above, mode), (defaultAcl) => {
         const row = changedInode(fresh(change, above, defaultAcl, mode, caller, now), { links: 0 });
@@ -216,7 +245,9 @@ export class Directories {
 
   symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Committed<InodeRow>> {
     if (target.length === 0) refuse('ENOENT', 'the link target is empty');
-    if (target.length > SYMLINK_BYTES_MAX) refuse('ENAMETOOLONG', `a link target of ${target.length} bytes is too long`);
+    if (target.length > SYMLINK_BYTES_MAX) {
+      refuse('ENAMETOOLONG', `a link target of ${target.length} bytes is too long`);
+    }
     return this.make(parent, name, S_IFLNK | 0o777, caller, {
       size: target.length,
       more: (change, row) => {
@@ -239,8 +270,9 @@ export class Directories {
     return this.#changeIn(parent, (change, above, now) =>
       when(change.inode(ino), (row) => {
         // A file that has lost its last name cannot get a new one (linkat(2)).
-        if (row === undefined || (!hasName(row) && this.#activeInodes.get(ino)?.linkable !== true))
+        if (row === undefined || (!hasName(row) && this.#activeInodes.get(ino)?.linkable !== true)) {
           refuse('ENOENT', `inode ${ino} does not exist any more`);
+        }
         if (isDirectory(row.mode)) refuse('EPERM', 'a directory cannot have hard links');
         if (row.links >= LINKS_MAX) refuse('EMLINK', `the file already has ${row.links} links`);
         return when(checkFree(change, parent, name), () => this.#linked(change, row, above, name, now));
@@ -251,8 +283,11 @@ export class Directories {
   #linked(change: MetadataTransaction, row: InodeRow, above: InodeRow, name: string, now: Time): InodeRow {
     const { ino } = row;
     const quota = change.quotas.effective(above.quota);
-    // A file counts in only one quota, and EXDEV makes programs such as mv copy it. An unnamed file joins the quota of its first name.
-    if (row.links > 0 && change.quotas.effective(row.quota) !== quota) refuse('EXDEV', 'all names of a file must be in the same quota');
+    // A file counts in only one quota, and EXDEV makes programs such as mv copy it. An unnamed file joins the quota of
+    // its first name.
+    if (row.links > 0 && change.quotas.effective(row.quota) !== quota) {
+      refuse('EXDEV', 'all names of a file must be in the same quota');
+    }
     const flags = row.links > 0 ? row.flags | INODE_HAD_NAMES : row.flags;
     const first = row.links === 0 ? { parent: above.ino, cookie: above.nextCookie } : {};
     const linked = changedInode(row, { links: row.links + 1, ctime: now, quota, flags, ...first });
@@ -294,7 +329,9 @@ export class Directories {
       return when(checkEmpty(change, dirent.ino), () => {
         change.deleteDirent(above.ino, name, dirent);
         change.putInode(grown(above, -1, -1, now));
-        return when(target(change, dirent), (row) => this.#activeInodes.remove(change, changedInode(row, { ctime: now })));
+        return when(target(change, dirent), (row) =>
+          this.#activeInodes.remove(change, changedInode(row, { ctime: now })),
+        );
       });
     });
   }
@@ -327,11 +364,16 @@ export class Directories {
         if (!room({ ino: dotIno, name, type: S_IFDIR, nextOffset: cookie, attributes: undefined })) return;
       }
       // A program can seek to any offset, and nothing follows the largest one.
-      return offset === Number.MAX_SAFE_INTEGER ? undefined : this.#listBehind(ino, Math.max(offset, COOKIE_PARENT), plus, room);
+      return offset === Number.MAX_SAFE_INTEGER
+        ? undefined
+        : this.#listBehind(ino, Math.max(offset, COOKIE_PARENT), plus, room);
     });
   }
 
-  /** A damaged inode row must not hide the rest of its directory. A caller that asks for that inode alone gets the error. */
+  /**
+   * A damaged inode row must not hide the rest of its directory. A caller that asks for that inode alone gets the
+   * error.
+   */
   #listed(ino: Ino): Awaitable<InodeRow | typeof DAMAGED | undefined> {
     try {
       const inode = this.#metadataStore.inode(ino);
@@ -349,7 +391,7 @@ export class Directories {
     let limit = LIST_ROWS_MIN;
     return repeat(() => {
       const row = rows[at++];
-      if (row === undefined)
+      if (row === undefined) {
         return (
           more &&
           when(this.#metadataStore.index.scan(orderRange(ino, after, limit)), (found) => {
@@ -360,16 +402,18 @@ export class Directories {
             return true;
           })
         );
+      }
       after = parseOrderKey(row.key).cookie;
       const { ino: listed, name, type } = decodeOrder(row.value);
       if (!plus) return room({ ino: listed, name, type, nextOffset: after, attributes: undefined });
       return when(this.#listed(listed), (inode) => {
         // The inode was removed since the scan, but another one may have taken its place.
-        if (inode === undefined)
+        if (inode === undefined) {
           return when(this.#metadataStore.dirent(ino, name), (now) => {
             if (now?.cookie !== after || now.ino === listed) return true;
             return room({ ino: now.ino, name, type: now.type, nextOffset: after, attributes: undefined });
           });
+        }
         const attributes = inode === DAMAGED ? undefined : this.#attributes(inode);
         const taken = room({ ino: listed, name, type, nextOffset: after, attributes });
         if (taken && attributes !== undefined) this.#activeInodes.remember(listed);
@@ -380,7 +424,13 @@ export class Directories {
 }
 
 /** Returns a directory's row after it gained or lost entries and subdirectories. */
-export function grown(row: InodeRow, entries: number, subdirectories: number, now: Time, nextCookie = row.nextCookie): InodeRow {
+export function grown(
+  row: InodeRow,
+  entries: number,
+  subdirectories: number,
+  now: Time,
+  nextCookie = row.nextCookie,
+): InodeRow {
   const draft = draftOf(row);
   draft.size += entries;
   draft.links += subdirectories;
@@ -408,14 +458,19 @@ export function fresh(
   if (!isDir) row.links = 1;
   row.uid = caller.uid;
   row.gid = inherits ? above.gid : caller.gid;
-  row.flags = made.flags | (contexts.length > 0 ? INODE_HAS_XATTRS : 0) | (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0);
+  row.flags =
+    made.flags |
+    (contexts.length > 0 ? INODE_HAS_XATTRS : 0) |
+    (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0);
   row.quota = above.quota === 0 ? 0 : change.quotas.effective(above.quota);
   return row;
 }
 
 /** Returns the default ACL that applies to a new inode in this directory. None applies to a symbolic link. */
 export function defaultAclOf(change: MetadataTransaction, above: InodeRow, mode: number): Awaitable<Acl | undefined> {
-  return (above.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK ? undefined : readDefaultAcl(change, above.ino);
+  return (above.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK
+    ? undefined
+    : readDefaultAcl(change, above.ino);
 }
 
 function readDefaultAcl(change: MetadataTransaction, ino: Ino): Awaitable<Acl | undefined> {

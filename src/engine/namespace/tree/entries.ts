@@ -10,7 +10,10 @@ import { defaultAclOf, type Directories, directory, fresh, grown, target as targ
 
 const UMASK = 0o022;
 
-/** Returns the row of a new inode in `parent`, with what it inherits from there. `ino` is given if the inode exists without a name. */
+/**
+ * Returns the row of a new inode in `parent`, with what it inherits from there. `ino` is given if the inode exists
+ * without a name.
+ */
 export async function newRow(
   change: MetadataTransaction,
   parent: Ino,

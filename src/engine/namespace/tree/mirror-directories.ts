@@ -8,7 +8,9 @@ import { MirrorError } from '../api/mirror-error.js';
 import { MIRROR_POLL_MS, MIRROR_WAIT_MS } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
-/** Follows a path as far as its directories exist, and stops at a mirror. `depth` counts the names that it has followed. */
+/**
+ * Follows a path as far as its directories exist, and stops at a mirror. `depth` counts the names that it has followed.
+ */
 export async function descend(
   metadataStore: MetadataStore,
   from: Ino,
@@ -16,8 +18,8 @@ export async function descend(
 ): Promise<{ directory: Ino; depth: number; mirror: Ino | undefined }> {
   const { mirrors } = metadataStore;
   let directory = from;
-let depth = 0;
-let mirror = await mirrors.around(from);
+  let depth = 0;
+  let mirror = await mirrors.around(from);
   for (const name of names) {
     const entry = mirror === undefined ? await metadataStore.dirent(directory, name) : undefined;
     if (entry?.type !== S_IFDIR) break;
@@ -28,14 +30,18 @@ let mirror = await mirrors.around(from);
 }
 
 /** Returns true if a path is a mirror, lies in one, or would if it existed. */
-export async function leadsIntoMirror(metadataStore: MetadataStore, from: Ino, names: readonly string[]): Promise<boolean> {
+export async function leadsIntoMirror(
+  metadataStore: MetadataStore,
+  from: Ino,
+  names: readonly string[],
+): Promise<boolean> {
   return metadataStore.mirrors.size > 0 && (await descend(metadataStore, from, names)).mirror !== undefined;
 }
 
 /** @throws MirrorError if the inode lies in a split bucket */
 export async function checkNotSplit(metadataStore: MetadataStore, ino: Ino): Promise<void> {
   const { splitBuckets } = metadataStore;
-const row = await metadataStore.inode(ino);
+  const row = await metadataStore.inode(ino);
   if (row !== undefined && (await splitBuckets.of(row)) !== undefined) throw splitBuckets.refusal();
 }
 
@@ -55,7 +61,10 @@ export interface KeyRange {
   readonly isTree?: boolean;
 }
 
-async function readsChanging(metadataStore: MetadataStore, { bucket, key, isTree = false }: KeyRange): Promise<boolean> {
+async function readsChanging(
+  metadataStore: MetadataStore,
+  { bucket, key, isTree = false }: KeyRange,
+): Promise<boolean> {
   const changing = metadataStore.mirrors.changing?.directory;
   if (changing === undefined) return false;
   const names = key.split('/').slice(0, -1);
@@ -65,8 +74,9 @@ async function readsChanging(metadataStore: MetadataStore, { bucket, key, isTree
     let row = await metadataStore.inode(changing);
     row !== undefined && row.parent !== row.ino;
     row = await metadataStore.inode(row.parent)
-  )
+  ) {
     if (row.parent === directory) return true;
+  }
   return false;
 }
 

@@ -1,10 +1,11 @@
 /**
- * Sets and clears owner quotas. Each takes effect with one transaction. The inodes that exist by then are counted in the order of their
- * numbers, in bounded steps that continue after a crash. A transaction charges a change only if the count has passed that inode, or will
- * never reach it. Each inode is therefore counted exactly once, whatever happens to it meanwhile.
+ * Sets and clears owner quotas. Each takes effect with one transaction. The inodes that exist by then are counted in
+ * the order of their numbers, in bounded steps that continue after a crash. A transaction charges a change only if the
+ * count has passed that inode, or will never reach it. Each inode is therefore counted exactly once, whatever happens
+ * to it meanwhile.
  *
- * An object may have no writer, because the pool did not record writers yet, or because it was migrated into a bucket without an owner. The
- * count for an S3 user makes that user the writer of such objects in the user's own buckets.
+ * An object may have no writer, because the pool did not record writers yet, or because it was migrated into a bucket
+ * without an owner. The count for an S3 user makes that user the writer of such objects in the user's own buckets.
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -61,10 +62,14 @@ export class OwnerQuotaKeeper {
     if (!isOwnerId(owner)) refuse('EINVAL', 'no user, uid or gid can have this name');
     await transact(async (change) => {
       const before = change.ownerQuotas.get(owner);
-      if (before === undefined && metadataStore.ownerQuotas.rows.size >= QUOTAS_MAX)
+      if (before === undefined && metadataStore.ownerQuotas.rows.size >= QUOTAS_MAX) {
         refuse('ENOSPC', `a pool has at most ${QUOTAS_MAX} quotas of users, uids and gids`);
+      }
       const usage = before ?? { countFrom: 0, countEnd: change.newIno(), usedBytes: 0, usedInodes: 0 };
-      const limits = { bytesMax: limitOf(bytesMax, before?.bytesMax), inodesMax: limitOf(inodesMax, before?.inodesMax) };
+      const limits = {
+        bytesMax: limitOf(bytesMax, before?.bytesMax),
+        inodesMax: limitOf(inodesMax, before?.inodesMax),
+      };
       change.ownerQuotas.put(owner, { ...usage, ...limits });
     }).finally(() => this.resume());
   }
@@ -72,12 +77,20 @@ export class OwnerQuotaKeeper {
   /** Counts the quotas of S3 users again, which charges them for the objects that have arrived without a writer. */
   async recountUsers(): Promise<void> {
     const { metadataStore, transact } = this.options;
-    for (const owner of [...metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:')))
+    for (const owner of [...metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:'))) {
       await transact(async (change) => {
         const quota = change.ownerQuotas.get(owner);
-        if (quota !== undefined)
-          change.ownerQuotas.put(owner, { ...quota, countFrom: 0, countEnd: change.newIno(), usedBytes: 0, usedInodes: 0 });
+        if (quota !== undefined) {
+          change.ownerQuotas.put(owner, {
+            ...quota,
+            countFrom: 0,
+            countEnd: change.newIno(),
+            usedBytes: 0,
+            usedInodes: 0,
+          });
+        }
       }).finally(() => this.resume());
+    }
   }
 
   /** Returns false if the owner has no quota. @throws OperatingError EROFS */
@@ -91,7 +104,9 @@ export class OwnerQuotaKeeper {
     });
   }
 
-  /** Returns the quotas that are being counted, each with its next inode. The one that is furthest behind comes first. */
+  /**
+   * Returns the quotas that are being counted, each with its next inode. The one that is furthest behind comes first.
+   */
   #counting(): { readonly owner: OwnerId; readonly from: number }[] {
     const rows = [...this.options.metadataStore.ownerQuotas.rows].filter(([, row]) => isCounting(row));
     return rows.map(([owner, { countFrom }]) => ({ owner, from: countFrom })).sort((a, b) => a.from - b.from);
@@ -99,11 +114,14 @@ export class OwnerQuotaKeeper {
 
   async #work(): Promise<void> {
     const { metadataStore, clock, stopped } = this.options;
-    for (await clock.yield(); !stopped() && this.#counting().length > 0; await clock.yield())
+    for (await clock.yield(); !stopped() && this.#counting().length > 0; await clock.yield()) {
       await metadataStore.change((change) => this.#step(change));
+    }
   }
 
-  /** Counts one batch of inodes. A quota that is behind catches up with the others, and one pass then serves them all. */
+  /**
+   * Counts one batch of inodes. A quota that is behind catches up with the others, and one pass then serves them all.
+   */
   async #step(change: MetadataTransaction): Promise<void> {
     const behind = this.#counting().slice(0, CHANGE_STEP_ROWS);
     if (behind[0] === undefined) return;
@@ -112,7 +130,7 @@ export class OwnerQuotaKeeper {
     const owned = new Map<OwnerId, InodeRow[]>(behind.map(({ owner }) => [owner, []]));
     const unclaimed: InodeRow[] = [];
     let end = 0;
-    for (const { key, value } of rows)
+    for (const { key, value } of rows) {
       try {
         const ino = parseNumberKey(key);
         end = ino + 1;
@@ -122,6 +140,7 @@ export class OwnerQuotaKeeper {
       } catch (error) {
         this.options.metadataStore.skipDamaged('an inode', error);
       }
+    }
     if (rows.length < CHANGE_STEP_ROWS || end === 0) end = Infinity;
     for (const [owner, inodes] of owned) {
       const quota = change.ownerQuotas.get(owner);
@@ -133,13 +152,17 @@ export class OwnerQuotaKeeper {
   }
 
   /** The count has just passed these objects, so the transaction charges their new writers as for any other change. */
-  async #claim(change: MetadataTransaction, objects: readonly InodeRow[], counting: ReadonlyMap<OwnerId, unknown>): Promise<void> {
+  async #claim(
+    change: MetadataTransaction,
+    objects: readonly InodeRow[],
+    counting: ReadonlyMap<OwnerId, unknown>,
+  ): Promise<void> {
     const owners = new Map<number, string>();
     change.skipVersioning();
     change.reports?.only();
     for (const object of objects) {
       const ino = object.ino;
-const parent = await directoryOf(change, object).catch(orElse(0));
+      const parent = await directoryOf(change, object).catch(orElse(0));
       const writer = owners.get(parent) ?? (await this.#bucketOwner(change, parent).catch(orElse('')));
       owners.set(parent, writer);
       const row = counting.has(`user:${writer}`) ? await change.inode(ino) : undefined;

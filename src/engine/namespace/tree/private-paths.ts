@@ -1,10 +1,16 @@
 /**
- * Decides whether directories keep other users away from the files below them. A file that comes back without its directories must not be
- * open to users whom they kept out.
+ * Decides whether directories keep other users away from the files below them. A file that comes back without its
+ * directories must not be open to users whom they kept out.
  */
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
-import { changedInode, INODE_HAS_XATTRS, INODE_IMPLICIT, ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HAS_XATTRS,
+  INODE_IMPLICIT,
+  ROOT_INO,
+  type InodeRow,
+} from '../../../metadata/index/schema/inode-row.js';
 import { xattrKey } from '../../../metadata/index/schema/tables.js';
 import { ACCESS_ACL, aclWithMode, decodeAcl, DEFAULT_ACL, encodeAcl } from '../api/acl.js';
 import type { Ino } from '../api/namespace.js';
@@ -37,7 +43,11 @@ export function admitsOnly({ mode, uid }: InodeRow, user: number): boolean {
 }
 
 /** Returns a directory and those above it, up to but without `top`. Returns undefined if they do not lead there. */
-export async function directoriesUpTo(change: MetadataTransaction, ino: Ino, top: Ino): Promise<InodeRow[] | undefined> {
+export async function directoriesUpTo(
+  change: MetadataTransaction,
+  ino: Ino,
+  top: Ino,
+): Promise<InodeRow[] | undefined> {
   const rows: InodeRow[] = [];
   for (let at = ino; at !== top;) {
     const row = at === ROOT_INO || rows.length >= DIRECTORY_DEPTH_MAX ? undefined : await change.inode(at);
@@ -51,22 +61,34 @@ export async function directoriesUpTo(change: MetadataTransaction, ino: Ino, top
 /** Returns true if new directories would keep out every user whom the directories from `ino` up to `top` keep out. */
 export async function isOrdinaryPath(change: MetadataTransaction, ino: Ino, top: Ino): Promise<boolean> {
   const rows = await directoriesUpTo(change, ino, top);
-  for (const row of rows ?? []) if (!(await admitsEveryone(change, row)) && !(await hasInheritedAcl(change, row))) return false;
+  for (const row of rows ?? []) {
+    if (!(await admitsEveryone(change, row)) && !(await hasInheritedAcl(change, row))) return false;
+  }
   return rows !== undefined;
 }
 
-/** Returns true for a directory that was made for an S3 key, and still has the ACL that its parent gives to new directories. */
+/**
+ * Returns true for a directory that was made for an S3 key, and still has the ACL that its parent gives to new
+ * directories.
+ */
 async function hasInheritedAcl(change: MetadataTransaction, row: InodeRow): Promise<boolean> {
   const above = (row.flags & INODE_IMPLICIT) === 0 ? undefined : await change.inode(row.parent);
   const inherited = above && (await xattrOf(change, above, DEFAULT_ACL));
   return inherited !== undefined && (await xattrOf(change, row, ACCESS_ACL))?.equals(inherited) === true;
 }
 
-/** Takes all permissions from the group, from named users and from others. Returns the inode's new row, which the caller must write. */
+/**
+ * Takes all permissions from the group, from named users and from others. Returns the inode's new row, which the caller
+ * must write.
+ */
 export async function madePrivate(change: MetadataTransaction, row: InodeRow): Promise<InodeRow> {
   const mode = row.mode & ~0o077;
   const acl = mode === row.mode ? undefined : await xattrOf(change, row, ACCESS_ACL);
-  if (acl !== undefined)
-    change.put(xattrKey(row.ino, ACCESS_ACL), encodeBytes(encodeAcl(aclWithMode(decodeAcl(decodeBytes(acl, 'xattr')), mode))));
+  if (acl !== undefined) {
+    change.put(
+      xattrKey(row.ino, ACCESS_ACL),
+      encodeBytes(encodeAcl(aclWithMode(decodeAcl(decodeBytes(acl, 'xattr')), mode))),
+    );
+  }
   return changedInode(row, { mode });
 }

@@ -1,12 +1,14 @@
 /**
- * Sets and clears quotas. Each takes effect with one transaction. The existing contents of the directory are then counted or reassigned in
- * bounded steps that continue after a crash. An inode is "marked" with a quota if its row names that quota.
+ * Sets and clears quotas. Each takes effect with one transaction. The existing contents of the directory are then
+ * counted or reassigned in bounded steps that continue after a crash. An inode is "marked" with a quota if its row
+ * names that quota.
  *
- * Counting walks down from the top and marks a directory before it reads the entries, so new entries inherit the mark. One row for each
- * directory still to be read records the progress. No inode can gain the mark of a quota being cleared, so one pass over all inodes finds
- * those that have it.
+ * Counting walks down from the top and marks a directory before it reads the entries, so new entries inherit the mark.
+ * One row for each directory still to be read records the progress. No inode can gain the mark of a quota being
+ * cleared, so one pass over all inodes finds those that have it.
  *
- *   set ──▶ counting ──every directory below was walked──▶ active ──clear, or the directory goes──▶ clearing ──no inode is marked any more──▶ (gone)
+ *   set ──▶ counting ──every directory below was walked──▶ active ──clear, or the directory goes──▶ clearing ──no inode
+ *   is marked any more──▶ (gone)
  *               └──────────────────────────────clear───────────────────────────────────────────────────▲
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
@@ -50,7 +52,10 @@ export interface QuotaKeeperOptions extends Pick<CoreDependencies, 'metadataStor
   readonly assignParts: () => Promise<void>;
 }
 
-/** Stands in a walk row for the older versions of all buckets, which are in no directory. It sorts after every directory. */
+/**
+ * Stands in a walk row for the older versions of all buckets, which are in no directory. It sorts after every
+ * directory.
+ */
 const OLDER_VERSIONS = Number.MAX_SAFE_INTEGER;
 
 export const limitOf = (asked: number | null | undefined, before: number | undefined): number | undefined =>
@@ -64,7 +69,12 @@ export class QuotaKeeper {
 
   constructor(options: QuotaKeeperOptions) {
     this.#options = options;
-    this.#task = options.tasks.add({ name: 'quota-count', what: 'counting quota usage', effect: 'writes', step: () => this.#work() });
+    this.#task = options.tasks.add({
+      name: 'quota-count',
+      what: 'counting quota usage',
+      effect: 'writes',
+      step: () => this.#work(),
+    });
   }
 
   /** Continues any unfinished counting or clearing in the background. */
@@ -119,7 +129,10 @@ export class QuotaKeeper {
     if (!stopped()) await this.#options.assignParts();
   }
 
-  /** Reassigns the inodes of cleared quotas. One pass over all inodes serves as many quotas as one transaction can delete. */
+  /**
+   * Reassigns the inodes of cleared quotas. One pass over all inodes serves as many quotas as one transaction can
+   * delete.
+   */
   async #sweep(): Promise<void> {
     const { quotas } = this.#options.metadataStore;
     const clearing = quotas.all().filter(([, { state }]) => state === 'clearing');
@@ -132,7 +145,10 @@ export class QuotaKeeper {
     const isLeft = (): boolean => [...cleared].some((quota) => metadataStore.quotas.get(quota)?.state === 'clearing');
     for (let next = 0; isLeft(); await clock.yield()) {
       if (stopped()) return;
-      const rows = await metadataStore.index.scan({ ...tableRange(TABLES.inode, CHANGE_STEP_ROWS), start: inodeKey(next) });
+      const rows = await metadataStore.index.scan({
+        ...tableRange(TABLES.inode, CHANGE_STEP_ROWS),
+        start: inodeKey(next),
+      });
       const marked = rows.filter((row) => cleared.has(markOf(row) ?? 0)).map(({ key }) => parseNumberKey(key));
       const last = rows.at(-1);
       const end = last === undefined || rows.length < CHANGE_STEP_ROWS;
@@ -204,7 +220,8 @@ async function countStep(change: MetadataTransaction, quota: number): Promise<vo
   if (ino === OLDER_VERSIONS) return countVersions(change, quota, walk);
   const inode = await change.inode(ino);
   // If the directory has left the quota since, its contents were reassigned by that move.
-  const entries = inode?.quota === quota ? await change.scan(orderRange(ino, decodeNumber(walk.value), CHANGE_STEP_ROWS)) : [];
+  const entries =
+    inode?.quota === quota ? await change.scan(orderRange(ino, decodeNumber(walk.value), CHANGE_STEP_ROWS)) : [];
   for (const { value } of entries) await takeIn(change, quota, decodeOrder(value).ino);
   const last = entries.at(-1);
   if (last === undefined || entries.length < CHANGE_STEP_ROWS) change.delete(walk.key);
@@ -214,7 +231,9 @@ async function countStep(change: MetadataTransaction, quota: number): Promise<vo
 /** An older version counts where the directory of its last name does, or, if that is gone, where its bucket does. */
 async function countVersions(change: MetadataTransaction, quota: number, walk: Row): Promise<void> {
   const start = versionLinkKey(decodeNumber(walk.value));
-  const links = (await change.scan({ ...tableRange(TABLES.versionLink, CHANGE_STEP_ROWS), start })).map(decodeVersionLink);
+  const links = (await change.scan({ ...tableRange(TABLES.versionLink, CHANGE_STEP_ROWS), start })).map(
+    decodeVersionLink,
+  );
   for (const { ino, bucket } of links) {
     const row = await change.inode(ino);
     const above = row && ((await change.inode(row.parent)) ?? (await change.inode(bucket)));
@@ -233,7 +252,8 @@ async function takeIn(change: MetadataTransaction, quota: number, ino: Ino): Pro
     return;
   }
   if (row.quota !== quota) change.putInode(changedInode(row, { quota }));
-  // A marked directory may have unmarked contents: it may have been in a quota that was cleared before counting had finished.
+  // A marked directory may have unmarked contents: it may have been in a quota that was cleared before counting had
+  // finished.
   if (isDirectory(row.mode) && row.size > 0) change.put(quotaWalkKey(quota, ino), encodeNumber(0));
 }
 
@@ -242,13 +262,20 @@ function markOf({ key, value }: Row): number | undefined {
   return attempt(() => decodeInode(parseNumberKey(key), value).quota);
 }
 
-async function sweepStep(change: MetadataTransaction, cleared: ReadonlySet<number>, marked: readonly Ino[], end: boolean): Promise<void> {
+async function sweepStep(
+  change: MetadataTransaction,
+  cleared: ReadonlySet<number>,
+  marked: readonly Ino[],
+  end: boolean,
+): Promise<void> {
   const { quotas } = change;
   quotas.enforced = false;
   const isClearing = (quota: number): boolean => cleared.has(quota) && quotas.get(quota)?.state === 'clearing';
   for (const ino of marked) {
     const row = await change.inode(ino);
-    if (row !== undefined && isClearing(row.quota)) change.putInode(changedInode(row, { quota: quotas.effective(row.quota) }));
+    if (row !== undefined && isClearing(row.quota)) {
+      change.putInode(changedInode(row, { quota: quotas.effective(row.quota) }));
+    }
   }
   if (!end) return;
   // No inode is marked any more. A count of zero deletes the rows, whatever they said before.

@@ -1,6 +1,7 @@
 /**
- * Updates quotas for a rename. A file's usage moves with it, and so does a directory's if its tree fits in one transaction. A directory
- * with its own quota moves that quota as a whole, at any size. Any other large tree gets EXDEV, which makes programs such as mv copy it.
+ * Updates quotas for a rename. A file's usage moves with it, and so does a directory's if its tree fits in one
+ * transaction. A directory with its own quota moves that quota as a whole, at any size. Any other large tree gets
+ * EXDEV, which makes programs such as mv copy it.
  */
 import { refuse } from '../../../base/errors.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -20,8 +21,9 @@ export async function moveToQuota(change: MetadataTransaction, ino: Ino, quota: 
   for (let moved = 0; ; moved++) {
     const next = left.pop();
     if (next === undefined) return;
-    if (moved + left.length >= QUOTA_MOVE_INODES_MAX)
+    if (moved + left.length >= QUOTA_MOVE_INODES_MAX) {
       refuse('EXDEV', `more than ${QUOTA_MOVE_INODES_MAX} inodes would change from one quota to another`);
+    }
     const row = await change.inode(next);
     if (row === undefined) continue;
     if (row.quota === next && change.quotas.isSet(next)) {

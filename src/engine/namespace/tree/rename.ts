@@ -1,4 +1,6 @@
-/** Implements renameat2(2) as one transaction that changes both entries, their directories and any replaced inode (I3). */
+/**
+ * Implements renameat2(2) as one transaction that changes both entries, their directories and any replaced inode (I3).
+ */
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -39,7 +41,13 @@ export class Renames {
   readonly #linkedLocks: LinkedLocks;
   readonly #clock: Clock;
 
-  constructor(metadataStore: MetadataStore, activeInodes: ActiveInodes, directories: Directories, linkedLocks: LinkedLocks, clock: Clock) {
+  constructor(
+    metadataStore: MetadataStore,
+    activeInodes: ActiveInodes,
+    directories: Directories,
+    linkedLocks: LinkedLocks,
+    clock: Clock,
+  ) {
     this.#metadataStore = metadataStore;
     this.#activeInodes = activeInodes;
     this.#directories = directories;
@@ -60,9 +68,14 @@ export class Renames {
     return when(searched, () => this.#rename(from, to, flags));
   }
 
-  /** The lock guard searches a directory's tree for locked files. If that is done in advance, other changes need not wait for it. */
+  /**
+   * The lock guard searches a directory's tree for locked files. If that is done in advance, other changes need not
+   * wait for it.
+   */
   search({ parent, name }: Side): Awaitable<unknown> {
-    return when(this.#metadataStore.dirent(parent, name), (found) => (found?.type === S_IFDIR ? this.#linkedLocks.below(found.ino) : 0));
+    return when(this.#metadataStore.dirent(parent, name), (found) =>
+      found?.type === S_IFDIR ? this.#linkedLocks.below(found.ino) : 0,
+    );
   }
 
   #rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
@@ -71,7 +84,13 @@ export class Renames {
   }
 
   /** Works like `rename`, within the caller's transaction and for names that the caller has checked. */
-  renameIn(change: MetadataTransaction, from: Side, to: Side, flags: RenameFlags, now: Time): Awaitable<readonly Ino[]> {
+  renameIn(
+    change: MetadataTransaction,
+    from: Side,
+    to: Side,
+    flags: RenameFlags,
+    now: Time,
+  ): Awaitable<readonly Ino[]> {
     return when(this.#entries(change, from, to, flags), (entries) => {
       const { source, replaced, moved } = entries;
       // If both names belong to one file, POSIX requires that nothing happens.
@@ -79,7 +98,9 @@ export class Renames {
       const outside = isDirectory(moved.mode) ? this.#checkOutside(change, moved, to.parent) : undefined;
       const other = flags.exchange ? replaced : undefined;
       const done = when(outside, () =>
-        other === undefined ? this.#move(change, from, to, entries, now) : this.#exchange(change, from, to, entries, other, now),
+        other === undefined
+          ? this.#move(change, from, to, entries, now)
+          : this.#exchange(change, from, to, entries, other, now),
       );
       return when(done, () => {
         if (from.parent === to.parent) return [];
@@ -118,7 +139,13 @@ export class Renames {
     refuse('EINVAL', 'the directories are nested too deeply');
   }
 
-  #move(change: MetadataTransaction, from: Side, to: Side, { source, replaced, moved }: Entries, now: Time): Awaitable<void> {
+  #move(
+    change: MetadataTransaction,
+    from: Side,
+    to: Side,
+    { source, replaced, moved }: Entries,
+    now: Time,
+  ): Awaitable<void> {
     const isDir = isDirectory(moved.mode);
     const directories = isDir ? 1 : 0;
     return when(replaced === undefined ? 0 : this.#replace(change, replaced, isDir, now), (replacedDirectories) => {
@@ -130,8 +157,8 @@ export class Renames {
       });
       return when(left, (above) => {
         const entries = replaced === undefined ? 1 : 0;
-        // The entry keeps its own cookie or that of the replaced entry, so that a program that renames while it lists does not see it
-        // twice.
+        // The entry keeps its own cookie or that of the replaced entry, so that a program that renames while it lists
+        // does not see it twice.
         const cookie = replaced?.cookie ?? (from.parent === to.parent ? source.cookie : above.nextCookie);
         const nextCookie = Math.max(above.nextCookie, cookie + 1);
         change.putInode(grown(above, entries, directories - replacedDirectories, now, nextCookie));
@@ -153,7 +180,9 @@ export class Renames {
       }
       if (!byDirectory) refuse('EISDIR', 'only a directory can replace a directory');
       checkNotBucket(this.#metadataStore.buckets, old.ino);
-      const empty = when(checkEmpty(change, old.ino), () => this.#activeInodes.remove(change, changedInode(old, { ctime: now })));
+      const empty = when(checkEmpty(change, old.ino), () =>
+        this.#activeInodes.remove(change, changedInode(old, { ctime: now })),
+      );
       return when(empty, () => 1);
     });
   }

@@ -1,6 +1,7 @@
 /**
- * Decides who may use a restored file. It gets the owner, mode and ACLs of a snapshot or version, reduced to what its present state allows: the file
- * that it replaces, and the original inode if that still exists. A restore therefore undoes no tightening.
+ * Decides who may use a restored file. It gets the owner, mode and ACLs of a snapshot or version, reduced to what its
+ * present state allows: the file that it replaces, and the original inode if that still exists. A restore therefore
+ * undoes no tightening.
  */
 import type { Buffer } from 'node:buffer';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -56,7 +57,8 @@ async function accessOf(from: Pick<IndexStore, 'get'>, row: InodeRow): Promise<A
   return { mode: row.mode, uid: row.uid, gid: row.gid, xattrs };
 }
 
-const isEqual = (a: Buffer | undefined, b: Buffer | undefined): boolean => (a === undefined || b === undefined ? a === b : a.equals(b));
+const isEqual = (a: Buffer | undefined, b: Buffer | undefined): boolean =>
+  a === undefined || b === undefined ? a === b : a.equals(b);
 
 function grantsOf({ mode, gid, xattrs }: Access): Grants {
   const value = xattrs.get(ACCESS_ACL);
@@ -68,25 +70,38 @@ function setAcl(access: Access, acl: Acl): void {
   if (access.xattrs.get(ACCESS_ACL) !== undefined) access.xattrs.set(ACCESS_ACL, encodeBytes(encodeAcl(acl)));
 }
 
-/** Returns true for the inode itself, and for a directory that a restore has made from it, which keeps the creation time. */
+/**
+ * Returns true for the inode itself, and for a directory that a restore has made from it, which keeps the creation
+ * time.
+ */
 export function isSameFile(source: InodeRow, row: InodeRow): boolean {
   if (row.ino === source.ino) return true;
-  return isDirectory(row.mode) && (row.btime && source.btime ? sameTime(row.btime, source.btime) : row.btime === source.btime);
+  return (
+    isDirectory(row.mode) &&
+    (row.btime && source.btime ? sameTime(row.btime, source.btime) : row.btime === source.btime)
+  );
 }
 
-/** @param keepsOwner true if the present owner and group were chosen for this very file, or have other files in this directory */
+/**
+ * @param keepsOwner true if the present owner and group were chosen for this very file, or have other files in this
+ * directory
+ */
 function limit(access: Access, present: Access, keepsOwner: boolean): void {
   const hasOwner = access.uid === present.uid && access.gid === present.gid;
   const acl = aclWithin({ ...grantsOf(access), gid: keepsOwner ? present.gid : access.gid }, grantsOf(present));
   setAcl(access, acl);
   // The group that takes the file over gets no more than the snapshot gave it.
-  if (keepsOwner && access.gid !== present.gid) setAcl(access, aclWithin({ ...grantsOf(access), gid: present.gid }, grantsOf(access)));
+  if (keepsOwner && access.gid !== present.gid) {
+    setAcl(access, aclWithin({ ...grantsOf(access), gid: present.gid }, grantsOf(access)));
+  }
   if (keepsOwner) Object.assign(access, { uid: present.uid, gid: present.gid });
   access.mode &= ~((S_ISUID | S_ISGID) & (hasOwner ? ~present.mode : ~0));
   if (isDirectory(access.mode)) {
     access.mode |= present.mode & STICKY;
     // Without its default ACL, a directory could give new files more permissions than with it.
-    if (keepsOwner || present.xattrs.get(DEFAULT_ACL) !== undefined) access.xattrs.set(DEFAULT_ACL, present.xattrs.get(DEFAULT_ACL));
+    if (keepsOwner || present.xattrs.get(DEFAULT_ACL) !== undefined) {
+      access.xattrs.set(DEFAULT_ACL, present.xattrs.get(DEFAULT_ACL));
+    }
   }
   if (!isEqual(access.xattrs.get(CAPABILITY), present.xattrs.get(CAPABILITY))) access.xattrs.set(CAPABILITY, undefined);
 }
@@ -95,14 +110,19 @@ function describe(old: Access, now: Access, why: string): Reduction[] {
   const octal = (mode: number): string => (mode & 0o7777).toString(8);
   const differs = (name: string): boolean => !isEqual(old.xattrs.get(name), now.xattrs.get(name));
   const parts = [
-    ...(old.uid === now.uid && old.gid === now.gid ? [] : [`the owner is ${now.uid}:${now.gid} instead of ${old.uid}:${old.gid}`]),
+    ...(old.uid === now.uid && old.gid === now.gid
+      ? []
+      : [`the owner is ${now.uid}:${now.gid} instead of ${old.uid}:${old.gid}`]),
     ...(old.mode === now.mode ? [] : [`the mode is ${octal(now.mode)} instead of ${octal(old.mode)}`]),
     ...(differs(ACCESS_ACL) ? ['the ACL is reduced'] : []),
     ...(differs(DEFAULT_ACL) ? ['the default ACL is not restored'] : []),
     ...(differs(CAPABILITY) ? ['the capabilities are left out'] : []),
   ];
-  const found: Reduction[] = parts.length === 0 ? [] : [{ kind: 'permissions', reason: `${parts.join(' and ')}, because ${why}` }];
-  if (differs(S3_ACL_XATTR)) found.push({ kind: 's3-acl', reason: 'the S3 ACL is left out, because the object does not have it now' });
+  const found: Reduction[] =
+    parts.length === 0 ? [] : [{ kind: 'permissions', reason: `${parts.join(' and ')}, because ${why}` }];
+  if (differs(S3_ACL_XATTR)) {
+    found.push({ kind: 's3-acl', reason: 'the S3 ACL is left out, because the object does not have it now' });
+  }
   return found;
 }
 
@@ -119,11 +139,16 @@ export async function restoreAccess(
   const old = await accessOf(saved, source);
   const access = { ...old, xattrs: new Map(old.xattrs) };
   if (limits !== undefined && fileType(source.mode) !== S_IFLNK) {
-    // No snapshot can be read through S3, so an S3 ACL would open the data to new users. It stays only if it is in force now.
+    // No snapshot can be read through S3, so an S3 ACL would open the data to new users. It stays only if it is in
+    // force now.
     let keepsS3Acl = limits.present.length > 0;
     for (const each of limits.present) {
       const present = await accessOf(change, each);
-      limit(access, present, limits.isOriginal === true || isSameFile(source, each) || (isDirectory(each.mode) && each.size > 0));
+      limit(
+        access,
+        present,
+        limits.isOriginal === true || isSameFile(source, each) || (isDirectory(each.mode) && each.size > 0),
+      );
       keepsS3Acl &&= isEqual(old.xattrs.get(S3_ACL_XATTR), present.xattrs.get(S3_ACL_XATTR));
     }
     if (!keepsS3Acl && limits.keepsS3Acl !== true) access.xattrs.set(S3_ACL_XATTR, undefined);
@@ -133,13 +158,19 @@ export async function restoreAccess(
       if (acl !== undefined) setAcl(access, aclWithMode(acl, access.mode));
     }
   }
-  const why = limits?.isExposed === true ? 'the file was in a private directory' : 'the present permissions allow no more';
+  const why =
+    limits?.isExposed === true ? 'the file was in a private directory' : 'the present permissions allow no more';
   return { row: await withAccess(change, row, access), reductions: describe(old, access, why) };
 }
 
-async function withAccess(change: MetadataTransaction, row: InodeRow, { mode, uid, gid, xattrs }: Access): Promise<InodeRow> {
+async function withAccess(
+  change: MetadataTransaction,
+  row: InodeRow,
+  { mode, uid, gid, xattrs }: Access,
+): Promise<InodeRow> {
   let changed = changedInode(row, { mode, uid, gid });
-  for (const [name, value] of xattrs)
+  for (const [name, value] of xattrs) {
     if (!isEqual(await xattrOf(change, row, name), value)) changed = await withXattr(change, changed, name, value);
+  }
   return changed;
 }

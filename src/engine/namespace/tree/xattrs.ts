@@ -1,6 +1,7 @@
 /**
- * Extended attributes, stored as one row each. A flag in the inode says whether it has any, because most have none and the kernel asks
- * before every first write. Their total size for one inode is bounded. The total is cached, so that adding one does not read all others.
+ * Extended attributes, stored as one row each. A flag in the inode says whether it has any, because most have none and
+ * the kernel asks before every first write. Their total size for one inode is bounded. The total is cached, so that
+ * adding one does not read all others.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -38,7 +39,9 @@ interface Total {
   readonly bytes: number;
 }
 
-/** The total without attributes. It always includes the names of both ACLs, so that there is always room to add an ACL. */
+/**
+ * The total without attributes. It always includes the names of both ACLs, so that there is always room to add an ACL.
+ */
 const NONE: Total = { listBytes: ACCESS_ACL.length + DEFAULT_ACL.length + 2, bytes: 0 };
 
 function grown({ listBytes, bytes }: Total, name: string, valueBytes: number, oldBytes: number | undefined): Total {
@@ -48,11 +51,12 @@ function grown({ listBytes, bytes }: Total, name: string, valueBytes: number, ol
 
 async function count(change: MetadataTransaction, ino: Ino): Promise<Total> {
   let total = NONE;
-  for await (const rows of pages(change, xattrRange(ino)))
+  for await (const rows of pages(change, xattrRange(ino))) {
     for (const { key, value } of rows) {
       const { name } = parseXattrKey(key);
       if (!isAcl(name)) total = grown(total, name, value.length, undefined);
     }
+  }
   return total;
 }
 
@@ -71,7 +75,9 @@ export class Xattrs {
   /** @throws OperatingError ENOTSUP, ESTALE */
   get(ino: Ino, name: string): Awaitable<Buffer | undefined> {
     checkXattr(name);
-    return when(this.#activeInodes.row(ino), ({ flags }) => ((flags & INODE_HAS_XATTRS) === 0 ? undefined : this.#read(ino, name)));
+    return when(this.#activeInodes.row(ino), ({ flags }) =>
+      (flags & INODE_HAS_XATTRS) === 0 ? undefined : this.#read(ino, name),
+    );
   }
 
   #read(ino: Ino, name: string): Awaitable<Buffer | undefined> {
@@ -88,8 +94,9 @@ export class Xattrs {
 
   async #names(ino: Ino): Promise<string[]> {
     const found: string[] = [];
-    for await (const rows of pages(this.#metadataStore.index, xattrRange(ino)))
+    for await (const rows of pages(this.#metadataStore.index, xattrRange(ino))) {
       for (const { key } of rows) found.push(parseXattrKey(key).name);
+    }
     this.#checkThere(ino);
     return found;
   }
@@ -114,8 +121,12 @@ export class Xattrs {
         if (old === undefined && (flags & XATTR_REPLACE) !== 0) refuse('ENODATA', 'no such attribute');
         return when(this.#total(change, row), (before) => {
           const after = grown(before, name, encoded.length, old?.length);
-          if (after.listBytes > Math.max(before.listBytes, XATTR_LIST_BYTES_MAX) || after.bytes > Math.max(before.bytes, XATTRS_BYTES_MAX))
+          if (
+            after.listBytes > Math.max(before.listBytes, XATTR_LIST_BYTES_MAX) ||
+            after.bytes > Math.max(before.bytes, XATTRS_BYTES_MAX)
+          ) {
             refuse('ENOSPC', 'too many attributes');
+          }
           change.onCommit(() => {
             this.#totals.set(ino, after);
           });
@@ -171,13 +182,19 @@ export class Xattrs {
   /** Returns the inode's flags after a removal or an ACL change, and drops the cached total. */
   #left(change: MetadataTransaction, { ino, flags }: InodeRow): Awaitable<number> {
     this.changedBy(change, ino);
-    return when(change.scan(xattrRange(ino, 1)), (left) => (left.length > 0 ? flags | INODE_HAS_XATTRS : flags & ~INODE_HAS_XATTRS));
+    return when(change.scan(xattrRange(ino, 1)), (left) =>
+      left.length > 0 ? flags | INODE_HAS_XATTRS : flags & ~INODE_HAS_XATTRS,
+    );
   }
 
   /**
-   * Runs one transaction on an inode's attributes. `make` returns the further changes to the inode row, or undefined if nothing changed.
+   * Runs one transaction on an inode's attributes. `make` returns the further changes to the inode row, or undefined if
+   * nothing changed.
    */
-  #change(ino: Ino, make: (change: MetadataTransaction, row: InodeRow) => Awaitable<Partial<InodeRow> | undefined>): Awaitable<void> {
+  #change(
+    ino: Ino,
+    make: (change: MetadataTransaction, row: InodeRow) => Awaitable<Partial<InodeRow> | undefined>,
+  ): Awaitable<void> {
     const ctime = this.#clock.now();
     const changed = this.#metadataStore.change((change) =>
       when(change.inode(ino), (row = refuse('ESTALE', `inode ${ino} does not exist any more`)) =>

@@ -7,7 +7,11 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
-import { type BackReference, backReferenceRange, decodeBackReference } from '../../../metadata/index/schema/usage-rows.js';
+import {
+  type BackReference,
+  backReferenceRange,
+  decodeBackReference,
+} from '../../../metadata/index/schema/usage-rows.js';
 import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
 import { isCompressed, Layout, Undecodable } from '../../../data/storage/codec/layout.js';
 import { CONVERT_EXTENTS_MAX } from '../limits.js';
@@ -16,7 +20,11 @@ import { type Coverage, coveredBytes, type WeightedRange } from '../transactions
 type Source = Pick<IndexStore, 'get' | 'scan'>;
 
 /** Returns the extents of a blob, at most CONVERT_EXTENTS_MAX. It skips damaged rows. */
-export async function backReferencesOf(from: Source, blob: BlobId, clock: Pick<Clock, 'yield'>): Promise<BackReference[]> {
+export async function backReferencesOf(
+  from: Source,
+  blob: BlobId,
+  clock: Pick<Clock, 'yield'>,
+): Promise<BackReference[]> {
   const found: BackReference[] = [];
   for await (const rows of pages(from, backReferenceRange(blob, CHANGE_STEP_ROWS), clock)) {
     found.push(...rows.flatMap((row) => attempt(() => decodeBackReference(row)) ?? []));
@@ -42,7 +50,9 @@ export async function measure(from: Source, blob: BlobId, empty: Coverage, optio
   const { hasVersions, location, clock } = options;
   const references = await backReferencesOf(from, blob, clock);
   // A repack could not hold all of its extents in memory.
-  if (references.length === CONVERT_EXTENTS_MAX) return { ...empty, state: 'measured', liveBytes: empty.contentBytes, historyBytes: 0 };
+  if (references.length === CONVERT_EXTENTS_MAX) {
+    return { ...empty, state: 'measured', liveBytes: empty.contentBytes, historyBytes: 0 };
+  }
   const present = references.filter(({ generation }) => generation < SAVED_GENERATION);
   const versions = new Set<number>();
   const inodes = hasVersions ? [...new Set(present.map(({ ino }) => ino))] : [];

@@ -1,7 +1,7 @@
 /**
- * Measures the blobs whose figures a transaction could not update by itself, because extents overlap or belong to older versions or other
- * partitions. It works off two queues in the index: that of such blobs, and that of inodes which have become or ceased to be an older
- * version. One background task runs the survey, if that is needed, and then the meter.
+ * Measures the blobs whose figures a transaction could not update by itself, because extents overlap or belong to older
+ * versions or other partitions. It works off two queues in the index: that of such blobs, and that of inodes which have
+ * become or ceased to be an older version. One background task runs the survey, if that is needed, and then the meter.
  */
 import { attempt } from '../../../base/data/bytes.js';
 import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
@@ -10,7 +10,13 @@ import type { Task } from '../../../base/tasks/task.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { borrowedRange, lentRange, parseLoanKey, usedKey } from '../../../metadata/index/schema/blob-rows.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
-import { extentKey, parseExtentKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import {
+  extentKey,
+  parseExtentKey,
+  parseNumberKey,
+  tableRange,
+  TABLES,
+} from '../../../metadata/index/schema/tables.js';
 import { unmeasuredBlobKey, unmeasuredInodeKey } from '../../../metadata/index/schema/usage-rows.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { extentOfRow } from '../content/content.js';
@@ -51,8 +57,9 @@ export class Meter {
   async isCurrent(): Promise<boolean> {
     const { index } = this.options.metadataStore;
     if (!this.survey.isComplete) return false;
-    for (const table of [TABLES.unmeasuredInode, TABLES.unmeasuredBlob])
+    for (const table of [TABLES.unmeasuredInode, TABLES.unmeasuredBlob]) {
       if ((await index.scan(tableRange(table, 1))).length > 0) return false;
+    }
     return true;
   }
 
@@ -72,11 +79,12 @@ export class Meter {
   async catchUp(pause: () => Promise<void> = () => this.options.clock.yield()): Promise<void> {
     const { metadataStore, stopped } = this.options;
     await this.survey.complete(pause);
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.unmeasuredInode, CHANGE_STEP_ROWS)))
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.unmeasuredInode, CHANGE_STEP_ROWS))) {
       for (const { key } of rows) {
         if (stopped()) return;
         await this.#queueBlobsOf(key, pause);
       }
+    }
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.unmeasuredBlob, MEASURE_STEP_BLOBS))) {
       for (const blob of rows.flatMap(({ key }) => attempt(() => parseNumberKey(key)) ?? [])) {
         if (stopped()) return;
@@ -86,7 +94,10 @@ export class Meter {
     }
   }
 
-  /** Queues the blobs of an inode. Its row holds the offset that is reached, and a further change of the inode sets that back. */
+  /**
+   * Queues the blobs of an inode. Its row holds the offset that is reached, and a further change of the inode sets that
+   * back.
+   */
   async #queueBlobsOf(key: Buffer, pause: () => Promise<void>): Promise<void> {
     const { metadataStore, stopped } = this.options;
     const ino = attempt(() => parseNumberKey(key));
@@ -107,24 +118,35 @@ export class Meter {
     const location = await attempt(() => metadataStore.locations.find(blob));
     const empty = location && emptyCoverage(location);
     const options = { hasVersions: metadataStore.features.has('versions'), location, clock };
-    // Other partitions cannot be asked within a transaction. They need not be if this one uses all of the blob or none of it.
+    // Other partitions cannot be asked within a transaction. They need not be if this one uses all of the blob or none
+    // of it.
     const own =
-      empty && (await this.#isShared(metadataStore.index, blob)) ? await measure(metadataStore.index, blob, empty, options) : undefined;
-    const elsewhereBytes = location && isPartlyUsed(own) ? await metadataStore.locations.others?.usedBytesOf(location) : undefined;
+      empty && (await this.#isShared(metadataStore.index, blob))
+        ? await measure(metadataStore.index, blob, empty, options)
+        : undefined;
+    const elsewhereBytes =
+      location && isPartlyUsed(own) ? await metadataStore.locations.others?.usedBytesOf(location) : undefined;
     await metadataStore.cleanUp(async (change) => {
       change.delete(unmeasuredBlobKey(blob));
       if (empty === undefined || (await change.get(usedKey(blob))) === undefined) return change.usage.remove(blob);
       const coverage = await measure(change, blob, empty, options);
       const isShared = await this.#isShared(change, blob);
       const restBytes = Math.max(0, empty.contentBytes - ownBytesOf(coverage));
-      const shared: Coverage = { ...coverage, state: 'measured', elsewhereBytes: Math.min(restBytes, elsewhereBytes ?? Infinity) };
+      const shared: Coverage = {
+        ...coverage,
+        state: 'measured',
+        elsewhereBytes: Math.min(restBytes, elsewhereBytes ?? Infinity),
+      };
       // The chunks that other partitions use are unknown.
       change.usage.set(blob, isShared ? { ...shared, scaledBytes: undefined } : coverage);
     });
   }
 
   async #isShared(from: Pick<MetadataTransaction, 'scan'>, blob: BlobId): Promise<boolean> {
-    return isBorrowed(blob) || (this.options.metadataStore.features.has('loans') && (await from.scan(lentRange(blob, 1))).length > 0);
+    return (
+      isBorrowed(blob) ||
+      (this.options.metadataStore.features.has('loans') && (await from.scan(lentRange(blob, 1))).length > 0)
+    );
   }
 
   /** Queues the blobs that are lent or borrowed. No partition tells the others when it drops extents. */
@@ -135,14 +157,17 @@ export class Meter {
       { range: tableRange(TABLES.lent, CHANGE_STEP_ROWS), element: 0 },
       { range: borrowedRange('used', CHANGE_STEP_ROWS), element: 1 },
     ];
-    for (const { range, element } of tables)
+    for (const { range, element } of tables) {
       for await (const rows of pages(metadataStore.index, range, clock)) {
         if (stopped()) return;
         const blobs = rows.flatMap(({ key }) => attempt(() => parseLoanKey(key)[element]) ?? []);
         await metadataStore.cleanUp(async (change) => {
-          for (const blob of blobs) if (isPartlyUsed(await usageOf(change, blob))) change.usage.outdate(blob);
+          for (const blob of blobs) {
+            if (isPartlyUsed(await usageOf(change, blob))) change.usage.outdate(blob);
+          }
         });
       }
+    }
   }
 }
 
@@ -158,7 +183,11 @@ async function queueStep(change: MetadataTransaction, ino: number): Promise<bool
   const value = await change.get(key);
   const generation = (await attempt(() => change.inode(ino)))?.generation ?? 0;
   const offset = (value && attempt(() => decodeNumber(value))) ?? 0;
-  const range = { start: extentKey(ino, generation, offset), end: extentKey(ino, generation + 1, 0), limit: CONVERT_SCAN_ROWS };
+  const range = {
+    start: extentKey(ino, generation, offset),
+    end: extentKey(ino, generation + 1, 0),
+    limit: CONVERT_SCAN_ROWS,
+  };
   const rows = value === undefined ? [] : await change.scan(range);
   for (const row of rows) {
     const extent = attempt(() => extentOfRow(row));

@@ -1,11 +1,13 @@
 /**
- * Makes the usage rows agree with the extents after something has changed the index without keeping them: an earlier release, a recovery
- * or a repair. One pass compares three tables in the order of their keys, and resumes after a restart. Transactions keep the rows of what
- * they change meanwhile.
+ * Makes the usage rows agree with the extents after something has changed the index without keeping them: an earlier
+ * release, a recovery or a repair. One pass compares three tables in the order of their keys, and resumes after a
+ * restart. Transactions keep the rows of what they change meanwhile.
  *
- *   usage rows: remove those of blobs that are gone ─▶ back references: remove the wrong ones ─▶ extents: add the missing ones
+ *   usage rows: remove those of blobs that are gone ─▶ back references: remove the wrong ones ─▶ extents: add the
+ *   missing ones
  *
- * Each daemon records its epoch in the marker. If the log ends in another epoch than the marker names, a program has not kept the rows.
+ * Each daemon records its epoch in the marker. If the log ends in another epoch than the marker names, a program has
+ * not kept the rows.
  */
 import { Buffer } from 'node:buffer';
 import { attempt } from '../../../base/data/bytes.js';
@@ -40,7 +42,8 @@ const PHASES: readonly Phase[] = [
   { table: TABLES.extent, examine: examineExtent },
 ];
 
-const firstKeyOf = (phase: Phase | undefined): string | null => (phase === undefined ? null : Buffer.of(phase.table).toString('hex'));
+const firstKeyOf = (phase: Phase | undefined): string | null =>
+  phase === undefined ? null : Buffer.of(phase.table).toString('hex');
 
 /** Returns undefined if the marker is absent or damaged. */
 export function usageSurveyOf(from: Pick<Transaction, 'get'>): Promise<UsageSurvey | undefined> {
@@ -80,7 +83,9 @@ export class Survey {
   }
 
   async #isEmpty(): Promise<boolean> {
-    for (const { table } of PHASES) if ((await this.options.metadataStore.index.scan(tableRange(table, 1))).length > 0) return false;
+    for (const { table } of PHASES) {
+      if ((await this.options.metadataStore.index.scan(tableRange(table, 1))).length > 0) return false;
+    }
     return true;
   }
 

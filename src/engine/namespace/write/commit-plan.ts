@@ -1,6 +1,6 @@
 /**
- * Prepares the commit of a frozen write buffer. It stores the dirty ranges as blobs, leaves small ones to be written inline, and returns
- * the extents that the transaction has to write. It writes no extent itself.
+ * Prepares the commit of a frozen write buffer. It stores the dirty ranges as blobs, leaves small ones to be written
+ * inline, and returns the extents that the transaction has to write. It writes no extent itself.
  */
 import { Buffer } from 'node:buffer';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
@@ -60,7 +60,9 @@ export class CommitPlanner {
     if (only === undefined || ranges.size > 1 || only.value.buffer === undefined) return undefined;
     const { start, end, value: chunk } = only;
     const bytes = end - start;
-    if (chunk.stored !== undefined || bytes >= this.#options.storage.smallBytesMax || bytes > COMMIT_INLINE_BYTES_MAX) return undefined;
+    if (chunk.stored !== undefined || bytes >= this.#options.storage.smallBytesMax || bytes > COMMIT_INLINE_BYTES_MAX) {
+      return undefined;
+    }
     const data = only.value.buffer.subarray(start - chunk.base, end - chunk.base);
     return { extents: [{ kind: 'inline', offset: start, bytes, data }], blobs: [], packableBytes: packable(bytes) };
   }
@@ -71,12 +73,18 @@ export class CommitPlanner {
     const stores: Stores[] = [];
     const aloneBytesMin = this.#aloneBytesMin(writeBuffer, storageClass);
     for (const range of this.#dirtyRanges(writeBuffer, extents)) {
-      if (range.end - range.start < aloneBytesMin) small.push(range);
-      else
+      if (range.end - range.start < aloneBytesMin) {
+        small.push(range);
+      } else {
         stores.push({
           ranges: [range],
-          stored: this.#storeRanges([range], storageClass, bypassesCache(writeBuffer, range.start, range.end - range.start)),
+          stored: this.#storeRanges(
+            [range],
+            storageClass,
+            bypassesCache(writeBuffer, range.start, range.end - range.start),
+          ),
         });
+      }
     }
     const inline = this.#gatherSmall(small, stores, storageClass);
     let packableBytes = 0;
@@ -93,8 +101,9 @@ export class CommitPlanner {
   }
 
   /**
-   * Returns the size from which a range gets a blob of its own. Such a blob is freed whole when its range is overwritten again, but its
-   * headers take up to a quarter more space. While space is short, the repacker would soon have to join it with others.
+   * Returns the size from which a range gets a blob of its own. Such a blob is freed whole when its range is
+   * overwritten again, but its headers take up to a quarter more space. While space is short, the repacker would soon
+   * have to join it with others.
    */
   #aloneBytesMin(writeBuffer: WriteBuffer, storageClass: number): number {
     const { storage, space } = this.#options;
@@ -145,7 +154,9 @@ export class CommitPlanner {
       if (last !== undefined && last.end === start && start % windowBytes !== 0) {
         last.end = end;
         last.parts.push(bytes);
-      } else ranges.push({ start, end, parts: [bytes] });
+      } else {
+        ranges.push({ start, end, parts: [bytes] });
+      }
     }
     return ranges;
   }
@@ -154,7 +165,9 @@ export class CommitPlanner {
     const parts = ranges.flatMap((range) => range.parts);
     const only = parts[0];
     const { writer } = this.#options;
-    return parts.length === 1 && only !== undefined ? writer.store(only, storageClass, streamed) : writer.gather(parts, storageClass);
+    return parts.length === 1 && only !== undefined
+      ? writer.store(only, storageClass, streamed)
+      : writer.gather(parts, storageClass);
   }
 
   /** Gathers small ranges into blobs if they are too much for one transaction. Returns those that stay inline. */
@@ -166,8 +179,11 @@ export class CommitPlanner {
     let groupBytes = 0;
     const inline: DirtyRange[] = [];
     const close = (): void => {
-      if (groupBytes >= storage.smallBytesMax) stores.push({ ranges: group, stored: this.#storeRanges(group, storageClass) });
-      else inline.push(...group);
+      if (groupBytes >= storage.smallBytesMax) {
+        stores.push({ ranges: group, stored: this.#storeRanges(group, storageClass) });
+      } else {
+        inline.push(...group);
+      }
       group = [];
       groupBytes = 0;
     };

@@ -1,9 +1,9 @@
 /**
- * Commits a write buffer, which makes it the file's content. `CommitPlanner` first stores the data that is still in memory. One transaction
- * then writes the extents, size and times and ends the write-back (I2, I3).
+ * Commits a write buffer, which makes it the file's content. `CommitPlanner` first stores the data that is still in
+ * memory. One transaction then writes the extents, size and times and ends the write-back (I2, I3).
  *
- * A commit that does not fit in one log entry is split into several. Each of them leaves a version that could also have been committed had
- * the writes arrived in another order.
+ * A commit that does not fit in one log entry is split into several. Each of them leaves a version that could also have
+ * been committed had the writes arrived in another order.
  *
  *   frozen ───────all data stored────────▶ prepared ──transaction──▶ committed
  *      └────────────any failure──────────────┴──▶ poisoned
@@ -70,12 +70,18 @@ interface Step {
   inline: number[];
 }
 
-export interface CommitterOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'writer' | 'memory' | 'space'> {
+export interface CommitterOptions extends Pick<
+  CoreDependencies,
+  'metadataStore' | 'storage' | 'writer' | 'memory' | 'space'
+> {
   /** Used to yield between the steps of a long commit. */
   readonly clock: Pick<Clock, 'yield'>;
   readonly writeBack: WriteBack;
   readonly unsaved: Unsaved;
-  /** Called as an `onCommit` effect with the inline bytes that could be packed. `file` is set if they are all that the file has. */
+  /**
+   * Called as an `onCommit` effect with the inline bytes that could be packed. `file` is set if they are all that the
+   * file has.
+   */
   readonly onPackable: (bytes: number, file?: FreshFile) => void;
   /** Called as an `onCommit` effect of each step, with the offsets at which inline extents may begin. */
   readonly onInline: (ino: number, offsets: readonly number[]) => void;
@@ -86,7 +92,10 @@ export interface CommitterOptions extends Pick<CoreDependencies, 'metadataStore'
 export class Committer {
   readonly #options: CommitterOptions;
   readonly #planner: CommitPlanner;
-  /** Truncations that are in progress, or that an error interrupted. Their remaining extents must be dropped before the file grows again. */
+  /**
+   * Truncations that are in progress, or that an error interrupted. Their remaining extents must be dropped before the
+   * file grows again.
+   */
   readonly #unfinishedCuts = new Map<number, number>();
 
   constructor(options: CommitterOptions) {
@@ -94,7 +103,10 @@ export class Committer {
     this.#planner = new CommitPlanner(options);
   }
 
-  /** Commits everything written to the inode before this call. It never throws or rejects: a failure is reported through the handles. */
+  /**
+   * Commits everything written to the inode before this call. It never throws or rejects: a failure is reported through
+   * the handles.
+   */
   commit(active: ActiveInode): Promise<void> | undefined {
     return this.#commitUpTo(active, active.sequence);
   }
@@ -123,12 +135,14 @@ export class Committer {
       writeBack.poison(active, writeBuffer, asOperatingError(error));
     }
     const ending = running instanceof Promise ? this.#endLater(run, running) : this.#end(run);
-    if (ending === undefined) onSettled(active);
-    else
+    if (ending === undefined) {
+      onSettled(active);
+    } else {
       active.commitDone = ending.finally(() => {
         active.commitDone = undefined;
         onSettled(active);
       });
+    }
     return active.commitDone;
   }
 
@@ -164,10 +178,12 @@ export class Committer {
 
   #end({ active, writeBuffer, sequence, leavingBytes, prepared }: Run): Promise<void> | undefined {
     if (active.committing === writeBuffer) active.committing = undefined;
-    active.settledSequence = active.current === undefined ? active.sequence : Math.max(active.settledSequence, sequence);
+    active.settledSequence =
+      active.current === undefined ? active.sequence : Math.max(active.settledSequence, sequence);
     this.#options.memory.budget.left(leavingBytes);
     this.#options.writeBack.unreserve(writeBuffer);
-    // The order matters if the process dies here: the truncation must not be repeated once the records of the written ranges are gone.
+    // The order matters if the process dies here: the truncation must not be repeated once the records of the written
+    // ranges are gone.
     if (!writeBuffer.dead) this.#options.unsaved.changed(active);
     this.#options.unsaved.ended(writeBuffer);
     this.#options.unsaved.settled(active);
@@ -185,7 +201,9 @@ export class Committer {
     return when(this.#unfinishedCuts.has(active.ino) ? this.#finishCut(active) : undefined, () =>
       when(this.#applyStep(active, writeBuffer, prepared, undefined), (stepped) => {
         if (this.#unfinishedCuts.has(active.ino)) return this.#apply(active, writeBuffer, prepared);
-        return stepped.next === undefined && !stepped.stagedLeft ? undefined : this.#applyRest(active, writeBuffer, prepared, stepped);
+        return stepped.next === undefined && !stepped.stagedLeft
+          ? undefined
+          : this.#applyRest(active, writeBuffer, prepared, stepped);
       }),
     );
   }
@@ -197,16 +215,25 @@ export class Committer {
       stepped = await this.#applyStep(active, writeBuffer, prepared, stepped.next);
     }
     const { metadataStore, clock } = this.#options;
-    if (stepped.stagedLeft && writeBuffer.writeBackId !== undefined) await abortWriteBack(metadataStore, writeBuffer.writeBackId, clock);
+    if (stepped.stagedLeft && writeBuffer.writeBackId !== undefined) {
+      await abortWriteBack(metadataStore, writeBuffer.writeBackId, clock);
+    }
   }
 
   /** @param from undefined for the first step, which also applies the truncation */
-  #applyStep(active: ActiveInode, writeBuffer: WriteBuffer, prepared: Prepared, from: Cursor | undefined): Awaitable<Stepped> {
+  #applyStep(
+    active: ActiveInode,
+    writeBuffer: WriteBuffer,
+    prepared: Prepared,
+    from: Cursor | undefined,
+  ): Awaitable<Stepped> {
     const changed = this.#options.metadataStore.change((change) =>
       when(change.inode(active.ino), (row) => {
         if (row === undefined || writeBuffer.dead) return { next: undefined, stagedLeft: true, gone: true };
         const shortened =
-          from === undefined && writeBuffer.cutOffset < row.size ? this.#shortened(change, active, writeBuffer.cutOffset, row) : row;
+          from === undefined && writeBuffer.cutOffset < row.size
+            ? this.#shortened(change, active, writeBuffer.cutOffset, row)
+            : row;
         return when(shortened, (now) =>
           now === undefined
             ? { next: undefined, stagedLeft: true, gone: false }
@@ -222,13 +249,20 @@ export class Committer {
   }
 
   /**
-   * Returns the row after the buffer's truncation, or undefined if that needs further steps. A content truncated to zero is replaced by a
-   * new, empty generation.
+   * Returns the row after the buffer's truncation, or undefined if that needs further steps. A content truncated to
+   * zero is replaced by a new, empty generation.
    */
-  #shortened(change: MetadataTransaction, active: ActiveInode, cutOffset: number, before: InodeRow): Awaitable<InodeRow | undefined> {
+  #shortened(
+    change: MetadataTransaction,
+    active: ActiveInode,
+    cutOffset: number,
+    before: InodeRow,
+  ): Awaitable<InodeRow | undefined> {
     if (cutOffset > 0) return this.#cut(change, active, cutOffset);
     const row = change.withChangedContent(before);
-    return when(dropContent(change, row), () => changedInode(row, { size: 0, allocatedBytes: 0, generation: row.generation + 1 }));
+    return when(dropContent(change, row), () =>
+      changedInode(row, { size: 0, allocatedBytes: 0, generation: row.generation + 1 }),
+    );
   }
 
   /** Runs one step of a truncation, and returns the row if that was the last. */
@@ -242,7 +276,9 @@ export class Committer {
     return done ? change.inode(active.ino) : undefined;
   }
 
-  /** Writes as many extents from `from` on as one step allows. In the result, `next` is undefined after the last step. */
+  /**
+   * Writes as many extents from `from` on as one step allows. In the result, `next` is undefined after the last step.
+   */
   #step(
     change: MetadataTransaction,
     active: ActiveInode,
@@ -260,48 +296,67 @@ export class Committer {
       const next = step.index < prepared.extents.length ? { index: step.index, offset: step.offset } : undefined;
       this.#putRow(change, writeBuffer, prepared, step, next === undefined);
       change.onCommit(() => {
-        // The reservation ends exactly when the usage is counted. Other writers run while this step waits for the lock or for room in the
-        // log.
+        // The reservation ends exactly when the usage is counted. Other writers run while this step waits for the lock
+        // or for room in the log.
         this.#options.writeBack.unreserve(writeBuffer);
         active.contentVersion++;
         if (next === undefined && active.committing === writeBuffer) active.committing = undefined;
       });
-      const dropped = next === undefined && writeBuffer.writeBackId !== undefined ? dropStagedBlobs(change, writeBuffer.writeBackId) : true;
+      const dropped =
+        next === undefined && writeBuffer.writeBackId !== undefined
+          ? dropStagedBlobs(change, writeBuffer.writeBackId)
+          : true;
       return when(dropped, (all) => ({ next, stagedLeft: !all, gone: false }));
     });
   }
 
   /** @param puts the extents that this step has already written */
-  #putExtents(change: MetadataTransaction, active: ActiveInode, prepared: Prepared, step: Step, puts = 0): Awaitable<void> {
+  #putExtents(
+    change: MetadataTransaction,
+    active: ActiveInode,
+    prepared: Prepared,
+    step: Step,
+    puts = 0,
+  ): Awaitable<void> {
     const { extents } = prepared;
     for (let done = puts; step.index < extents.length; done++) {
       const extent = extents[step.index];
       assert(extent !== undefined && step.offset >= extent.offset, 'cursor behind its extent');
       if (done >= CHANGE_STEP_ROWS * 4 || (done > 0 && change.entryBytes > CHANGE_STEP_BYTES)) return;
       // The transaction stays open across the yield, so that the commit remains atomic (I3).
-      if (done > puts && done % YIELD_EXTENTS === 0)
+      if (done > puts && done % YIELD_EXTENTS === 0) {
         return this.#options.clock.yield().then(() => this.#putExtents(change, active, prepared, step, done));
+      }
       // There is nothing to clear past the end of the content.
       const end = extent.offset + extent.bytes;
-      const cleared = step.offset >= step.size ? undefined : clearRange(change, step.row, step.offset, end, active.writesInPlace);
-      if (cleared instanceof Promise)
+      const cleared =
+        step.offset >= step.size ? undefined : clearRange(change, step.row, step.offset, end, active.writesInPlace);
+      if (cleared instanceof Promise) {
         return cleared.then((later) => {
           this.#putExtent(change, active, extents, step, later);
           return this.#putExtents(change, active, prepared, step, done + 1);
         });
+      }
       this.#putExtent(change, active, extents, step, cleared);
     }
   }
 
   /** @param cleared the result of clearing the extent's range, which may have stopped early */
-  #putExtent(change: MetadataTransaction, active: ActiveInode, extents: readonly Extent[], step: Step, cleared: Cleared | undefined): void {
+  #putExtent(
+    change: MetadataTransaction,
+    active: ActiveInode,
+    extents: readonly Extent[],
+    step: Step,
+    cleared: Cleared | undefined,
+  ): void {
     const { offset, row } = step;
     const extent = must(extents[step.index], 'the step goes on');
     const end = extent.offset + extent.bytes;
     const { droppedBytes, reached } = cleared ?? { droppedBytes: 0, reached: end };
     active.writesInPlace = cleared?.inPlace === true;
-    if (extent.kind === 'blob' && this.#options.metadataStore.locations.expected(extent.blob) !== undefined)
+    if (extent.kind === 'blob' && this.#options.metadataStore.locations.expected(extent.blob) !== undefined) {
       change.registerBlob(extent.blob);
+    }
     putExtent(change, row, sliceExtent(extent, offset, reached));
     const fresh = isPackable(extent) ? [{ offset, bytes: reached - offset }] : [];
     // The rest of an extent that this one splits may begin at its end.
@@ -319,7 +374,13 @@ export class Committer {
     step.offset = reached === end ? (extents[++step.index]?.offset ?? end) : reached;
   }
 
-  #putRow(change: MetadataTransaction, writeBuffer: WriteBuffer, { extents, packableBytes }: Prepared, step: Step, last: boolean): void {
+  #putRow(
+    change: MetadataTransaction,
+    writeBuffer: WriteBuffer,
+    { extents, packableBytes }: Prepared,
+    step: Step,
+    last: boolean,
+  ): void {
     const { row, size, allocatedBytes, fresh, inline } = step;
     const { ino, generation } = row;
     change.count(0, allocatedBytes - row.allocatedBytes);
@@ -335,7 +396,10 @@ export class Committer {
     });
   }
 
-  /** A truncation that is too large for one transaction ends before the writes that follow it. After a crash, `finishCuts` completes it. */
+  /**
+   * A truncation that is too large for one transaction ends before the writes that follow it. After a crash,
+   * `finishCuts` completes it.
+   */
   async #finishCut(active: ActiveInode): Promise<void> {
     const { metadataStore, clock } = this.#options;
     const offset = must(this.#unfinishedCuts.get(active.ino), 'the caller has found it');

@@ -1,13 +1,15 @@
 /**
- * Orders the stores of full windows, so that files which are written side by side lie on the disks in long runs and can be read back with
- * few seeks. The file that was stored last continues at once. Another file's windows are held until they make a run, or until the file is
- * committed or memory is short, so holding them delays no commit.
+ * Orders the stores of full windows, so that files which are written side by side lie on the disks in long runs and can
+ * be read back with few seeks. The file that was stored last continues at once. Another file's windows are held until
+ * they make a run, or until the file is committed or memory is short, so holding them delays no commit.
  */
 import { MiB } from '../../../base/limits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import { DIRECT_WRITE_OFFSET_MIN, WRITE_RUN_WINDOWS } from '../limits.js';
 
-/** Whether a range is written past the disks' page cache. With several writers, one of them always keeps the disks busy. */
+/**
+ * Whether a range is written past the disks' page cache. With several writers, one of them always keeps the disks busy.
+ */
 export function bypassesCache({ concurrent }: WriteBuffer, offset: number, bytes: number): boolean {
   return bytes >= MiB && (concurrent || offset >= DIRECT_WRITE_OFFSET_MIN);
 }
@@ -22,7 +24,9 @@ export class Runs {
     this.#noteOthers(writeBuffer);
     const run = [...(this.#held.get(writeBuffer) ?? []), start];
     this.#held.set(writeBuffer, run);
-    if (this.#last === undefined || this.#last === writeBuffer || run.length >= WRITE_RUN_WINDOWS) this.#start(writeBuffer);
+    if (this.#last === undefined || this.#last === writeBuffer || run.length >= WRITE_RUN_WINDOWS) {
+      this.#start(writeBuffer);
+    }
   }
 
   /** Starts the windows of a buffer that is being committed or dropped, or has waited for a commit interval. */

@@ -1,6 +1,6 @@
 /**
- * Starts the commits that no operation on the file itself waits for: of files that stay open, after `commitIntervalMs`; of the oldest write
- * buffers, when memory is short; and of all files, when the pool is synced.
+ * Starts the commits that no operation on the file itself waits for: of files that stay open, after `commitIntervalMs`;
+ * of the oldest write buffers, when memory is short; and of all files, when the pool is synced.
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
@@ -13,7 +13,10 @@ import { COMMITS_IN_FLIGHT_MAX } from '../limits.js';
 import type { WriteBack } from './write-back.js';
 import type { NamespaceSettings } from '../api/namespace.js';
 
-/** The scheduler yields after this time. Commits of small files finish synchronously and would otherwise block the event loop. */
+/**
+ * The scheduler yields after this time. Commits of small files finish synchronously and would otherwise block the event
+ * loop.
+ */
 const YIELD_INTERVAL_MS = 5;
 
 export class CommitScheduler {
@@ -108,7 +111,10 @@ export class CommitScheduler {
     return aFewAtOnce(activeInodes, (active) => this.#commit(active));
   }
 
-  /** Commits those of the files in which written data replaces other data. A file that is being replaced as a whole is left alone. */
+  /**
+   * Commits those of the files in which written data replaces other data. A file that is being replaced as a whole is
+   * left alone.
+   */
   commitOverwrites(activeInodes: readonly ActiveInode[]): Promise<void> {
     return this.commitAll(activeInodes.filter(overwrites));
   }
@@ -138,7 +144,8 @@ export class CommitScheduler {
   #commitSoon(active: ActiveInode): void {
     if (this.#due.has(active)) return;
     this.#due.add(active);
-    // The commit must not start synchronously, because the writer that filled the memory is still using its write buffer.
+    // The commit must not start synchronously, because the writer that filled the memory is still using its write
+    // buffer.
     void this.#tasks.finish(() => Promise.resolve().then(() => this.#commitDue(active)));
   }
 }
@@ -149,8 +156,14 @@ function overwrites({ current, committing, row, restoring }: ActiveInode): boole
   return writeBuffers.some((writeBuffer) => writeBuffer.coveredBytes(0, row.size) > 0 || writeBuffer.hasDeadBlobs);
 }
 
-/** Limits concurrency, because the queue of waiting transactions is bounded and a refused commit would lose written data. */
-async function aFewAtOnce(activeInodes: readonly ActiveInode[], commit: (active: ActiveInode) => Promise<void>): Promise<void> {
+/**
+ * Limits concurrency, because the queue of waiting transactions is bounded and a refused commit would lose written
+ * data.
+ */
+async function aFewAtOnce(
+  activeInodes: readonly ActiveInode[],
+  commit: (active: ActiveInode) => Promise<void>,
+): Promise<void> {
   const left = activeInodes.values();
   const work = async (): Promise<void> => {
     for (const active of left) await commit(active);
@@ -159,8 +172,9 @@ async function aFewAtOnce(activeInodes: readonly ActiveInode[], commit: (active:
 }
 
 /**
- * Returns true for an unlinked file that need not be committed, since no program can find it after a crash. It is still committed if
- * overwritten staged blobs waste space, or if it is no longer open (the kernel may send its times that late); that commit removes it.
+ * Returns true for an unlinked file that need not be committed, since no program can find it after a crash. It is still
+ * committed if overwritten staged blobs waste space, or if it is no longer open (the kernel may send its times that
+ * late); that commit removes it.
  */
 function isScratch({ row, handles }: ActiveInode, current: WriteBuffer): boolean {
   return row.links === 0 && handles.length > 0 && !current.hasDeadBlobs;

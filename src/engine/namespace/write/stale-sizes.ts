@@ -1,19 +1,23 @@
 /**
- * Tracks files whose size the kernel has wrong. The kernel owns the size of an inode that it caches, and no reply can correct it. After a
- * failed write-back, it keeps the size that the write-back would have produced, so appends and pages in flight land at offsets of the lost
- * version. Committed over the last good version, they would produce a file that no program wrote, with zeros or old bytes in the gap.
+ * Tracks files whose size the kernel has wrong. The kernel owns the size of an inode that it caches, and no reply can
+ * correct it. After a failed write-back, it keeps the size that the write-back would have produced, so appends and
+ * pages in flight land at offsets of the lost version. Committed over the last good version, they would produce a file
+ * that no program wrote, with zeros or old bytes in the gap.
  *
- * A commit that breaks one of the rules below fails as a whole. The state lasts as long as the mount, like the kernel's cache.
+ * A commit that breaks one of the rules below fails as a whole. The state lasts as long as the mount, like the kernel's
+ * cache.
  * - If the lost write-back grew the file, a commit past the stored end must supply all the missing bytes.
  * - Once every writer has known of the error for CONTINUE_AFTER_MS, a commit may leave a hole there instead.
  * - If the lost write-back truncated the file, a commit must truncate at least as far.
  * - The rules end when the bytes were supplied, the file was truncated, or the kernel has forgotten the inode.
  *
- * The hole is allowed for logs, which continue after any error. A program that gives up must not leave one: it may still flush its buffers
- * on close, and a download that resumes later trusts the file's size and would never notice the zeros.
+ * The hole is allowed for logs, which continue after any error. A program that gives up must not leave one: it may
+ * still flush its buffers on close, and a download that resumes later trusts the file's size and would never notice the
+ * zeros.
  *
- * Readers must not get those zeros either, so the front end asks `lacks` before it answers them. Nor may the kernel pad a page with
- * them for a write to a part of it, because that page would seem to supply the missing bytes. The front end asks `checkPadding` first.
+ * Readers must not get those zeros either, so the front end asks `lacks` before it answers them. Nor may the kernel pad
+ * a page with them for a write to a part of it, because that page would seem to supply the missing bytes. The front end
+ * asks `checkPadding` first.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -24,7 +28,10 @@ import type { WriteBuffer } from '../inodes/write-buffer.js';
 import { hasUnreportedError, PASSED_OVER, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
 import type { Unsaved } from '../inodes/unsaved.js';
 
-/** A writer that continues this long after an error does so deliberately. By then the kernel has also sent all earlier writes. */
+/**
+ * A writer that continues this long after an error does so deliberately. By then the kernel has also sent all earlier
+ * writes.
+ */
 const CONTINUE_AFTER_MS = 30_000;
 
 interface StaleSize {
@@ -32,7 +39,10 @@ interface StaleSize {
   readonly cutOffset: number;
   /** The size that the lost writes would have given the file. */
   readonly end: number;
-  /** The kernel's size is at most this or the true one. It leaves out a write that was refused before the kernel had counted it. */
+  /**
+   * The kernel's size is at most this or the true one. It leaves out a write that was refused before the kernel had
+   * counted it.
+   */
   readonly kernelEnd: number;
   /** The place of its record in `Unsaved`. A daemon that takes the mount over faces the same kernel cache. */
   readonly place: number;
@@ -52,8 +62,20 @@ export class StaleSizes {
 
   #set(ino: Ino, cutOffset: number, end: number, kernelEnd: number): void {
     const before = this.#lost.get(ino);
-    const place = this.#unsaved.put(before?.place ?? NO_PLACE, { ino, state: 'stale-size', cutOffset, end, known: false });
-    this.#lost.set(ino, { cutOffset, end, kernelEnd, place, reported: before?.reported ?? new WeakMap<OpenFile, number>() });
+    const place = this.#unsaved.put(before?.place ?? NO_PLACE, {
+      ino,
+      state: 'stale-size',
+      cutOffset,
+      end,
+      known: false,
+    });
+    this.#lost.set(ino, {
+      cutOffset,
+      end,
+      kernelEnd,
+      place,
+      reported: before?.reported ?? new WeakMap<OpenFile, number>(),
+    });
   }
 
   #delete(ino: Ino): void {
@@ -62,7 +84,12 @@ export class StaleSizes {
   }
 
   /** Records lost changes: these write buffers, newest last, or a refused write up to `end`. */
-  add(active: ActiveInode, writeBuffers: readonly WriteBuffer[], end = writeBuffers.at(-1)?.size ?? 0, kernelEnd = end): void {
+  add(
+    active: ActiveInode,
+    writeBuffers: readonly WriteBuffer[],
+    end = writeBuffers.at(-1)?.size ?? 0,
+    kernelEnd = end,
+  ): void {
     const { ino, row, committing } = active;
     const size = committing !== undefined && writeBuffers.includes(committing) ? row.size : sizeToCome(active);
     this.lost({ ino, size }, Math.min(...writeBuffers.map((writeBuffer) => writeBuffer.cutOffset)), end, kernelEnd);
@@ -104,7 +131,9 @@ export class StaleSizes {
     const { ino, committing, current } = active;
     const lost = this.#lost.get(ino);
     if (lost === undefined) return false;
-    const hasWrites = [committing, current].some((writeBuffer) => writeBuffer !== undefined && writeBuffer.ranges.size > 0);
+    const hasWrites = [committing, current].some(
+      (writeBuffer) => writeBuffer !== undefined && writeBuffer.ranges.size > 0,
+    );
     // Writes that followed a lost truncation lie on top of the old content until their commit is refused.
     if (hasWrites && this.hasLostTruncation(active)) return true;
     const from = Math.max(start, Math.min(sizeToCome(active), current?.cutOffset ?? Infinity));
@@ -119,8 +148,8 @@ export class StaleSizes {
   }
 
   /**
-   * Prepares for a size change that is committed before the request is answered. Returns the function to call if it fails: the kernel then
-   * keeps its old size, and only concurrent writes are lost.
+   * Prepares for a size change that is committed before the request is answered. Returns the function to call if it
+   * fails: the kernel then keeps its old size, and only concurrent writes are lost.
    */
   asking(active: ActiveInode): () => void {
     const { ino, sequence, top, size } = active;
@@ -139,14 +168,23 @@ export class StaleSizes {
   }
 
   /**
-   * Returns true if all writers have received the latest error and continue anyway. A handle that has not received any error for CONTINUE_AFTER_MS
-   * has not written in that time, since a write would have failed, and it must not block the others.
+   * Returns true if all writers have received the latest error and continue anyway. A handle that has not received any
+   * error for CONTINUE_AFTER_MS has not written in that time, since a write would have failed, and it must not block
+   * the others.
    */
   #continues({ handles }: ActiveInode, { reported }: StaleSize): boolean {
     const since = this.#clock.monotonicMs() - CONTINUE_AFTER_MS;
-    const writers = handles.filter((file) => file.writes && !(hasUnreportedError(file) && file.unreportedSinceMs <= since));
-    const continues = writers.length > 0 && writers.every((file) => !hasUnreportedError(file) && (reported.get(file) ?? Infinity) <= since);
-    if (continues) for (const file of handles) if (hasUnreportedError(file)) file.unreportedSinceMs = PASSED_OVER;
+    const writers = handles.filter(
+      (file) => file.writes && !(hasUnreportedError(file) && file.unreportedSinceMs <= since),
+    );
+    const continues =
+      writers.length > 0 &&
+      writers.every((file) => !hasUnreportedError(file) && (reported.get(file) ?? Infinity) <= since);
+    if (continues) {
+      for (const file of handles) {
+        if (hasUnreportedError(file)) file.unreportedSinceMs = PASSED_OVER;
+      }
+    }
     return continues;
   }
 
@@ -161,9 +199,10 @@ export class StaleSizes {
   }
 
   /**
-   * Checks a write buffer that is about to be committed. The missing range that it supplies is forgotten now, because further changes may
-   * be lost before the commit ends. If the commit fails, `add` records the range again.
-   * @throws OperatingError if the file would contain bytes that no program wrote: ENOSPC or EDQUOT if that caused the loss, or else EIO
+   * Checks a write buffer that is about to be committed. The missing range that it supplies is forgotten now, because
+   * further changes may be lost before the commit ends. If the commit fails, `add` records the range again.
+   * @throws OperatingError if the file would contain bytes that no program wrote: ENOSPC or EDQUOT if that caused the
+   * loss, or else EIO
    */
   committing(active: ActiveInode, writeBuffer: WriteBuffer): void {
     const { ino, row } = active;
@@ -172,8 +211,9 @@ export class StaleSizes {
     const kept = Math.min(row.size, writeBuffer.cutOffset);
     if (lost.cutOffset < kept) refuse(active, `a truncation to ${lost.cutOffset} bytes was lost`);
     const needed = Math.min(lost.end, writeBuffer.size);
-    if (kept < needed && !isCovered(writeBuffer, kept, needed) && !this.#continues(active, lost))
+    if (kept < needed && !isCovered(writeBuffer, kept, needed) && !this.#continues(active, lost)) {
       refuse(active, `bytes ${kept} to ${needed} were lost`);
+    }
     // If the kernel truncated too, its size is that of the write buffer.
     const end = writeBuffer.cutOffset < lost.end ? writeBuffer.size : lost.end;
     if (end <= writeBuffer.size) this.#delete(ino);
@@ -190,8 +230,9 @@ export class StaleSizes {
     if (lost === undefined) return;
     if (lost.cutOffset < row.size) refuse(active, `a truncation to ${lost.cutOffset} bytes was lost`);
     // Unlike a write, a copy is not preceded by a getattr that would report the error.
-    if (row.size < Math.min(lost.end, offset) && (active.hasUninformedWriter || !this.#continues(active, lost)))
+    if (row.size < Math.min(lost.end, offset) && (active.hasUninformedWriter || !this.#continues(active, lost))) {
       refuse(active, `bytes ${row.size} to ${Math.min(lost.end, offset)} were lost`);
+    }
   }
 }
 
@@ -200,7 +241,10 @@ function sizeToCome({ row, committing }: ActiveInode): number {
   return committing?.size ?? row.size;
 }
 
-/** The kernel may keep this error instead of the first one, so it repeats the cause: a full pool must not look like a broken disk. */
+/**
+ * The kernel may keep this error instead of the first one, so it repeats the cause: a full pool must not look like a
+ * broken disk.
+ */
 function refuse({ lastError }: ActiveInode, reason: string): never {
   const code = lastError?.code === 'ENOSPC' || lastError?.code === 'EDQUOT' ? lastError.code : 'EIO';
   throw new OperatingError(code, `the kernel has a wrong size for the file: ${reason}`, {

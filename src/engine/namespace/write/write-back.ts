@@ -1,9 +1,10 @@
 /**
- * Carries written data from the kernel towards the index. The write buffers of an inode hold its unsaved bytes. Full windows are stored as
- * staged blobs while writing continues. None of this is part of the file in the index until `Committer` commits it.
+ * Carries written data from the kernel towards the index. The write buffers of an inode hold its unsaved bytes. Full
+ * windows are stored as staged blobs while writing continues. None of this is part of the file in the index until
+ * `Committer` commits it.
  *
- * If any store fails, the write-back is poisoned: none of it commits, every open handle gets the error, and the last committed version
- * stays.
+ * If any store fails, the write-back is poisoned: none of it commits, every open handle gets the error, and the last
+ * committed version stays.
  *
  *   write ──▶ write buffer ──window full──▶ staged blob ──commit──▶ extents
  *                └──────────────────commit──────────────────▶ extents
@@ -25,7 +26,13 @@ import { StaleSizes } from './stale-sizes.js';
 import type { Chunk, ChunkMemory } from '../inodes/memory.js';
 import { privilegesLost } from '../api/modes.js';
 import type { Caller, Ino } from '../api/namespace.js';
-import { dateWriteBuffer, type GivenTimes, type ActiveInode, type OpenFile, attributesOf } from '../inodes/active-inode.js';
+import {
+  dateWriteBuffer,
+  type GivenTimes,
+  type ActiveInode,
+  type OpenFile,
+  attributesOf,
+} from '../inodes/active-inode.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import type { UnsavedFile } from '../inodes/unsaved-records.js';
 import type { Unsaved } from '../inodes/unsaved.js';
@@ -92,7 +99,11 @@ export class WriteBack {
     const cuts = size < writeBuffer.size;
     writeBuffer.truncate(size);
     this.changed(active);
-    if (cuts) for (const cut of [active.committing, writeBuffer]) if (cut !== undefined) this.#options.unsaved.cut(cut, size);
+    if (cuts) {
+      for (const cut of [active.committing, writeBuffer]) {
+        if (cut !== undefined) this.#options.unsaved.cut(cut, size);
+      }
+    }
     this.staleSizes.truncated(active, size);
     return writeBuffer;
   }
@@ -126,18 +137,29 @@ export class WriteBack {
    */
   write(active: ActiveInode, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
     if (data.length === 0) return 0;
-    if (offset + data.length > FILE_BYTES_MAX) throw new OperatingError('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
+    if (offset + data.length > FILE_BYTES_MAX) {
+      throw new OperatingError('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
+    }
     const storageClass = classOf(active.row);
-    if (this.#hasRoom(data.length, storageClass) || replacesMore(active, data.length)) return this.#write(active, offset, data, caller);
+    if (this.#hasRoom(data.length, storageClass) || replacesMore(active, data.length)) {
+      return this.#write(active, offset, data, caller);
+    }
     const copy = Buffer.from(data);
     const refused = this.#makeRoom(copy.length, storageClass).then(() => undefined, asOperatingError);
     return refused.then((error) => this.#write(active, offset, copy, caller, error));
   }
 
-  #write(active: ActiveInode, offset: number, data: Uint8Array, caller: Caller, refused?: OperatingError): Awaitable<number> {
+  #write(
+    active: ActiveInode,
+    offset: number,
+    data: Uint8Array,
+    caller: Caller,
+    refused?: OperatingError,
+  ): Awaitable<number> {
     const error = refused ?? this.#reserve(active, offset, offset + data.length);
     if (error !== undefined) {
-      // The program learns that just this write failed, so the earlier ones stay. A file that is being replaced keeps its old content.
+      // The program learns that just this write failed, so the earlier ones stay. A file that is being replaced keeps
+      // its old content.
       const failsAlone = caller.writesThrough === true && refused === undefined && !this.isReplacing(active);
       if (!failsAlone) this.refused(active, offset + data.length, error, caller);
       throw error;
@@ -147,9 +169,11 @@ export class WriteBack {
     const full = writeBuffer.write(offset, data);
     if (writeBuffer.size > size) this.changed(active);
     this.#options.unsaved.wrote(active, writeBuffer, offset, offset + data.length);
-    if (caller.writesThrough === true) this.#dateWrite(active, caller);
-    else if (caller.datesContent !== true && !writeBuffer.mtimeGiven)
+    if (caller.writesThrough === true) {
+      this.#dateWrite(active, caller);
+    } else if (caller.datesContent !== true && !writeBuffer.mtimeGiven) {
       writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
+    }
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
     for (const chunk of full) this.#stageWindow(active, writeBuffer, chunk);
     if (writeBuffer.ranges.size > WRITE_BUFFER_RANGES_MAX) this.onDirty(active, true);
@@ -160,7 +184,10 @@ export class WriteBack {
     });
   }
 
-  /** A kernel that keeps the times itself shows ours only after the last close. A file that is written quickly is spared that jump. */
+  /**
+   * A kernel that keeps the times itself shows ours only after the last close. A file that is written quickly is spared
+   * that jump.
+   */
   #dateWrite(active: ActiveInode, { datesContent = false }: Caller): void {
     const now = this.#options.clock.now();
     if (datesContent && Math.abs(now.seconds - attributesOf(active.row, active).mtime.seconds) <= 1) return;
@@ -168,7 +195,9 @@ export class WriteBack {
     this.redate(active, now);
   }
 
-  /** Handles a refused write up to `end`. Neither the uncommitted writes before it nor later ones may commit without it. */
+  /**
+   * Handles a refused write up to `end`. Neither the uncommitted writes before it nor later ones may commit without it.
+   */
   refused(active: ActiveInode, end: number, error: OperatingError, caller?: Caller): void {
     if (active.current === undefined) this.#reportError(active, error);
     else this.poison(active, active.current, error);
@@ -177,8 +206,8 @@ export class WriteBack {
   }
 
   /**
-   * Reserves quota for the bytes that a write certainly adds, which are those past the stored content. This only gives an early error. The
-   * commit finds out whether filled holes add more, and whether everything fits.
+   * Reserves quota for the bytes that a write certainly adds, which are those past the stored content. This only gives
+   * an early error. The commit finds out whether filled holes add more, and whether everything fits.
    */
   #reserve(active: ActiveInode, start: number, end: number): OperatingError | undefined {
     const { quota } = active.row;
@@ -186,7 +215,10 @@ export class WriteBack {
     const owners = ownerQuotas.limiting(active.row);
     if (quota === 0 && owners.length === 0) return undefined;
     const writeBuffers = [active.committing, active.current];
-    const from = Math.max(start, Math.min(active.row.size, ...writeBuffers.map((writeBuffer) => writeBuffer?.cutOffset ?? Infinity)));
+    const from = Math.max(
+      start,
+      Math.min(active.row.size, ...writeBuffers.map((writeBuffer) => writeBuffer?.cutOffset ?? Infinity)),
+    );
     if (from >= end) return undefined;
     let bytes = end - from;
     for (const writeBuffer of writeBuffers) bytes -= writeBuffer?.coveredBytes(from, end) ?? 0;
@@ -196,10 +228,16 @@ export class WriteBack {
     const refusal = quotas.refusal(quota, more) ?? ownerQuotas.refusal(owners, more);
     if (refusal !== undefined) return refusal;
     const writeBuffer = this.open(active);
-    // The file or its quota may move before the commit, so the reservation is released from the quotas in which it was made.
+    // The file or its quota may move before the commit, so the reservation is released from the quotas in which it was
+    // made.
     const reservedIn = writeBuffer.reserved.quotas ?? quotas.chain(quota).map(([at]) => at);
     const reservedFor = writeBuffer.reserved.owners ?? owners;
-    writeBuffer.reserved = { quotas: reservedIn, owners: reservedFor, written, bytes: writeBuffer.reserved.bytes + more };
+    writeBuffer.reserved = {
+      quotas: reservedIn,
+      owners: reservedFor,
+      written,
+      bytes: writeBuffer.reserved.bytes + more,
+    };
     quotas.reserve(reservedIn, more);
     ownerQuotas.reserve(reservedFor, more);
     return undefined;
@@ -208,7 +246,9 @@ export class WriteBack {
   /** Releases the reservation of a write buffer that is about to be counted, or was dropped. */
   unreserve({ reserved }: WriteBuffer): void {
     if (reserved.quotas !== undefined) this.#options.metadataStore.quotas.reserve(reserved.quotas, -reserved.bytes);
-    if (reserved.owners !== undefined) this.#options.metadataStore.ownerQuotas.reserve(reserved.owners, -reserved.bytes);
+    if (reserved.owners !== undefined) {
+      this.#options.metadataStore.ownerQuotas.reserve(reserved.owners, -reserved.bytes);
+    }
     reserved.bytes = 0;
     reserved.written = 0;
   }
@@ -227,7 +267,10 @@ export class WriteBack {
     return cutBytes(active) > 0;
   }
 
-  /** Refuses new content of this size before the truncation that precedes it is committed. @throws OperatingError EDQUOT */
+  /**
+   * Refuses new content of this size before the truncation that precedes it is committed.
+   * @throws OperatingError EDQUOT
+   */
   checkReplacement(active: ActiveInode, bytes: number): void {
     const moreBytes = bytes - cutBytes(active);
     const refusal = this.isReplacing(active) && moreBytes > 0 ? this.#quotaRefusal(active, moreBytes) : undefined;
@@ -242,7 +285,10 @@ export class WriteBack {
 
   #quotaRefusal({ row }: ActiveInode, bytes: number): OperatingError | undefined {
     const { quotas, ownerQuotas } = this.#options.metadataStore;
-    return (row.quota === 0 ? undefined : quotas.refusal(row.quota, bytes)) ?? ownerQuotas.refusal(ownerQuotas.limiting(row), bytes);
+    return (
+      (row.quota === 0 ? undefined : quotas.refusal(row.quota, bytes)) ??
+      ownerQuotas.refusal(ownerQuotas.limiting(row), bytes)
+    );
   }
 
   /**
@@ -267,15 +313,19 @@ export class WriteBack {
 
   #pendingBytes(): number {
     let pendingBytes = 0;
-    for (const active of this.#dirty.values())
+    for (const active of this.#dirty.values()) {
       for (const writeBuffer of [active.committing, active.current]) pendingBytes += writeBuffer?.liveBytes() ?? 0;
+    }
     return pendingBytes;
   }
 
   async #makeRoom(bytes: number, storageClass: number | undefined): Promise<void> {
     const { space, metadataStore } = this.#options;
     const { name, group } = metadataStore.classes.get(storageClass);
-    const full = storageClass === undefined || group === '' ? 'the pool is full' : `the disks of the storage class "${name}" are full`;
+    const full =
+      storageClass === undefined || group === ''
+        ? 'the pool is full'
+        : `the disks of the storage class "${name}" are full`;
     await this.commitOverwrites();
     while (!this.#hasRoom(bytes, storageClass)) {
       // The pending bytes include windows that are stored already, and the memory includes unused parts of windows.
@@ -339,12 +389,13 @@ export class WriteBack {
   }
 
   /**
-   * Handles a failed write-back. The write buffer and any newer one are dropped, and the last committed version stays. Every handle that is
-   * open now reports the error.
+   * Handles a failed write-back. The write buffer and any newer one are dropped, and the last committed version stays.
+   * Every handle that is open now reports the error.
    */
   poison(active: ActiveInode, writeBuffer: WriteBuffer, error: OperatingError): void {
     if (writeBuffer.dead || (active.current !== writeBuffer && active.committing !== writeBuffer)) return;
-    const lost = active.committing === writeBuffer && active.current !== undefined ? [writeBuffer, active.current] : [writeBuffer];
+    const lost =
+      active.committing === writeBuffer && active.current !== undefined ? [writeBuffer, active.current] : [writeBuffer];
     this.staleSizes.add(active, lost);
     // This is recorded before the written ranges are forgotten, because the process may die at any moment.
     this.#options.unsaved.unreported(active);
@@ -361,13 +412,19 @@ export class WriteBack {
    * Drops the unsaved data of an earlier daemon, and whatever was restored of it, as `poison` does.
    * @param active undefined if the file is not open
    */
-  lose({ cutOffset, end, state }: Pick<UnsavedFile, 'cutOffset' | 'end' | 'state'>, row: InodeRow, active: ActiveInode | undefined): void {
+  lose(
+    { cutOffset, end, state }: Pick<UnsavedFile, 'cutOffset' | 'end' | 'state'>,
+    row: InodeRow,
+    active: ActiveInode | undefined,
+  ): void {
     this.staleSizes.lost(row, cutOffset, end);
     if (active === undefined || state === 'stale-size') return;
     const error = new OperatingError('EIO', 'the previous daemon ended before it saved the data', {
       hint: 'Open the file again and rewrite it.',
     });
-    for (const file of active.handles) if (file.writes) file.lost = error;
+    for (const file of active.handles) {
+      if (file.writes) file.lost = error;
+    }
     const writeBuffer = active.committing ?? active.current;
     if (writeBuffer === undefined) this.#reportError(active, error);
     else this.poison(active, writeBuffer, error);
@@ -378,14 +435,17 @@ export class WriteBack {
    * @param closes true if one more close must report it too
    */
   restoreFsyncError(active: ActiveInode, closes: boolean): void {
-    const error = new OperatingError('EIO', 'written data was lost before the previous daemon ended', { hint: 'Write the data again.' });
+    const error = new OperatingError('EIO', 'written data was lost before the previous daemon ended', {
+      hint: 'Write the data again.',
+    });
     active.poisons++;
     active.lastError = error;
-    for (const file of active.handles)
+    for (const file of active.handles) {
       if (file.writes && file.error === undefined) {
         file.error = error;
         file.reportedTo = closes ? 'writer' : 'closer';
       }
+    }
     this.#options.unsaved.settled(active);
   }
 
@@ -399,7 +459,10 @@ export class WriteBack {
       file.unreportedSinceMs = this.#options.clock.monotonicMs();
     }
     this.#options.unsaved.unreported(active);
-    this.#options.log('error', `data written to inode ${active.ino} is lost: ${error.message}`, { ino: active.ino, code: error.code });
+    this.#options.log('error', `data written to inode ${active.ino} is lost: ${error.message}`, {
+      ino: active.ino,
+      code: error.code,
+    });
     this.#options.onInvalidate(active.ino);
   }
 

@@ -1,8 +1,8 @@
 /**
  * Loads the accounts and commits their changes. All rows stay in memory, because every request needs several.
  *
- * A damaged row never widens access. A damaged user is disabled. A damaged group or policy is missing, so the front end refuses the users
- * and roles that refer to it. A damaged role or key does not exist.
+ * A damaged row never widens access. A damaged user is disabled. A damaged group or policy is missing, so the front end
+ * refuses the users and roles that refer to it. A damaged role or key does not exist.
  */
 import { must } from '../../../base/assert.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
@@ -25,7 +25,10 @@ import { AccountTransaction, type AccountContext } from './account-transaction.j
 /** The uid of "nobody" and the gid of "nogroup". */
 export const UNPRIVILEGED_ID = 65_534;
 
-/** Replaces a user whose row is damaged. It keeps the name, the keys and the buckets until the operator decides about them. */
+/**
+ * Replaces a user whose row is damaged. It keeps the name, the keys and the buckets until the operator decides about
+ * them.
+ */
 export function lostUser(name: string): User {
   return { name, uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID, policies: [], groups: [], disabled: true };
 }
@@ -35,7 +38,13 @@ export const lostTrustPolicy = (name: string): TrustPolicy => ({ name, roleId: '
 
 function openProvider(row: ProviderRow, secrets: StoredSecrets): Provider {
   try {
-    return { ...row, secrets: { clientSecret: secrets.open(row.sealed.clientSecret), tokenSecret: secrets.open(row.sealed.tokenSecret) } };
+    return {
+      ...row,
+      secrets: {
+        clientSecret: secrets.open(row.sealed.clientSecret),
+        tokenSecret: secrets.open(row.sealed.tokenSecret),
+      },
+    };
   } catch (error) {
     crashOnBug(error);
     return { ...row, secrets: undefined };
@@ -59,7 +68,10 @@ export interface AccountStoreOptions extends Pick<AccountContext, 'random'> {
   /** @throws OperatingError EROFS */
   readonly checkWritable: () => void;
   /** Runs a transaction that needs a feature, and waits until it is durable. */
-  readonly transact: <T>(feature: OptionalFeature, body: (change: MetadataTransaction, now: Time) => Promise<T>) => Promise<T>;
+  readonly transact: <T>(
+    feature: OptionalFeature,
+    body: (change: MetadataTransaction, now: Time) => Promise<T>,
+  ) => Promise<T>;
 }
 
 export class AccountStore extends TableView<Tables> implements Accounts {
@@ -80,14 +92,21 @@ export class AccountStore extends TableView<Tables> implements Accounts {
     await this.#load('group', groups, rows.decodeGroup);
     await this.#load('role', roles, rows.decodeRole);
     await this.#load('trustPolicy', this.tables.trustPolicies, decodeTrustPolicy, lostTrustPolicy);
-    await this.#load('provider', this.tables.providers, (row) => openProvider(decodeProvider(row), this.options.secrets ?? UNSEALED));
+    await this.#load('provider', this.tables.providers, (row) =>
+      openProvider(decodeProvider(row), this.options.secrets ?? UNSEALED),
+    );
     await this.#load('policy', policies, rows.decodePolicy);
     await this.#load('accessKey', keys, (row) => openKey(rows.decodeAccessKey(row), this.options));
   }
 
-  async #load<T>(table: keyof typeof TABLES, into: Map<string, T>, decode: (row: Row) => T, lost?: (name: string) => T): Promise<void> {
+  async #load<T>(
+    table: keyof typeof TABLES,
+    into: Map<string, T>,
+    decode: (row: Row) => T,
+    lost?: (name: string) => T,
+  ): Promise<void> {
     const { metadataStore, clock } = this.options;
-    for await (const page of pages(metadataStore.index, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock))
+    for await (const page of pages(metadataStore.index, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock)) {
       for (const row of page) {
         const name = rows.parseAccountKey(row.key);
         try {
@@ -97,6 +116,7 @@ export class AccountStore extends TableView<Tables> implements Accounts {
           if (lost !== undefined) into.set(name, lost(name));
         }
       }
+    }
   }
 
   /** Returns the present rows, for another partition of a cluster. */
@@ -123,7 +143,9 @@ export class AccountStore extends TableView<Tables> implements Accounts {
     // A change that is refused must not give the pool a feature, which would lock out earlier releases.
     const trial = begin(clock.now());
     body(trial);
-    for (const feature of trial.features) if (!metadataStore.features.has(feature)) await transact(feature, () => Promise.resolve());
+    for (const feature of trial.features) {
+      if (!metadataStore.features.has(feature)) await transact(feature, () => Promise.resolve());
+    }
     // Deleting a key needs no sealer, and so works even if the disks cannot take a share.
     const seals = needsSealer || trial.writesSecrets;
     if (seals) this.options.checkWritable();

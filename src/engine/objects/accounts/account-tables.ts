@@ -1,8 +1,22 @@
 /** The account tables in memory: the committed rows, and a transaction's changes on top of them. */
 import type { Sealer } from '../../../base/crypto/stored-secrets.js';
 import * as rows from '../../../metadata/index/schema/account-rows.js';
-import { encodeProvider, encodeTrustPolicy, providerKey, trustPolicyKey } from '../../../metadata/index/schema/sso-rows.js';
-import type { AccessKey, AccountView, Group, Provider, Role, StoredPolicy, TrustPolicy, User } from '../../namespace/api/accounts.js';
+import {
+  encodeProvider,
+  encodeTrustPolicy,
+  providerKey,
+  trustPolicyKey,
+} from '../../../metadata/index/schema/sso-rows.js';
+import type {
+  AccessKey,
+  AccountView,
+  Group,
+  Provider,
+  Role,
+  StoredPolicy,
+  TrustPolicy,
+  User,
+} from '../../namespace/api/accounts.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
 export class Tables {
@@ -42,8 +56,12 @@ class StagedTable<T> {
   }
 
   *values(): Generator<T> {
-    for (const [name, row] of this.committed) if (!this.#changes.has(name)) yield row;
-    for (const row of this.#changes.values()) if (row !== undefined) yield row;
+    for (const [name, row] of this.committed) {
+      if (!this.#changes.has(name)) yield row;
+    }
+    for (const row of this.#changes.values()) {
+      if (row !== undefined) yield row;
+    }
   }
 
   /** It is several times faster than filtering `values`, which matters when an import adds thousands of keys. */
@@ -63,22 +81,29 @@ class StagedTable<T> {
   }
 
   write(change: MetadataTransaction, seal: Sealer): void {
-    for (const [name, row] of this.#changes)
+    for (const [name, row] of this.#changes) {
       if (row === undefined) change.delete(this.keyOf(name));
       else change.put(this.keyOf(name), this.encode(row, seal));
+    }
   }
 
   apply(): void {
-    for (const [name, row] of this.#changes)
+    for (const [name, row] of this.#changes) {
       if (row === undefined) this.committed.delete(name);
       else this.committed.set(name, row);
+    }
   }
 }
 
-export type StagedTables = { readonly [Name in keyof Tables]: StagedTable<NonNullable<ReturnType<Tables[Name]['get']>>> };
+export type StagedTables = {
+  readonly [Name in keyof Tables]: StagedTable<NonNullable<ReturnType<Tables[Name]['get']>>>;
+};
 
 function encodeSealedKey(key: AccessKey, seal: Sealer): Buffer {
-  return rows.encodeAccessKey({ ...key, ...(key.unopened ?? { secret: seal(key.secret), tokenSecret: seal(key.tokenSecret) }) });
+  return rows.encodeAccessKey({
+    ...key,
+    ...(key.unopened ?? { secret: seal(key.secret), tokenSecret: seal(key.tokenSecret) }),
+  });
 }
 
 export function stage(tables: Tables): StagedTables {

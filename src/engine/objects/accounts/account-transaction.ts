@@ -1,6 +1,6 @@
 /**
- * The rules for changing accounts: valid names, valid references and the limits. Only references that a change adds are checked, so that
- * the operator can correct a row that refers to something which was lost.
+ * The rules for changing accounts: valid names, valid references and the limits. Only references that a change adds are
+ * checked, so that the operator can correct a row that refers to something which was lost.
  */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
@@ -47,8 +47,9 @@ export interface AccountContext {
 function checkName(kind: AccountKind | 'provider', name: string): void {
   // The commands take lists of groups and policies with commas between them.
   const marks = kind === 'group' || kind === 'policy' ? '+=.@_-' : '+=,.@_-';
-  if (!new RegExp(`^[\\w${marks}]{1,64}$`).test(name))
+  if (!new RegExp(`^[\\w${marks}]{1,64}$`).test(name)) {
     refuse('EINVAL', `a ${kind} name has 1 to 64 letters, digits and characters of "${marks}"`);
+  }
 }
 
 function checkLimit(count: number, limit: number, holder: string, items: string): void {
@@ -56,7 +57,9 @@ function checkLimit(count: number, limit: number, holder: string, items: string)
 }
 
 function checkNotBuiltIn(name: string): void {
-  if (BUILT_IN_POLICY_NAMES.includes(name)) refuse('EINVAL', `the policy "${name}" is built in, and cannot be replaced or deleted`);
+  if (BUILT_IN_POLICY_NAMES.includes(name)) {
+    refuse('EINVAL', `the policy "${name}" is built in, and cannot be replaced or deleted`);
+  }
 }
 
 /** @param users the names of what refers to the item, by their kind */
@@ -96,8 +99,11 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
 
   /** Returns the names sorted and without duplicates, after checking those that are not in `before`. */
   #references(kind: 'user' | 'group' | 'policy', names: readonly string[], before: readonly string[] = []): string[] {
-    for (const name of names)
-      if (!before.includes(name) && !(kind === 'policy' ? hasPolicy(this, name) : this[kind](name) !== undefined)) noSuch(kind, name);
+    for (const name of names) {
+      if (!before.includes(name) && !(kind === 'policy' ? hasPolicy(this, name) : this[kind](name) !== undefined)) {
+        noSuch(kind, name);
+      }
+    }
     return [...new Set(names)].sort();
   }
 
@@ -124,10 +130,15 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
     const { users, deletedUsers } = this.tables;
     checkName('user', name);
     if (deletedUsers.get(name) !== undefined) {
-      if (!reuseName)
-        throw new OperatingError('EEXIST', `"${name}" is the name of a deleted user, and ACLs and policies may still grant access to it`, {
-          hint: 'Choose another name, or add --reuse-name to give the new user that access.',
-        });
+      if (!reuseName) {
+        throw new OperatingError(
+          'EEXIST',
+          `"${name}" is the name of a deleted user, and ACLs and policies may still grant access to it`,
+          {
+            hint: 'Choose another name, or add --reuse-name to give the new user that access.',
+          },
+        );
+      }
       deletedUsers.delete(name);
     }
     checkLimit(users.size + 1, MAX.users, 'a pool', 'users');
@@ -143,9 +154,11 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
 
   #dropReferencesTo(user: string): void {
     for (const { id } of this.#keysOf(user)) this.tables.keys.delete(id);
-    for (const role of this.roles())
-      if (role.trustedUsers.includes(user))
+    for (const role of this.roles()) {
+      if (role.trustedUsers.includes(user)) {
         this.tables.roles.set(role.name, { ...role, trustedUsers: role.trustedUsers.filter((name) => name !== user) });
+      }
+    }
   }
 
   deleteUser(name: string): void {
@@ -165,7 +178,10 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
       checkName('group', name);
       checkLimit(this.tables.groups.size + 1, MAX.groups, 'a pool', 'groups');
     }
-    return this.tables.groups.set(name, { name, policies: this.#policies(`the group "${name}"`, policies, before?.policies) });
+    return this.tables.groups.set(name, {
+      name,
+      policies: this.#policies(`the group "${name}"`, policies, before?.policies),
+    });
   }
 
   deleteGroup(name: string): void {
@@ -196,14 +212,21 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
       !Number.isInteger(sessionSecondsMax) ||
       sessionSecondsMax < ROLE_SESSION_SECONDS.min ||
       sessionSecondsMax > ROLE_SESSION_SECONDS.max
-    )
+    ) {
       refuse('EINVAL', 'the longest session of a role must be between 15 minutes and 12 hours');
+    }
     const trustedUsers = this.#references('user', role.trustedUsers, before?.trustedUsers);
     const trustedGroups = this.#references('group', role.trustedGroups, before?.trustedGroups);
     checkLimit(trustedUsers.length + trustedGroups.length, MAX.trustedByRole, holder, 'trusted users and groups');
     const others = this.roles().filter((other) => other.name !== name);
-    for (const user of trustedUsers.filter((each) => before?.trustedUsers.includes(each) !== true))
-      checkLimit(referrers(others, 'trustedUsers', user).length + 1, MAX.rolesOfUser, `the user "${user}"`, 'roles that trust it by name');
+    for (const user of trustedUsers.filter((each) => before?.trustedUsers.includes(each) !== true)) {
+      checkLimit(
+        referrers(others, 'trustedUsers', user).length + 1,
+        MAX.rolesOfUser,
+        `the user "${user}"`,
+        'roles that trust it by name',
+      );
+    }
     return this.tables.roles.set(name, {
       name,
       id: before?.id ?? `AROA${this.#randomHex(ROLE_ID_BYTES).toUpperCase()}`,
@@ -295,7 +318,9 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
   }
 
   #dropExpiredKeys(user: string): void {
-    for (const { id, expiresSeconds = Infinity } of this.#keysOf(user)) if (expiresSeconds <= this.nowSeconds) this.tables.keys.delete(id);
+    for (const { id, expiresSeconds = Infinity } of this.#keysOf(user)) {
+      if (expiresSeconds <= this.nowSeconds) this.tables.keys.delete(id);
+    }
   }
 
   changeKey(id: string, change: Parameters<AccountEdit['changeKey']>[1]): AccessKey {

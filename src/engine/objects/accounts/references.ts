@@ -13,7 +13,9 @@ import {
 export type AccountKind = 'user' | 'group' | 'role' | 'policy';
 
 export function noSuch(kind: AccountKind, name: string): never {
-  throw new OperatingError('ENOENT', `there is no ${kind} "${name}"`, { hint: `"ostraka ${kind} list" shows the names.` });
+  throw new OperatingError('ENOENT', `there is no ${kind} "${name}"`, {
+    hint: `"ostraka ${kind} list" shows the names.`,
+  });
 }
 
 export const userNamed = (view: AccountView, name: string): User => view.user(name) ?? noSuch('user', name);
@@ -21,7 +23,9 @@ export const groupNamed = (view: AccountView, name: string): Group => view.group
 export const roleNamed = (view: AccountView, name: string): Role => view.role(name) ?? noSuch('role', name);
 
 export function providerNamed(view: AccountView, name: string): Provider {
-  return view.provider(name) ?? refuse('ENOENT', `there is no provider "${name}"`, '"ostraka sso list" shows the names.');
+  return (
+    view.provider(name) ?? refuse('ENOENT', `there is no provider "${name}"`, '"ostraka sso list" shows the names.')
+  );
 }
 
 export function keyWithId(view: AccountView, id: string): AccessKey {
@@ -46,4 +50,5 @@ export function referrers<Field extends string>(
     .sort();
 }
 
-export const keysOfUser = (view: AccountView, name: string): AccessKey[] => view.accessKeys().filter(({ user }) => user === name);
+export const keysOfUser = (view: AccountView, name: string): AccessKey[] =>
+  view.accessKeys().filter(({ user }) => user === name);

@@ -1,7 +1,8 @@
 /**
- * Appends versions and delete markers that come from another server to the history of a key. Each transaction runs at the time of its
- * version, so the version gets that modification time, and the one before it counts as noncurrent since then. Lifecycle rules therefore see
- * the ages that they had at the source. The bucket's default retention does not apply.
+ * Appends versions and delete markers that come from another server to the history of a key. Each transaction runs at
+ * the time of its version, so the version gets that modification time, and the one before it counts as noncurrent since
+ * then. Lifecycle rules therefore see the ages that they had at the source. The bucket's default retention does not
+ * apply.
  *
  * A commit is not durable yet. The caller must call `ObjectStore.settled` now and then, and at its end.
  */
@@ -47,7 +48,9 @@ export interface Arrival {
   readonly nullVersion: VersionState | undefined;
 }
 
-export type ImportedContent = Omit<PutOptions, 'precondition' | 'encryption'> & { readonly parts: readonly ObjectPart[] };
+export type ImportedContent = Omit<PutOptions, 'precondition' | 'encryption'> & {
+  readonly parts: readonly ObjectPart[];
+};
 
 function isSameState(a: VersionState | undefined, b: VersionState | undefined): boolean {
   const [first, second] = [a, b].map(
@@ -59,14 +62,19 @@ function isSameState(a: VersionState | undefined, b: VersionState | undefined): 
 /** @throws ObjectError ObjectChanged if a client has written to the key since the caller looked at it */
 async function checkUnchanged({ change, bucket, key }: KeyChange, arrival: Arrival): Promise<void> {
   const older = async (row: Awaited<ReturnType<typeof newestOlder>>): Promise<VersionState | undefined> =>
-    row && (row.deleted ? { version: row.version, modified: row.deleted } : summaryOf(key, await inodeOfVersion(change, row)));
+    row &&
+    (row.deleted ? { version: row.version, modified: row.deleted } : summaryOf(key, await inodeOfVersion(change, row)));
   const row = (await findObject(change, bucket.directory, key))?.row;
   const current = row && { ...summaryOf(key, row), version: bucket.versioning === undefined ? 0 : row.version };
   const latest = current ?? (bucket.versioning && (await older(await newestOlder(change, bucket.directory, key))));
   const nullVersion = async (): Promise<VersionState | undefined> =>
     latest === undefined || latest.version === 0 ? latest : older(await olderVersion(change, bucket.directory, key, 0));
-  if (!isSameState(latest, arrival.latest) || (arrival.isNull && !isSameState(await nullVersion(), arrival.nullVersion)))
+  if (
+    !isSameState(latest, arrival.latest) ||
+    (arrival.isNull && !isSameState(await nullVersion(), arrival.nullVersion))
+  ) {
     throw new ObjectError('ObjectChanged', 'a client has changed the key in this pool meanwhile');
+  }
 }
 
 export class ImportedVersions {
@@ -76,7 +84,12 @@ export class ImportedVersions {
   ) {}
 
   /** @throws ObjectError ObjectChanged */
-  async put(bucket: Bucket, arrival: Arrival, draft: Draft, { parts, ...options }: ImportedContent): Promise<VersionState> {
+  async put(
+    bucket: Bucket,
+    arrival: Arrival,
+    draft: Draft,
+    { parts, ...options }: ImportedContent,
+  ): Promise<VersionState> {
     checkMetadata(options.metadata);
     const content = await sealed(draft);
     return this.#commit(bucket, arrival, async (at) => {
@@ -95,7 +108,9 @@ export class ImportedVersions {
   /** @throws ObjectError ObjectChanged */
   addMarker(bucket: Bucket, arrival: Arrival): Promise<VersionState> {
     return this.#commit(bucket, arrival, async (at) => {
-      if (at.bucket.versioning === undefined) throw new ObjectError('InvalidBucketState', 'a delete marker needs a bucket with versioning');
+      if (at.bucket.versioning === undefined) {
+        throw new ObjectError('InvalidBucketState', 'a delete marker needs a bucket with versioning');
+      }
       return { version: (await this.objects.keyTree.delete(at, {})).marker ?? 0, modified: at.now };
     });
   }
@@ -107,27 +122,38 @@ export class ImportedVersions {
   async remove(bucket: Bucket, listed: ListedVersion, origin: string | undefined): Promise<void> {
     const { changes, keyTree, keyMover } = this.objects;
     const key = keyBytes(listed.key);
-const { version } = listed;
+    const { version } = listed;
     const precondition = (now: VersionState | undefined): void => {
-      if (!isSameState(now && { ...now, version }, listed.isMarker ? undefined : listed))
+      if (!isSameState(now && { ...now, version }, listed.isMarker ? undefined : listed)) {
         throw new ObjectError('ObjectChanged', 'a client has changed the key in this pool meanwhile');
+      }
     };
     await changes.run(async (change, now) => {
-      await keyTree.delete({ change, now, bucket: changes.checkKey(bucket, key, change), key }, { version, precondition });
+      await keyTree.delete(
+        { change, now, bucket: changes.checkKey(bucket, key, change), key },
+        { version, precondition },
+      );
       if (origin !== undefined) change.delete(originKey(bucket.directory, listed.key, origin));
     });
     await keyMover.afterDeletion(bucket);
   }
 
-  async #commit(given: Bucket, arrival: Arrival, body: (at: KeyChange) => Promise<VersionState>): Promise<VersionState> {
+  async #commit(
+    given: Bucket,
+    arrival: Arrival,
+    body: (at: KeyChange) => Promise<VersionState>,
+  ): Promise<VersionState> {
     const { changes } = this.objects;
     const key = keyBytes(arrival.key);
     return this.activity.during(() =>
       changes.commit(async (change) => {
         const bucket = { ...changes.checkKey(given, key, change) };
         delete bucket.defaultRetention;
-        if (bucket.versioning !== undefined) bucket.versioning = arrival.isNull ? 'suspended' : 'enabled';
-        else if (!arrival.isNull) throw new ObjectError('InvalidBucketState', 'a version with an id needs a bucket with versioning');
+        if (bucket.versioning !== undefined) {
+          bucket.versioning = arrival.isNull ? 'suspended' : 'enabled';
+        } else if (!arrival.isNull) {
+          throw new ObjectError('InvalidBucketState', 'a version with an id needs a bucket with versioning');
+        }
         const at = { change, now: arrival.modified, bucket, key, isImported: true };
         await checkUnchanged(at, arrival);
         const state = await body(at);

@@ -1,8 +1,18 @@
-/** Reads and completes the record of the versions that a migration has copied. `ImportedVersions` adds the row of each new copy. */
+/**
+ * Reads and completes the record of the versions that a migration has copied. `ImportedVersions` adds the row of each
+ * new copy.
+ */
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { decodeOrigin, encodeOrigin, originKey, originRange, recordedKey, type OriginRow } from '../../../metadata/index/schema/origin-rows.js';
+import {
+  decodeOrigin,
+  encodeOrigin,
+  originKey,
+  originRange,
+  recordedKey,
+  type OriginRow,
+} from '../../../metadata/index/schema/origin-rows.js';
 import type { Activity } from '../../namespace/api/activity.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { ObjectChanges } from '../object-changes.js';
@@ -21,7 +31,9 @@ export class Origins {
 
   async of({ directory }: Bucket, key: string): Promise<OriginRow[]> {
     const found: OriginRow[] = [];
-    for await (const rows of pages(this.index, originRange(directory, key, CHANGE_STEP_ROWS))) found.push(...rows.map(decodeOrigin));
+    for await (const rows of pages(this.index, originRange(directory, key, CHANGE_STEP_ROWS))) {
+      found.push(...rows.map(decodeOrigin));
+    }
     return found;
   }
 
@@ -51,14 +63,16 @@ export class Origins {
   }
 
   async #write(bucket: Bucket, rows: readonly (readonly [key: Buffer, value?: Buffer])[]): Promise<void> {
-    for (let at = 0; at < rows.length; at += CHANGE_STEP_ROWS)
+    for (let at = 0; at < rows.length; at += CHANGE_STEP_ROWS) {
       await this.activity.during(() =>
         this.changes.commit(async (change) => {
           this.changes.checkBucket(bucket);
-          for (const [key, value] of rows.slice(at, at + CHANGE_STEP_ROWS))
+          for (const [key, value] of rows.slice(at, at + CHANGE_STEP_ROWS)) {
             if (value === undefined) change.delete(key);
             else change.put(key, value);
+          }
         }),
       );
+    }
   }
 }

@@ -32,7 +32,10 @@ export interface LockerOptions {
   readonly beforeFeature: (feature: 'locks') => Promise<void>;
 }
 
-/** The directories of a walk that have entries left, outermost first, each with the cookie of the last entry that was visited. */
+/**
+ * The directories of a walk that have entries left, outermost first, each with the cookie of the last entry that was
+ * visited.
+ */
 export type LockCursor = readonly (readonly [directory: Ino, cookie: number])[];
 
 /** The result of one step of changing the locks of a tree. */
@@ -106,7 +109,11 @@ export class Locker {
    * @param name the name by which the caller knows the inode
    * @throws OperatingError ESTALE, ENOSPC, EROFS; LockError
    */
-  async set(ino: Ino, name: { readonly parent: Ino; readonly name: string } | undefined, lock: LockChange): Promise<LockStep> {
+  async set(
+    ino: Ino,
+    name: { readonly parent: Ino; readonly name: string } | undefined,
+    lock: LockChange,
+  ): Promise<LockStep> {
     const { metadataStore, changes } = this.#options;
     const entry = name && (await metadataStore.dirent(name.parent, name.name));
     const place = name !== undefined && entry?.ino === ino ? { parent: name.parent, cookie: entry.cookie } : undefined;
@@ -114,10 +121,15 @@ export class Locker {
     // The lock that is already there may not be durable yet.
     await metadataStore.index.durable();
     const row = await metadataStore.inode(ino);
-    return row !== undefined && isDirectory(row.mode) ? stepOf([outcome], row.size, [[ino, 0]]) : stepOf([outcome], 0, []);
+    return row !== undefined && isDirectory(row.mode)
+      ? stepOf([outcome], row.size, [[ino, 0]])
+      : stepOf([outcome], 0, []);
   }
 
-  /** Changes the locks of the next entries of a tree. A directory comes before its entries, so that it cannot be moved during the walk. */
+  /**
+   * Changes the locks of the next entries of a tree. A directory comes before its entries, so that it cannot be moved
+   * during the walk.
+   */
   async continueTree(from: LockCursor, lock: LockChange): Promise<LockStep> {
     const { metadataStore, changes } = this.#options;
     const cursor = [...from];
@@ -129,18 +141,25 @@ export class Locker {
       const [next] = await metadataStore.index.scan(orderRange(parent, after, 1));
       if (next === undefined) continue;
       const { cookie } = parseOrderKey(next.key);
-const { ino, type } = decodeOrder(next.value);
+      const { ino, type } = decodeOrder(next.value);
       targets.push({ ino, place: { parent, cookie } });
       cursor.push([parent, cookie]);
       if (type !== S_IFDIR) continue;
       cursor.push([ino, 0]);
       found += (await metadataStore.inode(ino))?.size ?? 0;
     }
-    const outcomes = targets.length === 0 ? [] : await this.#setAll(targets, lock, true, this.#notifying, changes.flushKernel);
+    const outcomes =
+      targets.length === 0 ? [] : await this.#setAll(targets, lock, true, this.#notifying, changes.flushKernel);
     return stepOf(outcomes, found, cursor);
   }
 
-  async #setOne(ino: Ino, given: Place | undefined, lock: LockChange, run: Run, flush: FlushKernel | undefined): Promise<Outcome> {
+  async #setOne(
+    ino: Ino,
+    given: Place | undefined,
+    lock: LockChange,
+    run: Run,
+    flush: FlushKernel | undefined,
+  ): Promise<Outcome> {
     const { metadataStore } = this.#options;
     const row = (await metadataStore.inode(ino)) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
     const locked = withLock(row, lock, metadataStore.clockWatch.trustedMs);
@@ -167,12 +186,15 @@ const { ino, type } = decodeOrder(next.value);
     if (adds) await writeBack.room();
     const outcomes = await run(async (change, now) => {
       const made: Outcome[] = [];
-      for (const target of targets) made.push(await apply(change, target, lock, inTree, now, adds && lockedFiles.needsFlush(target.ino)));
+      for (const target of targets) {
+        made.push(await apply(change, target, lock, inTree, now, adds && lockedFiles.needsFlush(target.ino)));
+      }
       return made;
     });
     for (const [at, target] of targets.entries()) {
       if (outcomes[at] !== 'busy') continue;
-      const locked = (row: InodeRow): InodeRow => withLock(row, inTree ? forTree(row, lock) : lock, metadataStore.clockWatch.trustedMs);
+      const locked = (row: InodeRow): InodeRow =>
+        withLock(row, inTree ? forTree(row, lock) : lock, metadataStore.clockWatch.trustedMs);
       const commit = (): Promise<Outcome> => run((change, now) => apply(change, target, lock, inTree, now, false));
       outcomes[at] = await lockedFiles.whileLocking(target.ino, locked, flush, commit);
     }
@@ -202,12 +224,16 @@ async function apply(
   if (inTree && (await change.mirrors.of(row)) !== undefined) return new LockError(new MirrorError().message);
   if (isBusy) return 'busy';
   // The hint selects the name that the locked entries record. An earlier lock keeps its choice.
-  const keepsHint = place === undefined || isDirectory(row.mode) || (hasLock(row) && (await nameOf(change, row)) !== undefined);
+  const keepsHint =
+    place === undefined || isDirectory(row.mode) || (hasLock(row) && (await nameOf(change, row)) !== undefined);
   changeLock(change, keepsHint ? row : changedInode(row, place), wanted, now);
   return 'changed';
 }
 
-/** An entry of a tree keeps a retention that is at least as strict as the one asked for, unless the caller wants to shorten it. */
+/**
+ * An entry of a tree keeps a retention that is at least as strict as the one asked for, unless the caller wants to
+ * shorten it.
+ */
 function forTree(row: InodeRow, lock: LockChange): LockChange {
   const { retention, bypassGovernance } = lock;
   const old = lockOf(row).retention;

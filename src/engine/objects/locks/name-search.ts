@@ -1,4 +1,7 @@
-/** Finds a name of a file for chattr(1), whose request carries only the inode. Only a file whose row has no valid hint needs a search. */
+/**
+ * Finds a name of a file for chattr(1), whose request carries only the inode. Only a file whose row has no valid hint
+ * needs a search.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -29,14 +32,15 @@ export class NameSearch {
     for (const range of [
       { ...all, start: middle },
       { ...all, end: middle },
-    ])
+    ]) {
       for await (const rows of pages(this.index, range, this.clock)) {
         const found = rows.find(({ value }) => decodeOrder(value).ino === row.ino);
         if (found !== undefined) {
-this.#last = parseOrderKey(found.key);
-return this.#last;
-}
+          this.#last = parseOrderKey(found.key);
+          return this.#last;
+        }
       }
+    }
     return undefined;
   }
 }

@@ -58,22 +58,32 @@ export class Emitter {
   async raise(event: KeyEvent): Promise<void> {
     const { bucket, cause } = event;
     const { notification, replication } = rulesOf(bucket);
-    if (cause?.isReplica === true && bucket.versioning !== undefined && makesVersion(event))
-      this.change.put(replicationKey(bucket.directory, event.key, event.version), encodeReplication({ isReplica: true, copies: [] }));
+    if (cause?.isReplica === true && bucket.versioning !== undefined && makesVersion(event)) {
+      this.change.put(
+        replicationKey(bucket.directory, event.key, event.version),
+        encodeReplication({ isReplica: true, copies: [] }),
+      );
+    }
     if (notification.length + replication.length + this.listeners.size === 0) return;
     const row = this.#rowOf(event);
     const metadata = notification.length + this.listeners.size > 0 ? await this.#metadataOf(event) : undefined;
     const notified = new Set<string>();
-    for (const rule of notification)
+    for (const rule of notification) {
       if (!notified.has(rule.target) && selects(rule, row) && this.#takes(rule.target, bucket, false)) {
         notified.add(rule.target);
         this.queues.append(rule.target, { ...row, rule: rule.id, ...(this.storesMetadata && { metadata }) });
       }
-    if (replication.length > 0 && bucket.versioning !== undefined && cause?.isReplica !== true) await this.#replicate(event, row);
-    if (this.listeners.size > 0)
+    }
+    if (replication.length > 0 && bucket.versioning !== undefined && cause?.isReplica !== true) {
+      await this.#replicate(event, row);
+    }
+    if (this.listeners.size > 0) {
       this.change.onCommit(() => {
-        for (const { directory = bucket.directory, hear } of this.listeners) if (directory === bucket.directory) hear({ ...row, metadata });
+        for (const { directory = bucket.directory, hear } of this.listeners) {
+          if (directory === bucket.directory) hear({ ...row, metadata });
+        }
       });
+    }
   }
 
   /** Deletes the replication row of a version that is removed. */
@@ -87,8 +97,9 @@ export class Emitter {
 
   /** Tells the targets of a bucket that changes will get no events. */
   drop(bucket: Bucket): void {
-    for (const target of new Set(rulesOf(bucket).notification.map((rule) => rule.target)))
+    for (const target of new Set(rulesOf(bucket).notification.map((rule) => rule.target))) {
       if (this.#takes(target, bucket, false)) this.queues.drop(target);
+    }
   }
 
   #takes(name: string, bucket: Bucket, isS3: boolean): boolean {
@@ -104,7 +115,8 @@ export class Emitter {
     return (
       all &&
       [...all].filter(
-        ([entry, value]) => /^(content-|meta\.)/.test(entry) && (bytes += entry.length + value.length) <= EVENT_METADATA_BYTES_MAX,
+        ([entry, value]) =>
+          /^(content-|meta\.)/.test(entry) && (bytes += entry.length + value.length) <= EVENT_METADATA_BYTES_MAX,
       )
     );
   }
@@ -140,10 +152,15 @@ export class Emitter {
     const key = replicationKey(bucket.directory, event.key, version);
     // A version that becomes current again has a row already.
     const old = await readReplication(this.change, key);
-    const wanted = isChange ? old.copies.filter(({ target }) => this.#takes(target, bucket, true)) : await this.#newCopies(event, row.key);
+    const wanted = isChange
+      ? old.copies.filter(({ target }) => this.#takes(target, bucket, true))
+      : await this.#newCopies(event, row.key);
     if (wanted.length === 0) return;
     const revision = Math.max(-1, ...old.copies.map((copy) => copy.revision)) + 1;
-    this.queues.putReplication(key, old, { ...old, copies: wanted.map((copy) => ({ ...copy, state: 'pending', revision })) });
+    this.queues.putReplication(key, old, {
+      ...old,
+      copies: wanted.map((copy) => ({ ...copy, state: 'pending', revision })),
+    });
     for (const { target } of wanted) this.queues.append(target, { ...row, version });
   }
 
@@ -152,8 +169,15 @@ export class Emitter {
     const needsTags = row !== undefined && rules.some(({ tags }) => tags.length > 0);
     const tags = row && tagsIn(needsTags ? await readMetadata(this.change, row) : new Map());
     return [...new Set(rules.map(({ target }) => target))]
-      .filter((target) => this.#takes(target, bucket, true) && replicationRuleFor(rules, target, key, tags) !== undefined)
-      .map((target) => ({ target, generation: this.queues.get(target)?.target.generation ?? '', state: 'pending', revision: 0 }));
+      .filter(
+        (target) => this.#takes(target, bucket, true) && replicationRuleFor(rules, target, key, tags) !== undefined,
+      )
+      .map((target) => ({
+        target,
+        generation: this.queues.get(target)?.target.generation ?? '',
+        state: 'pending',
+        revision: 0,
+      }));
   }
 }
 

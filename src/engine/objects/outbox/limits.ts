@@ -11,7 +11,10 @@ export const LISTENERS_MAX = 256;
 export const SWEEP_MS = 50;
 /** A file that stays open gets its event once it has not changed for this long. */
 export const QUIET_MS = 60_000;
-/** A transaction of the sweep raises events for this many keys, divided by the number of targets. The longest event has 5 KiB. */
+/**
+ * A transaction of the sweep raises events for this many keys, divided by the number of targets. The longest event has
+ * 5 KiB.
+ */
 export const STEP_EVENTS = 100;
 /** S3 allows 2 KiB of user metadata. Only the mount can write more. */
 export const EVENT_METADATA_BYTES_MAX = 3072;

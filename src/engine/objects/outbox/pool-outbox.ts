@@ -32,7 +32,10 @@ import { TargetQueues } from './target-queues.js';
 import { Walks } from './walks.js';
 import { WrittenFiles } from './written-files.js';
 
-export interface PoolOutboxOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes' | 'clock' | 'tasks' | 'stopped'> {
+export interface PoolOutboxOptions extends Pick<
+  NamespaceDependencies,
+  'metadataStore' | 'activeInodes' | 'clock' | 'tasks' | 'stopped'
+> {
   readonly nodesKnow: ((feature: 'event-metadata') => Promise<boolean>) | undefined;
   /** The object store is created after the outbox. */
   readonly objects: () => { readonly changes: ObjectChanges; readonly buckets: BucketStore };
@@ -72,8 +75,19 @@ export class PoolOutbox implements Outbox {
       changes: () => objects().changes,
       onDefined: () => this.#addMetadata().catch((thrown: unknown) => this.#upgrade.fail(thrown)),
     });
-    const before = { inode: metadataStore.inode.bind(metadataStore), get: index.get.bind(index), scan: index.scan.bind(index) };
-    const shared = { metadataStore, activeInodes, clock, before, bucketAt: this.#watchedAt, onAdded: () => this.#planSweep() };
+    const before = {
+      inode: metadataStore.inode.bind(metadataStore),
+      get: index.get.bind(index),
+      scan: index.scan.bind(index),
+    };
+    const shared = {
+      metadataStore,
+      activeInodes,
+      clock,
+      before,
+      bucketAt: this.#watchedAt,
+      onAdded: () => this.#planSweep(),
+    };
     const walks = new Walks(shared);
     this.#parts = { ...shared, walks, written: new WrittenFiles({ ...shared, walks }) };
     metadataStore.hooks.raiseEvents = (change, reports) => this.#finish(change, reports);
@@ -125,22 +139,25 @@ export class PoolOutbox implements Outbox {
     return buckets.change(given, async (change) => {
       const bucket = changes.checkBucket(given);
       const wanted = edit(rulesOf(bucket));
-const queues = new QueueChange(this.#queues, change);
+      const queues = new QueueChange(this.#queues, change);
       const find = (name: string): TargetRow | undefined => queues.get(name)?.target;
       const notification = wanted.notification && checkedNotification(bucket, wanted.notification, find);
-      const replication = wanted.replication && checkedReplication(bucket, wanted.replication, find, metadataStore.buckets.values());
+      const replication =
+        wanted.replication && checkedReplication(bucket, wanted.replication, find, metadataStore.buckets.values());
       const settings = new Map(bucket.settings);
       for (const [name, rules] of [
         [NOTIFICATION_SETTING, notification],
         [REPLICATION_SETTING, replication],
-      ] as const)
+      ] as const) {
         if (rules?.length === 0) settings.delete(name);
         else if (rules !== undefined) settings.set(name, JSON.stringify(rules));
+      }
       const isSame = settings.get(REPLICATION_SETTING) === bucket.settings.get(REPLICATION_SETTING);
       // Versions may still be pending from an earlier rule, and no scan has looked for them while there was none.
       const named = new Set(rulesOf(bucket).replication.flatMap(({ target, enabled }) => (enabled ? target : [])));
-      for (const { target, enabled, existing } of isSame ? [] : (replication ?? []))
+      for (const { target, enabled, existing } of isSame ? [] : (replication ?? [])) {
         if (enabled && (existing || !named.has(target)) && find(target) !== undefined) queues.beginScan(target);
+      }
       queues.finish();
       return rulesOf(buckets.putIn(change, { ...bucket, settings }));
     });
@@ -170,7 +187,9 @@ const queues = new QueueChange(this.#queues, change);
     const bucket = buckets.get(directory);
     if (bucket === undefined) return false;
     // The targets are read first, because a scan marks the version before it ends.
-    const targets = new Set(rulesOf(bucket).replication.flatMap(({ target }) => this.#queues.committed.get(target)?.target ?? []));
+    const targets = new Set(
+      rulesOf(bucket).replication.flatMap(({ target }) => this.#queues.committed.get(target)?.target ?? []),
+    );
     if (targets.size === 0) return false;
     const { isReplica, copies } = await readReplication(index, replicationKey(directory, toBytes(key), version));
     return [...targets].some((target) => {
@@ -182,7 +201,9 @@ const queues = new QueueChange(this.#queues, change);
 
   async listen(bucket: Bucket | undefined, hear: (event: EventRow) => void): Promise<Cancel> {
     await this.enable();
-    if (this.#listeners.size >= LISTENERS_MAX) refuse('EAGAIN', `a pool has at most ${LISTENERS_MAX} listeners for events`);
+    if (this.#listeners.size >= LISTENERS_MAX) {
+      refuse('EAGAIN', `a pool has at most ${LISTENERS_MAX} listeners for events`);
+    }
     const listener = { directory: bucket?.directory, hear };
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
@@ -191,13 +212,20 @@ const queues = new QueueChange(this.#queues, change);
   readonly #watchedAt: BucketAt = (directory) => {
     const bucket = this.#options.metadataStore.buckets.get(directory);
     if (bucket === undefined || hasRules(bucket)) return bucket;
-    for (const listener of this.#listeners) if ((listener.directory ?? directory) === directory) return bucket;
+    for (const listener of this.#listeners) {
+      if ((listener.directory ?? directory) === directory) return bucket;
+    }
     return undefined;
   };
 
   #finish(change: MetadataTransaction, reports: KeyReports): Awaitable<void> {
     const isWatched = this.#queues.committed.size + this.#listeners.size > 0;
-    if (reports.events.length + reports.removed.length === 0 && (reports.isComplete || !isWatched || change.inodes.size === 0)) return;
+    if (
+      reports.events.length + reports.removed.length === 0 &&
+      (reports.isComplete || !isWatched || change.inodes.size === 0)
+    ) {
+      return;
+    }
     return this.#emit(change, async (emitter) => {
       const { written, walks, metadataStore } = this.#parts;
       for (const version of reports.removed) await emitter.forget(version);
@@ -220,7 +248,9 @@ const queues = new QueueChange(this.#queues, change);
   async #emit(change: MetadataTransaction, body: (emitter: Emitter) => Promise<void>): Promise<void> {
     const queues = new QueueChange(this.#queues, change);
     const { clock, metadataStore } = this.#options;
-    await body(new Emitter(queues, this.#listeners, Math.floor(toMs(clock.now())), metadataStore.features.has('event-metadata')));
+    await body(
+      new Emitter(queues, this.#listeners, Math.floor(toMs(clock.now())), metadataStore.features.has('event-metadata')),
+    );
     queues.finish();
   }
 

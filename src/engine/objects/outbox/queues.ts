@@ -1,4 +1,7 @@
-/** Keeps the targets and the ends of their queues in memory. The rows of a queue have consecutive numbers, and leave it in order. */
+/**
+ * Keeps the targets and the ends of their queues in memory. The rows of a queue have consecutive numbers, and leave it
+ * in order.
+ */
 import { must } from '../../../base/assert.js';
 import { CHANGE_STEP_ROWS, CHANGE_STEP_BYTES, LOG_ENTRY_BYTES_MAX } from '../../../base/limits.js';
 import {
@@ -40,7 +43,7 @@ export class Queues {
 
 async function endsOf(index: Pick<MetadataTransaction, 'scan'>, name: string): Promise<Pick<Queue, 'first' | 'next'>> {
   const [oldest] = await index.scan(queuedRange(name, 1));
-const [newest] = await index.scan(queuedRange(name, 1, true));
+  const [newest] = await index.scan(queuedRange(name, 1, true));
   return oldest && newest
     ? { first: parseQueuedKey(oldest.key).number, next: parseQueuedKey(newest.key).number + 1 }
     : { first: 0, next: 0 };
@@ -76,7 +79,9 @@ export class QueueChange {
   append(name: string, event: EventRow): void {
     const { target, first, next } = this.#existing(name);
     // A step of a received stream may have more events than fit into its transaction.
-    if (next - first >= target.backlogMax || this.change.entryBytes > LOG_ENTRY_BYTES_MAX - CHANGE_STEP_BYTES) return this.drop(name);
+    if (next - first >= target.backlogMax || this.change.entryBytes > LOG_ENTRY_BYTES_MAX - CHANGE_STEP_BYTES) {
+      return this.drop(name);
+    }
     this.change.put(queuedKey(name, next), encodeEvent(event));
     this.#changed.set(name, { target, first, next: next + 1 });
   }
@@ -91,11 +96,12 @@ export class QueueChange {
   putReplication(key: Buffer, old: ReplicationRow, row: ReplicationRow): void {
     if (row.copies.length === 0 && !row.isReplica) this.change.delete(key);
     else this.change.put(key, encodeReplication(row));
-    for (const [{ copies }, step] of [[old, -1] as const, [row, 1] as const])
+    for (const [{ copies }, step] of [[old, -1] as const, [row, 1] as const]) {
       for (const { target: name, state, generation } of copies) {
         const target = state === 'failed' ? this.get(name)?.target : undefined;
         if (target?.generation === generation) this.update(name, { failed: Math.max(0, target.failed + step) });
       }
+    }
   }
 
   beginScan(name: string): void {
@@ -114,8 +120,11 @@ export class QueueChange {
   finish(): void {
     const { change, queues } = this;
     for (const [name, queue] of this.#changed) {
-      if (queue === undefined) change.delete(targetKey(name));
-      else if (queue.target !== queues.committed.get(name)?.target) change.put(targetKey(name), encodeTarget(queue.target));
+      if (queue === undefined) {
+        change.delete(targetKey(name));
+      } else if (queue.target !== queues.committed.get(name)?.target) {
+        change.put(targetKey(name), encodeTarget(queue.target));
+      }
       change.onCommit(() => {
         if (queue === undefined) queues.committed.delete(name);
         else queues.committed.set(name, queue);

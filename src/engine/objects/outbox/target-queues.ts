@@ -1,4 +1,6 @@
-/** Defines targets, hands out the events of their queues, and records what they have received. It contacts no target. */
+/**
+ * Defines targets, hands out the events of their queues, and records what they have received. It contacts no target.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { spanOfKey } from '../../../base/data/bucket-layout.js';
 import { refuse } from '../../../base/errors.js';
@@ -77,7 +79,9 @@ export class TargetQueues {
     await changes().first('outbox', async (change) => {
       const queueChange = new QueueChange(queues, change);
       const old = queueChange.get(name)?.target;
-      if (old === undefined && queues.committed.size >= TARGETS_MAX) refuse('E2BIG', `a pool has at most ${TARGETS_MAX} targets`);
+      if (old === undefined && queues.committed.size >= TARGETS_MAX) {
+        refuse('E2BIG', `a pool has at most ${TARGETS_MAX} targets`);
+      }
       const target = define(old);
       await queueChange.define(target);
       const mayLack = target.generation !== old?.generation || target.buckets.join() !== old.buckets.join();
@@ -99,7 +103,10 @@ export class TargetQueues {
     return value;
   }
 
-  /** Deletes the rows whose numbers are below `end`. @param then runs in the transaction that deletes the last of them */
+  /**
+   * Deletes the rows whose numbers are below `end`.
+   * @param then runs in the transaction that deletes the last of them
+   */
   async trim(name: string, end: number, then?: (queues: QueueChange) => void): Promise<void> {
     const step = (queues: QueueChange): boolean => {
       const isDone = queues.trim(name, end);
@@ -119,11 +126,16 @@ export class TargetQueues {
     });
   }
 
-  /** Runs `copy` unless the key belongs to another partition. The key cannot move meanwhile, so its copies arrive in order. */
+  /**
+   * Runs `copy` unless the key belongs to another partition. The key cannot move meanwhile, so its copies arrive in
+   * order.
+   */
   async whileOwned({ directory }: Bucket, text: string, copy: () => Promise<void>): Promise<void> {
     const { splitBuckets } = this.#options.metadataStore;
-const use = { directory, key: toBytes(text) };
-    while (splitBuckets.isFrozen(directory, spanOfKey(use.key), 'copy')) await this.#options.clock.sleep(FROZEN_POLL_MS);
+    const use = { directory, key: toBytes(text) };
+    while (splitBuckets.isFrozen(directory, spanOfKey(use.key), 'copy')) {
+      await this.#options.clock.sleep(FROZEN_POLL_MS);
+    }
     if (!splitBuckets.owns(directory, use.key)) return;
     splitBuckets.copying.add(use);
     await copy().finally(() => splitBuckets.copying.delete(use));
@@ -133,21 +145,33 @@ const use = { directory, key: toBytes(text) };
     return readReplication(this.#options.metadataStore.index, replicationKey(bucket.directory, toBytes(key), version));
   }
 
-  /** Reads some replication rows from a position on. Returns the keys whose removal may be unsent, and the next position. */
+  /**
+   * Reads some replication rows from a position on. Returns the keys whose removal may be unsent, and the next
+   * position.
+   */
   async removals(
     { directory }: Bucket,
     from: string,
     version: number,
     limit: number,
   ): Promise<{ keys: string[]; next: { key: string; version: number } | undefined }> {
-    const range = { ...replicationRange(directory, limit + 1), start: replicationKey(directory, toBytes(from), version) };
+    const range = {
+      ...replicationRange(directory, limit + 1),
+      start: replicationKey(directory, toBytes(from), version),
+    };
     const names = (await this.#options.metadataStore.index.scan(range))
       .map((row) => parseReplicationKey(row.key))
       .map((name) => ({ ...name, key: toText(name.key) }));
-    return { keys: names.slice(0, limit).flatMap((name) => (name.version === REMOVAL ? name.key : [])), next: names[limit] };
+    return {
+      keys: names.slice(0, limit).flatMap((name) => (name.version === REMOVAL ? name.key : [])),
+      next: names[limit],
+    };
   }
 
-  /** Changes what is known about the copy of a version. If the version is gone, its row goes too. Returns false in that case. */
+  /**
+   * Changes what is known about the copy of a version. If the version is gone, its row goes too. Returns false in that
+   * case.
+   */
   async updateCopy(
     queues: QueueChange,
     { bucket, key: text, version }: VersionName,
@@ -155,11 +179,12 @@ const use = { directory, key: toBytes(text) };
     update: (old: CopyState | undefined) => CopyState | undefined,
   ): Promise<boolean> {
     const { change } = queues;
-const key = toBytes(text);
+    const key = toBytes(text);
     const rowKey = replicationKey(bucket.directory, key, version);
     const exists =
       version === REMOVAL ||
-      ((await findVersion(change, change, bucket, key, version)) ?? (await olderVersion(change, bucket.directory, key, version)));
+      ((await findVersion(change, change, bucket, key, version)) ??
+        (await olderVersion(change, bucket.directory, key, version)));
     const old = await readReplication(change, rowKey);
     const copy = update(old.copies.find((each) => each.target === target));
     const copies = [...old.copies.filter((each) => each.target !== target), ...(copy === undefined ? [] : [copy])];

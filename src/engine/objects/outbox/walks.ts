@@ -1,6 +1,7 @@
 /**
- * Raises the events for the keys below a moved directory, and for the names of a file with hard links. One transaction could not hold them,
- * so it writes a row, and the keys are visited in steps. Each step reads the present state, so the last event of a key is always right.
+ * Raises the events for the keys below a moved directory, and for the names of a file with hard links. One transaction
+ * could not hold them, so it writes a row, and the keys are visited in steps. Each step reads the present state, so the
+ * last event of a key is always right.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -54,20 +55,33 @@ export class Walks {
 
   async load(): Promise<void> {
     const { metadataStore } = this.#options;
-    await metadataStore.eachRow('eventWalk', 'the events of a moved directory', undefined, (row) => this.#remember(row));
+    await metadataStore.eachRow('eventWalk', 'the events of a moved directory', undefined, (row) =>
+      this.#remember(row),
+    );
   }
 
-  /** Notes that a directory has moved. If it leaves a tree that is still being walked, its keys had another name before that too. */
+  /**
+   * Notes that a directory has moved. If it leaves a tree that is still being walked, its keys had another name before
+   * that too.
+   */
   async moved(emitter: Emitter, row: InodeRow, from: Place | undefined, to: Place | undefined): Promise<void> {
     const name = await nameIn(this.#options.before, row);
     const inherited = name === undefined ? [] : await this.#above(row.parent, name);
     const places = [from, ...inherited.map(({ walk, names }) => below(this.#origin(walk), names))];
-    const origins = places.filter((each) => each !== undefined).filter(({ names }) => names.join('/').length <= PATH_BYTES_MAX);
+    const origins = places
+      .filter((each) => each !== undefined)
+      .filter(({ names }) => names.join('/').length <= PATH_BYTES_MAX);
     if (this.size + origins.length >= WALKS_MAX) {
-      for (const place of [...origins, to]) if (place !== undefined) emitter.drop(place.bucket);
-    } else if (origins.length === 0 && to !== undefined) this.#add(emitter.change, { directory: row.ino });
-    else
-      for (const { bucket, names } of origins) this.#add(emitter.change, { directory: row.ino, from: { bucket: bucket.directory, names } });
+      for (const place of [...origins, to]) {
+        if (place !== undefined) emitter.drop(place.bucket);
+      }
+    } else if (origins.length === 0 && to !== undefined) {
+      this.#add(emitter.change, { directory: row.ino });
+    } else {
+      for (const { bucket, names } of origins) {
+        this.#add(emitter.change, { directory: row.ino, from: { bucket: bucket.directory, names } });
+      }
+    }
   }
 
   search(change: MetadataTransaction, bucket: Ino, files: readonly Ino[]): void {
@@ -77,9 +91,11 @@ export class Walks {
   /** Raises the events that a walk would have raised for an object, which is about to lose its name. */
   async overtake(emitter: Emitter, parent: Ino, name: string, row: InodeRow): Promise<void> {
     const { before, bucketAt } = this.#options;
-    for (const { walk, names } of isObject(row) ? await this.#above(parent, name) : [])
-      if (names.join('/') + (isDirectory(row.mode) ? '/' : '') >= walk.next)
+    for (const { walk, names } of isObject(row) ? await this.#above(parent, name) : []) {
+      if (names.join('/') + (isDirectory(row.mode) ? '/' : '') >= walk.next) {
         await this.#announce(emitter, walk, names, row, await placeOf(before, bucketAt, parent, name));
+      }
+    }
   }
 
   /** Visits at most `keys` keys. The transaction must not have changed a name. */
@@ -105,9 +121,12 @@ export class Walks {
     const buckets = damaged > 0 ? [...metadataStore.buckets.values()] : [place?.bucket, this.#origin(walk)?.bucket];
     const files = walk.files && new Set(walk.files);
     let raised = 0;
-let visited = 0;
+    let visited = 0;
     let next: string | undefined;
-    for await (const { key, row } of new KeyWalker(metadataStore, clock, walk.directory, false, skip).paths(walk.next, pastPrefix(''))) {
+    for await (const { key, row } of new KeyWalker(metadataStore, clock, walk.directory, false, skip).paths(
+      walk.next,
+      pastPrefix(''),
+    )) {
       next = key;
       if (raised >= keys || visited++ >= CHANGE_STEP_ROWS) break;
       next = undefined;
@@ -116,7 +135,11 @@ let visited = 0;
       await this.#announce(emitter, walk, names, row, below(place, names)).catch(skip);
       raised++;
     }
-    for (; damaged > 0; damaged--) for (const bucket of new Set(buckets)) if (bucket !== undefined) emitter.drop(bucket);
+    for (; damaged > 0; damaged--) {
+      for (const bucket of new Set(buckets)) {
+        if (bucket !== undefined) emitter.drop(bucket);
+      }
+    }
     const rest = next === undefined ? undefined : { ...walk, next };
     if (rest === undefined) change.delete(eventWalkKey(walk.serial));
     else change.put(eventWalkKey(walk.serial), encodeEventWalk(rest));
@@ -135,15 +158,27 @@ let visited = 0;
     return row && placeOfFile(before, bucketAt, row);
   }
 
-  async #announce(emitter: Emitter, walk: EventWalkRow, names: readonly string[], row: InodeRow, place: Place | undefined): Promise<void> {
+  async #announce(
+    emitter: Emitter,
+    walk: EventWalkRow,
+    names: readonly string[],
+    row: InodeRow,
+    place: Place | undefined,
+  ): Promise<void> {
     // A newer file has had its own event, and never had the old name.
     if (row.ino > walk.serial) return;
     const origin = below(this.#origin(walk), names);
     const [oldKey, newKey] = [origin, place].map((each) => each && keyAt(each, isDirectory(row.mode)));
-    if (origin && oldKey !== undefined && (await findObject(emitter.change, origin.bucket.directory, oldKey)) === undefined)
+    if (
+      origin &&
+      oldKey !== undefined &&
+      (await findObject(emitter.change, origin.bucket.directory, oldKey)) === undefined
+    ) {
       await emitter.raise({ name: 'ObjectRemoved:Delete', bucket: origin.bucket, key: oldKey, version: 0 });
-    if (place && newKey !== undefined)
+    }
+    if (place && newKey !== undefined) {
       await emitter.raise({ name: 'ObjectCreated:Put', bucket: place.bucket, key: newKey, version: row.version, row });
+    }
   }
 
   #origin({ from }: EventWalkRow): Place | undefined {
@@ -156,10 +191,14 @@ let visited = 0;
     const { before } = this.#options;
     const found: { walk: EventWalkRow; names: string[] }[] = [];
     const passed: InodeRow[] = [];
-    for (let row = this.#movesOf.size === 0 ? undefined : await before.inode(parent); row; row = await before.inode(row.parent)) {
+    for (
+      let row = this.#movesOf.size === 0 ? undefined : await before.inode(parent);
+      row;
+      row = await before.inode(row.parent)
+    ) {
       for (const serial of this.#movesOf.get(row.ino) ?? []) {
         const walk = this.#bySerial.get(serial);
-const names = [name];
+        const names = [name];
         for (const each of passed) names.unshift((await nameIn(before, each)) ?? '');
         if (walk !== undefined) found.push({ walk, names });
       }

@@ -1,6 +1,7 @@
 /**
- * Delays the event of a file that the mount writes until the file is closed. The first commit leaves a row for the file, so its event
- * follows after a crash too. Whatever else happens to the file raises that event first, which keeps the order of its key.
+ * Delays the event of a file that the mount writes until the file is closed. The first commit leaves a row for the
+ * file, so its event follows after a crash too. Whatever else happens to the file raises that event first, which keeps
+ * the order of its key.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -56,13 +57,15 @@ export class WrittenFiles {
 
   async load(): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.unannounced, CHANGE_STEP_ROWS), clock))
-      for (const { key } of rows)
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.unannounced, CHANGE_STEP_ROWS), clock)) {
+      for (const { key } of rows) {
         try {
           this.#files.set(parseNumberKey(key), { atMs: clock.monotonicMs(), session: undefined });
         } catch (error) {
           metadataStore.skipDamaged('the event of a file', error);
         }
+      }
+    }
   }
 
   /** Notes that the transaction creates a file. */
@@ -81,7 +84,9 @@ export class WrittenFiles {
     if (place !== undefined && place !== 'linked') {
       const key = isNewVersion ? keyAt(place) : undefined;
       // Even the empty state of a new file stays as a version if a client has seen it.
-      const isKept = key !== undefined && (await olderVersion(emitter.change, place.bucket.directory, key, old.version)) !== undefined;
+      const isKept =
+        key !== undefined &&
+        (await olderVersion(emitter.change, place.bucket.directory, key, old.version)) !== undefined;
       if (written !== undefined && (isNewSession || isKept)) await raiseCreated(emitter, place, old);
       if (key !== undefined && !isKept) await emitter.forget({ bucket: place.bucket, key, version: old.version });
     }
@@ -106,7 +111,9 @@ export class WrittenFiles {
     const due: Ino[] = [];
     for (const [ino, written] of this.#files) {
       if (due.length === limit) break;
-      if (written === LINKED ? !walks.isSearching : written.atMs < quietMs || !activeInodes.mayBeDirty(ino)) due.push(ino);
+      if (written === LINKED ? !walks.isSearching : written.atMs < quietMs || !activeInodes.mayBeDirty(ino)) {
+        due.push(ino);
+      }
     }
     return due;
   }
@@ -121,8 +128,9 @@ export class WrittenFiles {
       // A damaged row must not hold up the other files. `check` reports it.
       const row = await (async () => before.inode(ino))().catch(ignoreFailure);
       const place = row && (await this.#placeOf(row).catch(ignoreFailure));
-      if (place === 'linked') change.onCommit(() => this.#files.set(ino, LINKED));
-      else {
+      if (place === 'linked') {
+        change.onCommit(() => this.#files.set(ino, LINKED));
+      } else {
         if (row !== undefined) await raiseCreated(emitter, place, row);
         this.#end(change, ino);
         // The event names a version, which a later write through the open file must keep.
@@ -130,8 +138,9 @@ export class WrittenFiles {
       }
     }
     if (linked.length === 0) return;
-    for (const { directory, versioning } of metadataStore.buckets.values())
+    for (const { directory, versioning } of metadataStore.buckets.values()) {
       if (versioning === undefined && bucketAt(directory) !== undefined) walks.search(change, directory, linked);
+    }
     for (const ino of linked) this.#end(change, ino);
   }
 
@@ -157,7 +166,14 @@ export class WrittenFiles {
   }
 }
 
-export async function raiseCreated(emitter: Emitter, place: Place | undefined, row: InodeRow, isDir = false): Promise<void> {
+export async function raiseCreated(
+  emitter: Emitter,
+  place: Place | undefined,
+  row: InodeRow,
+  isDir = false,
+): Promise<void> {
   const key = place && keyAt(place, isDir);
-  if (place && key !== undefined) await emitter.raise({ name: 'ObjectCreated:Put', bucket: place.bucket, key, version: row.version, row });
+  if (place && key !== undefined) {
+    await emitter.raise({ name: 'ObjectCreated:Put', bucket: place.bucket, key, version: row.version, row });
+  }
 }

@@ -1,6 +1,6 @@
 /**
- * Reads borrowed blobs from the lender's stores, without its leader. The location may be outdated, which the checksums reveal (I6). The
- * leader then reads the range, and so also learns of damage. Its answer has the present location.
+ * Reads borrowed blobs from the lender's stores, without its leader. The location may be outdated, which the checksums
+ * reveal (I6). The leader then reads the range, and so also learns of damage. Its answer has the present location.
  */
 import { Buffer } from 'node:buffer';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -12,7 +12,10 @@ import { readable, type Link, type LoanDependencies } from './dependencies.js';
 import type { BlobSource } from '../../../data/storage/api/direct.js';
 
 export class BorrowedReads {
-  /** The locations that are newer than their rows. A reader cannot write them, because it may hold the lock of the index. */
+  /**
+   * The locations that are newer than their rows. A reader cannot write them, because it may hold the lock of the
+   * index.
+   */
   readonly #hints = new Map<BlobId, Uint8Array>();
 
   constructor(
@@ -33,7 +36,9 @@ export class BorrowedReads {
     if (source !== undefined && (await this.link.peers.stores?.read(source, offset, out)) === true) return;
     const { data, hint } = await this.link.call(lender, 'read', { blob, offset, bytes: out.length });
     out.set(data);
-    if (Buffer.compare(hint, known) !== 0 && this.#hints.size < LOAN_STEP_BLOBS) this.#hints.set(local, Uint8Array.from(hint));
+    if (Buffer.compare(hint, known) !== 0 && this.#hints.size < LOAN_STEP_BLOBS) {
+      this.#hints.set(local, Uint8Array.from(hint));
+    }
   }
 
   async saveHints(): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * The borrowing side of a partition. Its row of a loan is durable before the lender is asked, and is deleted only after the lender has
- * confirmed the return, so no crash strands a loan (I10).
+ * The borrowing side of a partition. Its row of a loan is durable before the lender is asked, and is deleted only after
+ * the lender has confirmed the return, so no crash strands a loan (I10).
  *
  *   used ──last reference gone──▶ returning ──durable, no reader──▶ returned to the lender ─▶ rows deleted
  *     ▲────────borrowed again─────────┘
@@ -35,7 +35,9 @@ import { readable, requireLoans, type Link, type LoanDependencies } from './depe
 const lastSeen = ({ hint }: Claim): Location | undefined => attempt(() => decodeLocation(hint));
 
 export class Borrower {
-  /** Requests to one lender are made one at a time, so that their serial numbers follow the order of the rows' changes. */
+  /**
+   * Requests to one lender are made one at a time, so that their serial numbers follow the order of the rows' changes.
+   */
   readonly #locks = new Map<number, Mutex>();
   /** Numbers both the local ids and the requests. */
   #counter = 0;
@@ -59,7 +61,9 @@ export class Borrower {
     return { borrower: this.link.peers.partition, serial: makeBlobId(epoch, this.#counter++), claims, returns };
   }
 
-  /** Borrows at most LOAN_STEP_BLOBS blobs, and stages them for a write-back. Returns their local ids, by the lender's. */
+  /**
+   * Borrows at most LOAN_STEP_BLOBS blobs, and stages them for a write-back. Returns their local ids, by the lender's.
+   */
   async borrow(lender: number, origins: readonly BlobOrigin[], writeBackId: number): Promise<Map<BlobId, BlobId>> {
     await requireLoans(this.dependencies);
     const { m } = this.dependencies.metadataStore.classes.get();
@@ -81,7 +85,8 @@ export class Borrower {
     const { classes, locations } = this.dependencies.metadataStore;
     const idKey = borrowedIdKey(origin.lender, origin.blob);
     const known = await change.get(idKey);
-    const local = known === undefined ? FIRST_BORROWED + makeBlobId(this.dependencies.epoch, this.#counter++) : decodeNumber(known);
+    const local =
+      known === undefined ? FIRST_BORROWED + makeBlobId(this.dependencies.epoch, this.#counter++) : decodeNumber(known);
     const stagedKey = stagedBlobKey(writeBackId, local);
     if ((await change.get(usedKey(local))) === undefined) {
       const storageClass = classes.numberOf(origin.className) ?? 0;
@@ -95,7 +100,9 @@ export class Borrower {
       const seen = lastSeen(origin);
       change.onCommit(() => locations.changed(local));
       if (seen !== undefined) change.onCommit(() => locations.onPlaced?.({ ...seen, storageClass }, true));
-    } else if ((await change.get(stagedKey)) === undefined) change.addReferences(local, 1);
+    } else if ((await change.get(stagedKey)) === undefined) {
+      change.addReferences(local, 1);
+    }
     change.put(stagedKey, encodeNumber(0));
     return local;
   }
@@ -110,13 +117,16 @@ export class Borrower {
     await this.dependencies.metadataStore.change(async (change) => {
       for (const blob of blobs) {
         const local = readable(this.dependencies, await change.get(borrowedIdKey(lender, blob)), decodeNumber);
-        if (local !== undefined && (await change.get(borrowedKey('lost', local))) === undefined)
+        if (local !== undefined && (await change.get(borrowedKey('lost', local))) === undefined) {
           change.put(borrowedKey('lost', local), encodeNumber(0));
+        }
       }
     });
   }
 
-  /** Returns the loans that nothing refers to. A newer index may still need them while a recovery is undecided (I14). */
+  /**
+   * Returns the loans that nothing refers to. A newer index may still need them while a recovery is undecided (I14).
+   */
   async returnUnused(): Promise<void> {
     const { metadataStore, clock } = this.dependencies;
     if (await isUndecided(metadataStore.index)) return;
@@ -126,10 +136,15 @@ export class Borrower {
       for (const { key, value } of rows) {
         const loan = readable(this.dependencies, value, decodeLoan);
         if (loan === undefined || failures.has(loan.lender)) continue;
-        byLender.set(loan.lender, (byLender.get(loan.lender) ?? new Map<BlobId, BlobId>()).set(parseLoanKey(key)[1], loan.blob));
+        byLender.set(
+          loan.lender,
+          (byLender.get(loan.lender) ?? new Map<BlobId, BlobId>()).set(parseLoanKey(key)[1], loan.blob),
+        );
       }
       const returned = [...byLender].map(([lender, blobs]) =>
-        this.#locked(lender, () => this.#return(lender, blobs)).catch((error: unknown) => failures.set(lender, asOperatingError(error))),
+        this.#locked(lender, () => this.#return(lender, blobs)).catch((error: unknown) =>
+          failures.set(lender, asOperatingError(error)),
+        ),
       );
       await Promise.all(returned);
     }
@@ -143,15 +158,23 @@ export class Borrower {
     const { index, locations } = metadataStore;
     // Under the store's lock, readers already know of the change that dropped the last reference (I5).
     await metadataStore.exclusively(async () => {
-      for (const local of blobs.keys())
-        if (pins.has(local) || (await index.get(unusedKey(local))) === undefined || (await index.get(usedKey(local))) !== undefined)
+      for (const local of blobs.keys()) {
+        if (
+          pins.has(local) ||
+          (await index.get(unusedKey(local))) === undefined ||
+          (await index.get(usedKey(local))) !== undefined
+        ) {
           blobs.delete(local);
+        }
+      }
     });
     if (blobs.size === 0) return;
     await this.#send(lender, await this.#request([], [...blobs.values()]));
     await metadataStore.cleanUp((change) => {
       for (const [local, blob] of blobs) {
-        for (const key of [unusedKey(local), borrowedKey('lost', local), borrowedIdKey(lender, blob)]) change.delete(key);
+        for (const key of [unusedKey(local), borrowedKey('lost', local), borrowedIdKey(lender, blob)]) {
+          change.delete(key);
+        }
         change.onCommit(() => locations.forget(local));
       }
     });
@@ -169,7 +192,8 @@ export class Borrower {
       start: borrowedIdKey(lender, after + 1),
     })) {
       const local = readable(this.dependencies, value, decodeNumber);
-      const loan = local === undefined ? undefined : readable(this.dependencies, await borrowedRow(index, local), decodeLoan);
+      const loan =
+        local === undefined ? undefined : readable(this.dependencies, await borrowedRow(index, local), decodeLoan);
       claims.push({ blob: parseLoanKey(key)[1], hint: loan?.hint ?? new Uint8Array() });
     }
     const last = claims[LOAN_STEP_BLOBS - 1]?.blob;

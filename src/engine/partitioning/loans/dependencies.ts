@@ -1,4 +1,7 @@
-/** What the lending and the borrowing side of a partition share: their dependencies, and the link to the other partitions. */
+/**
+ * What the lending and the borrowing side of a partition share: their dependencies, and the link to the other
+ * partitions.
+ */
 import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import { allEnded } from '../../../base/async/in-parallel.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -22,7 +25,11 @@ export async function requireLoans({ metadataStore, changes, checkWritable }: Lo
 }
 
 /** Returns undefined if the row is absent or damaged. */
-export function readable<T>({ metadataStore }: LoanDependencies, bytes: Buffer | undefined, decode: (bytes: Buffer) => T): T | undefined {
+export function readable<T>(
+  { metadataStore }: LoanDependencies,
+  bytes: Buffer | undefined,
+  decode: (bytes: Buffer) => T,
+): T | undefined {
   return metadataStore.unlessDamaged('a loan', () => bytes && decode(bytes));
 }
 
@@ -69,6 +76,9 @@ export class Link {
 }
 
 /** Runs `work` for all partitions at once, so that one without a leader delays no other. */
-export function forEachPartition(partitions: Iterable<number>, work: (partition: number) => Promise<void>): Promise<void> {
+export function forEachPartition(
+  partitions: Iterable<number>,
+  work: (partition: number) => Promise<void>,
+): Promise<void> {
   return allEnded([...partitions].map(work));
 }

@@ -39,7 +39,9 @@ export class Lender {
     const forgotten = await this.findForgotten(claims);
     const missing = await this.#fenced(request, async (change) => {
       const absent: BlobId[] = [];
-      for (const { blob } of claims) if (!(await this.refer(change, lentKey(blob, borrower), blob, forgotten))) absent.push(blob);
+      for (const { blob } of claims) {
+        if (!(await this.refer(change, lentKey(blob, borrower), blob, forgotten))) absent.push(blob);
+      }
       await release(change, borrower, returns);
       return absent;
     });
@@ -59,7 +61,10 @@ export class Lender {
       const location = this.#locationIn((await index.get(freeKey(blob, 0))) ?? encodeLocationRow(hint));
       if (location?.blob !== blob) continue;
       const absent = (await storage.inspect(location, 'headers')).map(({ shard }) => shard);
-      found.set(blob, { location, missing: [...new Set([...endangeredShards(location), ...absent])].sort((a, b) => a - b) });
+      found.set(blob, {
+        location,
+        missing: [...new Set([...endangeredShards(location), ...absent])].sort((a, b) => a - b),
+      });
     }
     return found;
   }
@@ -68,17 +73,26 @@ export class Lender {
     return readable(this.dependencies, row, (value) => decodeLocation(decodeLocationRow(value)));
   }
 
-  /** Writes a row that holds a reference to a blob of this partition, unless it exists. Returns false if the blob is gone. */
+  /**
+   * Writes a row that holds a reference to a blob of this partition, unless it exists. Returns false if the blob is
+   * gone.
+   */
   async refer(change: MetadataTransaction, key: Buffer, blob: BlobId, forgotten: Forgotten): Promise<boolean> {
     if ((await change.get(blobKey(blob))) === undefined) {
       if (!(await this.#adopt(change, blob, forgotten.get(blob)))) return false;
-    } else if ((await change.get(key)) === undefined) change.addReferences(blob, 1);
-    else return true;
+    } else if ((await change.get(key)) === undefined) {
+      change.addReferences(blob, 1);
+    } else {
+      return true;
+    }
     change.put(key, encodeNumber(0));
     return true;
   }
 
-  /** Gives a blob its row again, with one reference. If shards have moved since the hint, the search for stranded records follows them. */
+  /**
+   * Gives a blob its row again, with one reference. If shards have moved since the hint, the search for stranded
+   * records follows them.
+   */
   async #adopt(change: MetadataTransaction, blob: BlobId, found: StoredBlob | undefined): Promise<boolean> {
     if (blobEpoch(blob) >= (await unverifiedLoansEpoch(change))) return false;
     // The blob may have lost its last reference after `findForgotten`.
@@ -98,10 +112,16 @@ export class Lender {
     const { metadataStore, clock } = this.dependencies;
     const claimed = new Set(claims.map(({ blob }) => blob));
     const table = tableRange(TABLES.lent, LOAN_STEP_BLOBS);
-    const range = { ...table, start: lentKey(only.after + 1, 0), end: only.last === undefined ? table.end : lentKey(only.last + 1, 0) };
+    const range = {
+      ...table,
+      start: lentKey(only.after + 1, 0),
+      end: only.last === undefined ? table.end : lentKey(only.last + 1, 0),
+    };
     for await (const rows of pages(metadataStore.index, range, clock)) {
       const loans = rows.map(({ key }) => parseLoanKey(key));
-      const unclaimed = loans.flatMap(([blob, partition]) => (partition === borrower && !claimed.has(blob) ? blob : []));
+      const unclaimed = loans.flatMap(([blob, partition]) =>
+        partition === borrower && !claimed.has(blob) ? blob : [],
+      );
       if (unclaimed.length > 0) await this.#fenced(request, (change) => release(change, borrower, unclaimed));
     }
   }
@@ -122,7 +142,9 @@ export class Lender {
     const { metadataStore, storage, pins } = this.dependencies;
     return pins.with(blob, async () => {
       const location = await metadataStore.locations.find(blob);
-      if (location === undefined || location.loan !== undefined) refuse('EIO', `the partition that stored blob ${blob} no longer has it`);
+      if (location === undefined || location.loan !== undefined) {
+        refuse('EIO', `the partition that stored blob ${blob} no longer has it`);
+      }
       if (offset + bytes > contentBytesOf(location)) refuse('EIO', `the range lies past the end of blob ${blob}`);
       const data = Buffer.allocUnsafeSlow(bytes);
       await storage.read(location, offset, data);

@@ -1,4 +1,7 @@
-/** Only a lender can tell that a blob is lost, and only its borrowers know the files. They ask it, and mark such blobs in their own index. */
+/**
+ * Only a lender can tell that a blob is lost, and only its borrowers know the files. They ask it, and mark such blobs
+ * in their own index.
+ */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { OperatingError, ignoreFailure } from '../../../base/errors.js';
@@ -28,7 +31,10 @@ import { forEachPartition, readable, type Link, type LoanDependencies } from './
 async function lendersOf(index: Pick<IndexStore, 'scan'>): Promise<number[]> {
   const lenders: number[] = [];
   for (;;) {
-    const [row] = await index.scan({ ...tableRange(TABLES.borrowedId, 1), start: borrowedIdKey((lenders.at(-1) ?? -1) + 1, 0) });
+    const [row] = await index.scan({
+      ...tableRange(TABLES.borrowedId, 1),
+      start: borrowedIdKey((lenders.at(-1) ?? -1) + 1, 0),
+    });
     if (row === undefined) return lenders;
     lenders.push(parseLoanKey(row.key)[0]);
   }
@@ -58,9 +64,13 @@ export class Losses {
       await this.borrower.markLost(lender, await link.call(lender, 'lost', link.peers.partition));
       const own = marked.filter((loan) => loan.lender === lender);
       if (own.length === 0) return;
-      const lost = new Set(await link.call(lender, 'examine', { blobs: own.map(({ blob }) => blob), depth: undefined }));
+      const lost = new Set(
+        await link.call(lender, 'examine', { blobs: own.map(({ blob }) => blob), depth: undefined }),
+      );
       await metadataStore.cleanUp((change) => {
-        for (const { local, blob } of own) if (!lost.has(blob)) change.delete(borrowedKey('lost', local));
+        for (const { local, blob } of own) {
+          if (!lost.has(blob)) change.delete(borrowedKey('lost', local));
+        }
       });
     });
   }
@@ -70,23 +80,36 @@ export class Losses {
     const { link, dependencies } = this;
     const ask = async (): Promise<number> => {
       const lenders = await lendersOf(dependencies.metadataStore.index);
-      return Math.max(0, ...(await Promise.all(lenders.map(async (lender) => link.call(lender, 'lacking', link.peers.partition)))));
+      return Math.max(
+        0,
+        ...(await Promise.all(lenders.map(async (lender) => link.call(lender, 'lacking', link.peers.partition)))),
+      );
     };
     this.#asking ??= ask()
       .catch(ignoreFailure)
       .finally(() => (this.#asking = undefined));
-return this.#asking;
+    return this.#asking;
   }
 
   /** See `LoanService.lacking`. */
   async lackOfLent(borrower: number): Promise<number> {
     const { metadataStore, clock } = this.dependencies;
     let most = 0;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock))
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock)) {
       for (const { key, value } of rows) {
-        const [blob, bad = []] = [readable(this.dependencies, key, parseBlobKey), readable(this.dependencies, value, decodeEndangered)];
-        if (blob !== undefined && bad.length > most && (await borrowersOf(metadataStore.index, blob)).includes(borrower)) most = bad.length;
+        const [blob, bad = []] = [
+          readable(this.dependencies, key, parseBlobKey),
+          readable(this.dependencies, value, decodeEndangered),
+        ];
+        if (
+          blob !== undefined &&
+          bad.length > most &&
+          (await borrowersOf(metadataStore.index, blob)).includes(borrower)
+        ) {
+          most = bad.length;
+        }
       }
+    }
     return most;
   }
 
@@ -95,19 +118,23 @@ return this.#asking;
     const { metadataStore, clock } = this.dependencies;
     const lost = new Map<number, BlobId[]>();
     if (!metadataStore.features.has('loans')) return lost;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock))
-      for (const blob of rows.flatMap(({ key }) => readable(this.dependencies, key, parseBlobKey) ?? []))
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock)) {
+      for (const blob of rows.flatMap(({ key }) => readable(this.dependencies, key, parseBlobKey) ?? [])) {
         for (const borrower of await borrowersOf(metadataStore.index, blob)) {
           const own = lost.get(borrower) ?? [];
           if (own.length < LOST_LOANS_MAX && (await this.#isLost(blob, undefined))) lost.set(borrower, [...own, blob]);
         }
+      }
+    }
     return lost;
   }
 
   /** See `LoanService`. */
   async examine({ blobs, depth }: Parameters<LoanService['examine']>[0]): Promise<BlobId[]> {
     const lost: BlobId[] = [];
-    for (const blob of blobs) if (await this.dependencies.pins.with(blob, () => this.#isLost(blob, depth))) lost.push(blob);
+    for (const blob of blobs) {
+      if (await this.dependencies.pins.with(blob, () => this.#isLost(blob, depth))) lost.push(blob);
+    }
     return lost;
   }
 
@@ -127,10 +154,11 @@ return this.#asking;
   async prove(blob: BlobId): Promise<Loss> {
     const { metadataStore, pins } = this.dependencies;
     const { partition, proveLoss } = this.link.peers;
-    if (blobEpoch(blob) < (await unverifiedLoansEpoch(metadataStore.index)))
+    if (blobEpoch(blob) < (await unverifiedLoansEpoch(metadataStore.index))) {
       throw new OperatingError('EBUSY', `partition ${partition} stores the data, and has not finished its recovery`, {
         hint: 'Run "ostraka status" to see what it waits for.',
       });
+    }
     return pins.with(blob, async () => {
       const row = await metadataStore.index.get(blobKey(blob));
       return row === undefined ? 'total' : proveLoss(locationOfRow(row));

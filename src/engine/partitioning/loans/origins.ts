@@ -9,7 +9,10 @@ import type { BlobOrigin } from '../../namespace/api/loans.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import type { LoanDependencies } from './dependencies.js';
 
-/** A blob whose row is damaged or missing has an origin too, without a hint. @param self the number of this partition */
+/**
+ * A blob whose row is damaged or missing has an origin too, without a hint.
+ * @param self the number of this partition
+ */
 export async function originOf(dependencies: LoanDependencies, self: number, id: BlobId): Promise<BlobOrigin> {
   const { metadataStore } = dependencies;
   const { classes, locations } = metadataStore;
@@ -24,9 +27,15 @@ export async function originOf(dependencies: LoanDependencies, self: number, id:
 }
 
 /** Returns the lender of a borrowed blob and its id there. */
-async function searchIds({ metadataStore, clock }: LoanDependencies, local: BlobId): Promise<[number, BlobId] | undefined> {
+async function searchIds(
+  { metadataStore, clock }: LoanDependencies,
+  local: BlobId,
+): Promise<[number, BlobId] | undefined> {
   const wanted = encodeNumber(local);
-  for await (const rows of pages(metadataStore.index, tableRange(TABLES.borrowedId, LOAN_STEP_BLOBS), clock))
-    for (const { key, value } of rows) if (value.equals(wanted)) return parseLoanKey(key);
+  for await (const rows of pages(metadataStore.index, tableRange(TABLES.borrowedId, LOAN_STEP_BLOBS), clock)) {
+    for (const { key, value } of rows) {
+      if (value.equals(wanted)) return parseLoanKey(key);
+    }
+  }
   return undefined;
 }

@@ -1,4 +1,7 @@
-/** The loans of one partition. It borrows for a move, answers the other partitions, and returns unused loans in the background. */
+/**
+ * The loans of one partition. It borrows for a move, answers the other partitions, and returns unused loans in the
+ * background.
+ */
 import { allEnded } from '../../../base/async/in-parallel.js';
 import { must } from '../../../base/assert.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -9,7 +12,15 @@ import { usedKey } from '../../../metadata/index/schema/blob-rows.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
 import { stagedBlobKey, writeBackKey } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber, encodeWriteBack } from '../../../metadata/index/schema/work-rows.js';
-import type { BlobOrigin, Borrowed, HeldBlobs, LoanPeers, Loans, LoanService, Loss } from '../../namespace/api/loans.js';
+import type {
+  BlobOrigin,
+  Borrowed,
+  HeldBlobs,
+  LoanPeers,
+  Loans,
+  LoanService,
+  Loss,
+} from '../../namespace/api/loans.js';
 import { abortWriteBack } from '../../namespace/content/staged-blobs.js';
 import { LOAN_ROUND_MS, LOAN_STEP_BLOBS, LOAN_POLL_MS } from '../limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -74,7 +85,10 @@ export class PoolLoans implements Loans {
     this.#lender.onRecordsChanged = search;
   }
 
-  /** Returns those of a lender's blobs that are lost, or undefined if this process is not connected. @throws OperatingError */
+  /**
+   * Returns those of a lender's blobs that are lost, or undefined if this process is not connected.
+   * @throws OperatingError
+   */
   async examine(lender: number, blobs: readonly BlobId[], depth: 'headers' | 'frames'): Promise<BlobId[] | undefined> {
     return this.#link.isConnected ? this.#link.call(lender, 'examine', { blobs, depth }) : undefined;
   }
@@ -91,7 +105,13 @@ export class PoolLoans implements Loans {
   /** Calls `settle` regularly from now on. */
   start(): void {
     const what = 'the settling of loans with other partitions';
-    this.#task = this.dependencies.tasks.add({ name: 'loans', what, effect: 'writes', everyMs: LOAN_ROUND_MS, step: () => this.settle() });
+    this.#task = this.dependencies.tasks.add({
+      name: 'loans',
+      what,
+      effect: 'writes',
+      everyMs: LOAN_ROUND_MS,
+      step: () => this.settle(),
+    });
     this.#task.start();
   }
 
@@ -100,7 +120,10 @@ export class PoolLoans implements Loans {
     await this.#task?.stop();
   }
 
-  /** Keeps blobs from being freed or returned. It skips those without a row. If the transaction does not commit, nothing needs closing. */
+  /**
+   * Keeps blobs from being freed or returned. It skips those without a row. If the transaction does not commit, nothing
+   * needs closing.
+   */
   async hold(change: MetadataTransaction, blobs: Iterable<BlobId>): Promise<HeldBlobs> {
     const writeBackId = this.#begin(change);
     for (const blob of new Set(blobs)) {
@@ -120,7 +143,9 @@ export class PoolLoans implements Loans {
   async #release(writeBackId: number): Promise<void> {
     try {
       // The next daemon releases what is held when this one closes.
-      if (!this.dependencies.stopped()) await abortWriteBack(this.dependencies.metadataStore, writeBackId, this.dependencies.clock);
+      if (!this.dependencies.stopped()) {
+        await abortWriteBack(this.dependencies.metadataStore, writeBackId, this.dependencies.clock);
+      }
       this.#unreleased.delete(writeBackId);
     } catch (error) {
       asOperatingError(error);
@@ -130,8 +155,8 @@ export class PoolLoans implements Loans {
 
   async borrow(from: number, blobs: readonly BlobId[]): Promise<Borrowed> {
     const local = new Map<BlobId, BlobId>();
-const lenders = new Set<number>();
-const ids = [...new Set(blobs)];
+    const lenders = new Set<number>();
+    const ids = [...new Set(blobs)];
     if (ids.length === 0) return { local, lenders, close: () => Promise.resolve() };
     const { partition } = this.#link.peers;
     this.dependencies.checkWritable();
@@ -142,10 +167,15 @@ const ids = [...new Set(blobs)];
         const origins = await this.#link.call(from, 'origins', step);
         for (const lender of new Set(origins.map((origin) => origin.lender))) {
           const own = origins.filter((origin) => origin.lender === lender);
-          const found = await (lender === partition ? this.#takeBack(own, writeBackId) : this.#borrower.borrow(lender, own, writeBackId));
+          const found = await (lender === partition
+            ? this.#takeBack(own, writeBackId)
+            : this.#borrower.borrow(lender, own, writeBackId));
           if (lender !== partition) lenders.add(lender);
-          for (const [at, origin] of origins.entries())
-            if (origin.lender === lender) local.set(must(step[at], 'each origin has a blob'), found.get(origin.blob) ?? origin.blob);
+          for (const [at, origin] of origins.entries()) {
+            if (origin.lender === lender) {
+              local.set(must(step[at], 'each origin has a blob'), found.get(origin.blob) ?? origin.blob);
+            }
+          }
         }
       }
     } catch (error) {
@@ -155,13 +185,19 @@ const ids = [...new Set(blobs)];
     return { local, lenders, close: () => this.#release(writeBackId) };
   }
 
-  /** Stages blobs of this partition. One that is gone needs a row for its extents, so it is borrowed. Returns the local ids of those. */
+  /**
+   * Stages blobs of this partition. One that is gone needs a row for its extents, so it is borrowed. Returns the local
+   * ids of those.
+   */
   async #takeBack(origins: readonly BlobOrigin[], writeBackId: number): Promise<Map<BlobId, BlobId>> {
     const forgotten = await this.#lender.findForgotten(origins);
     const { value: gone } = await this.dependencies.metadataStore.change(async (change) => {
       const absent: BlobOrigin[] = [];
-      for (const origin of origins)
-        if (!(await this.#lender.refer(change, stagedBlobKey(writeBackId, origin.blob), origin.blob, forgotten))) absent.push(origin);
+      for (const origin of origins) {
+        if (!(await this.#lender.refer(change, stagedBlobKey(writeBackId, origin.blob), origin.blob, forgotten))) {
+          absent.push(origin);
+        }
+      }
       return absent;
     });
     return gone.length === 0 ? new Map() : this.#borrower.borrow(this.#link.peers.partition, gone, writeBackId);
@@ -173,7 +209,12 @@ const ids = [...new Set(blobs)];
       const { metadataStore, clock } = this.dependencies;
       if (this.dependencies.readOnly || !metadataStore.index.writable) return;
       for (const writeBackId of [...this.#unreleased]) await this.#release(writeBackId);
-      const work = [this.#reconciler.asLender(), this.#reconciler.asBorrower(), this.#borrower.returnUnused(), this.#reads.saveHints()];
+      const work = [
+        this.#reconciler.asLender(),
+        this.#reconciler.asBorrower(),
+        this.#borrower.returnUnused(),
+        this.#reads.saveHints(),
+      ];
       if (clock.monotonicMs() >= this.#pollAtMs) {
         this.#pollAtMs = clock.monotonicMs() + LOAN_POLL_MS;
         // The cluster's status reports a lender that cannot be asked.

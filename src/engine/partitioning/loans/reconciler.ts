@@ -1,6 +1,7 @@
 /**
- * Makes lenders and borrowers agree again after an index has gone back in time (I14). The borrower's statement decides: the lender adds
- * the loans that it lacks and, unless the borrower is undecided, releases the others. Two markers keep the work across restarts.
+ * Makes lenders and borrowers agree again after an index has gone back in time (I14). The borrower's statement decides:
+ * the lender adds the loans that it lacks and, unless the borrower is undecided, releases the others. Two markers keep
+ * the work across restarts.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import { isUndecided, unstatedLoansKey, unverifiedLoansKey } from '../../../metadata/index/schema/pool-rows.js';
@@ -42,7 +43,10 @@ export class Reconciler {
     await this.#exchange(unstatedLoansKey(), this.#sent, waits, (lender) => this.borrower.state(lender));
   }
 
-  /** Exchanges a statement with each partition, once before the borrower's decision and once after it. Returns true if it removes the marker. */
+  /**
+   * Exchanges a statement with each partition, once before the borrower's decision and once after it. Returns true if
+   * it removes the marker.
+   */
   async #exchange(
     marker: Buffer,
     done: Exchanged,

@@ -1,4 +1,7 @@
-/** The partitions of a cluster share their stores, so a write in one of them can use the space that any other reclaims (I18). */
+/**
+ * The partitions of a cluster share their stores, so a write in one of them can use the space that any other reclaims
+ * (I18).
+ */
 import { orElse } from '../../../base/errors.js';
 import { RECLAIM_ELSEWHERE_PAUSE_MS } from '../limits.js';
 import type { Link, LoanDependencies } from './dependencies.js';
@@ -19,11 +22,16 @@ export class SharedSpace {
     return space.reclaimOwn({ bytes: Math.max(0, space.blobRoomOf(undefined)) + 1, storageClass: undefined });
   }
 
-  /** Resolves with true if another partition has gained space. One that has no leader, or runs an earlier release, has gained none. */
+  /**
+   * Resolves with true if another partition has gained space. One that has no leader, or runs an earlier release, has
+   * gained none.
+   */
   async reclaimElsewhere(): Promise<boolean> {
     const { link, dependencies } = this;
     if (!link.isConnected || dependencies.clock.monotonicMs() < this.#notBeforeMs) return false;
-    const gains = await Promise.all(link.others.map((partition) => link.call(partition, 'reclaim', undefined).catch(orElse(false))));
+    const gains = await Promise.all(
+      link.others.map((partition) => link.call(partition, 'reclaim', undefined).catch(orElse(false))),
+    );
     if (!gains.includes(true)) this.#notBeforeMs = dependencies.clock.monotonicMs() + RECLAIM_ELSEWHERE_PAUSE_MS;
     return gains.includes(true);
   }

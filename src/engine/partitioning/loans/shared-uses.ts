@@ -27,12 +27,16 @@ export class SharedUses {
     const { index } = this.dependencies.metadataStore;
     const row = await index.get(borrowedIdKey(lender, blob));
     const id = lender === this.link.peers.partition ? blob : row && decodeNumber(row);
-    if (id === undefined || (await index.get(usedKey(id))) === undefined) return { extents: 0, bytes: 0, borrowers: [] };
+    if (id === undefined || (await index.get(usedKey(id))) === undefined) {
+      return { extents: 0, bytes: 0, borrowers: [] };
+    }
     const borrowers = await borrowersOf(index, id);
     const extents = (await usesOf(index, id)) - borrowers.length;
     const references = await backReferencesOf(index, id, this.dependencies.clock);
     // Some back references may be missing, or an upload may be about to add extents.
-    return references.length < extents ? { extents, borrowers } : { extents, bytes: coveredBytes(references.map(rangeOf)).once, borrowers };
+    return references.length < extents
+      ? { extents, borrowers }
+      : { extents, bytes: coveredBytes(references.map(rangeOf)).once, borrowers };
   }
 
   /** Returns Infinity if a partition cannot be asked. */
@@ -44,7 +48,9 @@ export class SharedUses {
       const { lender, blob } = location.loan ?? { lender: self, blob: location.blob };
       const lent = await link.call(lender, 'uses', { lender, blob });
       let sum = lender === self ? 0 : bytesOf(lent);
-      for (const borrower of lent.borrowers) if (borrower !== self) sum += bytesOf(await link.call(borrower, 'uses', { lender, blob }));
+      for (const borrower of lent.borrowers) {
+        if (borrower !== self) sum += bytesOf(await link.call(borrower, 'uses', { lender, blob }));
+      }
       return sum;
     } catch (error) {
       dependencies.log('info', `shared packs are not repacked now: ${asOperatingError(error).message}`);

@@ -37,7 +37,10 @@ export async function backupsOf(
       return undefined;
     });
     if (row === undefined) return [false, false];
-    return [(await ancestry(metadataStore, top)).includes(row.ino), (await ancestry(metadataStore, row.ino)).includes(top)];
+    return [
+      (await ancestry(metadataStore, top)).includes(row.ino),
+      (await ancestry(metadataStore, row.ino)).includes(top),
+    ];
   };
   const found: BucketBackup[] = [];
   for (const backup of all) {
@@ -47,11 +50,15 @@ export async function backupsOf(
   return found;
 }
 
-/** Whether keys of the span may be retained in compliance mode. With Object Lock, a client can retain one at any time during a move. */
+/**
+ * Whether keys of the span may be retained in compliance mode. With Object Lock, a client can retain one at any time
+ * during a move.
+ */
 export async function mayBeRetained(dependencies: RangeDependencies, bucket: Bucket, span: KeySpan): Promise<boolean> {
   if (bucket.objectLock) return true;
   if (!dependencies.metadataStore.features.has('locks')) return false;
-  for await (const row of new SpanRows(dependencies, bucket.directory, span).files())
+  for await (const row of new SpanRows(dependencies, bucket.directory, span).files()) {
     if (isRetained(row, dependencies.metadataStore.clockWatch.trustedMs)) return true;
+  }
   return false;
 }

@@ -6,7 +6,13 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import type { Range } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { decodeLayoutRow, encodeBucket, encodeLayoutRow, layoutKey, movedLinkRange } from '../../../metadata/index/schema/bucket-rows.js';
+import {
+  decodeLayoutRow,
+  encodeBucket,
+  encodeLayoutRow,
+  layoutKey,
+  movedLinkRange,
+} from '../../../metadata/index/schema/bucket-rows.js';
 import { changedInode, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { bucketOriginRange } from '../../../metadata/index/schema/origin-rows.js';
 import { restoredEpoch } from '../../../metadata/index/schema/pool-rows.js';
@@ -38,13 +44,18 @@ export class BucketCopies {
     return { bucket, quota: limitsOf(this.dependencies, bucket.directory) };
   }
 
-  /** Runs `start`, which begins a move, once no mount can write to the bucket. @throws OperatingError if its keys cannot leave */
+  /**
+   * Runs `start`, which begins a move, once no mount can write to the bucket.
+   * @throws OperatingError if its keys cannot leave
+   */
   async release<T>(bucket: Bucket, layout: Layout, start: () => Promise<T>): Promise<T> {
     const { splitBuckets } = this.dependencies.metadataStore;
-const top = bucket.directory;
+    const top = bucket.directory;
     const setStarting = (is: boolean): void => {
       splitBuckets.starting[is ? 'add' : 'delete'](top);
-      if (this.dependencies.metadataStore.buckets.has(top)) splitBuckets.setLayout(top, splitBuckets.layoutOf(top) ?? layout, this.partition);
+      if (this.dependencies.metadataStore.buckets.has(top)) {
+        splitBuckets.setLayout(top, splitBuckets.layoutOf(top) ?? layout, this.partition);
+      }
     };
     try {
       await this.#prepare(bucket, () => setStarting(true));
@@ -58,22 +69,39 @@ const top = bucket.directory;
     const { metadataStore, activeInodes, objects } = this.dependencies;
     const { name, directory: top } = given;
     await objects.changes.first('bucket-ranges', async (change) => {
-      const isInside = async (ino: number): Promise<boolean> => (await bucketAround(change, metadataStore.buckets, ino))?.name === name;
+      const isInside = async (ino: number): Promise<boolean> =>
+        (await bucketAround(change, metadataStore.buckets, ino))?.name === name;
       const promote = 'Promote the mirror first, with "ostraka backup promote".';
-      if (top === ROOT_INO) refuse('EINVAL', `the bucket "${name}" is the root directory of its partition, which cannot move`);
-      if ((await metadataStore.mirrors.around(top)) !== undefined) refuse('EROFS', `the bucket "${name}" lies in a mirror`, promote);
-      for (const mirror of metadataStore.mirrors.all())
+      if (top === ROOT_INO) {
+        refuse('EINVAL', `the bucket "${name}" is the root directory of its partition, which cannot move`);
+      }
+      if ((await metadataStore.mirrors.around(top)) !== undefined) {
+        refuse('EROFS', `the bucket "${name}" lies in a mirror`, promote);
+      }
+      for (const mirror of metadataStore.mirrors.all()) {
         if (await isInside(mirror.directory)) refuse('EROFS', `the bucket "${name}" contains a mirror`, promote);
-      for (const { ino, row } of activeInodes.all())
-        if (activeInodes.mayBeDirty(ino) && (await isInside(row.parent)))
-          refuse('EBUSY', `a mount has a file of the bucket "${name}" open for writing`, 'Stop the programs that write there.');
+      }
+      for (const { ino, row } of activeInodes.all()) {
+        if (activeInodes.mayBeDirty(ino) && (await isInside(row.parent))) {
+          refuse(
+            'EBUSY',
+            `a mount has a file of the bucket "${name}" open for writing`,
+            'Stop the programs that write there.',
+          );
+        }
+      }
       change.onCommit(onCommit);
       const bucket = objects.changes.checkBucket(given);
-      objects.buckets.putIn(change, { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.aclId, aclIdOf(bucket)) });
+      objects.buckets.putIn(change, {
+        ...bucket,
+        settings: new Map(bucket.settings).set(ACCESS_SETTINGS.aclId, aclIdOf(bucket)),
+      });
     });
   }
 
-  /** @throws OperatingError unless this partition can take keys of these storage classes, and if `isNew` also the bucket */
+  /**
+   * @throws OperatingError unless this partition can take keys of these storage classes, and if `isNew` also the bucket
+   */
   async admit(name: string, classes: readonly string[], isNew: boolean): Promise<void> {
     await this.dependencies.objects.changes.first('bucket-ranges', async (change) => {
       for (const each of classes) classNamed(change.classes, each);
@@ -83,19 +111,29 @@ const top = bucket.directory;
 
   async #checkRoom(change: MetadataTransaction, name: string): Promise<void> {
     const { metadataStore, objects } = this.dependencies;
-const { partition } = this;
-    if (metadataStore.buckets.size >= BUCKETS_MAX) refuse('ENOSPC', `partition ${partition} has ${BUCKETS_MAX} buckets already`);
-    if (metadataStore.buckets.has(ROOT_INO) || metadataStore.isReadOnlyTree(ROOT_INO))
+    const { partition } = this;
+    if (metadataStore.buckets.size >= BUCKETS_MAX) {
+      refuse('ENOSPC', `partition ${partition} has ${BUCKETS_MAX} buckets already`);
+    }
+    if (metadataStore.buckets.has(ROOT_INO) || metadataStore.isReadOnlyTree(ROOT_INO)) {
       refuse('EINVAL', `the root directory of partition ${partition} is a bucket or a mirror`);
-    if (objects.buckets.get(name) !== undefined) refuse('EEXIST', `partition ${partition} has a hidden bucket named "${name}"`);
-    if ((await change.dirent(ROOT_INO, name)) !== undefined)
-      refuse('EEXIST', `/${name} exists in partition ${partition}`, 'Rename or remove it through a mount of that partition.');
+    }
+    if (objects.buckets.get(name) !== undefined) {
+      refuse('EEXIST', `partition ${partition} has a hidden bucket named "${name}"`);
+    }
+    if ((await change.dirent(ROOT_INO, name)) !== undefined) {
+      refuse(
+        'EEXIST',
+        `/${name} exists in partition ${partition}`,
+        'Rename or remove it through a mount of that partition.',
+      );
+    }
   }
 
   /** The directory is private until the first keys bring its attributes. */
   async create({ bucket }: SharedBucket, layout: Layout): Promise<Bucket> {
     const { objects, metadataStore } = this.dependencies;
-const { partition } = this;
+    const { partition } = this;
     await objects.changes.first('bucket-ranges', async () => undefined);
     await objects.buckets.gainFeatures(bucket);
     return objects.changes.first('s3', async (change, now) => {
@@ -103,7 +141,10 @@ const { partition } = this;
       const made = await makeDirectory(change, { parent: ROOT_INO, name: bucket.name }, { uid: 0, gid: 0 }, now);
       change.putInode(changedInode(made, { mode: made.mode & ~0o077 }));
       const recovery = await restoredEpoch(change);
-      change.put(layoutKey(made.ino), encodeLayoutRow({ directory: made.ino, partition, layout, arrivedAt: made.ino, recovery }));
+      change.put(
+        layoutKey(made.ino),
+        encodeLayoutRow({ directory: made.ino, partition, layout, arrivedAt: made.ino, recovery }),
+      );
       change.onCommit(() => metadataStore.splitBuckets.setLayout(made.ino, layout, partition));
       return objects.buckets.putIn(change, { ...bucket, directory: made.ino });
     });
@@ -113,18 +154,30 @@ const { partition } = this;
     const { objects, quotas } = this.dependencies;
     // Versioning and Object Lock never end, although a primary's index can go back to before them.
     const lasting = own.objectLock ? ({ versioning: 'enabled', objectLock: true } as const) : undefined;
-    const wanted = { ...(own.versioning && { versioning: own.versioning }), ...bucket, ...lasting, directory: own.directory };
+    const wanted = {
+      ...(own.versioning && { versioning: own.versioning }),
+      ...bucket,
+      ...lasting,
+      directory: own.directory,
+    };
     const write = async (change: MetadataTransaction): Promise<void> => {
-      if (own.settings.get(REPLICATION_SETTING) !== wanted.settings.get(REPLICATION_SETTING)) this.#scan(change, wanted);
+      if (own.settings.get(REPLICATION_SETTING) !== wanted.settings.get(REPLICATION_SETTING)) {
+        this.#scan(change, wanted);
+      }
       objects.buckets.putIn(change, wanted);
     };
-    if (!encodeBucket(own).equals(encodeBucket(wanted))) await objects.buckets.prepared(own, wanted, () => objects.changes.run(write));
+    if (!encodeBucket(own).equals(encodeBucket(wanted))) {
+      await objects.buckets.prepared(own, wanted, () => objects.changes.run(write));
+    }
     if (isDeepStrictEqual(quota, limitsOf(this.dependencies, own.directory))) return;
     if (quota === undefined) await quotas.clear(own.directory);
     else await quotas.set(own.directory, { bytesMax: quota.bytesMax ?? null, inodesMax: quota.inodesMax ?? null });
   }
 
-  /** Has replication search the keys from `start` on for versions that lack a copy. A running search keeps what it has not reached. */
+  /**
+   * Has replication search the keys from `start` on for versions that lack a copy. A running search keeps what it has
+   * not reached.
+   */
   #scan(change: MetadataTransaction, bucket: Bucket, start = ''): void {
     const queues = this.dependencies.outbox.queuesIn(change);
     // A scan begins after a key, which must be text.
@@ -133,40 +186,47 @@ const { partition } = this;
     for (const { target: name, enabled } of rulesOf(bucket).replication) {
       const target = enabled ? queues.get(name)?.target : undefined;
       if (target === undefined) continue;
-      const position = target.scan !== undefined && toBytes(target.scan.after) <= after ? target.scan : { after: toText(after) };
+      const position =
+        target.scan !== undefined && toBytes(target.scan.after) <= after ? target.scan : { after: toText(after) };
       queues.update(name, { scan: { ...position, serial: change.newIno() } });
     }
     queues.finish();
   }
 
   /**
-   * An index that has gone back can have keys that the layout gives to another partition. That one may have gone back too, so a snapshot
-   * keeps them before a move deletes them here (I14). The first layout that is saved after a recovery precedes every step of a move, so
-   * the keys that it excludes were not sent by this index.
+   * An index that has gone back can have keys that the layout gives to another partition. That one may have gone back
+   * too, so a snapshot keeps them before a move deletes them here (I14). The first layout that is saved after a
+   * recovery precedes every step of a move, so the keys that it excludes were not sent by this index.
    */
   async #keepUnsentKeys(name: string, recovery: number): Promise<void> {
     const { objects, metadataStore, snapshots } = this.dependencies;
-const { partition } = this;
+    const { partition } = this;
     const directory = objects.buckets.get(name)?.directory ?? 0;
     const layout = metadataStore.splitBuckets.layoutOf(directory);
-const key = layoutKey(directory);
+    const key = layoutKey(directory);
     const value = await metadataStore.index.get(key);
     if (layout === undefined || (value !== undefined && decodeLayoutRow({ key, value }).recovery === recovery)) return;
-    const firsts = await Promise.all(gapsOf(layout, partition).map((gap) => new SpanRows(this.dependencies, directory, gap).files().next()));
+    const firsts = await Promise.all(
+      gapsOf(layout, partition).map((gap) => new SpanRows(this.dependencies, directory, gap).files().next()),
+    );
     if (firsts.every(({ done }) => done === true)) return;
     const snapshot = `moved-keys-${directory}-${recovery}`;
     if (snapshots.get(snapshot) !== undefined) return;
     await snapshots.create(snapshot, false, 'index', true).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'EEXIST')) throw thrown;
     });
-    this.log('warn', `the index is older than a move, so the snapshot "${snapshot}" keeps the keys that have left`, { bucket: name });
+    this.log('warn', `the index is older than a move, so the snapshot "${snapshot}" keeps the keys that have left`, {
+      bucket: name,
+    });
   }
 
   /** Writes the layout that is in memory to the index, unless it is there. */
   async saveLayout(name: string): Promise<void> {
     const { objects, metadataStore } = this.dependencies;
-const { partition } = this;
-    if (!metadataStore.features.has('bucket-ranges')) await objects.changes.first('bucket-ranges', async () => undefined);
+    const { partition } = this;
+    if (!metadataStore.features.has('bucket-ranges')) {
+      await objects.changes.first('bucket-ranges', async () => undefined);
+    }
     const recovery = await restoredEpoch(metadataStore.index);
     await this.#keepUnsentKeys(name, recovery);
     await objects.changes.commit(async (change) => {
@@ -195,8 +255,9 @@ const { partition } = this;
 
   async #deleteRows(range: Range): Promise<void> {
     const { metadataStore, clock } = this.dependencies;
-    for await (const rows of pages(metadataStore.index, range, clock))
+    for await (const rows of pages(metadataStore.index, range, clock)) {
       await metadataStore.cleanUp((change) => rows.forEach(({ key }) => change.delete(key)));
+    }
   }
 
   /** Removes a bucket without keys. Its directory stays if a mount has left files in `.s3-keys` that are no keys. */

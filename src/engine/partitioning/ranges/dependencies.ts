@@ -28,8 +28,14 @@ export interface RangeDependencies extends Pick<
   readonly writeBack: Pick<WriteBack, 'room'>;
 }
 
-/** A move changes nothing that a client sees. Its transactions keep no version and raise no event, and no lock or quota refuses them. */
-export function moveStep<T>({ objects }: RangeDependencies, body: (change: MetadataTransaction, now: Time) => Promise<T>): Promise<T> {
+/**
+ * A move changes nothing that a client sees. Its transactions keep no version and raise no event, and no lock or quota
+ * refuses them.
+ */
+export function moveStep<T>(
+  { objects }: RangeDependencies,
+  body: (change: MetadataTransaction, now: Time) => Promise<T>,
+): Promise<T> {
   return objects.changes.commit((change, now) => {
     change.skipVersioning();
     change.reports?.only();
@@ -42,11 +48,15 @@ export function moveStep<T>({ objects }: RangeDependencies, body: (change: Metad
 /** @throws OperatingError EINVAL */
 export function classNamed(classes: ClassNames, name: string): number {
   const hint = 'Define it there with "ostraka class define".';
-  return name === '' ? 0 : (classes.numberOf(name) ?? refuse('EINVAL', `the other partition has no storage class "${name}"`, hint));
+  return name === ''
+    ? 0
+    : (classes.numberOf(name) ?? refuse('EINVAL', `the other partition has no storage class "${name}"`, hint));
 }
 
 export function blobsOf(extents: readonly Extent[]): BlobId[] {
-  return [...new Set(extents.flatMap((extent) => (extent.kind === 'blob' && extent.blob !== GIVEN_UP ? extent.blob : [])))];
+  return [
+    ...new Set(extents.flatMap((extent) => (extent.kind === 'blob' && extent.blob !== GIVEN_UP ? extent.blob : []))),
+  ];
 }
 
 /** Returns another partition's extent with the id that its blob has here. */

@@ -1,4 +1,7 @@
-/** Lets the owner of a key publish content that another partition has stored, as when the key has moved during an upload. */
+/**
+ * Lets the owner of a key publish content that another partition has stored, as when the key has moved during an
+ * upload.
+ */
 import { refuse } from '../../../base/errors.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { Draft, Owner } from '../../namespace/api/object-store.js';
@@ -18,17 +21,31 @@ export interface MovedDraft {
 }
 
 /** Keeps the draft's blobs while `send` runs. @throws OperatingError EAGAIN if its extents do not fit in one message */
-export async function sendDraft<T>(dependencies: RangeDependencies, draft: Draft, send: (moved: MovedDraft) => Promise<T>): Promise<T> {
+export async function sendDraft<T>(
+  dependencies: RangeDependencies,
+  draft: Draft,
+  send: (moved: MovedDraft) => Promise<T>,
+): Promise<T> {
   const content = await sealed(draft);
-const reader = new ExtentReader(dependencies);
+  const reader = new ExtentReader(dependencies);
   const { row, tail } = content.contents();
   const extents: Extent[] = [];
   let bytes = 0;
-  for await (const extent of row === undefined ? [] : reader.of(row))
-    if (extents.push(extent) > MOVE_BATCH_RECORDS || (bytes += bytesOf({ kind: 'extent', extent })) > MOVE_BATCH_BYTES)
+  for await (const extent of row === undefined ? [] : reader.of(row)) {
+    if (
+      extents.push(extent) > MOVE_BATCH_RECORDS ||
+      (bytes += bytesOf({ kind: 'extent', extent })) > MOVE_BATCH_BYTES
+    ) {
       refuse('EAGAIN', 'the key has moved to another partition');
+    }
+  }
   const { size, storageClass, chosenClass, owner } = content;
-  const described = { size, owner, storageClass: dependencies.objects.classes.nameOf(storageClass), isClassChosen: chosenClass !== undefined };
+  const described = {
+    size,
+    owner,
+    storageClass: dependencies.objects.classes.nameOf(storageClass),
+    isClassChosen: chosenClass !== undefined,
+  };
   const held = await reader.hold(extents);
   return send({ ...described, extents: [...extents, ...tail] }).finally(() => held.close());
 }
@@ -56,11 +73,17 @@ export async function receiveDraft<T>(
   }
 }
 
-/** Returns a draft that shares the data of an object in a snapshot. @throws OperatingError EAGAIN if a blob has just been repacked */
-export async function draftOf(dependencies: RangeDependencies, { extents, size, storageClass }: SavedObject): Promise<Draft> {
+/**
+ * Returns a draft that shares the data of an object in a snapshot.
+ * @throws OperatingError EAGAIN if a blob has just been repacked
+ */
+export async function draftOf(
+  dependencies: RangeDependencies,
+  { extents, size, storageClass }: SavedObject,
+): Promise<Draft> {
   const all = await extents();
   const held = await new ExtentReader(dependencies).hold(all);
-const draft = new ContentDraft(dependencies.objects.contentOptions, undefined);
+  const draft = new ContentDraft(dependencies.objects.contentOptions, undefined);
   Object.assign(draft, { storageClass, chosenClass: storageClass === 0 ? undefined : storageClass });
   try {
     await draft.fillWith(all, size);

@@ -1,4 +1,7 @@
-/** Writes the records of a move, inside one transaction. A file is an orphan until it is complete, so no snapshot shows a part of one. */
+/**
+ * Writes the records of a move, inside one transaction. A file is an orphan until it is complete, so no snapshot shows
+ * a part of one.
+ */
 import { must } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -7,8 +10,22 @@ import { movedLinkKey } from '../../../metadata/index/schema/bucket-rows.js';
 import { withClass } from '../../../metadata/index/schema/class-rows.js';
 import { encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
-import { changedInode, hasName, INODE_HAS_XATTRS, INODE_HIDDEN, UNCHARGED, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { encodePart, encodeUpload, partKey, partsIdOf, uploadKey, type UploadRow } from '../../../metadata/index/schema/object-rows.js';
+import {
+  changedInode,
+  hasName,
+  INODE_HAS_XATTRS,
+  INODE_HIDDEN,
+  UNCHARGED,
+  type InodeRow,
+} from '../../../metadata/index/schema/inode-row.js';
+import {
+  encodePart,
+  encodeUpload,
+  partKey,
+  partsIdOf,
+  uploadKey,
+  type UploadRow,
+} from '../../../metadata/index/schema/object-rows.js';
 import { replicationKey } from '../../../metadata/index/schema/outbox-rows.js';
 import { orphanKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
@@ -82,15 +99,17 @@ export class RecordStep {
     const { change, cursor } = this;
     this.#queues.finish();
     if ((await change.inode(cursor.ino))?.links === 0) {
-cursor.orphan = cursor.ino;
-change.put(orphanKey(cursor.orphan), encodeNumber(this.dependencies.epoch));
-}
+      cursor.orphan = cursor.ino;
+      change.put(orphanKey(cursor.orphan), encodeNumber(this.dependencies.epoch));
+    }
     return cursor;
   }
 
   /** The deletion of one of this partition's keys can remove an empty directory. */
   async #current(): Promise<InodeRow> {
-    return (await this.change.inode(this.cursor.ino)) ?? refuse('EAGAIN', 'a directory was removed while it was being moved');
+    return (
+      (await this.change.inode(this.cursor.ino)) ?? refuse('EAGAIN', 'a directory was removed while it was being moved')
+    );
   }
 
   async #described(row: InodeRow, inode: MovedInode): Promise<InodeRow> {
@@ -103,8 +122,15 @@ change.put(orphanKey(cursor.orphan), encodeNumber(this.dependencies.epoch));
   async #placeOf(names: readonly string[], owner: Owner): Promise<NamePlace> {
     const { change, now } = this;
     const path = await walk(change, this.#top, names);
-    if (path.entry !== undefined && path.parents.length < names.length) await this.#displace(names.slice(0, path.parents.length));
-    const parent = await makeDirectories({ change, now, bucket: this.move.bucket, key: '' }, path, names.length - 1, owner);
+    if (path.entry !== undefined && path.parents.length < names.length) {
+      await this.#displace(names.slice(0, path.parents.length));
+    }
+    const parent = await makeDirectories(
+      { change, now, bucket: this.move.bucket, key: '' },
+      path,
+      names.length - 1,
+      owner,
+    );
     return { kind: 'name', parent, name: must(names.at(-1), 'a path has a name') };
   }
 
@@ -126,7 +152,9 @@ change.put(orphanKey(cursor.orphan), encodeNumber(this.dependencies.epoch));
 
   /** Returns the directory to describe, or undefined if it keeps its attributes. */
   async #directoryAt({ path, inode, isInSpan }: RecordOf<'directory'>): Promise<Ino | undefined> {
-    if (path === '') return this.dependencies.metadataStore.splitBuckets.ownSpans(this.#top).length === 0 ? this.#top : undefined;
+    if (path === '') {
+      return this.dependencies.metadataStore.splitBuckets.ownSpans(this.#top).length === 0 ? this.#top : undefined;
+    }
     const names = path.split('/').slice(0, -1);
     const place = await this.#placeOf(names, inode);
     const entry = await this.change.dirent(place.parent, place.name);
@@ -140,21 +168,28 @@ change.put(orphanKey(cursor.orphan), encodeNumber(this.dependencies.epoch));
   async #directory(record: RecordOf<'directory'>): Promise<void> {
     const { change, dependencies } = this;
     const ino = (await this.#directoryAt(record)) ?? 0;
-this.cursor.ino = ino;
+    this.cursor.ino = ino;
     if (ino === 0) return;
     const row = await this.#described(await this.#current(), record.inode);
-    if ((row.flags & INODE_HAS_XATTRS) !== 0)
-      for await (const rows of pages(change, xattrRange(ino))) for (const { key, value } of rows) change.delete(key, value.length);
+    if ((row.flags & INODE_HAS_XATTRS) !== 0) {
+      for await (const rows of pages(change, xattrRange(ino))) {
+        for (const { key, value } of rows) change.delete(key, value.length);
+      }
+    }
     dependencies.xattrs.changedBy(change, ino);
     change.putInode(changedInode(row, { flags: row.flags & ~INODE_HAS_XATTRS }));
     if (record.quota === undefined) return;
-    if (!(await setQuotaIn(change, dependencies.metadataStore.quotas.size, ino, record.quota))) refuse('EAGAIN', 'a quota is being cleared');
+    if (!(await setQuotaIn(change, dependencies.metadataStore.quotas.size, ino, record.quota))) {
+      refuse('EAGAIN', 'a quota is being cleared');
+    }
     change.onCommit(() => dependencies.quotas.resume());
   }
 
   #file({ size, storageClass }: RecordOf<'file'>): void {
     const { change } = this;
-    const row = changedInode(allocateInode(change, S_IFREG | 0o600, size, this.now), { writer: change.ownerQuotas.writerOf(UNCHARGED) });
+    const row = changedInode(allocateInode(change, S_IFREG | 0o600, size, this.now), {
+      writer: change.ownerQuotas.writerOf(UNCHARGED),
+    });
     change.putInode(withClass(row, classNamed(change.classes, storageClass)));
     this.cursor.ino = row.ino;
   }
@@ -173,7 +208,7 @@ this.cursor.ino = ino;
   /** Returns the complete file, to which the caller must give a link. */
   async #take(inode: MovedInode): Promise<InodeRow> {
     const { cursor } = this;
-const row = await this.#current();
+    const row = await this.#current();
     if (cursor.orphan !== 0) this.change.delete(orphanKey(cursor.orphan));
     cursor.ino = cursor.orphan = 0;
     return this.#described(row, inode);
@@ -181,9 +216,10 @@ const row = await this.#current();
 
   async #name({ path, inode, linked }: RecordOf<'name'>): Promise<void> {
     const names = path.split('/');
-const file = await this.#take(inode);
+    const file = await this.#take(inode);
     const place = await this.#placeOf(names, inode);
-    const row = linked === undefined || this.move.bucket.versioning !== undefined ? file : await this.#shared(file, linked);
+    const row =
+      linked === undefined || this.move.bucket.versioning !== undefined ? file : await this.#shared(file, linked);
     const entry = await this.change.dirent(place.parent, place.name);
     if (entry === undefined) await this.#links.add(row, place, row.links === 0);
     else if (entry.type === S_IFDIR) await this.#linkEscaped(row, names, place.parent);
@@ -196,7 +232,12 @@ const file = await this.#take(inode);
     const key = movedLinkKey(this.#top, this.move.from, linked);
     const value = await change.get(key);
     const earlier = value && (await change.inode(decodeNumber(value)));
-    if (earlier === undefined || !hasName(earlier) || earlier.etag !== file.etag || !sameTime(earlier.ctime, file.ctime)) {
+    if (
+      earlier === undefined ||
+      !hasName(earlier) ||
+      earlier.etag !== file.etag ||
+      !sameTime(earlier.ctime, file.ctime)
+    ) {
       change.put(key, encodeNumber(file.ino));
       return file;
     }
@@ -206,7 +247,7 @@ const file = await this.#take(inode);
 
   async #hide(inode: MovedInode, key: string, parent: Ino): Promise<Ino> {
     const { change } = this;
-const row = await this.#take(inode);
+    const row = await this.#take(inode);
     const quota = change.quotas.effective(await quotaOfKey(change, this.#top, key));
     change.putInode(changedInode(row, { links: 1, parent, quota, flags: row.flags | INODE_HIDDEN }));
     return row.ino;
@@ -214,8 +255,10 @@ const row = await this.#take(inode);
 
   async #version({ row, inode }: RecordOf<'version'>): Promise<void> {
     const { change } = this;
-const top = this.#top;
-    if (this.move.bucket.versioning === undefined) refuse('EINVAL', 'the keys have older versions, so the bucket needs versioning');
+    const top = this.#top;
+    if (this.move.bucket.versioning === undefined) {
+      refuse('EINVAL', 'the keys have older versions, so the bucket needs versioning');
+    }
     const { parents } = await walk(change, top, pathOf(top, row.key) ?? escapedPathOf(row.key));
     const ino = inode === undefined ? 0 : await this.#hide(inode, row.key, parents.at(-1) ?? top);
     putVersion(change, { ...row, bucket: top, ino });
@@ -237,7 +280,9 @@ const top = this.#top;
   async #replication({ key, version, row }: RecordOf<'replication'>): Promise<void> {
     const rowKey = replicationKey(this.#top, key, version);
     const copies = row.copies.map((copy) =>
-      copy.generation === PRESENT_GENERATION ? { ...copy, generation: this.#queues.get(copy.target)?.target.generation ?? '' } : copy,
+      copy.generation === PRESENT_GENERATION
+        ? { ...copy, generation: this.#queues.get(copy.target)?.target.generation ?? '' }
+        : copy,
     );
     this.#queues.putReplication(rowKey, await readReplication(this.change, rowKey), { ...row, copies });
   }

@@ -1,4 +1,7 @@
-/** What a move sends from one partition to another. Paths and keys have one character for each byte, and classes go by their names. */
+/**
+ * What a move sends from one partition to another. Paths and keys have one character for each byte, and classes go by
+ * their names.
+ */
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { PartRow, UploadRow } from '../../../metadata/index/schema/object-rows.js';
 import type { ReplicationRow } from '../../../metadata/index/schema/outbox-rows.js';
@@ -20,11 +23,20 @@ export interface MovedInode extends NodeAttributes {
   readonly writer: string;
 }
 
-/** In a moved replication row, this stands for the present generation of the target, which differs between partitions. */
+/**
+ * In a moved replication row, this stands for the present generation of the target, which differs between partitions.
+ */
 export const PRESENT_GENERATION = 'present';
 
-/** A file is `file`, its `xattr` and `extent` records, and then one of `name`, `version` and `part`, which gives it a link. */
-export type MovedRecord = Carrying<TablesWith<'moved', 'record'>, { inode: 'file'; xattr: 'xattr'; extent: 'extent'; part: 'part' }, Moved>;
+/**
+ * A file is `file`, its `xattr` and `extent` records, and then one of `name`, `version` and `part`, which gives it a
+ * link.
+ */
+export type MovedRecord = Carrying<
+  TablesWith<'moved', 'record'>,
+  { inode: 'file'; xattr: 'xattr'; extent: 'extent'; part: 'part' },
+  Moved
+>;
 
 type Moved =
   /** The path ends with a slash, or is empty for the top. Unless `isInSpan`, the directory only leads to the span. */

@@ -33,7 +33,9 @@ const NO_OBJECT = { etag: '', version: 0, object: Buffer.alloc(0), parts: Buffer
 
 export function limitsOf({ metadataStore }: RangeDependencies, directory: Ino): Limits | undefined {
   const quota = metadataStore.quotas.get(directory);
-  return quota === undefined || quota.state === 'clearing' ? undefined : { bytesMax: quota.bytesMax, inodesMax: quota.inodesMax };
+  return quota === undefined || quota.state === 'clearing'
+    ? undefined
+    : { bytesMax: quota.bytesMax, inodesMax: quota.inodesMax };
 }
 
 /** Reads the extents of files, and then keeps their blobs while another partition borrows them. */
@@ -51,7 +53,9 @@ export class ExtentReader {
     for (let start = 0; start < row.size && isRegular(row.mode);) {
       const run = await metadataStore.exclusively(async () => {
         const found = await this.live.extents(row, { start, end: row.size });
-        for (const blob of blobsOf(found.extents)) if ((await metadataStore.locations.find(blob)) === undefined) this.#lost.add(blob);
+        for (const blob of blobsOf(found.extents)) {
+          if ((await metadataStore.locations.find(blob)) === undefined) this.#lost.add(blob);
+        }
         return found;
       });
       yield* run.extents;
@@ -64,8 +68,11 @@ export class ExtentReader {
     const { metadataStore, loans } = this.dependencies;
     const blobs = blobsOf(extents).filter((blob) => !this.#lost.has(blob));
     const { value } = await metadataStore.change(async (change) => {
-      for (const blob of blobs)
-        if ((await metadataStore.locations.find(blob)) === undefined) refuse('EAGAIN', 'a file was repacked while it was being moved');
+      for (const blob of blobs) {
+        if ((await metadataStore.locations.find(blob)) === undefined) {
+          refuse('EAGAIN', 'a file was repacked while it was being moved');
+        }
+      }
       return loans.hold(change, blobs);
     });
     return value;
@@ -89,42 +96,53 @@ export class SpanReader {
 
   async *batches(): AsyncGenerator<MovedRecord[], void, undefined> {
     let batch: MovedRecord[] = [];
-let bytes = 0;
+    let bytes = 0;
     const tables: Record<TablesWith<'moved', 'key'>, Records> = {
       dirent: this.#tree(),
       version: this.#versions(),
       upload: this.#uploads(),
       replication: this.#replications(),
     };
-    for (const records of Object.values(tables))
+    for (const records of Object.values(tables)) {
       for await (const record of records) {
         if (batch.length >= MOVE_BATCH_RECORDS || bytes >= MOVE_BATCH_BYTES) {
           yield batch;
           batch = [];
-bytes = 0;
+          bytes = 0;
         }
         bytes += bytesOf(record);
         if (batch.push(record) % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
       }
+    }
     yield batch;
   }
 
   async #row(ino: Ino): Promise<InodeRow> {
-    return (await this.dependencies.metadataStore.inode(ino)) ?? refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the partition.');
+    return (
+      (await this.dependencies.metadataStore.inode(ino)) ??
+      refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the partition.')
+    );
   }
 
   async #inode(row: InodeRow): Promise<MovedInode> {
-    return { ...(await attributesOf(this.extents.live, row, this.dependencies.metadataStore.classes)), writer: row.writer };
+    return {
+      ...(await attributesOf(this.extents.live, row, this.dependencies.metadataStore.classes)),
+      writer: row.writer,
+    };
   }
 
   async *#tree(): Records {
     const top = await this.#row(this.top);
     // The copy lies in the root directory, and must keep out the users whom the directories above the original do.
-    const { value: isOrdinary } = await this.dependencies.metadataStore.change((change) => isOrdinaryPath(change, top.parent, ROOT_INO));
-    for await (const record of this.#directory('', isOrdinary ? top : { ...top, mode: top.mode & ~0o077 }, false))
+    const { value: isOrdinary } = await this.dependencies.metadataStore.change((change) =>
+      isOrdinaryPath(change, top.parent, ROOT_INO),
+    );
+    for await (const record of this.#directory('', isOrdinary ? top : { ...top, mode: top.mode & ~0o077 }, false)) {
       if (isOrdinary || record.kind !== 'xattr' || record.name !== ACCESS_ACL) yield record;
-    for await (const { key, row } of this.#rows.entries())
+    }
+    for await (const { key, row } of this.#rows.entries()) {
       yield* isDirectory(row.mode) ? this.#directory(key, row, holds(this.span, key)) : this.#named(key, row);
+    }
     yield* this.#escaped();
   }
 
@@ -140,8 +158,16 @@ bytes = 0;
   /** The object that a directory stands for moves only with its own key. */
   async *#directory(path: string, row: InodeRow, isInSpan: boolean): Records {
     const inode = { ...(await this.#inode(row)), ...(!isInSpan && NO_OBJECT) };
-    yield { kind: 'directory', path, inode, isInSpan, quota: path === '' ? undefined : limitsOf(this.dependencies, row.ino) };
-    for await (const xattr of xattrsOf(this.extents.live, row)) if (isInSpan || !isMetadata(xattr.name)) yield { kind: 'xattr', ...xattr };
+    yield {
+      kind: 'directory',
+      path,
+      inode,
+      isInSpan,
+      quota: path === '' ? undefined : limitsOf(this.dependencies, row.ino),
+    };
+    for await (const xattr of xattrsOf(this.extents.live, row)) {
+      if (isInSpan || !isMetadata(xattr.name)) yield { kind: 'xattr', ...xattr };
+    }
   }
 
   async *#file(row: InodeRow): AsyncGenerator<MovedRecord, MovedInode, undefined> {
@@ -152,14 +178,22 @@ bytes = 0;
     return this.#inode(row);
   }
 
-  /** The guard finds a file's bucket through its row, which for a hard link may lead elsewhere. This makes it lead to `path`. */
+  /**
+   * The guard finds a file's bucket through its row, which for a hard link may lead elsewhere. This makes it lead to
+   * `path`.
+   */
   async #guarded(path: string, found: InodeRow): Promise<InodeRow> {
     const { metadataStore, activeInodes } = this.dependencies;
     if ((await metadataStore.splitBuckets.of(found)) === this.top) return found;
     return moveStep(this.dependencies, async (change) => {
-      if (activeInodes.mayBeDirty(found.ino)) refuse('EBUSY', `a mount has ${JSON.stringify(toText(path))} open for writing`);
+      if (activeInodes.mayBeDirty(found.ino)) {
+        refuse('EBUSY', `a mount has ${JSON.stringify(toText(path))} open for writing`);
+      }
       const { parents, entry } = await walk(change, this.top, path.split('/'));
-      const row = changedInode(await this.#row(found.ino), { parent: parents.at(-1), cookie: found.links > 1 ? 0 : entry?.cookie });
+      const row = changedInode(await this.#row(found.ino), {
+        parent: parents.at(-1),
+        cookie: found.links > 1 ? 0 : entry?.cookie,
+      });
       change.putInode(row);
       return row;
     });
@@ -172,8 +206,9 @@ bytes = 0;
   }
 
   async *#versions(): Records {
-    for await (const row of this.#rows.versions())
+    for await (const row of this.#rows.versions()) {
       yield { kind: 'version', row, inode: row.ino === 0 ? undefined : yield* this.#file(await this.#row(row.ino)) };
+    }
   }
 
   async *#uploads(): Records {
@@ -184,8 +219,11 @@ bytes = 0;
         row: upload,
         storageClass: upload.storageClass === undefined ? undefined : classes.nameOf(upload.storageClass),
       };
-      for await (const rows of pages(index, partRange(partsIdOf(upload), CHANGE_STEP_ROWS)))
-        for (const row of rows.map(decodePart)) yield { kind: 'part', row, inode: yield* this.#file(await this.#row(row.ino)) };
+      for await (const rows of pages(index, partRange(partsIdOf(upload), CHANGE_STEP_ROWS))) {
+        for (const row of rows.map(decodePart)) {
+          yield { kind: 'part', row, inode: yield* this.#file(await this.#row(row.ino)) };
+        }
+      }
     }
   }
 

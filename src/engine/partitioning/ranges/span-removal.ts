@@ -21,26 +21,49 @@ import { SpanRows } from './span-rows.js';
 type Removal = (change: MetadataTransaction) => unknown;
 
 /** Removes a file's name or an empty directory, and changes no time. Returns whether it did. */
-export async function removeEntry(dependencies: RangeDependencies, change: MetadataTransaction, top: Ino, names: readonly string[]): Promise<boolean> {
+export async function removeEntry(
+  dependencies: RangeDependencies,
+  change: MetadataTransaction,
+  top: Ino,
+  names: readonly string[],
+): Promise<boolean> {
   const { parents, entry } = await walk(change, top, names);
   const row = entry !== undefined && parents.length === names.length ? await change.inode(entry.ino) : undefined;
   if (row === undefined || (isDirectory(row.mode) && row.size > 0)) return false;
   const place = { kind: 'name', parent: parents.at(-1) ?? top, name: must(names.at(-1), 'a path has a name') } as const;
   const left = await new MirrorLinks(dependencies, change, top, 0).remove(row, place);
-  if (isDirectory(row.mode)) await dependencies.activeInodes.remove(change, left);
-  else if (left.links === 0) await dependencies.activeInodes.unlinked(change, left);
-  // Without a cookie, the row may lead here only for the sake of the move, and its other names must become writable again.
-  else change.putInode(changedInode(left, { flags: left.flags | INODE_HAD_NAMES, parent: row.cookie === 0 ? 0 : left.parent }));
+  if (isDirectory(row.mode)) {
+    await dependencies.activeInodes.remove(change, left);
+  } else if (left.links === 0) {
+    await dependencies.activeInodes.unlinked(change, left);
+  }
+  // Without a cookie, the row may lead here only for the sake of the move, and its other names must become writable
+  // again.
+  else {
+    change.putInode(
+      changedInode(left, { flags: left.flags | INODE_HAD_NAMES, parent: row.cookie === 0 ? 0 : left.parent }),
+    );
+  }
   if (row.quota === row.ino) change.onCommit(() => dependencies.quotas.resume());
   return true;
 }
 
 /** A directory that also leads to keys outside the span stays, and only ceases to be an object. */
-function directoryRemoval(dependencies: RangeDependencies, top: Ino, span: KeySpan, { key, ino }: { key: string; ino: Ino }): Removal {
+function directoryRemoval(
+  dependencies: RangeDependencies,
+  top: Ino,
+  span: KeySpan,
+  { key, ino }: { key: string; ino: Ino },
+): Removal {
   const path = key.slice(0, -1);
   return async (change) => {
     // The digit 0 follows the slash.
-    if (covers(span, { start: key, end: `${path}0` }) && (await removeEntry(dependencies, change, top, path.split('/')))) return;
+    if (
+      covers(span, { start: key, end: `${path}0` }) &&
+      (await removeEntry(dependencies, change, top, path.split('/')))
+    ) {
+      return;
+    }
     const row = holds(span, key) ? await change.inode(ino) : undefined;
     if (row === undefined || row.etag === '') return;
     change.dropObjectRows(row);
@@ -49,32 +72,49 @@ function directoryRemoval(dependencies: RangeDependencies, top: Ino, span: KeySp
   };
 }
 
-async function* removals(dependencies: RangeDependencies, bucket: Bucket, span: KeySpan): AsyncGenerator<Removal, void, undefined> {
+async function* removals(
+  dependencies: RangeDependencies,
+  bucket: Bucket,
+  span: KeySpan,
+): AsyncGenerator<Removal, void, undefined> {
   const top = bucket.directory;
   const rows = new SpanRows(dependencies, top, span);
   // The older versions go first, because the newest row of a key without a file must be a delete marker.
-  for (const removesMarkers of [false, true])
-    for await (const version of rows.versions())
-      if ((version.ino === 0) === removesMarkers)
+  for (const removesMarkers of [false, true]) {
+    for await (const version of rows.versions()) {
+      if ((version.ino === 0) === removesMarkers) {
         yield async (change) => {
           deleteVersion(change, version);
           const row = await change.inode(version.ino);
           if (row !== undefined) await dependencies.activeInodes.unlinked(change, changedInode(row, { links: 0 }));
         };
+      }
+    }
+  }
   for await (const upload of rows.uploads()) yield (change) => endUpload(change, upload);
   const open: { key: string; ino: Ino }[] = [];
   for await (const { key, row } of rows.entries()) {
-    while (!key.startsWith(open.at(-1)?.key ?? '')) yield directoryRemoval(dependencies, top, span, must(open.pop(), 'a directory is open'));
+    while (!key.startsWith(open.at(-1)?.key ?? '')) {
+      yield directoryRemoval(dependencies, top, span, must(open.pop(), 'a directory is open'));
+    }
     if (isDirectory(row.mode)) open.push({ key, ino: row.ino });
     else yield (change) => removeEntry(dependencies, change, top, key.split('/'));
   }
   for (const directory of open.reverse()) yield directoryRemoval(dependencies, top, span, directory);
-  for await (const { key } of rows.escaped())
+  for await (const { key } of rows.escaped()) {
     yield async (change) => {
-      for (const names = escapedPathOf(key); names.length > 0 && (await removeEntry(dependencies, change, top, names));) names.pop();
+      for (
+        const names = escapedPathOf(key);
+        names.length > 0 && (await removeEntry(dependencies, change, top, names));
+      ) {
+        names.pop();
+      }
     };
-  for await (const { key, version } of rows.replications())
-    yield (change) => change.reports?.removed.push({ bucket, key, version }) ?? change.delete(replicationKey(top, key, version));
+  }
+  for await (const { key, version } of rows.replications()) {
+    yield (change) =>
+      change.reports?.removed.push({ bucket, key, version }) ?? change.delete(replicationKey(top, key, version));
+  }
 }
 
 export async function removeSpan(dependencies: RangeDependencies, bucket: Bucket, span: KeySpan): Promise<void> {
@@ -88,7 +128,9 @@ export async function removeSpan(dependencies: RangeDependencies, bucket: Bucket
     waiting.splice(0, done);
     await dependencies.clock.yield();
   };
-  for await (const removal of removals(dependencies, bucket, span)) if (waiting.push(removal) >= MOVE_REMOVALS) await step();
+  for await (const removal of removals(dependencies, bucket, span)) {
+    if (waiting.push(removal) >= MOVE_REMOVALS) await step();
+  }
   while (waiting.length > 0) await step();
   await dependencies.objects.uploads.resume();
   dependencies.objects.uploads.changed();

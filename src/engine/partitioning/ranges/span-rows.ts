@@ -1,4 +1,7 @@
-/** Finds the rows of a bucket in a span of keys. An entry that is no key, such as a symbolic link, has the place that its path would have. */
+/**
+ * Finds the rows of a bucket in a span of keys. An entry that is no key, such as a symbolic link, has the place that
+ * its path would have.
+ */
 import { holds, KEYS_END, type KeySpan } from '../../../base/data/bucket-layout.js';
 import { CHANGE_STEP_ROWS, KEY_BYTES_MAX } from '../../../base/limits.js';
 import type { Range, Row } from '../../../metadata/index/api/index-store.js';
@@ -19,7 +22,8 @@ interface Keyed {
   readonly key: string;
 }
 
-const weightOf = (row: { readonly allocatedBytes: number } | undefined): number => 1 + (row?.allocatedBytes ?? 0) / MOVE_WEIGHT_BYTES;
+const weightOf = (row: { readonly allocatedBytes: number } | undefined): number =>
+  1 + (row?.allocatedBytes ?? 0) / MOVE_WEIGHT_BYTES;
 
 export class SpanRows {
   readonly #walker: KeyWalker;
@@ -47,8 +51,9 @@ export class SpanRows {
 
   /** Yields the inodes of all versions. It leaves out the directories that only lead to keys. */
   async *files(): AsyncGenerator<InodeRow, void, undefined> {
-    for await (const { key, row } of this.entries())
+    for await (const { key, row } of this.entries()) {
       if (!isDirectory(row.mode) || (holds(this.span, key) && (row.etag !== '' || row.size === 0))) yield row;
+    }
     for await (const { row } of this.escaped()) yield row;
     for await (const { ino } of this.versions()) {
       const row = await this.dependencies.metadataStore.inode(ino);
@@ -69,14 +74,22 @@ export class SpanRows {
     const at = (key: string): Buffer => keyOf(table).number(directory).text(key).number(0).end();
     const all = keyOf(table).number(directory).range(CHANGE_STEP_ROWS);
     const range: Range = { ...all, start: at(span.start), end: span.end === KEYS_END ? all.end : at(span.end) };
-    for await (const rows of pages(dependencies.metadataStore.index, range, dependencies.clock)) yield* rows.map(decode);
+    for await (const rows of pages(dependencies.metadataStore.index, range, dependencies.clock)) {
+      yield* rows.map(decode);
+    }
   }
 
-  /** Returns the beginning of the span, with about this many files of each kind. The versions of one key always stay together. */
+  /**
+   * Returns the beginning of the span, with about this many files of each kind. The versions of one key always stay
+   * together.
+   */
   async head(files: number): Promise<KeySpan> {
     const { start } = this.span;
     let { end } = this.span;
-    const shorten = async <T extends Keyed>(items: AsyncIterable<T>, weigh: (item: T) => number | Promise<number>): Promise<void> => {
+    const shorten = async <T extends Keyed>(
+      items: AsyncIterable<T>,
+      weigh: (item: T) => number | Promise<number>,
+    ): Promise<void> => {
       let weight = 0;
       for await (const item of items) {
         const key = item.key.slice(0, KEY_BYTES_MAX);
@@ -92,19 +105,23 @@ export class SpanRows {
     return { start, end };
   }
 
-  /** Counts the versions in the span, and returns a key that about half of them precede. There is none with fewer than two keys. */
+  /**
+   * Counts the versions in the span, and returns a key that about half of them precede. There is none with fewer than
+   * two keys.
+   */
   async middle(): Promise<{ count: number; key: string | undefined }> {
     let samples: string[] = [];
-let stride = 1;
-let count = 0;
-    for (const items of [this.#walker.paths(this.span.start, this.span.end), this.escaped(), this.versions()])
+    let stride = 1;
+    let count = 0;
+    for (const items of [this.#walker.paths(this.span.start, this.span.end), this.escaped(), this.versions()]) {
       for await (const { key } of items) {
         if (count++ % stride === 0) samples.push(key);
         if (samples.length > MIDDLE_SAMPLES) {
-samples = samples.filter((_, at) => at % 2 === 0);
-stride = 2 * stride;
-}
+          samples = samples.filter((_, at) => at % 2 === 0);
+          stride = 2 * stride;
+        }
       }
+    }
     samples.sort();
     return { count, key: samples.slice(samples.length >> 1).find((key) => key !== samples[0]) };
   }

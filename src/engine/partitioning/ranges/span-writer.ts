@@ -1,4 +1,7 @@
-/** Receives the records of one span. The partition does not own those keys yet, so no client sees them. Calls must not overlap. */
+/**
+ * Receives the records of one span. The partition does not own those keys yet, so no client sees them. Calls must not
+ * overlap.
+ */
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { blobsOf, localExtent, moveStep, type RangeDependencies } from './dependencies.js';
@@ -16,7 +19,10 @@ export class SpanWriter {
     readonly from: number,
   ) {}
 
-  /** @param nextId the sender's counter, above which the later versions, uploads and events of these keys must be numbered */
+  /**
+   * @param nextId the sender's counter, above which the later versions, uploads and events of these keys must be
+   * numbered
+   */
   async add(records: readonly MovedRecord[], nextId: number): Promise<void> {
     const { loans, writeBack, clock, objects } = this.dependencies;
     await writeBack.room();
@@ -26,7 +32,9 @@ export class SpanWriter {
       const left = records.map((record) =>
         record.kind === 'extent' ? { ...record, extent: localExtent(record.extent, borrowed) } : record,
       );
-      for (; left.length > 0; await clock.yield()) left.splice(0, await this.#step(left.slice(0, CHANGE_STEP_ROWS), nextId));
+      for (; left.length > 0; await clock.yield()) {
+        left.splice(0, await this.#step(left.slice(0, CHANGE_STEP_ROWS), nextId));
+      }
     } finally {
       objects.uploads.changed();
       await borrowed.close();

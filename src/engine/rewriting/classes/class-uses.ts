@@ -35,15 +35,28 @@ const USES: readonly (readonly [Table, string, (row: Row) => number | undefined]
   ],
 ];
 
-async function* decoded<T>(metadataStore: MetadataStore, clock: Clock, table: Table, decode: (row: Row) => T): AsyncGenerator<T[]> {
-  for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), clock))
+async function* decoded<T>(
+  metadataStore: MetadataStore,
+  clock: Clock,
+  table: Table,
+  decode: (row: Row) => T,
+): AsyncGenerator<T[]> {
+  for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), clock)) {
     yield rows.flatMap((row) => metadataStore.unlessDamaged('a row', () => [decode(row)]) ?? []);
+  }
 }
 
 /** Returns why a class other than STANDARD is still needed, or undefined if it is not. */
-export async function useOfClass(metadataStore: MetadataStore, clock: Clock, number: number): Promise<string | undefined> {
-  for (const [table, use, classIn] of USES)
-    for await (const numbers of decoded(metadataStore, clock, table, classIn)) if (numbers.includes(number)) return use;
+export async function useOfClass(
+  metadataStore: MetadataStore,
+  clock: Clock,
+  number: number,
+): Promise<string | undefined> {
+  for (const [table, use, classIn] of USES) {
+    for await (const numbers of decoded(metadataStore, clock, table, classIn)) {
+      if (numbers.includes(number)) return use;
+    }
+  }
   return undefined;
 }
 
@@ -54,9 +67,13 @@ export interface Awaiting {
 }
 
 /** @param enough ends the count early when it returns true */
-export async function countAwaiting(metadataStore: MetadataStore, clock: Clock, enough: (files: number) => boolean): Promise<Awaiting> {
+export async function countAwaiting(
+  metadataStore: MetadataStore,
+  clock: Clock,
+  enough: (files: number) => boolean,
+): Promise<Awaiting> {
   let files = 0;
-let bytes = 0;
+  let bytes = 0;
   for await (const rows of decoded(metadataStore, clock, TABLES.conversion, decodeConversion)) {
     for (const row of rows) {
       files += Number(row.bytes > 0);

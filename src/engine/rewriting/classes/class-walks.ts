@@ -1,10 +1,18 @@
 /**
- * Applies changes of class to existing inodes, in bounded steps that continue after a crash. The steps move no data: they set the class in
- * inode rows and fill the queue of conversions. Changes are applied in the order in which they were made, so the later of two wins.
+ * Applies changes of class to existing inodes, in bounded steps that continue after a crash. The steps move no data:
+ * they set the class in inode rows and fill the queue of conversions. Changes are applied in the order in which they
+ * were made, so the later of two wins.
  */
 import { attempt } from '../../../base/data/bytes.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import { classOf, classWalkKey, decodeClassWalk, encodeClassWalk, withClass, type ClassWalkRow } from '../../../metadata/index/schema/class-rows.js';
+import {
+  classOf,
+  classWalkKey,
+  decodeClassWalk,
+  encodeClassWalk,
+  withClass,
+  type ClassWalkRow,
+} from '../../../metadata/index/schema/class-rows.js';
 import { decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeSavedRow, savedRowKey } from '../../../metadata/index/schema/snapshot-rows.js';
@@ -128,9 +136,12 @@ export class WalkStep {
   }
 
   async #versions({ ino: top, storageClass, cursor }: ClassWalkRow): Promise<number | undefined> {
-    const rows = await this.change.scan({ ...tableRange(TABLES.versionLink, PATH_ROWS), start: versionLinkKey(cursor) });
+    const rows = await this.change.scan({
+      ...tableRange(TABLES.versionLink, PATH_ROWS),
+      start: versionLinkKey(cursor),
+    });
     this.visited += 2 * rows.length;
-    for (const row of rows)
+    for (const row of rows) {
       await this.metadataStore.unlessDamaged('an older version', async () => {
         const { ino, bucket, key } = decodeVersionLink(row);
         const isBelow =
@@ -138,6 +149,7 @@ export class WalkStep {
           (await walk(this.change, bucket, pathOf(bucket, key) ?? escapedPathOf(key))).parents.includes(top);
         if (isBelow) await this.#mark(ino, storageClass);
       });
+    }
     const last = rows[PATH_ROWS - 1];
     return last && parseNumberKey(last.key) + 1;
   }
@@ -147,12 +159,15 @@ export class WalkStep {
     const rows = await this.change.scan({ start: savedRowKey(inodeKey(cursor), 0), end, limit: PATH_ROWS });
     this.visited += 2 * rows.length;
     const inodes = new Set<number>();
-    for (const row of rows) this.metadataStore.unlessDamaged('a saved inode', () => inodes.add(parseNumberKey(decodeSavedRow(row).key)));
+    for (const row of rows) {
+      this.metadataStore.unlessDamaged('a saved inode', () => inodes.add(parseNumberKey(decodeSavedRow(row).key)));
+    }
     for (const ino of inodes) {
       if (((await this.#inode(ino))?.links ?? 0) > 0) continue;
       const row = await this.#lastSaved(ino);
-      if (row !== undefined && isRegular(row.mode) && (await this.#isBelow(row.parent, top)))
+      if (row !== undefined && isRegular(row.mode) && (await this.#isBelow(row.parent, top))) {
         queueConversion(this.change, { ...conversionOf(row), storageClass });
+      }
     }
     return rows.length < PATH_ROWS ? undefined : Math.max(cursor, ...inodes) + 1;
   }
@@ -185,15 +200,24 @@ export class WalkStep {
     const wrongBytes = new Map<number, number>(isLarge ? [[cut, 1]] : []);
     for (const { ino, extent } of rows.flatMap((row) => blobUserOf(metadataStore, row) ?? [])) {
       const row = await this.#inode(ino);
-const location = await locationOf(metadataStore, extent.blob);
-      if (location !== undefined && !change.classes.matches(location, row !== undefined && row.links > 0 ? classOf(row) : undefined))
+      const location = await locationOf(metadataStore, extent.blob);
+      if (
+        location !== undefined &&
+        !change.classes.matches(location, row !== undefined && row.links > 0 ? classOf(row) : undefined)
+      ) {
         wrongBytes.set(ino, (wrongBytes.get(ino) ?? 0) + extent.bytes);
+      }
     }
     for (const [ino, bytes] of wrongBytes) {
       const row = await this.#inode(ino);
-      const storageClass = row !== undefined && row.links > 0 ? classOf(row) : (await queuedConversion(change, ino))?.storageClass;
+      const storageClass =
+        row !== undefined && row.links > 0 ? classOf(row) : (await queuedConversion(change, ino))?.storageClass;
       // The sample stands for the whole of a large file.
-      queueConversion(change, { ino, storageClass, bytes: isLarge && bytes > 1 ? Math.max(bytes, row?.allocatedBytes ?? 0) : bytes });
+      queueConversion(change, {
+        ino,
+        storageClass,
+        bytes: isLarge && bytes > 1 ? Math.max(bytes, row?.allocatedBytes ?? 0) : bytes,
+      });
     }
     return isLarge ? cut + 1 : cut;
   }

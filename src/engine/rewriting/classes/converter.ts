@@ -1,10 +1,12 @@
 /**
- * Works off the queue of conversions. One pass collects the blobs of queued inodes that do not match their class, a batch at a time. It
- * finds all other extents of those blobs, and rewrites the data once for each class that wants it. An inode leaves the queue when a scan
- * of its extents finds nothing to convert, so a pass needs no cursor and can be repeated after a crash.
+ * Works off the queue of conversions. One pass collects the blobs of queued inodes that do not match their class, a
+ * batch at a time. It finds all other extents of those blobs, and rewrites the data once for each class that wants it.
+ * An inode leaves the queue when a scan of its extents finds nothing to convert, so a pass needs no cursor and can be
+ * repeated after a crash.
  *
- * An extent wants the class of its inode. That includes what snapshots have saved of the file. If the inode has no links, its row in the
- * queue may name a class. Otherwise the extent stays with an extent that shares its data, or else keeps the class of its blob.
+ * An extent wants the class of its inode. That includes what snapshots have saved of the file. If the inode has no
+ * links, its row in the queue may name a class. Otherwise the extent stays with an extent that shares its data, or else
+ * keeps the class of its blob.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
@@ -18,7 +20,14 @@ import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS, PACK_BYTES_MAX, PACK_EXTENTS_MA
 import { CONVERT_FREE_SHARE } from '../limits.js';
 import { queuedConversion } from '../../namespace/transactions/class-watch.js';
 import { BlobRewriter, sourceOf, type RewriterOptions, type Source } from '../../namespace/packing/blob-rewriter.js';
-import { BlobBatch, blobUserOf, locationOf, referencesTo, unchangedUsers, type BlobUser } from '../../namespace/packing/blob-users.js';
+import {
+  BlobBatch,
+  blobUserOf,
+  locationOf,
+  referencesTo,
+  unchangedUsers,
+  type BlobUser,
+} from '../../namespace/packing/blob-users.js';
 
 export interface ConverterOptions extends RewriterOptions {
   readonly space: Space;
@@ -46,9 +55,14 @@ export interface PassResult {
 }
 
 export class Converter {
-  /** The inodes that are being scanned for the last time. One that is queued again meanwhile leaves this set, and stays in the queue. */
+  /**
+   * The inodes that are being scanned for the last time. One that is queued again meanwhile leaves this set, and stays
+   * in the queue.
+   */
   readonly #scanned = new Set<number>();
-  /** The blobs of the last pass whose extents had changed since the search. The next pass converts what it can of them. */
+  /**
+   * The blobs of the last pass whose extents had changed since the search. The next pass converts what it can of them.
+   */
   #raced = new Set<BlobId>();
 
   constructor(private readonly options: ConverterOptions) {}
@@ -72,7 +86,14 @@ export class Converter {
 }
 
 class Pass {
-  readonly result: PassResult = { files: 0, leftFiles: 0, blobs: 0, metWeakBlob: false, lackedRoom: false, obstacles: new Set() };
+  readonly result: PassResult = {
+    files: 0,
+    leftFiles: 0,
+    blobs: 0,
+    metWeakBlob: false,
+    lackedRoom: false,
+    obstacles: new Set(),
+  };
   readonly raced = new Set<BlobId>();
   readonly #rewriter: BlobRewriter;
   /** The classes that can take no blob now. */
@@ -97,7 +118,7 @@ class Pass {
 
   async run(): Promise<void> {
     const { metadataStore } = this.options;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.conversion, CHANGE_STEP_ROWS)))
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.conversion, CHANGE_STEP_ROWS))) {
       for (const { key } of rows) {
         const ino = parseNumberKey(key);
         await this.#count(1);
@@ -109,6 +130,7 @@ class Pass {
         }
         if (this.#files.push(ino) >= CONVERT_EXTENTS_MAX) await this.#convertBatch();
       }
+    }
     await this.#convertBatch();
     if (this.#unreadable !== undefined) this.result.obstacles.add(this.#unreadable);
   }
@@ -126,7 +148,10 @@ class Pass {
     const { metadataStore } = this.options;
     try {
       const row = await metadataStore.inode(ino);
-      const wanted = row !== undefined && row.links > 0 ? classOf(row) : (await queuedConversion(metadataStore.index, ino))?.storageClass;
+      const wanted =
+        row !== undefined && row.links > 0
+          ? classOf(row)
+          : (await queuedConversion(metadataStore.index, ino))?.storageClass;
       return wanted === undefined ? undefined : metadataStore.classes.get(wanted).number;
     } catch (error) {
       return metadataStore.skipDamaged(`inode ${ino}`, error);
@@ -138,24 +163,31 @@ class Pass {
     const { metadataStore } = this.options;
     const { index, classes } = metadataStore;
     const wanted = await this.#wantedBy(ino);
-    for await (const rows of pages(index, { start: extentKey(ino, 0, 0), end: extentKey(ino + 1, 0, 0), limit: CONVERT_SCAN_ROWS })) {
+    for await (const rows of pages(index, {
+      start: extentKey(ino, 0, 0),
+      end: extentKey(ino + 1, 0, 0),
+      limit: CONVERT_SCAN_ROWS,
+    })) {
       await this.#count(rows.length);
       for (const user of rows.flatMap((row) => blobUserOf(metadataStore, row) ?? [])) {
         const location = await locationOf(metadataStore, user.extent.blob);
-        if (location !== undefined && !classes.matches(location, wanted))
+        if (location !== undefined && !classes.matches(location, wanted)) {
           yield { user, storageClass: classes.get(wanted ?? location.storageClass).number };
+        }
       }
     }
   }
 
   async #convertBatch(): Promise<void> {
     const batch = this.#batch;
-const files = this.#files;
+    const files = this.#files;
     this.#batch = new BlobBatch(this.options);
-this.#files = [];
+    this.#files = [];
     for (const [blob, users] of await batch.users(this.control.pause)) await this.#convertBlob(blob, users);
     for (const storageClass of [...this.#packs.keys()]) await this.#storePack(storageClass);
-    for (let at = 0; at < files.length; at += CHANGE_STEP_ROWS) await this.#dequeue(files.slice(at, at + CHANGE_STEP_ROWS));
+    for (let at = 0; at < files.length; at += CHANGE_STEP_ROWS) {
+      await this.#dequeue(files.slice(at, at + CHANGE_STEP_ROWS));
+    }
   }
 
   async #convertBlob(blob: BlobId, found: readonly BlobUser[]): Promise<void> {
@@ -165,7 +197,8 @@ this.#files = [];
     const location = await locationOf(metadataStore, blob);
     if (location === undefined) return;
     this.result.metWeakBlob ||= location.m < metadataStore.classes.get(location.storageClass).m;
-    // An extent that is left behind would no longer share its data with the others, so the next pass searches once more.
+    // An extent that is left behind would no longer share its data with the others, so the next pass searches once
+    // more.
     const isComplete = users.length >= Math.min(await referencesTo(metadataStore, blob), CONVERT_EXTENTS_MAX);
     if (!isComplete && this.raced.size < CONVERT_EXTENTS_MAX) {
       this.raced.add(blob);
@@ -198,10 +231,15 @@ this.#files = [];
       else if (groups.get(wanted)?.push(user) === undefined) groups.set(wanted, [user]);
       await this.#count(1);
     }
-    const covered = [...groups].map(([storageClass, group]) => ({ storageClass, spans: sourceOf(location.blob, group).spans }));
+    const covered = [...groups].map(([storageClass, group]) => ({
+      storageClass,
+      spans: sourceOf(location.blob, group).spans,
+    }));
     for (const user of indifferent) {
       const { blobOffset, bytes } = user.extent;
-      const sharer = covered.find(({ spans }) => spans.some(({ start, end }) => start < blobOffset + bytes && end > blobOffset));
+      const sharer = covered.find(({ spans }) =>
+        spans.some(({ start, end }) => start < blobOffset + bytes && end > blobOffset),
+      );
       groups.get(sharer?.storageClass ?? own)?.push(user);
       await this.#count(1);
     }
@@ -223,7 +261,9 @@ this.#files = [];
       .catch((error: unknown) => {
         this.#blocked.add(storageClass);
         this.result.lackedRoom ||= asOperatingError(error).code === 'ENOSPC';
-        this.result.obstacles.add(`class "${this.options.metadataStore.classes.nameOf(storageClass)}": ${asOperatingError(error).message}`);
+        this.result.obstacles.add(
+          `class "${this.options.metadataStore.classes.nameOf(storageClass)}": ${asOperatingError(error).message}`,
+        );
       });
     if (rewritten === undefined) return;
     this.#unreadable ??= rewritten.unreadable;
@@ -234,13 +274,16 @@ this.#files = [];
   /** @throws OperatingError if a new blob would lack shards, or would use the last free space */
   async #checkRoom(storageClass: number, bytes: number): Promise<void> {
     const { storage, space } = this.options;
-    if (!storage.storesInFullAs(storageClass))
+    if (!storage.storesInFullAs(storageClass)) {
       throw new OperatingError('EIO', 'too few of its disks are online, so new blobs would lack shards');
+    }
     const need = { bytes: bytes + space.usableBytesOf(storageClass) * CONVERT_FREE_SHARE, storageClass };
     const hasRoom = (): boolean => space.freeBytesOf(storageClass) >= need.bytes;
-    while (!hasRoom())
-      if (!(await space.reclaim(need)) && !hasRoom())
+    while (!hasRoom()) {
+      if (!(await space.reclaim(need)) && !hasRoom()) {
         throw new OperatingError('ENOSPC', 'its disks are nearly full; delete data or add a disk');
+      }
+    }
   }
 
   /** Removes the inodes from the queue that have nothing left to convert. */

@@ -1,12 +1,19 @@
 /**
- * Defines and removes storage classes, groups disks, and gives files and directories a class. Each change is durable when its promise
- * resolves. The caller checks that the disks can hold a class, and runs the conversion as a job.
+ * Defines and removes storage classes, groups disks, and gives files and directories a class. Each change is durable
+ * when its promise resolves. The caller checks that the disks can hold a class, and runs the conversion as a job.
  */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Task } from '../../../base/tasks/task.js';
-import { classKey, diskGroupKey, encodeClass, encodeDiskGroup, withClass, type ClassRow } from '../../../metadata/index/schema/class-rows.js';
+import {
+  classKey,
+  diskGroupKey,
+  encodeClass,
+  encodeDiskGroup,
+  withClass,
+  type ClassRow,
+} from '../../../metadata/index/schema/class-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -58,7 +65,9 @@ export class PoolClasses {
   named(name: string): ClassRow {
     const number = this.defined.numberOf(name);
     if (number !== undefined) return this.defined.get(number);
-    throw new OperatingError('ENOENT', `there is no storage class "${name}"`, { hint: `The pool has ${this.defined.names().join(', ')}.` });
+    throw new OperatingError('ENOENT', `there is no storage class "${name}"`, {
+      hint: `The pool has ${this.defined.names().join(', ')}.`,
+    });
   }
 
   /**
@@ -71,8 +80,12 @@ export class PoolClasses {
     const row = await this.#change(async (change) => {
       const all = this.defined.all();
       const old = all.find(({ name }) => name === definition.name);
-      if (old === undefined && all.length >= CLASSES_MAX) refuse('ENOSPC', `a pool has at most ${CLASSES_MAX} storage classes`);
-      if (old !== undefined && this.defined.isLeaving(old.number)) refuse('EBUSY', `the class ${old.name} is being removed`);
+      if (old === undefined && all.length >= CLASSES_MAX) {
+        refuse('ENOSPC', `a pool has at most ${CLASSES_MAX} storage classes`);
+      }
+      if (old !== undefined && this.defined.isLeaving(old.number)) {
+        refuse('EBUSY', `the class ${old.name} is being removed`);
+      }
       const gap = all.findIndex((each, at) => each.number !== at);
       const number = old?.number ?? (gap < 0 ? all.length : gap);
       const keepsBlobs = old?.compressionLevel === definition.compressionLevel && !recompress;
@@ -107,10 +120,11 @@ export class PoolClasses {
     this.defined.setLeaving(number, true);
     try {
       const use = await useOfClass(metadataStore, clock, number);
-      if (use !== undefined)
+      if (use !== undefined) {
         throw new OperatingError('EBUSY', `the class ${name} is in use: ${use}`, {
           hint: 'Give the data another class with "ostraka class set", and wait for "ostraka class convert".',
         });
+      }
       await this.#change(async (change) => {
         change.delete(classKey(number));
         change.onCommit(() => this.defined.set(number, undefined));
@@ -120,7 +134,10 @@ export class PoolClasses {
     }
   }
 
-  /** Puts disks into a group, or with an empty name into none. Blobs that are then outside the group of their class are converted. */
+  /**
+   * Puts disks into a group, or with an empty name into none. Blobs that are then outside the group of their class are
+   * converted.
+   */
   async setGroup(disks: readonly DiskNumber[], group: string): Promise<void> {
     const { defined } = this;
     if (disks.every((disk) => defined.groupOf(disk) === group)) return;
@@ -137,8 +154,8 @@ export class PoolClasses {
   }
 
   /**
-   * Gives a file or a directory a class. Everything below a directory follows in the background, including older versions and the files
-   * that only snapshots have.
+   * Gives a file or a directory a class. Everything below a directory follows in the background, including older
+   * versions and the files that only snapshots have.
    * @throws OperatingError ENOENT, ESTALE, EINVAL, ENOSPC, EROFS
    */
   async set(ino: Ino, name: string): Promise<void> {
@@ -147,7 +164,9 @@ export class PoolClasses {
     await this.#change(async (change) => {
       const { number } = this.named(name);
       const row = (await change.inode(ino)) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
-      if (!isDirectory(row.mode) && !isRegular(row.mode)) refuse('EINVAL', 'only regular files and directories have a storage class');
+      if (!isDirectory(row.mode) && !isRegular(row.mode)) {
+        refuse('EINVAL', 'only regular files and directories have a storage class');
+      }
       change.skipVersioning();
       change.putInode(withClass(row, number));
       // A file needs its walk too, because an earlier one may still reach it.
@@ -179,12 +198,13 @@ export class PoolClasses {
 
   async #walk(): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
-    for (await clock.yield(); !stopped() && (await this.hasWalks()); await clock.yield())
+    for (await clock.yield(); !stopped() && (await this.hasWalks()); await clock.yield()) {
       await metadataStore.change(async (change) => {
         const step = new WalkStep(metadataStore, change);
         await step.run();
         change.onCommit(() => (this.visited += step.visited));
       });
+    }
   }
 
   get isWalking(): boolean {

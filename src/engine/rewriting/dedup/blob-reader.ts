@@ -12,7 +12,10 @@ import type { Scope } from './scope.js';
 
 export interface ReadBlob {
   readonly location: Location;
-  /** It is absent if the blob is unreadable, or has no eligible extent. Its data is valid until the caller takes the next blob. */
+  /**
+   * It is absent if the blob is unreadable, or has no eligible extent. Its data is valid until the caller takes the
+   * next blob.
+   */
   readonly hashed?: Hashed;
   readonly isUnreadable?: true;
   /** False if the blob has data that a later run must examine. */
@@ -33,7 +36,7 @@ export class BlobReader {
   async *each(batch: ReadonlyMap<BlobId, readonly BlobUser[]>): AsyncGenerator<ReadBlob, void, undefined> {
     const { windows } = this.dependencies;
     let buffer = windows.take();
-let other = windows.take();
+    let other = windows.take();
     let ahead: Promise<ReadBlob | undefined> | undefined;
     try {
       for (const next of [...[...batch].sort(([a], [b]) => a - b), undefined]) {
@@ -55,7 +58,9 @@ let other = windows.take();
     const { metadataStore } = this.dependencies;
     const location = await locationOf(metadataStore, blob);
     if (location === undefined) return undefined;
-    const read = await this.#hash(location, users, buffer).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
+    const read = await this.#hash(location, users, buffer).catch((error: unknown) =>
+      metadataStore.skipDamaged(`blob ${blob}`, error),
+    );
     const left = await usersLeft(metadataStore, blob);
     if (left === 0) return undefined;
     return read === undefined
@@ -82,7 +87,9 @@ let other = windows.take();
     }
     if (eligible.length === 0) return { location, isFinished };
     const data = buffer.subarray(0, contentBytesOf(location));
-    if ((source.spans.at(-1)?.end ?? 0) > data.length || !(await readBlob(this.dependencies, blob, 0, data))) return undefined;
+    if ((source.spans.at(-1)?.end ?? 0) > data.length || !(await readBlob(this.dependencies, blob, 0, data))) {
+      return undefined;
+    }
     return {
       location,
       isFinished,

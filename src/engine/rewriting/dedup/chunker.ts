@@ -1,6 +1,6 @@
 /**
- * Divides the used bytes of a blob into parts of chunks, and hashes those chunks. A chunk is an aligned range of a file, so its hash does
- * not depend on how commits or the parts of an upload have divided the file into extents.
+ * Divides the used bytes of a blob into parts of chunks, and hashes those chunks. A chunk is an aligned range of a
+ * file, so its hash does not depend on how commits or the parts of an upload have divided the file into extents.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -32,7 +32,8 @@ export class Chunker {
   }
 
   /**
-   * Returns parts that do not overlap, in the order of the blob. Bytes that several extents share are divided as the first of them is.
+   * Returns parts that do not overlap, in the order of the blob. Bytes that several extents share are divided as the
+   * first of them is.
    * @param users in the order of the blob
    * @param data the content of the blob
    * @throws DecodeError
@@ -40,7 +41,7 @@ export class Chunker {
   async partsOf(users: readonly EligibleUser[], data: Buffer, storageClass: number): Promise<ChunkPart[]> {
     const found: ChunkPart[] = [];
     let blobOffset = 0;
-let steps = 0;
+    let steps = 0;
     for (const { user, endsFile } of users) {
       const { extent } = user;
       const extentEnd = extent.blobOffset + extent.bytes;
@@ -52,14 +53,32 @@ let steps = 0;
         const hash =
           start === 0 && (endsFile || bytes === this.#chunkBytes)
             ? checksum(own)
-            : await this.#hashAcrossExtents(user, data, { start: offset - start, end: offset - start + this.#chunkBytes }, bytes);
-        if (hash !== undefined)
-          found.push({ key: chunkHashKey(storageClass, hash), start, end: start + bytes, blob: extent.blob, blobOffset });
-        else if (await this.#liesBetweenHoles(user))
-          found.push({ key: chunkHashKey(storageClass, checksum(own)), start: 0, end: bytes, blob: extent.blob, blobOffset });
+            : await this.#hashAcrossExtents(
+                user,
+                data,
+                { start: offset - start, end: offset - start + this.#chunkBytes },
+                bytes,
+              );
+        if (hash !== undefined) {
+          found.push({
+            key: chunkHashKey(storageClass, hash),
+            start,
+            end: start + bytes,
+            blob: extent.blob,
+            blobOffset,
+          });
+        } else if (await this.#liesBetweenHoles(user)) {
+          found.push({
+            key: chunkHashKey(storageClass, checksum(own)),
+            start: 0,
+            end: bytes,
+            blob: extent.blob,
+            blobOffset,
+          });
+        }
         blobOffset += bytes;
         steps++;
-if (steps % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
+        if (steps % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
       }
     }
     return found;
@@ -68,21 +87,34 @@ if (steps % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
   /** The repacker cannot join such an extent with others, and a sparse copy of the file has the same one. */
   async #liesBetweenHoles({ key, extent }: BlobUser): Promise<boolean> {
     const end = extent.offset + extent.bytes + 1;
-    const near = await extentsBackFrom(this.dependencies.metadataStore.index, parseExtentKey(key), extent.offset, end, 2);
+    const near = await extentsBackFrom(
+      this.dependencies.metadataStore.index,
+      parseExtentKey(key),
+      extent.offset,
+      end,
+      2,
+    );
     return near?.filter(({ offset, bytes }) => offset + bytes >= extent.offset).length === 1;
   }
 
-  /** Returns undefined if the chunk is unreadable, has too many extents, or is much larger than this part. Holes count as zeros. */
+  /**
+   * Returns undefined if the chunk is unreadable, has too many extents, or is much larger than this part. Holes count
+   * as zeros.
+   */
   async #hashAcrossExtents(user: BlobUser, data: Buffer, chunk: Span, partBytes: number): Promise<Buffer | undefined> {
     const content = parseExtentKey(user.key);
     const name = `${content.ino} ${content.generation} ${chunk.start}`;
     const known = this.#hashes.get(name);
     if (known !== undefined) return Buffer.from(known, 'latin1');
-    const extents = slices((await extentsBackFrom(this.dependencies.metadataStore.index, content, chunk.start, chunk.end, FRAGMENTS_MIN)) ?? [], [
-      chunk,
-    ]);
+    const extents = slices(
+      (await extentsBackFrom(this.dependencies.metadataStore.index, content, chunk.start, chunk.end, FRAGMENTS_MIN)) ??
+        [],
+      [chunk],
+    );
     const last = extents.at(-1);
-    if (last === undefined || last.offset + last.bytes - chunk.start > partBytes * DEDUP_READ_FACTOR_MAX) return undefined;
+    if (last === undefined || last.offset + last.bytes - chunk.start > partBytes * DEDUP_READ_FACTOR_MAX) {
+      return undefined;
+    }
     const whole = Buffer.alloc(last.offset + last.bytes - chunk.start);
     for (const extent of extents) {
       const out = whole.subarray(extent.offset - chunk.start).subarray(0, extent.bytes);

@@ -1,19 +1,32 @@
-/** Arithmetic on lists of copies, which map ranges of a chunk or of a blob to ranges of blobs. Each list is in order and has no overlaps. */
+/**
+ * Arithmetic on lists of copies, which map ranges of a chunk or of a blob to ranges of blobs. Each list is in order and
+ * has no overlaps.
+ */
 import { partitionPoint } from '../../../base/data/sorted.js';
 import type { Copy } from '../../../metadata/index/schema/dedup-rows.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
 
-/** Returns the parts of the copies that lie in a span, shifted so that the span begins at `origin`. Adjacent parts are joined. */
+/**
+ * Returns the parts of the copies that lie in a span, shifted so that the span begins at `origin`. Adjacent parts are
+ * joined.
+ */
 export function copiesIn(copies: readonly Copy[], span: Span, origin = span.start): Copy[] {
   const found: Copy[] = [];
   const shift = origin - span.start;
-  for (let at = firstEndingAfter(copies, span.start), copy = copies[at]; copy !== undefined && copy.start < span.end; copy = copies[++at]) {
+  for (
+    let at = firstEndingAfter(copies, span.start), copy = copies[at];
+    copy !== undefined && copy.start < span.end;
+    copy = copies[++at]
+  ) {
     const start = Math.max(copy.start, span.start) + shift;
-const end = Math.min(copy.end, span.end) + shift;
+    const end = Math.min(copy.end, span.end) + shift;
     const blobOffset = copy.blobOffset + start - shift - copy.start;
     const last = found.at(-1);
-    if (last?.blob === copy.blob && last.end === start && storedSpan(last).end === blobOffset) found[found.length - 1] = { ...last, end };
-    else found.push({ start, end, blob: copy.blob, blobOffset });
+    if (last?.blob === copy.blob && last.end === start && storedSpan(last).end === blobOffset) {
+      found[found.length - 1] = { ...last, end };
+    } else {
+      found.push({ start, end, blob: copy.blob, blobOffset });
+    }
   }
   return found;
 }
@@ -23,7 +36,10 @@ function firstEndingAfter(copies: readonly Copy[], offset: number): number {
 }
 
 /** Returns the range of its blob that a copy takes. */
-export const storedSpan = ({ start, end, blobOffset }: Copy): Span => ({ start: blobOffset, end: blobOffset + end - start });
+export const storedSpan = ({ start, end, blobOffset }: Copy): Span => ({
+  start: blobOffset,
+  end: blobOffset + end - start,
+});
 
 export const inOrder = (copies: readonly Copy[]): Copy[] => copies.toSorted((a, b) => a.start - b.start);
 

@@ -43,7 +43,12 @@ export interface DedupRun {
 }
 
 /** Returns false if the blob is gone, unreadable or too short. */
-export async function readBlob({ metadataStore, storage, pins }: DedupDependencies, blob: BlobId, offset: number, out: Buffer): Promise<boolean> {
+export async function readBlob(
+  { metadataStore, storage, pins }: DedupDependencies,
+  blob: BlobId,
+  offset: number,
+  out: Buffer,
+): Promise<boolean> {
   const reading = pins.with(blob, async () => {
     const location = await metadataStore.locations.find(blob);
     if (location === undefined || offset + out.length > contentBytesOf(location)) return false;

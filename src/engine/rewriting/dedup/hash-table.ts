@@ -1,9 +1,18 @@
-/** Reads and writes the rows that say where a chunk is stored, and which blobs were examined. A damaged row counts as a missing one. */
+/**
+ * Reads and writes the rows that say where a chunk is stored, and which blobs were examined. A damaged row counts as a
+ * missing one.
+ */
 import type { BlobId } from '../../../base/data/ids.js';
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { decodeCopies, encodeCopies, examinedKey, FINISHED, type Copy } from '../../../metadata/index/schema/dedup-rows.js';
+import {
+  decodeCopies,
+  encodeCopies,
+  examinedKey,
+  FINISHED,
+  type Copy,
+} from '../../../metadata/index/schema/dedup-rows.js';
 import { blobKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
@@ -61,32 +70,47 @@ export class HashTable {
     }
   }
 
-  /** Removes the rows of blobs that are gone, if there are many. The marks go last, so that an interrupted sweep is repeated. */
+  /**
+   * Removes the rows of blobs that are gone, if there are many. The marks go last, so that an interrupted sweep is
+   * repeated.
+   */
   async sweep(pause: () => Promise<void>): Promise<void> {
     const { index } = this.dependencies.metadataStore;
     const ofMark = ({ key }: Row): BlobId[] => [this.#decoded(parseBlobKey, key) ?? []].flat();
     let all = 0;
-let gone = 0;
+    let gone = 0;
     for await (const rows of pages(index, tableRange(TABLES.examined, CHANGE_STEP_ROWS), { yield: pause })) {
       all += rows.length;
-      for (const row of rows) if (await this.#areGone(ofMark(row))) gone++;
+      for (const row of rows) {
+        if (await this.#areGone(ofMark(row))) gone++;
+      }
     }
     if (gone <= all * DEDUP_STALE_SHARE) return;
-    await this.#sweep(TABLES.chunkHash, ({ value }) => this.#decoded(decodeCopies, value)?.map(({ blob }) => blob) ?? [], pause);
+    await this.#sweep(
+      TABLES.chunkHash,
+      ({ value }) => this.#decoded(decodeCopies, value)?.map(({ blob }) => blob) ?? [],
+      pause,
+    );
     await this.#sweep(TABLES.examined, ofMark, pause);
   }
 
   async #sweep(table: number, blobsOf: (row: Row) => BlobId[], pause: () => Promise<void>): Promise<void> {
     const { metadataStore } = this.dependencies;
-    for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), { yield: pause }))
+    for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), { yield: pause })) {
       await metadataStore.cleanUp(async (change) => {
-        for (const row of rows)
-          if ((await this.#areGone(blobsOf(row))) && (await change.get(row.key))?.equals(row.value) === true) change.delete(row.key);
+        for (const row of rows) {
+          if ((await this.#areGone(blobsOf(row))) && (await change.get(row.key))?.equals(row.value) === true) {
+            change.delete(row.key);
+          }
+        }
       });
+    }
   }
 
   async #areGone(blobs: readonly BlobId[]): Promise<boolean> {
-    for (const blob of blobs) if ((await this.dependencies.metadataStore.index.get(blobKey(blob))) !== undefined) return false;
+    for (const blob of blobs) {
+      if ((await this.dependencies.metadataStore.index.get(blobKey(blob))) !== undefined) return false;
+    }
     return true;
   }
 }

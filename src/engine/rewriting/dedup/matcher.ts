@@ -24,8 +24,8 @@ export class Matcher {
   ) {}
 
   /**
-   * Returns ranges of the blob with their likely originals, in order. An original may be an earlier range of this blob, which then has no
-   * original itself.
+   * Returns ranges of the blob with their likely originals, in order. An original may be an earlier range of this blob,
+   * which then has no original itself.
    * @param stays returns false for a copy that is about to be dropped
    */
   async propose({ blob, users, storageClass, chunks }: Hashed, stays: (copy: Copy) => boolean): Promise<Copy[]> {
@@ -36,7 +36,9 @@ export class Matcher {
       const name = chunk.key.toString('latin1');
       let known: Copy[] = [];
       for (const copy of own.get(name) ?? (await this.table.copiesOf(chunk.key))) {
-        if (!isFit.has(copy.blob)) isFit.set(copy.blob, await this.#isFit(copy.blob, storageClass, users.length, chunk));
+        if (!isFit.has(copy.blob)) {
+          isFit.set(copy.blob, await this.#isFit(copy.blob, storageClass, users.length, chunk));
+        }
         if (own.has(name) || (isFit.get(copy.blob) === true && stays(copy))) known.push(copy);
       }
       const found = copiesIn(known, chunk, chunk.blobOffset);
@@ -57,12 +59,16 @@ export class Matcher {
   /** Returns the proposed copies that are intact and have the same bytes, in order. */
   async confirm({ blob, data, storageClass }: Hashed, proposed: readonly Copy[]): Promise<Copy[]> {
     const groups = new Map<BlobId, Copy[]>();
-    for (const copy of proposed) if (groups.get(copy.blob)?.push(copy) === undefined) groups.set(copy.blob, [copy]);
+    for (const copy of proposed) {
+      if (groups.get(copy.blob)?.push(copy) === undefined) groups.set(copy.blob, [copy]);
+    }
     const confirmed: Copy[] = [];
     for (const [original, copies] of groups) {
       if (confirmed.length > 0) await this.run.pause();
       const same =
-        original === blob ? copies.filter((copy) => hasSameBytes(copy, data, data)) : await this.originals.compare(original, copies, data);
+        original === blob
+          ? copies.filter((copy) => hasSameBytes(copy, data, data))
+          : await this.originals.compare(original, copies, data);
       if (same !== undefined) confirmed.push(...same);
       // An original that was deleted in the meantime is no sign of damage.
       else if ((await this.originals.judge(original, storageClass)) !== 'unfit') await this.#passOver(original, copies);
@@ -70,7 +76,10 @@ export class Matcher {
     return inOrder(confirmed);
   }
 
-  /** The examined blob becomes the original instead. A later run then finds the duplicates in the other one, once that is healed. */
+  /**
+   * The examined blob becomes the original instead. A later run then finds the duplicates in the other one, once that
+   * is healed.
+   */
   async #passOver(blob: BlobId, copies: readonly Copy[]): Promise<void> {
     this.run.totals.leftBytes.unhealthy += bytesOfSpans(copies);
     await this.table.record(blob, this.run.number);
@@ -84,6 +93,9 @@ export function unmatched(chunks: readonly ChunkPart[], duplicates: readonly Cop
     // Most chunks are matched entirely or not at all.
     if (found.length === 0) return chunk;
     if (bytesOfSpans(found) === chunk.end - chunk.start) return [];
-    return without([chunk], found).map((part) => ({ ...part, blobOffset: chunk.blobOffset + part.start - chunk.start }));
+    return without([chunk], found).map((part) => ({
+      ...part,
+      blobOffset: chunk.blobOffset + part.start - chunk.start,
+    }));
   });
 }

@@ -53,7 +53,10 @@ export class Originals {
     if (end > windows.bytes) return [];
     const stored = windows.take();
     try {
-      const [isIntact, isRead] = await Promise.all([this.isIntact(blob), readBlob(this.dependencies, blob, start, stored.subarray(start, end))]);
+      const [isIntact, isRead] = await Promise.all([
+        this.isIntact(blob),
+        readBlob(this.dependencies, blob, start, stored.subarray(start, end)),
+      ]);
       return isIntact && isRead ? copies.filter((copy) => hasSameBytes(copy, stored, data)) : undefined;
     } finally {
       windows.give(stored);

@@ -1,6 +1,7 @@
 /**
- * One pass over the extents. It collects the blobs that are due in batches, and finds all their extents. Each blob is then read and hashed,
- * and either recorded as an original or replaced. The marks in the index say what is done, so a pass needs no cursor.
+ * One pass over the extents. It collects the blobs that are due in batches, and finds all their extents. Each blob is
+ * then read and hashed, and either recorded as an original or replaced. The marks in the index say what is done, so a
+ * pass needs no cursor.
  */
 import { LRUCache } from 'lru-cache';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -58,7 +59,7 @@ export class Pass {
     if (first >= below) return;
     const skipped = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
     let batch = new BlobBatch(this.dependencies);
-    for await (const users of this.#extents(first))
+    for await (const users of this.#extents(first)) {
       for (const user of users) {
         const { blob } = user.extent;
         if (!batch.has(blob)) {
@@ -75,6 +76,7 @@ export class Pass {
         }
         await batch.add(blob);
       }
+    }
     await this.#examineAll(batch);
   }
 
@@ -82,47 +84,55 @@ export class Pass {
   async *#extents(first: BlobId = 0): AsyncGenerator<BlobUser[]> {
     const { metadataStore } = this.dependencies;
     const { below, pause } = this.run;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause }))
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), {
+      yield: pause,
+    })) {
       yield rows.flatMap((row) => blobUserOf(metadataStore, row, (blob) => blob >= first && blob < below) ?? []);
+    }
   }
 
   async *#allBlobs(): AsyncGenerator<BlobId> {
     const { metadataStore } = this.dependencies;
     const range = { ...tableRange(TABLES.blob, CHANGE_STEP_ROWS), end: blobKey(this.run.below) };
-    for await (const rows of pages(metadataStore.index, range, { yield: this.run.pause }))
-      for (const { key } of rows)
+    for await (const rows of pages(metadataStore.index, range, { yield: this.run.pause })) {
+      for (const { key } of rows) {
         try {
           yield parseBlobKey(key);
         } catch (error) {
           metadataStore.skipDamaged('a blob', error);
         }
+      }
+    }
   }
 
   /** A blob whose extents are far apart may be yielded again. */
   async *#blobsInScope(): AsyncGenerator<BlobId> {
     const seen = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
-    for await (const users of this.#extents())
+    for await (const users of this.#extents()) {
       for (const { ino, extent } of users) {
         if (seen.has(extent.blob) || !(await this.#scope.includes(ino))) continue;
         seen.set(extent.blob, true);
         yield extent.blob;
       }
+    }
   }
 
   /** Reports the size of the blobs that are due, and returns the lowest id among them. */
   async #plan(blobs: AsyncIterable<BlobId>): Promise<BlobId> {
     let first = Infinity;
-let bytes = 0;
+    let bytes = 0;
     for await (const blob of blobs) {
       const location = await this.#due(blob);
       if (location === undefined) continue;
       const obstacle = await this.#obstacleOf(location);
       if (obstacle === undefined) {
-first = Math.min(first, blob);
-bytes = bytes + contentBytesOf(location);
-}
+        first = Math.min(first, blob);
+        bytes = bytes + contentBytesOf(location);
+      }
       // The first scan has counted what the second one must leave.
-      else if (!this.#hasReopened) this.#leave(location, obstacle);
+      else if (!this.#hasReopened) {
+        this.#leave(location, obstacle);
+      }
     }
     this.run.onPlanned(bytes);
     return first;
@@ -162,10 +172,13 @@ bytes = bytes + contentBytesOf(location);
     const { dependencies, table, run } = this;
     const { blob, storageClass, users, spans, bytes, data } = hashed;
     const waiting =
-      this.#replacements.get(storageClass) ?? new Replacements({ ...dependencies, table, originals: this.#originals }, run, storageClass);
+      this.#replacements.get(storageClass) ??
+      new Replacements({ ...dependencies, table, originals: this.#originals }, run, storageClass);
     const isWorthIt = (copies: readonly Copy[]): boolean => bytesOfSpans(copies) >= bytes * DEDUP_SHARE_MIN;
     // A blob that another partition has borrowed would keep its space.
-    const isLent = dependencies.metadataStore.features.has('loans') && (await borrowersOf(dependencies.metadataStore.index, blob)).length > 0;
+    const isLent =
+      dependencies.metadataStore.features.has('loans') &&
+      (await borrowersOf(dependencies.metadataStore.index, blob)).length > 0;
     const found = await this.#matcher.propose(hashed, (copy) => waiting.keeps(copy));
     const proposed = await this.#preferCompressed(location, found, waiting);
     const duplicates = isLent || !isWorthIt(proposed) ? proposed : await this.#matcher.confirm(hashed, proposed);
@@ -181,9 +194,11 @@ bytes = bytes + contentBytesOf(location);
         : await this.#lackOfRoom(storageClass, waiting.bytes + uniqueBytes);
     // The unique chunks serve as originals at once, whether or not they move.
     if (run.dryRun || obstacle !== undefined || chunks.length > 0) await table.record(blob, run.number, chunks);
-    if (run.dryRun) run.totals.freedBytes += Math.round(location.bytes * (1 - uniqueBytes / data.length));
-    else if (obstacle !== undefined) this.#leave(location, obstacle);
-    else {
+    if (run.dryRun) {
+      run.totals.freedBytes += Math.round(location.bytes * (1 - uniqueBytes / data.length));
+    } else if (obstacle !== undefined) {
+      this.#leave(location, obstacle);
+    } else {
       waiting.add({ location, users, duplicates, unique, chunks, isFinished }, data);
       this.#replacements.set(storageClass, waiting);
       if (!waiting.isDue) return;
@@ -193,8 +208,8 @@ bytes = bytes + contentBytesOf(location);
   }
 
   /**
-   * Drops the uncompressed originals if they take more space than the whole examined blob. That blob becomes the original instead, and the
-   * others are examined again.
+   * Drops the uncompressed originals if they take more space than the whole examined blob. That blob becomes the
+   * original instead, and the others are examined again.
    */
   async #preferCompressed({ bytes }: Location, proposed: Copy[], waiting: Replacements): Promise<Copy[]> {
     if (bytesOfSpans(proposed) <= bytes) return proposed;
@@ -209,7 +224,10 @@ bytes = bytes + contentBytesOf(location);
     return proposed.filter(({ blob }) => !plain.has(blob));
   }
 
-  /** Says why a new blob cannot be stored. On a full pool, the space of the blobs that were replaced so far is freed first. */
+  /**
+   * Says why a new blob cannot be stored. On a full pool, the space of the blobs that were replaced so far is freed
+   * first.
+   */
   async #lackOfRoom(storageClass: number, bytes: number): Promise<Obstacle | undefined> {
     const { storage, space } = this.dependencies;
     const { freedBytes } = this.run.totals;

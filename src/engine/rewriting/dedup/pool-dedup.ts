@@ -28,7 +28,10 @@ export class PoolDedup {
     if (totals.leftBytes.full === 0 || totals.freedBytes <= 0) return;
     // The freed space may suffice for the blobs that found no room. A new number makes all that was left due again.
     Object.assign(totals.leftBytes, { unhealthy: 0, full: 0, changing: 0 });
-    await new Pass(this.dependencies, this.#table, { ...run, number: this.dependencies.metadataStore.index.headPosition + 1 }).all();
+    await new Pass(this.dependencies, this.#table, {
+      ...run,
+      number: this.dependencies.metadataStore.index.headPosition + 1,
+    }).all();
   }
 
   /** Returns the last count, or undefined if the pool was never deduplicated. */
@@ -42,7 +45,7 @@ export class PoolDedup {
     const { contentBytes } = this;
     await this.#table.sweep(pause);
     let workMs = 0;
-let sinceMs = clock.monotonicMs();
+    let sinceMs = clock.monotonicMs();
     const savedBytes = await countSavedBytes(metadataStore, async () => {
       workMs += clock.monotonicMs() - sinceMs;
       await pause();

@@ -1,6 +1,7 @@
 /**
- * Replaces blobs of one class that hold duplicates. Their unique data is collected in one new blob. All extents of an old blob are then
- * pointed to that and to the originals, so extents that have shared data still do, which incremental backups rely on.
+ * Replaces blobs of one class that hold duplicates. Their unique data is collected in one new blob. All extents of an
+ * old blob are then pointed to that and to the originals, so extents that have shared data still do, which incremental
+ * backups rely on.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -20,7 +21,9 @@ import { usersLeft, type DedupDependencies, type DedupRun } from './dependencies
 export interface Replacement {
   readonly location: Location;
   readonly users: readonly BlobUser[];
-  /** The ranges of the blob that have an original, which may be among the unique ranges of this or another waiting blob. */
+  /**
+   * The ranges of the blob that have an original, which may be among the unique ranges of this or another waiting blob.
+   */
   readonly duplicates: readonly Copy[];
   /** All other ranges that extents cover. */
   readonly unique: readonly Span[];
@@ -52,7 +55,12 @@ export class Replacements {
   /** If this is false, the unique data of any further blob fits, because a tenth of that blob is a duplicate. */
   get isDue(): boolean {
     const bytesMax = Math.min(PACK_BYTES_MAX, this.dependencies.storage.blobBytesMax * DEDUP_SHARE_MIN);
-    return this.bytes === 0 || this.bytes >= bytesMax || this.#extents >= PACK_EXTENTS_MAX || this.#oldBytes >= DEDUP_WAITING_BYTES_MAX;
+    return (
+      this.bytes === 0 ||
+      this.bytes >= bytesMax ||
+      this.#extents >= PACK_EXTENTS_MAX ||
+      this.#oldBytes >= DEDUP_WAITING_BYTES_MAX
+    );
   }
 
   has(blob: BlobId): boolean {
@@ -85,7 +93,10 @@ export class Replacements {
     this.#oldBytes += data.length;
   }
 
-  /** The object is used up after this. @throws OperatingError if the new blob cannot be stored with all of its shards */
+  /**
+   * The object is used up after this.
+   * @throws OperatingError if the new blob cannot be stored with all of its shards
+   */
   async apply(): Promise<void> {
     if (this.bytes === 0) return this.#replaceAll(0);
     const waiting = [...this.#waiting.values()];
@@ -96,23 +107,32 @@ export class Replacements {
       const chunks = waiting.flatMap((each) =>
         each.chunks.flatMap((part) => this.#moved(part, blob).map((copy) => ({ ...part, ...copy }))),
       );
-      await this.dependencies.table.record(blob, waiting.every(({ isFinished }) => isFinished) ? FINISHED : this.run.number, chunks);
+      await this.dependencies.table.record(
+        blob,
+        waiting.every(({ isFinished }) => isFinished) ? FINISHED : this.run.number,
+        chunks,
+      );
     });
   }
 
   /** Returns where the bytes of a copy are once the waiting blobs are replaced. */
   #moved(copy: Copy, fresh: BlobId): Copy[] {
     const places = this.#waiting.get(copy.blob)?.places;
-    return places === undefined ? [copy] : copiesIn(places, storedSpan(copy), copy.start).map((place) => ({ ...place, blob: fresh }));
+    return places === undefined
+      ? [copy]
+      : copiesIn(places, storedSpan(copy), copy.start).map((place) => ({ ...place, blob: fresh }));
   }
 
   async #replaceAll(fresh: BlobId): Promise<void> {
     const { totals, number } = this.run;
     for (const { location, users, duplicates, places } of this.#waiting.values()) {
-      const copies = [...duplicates.flatMap((copy) => this.#moved(copy, fresh)), ...places.map((place) => ({ ...place, blob: fresh }))];
-      if ((await this.#areIntact(copies, fresh)) && (await this.#replace(location.blob, users, inOrder(copies))))
+      const copies = [
+        ...duplicates.flatMap((copy) => this.#moved(copy, fresh)),
+        ...places.map((place) => ({ ...place, blob: fresh })),
+      ];
+      if ((await this.#areIntact(copies, fresh)) && (await this.#replace(location.blob, users, inOrder(copies)))) {
         totals.freedBytes += location.bytes;
-      else {
+      } else {
         totals.leftBytes.changing += contentBytesOf(location);
         await this.dependencies.table.record(location.blob, number);
       }
@@ -121,8 +141,9 @@ export class Replacements {
 
   /** The run may have been paused for days since the comparison. */
   async #areIntact(copies: readonly Copy[], fresh: BlobId): Promise<boolean> {
-    for (const blob of new Set(copies.map((copy) => copy.blob)))
+    for (const blob of new Set(copies.map((copy) => copy.blob))) {
       if (blob !== fresh && !(await this.dependencies.originals.isIntact(blob))) return false;
+    }
     return true;
   }
 
@@ -130,18 +151,20 @@ export class Replacements {
   async #replace(blob: BlobId, found: readonly BlobUser[], copies: readonly Copy[]): Promise<boolean> {
     const { metadataStore, clock } = this.dependencies;
     const users = await unchangedUsers(metadataStore, found, () => clock.yield());
-    if (users.length === (await usersLeft(metadataStore, blob)))
+    if (users.length === (await usersLeft(metadataStore, blob))) {
       await this.#rewriter.move(
         users.map((user) => movedBy(copies, user)),
         (step) => this.#areFit(step),
       );
+    }
     return (await usersLeft(metadataStore, blob)) === 0;
   }
 
   /** An original may have been deleted, or lost a disk, since it was compared. */
   async #areFit(step: readonly Moved[]): Promise<boolean> {
-    for (const blob of new Set(step.flatMap(({ extents }) => extents.map((extent) => extent.blob))))
+    for (const blob of new Set(step.flatMap(({ extents }) => extents.map((extent) => extent.blob)))) {
       if ((await this.dependencies.originals.judge(blob, this.storageClass)) !== 'fit') return false;
+    }
     return true;
   }
 }

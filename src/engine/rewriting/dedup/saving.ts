@@ -1,6 +1,6 @@
 /**
- * Counts the space that shared data saves, whether deduplication, a copy or a version has shared it. For each blob that is the length of its
- * extents less its own, in the proportion in which the blob is compressed.
+ * Counts the space that shared data saves, whether deduplication, a copy or a version has shared it. For each blob that
+ * is the length of its extents less its own, in the proportion in which the blob is compressed.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import { contentBytesOf } from '../../../base/data/location.js';
@@ -42,7 +42,7 @@ export async function countSavedBytes(metadataStore: MetadataStore, pause: () =>
       counted.set(blob, seen);
       seen.bytes += bytes;
       seen.extents++;
-if (seen.extents >= seen.references) await settle(blob, seen);
+      if (seen.extents >= seen.references) await settle(blob, seen);
     }
     if (counted.size >= DEDUP_COUNTED_BLOBS_MAX) await settleAll();
   }

@@ -17,7 +17,10 @@ import { lastSavedInode } from '../../namespace/packing/extent-class.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
-/** An extent is `later` if it lies outside the directory, has no name yet, or waits for another class. That of an SSE-C object is `never`. */
+/**
+ * An extent is `later` if it lies outside the directory, has no name yet, or waits for another class. That of an SSE-C
+ * object is `never`.
+ */
 export type Eligibility = { readonly when: 'now'; readonly endsFile: boolean } | { readonly when: 'later' | 'never' };
 
 export class Scope {
@@ -29,11 +32,11 @@ export class Scope {
   /** The tree is walked because the row of a file with several names leads to only one of them. */
   async limitTo(directory: number, pause: () => Promise<void>): Promise<void> {
     this.#named ??= new IdSet();
-const named = this.#named;
+    const named = this.#named;
     named.add(directory);
     for await (const rows of pages(this.metadataStore.index, direntRange(directory, CHANGE_STEP_ROWS))) {
       await pause();
-      for (const { value } of rows)
+      for (const { value } of rows) {
         try {
           const { ino, type } = decodeDirent(value);
           if (type !== S_IFDIR) named.add(ino);
@@ -41,6 +44,7 @@ const named = this.#named;
         } catch (error) {
           this.metadataStore.skipDamaged('an entry', error);
         }
+      }
     }
   }
 
@@ -48,7 +52,9 @@ const named = this.#named;
   async includes(ino: number): Promise<boolean> {
     const named = this.#named;
     if (named === undefined || named.has(ino)) return true;
-    return this.#isHistoryOf(named, ino).catch((error: unknown) => this.metadataStore.skipDamaged(`inode ${ino}`, error) ?? false);
+    return this.#isHistoryOf(named, ino).catch(
+      (error: unknown) => this.metadataStore.skipDamaged(`inode ${ino}`, error) ?? false,
+    );
   }
 
   /** Returns true for an older version of a key in the tree, and for a file that was deleted from the tree. */
@@ -59,9 +65,15 @@ const named = this.#named;
     if (value !== undefined) {
       const { bucket, key } = decodeVersionLink({ key: linkKey, value });
       if (named.has(bucket)) return true;
-      return (await walk(metadataStore, bucket, pathOf(bucket, key) ?? escapedPathOf(key))).parents.some((parent) => named.has(parent));
+      return (await walk(metadataStore, bucket, pathOf(bucket, key) ?? escapedPathOf(key))).parents.some((parent) =>
+        named.has(parent),
+      );
     }
-    for (let at = ino, depth = 0; at > ROOT_INO && depth < DIRECTORY_DEPTH_MAX && (await this.#inode(at)) === undefined; depth++) {
+    for (
+      let at = ino, depth = 0;
+      at > ROOT_INO && depth < DIRECTORY_DEPTH_MAX && (await this.#inode(at)) === undefined;
+      depth++
+    ) {
       at = (await lastSavedInode(metadataStore.index, at))?.parent ?? 0;
       if (named.has(at)) return true;
     }
@@ -77,7 +89,8 @@ const named = this.#named;
     const row = live ?? (isSaved ? await lastSavedInode(index, ino) : undefined);
     if (row === undefined) return { when: 'later' };
     if (hasCustomerKey(row)) return { when: 'never' };
-    const isCurrent = generation === row.generation && (hasName(row) || (await index.get(versionLinkKey(ino))) !== undefined);
+    const isCurrent =
+      generation === row.generation && (hasName(row) || (await index.get(versionLinkKey(ino))) !== undefined);
     const hasOtherClass = live !== undefined && classes.get(classOf(live)).number !== storageClass;
     if (!(isSaved || isCurrent) || hasOtherClass || !(await this.includes(ino))) return { when: 'later' };
     return { when: 'now', endsFile: isCurrent && extent.offset + extent.bytes === row.size };

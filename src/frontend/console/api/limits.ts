@@ -7,7 +7,10 @@ export const LINK_SECONDS = 15 * 60;
 export const LINKS_MAX = 32;
 /** A session lasts for a working day. */
 export const SESSION_SECONDS = 12 * 3600;
-/** A new session replaces the oldest one of the operator, or of the same access key, so that nobody can end the sessions of others. */
+/**
+ * A new session replaces the oldest one of the operator, or of the same access key, so that nobody can end the sessions
+ * of others.
+ */
 export const OWNER_SESSIONS_MAX = 16;
 /** Further users are refused. The operator never is. */
 export const SESSIONS_MAX = 4096;

@@ -1,4 +1,7 @@
-/** What the browser application and the console's server agree on. The browser imports this file, so it must need nothing of Node. */
+/**
+ * What the browser application and the console's server agree on. The browser imports this file, so it must need
+ * nothing of Node.
+ */
 
 /** The beginning of every path of the admin API, which takes bearer tokens instead of sessions. */
 export const API_PATH = '/api/v1/';
@@ -11,9 +14,14 @@ export const CONNECTION_HEADER = 'x-console-connection';
 export const TICKET_PARAMETER = 'x-ticket';
 /** With this parameter, content is shown in the browser if its type is harmless. Otherwise it is downloaded. */
 export const INLINE_PARAMETER = 'x-inline';
-/** The path and query of a request to the S3 gateway. They are in a parameter, because a browser would remove `..` from a path. */
+/**
+ * The path and query of a request to the S3 gateway. They are in a parameter, because a browser would remove `..` from
+ * a path.
+ */
 export const S3_TARGET_PARAMETER = 'target';
-/** The partition of a cluster that a control request or a request for the operator's files is about. The default is 0. */
+/**
+ * The partition of a cluster that a control request or a request for the operator's files is about. The default is 0.
+ */
 export const PARTITION_PARAMETER = 'partition';
 
 /** GET lists the providers, and POST begins a sign-in with one. */
@@ -45,7 +53,10 @@ export interface SessionReport {
   readonly cluster?: true;
 }
 
-export type SignInRequest = { readonly link: string } | { readonly access_key: string; readonly secret_key: string } | SsoReturn;
+export type SignInRequest =
+  | { readonly link: string }
+  | { readonly access_key: string; readonly secret_key: string }
+  | SsoReturn;
 
 export interface SignInAnswer extends SessionReport {
   readonly token: string;

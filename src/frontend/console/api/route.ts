@@ -1,4 +1,7 @@
-/** What a route of the console's API receives and returns. The server has checked the session and its role before a route runs. */
+/**
+ * What a route of the console's API receives and returns. The server has checked the session and its role before a
+ * route runs.
+ */
 import type * as v from 'valibot';
 import type { WebToken } from '../../s3/sso/web-token.js';
 import type { Role } from './messages.js';
@@ -15,7 +18,9 @@ export interface Session {
   readonly web?: WebToken | undefined;
 }
 
-/** The local user who has asked for a sign-in link. The audit log names that user for everything that the session does. */
+/**
+ * The local user who has asked for a sign-in link. The audit log names that user for everything that the session does.
+ */
 export interface LocalUser {
   readonly uid: number;
   readonly user?: string | undefined;
@@ -42,7 +47,10 @@ export interface Call {
   body(): AsyncGenerator<Uint8Array, void, undefined>;
   /** Reads a body of JSON without NUL characters. @throws OperatingError EINVAL, E2BIG */
   json<Schema extends v.GenericSchema>(schema: Schema): Promise<v.InferOutput<Schema>>;
-  /** Has the request recorded in the audit log, with its outcome, before it is answered. The details must hold no secret. */
+  /**
+   * Has the request recorded in the audit log, with its outcome, before it is answered. The details must hold no
+   * secret.
+   */
   audit(operation: string, details: Readonly<Record<string, unknown>>): void;
 }
 

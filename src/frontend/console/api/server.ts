@@ -29,14 +29,27 @@ export interface ConsoleBackend {
   /** The admin API. Closing it interrupts its requests. */
   readonly api: Pick<Site, 'answer'> & { close(): void };
   readonly operator?: OperatorPassword;
-  /** Runs a request of the control protocol for the operator. A paged task ends when `connection` aborts. @throws OperatingError */
+  /**
+   * Runs a request of the control protocol for the operator. A paged task ends when `connection` aborts.
+   * @throws OperatingError
+   */
   control(message: unknown, connection: AbortSignal, actor: Actor, partition: number): Promise<unknown>;
   /** Has another partition of a cluster run the operator's request, with only these headers. @throws OperatingError */
-  readonly delegate?: ((partition: number, request: SiteRequest, headers: ReadonlyMap<string, string>) => Promise<S3Response>) | undefined;
+  readonly delegate?:
+    | ((partition: number, request: SiteRequest, headers: ReadonlyMap<string, string>) => Promise<S3Response>)
+    | undefined;
   /** Presigns a download with a user's own key. @throws OperatingError */
-  share(signer: Signer, wanted: { readonly bucket: string; readonly key: string; readonly seconds: number }): Promise<unknown>;
-  /** Has another partition of a cluster run a user's S3 request. Returns undefined if the request is this one's. @throws S3Error */
-  readonly forward?: ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
+  share(
+    signer: Signer,
+    wanted: { readonly bucket: string; readonly key: string; readonly seconds: number },
+  ): Promise<unknown>;
+  /**
+   * Has another partition of a cluster run a user's S3 request. Returns undefined if the request is this one's.
+   * @throws S3Error
+   */
+  readonly forward?:
+    | ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>)
+    | undefined;
   /** Resolves when the line is durable. */
   record(actor: Actor, action: AuditedAction): Promise<void>;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;

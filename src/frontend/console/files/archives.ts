@@ -1,6 +1,7 @@
 /**
- * Sends a directory as a ZIP archive. The tree is listed first and nothing is compressed, so the length is known before the first byte. A
- * file that cannot be read then leaves the response short of that length and without its central directory, which every client notices.
+ * Sends a directory as a ZIP archive. The tree is listed first and nothing is compressed, so the length is known before
+ * the first byte. A file that cannot be read then leaves the response short of that length and without its central
+ * directory, which every client notices.
  */
 import { Buffer } from 'node:buffer';
 import { PassThrough, Readable } from 'node:stream';
@@ -41,14 +42,21 @@ export interface ArchiveRequest {
   readonly snapshot: Snapshot | undefined;
 }
 
-/** ZIP takes only UTF-8, and its readers take a backslash for a separator, and a leading "C:" for a drive. Such bytes become %XX. */
+/**
+ * ZIP takes only UTF-8, and its readers take a backslash for a separator, and a leading "C:" for a drive. Such bytes
+ * become %XX.
+ */
 function memberName(above: string, name: string): string {
   const escaped = (character: string): string => `%${(character.charCodeAt(0) & 0xff).toString(16).toUpperCase()}`;
   return (above + textOf(name).replace(/[\\\p{Cs}]/gu, escaped)).replace(/^([a-z]):/i, '$1%3A');
 }
 
 const tooLarge = (): never =>
-  refuse('E2BIG', 'the folder has too many files for one archive', 'Download its folders one by one, or copy it from the mount.');
+  refuse(
+    'E2BIG',
+    'the folder has too many files for one archive',
+    'Download its folders one by one, or copy it from the mount.',
+  );
 
 export class Archives {
   #open = 0;
@@ -84,7 +92,9 @@ export class Archives {
   }
 
   #admit(): void {
-    if (this.#open >= ARCHIVES_MAX) refuse('EAGAIN', 'too many folders are being downloaded', 'Try again when one has finished.');
+    if (this.#open >= ARCHIVES_MAX) {
+      refuse('EAGAIN', 'too many folders are being downloaded', 'Try again when one has finished.');
+    }
     this.#open++;
   }
 
@@ -93,17 +103,23 @@ export class Archives {
     const members = new Map<string, Member>();
     const folders: Pick<Member, 'path' | 'name'>[] = [{ path: top, name: '' }];
     let pathsBytes = 0;
-    for (const folder of folders)
+    for (const folder of folders) {
       for (let after: string | undefined = ''; after !== undefined; await this.clock.yield()) {
         const page = await this.paths.list(folder.path, { prefix: '', after, limit: STEP_ENTRIES }, snapshot);
         for (const { type, details, ...entry } of page.entries) {
           if (type !== S_IFDIR && type !== S_IFREG && type !== S_IFLNK) continue;
           const path = [...folder.path, entry.name];
-const name = memberName(folder.name, entry.name);
+          const name = memberName(folder.name, entry.name);
           if (details === undefined) refuse('EIO', `${shownPath(path)} is damaged`);
-          if (details.hasCustomerKey) refuse('ENOKEY', `${shownPath(path)} is encrypted with a key that only its S3 client has`);
-          if (Buffer.byteLength(name) > PATH_BYTES_MAX) refuse('ENAMETOOLONG', 'the folder has a path that is too long for an archive');
-          if (members.has(name)) refuse('EEXIST', `${shownPath(path)} would get the name of another file in the archive`);
+          if (details.hasCustomerKey) {
+            refuse('ENOKEY', `${shownPath(path)} is encrypted with a key that only its S3 client has`);
+          }
+          if (Buffer.byteLength(name) > PATH_BYTES_MAX) {
+            refuse('ENAMETOOLONG', 'the folder has a path that is too long for an archive');
+          }
+          if (members.has(name)) {
+            refuse('EEXIST', `${shownPath(path)} would get the name of another file in the archive`);
+          }
           pathsBytes += Buffer.byteLength(name) + top.length;
           if (members.size >= ENTRIES_MAX || pathsBytes > PATHS_BYTES_MAX) tooLarge();
           members.set(name, { path, name, type, details });
@@ -111,6 +127,7 @@ const name = memberName(folder.name, entry.name);
         }
         after = page.next;
       }
+    }
     return [...members.values()];
   }
 }
@@ -125,7 +142,10 @@ class Archive {
     private readonly paths: Pick<PathStore, 'open'>,
     private readonly snapshot: Snapshot | undefined,
   ) {
-    this.#output = must(zip.outputStream instanceof PassThrough ? zip.outputStream : undefined, 'the library writes to a PassThrough');
+    this.#output = must(
+      zip.outputStream instanceof PassThrough ? zip.outputStream : undefined,
+      'the library writes to a PassThrough',
+    );
     // `read` throws the error, even if it begins later.
     this.#output.on('error', () => undefined);
     zip.on('error', (error: Error) => this.#output.destroy(error));
@@ -143,7 +163,9 @@ class Archive {
     }
     // The library counts a ZIP64 record from this size of the central directory on, but would not write one.
     const options = { forceZip64Format: directoryBytes >= 0xffff, comment: '' };
-    return new Promise((resolve) => this.zip.end(options, (bytes?: number) => resolve(must(bytes, 'the library passes the length'))));
+    return new Promise((resolve) =>
+      this.zip.end(options, (bytes?: number) => resolve(must(bytes, 'the library passes the length'))),
+    );
   }
 
   #add({ path, name, type, details }: Member): void {

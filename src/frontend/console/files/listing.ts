@@ -12,7 +12,11 @@ import { escapedOf, textOf } from './parameters.js';
 /** The entries of a page. They fill several screens, and a slow browser draws them without delay. */
 const PAGE_ENTRIES = 100;
 
-const TYPES: Readonly<Partial<Record<number, EntryReport['type']>>> = { [S_IFREG]: 'file', [S_IFDIR]: 'directory', [S_IFLNK]: 'symlink' };
+const TYPES: Readonly<Partial<Record<number, EntryReport['type']>>> = {
+  [S_IFREG]: 'file',
+  [S_IFDIR]: 'directory',
+  [S_IFLNK]: 'symlink',
+};
 
 /** The strings have one character for each byte. */
 export interface ListRequest {
@@ -41,17 +45,30 @@ async function bucketPlace(paths: PathStore, path: Path): Promise<BucketPlace | 
   return { name: place.bucket.name, prefix: toText(prefix), versioned: place.bucket.versioning !== undefined };
 }
 
-export async function listDirectory(paths: PathStore, { path, prefix, after }: ListRequest, snapshot?: Snapshot): Promise<ListingReport> {
+export async function listDirectory(
+  paths: PathStore,
+  { path, prefix, after }: ListRequest,
+  snapshot?: Snapshot,
+): Promise<ListingReport> {
   const { ino, entries, next } = await paths.list(path, { prefix, after, limit: PAGE_ENTRIES }, snapshot);
   const bucket = snapshot === undefined ? await bucketPlace(paths, path) : undefined;
   return { ino, bucket, entries: entries.map(entryReport), next: next && escapedOf(next) };
 }
 
-/** Lists the latest version of each key. The next page begins with the next key, so many versions of one file cost at most one page. */
-export async function listWithDeleted(paths: PathStore, store: ObjectStore, { path, prefix, after }: ListRequest): Promise<ListingReport> {
+/**
+ * Lists the latest version of each key. The next page begins with the next key, so many versions of one file cost at
+ * most one page.
+ */
+export async function listWithDeleted(
+  paths: PathStore,
+  store: ObjectStore,
+  { path, prefix, after }: ListRequest,
+): Promise<ListingReport> {
   const place = await bucketPlace(paths, path);
   const bucket = place?.versioned === true ? store.buckets.get(place.name) : undefined;
-  if (place === undefined || bucket === undefined) refuse('EINVAL', 'the directory is not in a bucket that keeps versions');
+  if (place === undefined || bucket === undefined) {
+    refuse('EINVAL', 'the directory is not in a bucket that keeps versions');
+  }
   const options = { prefix: place.prefix + toText(prefix), delimiter: '/', after: toText(after), limit: PAGE_ENTRIES };
   const { versions, prefixes, next } = await store.versions.list(bucket, options);
   const start = place.prefix.length;

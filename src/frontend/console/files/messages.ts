@@ -1,8 +1,9 @@
 /**
  * The answers of the routes below /api/files. Times are seconds since 1970.
  *
- * File names are bytes. In an answer, a byte B that is not part of valid UTF-8 is the code unit 0xdc00 + B, as in `decodeName`. In a query
- * parameter, any byte may be written as %XX, and a percent sign must be. A path is a list of such names, separated by slashes.
+ * File names are bytes. In an answer, a byte B that is not part of valid UTF-8 is the code unit 0xdc00 + B, as in
+ * `decodeName`. In a query parameter, any byte may be written as %XX, and a percent sign must be. A path is a list of
+ * such names, separated by slashes.
  */
 
 export interface EntryReport {

@@ -1,4 +1,7 @@
-/** The routes with which the operator browses and changes the whole tree of the pool. A user reaches files only through the S3 gateway. */
+/**
+ * The routes with which the operator browses and changes the whole tree of the pool. A user reaches files only through
+ * the S3 gateway.
+ */
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX, KEY_BYTES_MAX } from '../../../base/limits.js';
@@ -44,7 +47,9 @@ export class FileRoutes {
       { ...route('GET', 'content', (call) => this.#content(call)), content: true },
       { ...route('GET', 'version', (call) => this.#version(call)), content: true },
       { ...route('GET', 'archive', (call) => this.#archive(call)), content: true },
-      json('GET', 'archive-check', (call) => this.#archives.check({ path: pathOf(call), snapshot: this.#snapshot(call) })),
+      json('GET', 'archive-check', (call) =>
+        this.#archives.check({ path: pathOf(call), snapshot: this.#snapshot(call) }),
+      ),
       json('POST', 'upload', (call) => this.#beginUpload(call)),
       json('PUT', 'upload', (call) => this.#uploads.write(this.#upload(call), count(call, 'offset'), call.body())),
       json('DELETE', 'upload', (call) => this.#uploads.cancel(this.#upload(call))),
@@ -63,15 +68,24 @@ export class FileRoutes {
   #snapshot({ query }: Call): Snapshot | undefined {
     const name = query.get('snapshot');
     if (name === undefined) return undefined;
-    return this.#namespace.snapshots.get(name) ?? refuse('ENOENT', `there is no snapshot "${name.slice(0, NAME_BYTES_MAX)}"`);
+    return (
+      this.#namespace.snapshots.get(name) ?? refuse('ENOENT', `there is no snapshot "${name.slice(0, NAME_BYTES_MAX)}"`)
+    );
   }
 
   #list(call: Call): Promise<unknown> {
     const { paths, objects } = this.#namespace;
-    const request = { path: pathOf(call), prefix: bytesOf(call.query.get('prefix')), after: bytesOf(call.query.get('after')) };
-    if (request.prefix.length > NAME_BYTES_MAX || request.after.length > KEY_BYTES_MAX)
+    const request = {
+      path: pathOf(call),
+      prefix: bytesOf(call.query.get('prefix')),
+      after: bytesOf(call.query.get('after')),
+    };
+    if (request.prefix.length > NAME_BYTES_MAX || request.after.length > KEY_BYTES_MAX) {
       refuse('ENAMETOOLONG', 'the filter or the start of the page is longer than any name');
-    return call.query.has('deleted') ? listWithDeleted(paths, objects, request) : listDirectory(paths, request, this.#snapshot(call));
+    }
+    return call.query.has('deleted')
+      ? listWithDeleted(paths, objects, request)
+      : listDirectory(paths, request, this.#snapshot(call));
   }
 
   async #tags(call: Call): Promise<TagsReport> {
@@ -83,7 +97,9 @@ export class FileRoutes {
     call.audit('file-download', { path: shownPath(path), snapshot: call.query.get('snapshot') });
     const reader = await this.#namespace.paths.open(path, this.#snapshot(call));
     const name = textOf(path.at(-1) ?? '').replace(/\p{Cs}/gu, '\ufffd');
-    return { content: { name, size: reader.size, read: (start, end) => reader.read(start, end), close: () => reader.close() } };
+    return {
+      content: { name, size: reader.size, read: (start, end) => reader.read(start, end), close: () => reader.close() },
+    };
   }
 
   async #archive(call: Call): Promise<Answer> {
@@ -95,17 +111,28 @@ export class FileRoutes {
   async #version(call: Call): Promise<Answer> {
     const { objects } = this.#namespace;
     const name = required(call, 'bucket');
-const key = required(call, 'key');
-const id = required(call, 'id');
+    const key = required(call, 'key');
+    const id = required(call, 'id');
     call.audit('file-download', { bucket: name, key, id });
     const bucket = objects.buckets.get(name);
-const version = parseVersionId(id);
-    const reader = bucket === undefined || version === undefined || key === '' ? undefined : await objects.open(bucket, key, version);
+    const version = parseVersionId(id);
+    const reader =
+      bucket === undefined || version === undefined || key === ''
+        ? undefined
+        : await objects.open(bucket, key, version);
     if (reader === undefined) refuse('ENOENT', 'there is no such version, or it is a delete marker');
     const { size, customerKey } = reader.info;
     const close = (): Promise<void> => reader.close();
-    if (customerKey === undefined)
-      return { content: { name: key.slice(key.lastIndexOf('/') + 1), size, read: (start, end) => reader.read(start, end), close } };
+    if (customerKey === undefined) {
+      return {
+        content: {
+          name: key.slice(key.lastIndexOf('/') + 1),
+          size,
+          read: (start, end) => reader.read(start, end),
+          close,
+        },
+      };
+    }
     await close();
     throw needsCustomerKey();
   }
@@ -116,7 +143,11 @@ const version = parseVersionId(id);
 
   /** An upload gets its line in the audit log when it is refused or finished. */
   async #beginUpload(call: Call): Promise<UploadReport> {
-    const request = { path: pathOf(call), bytes: count(call, 'size'), overwrite: call.query.get('overwrite') === 'true' };
+    const request = {
+      path: pathOf(call),
+      bytes: count(call, 'size'),
+      overwrite: call.query.get('overwrite') === 'true',
+    };
     try {
       return { id: await this.#uploads.begin(call.session.id, request) };
     } catch (error) {
@@ -139,7 +170,7 @@ const version = parseVersionId(id);
 
   #rename(call: Call): Promise<void> {
     const path = pathOf(call);
-const to = pathOf(call, 'to');
+    const to = pathOf(call, 'to');
     call.audit('file-rename', { path: shownPath(path), to: shownPath(to) });
     return this.#namespace.paths.rename(path, count(call, 'ino'), to);
   }

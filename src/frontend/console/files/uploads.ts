@@ -1,6 +1,7 @@
 /**
- * The operator's unfinished uploads. Each is a draft that receives its parts in order. A part may be sent again after any failure, because
- * the bytes that have already arrived are skipped. Uploads live in memory; after a crash the next daemon frees their data (I10).
+ * The operator's unfinished uploads. Each is a draft that receives its parts in order. A part may be sent again after
+ * any failure, because the bytes that have already arrived are skipped. Uploads live in memory; after a crash the next
+ * daemon frees their data (I10).
  */
 import { Buffer } from 'node:buffer';
 import type { Cancel, Clock, Random } from '../../../base/async/clock.js';
@@ -9,7 +10,9 @@ import { allSettled, OperatingError, refuse } from '../../../base/errors.js';
 import type { Draft } from '../../../engine/namespace/api/object-store.js';
 import type { Path, PathStore } from '../../../engine/namespace/api/path-store.js';
 
-/** A browser sends a few files at a time. Each upload may hold a buffer of one blob, and S3 needs its share of those. */
+/**
+ * A browser sends a few files at a time. Each upload may hold a buffer of one blob, and S3 needs its share of those.
+ */
 export const UPLOADS_MAX = 32;
 /** An upload that receives nothing for this long is dropped. That outlasts a short loss of the network. */
 export const UPLOAD_IDLE_MS = 10 * 60_000;
@@ -48,12 +51,21 @@ export class Uploads {
 
   /** Returns the upload's id. @throws OperatingError EAGAIN, and see `PathStore.draft` */
   async begin(session: number, request: NewUpload): Promise<string> {
-    if (this.#all.size + this.#busy.size >= UPLOADS_MAX)
-      throw new OperatingError('EAGAIN', `${UPLOADS_MAX} uploads are unfinished`, { hint: 'Try again when some have ended.' });
+    if (this.#all.size + this.#busy.size >= UPLOADS_MAX) {
+      throw new OperatingError('EAGAIN', `${UPLOADS_MAX} uploads are unfinished`, {
+        hint: 'Try again when some have ended.',
+      });
+    }
     const draft = await this.#counted(this.paths.draft(request.path, request.bytes, request.overwrite));
     // An empty draft holds nothing that would have to be freed.
     if (this.#closed) refuse('ECANCELED', 'the console is stopping');
-    const upload = { ...request, id: Buffer.from(this.random.bytes(ID_BYTES)).toString('hex'), session, draft, lock: new Mutex() };
+    const upload = {
+      ...request,
+      id: Buffer.from(this.random.bytes(ID_BYTES)).toString('hex'),
+      session,
+      draft,
+      lock: new Mutex(),
+    };
     this.#all.set(upload.id, upload);
     this.#renew(upload);
     return upload.id;
@@ -89,7 +101,9 @@ export class Uploads {
       end += piece.length;
       if (end > bytes) refuse('EINVAL', `the part ends after the ${bytes} bytes that were announced`);
       await this.#locked(upload, async () => {
-        if (start > draft.size) refuse('EINVAL', `the part leaves a gap after the ${draft.size} bytes that have arrived`);
+        if (start > draft.size) {
+          refuse('EINVAL', `the part leaves a gap after the ${draft.size} bytes that have arrived`);
+        }
         this.#renew(upload);
         await draft.write(piece.subarray(draft.size - start)).catch((error: unknown) => {
           void this.#drop(upload);

@@ -1,6 +1,7 @@
 /**
- * A queue of inodes whose kernel caches are out of date. Each notification occupies a thread that may wait for the kernel, which may in
- * turn wait for us. Only a few therefore run at once, and repeated requests for one inode are merged.
+ * A queue of inodes whose kernel caches are out of date. Each notification occupies a thread that may wait for the
+ * kernel, which may in turn wait for us. Only a few therefore run at once, and repeated requests for one inode are
+ * merged.
  */
 import { Condition } from '../../../base/async/waiting.js';
 

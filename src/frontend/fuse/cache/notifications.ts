@@ -1,6 +1,7 @@
 /**
- * Sends notifications to the kernel. The kernel accepts a notification about an inode only after writing back its dirty pages, for which it
- * needs us. Each notification therefore waits in its own thread, and requests must be served in the meantime.
+ * Sends notifications to the kernel. The kernel accepts a notification about an inode only after writing back its dirty
+ * pages, for which it needs us. Each notification therefore waits in its own thread, and requests must be served in the
+ * meantime.
  */
 import type { Buffer } from 'node:buffer';
 import { Condition } from '../../../base/async/waiting.js';
@@ -8,7 +9,13 @@ import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoNumber } from '../../../base/errors.js';
 
 /** Results that mean success, that the kernel no longer had the item cached, or that the mount has ended. */
-const HARMLESS = new Set([0, errnoNumber('ENOENT'), errnoNumber('ENODEV'), errnoNumber('ENOTCONN'), errnoNumber('ENOTDIR')]);
+const HARMLESS = new Set([
+  0,
+  errnoNumber('ENOENT'),
+  errnoNumber('ENODEV'),
+  errnoNumber('ENOTCONN'),
+  errnoNumber('ENOTDIR'),
+]);
 
 export const isHarmless = (errno: number): boolean => HARMLESS.has(errno);
 
@@ -34,7 +41,10 @@ export class Notifications {
     return this.#errors;
   }
 
-  /** Resolves to 0 if the kernel accepted the message, or to an errno. EAGAIN means that no process was available to send it. */
+  /**
+   * Resolves to 0 if the kernel accepted the message, or to an errno. EAGAIN means that no process was available to
+   * send it.
+   */
   async send(message: Buffer): Promise<number> {
     this.#begun.notify();
     this.#underWay++;

@@ -1,25 +1,26 @@
 /**
  * Makes the kernel drop what changes through the object store have outdated (I11).
  *
- * Changes are collected into rounds, which merges the notifications for a busy directory. One round is sent while the next one fills. A
- * round sends its names first and its inodes afterwards: the kernel takes a name only under its directory's lock, so every reply that it
- * was still applying there is in its caches by the time those are dropped.
+ * Changes are collected into rounds, which merges the notifications for a busy directory. One round is sent while the
+ * next one fills. A round sends its names first and its inodes afterwards: the kernel takes a name only under its
+ * directory's lock, so every reply that it was still applying there is in its caches by the time those are dropped.
  *
- * A notification about a name needs its directory's lock, so it waits for the requests that hold that lock. The namespace is not locked
- * meanwhile. The remaining races are these (`fs/fuse/dir.c`, `inode.c` and `readdir.c`):
+ * A notification about a name needs its directory's lock, so it waits for the requests that hold that lock. The
+ * namespace is not locked meanwhile. The remaining races are these (`fs/fuse/dir.c`, `inode.c` and `readdir.c`):
  *
- * - LOOKUP, CREATE and READDIR hold the directory's lock until the kernel has applied the reply. An outdated reply is therefore cached
- *   before the notification drops it.
- * - Revalidation of a name takes no lock, and its reply would renew a name that was only marked as expired. We therefore drop the name.
- *   Only a new directory is marked as expired, because dropping it would detach the working directory of a process that has already entered
- *   it.
- * - GETATTR replies that a notification has overtaken are ignored by the kernel (`attr_version`). Replies to SETATTR, LINK and MKDIR are
- *   not, so their attributes are uncacheable while the pool has buckets, a snapshot is being restored, or the path store is in use.
- * - A reply that introduces an inode may be applied after the notification, which then fails with ENOENT. We repeat the notification for up
- *   to four seconds while the inode has outstanding lookups.
+ * - LOOKUP, CREATE and READDIR hold the directory's lock until the kernel has applied the reply. An outdated reply is
+ *   therefore cached before the notification drops it.
+ * - Revalidation of a name takes no lock, and its reply would renew a name that was only marked as expired. We
+ *   therefore drop the name. Only a new directory is marked as expired, because dropping it would detach the working
+ *   directory of a process that has already entered it.
+ * - GETATTR replies that a notification has overtaken are ignored by the kernel (`attr_version`). Replies to SETATTR,
+ *   LINK and MKDIR are not, so their attributes are uncacheable while the pool has buckets, a snapshot is being
+ *   restored, or the path store is in use.
+ * - A reply that introduces an inode may be applied after the notification, which then fails with ENOENT. We repeat the
+ *   notification for up to four seconds while the inode has outstanding lookups.
  * - RENAME moves an outdated name away from its notification. Both names are notified again.
- * - CREATE may find a name that the kernel has cached as missing. Without `O_EXCL` the answer is ESTALE, and the kernel looks the name up
- *   again and checks the file's permissions.
+ * - CREATE may find a name that the kernel has cached as missing. Without `O_EXCL` the answer is ESTALE, and the kernel
+ *   looks the name up again and checks the file's permissions.
  * - OPEN of a replaced inode is answered with ESTALE too (`../session/retries.ts`).
  */
 import type { Buffer } from 'node:buffer';
@@ -36,11 +37,20 @@ import type { Negotiated } from '../wire/negotiate.js';
 import { FUSE_MINOR_PRUNE } from '../wire/protocol.js';
 import { IN_FLIGHT_MAX, isHarmless } from './notifications.js';
 
-/** Our notifications may all wait for a directory whose lock holder waits for another notification, so they leave most threads free. */
+/**
+ * Our notifications may all wait for a directory whose lock holder waits for another notification, so they leave most
+ * threads free.
+ */
 const THREADS = IN_FLIGHT_MAX / 4;
-/** The pauses before an inode's notification is repeated because the kernel has not applied the reply that introduces the inode. */
+/**
+ * The pauses before an inode's notification is repeated because the kernel has not applied the reply that introduces
+ * the inode.
+ */
 const UNKNOWN_PAUSES_MS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048];
-/** The pauses before a failed round is repeated. The last one applies from then on, and the waiting changes fail before it. */
+/**
+ * The pauses before a failed round is repeated. The last one applies from then on, and the waiting changes fail before
+ * it.
+ */
 const FAILURE_PAUSES_MS = [10, 100, 1000];
 /** The part of an area that changes leave free for the names that `renamed` adds. */
 const RENAME_ROOM_BYTES = 16_384;
@@ -84,7 +94,11 @@ class Round {
   add({ names, inodes }: Outdated, expires = false): void {
     for (const { parent, name, isNewDirectory } of names) {
       const key = keyOf(parent, name);
-      this.names.set(key, { parent, name, expires: (expires || isNewDirectory === true) && this.names.get(key)?.expires !== false });
+      this.names.set(key, {
+        parent,
+        name,
+        expires: (expires || isNewDirectory === true) && this.names.get(key)?.expires !== false,
+      });
     }
     for (const inode of inodes) this.inodes.set(inode.ino, inode);
   }
@@ -102,8 +116,9 @@ export class OutdatedCaches {
     this.#options = options;
     const { changes, records } = options;
     changes.beforeCommit = (outdated) => {
-      if (records.bytesOf(outdated) + RENAME_ROOM_BYTES > records.room(this.#filling.area))
+      if (records.bytesOf(outdated) + RENAME_ROOM_BYTES > records.room(this.#filling.area)) {
         throw new OperatingError('EAGAIN', 'too many changes are waiting for the kernel to update the mount');
+      }
       records.clear(PREPARED);
       records.add(PREPARED, outdated);
     };
@@ -131,14 +146,18 @@ export class OutdatedCaches {
   }
 
   /**
-   * Call this before answering a rename. The kernel moves its cached entries, so an outdated one would escape its notification.
+   * Call this before answering a rename. The kernel moves its cached entries, so an outdated one would escape its
+   * notification.
    * @param names the two pairs of parent and name
    */
   renamed(names: readonly (readonly [Ino, string])[]): void {
     if (!names.some(([parent, name]) => this.has(parent, name))) return;
     const outdated = { names: names.map(([parent, name]) => ({ parent, name })), inodes: [] };
     const sending = this.#sending;
-    const round = sending !== undefined && names.some(([parent, name]) => sending.names.has(keyOf(parent, name))) ? sending : this.#filling;
+    const round =
+      sending !== undefined && names.some(([parent, name]) => sending.names.has(keyOf(parent, name)))
+        ? sending
+        : this.#filling;
     this.#options.records.add(round.area, outdated);
     round.add(outdated);
   }
@@ -169,7 +188,7 @@ export class OutdatedCaches {
     await Promise.resolve();
     while (!this.#filling.isEmpty) {
       const round = this.#filling;
-this.#sending = round;
+      this.#sending = round;
       this.#filling = new Round(round.area === 0 ? 1 : 0);
       await this.#sendUntilTaken(round);
       this.#options.records.clear(round.area);
@@ -190,7 +209,9 @@ this.#sending = round;
       if (failures >= last) {
         const message = `the mount may show outdated files, because the kernel could not be notified of a change (${errnoName(errno)})`;
         if (failures === last) log('error', message);
-        for (const waiting of [round, this.#filling]) if (!waiting.isEmpty) waiting.done.reject(new OperatingError('EIO', message));
+        for (const waiting of [round, this.#filling]) {
+          if (!waiting.isEmpty) waiting.done.reject(new OperatingError('EIO', message));
+        }
       }
       await clock.sleep(FAILURE_PAUSES_MS[Math.min(failures, last)] as number);
     }
@@ -219,14 +240,17 @@ this.#sending = round;
     // A file's content has not changed, and dropping its pages would wait for its write-back.
     const message = encodeInvalidateInode(ino, isDirectory ? 0 : -1, 0);
     let errno = await this.#notify(message);
-    // If the kernel does not know an inode that we have given it, it has either not applied our reply yet or its FORGET is on the way.
+    // If the kernel does not know an inode that we have given it, it has either not applied our reply yet or its FORGET
+    // is on the way.
     for (const pauseMs of UNKNOWN_PAUSES_MS) {
       if (errno !== ENOENT || !changes.hasLookups(ino)) break;
       await clock.sleep(pauseMs);
       if (changes.hasLookups(ino)) errno = await this.#notify(message);
     }
     // The kernel keeps a file's ctime for as long as it keeps the inode.
-    if (errno === 0 && !isDirectory && (negotiated()?.minor ?? 0) >= FUSE_MINOR_PRUNE) errno = await this.#notify(encodePrune(ino));
+    if (errno === 0 && !isDirectory && (negotiated()?.minor ?? 0) >= FUSE_MINOR_PRUNE) {
+      errno = await this.#notify(encodePrune(ino));
+    }
     return isHarmless(errno) ? 0 : errno;
   }
 

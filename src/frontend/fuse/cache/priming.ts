@@ -1,12 +1,13 @@
 /**
- * Puts a small file's content into the kernel's page cache just before the reply to its first OPEN (FUSE_NOTIFY_STORE), if the content is
- * already in memory. That saves the READ, and also the GETATTR that a later stat(2) would cause because a READ invalidates the access time.
- * If the kernel rejects the notification, the only cost is that READ. The pages are charged to the daemon's control group, not the
- * reader's.
+ * Puts a small file's content into the kernel's page cache just before the reply to its first OPEN (FUSE_NOTIFY_STORE),
+ * if the content is already in memory. That saves the READ, and also the GETATTR that a later stat(2) would cause
+ * because a READ invalidates the access time. If the kernel rejects the notification, the only cost is that READ. The
+ * pages are charged to the daemon's control group, not the reader's.
  *
- * Unlike other notifications, this one is written by the event loop, so the kernel must not wait for us while it processes it. The kernel
- * locks the file's pages. Only a process with the file open can keep a page locked or dirty, and `Namespace.contentAtHand` returns nothing
- * if another handle is open. It also returns nothing while the kernel has a stale size for the file, which the notification could change.
+ * Unlike other notifications, this one is written by the event loop, so the kernel must not wait for us while it
+ * processes it. The kernel locks the file's pages. Only a process with the file open can keep a page locked or dirty,
+ * and `Namespace.contentAtHand` returns nothing if another handle is open. It also returns nothing while the kernel has
+ * a stale size for the file, which the notification could change.
  */
 import { opensForWrite, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
 import type { Handle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
@@ -16,7 +17,9 @@ import type { Outbox } from '../session/outbox.js';
 
 /** The largest file that is primed. */
 export const PRIMED_BYTES_MAX = FUSE_OUTBOX_BYTES / 2;
-/** The size of the bitmap. Inodes this far apart share a bit, which at worst costs a READ or a needless notification. */
+/**
+ * The size of the bitmap. Inodes this far apart share a bit, which at worst costs a READ or a needless notification.
+ */
 const INODE_BITS = 2 ** 20;
 
 export class Priming {
@@ -32,7 +35,10 @@ export class Priming {
     this.#outbox = outbox;
   }
 
-  /** Call this before answering the OPEN, while the inode cannot go away and the handle is unused. @param flags as for open(2) */
+  /**
+   * Call this before answering the OPEN, while the inode cannot go away and the handle is unused.
+   * @param flags as for open(2)
+   */
   opened(ino: Ino, handle: Handle, flags: number): void {
     if (this.#mark(ino, true) || opensForWrite(flags) || truncatesOnOpen(flags)) return;
     const content = this.#namespace.contentAtHand(ino, handle, PRIMED_BYTES_MAX);

@@ -1,9 +1,10 @@
 /**
- * Reads file content back from the kernel's page cache (FUSE_NOTIFY_RETRIEVE) during a takeover, before the mount is served. The answers
- * arrive on the connection like requests, behind any that programs have sent in the meantime. Those requests are held here in order.
+ * Reads file content back from the kernel's page cache (FUSE_NOTIFY_RETRIEVE) during a takeover, before the mount is
+ * served. The answers arrive on the connection like requests, behind any that programs have sent in the meantime. Those
+ * requests are held here in order.
  *
- * Kernels released before mid-2026 also return pages that they have not read yet. The READ for such a page is then among the held requests,
- * so any range that a held READ covers counts as not cached.
+ * Kernels released before mid-2026 also return pages that they have not read yet. The READ for such a page is then
+ * among the held requests, so any range that a held READ covers counts as not cached.
  */
 import { Buffer } from 'node:buffer';
 import { limitWait, type Clock } from '../../../base/async/clock.js';
@@ -14,7 +15,10 @@ import { encodeRetrieve } from '../wire/encode.js';
 import { IN_HEADER_BYTES, Opcode, PAGE_BYTES, RETRIEVE_IN_BYTES } from '../wire/protocol.js';
 import { Request } from '../wire/request.js';
 
-/** Room for the kernel's sixteen background writes and one request from each program on the mount. Beyond it, retrieval stops. */
+/**
+ * Room for the kernel's sixteen background writes and one request from each program on the mount. Beyond it, retrieval
+ * stops.
+ */
 const HELD_BYTES_MAX = 64 * MiB;
 /** The kernel answers at once, or not at all. */
 const ANSWER_LIMIT_MS = 10_000;
@@ -74,7 +78,7 @@ export class Retrieval {
     const cancel = limitWait(this.#clock, ANSWER_LIMIT_MS, () => this.#answer(undefined));
     try {
       this.#number++;
-return (await this.#send(encodeRetrieve(this.#number, ino, offset, bytes))) === 0 ? await answered : undefined;
+      return (await this.#send(encodeRetrieve(this.#number, ino, offset, bytes))) === 0 ? await answered : undefined;
     } finally {
       cancel();
     }

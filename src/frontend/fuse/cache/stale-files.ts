@@ -1,9 +1,12 @@
 /**
- * Keeps programs from reading bytes that nobody wrote, while the kernel has a file's size wrong after a failed write (I6). With the
- * write-back cache, the kernel ignores the size in every reply. It ends a read at its own size, and pads a short reply with zeros.
+ * Keeps programs from reading bytes that nobody wrote, while the kernel has a file's size wrong after a failed write
+ * (I6). With the write-back cache, the kernel ignores the size in every reply. It ends a read at its own size, and pads
+ * a short reply with zeros.
  *
- * - A size that is too small is raised at once, by storing the file's last byte in the kernel's cache (FUSE_NOTIFY_STORE).
- * - Nothing lowers a size that is too large. Requests for the lost bytes therefore fail until the kernel has forgotten the inode.
+ * - A size that is too small is raised at once, by storing the file's last byte in the kernel's cache
+ *   (FUSE_NOTIFY_STORE).
+ * - Nothing lowers a size that is too large. Requests for the lost bytes therefore fail until the kernel has forgotten
+ *   the inode.
  *
  * Without the write-back cache the kernel accepts our sizes, and a short read tells it where the file ends.
  */
@@ -16,7 +19,10 @@ import type { Handle, Ino, Namespace } from '../../../engine/namespace/api/names
 import { type WriteCall, writeCallOf } from '../session/readers.js';
 import { encodeStoreByte } from '../wire/encode.js';
 
-/** A notification may wait for a page whose write-back the kernel holds up until we have answered a truncation, so no reply waits longer. */
+/**
+ * A notification may wait for a page whose write-back the kernel holds up until we have answered a truncation, so no
+ * reply waits longer.
+ */
 const RAISE_WAIT_MS = 5000;
 
 export interface StaleFilesOptions {
@@ -62,8 +68,8 @@ export class StaleFiles {
   }
 
   /**
-   * Waits for a raise in progress, and returns false if it fails. A reply after which the kernel shows the size must follow it, and so must
-   * the reply to a truncation, which the raise would undo.
+   * Waits for a raise in progress, and returns false if it fails. A reply after which the kernel shows the size must
+   * follow it, and so must the reply to a truncation, which the raise would undo.
    */
   raised(ino: Ino): Awaitable<boolean> {
     const raising = this.#raising.get(ino);
@@ -82,7 +88,8 @@ export class StaleFiles {
   }
 
   /**
-   * Checks a READ by which the kernel fills a page for a write to a part of it. The page may get zeros only where the write replaces them.
+   * Checks a READ by which the kernel fills a page for a write to a part of it. The page may get zeros only where the
+   * write replaces them.
    * @throws OperatingError as `StaleFile.checkPadding` does
    */
   checkFill(ino: Ino, handle: Handle, start: number, end: number, { range }: WriteCall): void {
@@ -98,9 +105,13 @@ export class StaleFiles {
 }
 
 export function wrongSizeError(): OperatingError {
-  return new OperatingError('EIO', 'a write to the file has failed, and the kernel still has the size that it would have produced', {
-    hint: 'Close the file in all programs, and open it again.',
-  });
+  return new OperatingError(
+    'EIO',
+    'a write to the file has failed, and the kernel still has the size that it would have produced',
+    {
+      hint: 'Close the file in all programs, and open it again.',
+    },
+  );
 }
 
 /**

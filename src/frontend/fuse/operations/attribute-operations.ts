@@ -1,9 +1,9 @@
 /**
  * Operations on inodes: attributes, link targets, extended attributes, and the file system as a whole.
  *
- * With the write-back cache the kernel owns mtime and ctime. It follows link, rename, unlink and setxattr with a SETATTR of both times that
- * has no handle, even for an inode that has just lost its last name. A change of owner arrives with FATTR_KILL_SUIDGID but without
- * FATTR_MODE, so we must clear the set-id bits ourselves.
+ * With the write-back cache the kernel owns mtime and ctime. It follows link, rename, unlink and setxattr with a
+ * SETATTR of both times that has no handle, even for an inode that has just lost its last name. A change of owner
+ * arrives with FATTR_KILL_SUIDGID but without FATTR_MODE, so we must clear the set-id bits ourselves.
  */
 import { Buffer } from 'node:buffer';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
@@ -23,13 +23,20 @@ import {
   decodeXattrName,
 } from '../wire/decode.js';
 import { encodeAttrOut, encodeSize, encodeStatfs, encodeStatx } from '../wire/encode.js';
-import { ATTR_OUT_BYTES, GetattrFlag, GETXATTR_OUT_BYTES, Opcode, STATFS_OUT_BYTES, STATX_OUT_BYTES } from '../wire/protocol.js';
+import {
+  ATTR_OUT_BYTES,
+  GetattrFlag,
+  GETXATTR_OUT_BYTES,
+  Opcode,
+  STATFS_OUT_BYTES,
+  STATX_OUT_BYTES,
+} from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 import { isVirtual, refuseVirtual, virtualValue } from '../session/virtual-attributes.js';
 
 /**
- * Returns an inode's mode without the set-id bits that a write, truncation or change of owner by this caller must clear, or undefined if
- * there are none. HANDLE_KILLPRIV_V2 makes this our job.
+ * Returns an inode's mode without the set-id bits that a write, truncation or change of owner by this caller must
+ * clear, or undefined if there are none. HANDLE_KILLPRIV_V2 makes this our job.
  */
 function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): Awaitable<number | undefined> {
   return when(namespace.getattr(ino), (attributes) => {
@@ -39,8 +46,8 @@ function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): 
 }
 
 /**
- * Clears the set-id bits before an operation whose reply carries no attributes, and tells the kernel, which would otherwise
- * keep showing its cached mode.
+ * Clears the set-id bits before an operation whose reply carries no attributes, and tells the kernel, which would
+ * otherwise keep showing its cached mode.
  */
 export async function clearPrivileges(context: Context, request: Request, ino = request.ino): Promise<void> {
   const { namespace } = context;
@@ -54,13 +61,18 @@ export function attributeOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, validity, staleFiles } = context;
 
   /** Passes attributes on once the kernel's own size of the file is no longer being raised. */
-  function whenSized(ino: Ino, attributes: Awaitable<Attributes>, answer: (attributes: Attributes) => void): Awaitable<void> {
+  function whenSized(
+    ino: Ino,
+    attributes: Awaitable<Attributes>,
+    answer: (attributes: Attributes) => void,
+  ): Awaitable<void> {
     return when(attributes, (found) => when(staleFiles.raised(ino), () => answer(found)));
   }
 
   function getattr(request: Request): Awaitable<void> {
     const { flags, handle } = decodeGetattr(request);
-    const found = (flags & GetattrFlag.HANDLE) === 0 ? namespace.getattr(request.ino) : attributesByHandle(request, handle);
+    const found =
+      (flags & GetattrFlag.HANDLE) === 0 ? namespace.getattr(request.ino) : attributesByHandle(request, handle);
     return whenSized(request.ino, found, (attributes) => {
       encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, validity);
     });
@@ -155,23 +167,32 @@ export function xattrOperations(context: Context): Map<number, Operation> {
   }
 
   function clearSetGroup(request: Request): Awaitable<Attributes> {
-    return when(namespace.getattr(request.ino), ({ mode }) => namespace.setattr(request.ino, { mode: mode & ~S_ISGID }, request));
+    return when(namespace.getattr(request.ino), ({ mode }) =>
+      namespace.setattr(request.ino, { mode: mode & ~S_ISGID }, request),
+    );
   }
 
   /** Answers with a value for a buffer of `room` bytes. If `room` is 0, the caller wants only the length. */
   function sized(request: Request, value: Buffer, room: number): void {
-    if (room === 0) encodeSize(outbox.memory, outbox.reserve(request, GETXATTR_OUT_BYTES), value.length);
-    else if (value.length > room) throw new OperatingError('ERANGE', `the value has ${value.length} bytes, but the buffer holds ${room}`);
-    else outbox.pieces(request, [value]);
+    if (room === 0) {
+      encodeSize(outbox.memory, outbox.reserve(request, GETXATTR_OUT_BYTES), value.length);
+    } else if (value.length > room) {
+      throw new OperatingError('ERANGE', `the value has ${value.length} bytes, but the buffer holds ${room}`);
+    } else {
+      outbox.pieces(request, [value]);
+    }
   }
 
   function getxattr(request: Request): Awaitable<void> {
     const { name, bytes } = decodeGetxattr(request);
     const { ino } = request;
-    return when(isVirtual(name) ? virtualValue(context.describe, ino, name) : namespace.getxattr(ino, name), (value) => {
-      if (value === undefined) outbox.error(request, ENODATA);
-      else sized(request, value, bytes);
-    });
+    return when(
+      isVirtual(name) ? virtualValue(context.describe, ino, name) : namespace.getxattr(ino, name),
+      (value) => {
+        if (value === undefined) outbox.error(request, ENODATA);
+        else sized(request, value, bytes);
+      },
+    );
   }
 
   function listxattr(request: Request): Awaitable<void> {

@@ -14,8 +14,8 @@ import type { Request } from '../wire/request.js';
 import type { Retries } from '../session/retries.js';
 
 /**
- * Answers one request, by putting a reply into the outbox or by throwing. It must finish using the request's memory before it returns or
- * first awaits.
+ * Answers one request, by putting a reply into the outbox or by throwing. It must finish using the request's memory
+ * before it returns or first awaits.
  */
 export type Operation = (request: Request) => Awaitable<void>;
 
@@ -48,18 +48,21 @@ export interface Context {
   awaitsInvalidation(ino: Ino): boolean;
   /** Makes the kernel write back and drop this inode's cached content or listing. */
   dropPages(ino: Ino): Promise<void>;
-  /** Makes the kernel forget the cached attributes of this inode. It takes no lock, so a request on the inode may wait for it. */
+  /**
+   * Makes the kernel forget the cached attributes of this inode. It takes no lock, so a request on the inode may wait
+   * for it.
+   */
   dropAttributes(ino: Ino): Promise<void>;
   /**
-   * Makes the kernel look a name up again before using it. This takes effect once the current request is answered and its directory
-   * unlocked.
+   * Makes the kernel look a name up again before using it. This takes effect once the current request is answered and
+   * its directory unlocked.
    */
   dropName(parent: Ino, name: string): void;
 }
 
 /**
- * Returns the validity for a reply whose attributes the kernel applies even if a notification has overtaken it (SETATTR, LINK, MKDIR).
- * While the object store is in use, the kernel may not cache those.
+ * Returns the validity for a reply whose attributes the kernel applies even if a notification has overtaken it
+ * (SETATTR, LINK, MKDIR). While the object store is in use, the kernel may not cache those.
  */
 export function unorderedValidity({ validity, outdated }: Context): Validity {
   return outdated.inUse ? { ...validity, attributeSeconds: 0 } : validity;

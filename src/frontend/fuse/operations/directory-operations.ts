@@ -1,7 +1,7 @@
 /**
- * Operations on directories. There are no directory handles: OPENDIR is answered with ENOSYS, which makes the kernel open directories by
- * itself and cache their listings until they change (`fs/fuse/readdir.c`). An offset is an entry's cookie. It is never reused within its
- * directory, so it stays valid whatever changes.
+ * Operations on directories. There are no directory handles: OPENDIR is answered with ENOSYS, which makes the kernel
+ * open directories by itself and cache their listings until they change (`fs/fuse/readdir.c`). An offset is an entry's
+ * cookie. It is never reused within its directory, so it stays valid whatever changes.
  */
 import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';

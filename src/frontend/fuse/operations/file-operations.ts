@@ -40,7 +40,10 @@ import {
 } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** Near a quota's limit, a new file bypasses the page cache, so that `write` itself fails. ../README.md explains why others do not. */
+/**
+ * Near a quota's limit, a new file bypasses the page cache, so that `write` itself fails. ../README.md explains why
+ * others do not.
+ */
 function directNearQuota(context: Context, ino: Ino, flags: number): number {
   if (!opensForWrite(flags) || context.namespace.startsNearQuota?.(ino) !== true) return 0;
   const isCached = context.hasFlag('WRITEBACK_CACHE') && (flags & constants.O_DIRECT) === 0;
@@ -52,19 +55,28 @@ function cachingOf(context: Context, ino: Ino, flags: number): number {
   const { namespace } = context;
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless some were refused.
-  const kept = namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino) ? 0 : OpenReplyFlag.KEEP_CACHE;
-  // The kernel cannot fill a page with lost bytes, so a new writer bypasses the cache. Only newer kernels then keep it coherent.
+  const kept =
+    namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino) ? 0 : OpenReplyFlag.KEEP_CACHE;
+  // The kernel cannot fill a page with lost bytes, so a new writer bypasses the cache. Only newer kernels then keep it
+  // coherent.
   const isStale = opensForWrite(flags) && context.staleFiles.lacks(ino, 0, Infinity);
   if (isStale && context.hasFlag('DIRECT_IO_ALLOW_MMAP')) return OpenReplyFlag.DIRECT_IO;
-  // On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
-  // Other descriptors keep the cache, which shared mappings need.
-  return kept | (opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : directNearQuota(context, ino, flags));
+  // On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores
+  // errors from `close`. Other descriptors keep the cache, which shared mappings need.
+  return (
+    kept | (opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : directNearQuota(context, ino, flags))
+  );
 }
 
-/** Corrects the kernel's size of a file that is being opened after a failed write. Returns false if the size may stay too small. */
+/**
+ * Corrects the kernel's size of a file that is being opened after a failed write. Returns false if the size may stay
+ * too small.
+ */
 function correctSize(context: Context, ino: Ino): Awaitable<boolean> {
   // Without the write-back cache, the kernel asks for the size again once it has dropped the attributes.
-  if (context.awaitsInvalidation(ino) && !context.hasFlag('WRITEBACK_CACHE')) return context.dropAttributes(ino).then(() => true);
+  if (context.awaitsInvalidation(ino) && !context.hasFlag('WRITEBACK_CACHE')) {
+    return context.dropAttributes(ino).then(() => true);
+  }
   // The first raise may have failed, or been overtaken by the truncation that the kernel was still applying.
   context.staleFiles.raiseSize(ino);
   return context.staleFiles.raised(ino);
@@ -78,15 +90,18 @@ export function openOperations(context: Context): Map<number, Operation> {
     const { flags, openFlags } = decodeOpen(request);
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
     const opened = when(cleared, () => namespace.open(request.ino, flags, request));
-    return when(opened, (handle) => when(correctSize(context, request.ino), (isCorrect) => answerOpen(request, handle, flags, isCorrect)));
+    return when(opened, (handle) =>
+      when(correctSize(context, request.ino), (isCorrect) => answerOpen(request, handle, flags, isCorrect)),
+    );
   }
 
   /** A writer gets its handle even if the size is wrong, because it may be about to replace the content. */
   function answerOpen(request: Request, handle: Handle, flags: number, hasCorrectSize: boolean): Awaitable<void> {
-    if (!hasCorrectSize && !opensForWrite(flags))
+    if (!hasCorrectSize && !opensForWrite(flags)) {
       return when(namespace.release(request.ino, handle), () => {
         throw wrongSizeError();
       });
+    }
     // A snapshot's files share one handle, which needs neither a release nor a record for the next daemon.
     if (!isSnapshotInode(request.ino)) {
       state.opened(handle, request.ino, flags, false, request.number());
@@ -105,18 +120,28 @@ export function openOperations(context: Context): Map<number, Operation> {
       return notCreated(request, asked, thrown);
     }
     const answered = made(request, flags, false, invalidateOnFailure(context, created, [[request.ino, name]]));
-    return answered instanceof Promise ? answered.catch((thrown: unknown) => notCreated(request, asked, thrown)) : undefined;
+    return answered instanceof Promise
+      ? answered.catch((thrown: unknown) => notCreated(request, asked, thrown))
+      : undefined;
   }
 
   /**
-   * Handles a name that the object store created while the kernel took it for missing. We must not open that file here, because the kernel
-   * checks no permissions on a file that it believes to be new. ESTALE makes it look the name up again, but only once. If the name was
-   * missing even then, the caller gets a file that the object has already replaced. The object store is still waiting for this directory's
-   * lock, so that is a valid order of the two calls.
+   * Handles a name that the object store created while the kernel took it for missing. We must not open that file here,
+   * because the kernel checks no permissions on a file that it believes to be new. ESTALE makes it look the name up
+   * again, but only once. If the name was missing even then, the caller gets a file that the object has already
+   * replaced. The object store is still waiting for this directory's lock, so that is a valid order of the two calls.
    */
-  function notCreated(request: Request, { name, mode, flags }: ReturnType<typeof decodeCreate>, thrown: unknown): Awaitable<void> {
-    if (!isErrno(thrown, 'EEXIST') || createsExclusively(flags) || !context.outdated.has(request.ino, name)) throw thrown;
-    if (!context.retries.hasMissed(request.pid, request.ino, name)) throw new OperatingError('ESTALE', 'the name was created meanwhile');
+  function notCreated(
+    request: Request,
+    { name, mode, flags }: ReturnType<typeof decodeCreate>,
+    thrown: unknown,
+  ): Awaitable<void> {
+    if (!isErrno(thrown, 'EEXIST') || createsExclusively(flags) || !context.outdated.has(request.ino, name)) {
+      throw thrown;
+    }
+    if (!context.retries.hasMissed(request.pid, request.ino, name)) {
+      throw new OperatingError('ESTALE', 'the name was created meanwhile');
+    }
     return made(request, flags, true, namespace.createUnnamed(request.ino, mode, flags, request));
   }
 
@@ -140,7 +165,8 @@ export function openOperations(context: Context): Map<number, Operation> {
 
   function release(request: Request): Awaitable<void> {
     const handle = decodeClose(request);
-    // The handle stays recorded until writes made through mmap are committed, because a daemon that takes over in between needs it.
+    // The handle stays recorded until writes made through mmap are committed, because a daemon that takes over in
+    // between needs it.
     const released = withFinally(
       () => namespace.release(request.ino, handle),
       () => {
@@ -164,7 +190,9 @@ function readOperation({ namespace, outbox, meters, staleFiles }: Context): Oper
   function read(request: Request): Awaitable<void> {
     const asked = decodeRead(request);
     request.brief = asked.bytes <= READ_ALONE_BYTES_MAX;
-    if (!staleFiles.lacks(request.ino, asked.offset, asked.offset + asked.bytes)) return readNow(request, asked, undefined);
+    if (!staleFiles.lacks(request.ino, asked.offset, asked.offset + asked.bytes)) {
+      return readNow(request, asked, undefined);
+    }
     return writeBehindRead(decodeReadFlags(request), request.pid).then((write) => readNow(request, asked, write));
   }
 
@@ -193,7 +221,8 @@ export function fileOperations(context: Context): Map<number, Operation> {
   function write(request: Request): Awaitable<void> {
     const asked = decodeWrite(request);
     // The namespace clears the bits for every user but root, even if the kernel does not ask for it.
-    const clears = (asked.flags & WriteFlag.KILL_SUIDGID) !== 0 || (request.uid !== 0 && (asked.flags & WriteFlag.CACHE) === 0);
+    const clears =
+      (asked.flags & WriteFlag.KILL_SUIDGID) !== 0 || (request.uid !== 0 && (asked.flags & WriteFlag.CACHE) === 0);
     if (!clears) return writeNow(request, asked);
     const data = Buffer.from(asked.data); // the batch's memory does not outlive an await
     return clearPrivileges(context, request).then(() => writeNow(request, { ...asked, data }));
@@ -202,12 +231,14 @@ export function fileOperations(context: Context): Map<number, Operation> {
   function writeNow(request: Request, { handle, offset, flags, fileFlags, data }: WriteIn): Awaitable<void> {
     let written: Awaitable<number>;
     request.writesFromCache = (flags & WriteFlag.CACHE) !== 0;
-    request.writesThrough = !request.writesFromCache && ((fileFlags & constants.O_DIRECT) === 0 || !request.datesContent);
+    request.writesThrough =
+      !request.writesFromCache && ((fileFlags & constants.O_DIRECT) === 0 || !request.datesContent);
     try {
       written = namespace.write(request.ino, handle, offset, data, request);
       // The kernel sends no FSYNC after a write for which we have asked it to bypass its cache.
-      if (request.writesThrough && (fileFlags & constants.O_DSYNC) !== 0)
+      if (request.writesThrough && (fileFlags & constants.O_DSYNC) !== 0) {
         written = when(written, (bytes) => when(namespace.fsync(request.ino, handle, false), () => bytes));
+      }
     } catch (thrown) {
       refused(request, flags, data.length, thrown);
       return;
@@ -235,7 +266,8 @@ export function fileOperations(context: Context): Map<number, Operation> {
     const cached = (flags & WriteFlag.CACHE) !== 0;
     // Without the write-back cache, the kernel still copies a write into its pages before it sends it.
     if (cached || !request.datesContent) context.writebackFailed(request.ino);
-    // The kernel turns every write-back error except ENOSPC into EIO. So we report success, and GETATTR, FSYNC or FLUSH returns the error.
+    // The kernel turns every write-back error except ENOSPC into EIO. So we report success, and GETATTR, FSYNC or FLUSH
+    // returns the error.
     if (!cached || !(isErrno(thrown, 'EDQUOT') || isErrno(thrown, 'EPERM'))) throw thrown;
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), length);
   }

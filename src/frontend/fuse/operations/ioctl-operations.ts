@@ -1,9 +1,11 @@
 /**
- * The ioctls that tools for local file systems send. Inodes here have the flags immutable and append-only. All other flags, extent sizes and
- * project ids read as zero and may be set to zero. Any other value is refused with an error that tools such as chattr(1) can explain.
+ * The ioctls that tools for local file systems send. Inodes here have the flags immutable and append-only. All other
+ * flags, extent sizes and project ids read as zero and may be set to zero. Any other value is refused with an error
+ * that tools such as chattr(1) can explain.
  *
- * Since Linux 5.13 the kernel checks that the caller owns the inode and has CAP_LINUX_IMMUTABLE (`fileattr_set_prepare`). Earlier kernels
- * pass the ioctl on unchecked, so we require root. No kernel enforces the flags for FUSE, or shows them in statx(2).
+ * Since Linux 5.13 the kernel checks that the caller owns the inode and has CAP_LINUX_IMMUTABLE
+ * (`fileattr_set_prepare`). Earlier kernels pass the ioctl on unchecked, so we require root. No kernel enforces the
+ * flags for FUSE, or shows them in statx(2).
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
@@ -37,19 +39,23 @@ export function ioctlOperations(context: Context): Map<number, Operation> {
     const { chattrFlags = 0 } = await namespace.getattr(ino);
     const bytes = Buffer.alloc(layout.bytes);
     bytes[0] =
-      ((chattrFlags & INODE_IMMUTABLE) === 0 ? 0 : layout.immutable) | ((chattrFlags & INODE_APPEND_ONLY) === 0 ? 0 : layout.appendOnly);
+      ((chattrFlags & INODE_IMMUTABLE) === 0 ? 0 : layout.immutable) |
+      ((chattrFlags & INODE_APPEND_ONLY) === 0 ? 0 : layout.appendOnly);
     return bytes;
   }
 
   async function setFlags(request: Request, layout: Layout, data: Buffer): Promise<Buffer> {
     const { ino, uid, gid, pid } = request;
     const [wanted = 0, ...rest] = data.subarray(0, layout.bytes);
-    if ((wanted & ~(layout.immutable | layout.appendOnly)) !== 0 || rest.some((byte) => byte !== 0))
+    if ((wanted & ~(layout.immutable | layout.appendOnly)) !== 0 || rest.some((byte) => byte !== 0)) {
       throw new OperatingError('ENOTSUP', 'only the inode flags immutable and append-only are supported');
+    }
     const [old = 0] = await getFlags(request, layout);
     if (old === wanted) return NOTHING;
     if (uid !== 0) throw new OperatingError('EPERM', 'only root may change the flags immutable and append-only');
-    if ((old & wanted & layout.immutable) !== 0) throw new OperatingError('EPERM', 'the other flags of an immutable inode cannot change');
+    if ((old & wanted & layout.immutable) !== 0) {
+      throw new OperatingError('EPERM', 'the other flags of an immutable inode cannot change');
+    }
     const chattr = { immutable: (wanted & layout.immutable) !== 0, appendOnly: (wanted & layout.appendOnly) !== 0 };
     await namespace.setattr(ino, { chattr }, { uid, gid, pid, flushKernel: (file) => context.dropPages(file) });
     await context.dropAttributes(ino);

@@ -19,7 +19,10 @@ import { encodeEntry, encodeNoEntry } from '../wire/encode.js';
 import { ENTRY_OUT_BYTES, Opcode, RenameBit } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** How long the kernel may cache a snapshot's name. It is notified of each change, but a crash of the daemon can lose a notification. */
+/**
+ * How long the kernel may cache a snapshot's name. It is notified of each change, but a crash of the daemon can lose a
+ * notification.
+ */
 const SNAPSHOT_NAME_SECONDS = 1;
 
 /** Checks a name's length, because the kernel passes names of up to 1024 bytes. @throws OperatingError ENAMETOOLONG */
@@ -34,7 +37,10 @@ function renameFlags(flags: number): RenameFlags {
   return { noReplace: flags === RenameBit.NOREPLACE, exchange: flags === RenameBit.EXCHANGE };
 }
 
-/** Drops the kernel's cached listings of directories that moved to another parent, because their `..` entries are out of date. */
+/**
+ * Drops the kernel's cached listings of directories that moved to another parent, because their `..` entries are out of
+ * date.
+ */
 export function dropListings(context: Context, moved: readonly Ino[]): Awaitable<void> {
   return moved.length === 0 ? undefined : Promise.all(moved.map((ino) => context.dropPages(ino))).then(() => undefined);
 }
@@ -47,21 +53,27 @@ async function named({ namespace }: Context, request: Request, parent: Ino, name
 }
 
 /**
- * Notes the inodes of both names before an exchange. Both names exist before and after it, so a daemon that takes over could not otherwise
- * tell whether it was done. Resolves to the first name's inode.
+ * Notes the inodes of both names before an exchange. Both names exist before and after it, so a daemon that takes over
+ * could not otherwise tell whether it was done. Resolves to the first name's inode.
  */
-async function noteExchange(context: Context, request: Request, name: string, newParent: Ino, newName: string): Promise<Ino> {
+async function noteExchange(
+  context: Context,
+  request: Request,
+  name: string,
+  newParent: Ino,
+  newName: string,
+): Promise<Ino> {
   const one = await named(context, request, request.ino, name);
   context.state.note(request.number(), one, await named(context, request, newParent, newName));
   return one;
 }
 
 /**
- * Invalidates the kernel's cached names if a change to them fails. A change that fails while it is being made durable may still have taken
- * effect, whereas the kernel assumes that it did not and would use its cached names for days.
+ * Invalidates the kernel's cached names if a change to them fails. A change that fails while it is being made durable
+ * may still have taken effect, whereas the kernel assumes that it did not and would use its cached names for days.
  * @param names pairs of parent and name
- * @param wasMade tests whether the change took effect. Pass it if something may be mounted below a name: kernels before 6.2 unmount that on
- * invalidation, which is right only if the name really has changed.
+ * @param wasMade tests whether the change took effect. Pass it if something may be mounted below a name: kernels before
+ * 6.2 unmount that on invalidation, which is right only if the name really has changed.
  */
 export function invalidateOnFailure<T>(
   context: Context,
@@ -72,22 +84,28 @@ export function invalidateOnFailure<T>(
   if (!(change instanceof Promise)) return change;
   return change.catch(async (thrown: unknown) => {
     const mayBeMade = isErrno(thrown, 'EROFS') || isErrno(thrown, 'EIO') || isErrno(thrown, 'ENOSPC');
-    if (mayBeMade && (wasMade === undefined || context.expiresNames() || (await wasMade().catch(orElse(false)))))
+    if (mayBeMade && (wasMade === undefined || context.expiresNames() || (await wasMade().catch(orElse(false))))) {
       for (const [parent, name] of names) context.dropName(parent, name);
+    }
     throw thrown;
   });
 }
 
 function renameAs(context: Context, request: Request, { newParent, name, newName, flags }: RenameIn): Awaitable<void> {
   const { namespace, outbox } = context;
-  const noted = (flags & RenameBit.EXCHANGE) === 0 ? undefined : noteExchange(context, request, name, newParent, newName);
-  const renamed = when(noted, () => namespace.rename(request.ino, checked(name), newParent, checked(newName), renameFlags(flags), request));
+  const noted =
+    (flags & RenameBit.EXCHANGE) === 0 ? undefined : noteExchange(context, request, name, newParent, newName);
+  const renamed = when(noted, () =>
+    namespace.rename(request.ino, checked(name), newParent, checked(newName), renameFlags(flags), request),
+  );
   const names = [[request.ino, name] as const, [newParent, newName] as const];
   const wasMade = async (): Promise<boolean> => {
     const ino = await named(context, request, request.ino, name);
     return noted === undefined ? ino === 0 : ino !== (await noted);
   };
-  const invalidated = when(invalidateOnFailure(context, renamed, names, wasMade), (moved) => dropListings(context, moved));
+  const invalidated = when(invalidateOnFailure(context, renamed, names, wasMade), (moved) =>
+    dropListings(context, moved),
+  );
   return when(invalidated, () => {
     context.outdated.renamed(names);
     outbox.done(request);
@@ -111,12 +129,21 @@ export function nameOperations(context: Context): Map<number, Operation> {
 
   function lookedUp(request: Request, found: Attributes | undefined, cachesMiss: boolean): void {
     const valid =
-      request.ino === SNAPSHOTS_INO ? { ...validity, entrySeconds: Math.min(validity.entrySeconds, SNAPSHOT_NAME_SECONDS) } : validity;
+      request.ino === SNAPSHOTS_INO
+        ? { ...validity, entrySeconds: Math.min(validity.entrySeconds, SNAPSHOT_NAME_SECONDS) }
+        : validity;
     if (request.abandoned) {
       // The request was already answered with EINTR, so the kernel never learns of this lookup.
       if (found !== undefined) namespace.forget(found.ino, 1, false);
-    } else if (found !== undefined) encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), found, valid);
-    else encodeNoEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), cachesMiss ? valid : { ...valid, entrySeconds: 0 });
+    } else if (found !== undefined) {
+      encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), found, valid);
+    } else {
+      encodeNoEntry(
+        outbox.memory,
+        outbox.reserve(request, ENTRY_OUT_BYTES),
+        cachesMiss ? valid : { ...valid, entrySeconds: 0 },
+      );
+    }
   }
 
   /** Answers with the new entry. */
@@ -136,7 +163,9 @@ export function nameOperations(context: Context): Map<number, Operation> {
 
   function symlink(request: Request): Awaitable<void> {
     const { name, target } = decodeSymlink(request);
-    if (target.length > SYMLINK_BYTES_MAX) throw new OperatingError('ENAMETOOLONG', `link target of ${target.length} bytes`);
+    if (target.length > SYMLINK_BYTES_MAX) {
+      throw new OperatingError('ENAMETOOLONG', `link target of ${target.length} bytes`);
+    }
     return made(request, name, namespace.symlink(request.ino, checked(name), target, request));
   }
 

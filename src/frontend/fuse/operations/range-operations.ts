@@ -18,8 +18,9 @@ export function rangeOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, staleFiles } = context;
 
   /**
-   * A file with lost bytes is all data, so that a program reads them and gets the error. The data is reported as two adjacent ranges. After
-   * an error or a single range, GNU tar searches for holes by reading, and then takes a read error for the start of a hole.
+   * A file with lost bytes is all data, so that a program reads them and gets the error. The data is reported as two
+   * adjacent ranges. After an error or a single range, GNU tar searches for holes by reading, and then takes a read
+   * error for the start of a hole.
    */
   function seek(ino: Ino, handle: Handle, offset: number, sought: 'data' | 'hole'): Awaitable<number> {
     const lostEnd = staleFiles.lostEnd(ino, offset);
@@ -30,7 +31,9 @@ export function rangeOperations(context: Context): Map<number, Operation> {
 
   async function lseek(request: Request): Promise<void> {
     const { handle, offset, whence } = decodeLseek(request);
-    if (whence !== Whence.DATA && whence !== Whence.HOLE) throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
+    if (whence !== Whence.DATA && whence !== Whence.HOLE) {
+      throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
+    }
     // Only the kernel knows the size of a file that is being written, and it sends LSEEK without writing back first.
     if (namespace.openForWriting(request.ino)) await context.dropPages(request.ino);
     const found = await seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');

@@ -1,11 +1,12 @@
 /**
- * Serves requests that a daemon had read but not answered when it ended. The kernel resends them to the daemon that takes over
- * (FUSE_NOTIFY_RESEND, Linux 6.9 and later), which does not know whether they were carried out. Most are safe to repeat. The others first
- * check whether their work is already done.
+ * Serves requests that a daemon had read but not answered when it ended. The kernel resends them to the daemon that
+ * takes over (FUSE_NOTIFY_RESEND, Linux 6.9 and later), which does not know whether they were carried out. Most are
+ * safe to repeat. The others first check whether their work is already done.
  *
- * The kernel looks a name up before it requests a change, and it keeps the directory locked until it has the reply. So if a name to be
- * created exists, this request created it, and if a name to be removed is gone, this request removed it. The exception is a name that the
- * object store has changed. Its notification is still waiting for that lock, and the request counts as the later of the two changes.
+ * The kernel looks a name up before it requests a change, and it keeps the directory locked until it has the reply. So
+ * if a name to be created exists, this request created it, and if a name to be removed is gone, this request removed
+ * it. The exception is a name that the object store has changed. Its notification is still waiting for that lock, and
+ * the request counts as the later of the two changes.
  *
  * If several daemons in a row die right after a takeover, the next one refuses all resent requests (`refusals`).
  */
@@ -32,7 +33,9 @@ import { dropListings } from './name-operations.js';
 import { ENTRY_OUT_BYTES, OPEN_OUT_BYTES, OpenReplyFlag, Opcode, RenameBit, WriteFlag } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** Answers the request and returns true if it had already been carried out. The request has its own copy of its memory. */
+/**
+ * Answers the request and returns true if it had already been carried out. The request has its own copy of its memory.
+ */
 type Done = (request: Request) => Promise<boolean>;
 
 /** Changes of names and attributes. */
@@ -71,8 +74,12 @@ function changes(context: Context): [number, Done][] {
       const { name, newParent, newName, flags } = decode(request);
       const back = await find(request, request.ino, name);
       const isExchange = (flags & RenameBit.EXCHANGE) !== 0;
-      const isDone = isExchange ? back !== undefined && state.noted(request.number())?.second === back.ino : back === undefined;
-      if (!isDone || (outdated.has(request.ino, name) && (await find(request, newParent, newName)) === undefined)) return false;
+      const isDone = isExchange
+        ? back !== undefined && state.noted(request.number())?.second === back.ino
+        : back === undefined;
+      if (!isDone || (outdated.has(request.ino, name) && (await find(request, newParent, newName)) === undefined)) {
+        return false;
+      }
       // The daemon may have died before the kernel dropped the listings of moved directories.
       const moved = request.ino === newParent ? [] : [await find(request, newParent, newName), back];
       await dropListings(
@@ -149,8 +156,14 @@ function opens({ namespace, outbox, validity, state, outdated }: Context): [numb
   ];
 }
 
-/** Returns the handlers for resent requests that need special treatment. @param operations the normal handlers, by opcode */
-export function resentOperations(context: Context, operations: readonly (Operation | undefined)[]): Map<number, Operation> {
+/**
+ * Returns the handlers for resent requests that need special treatment.
+ * @param operations the normal handlers, by opcode
+ */
+export function resentOperations(
+  context: Context,
+  operations: readonly (Operation | undefined)[],
+): Map<number, Operation> {
   return new Map(
     [...changes(context), ...opens(context)].map(([opcode, done]): [number, Operation] => [
       opcode,
@@ -167,12 +180,22 @@ export function resentOperations(context: Context, operations: readonly (Operati
  */
 export type LoseWrite = (ino: Ino, end: number) => void;
 
-/** Returns handlers that refuse resent requests with EIO and leak no handle. @param operations the normal handlers, by opcode */
-export function refusals(context: Context, operations: readonly (Operation | undefined)[], loseWrite: LoseWrite): Map<number, Operation> {
+/**
+ * Returns handlers that refuse resent requests with EIO and leak no handle.
+ * @param operations the normal handlers, by opcode
+ */
+export function refusals(
+  context: Context,
+  operations: readonly (Operation | undefined)[],
+  loseWrite: LoseWrite,
+): Map<number, Operation> {
   const { namespace, state } = context;
 
   function refuse(): never {
-    throw new OperatingError('EIO', 'refused a resent request, because several daemons in a row died right after taking over');
+    throw new OperatingError(
+      'EIO',
+      'refused a resent request, because several daemons in a row died right after taking over',
+    );
   }
 
   function write(request: Request): void {

@@ -1,10 +1,11 @@
 /**
- * `/.ostraka`, a read-only directory of small files that the daemon generates. A file's content is generated when it is opened, and stays
- * fixed for that handle. As in /proc, the size is reported as 0 and the kernel caches nothing (direct I/O). Only root and the user who
- * mounted the pool may read the files. The inode numbers and handles start at 2^52, which no pool reaches. `ControlNamespace` places the
- * directory at the root of a mount.
+ * `/.ostraka`, a read-only directory of small files that the daemon generates. A file's content is generated when it is
+ * opened, and stays fixed for that handle. As in /proc, the size is reported as 0 and the kernel caches nothing (direct
+ * I/O). Only root and the user who mounted the pool may read the files. The inode numbers and handles start at 2^52,
+ * which no pool reaches. `ControlNamespace` places the directory at the root of a mount.
  *
- * Every user may enter the directory, to reach `snapshots` (snapshot-directory.ts). That name is listed only while the pool has snapshots.
+ * Every user may enter the directory, to reach `snapshots` (snapshot-directory.ts). That name is listed only while the
+ * pool has snapshots.
  */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
@@ -95,11 +96,15 @@ export class ControlDirectory {
   /** @throws OperatingError EACCES, EISDIR, ESTALE, EMFILE, or the error from generating the content */
   async open(ino: Ino, flags: number): Promise<Handle> {
     if (ino === CONTROL_INO) refuse('EISDIR', 'is a directory');
-    if ((flags & ACCESS_MODE) !== 0 || (flags & O_TRUNC) !== 0) refuse('EACCES', 'the files in /.ostraka are read-only');
-    if (this.#open.size >= CONTROL_HANDLES_MAX) refuse('EMFILE', `${CONTROL_HANDLES_MAX} files in /.ostraka are already open`);
+    if ((flags & ACCESS_MODE) !== 0 || (flags & O_TRUNC) !== 0) {
+      refuse('EACCES', 'the files in /.ostraka are read-only');
+    }
+    if (this.#open.size >= CONTROL_HANDLES_MAX) {
+      refuse('EMFILE', `${CONTROL_HANDLES_MAX} files in /.ostraka are already open`);
+    }
     const content = Buffer.from(await this.#file(ino).content());
     this.#lastHandle++;
-this.#open.set(this.#lastHandle, content);
+    this.#open.set(this.#lastHandle, content);
     return this.#lastHandle;
   }
 
@@ -120,7 +125,13 @@ this.#open.set(this.#lastHandle, content);
   }
 
   /** Passes the entries from `offset` on to `room` until it returns false. @throws OperatingError ENOTDIR */
-  list(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean, withSnapshots: boolean): void {
+  list(
+    ino: Ino,
+    offset: number,
+    plus: boolean,
+    room: (entry: DirectoryEntry) => boolean,
+    withSnapshots: boolean,
+  ): void {
     checkDirectory(ino);
     const named: readonly (readonly [string, Ino])[] = [
       ['.', CONTROL_INO],

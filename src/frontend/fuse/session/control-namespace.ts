@@ -1,7 +1,7 @@
 /**
- * Adds `/.ostraka` to a namespace. The directory can be looked up but is never listed, so find, rsync, tar and du do not see it. If the
- * pool already has an entry of that name, that entry takes precedence until it is moved or deleted; a new one cannot be created. All other
- * calls go straight to the underlying namespace, without an extra promise.
+ * Adds `/.ostraka` to a namespace. The directory can be looked up but is never listed, so find, rsync, tar and du do
+ * not see it. If the pool already has an entry of that name, that entry takes precedence until it is moved or deleted;
+ * a new one cannot be created. All other calls go straight to the underlying namespace, without an extra promise.
  */
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../../base/async/awaitable.js';
@@ -23,7 +23,13 @@ import type {
 } from '../../../engine/namespace/api/namespace.js';
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
 import { isControlInode, refuseChange, type ControlDirectory } from './control-directory.js';
-import { isSnapshotInode, SNAPSHOTS_INO, SNAPSHOTS_NAME, type SnapshotDirectory, CONTROL_INO } from './snapshot-directory.js';
+import {
+  isSnapshotInode,
+  SNAPSHOTS_INO,
+  SNAPSHOTS_NAME,
+  type SnapshotDirectory,
+  CONTROL_INO,
+} from './snapshot-directory.js';
 
 function isControlName(parent: Ino, name: string): boolean {
   return parent === ROOT_INO && name === CONTROL_NAME;
@@ -41,7 +47,8 @@ export class ControlNamespace implements Namespace {
   }
 
   /**
-   * Runs a change to a name. Unless the name is reserved, the change starts synchronously, while the request's memory is still valid.
+   * Runs a change to a name. Unless the name is reserved, the change starts synchronously, while the request's memory
+   * is still valid.
    * @throws OperatingError EPERM, EROFS
    */
   #guarded<T>(parent: Ino, name: string, caller: Caller, change: () => Awaitable<T>): Awaitable<T> {
@@ -121,9 +128,18 @@ export class ControlNamespace implements Namespace {
     return this.#guarded(parent, name, caller, () => this.#below.rmdir(parent, name, caller));
   }
 
-  rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags, caller: Caller): Awaitable<readonly Ino[]> {
+  rename(
+    parent: Ino,
+    name: string,
+    newParent: Ino,
+    newName: string,
+    flags: RenameFlags,
+    caller: Caller,
+  ): Awaitable<readonly Ino[]> {
     return this.#guarded(parent, name, caller, () =>
-      this.#guarded(newParent, newName, caller, () => this.#below.rename(parent, name, newParent, newName, flags, caller)),
+      this.#guarded(newParent, newName, caller, () =>
+        this.#below.rename(parent, name, newParent, newName, flags, caller),
+      ),
     );
   }
 
@@ -137,16 +153,32 @@ export class ControlNamespace implements Namespace {
     return isSnapshotInode(ino) ? this.#snapshots.open(ino, flags, caller) : this.#control.open(ino, flags);
   }
 
-  create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }> {
+  create(
+    parent: Ino,
+    name: string,
+    mode: number,
+    flags: number,
+    caller: Caller,
+  ): Awaitable<{ attributes: Attributes; handle: Handle }> {
     return this.#guarded(parent, name, caller, () => this.#below.create(parent, name, mode, flags, caller));
   }
 
-  async createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Promise<{ attributes: Attributes; handle: Handle }> {
+  async createUnnamed(
+    parent: Ino,
+    mode: number,
+    flags: number,
+    caller: Caller,
+  ): Promise<{ attributes: Attributes; handle: Handle }> {
     if (isControlInode(parent)) refuseChange(parent);
     return this.#below.createUnnamed(parent, mode, flags, caller);
   }
 
-  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }> {
+  read(
+    ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+  ): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }> {
     if (!isControlInode(ino)) return this.#below.read(ino, handle, offset, bytes);
     return isSnapshotInode(ino) ? this.#snapshots.read(ino, handle, offset, bytes) : this.#read(handle, offset, bytes);
   }
@@ -202,18 +234,28 @@ export class ControlNamespace implements Namespace {
 
   async seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
     if (isSnapshotInode(ino)) return this.#snapshots.seek(ino, handle, offset, whence);
-    return isControlInode(ino) ? this.#control.seek(handle, offset, whence) : this.#below.seek(ino, handle, offset, whence);
+    return isControlInode(ino)
+      ? this.#control.seek(handle, offset, whence)
+      : this.#below.seek(ino, handle, offset, whence);
   }
 
-  async allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
+  async allocate(
+    ino: Ino,
+    handle: Handle,
+    offset: number,
+    bytes: number,
+    mode: AllocateMode,
+    caller: Caller,
+  ): Promise<void> {
     if (isControlInode(ino)) refuseChange(ino);
     return this.#below.allocate(ino, handle, offset, bytes, mode, caller);
   }
 
   async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
     // On EXDEV the kernel falls back to reading and writing.
-    if (isControlInode(source.ino) || isControlInode(target.ino))
+    if (isControlInode(source.ino) || isControlInode(target.ino)) {
       throw new OperatingError('EXDEV', 'the files in /.ostraka cannot share data with other files');
+    }
     return this.#below.copyRange(source, target, bytes, caller);
   }
 

@@ -1,4 +1,7 @@
-/** Logs the unexpected failures of requests, for both bindings. A failing disk would flood the log, so most are only counted. */
+/**
+ * Logs the unexpected failures of requests, for both bindings. A failing disk would flood the log, so most are only
+ * counted.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import { isBug } from '../../../base/bugs.js';
 import type { Log } from '../../../base/log.js';
@@ -10,7 +13,7 @@ export type FailureLog = (operation: string, thrown: unknown, fields: Readonly<R
 
 export function failureLog(clock: Clock, log: Log): FailureLog {
   let loggedMs = -LOG_INTERVAL_MS;
-let notLogged = 0;
+  let notLogged = 0;
   return (operation, thrown, fields) => {
     const nowMs = clock.monotonicMs();
     if (nowMs - loggedMs < LOG_INTERVAL_MS && !isBug(thrown)) {
@@ -20,6 +23,6 @@ let notLogged = 0;
     const reason = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown);
     log('error', `${operation} failed`, { ...fields, reason, notLogged });
     loggedMs = nowMs;
-notLogged = 0;
+    notLogged = 0;
   };
 }

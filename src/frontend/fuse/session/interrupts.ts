@@ -1,8 +1,9 @@
 /**
- * Handles requests whose callers receive a signal while they wait. The kernel sends INTERRUPT once per request, for any signal, and keeps
- * waiting for our reply. On a local file system a handled signal never makes stat(2), open(2) or read(2) fail with EINTR, and programs such
- * as PostgreSQL's initdb rely on that. A request is therefore abandoned only when its caller is about to die, which may happen after the
- * INTERRUPT. This way a slow disk does not keep a reading process from dying.
+ * Handles requests whose callers receive a signal while they wait. The kernel sends INTERRUPT once per request, for any
+ * signal, and keeps waiting for our reply. On a local file system a handled signal never makes stat(2), open(2) or
+ * read(2) fail with EINTR, and programs such as PostgreSQL's initdb rely on that. A request is therefore abandoned only
+ * when its caller is about to die, which may happen after the INTERRUPT. This way a slow disk does not keep a reading
+ * process from dying.
  */
 import { readFile } from 'node:fs/promises';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
@@ -11,15 +12,19 @@ import type { Request } from '../wire/request.js';
 
 /** How often interrupted callers are checked again, because the kernel does not report a second signal. */
 const CHECK_INTERVAL_MS = 100;
-/** The bit of SIGKILL in a signal set. It is pending for every thread of a dying process, whichever signal killed the process. */
+/**
+ * The bit of SIGKILL in a signal set. It is pending for every thread of a dying process, whichever signal killed the
+ * process.
+ */
 const KILLED = 1n << 8n;
 
 /** True if the thread with this kernel id has a fatal signal pending. */
 export async function isDying(thread: number): Promise<boolean> {
   try {
     const status = await readFile(`/proc/${thread}/status`, 'latin1');
-    for (const [, signals] of status.matchAll(/^(?:SigPnd|ShdPnd):\s*([0-9a-f]+)$/gm))
+    for (const [, signals] of status.matchAll(/^(?:SigPnd|ShdPnd):\s*([0-9a-f]+)$/gm)) {
       if ((BigInt(`0x${signals ?? '0'}`) & KILLED) !== 0n) return true;
+    }
     return false;
   } catch (thrown) {
     crashOnBug(thrown);
@@ -51,11 +56,14 @@ export class Interrupts {
   }
 
   async #check(): Promise<void> {
-    for (const request of [...this.#requests]) if ((await this.dying(request.pid)) && this.#requests.delete(request)) this.giveUp(request);
+    for (const request of [...this.#requests]) {
+      if ((await this.dying(request.pid)) && this.#requests.delete(request)) this.giveUp(request);
+    }
     this.#cancel?.();
-    if (this.#requests.size > 0)
+    if (this.#requests.size > 0) {
       this.#cancel = this.clock.after(CHECK_INTERVAL_MS, () => {
         void this.#check();
       });
+    }
   }
 }

@@ -16,9 +16,9 @@ export class RequestMeters {
   done(opcode: number, milliseconds: number, failed: boolean): void {
     let meter = this.#meters.get(opcode);
     if (meter === undefined) {
-meter = new OperationMeter();
-this.#meters.set(opcode, meter);
-}
+      meter = new OperationMeter();
+      this.#meters.set(opcode, meter);
+    }
     meter.done(milliseconds, failed);
   }
 

@@ -1,8 +1,8 @@
 /**
- * The state of a mount that is not in the file system: the negotiated protocol, the open files with their handles, and the files with
- * uncommitted changes. It can lie in shared memory (tmpfs), which survives the daemon but not a reboot, so that the next daemon can take
- * over the connection unnoticed. A daemon may die at any moment, so each change is recorded before the kernel gets its reply. ../README.md
- * gives the layout.
+ * The state of a mount that is not in the file system: the negotiated protocol, the open files with their handles, and
+ * the files with uncommitted changes. It can lie in shared memory (tmpfs), which survives the daemon but not a reboot,
+ * so that the next daemon can take over the connection unnoticed. A daemon may die at any moment, so each change is
+ * recorded before the kernel gets its reply. ../README.md gives the layout.
  */
 import { must } from '../../../base/assert.js';
 import { OPEN_FILES_MAX } from '../../../base/limits.js';
@@ -22,7 +22,10 @@ const HEADER_WORDS = 64;
 /** One note for each request that may be in flight. */
 const NOTES = FUSE_REQUESTS_MAX;
 
-/** The rows in each of the two tables: one for every file that may be open, plus some for `/.ostraka`. The state then takes 5 MB. */
+/**
+ * The rows in each of the two tables: one for every file that may be open, plus some for `/.ostraka`. The state then
+ * takes 5 MB.
+ */
 const ROWS = OPEN_FILES_MAX + 2400;
 /** The rows in mounts of earlier versions, and the fallback if memory is short. */
 const ROWS_MIN = 32_768;
@@ -183,9 +186,11 @@ export class MountState {
 
   /** Returns the file that a request opened, if any. The kernel may never have received the reply. */
   openedBy(request: number): { readonly handle: Handle; readonly ino: Ino } | undefined {
-    for (const place of this.#table.places())
-      if (Math.floor(this.#table.get(place, 2) / REQUEST_UNIT) === request)
+    for (const place of this.#table.places()) {
+      if (Math.floor(this.#table.get(place, 2) / REQUEST_UNIT) === request) {
         return { handle: this.#table.get(place, 0), ino: this.#table.get(place, 1) };
+      }
+    }
     return undefined;
   }
 
@@ -219,8 +224,11 @@ export class MountState {
 
   /** Returns the note for a request, or undefined if the request had not started. */
   noted(request: number): { readonly first: number; readonly second: number } | undefined {
-    for (let at = 0; at < this.#notes.length; at += COLUMNS)
-      if (this.#notes[at] === request) return { first: this.#notes[at + 1] as number, second: this.#notes[at + 2] as number };
+    for (let at = 0; at < this.#notes.length; at += COLUMNS) {
+      if (this.#notes[at] === request) {
+        return { first: this.#notes[at + 1] as number, second: this.#notes[at + 2] as number };
+      }
+    }
     return undefined;
   }
 }

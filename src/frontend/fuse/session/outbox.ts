@@ -1,7 +1,7 @@
 /**
- * Collects small replies. Those made during a batch are written after the batch and the promise jobs that it caused. Later ones, for
- * example after a disk read, are written together at the end of the event-loop tick. Large replies are written at once from their pieces,
- * without copying.
+ * Collects small replies. Those made during a batch are written after the batch and the promise jobs that it caused.
+ * Later ones, for example after a disk read, are written together at the end of the event-loop tick. Large replies are
+ * written at once from their pieces, without copying.
  */
 import { assert } from '../../../base/assert.js';
 import { lengthOf } from '../../../base/data/bytes.js';
@@ -54,7 +54,10 @@ export class Outbox {
     return encodeHeader(this.memory, this.#place(bytes), bytes, errno, request.uniqueLow, request.uniqueHigh);
   }
 
-  /** Answers with a body of `bodyBytes` bytes. The caller must write the body at the returned offset of `memory` immediately. */
+  /**
+   * Answers with a body of `bodyBytes` bytes. The caller must write the body at the returned offset of `memory`
+   * immediately.
+   */
   reserve(request: Request, bodyBytes: number): number {
     return this.#header(request, bodyBytes, 0);
   }

@@ -1,6 +1,6 @@
 /**
- * Records, in the mount's shared memory, what the kernel has yet to drop after changes through the object store. A daemon that takes the
- * mount over sends those notifications instead. ../README.md gives the layout.
+ * Records, in the mount's shared memory, what the kernel has yet to drop after changes through the object store. A
+ * daemon that takes the mount over sends those notifications instead. ../README.md gives the layout.
  */
 import { Buffer } from 'node:buffer';
 import { MESSAGE_OVERHEAD_BYTES, type MessageCipher } from '../../../base/crypto/message-cipher.js';
@@ -9,7 +9,10 @@ import type { Outdated } from '../../../engine/namespace/api/object-change-feed.
 
 /** An area holds the records of about 2,000 typical changes, or of several changes with the deepest keys. */
 const AREA_BYTES = 128 * KiB;
-/** Areas 0 and 1 belong to alternate rounds of notifications. This one belongs to the transaction that is being committed. */
+/**
+ * Areas 0 and 1 belong to alternate rounds of notifications. This one belongs to the transaction that is being
+ * committed.
+ */
 export const PREPARED = 2;
 type Area = 0 | 1 | typeof PREPARED;
 export const OUTDATED_BYTES = 3 * AREA_BYTES;
@@ -39,7 +42,10 @@ export class OutdatedRecords {
   }
 
   bytesOf({ names, inodes }: Outdated): number {
-    return names.reduce((bytes, { name }) => bytes + name.length + this.#sealBytes, (names.length + inodes.length) * RECORD_HEADER_BYTES);
+    return names.reduce(
+      (bytes, { name }) => bytes + name.length + this.#sealBytes,
+      (names.length + inodes.length) * RECORD_HEADER_BYTES,
+    );
   }
 
   room(area: Area): number {
@@ -60,8 +66,13 @@ export class OutdatedRecords {
       this.#bytes[at + 8] = kind;
       this.#bytes[at + 9] = name.length;
       at += RECORD_HEADER_BYTES;
-      if (this.#cipher === undefined || kind !== Kind.NAME) at += this.#bytes.write(name, at, 'latin1');
-      else at += this.#cipher.seal(Buffer.from(name, 'latin1'), this.#bytes.subarray(at - RECORD_HEADER_BYTES, at)).copy(this.#bytes, at);
+      if (this.#cipher === undefined || kind !== Kind.NAME) {
+        at += this.#bytes.write(name, at, 'latin1');
+      } else {
+        at += this.#cipher
+          .seal(Buffer.from(name, 'latin1'), this.#bytes.subarray(at - RECORD_HEADER_BYTES, at))
+          .copy(this.#bytes, at);
+      }
     };
     for (const { parent, name } of outdated.names) put(parent, Kind.NAME, name);
     for (const { ino, isDirectory } of outdated.inodes) put(ino, isDirectory ? Kind.DIRECTORY : Kind.FILE, '');

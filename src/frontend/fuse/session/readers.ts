@@ -1,6 +1,7 @@
 /**
- * Tells a reader from a writer, by looking the caller's system call up in /proc. The kernel sends the same GETATTR before a write and
- * before a read or seek that reaches the end of a file, and the same READ for a read and for a write to a part of a page.
+ * Tells a reader from a writer, by looking the caller's system call up in /proc. The kernel sends the same GETATTR
+ * before a write and before a read or seek that reaches the end of a file, and the same READ for a read and for a write
+ * to a part of a page.
  */
 import { constants, readFile } from 'node:fs/promises';
 import { orElse } from '../../../base/errors.js';
@@ -26,7 +27,10 @@ export interface WriteCall {
   readonly range: { readonly start: number; readonly end: number } | undefined;
 }
 
-/** Returns the number and the arguments of the call in which a thread waits, or nothing if the daemon may not inspect it. */
+/**
+ * Returns the number and the arguments of the call in which a thread waits, or nothing if the daemon may not inspect
+ * it.
+ */
 async function callOf(thread: number): Promise<number[]> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const state = await readFile(`/proc/${thread}/syscall`, 'latin1').catch(orElse('unknown'));

@@ -1,9 +1,9 @@
 /**
- * Handles names that are replaced during a system call. The inode that a lookup found may be gone when the next request (open, chmod,
- * readlink) arrives. That request is answered with ESTALE, and the kernel walks the path again, but only once per system call
- * (`retry_estale` in fs/namei.c). If the name is replaced constantly (`ln -sfn`, editors, Maildirs), the second inode may be gone too, and
- * the caller would see an error that no local file system returns. So for a short time after an ESTALE, each inode that the thread looks up
- * is held as if it were open.
+ * Handles names that are replaced during a system call. The inode that a lookup found may be gone when the next request
+ * (open, chmod, readlink) arrives. That request is answered with ESTALE, and the kernel walks the path again, but only
+ * once per system call (`retry_estale` in fs/namei.c). If the name is replaced constantly (`ln -sfn`, editors,
+ * Maildirs), the second inode may be gone too, and the caller would see an error that no local file system returns. So
+ * for a short time after an ESTALE, each inode that the thread looks up is held as if it were open.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';

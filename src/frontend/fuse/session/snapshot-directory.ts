@@ -1,18 +1,29 @@
 /**
- * `/.ostraka/snapshots`, which has a read-only directory for each snapshot. The kernel checks permissions, with the modes and ACLs of the
- * snapshot. Inode numbers and handles are computed and never stored, so they stay valid when another daemon takes over the mount:
+ * `/.ostraka/snapshots`, which has a read-only directory for each snapshot. The kernel checks permissions, with the
+ * modes and ACLs of the snapshot. Inode numbers and handles are computed and never stored, so they stay valid when
+ * another daemon takes over the mount:
  *
  *   inode number   2^52 + the snapshot's slot × 2^38 + the file's number in the pool (slot 0 is the control directory)
  *   handle         2^52 + the snapshot's id
  *
- * A slot is used again after many snapshots. The id in the handle and in the inode's generation tells the two snapshots apart.
+ * A slot is used again after many snapshots. The id in the handle and in the inode's generation tells the two snapshots
+ * apart.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
-import { fileType, opensForWrite, S_IFDIR, S_IFMT, S_ISGID, S_ISUID, S_IXGRP, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
+import {
+  fileType,
+  opensForWrite,
+  S_IFDIR,
+  S_IFMT,
+  S_ISGID,
+  S_ISUID,
+  S_IXGRP,
+  truncatesOnOpen,
+} from '../../../engine/namespace/api/modes.js';
 import type { Attributes, Caller, DirectoryEntry, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
 import type { Snapshot, SnapshotStore, SnapshotTree } from '../../../engine/namespace/api/snapshots.js';
 import { SNAPSHOT_TREES_MAX } from '../../limits.js';
@@ -44,7 +55,9 @@ export function entryName({ name }: Snapshot): string {
 
 /** @throws OperatingError EOVERFLOW */
 function inoIn({ slot }: Snapshot, ino: Ino): Ino {
-  if (ino >= SLOT_INODES) refuse('EOVERFLOW', `inode ${ino} cannot be shown in a snapshot; "ostraka snapshot restore" can restore it`);
+  if (ino >= SLOT_INODES) {
+    refuse('EOVERFLOW', `inode ${ino} cannot be shown in a snapshot; "ostraka snapshot restore" can restore it`);
+  }
   return CONTROL_INO + slot * SLOT_INODES + ino;
 }
 
@@ -82,13 +95,14 @@ export class SnapshotDirectory {
   #place(ino: Ino, handle?: Handle): Place {
     const { store } = this.#options;
     const snapshot = store.inSlot(Math.floor((ino - CONTROL_INO) / SLOT_INODES));
-    if (snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id))
+    if (snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id)) {
       refuse('ESTALE', 'the snapshot was deleted');
+    }
     let tree = this.#trees.get(snapshot.id);
     if (tree === undefined) {
-tree = store.tree(snapshot);
-this.#trees.set(snapshot.id, tree);
-}
+      tree = store.tree(snapshot);
+      this.#trees.set(snapshot.id, tree);
+    }
     return { snapshot, tree, ino: ino % SLOT_INODES };
   }
 
@@ -96,14 +110,29 @@ this.#trees.set(snapshot.id, tree);
     const { ino, mode } = attributes;
     // The kernel opens a device without asking us, so only the mode can keep a removed node from granting access.
     const closed = this.#options.devices && DEVICE_TYPES.includes(fileType(mode));
-    return { ...attributes, ino: inoIn(snapshot, ino), mode: closed ? mode & S_IFMT : mode, generation: snapshot.id % GENERATIONS };
+    return {
+      ...attributes,
+      ino: inoIn(snapshot, ino),
+      mode: closed ? mode & S_IFMT : mode,
+      generation: snapshot.id % GENERATIONS,
+    };
   }
 
   #own(): Attributes {
     const all = this.#options.store.all();
     const time = all.at(-1)?.created ?? this.#options.since;
     const times = { atime: time, mtime: time, ctime: time, btime: undefined };
-    return { ino: SNAPSHOTS_INO, mode: S_IFDIR | 0o555, links: 2 + all.length, uid: 0, gid: 0, rdev: 0, size: 0, blocks: 0, ...times };
+    return {
+      ino: SNAPSHOTS_INO,
+      mode: S_IFDIR | 0o555,
+      links: 2 + all.length,
+      uid: 0,
+      gid: 0,
+      rdev: 0,
+      size: 0,
+      blocks: 0,
+      ...times,
+    };
   }
 
   async getattr(ino: Ino): Promise<Attributes> {
@@ -117,7 +146,9 @@ this.#trees.set(snapshot.id, tree);
     if (name === '.') return this.getattr(parent);
     if (parent === SNAPSHOTS_INO) {
       const snapshot = this.#options.store.get(Buffer.from(name, 'latin1').toString());
-      return snapshot === undefined || entryName(snapshot) !== name ? undefined : this.getattr(inoIn(snapshot, ROOT_INO));
+      return snapshot === undefined || entryName(snapshot) !== name
+        ? undefined
+        : this.getattr(inoIn(snapshot, ROOT_INO));
     }
     const { snapshot, tree, ino } = this.#place(parent);
     if (ino === ROOT_INO && name === '..') return this.#own();
@@ -125,7 +156,12 @@ this.#trees.set(snapshot.id, tree);
     return found && this.#shown(snapshot, found);
   }
 
-  async readdir(directory: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Promise<void> {
+  async readdir(
+    directory: Ino,
+    offset: number,
+    plus: boolean,
+    room: (entry: DirectoryEntry) => boolean,
+  ): Promise<void> {
     if (directory === SNAPSHOTS_INO) return this.#list(offset, room);
     const { snapshot, tree, ino } = this.#place(directory);
     await tree.readdir(ino, offset, plus, (entry) =>
@@ -142,8 +178,9 @@ this.#trees.set(snapshot.id, tree);
     const add = (name: string, ino: Ino, nextOffset: number): boolean =>
       nextOffset <= offset || room({ ino, name, type: S_IFDIR, nextOffset, attributes: undefined });
     if (!add('.', SNAPSHOTS_INO, 1) || !add('..', CONTROL_INO, DOTS_END)) return;
-    for (const snapshot of this.#options.store.all())
+    for (const snapshot of this.#options.store.all()) {
       if (!add(entryName(snapshot), inoIn(snapshot, ROOT_INO), DOTS_END + snapshot.id)) return;
+    }
   }
 
   async readlink(link: Ino): Promise<Buffer> {
@@ -156,8 +193,9 @@ this.#trees.set(snapshot.id, tree);
     if (opensForWrite(flags) || truncatesOnOpen(flags)) refuse('EROFS', 'snapshots are read-only');
     const place = this.#place(file);
     // A privileged program may have been removed or replaced because it is unsafe.
-    if (this.#options.setId && (flags & FMODE_EXEC) !== 0 && caller.uid !== 0 && (await grantsPrivileges(place)))
+    if (this.#options.setId && (flags & FMODE_EXEC) !== 0 && caller.uid !== 0 && (await grantsPrivileges(place))) {
       refuse('EACCES', 'only root may run a privileged program from a snapshot');
+    }
     return CONTROL_INO + place.snapshot.id;
   }
 

@@ -1,7 +1,7 @@
 /**
- * The read-only extended attributes `user.ostraka.NAME`, which show where a file is stored (`getfattr -n user.ostraka.disks FILE`). They
- * are never listed, so programs that copy all attributes (cp -a, rsync -X, tar --xattrs) skip them. The kernel allows any user who may read
- * the file to query them.
+ * The read-only extended attributes `user.ostraka.NAME`, which show where a file is stored
+ * (`getfattr -n user.ostraka.disks FILE`). They are never listed, so programs that copy all attributes (cp -a, rsync
+ * -X, tar --xattrs) skip them. The kernel allows any user who may read the file to query them.
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
@@ -14,7 +14,11 @@ export function isVirtual(name: string): boolean {
   return name.startsWith(PREFIX);
 }
 
-export async function virtualValue(describe: Describe | undefined, ino: Ino, name: string): Promise<Buffer | undefined> {
+export async function virtualValue(
+  describe: Describe | undefined,
+  ino: Ino,
+  name: string,
+): Promise<Buffer | undefined> {
   const text = await describe?.(ino, name.slice(PREFIX.length));
   return text === undefined ? undefined : Buffer.from(text);
 }

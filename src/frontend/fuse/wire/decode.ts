@@ -1,7 +1,7 @@
 /**
- * Decodes the kernel's requests. The input is not trusted: a request that does not have exactly its operation's layout throws DecodeError,
- * and nothing outside the message is read. Each buffer in a result is marked as a copy or a view. A view is valid only until the batch
- * ends.
+ * Decodes the kernel's requests. The input is not trusted: a request that does not have exactly its operation's layout
+ * throws DecodeError, and nothing outside the message is read. Each buffer in a result is marked as a copy or a view. A
+ * view is valid only until the batch ends.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
@@ -47,7 +47,13 @@ export function decodeInit(request: Request): InitIn {
   const major = request.u32(0);
   const minor = request.u32(4);
   if (major !== 7) return { major, minor, maxReadaheadBytes: 0, flags: 0, flags2: 0 };
-  return { major, minor, maxReadaheadBytes: request.u32(8), flags: request.u32(12), flags2: request.bodyBytes >= 20 ? request.u32(16) : 0 };
+  return {
+    major,
+    minor,
+    maxReadaheadBytes: request.u32(8),
+    flags: request.u32(12),
+    flags2: request.bodyBytes >= 20 ? request.u32(16) : 0,
+  };
 }
 
 export function decodeForget(request: Request): number {
@@ -102,7 +108,11 @@ export function decodeSetattr(request: Request): SetattrIn {
   if (has(SetattrBit.CTIME)) change.ctime = time(request, 48, 64);
   if (has(SetattrBit.ATIME_NOW)) change.atime = 'now';
   if (has(SetattrBit.MTIME_NOW)) change.mtime = 'now';
-  return { change, handle: has(SetattrBit.FH) ? request.u64(8) : undefined, killPrivileges: has(SetattrBit.KILL_SUIDGID) };
+  return {
+    change,
+    handle: has(SetattrBit.FH) ? request.u64(8) : undefined,
+    killPrivileges: has(SetattrBit.KILL_SUIDGID),
+  };
 }
 
 export interface SymlinkIn {
@@ -327,7 +337,12 @@ export function decodeSetxattr(request: Request, extended: boolean): SetxattrIn 
   const valueAt = request.end(headBytes);
   request.exactly(valueAt + bytes);
   const killSetGroup = extended && (request.u32(8) & SETXATTR_ACL_KILL_SGID) !== 0;
-  return { flags: request.u32(4), killSetGroup, name: nonEmpty(request.text(headBytes)), value: request.view(valueAt, bytes) };
+  return {
+    flags: request.u32(4),
+    killSetGroup,
+    name: nonEmpty(request.text(headBytes)),
+    value: request.view(valueAt, bytes),
+  };
 }
 
 export interface GetxattrIn {
@@ -378,5 +393,10 @@ export interface IoctlIn {
 export function decodeIoctl(request: Request): IoctlIn {
   const bytes = request.u32(24);
   request.exactly(32 + bytes);
-  return { handle: request.u64(0), command: request.u32(12), data: request.view(32, bytes), answerBytes: request.u32(28) };
+  return {
+    handle: request.u64(0),
+    command: request.u32(12),
+    data: request.view(32, bytes),
+    answerBytes: request.u32(28),
+  };
 }

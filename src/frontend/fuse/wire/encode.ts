@@ -1,11 +1,18 @@
 /**
- * Encodes replies and notifications. The reply encoders write at an offset in a buffer and return the offset of the end; the caller must
- * provide enough room. They write every byte of a layout, so that no old data leaks from a reused buffer.
+ * Encodes replies and notifications. The reply encoders write at an offset in a buffer and return the offset of the
+ * end; the caller must provide enough room. They write every byte of a layout, so that no old data leaks from a reused
+ * buffer.
  */
 import { Buffer } from 'node:buffer';
 import { putU32, putU64 } from '../../../base/data/bytes.js';
 import type { Time } from '../../../base/async/clock.js';
-import type { Attributes, DirectoryEntry, FileSystemStatus, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type {
+  Attributes,
+  DirectoryEntry,
+  FileSystemStatus,
+  Handle,
+  Ino,
+} from '../../../engine/namespace/api/namespace.js';
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
 import {
   ATTR_OUT_BYTES,
@@ -37,7 +44,14 @@ export interface Validity {
 }
 
 /** `errno` is positive or 0. For a notification, pass its negated kind. */
-export function encodeHeader(out: Buffer, at: number, bytes: number, errno: number, uniqueLow: number, uniqueHigh: number): number {
+export function encodeHeader(
+  out: Buffer,
+  at: number,
+  bytes: number,
+  errno: number,
+  uniqueLow: number,
+  uniqueHigh: number,
+): number {
   putU32(out, at, bytes);
   putU32(out, at + 4, 0 - errno);
   putU32(out, at + 8, uniqueLow);
@@ -196,10 +210,16 @@ export function direntBytes(nameBytes: number, plus: boolean): number {
 }
 
 /**
- * Writes an entry of READDIR, or of READDIRPLUS with `plus`. With `plus`, an entry without attributes, `.` and `..` tell the kernel nothing
- * about the inode and count as no lookup of it.
+ * Writes an entry of READDIR, or of READDIRPLUS with `plus`. With `plus`, an entry without attributes, `.` and `..`
+ * tell the kernel nothing about the inode and count as no lookup of it.
  */
-export function encodeDirent(out: Buffer, at: number, entry: DirectoryEntry, plus: boolean, validity: Validity): number {
+export function encodeDirent(
+  out: Buffer,
+  at: number,
+  entry: DirectoryEntry,
+  plus: boolean,
+  validity: Validity,
+): number {
   const end = at + direntBytes(entry.name.length, plus);
   let dirent = at;
   if (plus) {
@@ -229,7 +249,10 @@ function notification(kind: number, bodyBytes: number): Buffer {
   return out;
 }
 
-/** Notification: forget cached attributes and, unless `offset` is negative, the pages of a range (`bytes` 0: to the end). */
+/**
+ * Notification: forget cached attributes and, unless `offset` is negative, the pages of a range (`bytes` 0: to the
+ * end).
+ */
 export function encodeInvalidateInode(ino: Ino, offset: number, bytes: number): Buffer {
   const out = notification(Notify.INVAL_INODE, 24);
   putU64(out, 16, ino);
@@ -238,7 +261,10 @@ export function encodeInvalidateInode(ino: Ino, offset: number, bytes: number): 
   return out;
 }
 
-/** Notification: the `bytes` that the caller puts at the returned offset are the beginning of an inode's content, and go into the page cache. */
+/**
+ * Notification: the `bytes` that the caller puts at the returned offset are the beginning of an inode's content, and go
+ * into the page cache.
+ */
 export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number, offset = 0): number {
   const body = encodeHeader(out, at, OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes, -Notify.STORE, 0, 0);
   putU64(out, body, ino);
@@ -283,7 +309,8 @@ export function encodePrune(ino: Ino): Buffer {
 
 /**
  * Notification: look a name up again before using it.
- * @param expires only marks the name as expired. Otherwise the kernel drops it at once, and unmounts anything that is mounted below it.
+ * @param expires only marks the name as expired. Otherwise the kernel drops it at once, and unmounts anything that is
+ * mounted below it.
  */
 export function encodeInvalidateEntry(parent: Ino, name: string, expires: boolean): Buffer {
   const out = notification(Notify.INVAL_ENTRY, 16 + name.length + 1);

@@ -1,7 +1,7 @@
 /**
- * Decodes the extensions that the kernel appends to requests that create an inode. Each is a record with a size and a type, padded to eight
- * bytes. A type up to SECURITY_CONTEXTS_MAX is a count of security contexts, one per security module, each of which is the name and value
- * of an extended attribute. We request no other types and ignore them.
+ * Decodes the extensions that the kernel appends to requests that create an inode. Each is a record with a size and a
+ * type, padded to eight bytes. A type up to SECURITY_CONTEXTS_MAX is a count of security contexts, one per security
+ * module, each of which is the name and value of an extended attribute. We request no other types and ignore them.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
@@ -17,7 +17,8 @@ function padded(bytes: number): number {
 }
 
 /**
- * Returns copies of the labels that security modules give to the new inode, and checks that nothing else follows the body.
+ * Returns copies of the labels that security modules give to the new inode, and checks that nothing else follows the
+ * body.
  * @param bodyBytes the length of the operation's own arguments
  * @throws DecodeError
  */
@@ -38,12 +39,17 @@ export function decodeSecurityContexts(request: Request, bodyBytes: number): rea
 }
 
 /**
- * Linux 5.17 to 6.2 append one record of security contexts, without padding, and leave `total_extlen` at zero. Linux 6.2
- * and 6.3 both speak protocol 7.38, so only the request itself shows which form it has.
+ * Linux 5.17 to 6.2 append one record of security contexts, without padding, and leave `total_extlen` at zero. Linux
+ * 6.2 and 6.3 both speak protocol 7.38, so only the request itself shows which form it has.
  */
 function decodeUnannounced(bytes: Buffer): readonly SecurityContext[] {
-  if (bytes.length < HEADER_BYTES || bytes.readUInt32LE(0) !== bytes.length || bytes.readUInt32LE(4) > SECURITY_CONTEXTS_MAX)
+  if (
+    bytes.length < HEADER_BYTES ||
+    bytes.readUInt32LE(0) !== bytes.length ||
+    bytes.readUInt32LE(4) > SECURITY_CONTEXTS_MAX
+  ) {
     throw new DecodeError(`${bytes.length} bytes follow the body and are not a security context`);
+  }
   const contexts: SecurityContext[] = [];
   decodeContexts(bytes.subarray(HEADER_BYTES), bytes.readUInt32LE(4), contexts);
   return contexts;
@@ -59,7 +65,9 @@ function decodeContexts(bytes: Buffer, count: number, contexts: SecurityContext[
     const end = nameEnd + 1 + valueBytes;
     if (nameEnd <= nameAt || end > bytes.length) throw new DecodeError(`security context of ${valueBytes} bytes`);
     const name = bytes.toString('latin1', nameAt, nameEnd);
-    if (!name.startsWith('security.')) throw new DecodeError('security context whose name does not start with "security."');
+    if (!name.startsWith('security.')) {
+      throw new DecodeError('security context whose name does not start with "security."');
+    }
     contexts.push({ name, value: Buffer.from(bytes.subarray(nameEnd + 1, end)) });
     at = padded(end);
   }

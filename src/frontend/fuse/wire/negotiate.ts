@@ -1,4 +1,7 @@
-/** Negotiates the protocol version and flags for INIT. These are pure functions. ../README.md gives the reason for each flag. */
+/**
+ * Negotiates the protocol version and flags for INIT. These are pure functions. ../README.md gives the reason for each
+ * flag.
+ */
 import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
 import { FUSE_BACKGROUND_CACHE_BYTES, FUSE_BACKGROUND_LARGE_MAX, FUSE_BACKGROUND_MAX } from '../../limits.js';
 import type { InitIn } from './decode.js';
@@ -26,7 +29,10 @@ export interface Negotiated {
   readonly left: readonly InitFlagName[];
   /** SETXATTR carries eight bytes more. */
   readonly setxattrExtended: boolean;
-  /** True if a name can be marked as expired. Kernels before Linux 6.2 can only drop it, which unmounts anything mounted below it. */
+  /**
+   * True if a name can be marked as expired. Kernels before Linux 6.2 can only drop it, which unmounts anything mounted
+   * below it.
+   */
   readonly expiresNames: boolean;
 }
 
@@ -53,15 +59,23 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'DIRECT_IO_ALLOW_MMAP',
 ]);
 
-/** On a mount whose files change elsewhere without notice, the kernel must not own their sizes, and attributes in listings expire at once. */
+/**
+ * On a mount whose files change elsewhere without notice, the kernel must not own their sizes, and attributes in
+ * listings expire at once.
+ */
 const WANTED_UNCACHED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
-  ...[...WANTED].filter((name) => !['WRITEBACK_CACHE', 'EXPLICIT_INVAL_DATA', 'DO_READDIRPLUS', 'READDIRPLUS_AUTO'].includes(name)),
+  ...[...WANTED].filter(
+    (name) => !['WRITEBACK_CACHE', 'EXPLICIT_INVAL_DATA', 'DO_READDIRPLUS', 'READDIRPLUS_AUTO'].includes(name),
+  ),
   'AUTO_INVAL_DATA',
 ]);
 
-/** `again`: the kernel has a newer major version and will send INIT again with ours. `refused`: the kernel is too old. */
+/**
+ * `again`: the kernel has a newer major version and will send INIT again with ours. `refused`: the kernel is too old.
+ */
 export type Negotiation =
-  { readonly kind: 'agreed'; readonly negotiated: Negotiated; readonly reply: InitOut } | { readonly kind: 'again' | 'refused' };
+  | { readonly kind: 'agreed'; readonly negotiated: Negotiated; readonly reply: InitOut }
+  | { readonly kind: 'again' | 'refused' };
 
 const flagNames = Object.keys(InitFlag) as InitFlagName[];
 
@@ -76,7 +90,7 @@ function named(flags: number, flags2: number): InitFlagName[] {
 /** The inverse of `named`. */
 function words(names: readonly InitFlagName[]): { flags: number; flags2: number } {
   let flags = 0;
-let flags2 = 0;
+  let flags2 = 0;
   for (const name of names) {
     const bit = InitFlag[name];
     if (bit < 32) flags |= 1 << bit;
@@ -85,10 +99,13 @@ let flags2 = 0;
   return { flags: flags >>> 0, flags2: flags2 >>> 0 };
 }
 
-/** Encodes the outcome as six numbers: our minor version, the kernel's, two words of accepted flags and two of declined flags. */
+/**
+ * Encodes the outcome as six numbers: our minor version, the kernel's, two words of accepted flags and two of declined
+ * flags.
+ */
 export function wordsOf({ minor, kernelMinor, names, left }: Negotiated): number[] {
   const taken = words(names);
-const others = words(left);
+  const others = words(left);
   return [minor, kernelMinor, taken.flags, taken.flags2, others.flags, others.flags2];
 }
 
@@ -104,9 +121,22 @@ export function negotiatedFrom([
   return agreed(minor, kernelMinor, named(flags, flags2), named(leftFlags, leftFlags2));
 }
 
-function agreed(minor: number, kernelMinor: number, names: readonly InitFlagName[], left: readonly InitFlagName[]): Negotiated {
+function agreed(
+  minor: number,
+  kernelMinor: number,
+  names: readonly InitFlagName[],
+  left: readonly InitFlagName[],
+): Negotiated {
   const expiresNames = minor >= FUSE_MINOR_EXPIRE || left.includes('HAS_EXPIRE_ONLY');
-  return { major: FUSE_MAJOR, minor, kernelMinor, names, left, setxattrExtended: names.includes('SETXATTR_EXT'), expiresNames };
+  return {
+    major: FUSE_MAJOR,
+    minor,
+    kernelMinor,
+    names,
+    left,
+    setxattrExtended: names.includes('SETXATTR_EXT'),
+    expiresNames,
+  };
 }
 
 /** The options of a mount that change its flags and limits. See `MountOptions`. */
@@ -125,7 +155,8 @@ export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: Fla
   // The second word is valid only if the first has INIT_EXT.
   const extended = ((offer.flags >>> InitFlag.INIT_EXT) & 1) === 1;
   const offered = named(offer.flags, extended ? offer.flags2 : 0);
-  const taken = (name: InitFlagName): boolean => wanted.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);
+  const taken = (name: InitFlagName): boolean =>
+    wanted.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);
   const names = offered.filter(taken);
   const left = offered.filter((name) => !taken(name));
   const affordable = Math.floor((options.readCacheBytes ?? 0) / FUSE_BACKGROUND_CACHE_BYTES);

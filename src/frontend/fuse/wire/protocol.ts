@@ -1,6 +1,6 @@
 /**
- * The constants of the kernel's FUSE protocol (linux/fuse.h), version 7. Integers are in the machine's byte order, and we support only
- * little-endian machines. decode.ts and encode.ts have the layouts.
+ * The constants of the kernel's FUSE protocol (linux/fuse.h), version 7. Integers are in the machine's byte order, and
+ * we support only little-endian machines. decode.ts and encode.ts have the layouts.
  */
 
 /** The major version that we implement. */
@@ -9,7 +9,10 @@ export const FUSE_MAJOR = 7;
 export const FUSE_MINOR_MAX = 45;
 /** The oldest minor version that we support (Linux 5.4). Debian 11's Linux 5.10 has 32. */
 export const FUSE_MINOR_MIN = 31;
-/** Security contexts are requested from this version on. Linux 6.2 already has it, but does not yet give their length in the header. */
+/**
+ * Security contexts are requested from this version on. Linux 6.2 already has it, but does not yet give their length in
+ * the header.
+ */
 export const FUSE_MINOR_EXTENSIONS = 38;
 
 /** Every operation of the protocol. ../README.md describes how each is handled. */
@@ -67,7 +70,10 @@ export const Opcode = {
   COPY_FILE_RANGE_64: 53,
 } as const;
 
-/** The bit numbers of INIT's flags: 0 to 31 are in `flags`, the rest in `flags2`. ../README.md explains which ones we accept. */
+/**
+ * The bit numbers of INIT's flags: 0 to 31 are in `flags`, the rest in `flags2`. ../README.md explains which ones we
+ * accept.
+ */
 export const InitFlag = {
   ASYNC_READ: 0,
   POSIX_LOCKS: 1,
@@ -134,7 +140,10 @@ export const OpenReplyFlag = { DIRECT_IO: 1 << 0, KEEP_CACHE: 1 << 1 } as const;
 /** In `open_flags` of OPEN and CREATE: the open truncates, so the set-id bits must be cleared. */
 export const OPEN_KILL_SUIDGID = 1 << 0;
 
-/** Flags of a GETATTR. HANDLE: the request is for an open file. For a regular file, this means that a program is about to write. */
+/**
+ * Flags of a GETATTR. HANDLE: the request is for an open file. For a regular file, this means that a program is about
+ * to write.
+ */
 export const GetattrFlag = { HANDLE: 1 << 0 } as const;
 /** Flags of a WRITE. CACHE: a write-back from the page cache, which may use any of the file's open handles. */
 export const WriteFlag = { CACHE: 1 << 0, KILL_SUIDGID: 1 << 2 } as const;

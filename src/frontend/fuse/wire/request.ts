@@ -1,6 +1,6 @@
 /**
- * One request from the kernel: its decoded header, and bounds-checked access to its body. The input is not trusted. Nothing outside the
- * message is read, and a malformed message throws DecodeError.
+ * One request from the kernel: its decoded header, and bounds-checked access to its body. The input is not trusted.
+ * Nothing outside the message is read, and a malformed message throws DecodeError.
  */
 import { DecodeError, getU32, getU64 } from '../../../base/data/bytes.js';
 import { nativeIo } from '../../../base/native/native-io.js';
@@ -8,7 +8,10 @@ import type { Caller, Ino, SecurityContext } from '../../../engine/namespace/api
 import { IN_HEADER_BYTES, UNIQUE_RESENT } from './protocol.js';
 
 const TWO_32 = 2 ** 32;
-/** With ALLOW_IDMAP, a request that creates no inode has this uid and gid. No file has them, so the caller has no privileges. */
+/**
+ * With ALLOW_IDMAP, a request that creates no inode has this uid and gid. No file has them, so the caller has no
+ * privileges.
+ */
 const UNKNOWN_ID = TWO_32 - 1;
 const NONE: readonly SecurityContext[] = [];
 
@@ -43,19 +46,22 @@ export class Request implements Caller {
 
   /** @throws DecodeError if the header is malformed, or states a length other than the one that was read */
   constructor(memory: Buffer, start: number, length: number) {
-    if (length < IN_HEADER_BYTES || start < 0 || start + length > memory.length) throw new DecodeError(`request of ${length} bytes`);
+    if (length < IN_HEADER_BYTES || start < 0 || start + length > memory.length) {
+      throw new DecodeError(`request of ${length} bytes`);
+    }
     const stated = getU32(memory, start);
     if (stated !== length) throw new DecodeError(`request of ${length} bytes states a length of ${stated}`);
     this.opcode = getU32(memory, start + 4);
     this.uniqueLow = getU32(memory, start + 8);
     this.uniqueHigh = getU32(memory, start + 12);
-    // A file handle (open_by_handle_at(2), an NFS client) may contain any inode number, and its request must still be answered.
+    // A file handle (open_by_handle_at(2), an NFS client) may contain any inode number, and its request must still be
+    // answered.
     this.ino = nearest(memory, start + 16);
     this.uid = getU32(memory, start + 24);
     this.gid = getU32(memory, start + 28);
     this.pid = getU32(memory, start + 32);
     const extensionBytes = (getU32(memory, start + 36) & 0xffff) * 8;
-this.extensionBytes = extensionBytes;
+    this.extensionBytes = extensionBytes;
     this.bodyBytes = length - IN_HEADER_BYTES - extensionBytes;
     if (this.bodyBytes < 0) throw new DecodeError(`request of ${length} bytes with ${extensionBytes} of extensions`);
     this.#memory = memory;
@@ -78,7 +84,9 @@ this.extensionBytes = extensionBytes;
   }
 
   #at(offset: number, bytes: number): number {
-    if (offset + bytes > this.bodyBytes) throw new DecodeError(`body of ${this.bodyBytes} bytes ends before ${offset + bytes}`);
+    if (offset + bytes > this.bodyBytes) {
+      throw new DecodeError(`body of ${this.bodyBytes} bytes ends before ${offset + bytes}`);
+    }
     return this.#body + offset;
   }
 
@@ -92,8 +100,9 @@ this.extensionBytes = extensionBytes;
   }
 
   /**
-   * Reads a file offset or length. Callers may pass any value, and a negative one arrives as a huge one. Values are clamped to
-   * Number.MAX_SAFE_INTEGER, which lies beyond every file, so the namespace treats them like any other offset that is too large.
+   * Reads a file offset or length. Callers may pass any value, and a negative one arrives as a huge one. Values are
+   * clamped to Number.MAX_SAFE_INTEGER, which lies beyond every file, so the namespace treats them like any other
+   * offset that is too large.
    */
   place(offset: number): number {
     return nearest(this.#memory, this.#at(offset, 8));

@@ -7,7 +7,10 @@ import type { Action } from '../policy/actions.js';
 export const PERMISSIONS = ['FULL_CONTROL', 'READ', 'WRITE', 'READ_ACP', 'WRITE_ACP'] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
-/** The bucket's owner is not stored by name, so that a former owner keeps no grant. `log-delivery` is a group without members. */
+/**
+ * The bucket's owner is not stored by name, so that a former owner keeps no grant. `log-delivery` is a group without
+ * members.
+ */
 const GROUPS = ['bucket-owner', 'everyone', 'authenticated', 'log-delivery'] as const;
 export type Grantee = (typeof GROUPS)[number] | { readonly user: string };
 
@@ -25,7 +28,12 @@ export interface Acl {
 export const PRIVATE_ACL: Acl = { grants: [{ to: 'bucket-owner', permission: 'FULL_CONTROL' }] };
 
 export function isPrivateAcl({ owner, grants }: Acl): boolean {
-  return owner === undefined && grants.length === 1 && grants[0]?.to === 'bucket-owner' && grants[0].permission === 'FULL_CONTROL';
+  return (
+    owner === undefined &&
+    grants.length === 1 &&
+    grants[0]?.to === 'bucket-owner' &&
+    grants[0].permission === 'FULL_CONTROL'
+  );
 }
 
 /** AWS also counts all users with a key as the public. */
@@ -34,7 +42,12 @@ export const isPublicGrant = ({ to }: Grant): boolean => to === 'everyone' || to
 const storedSchema = v.object({
   bucket: v.string(),
   owner: v.optional(v.string()),
-  grants: v.array(v.object({ to: v.union([v.picklist(GROUPS), v.object({ user: v.string() })]), permission: v.picklist(PERMISSIONS) })),
+  grants: v.array(
+    v.object({
+      to: v.union([v.picklist(GROUPS), v.object({ user: v.string() })]),
+      permission: v.picklist(PERMISSIONS),
+    }),
+  ),
 });
 
 /** Returns undefined for the private ACL, which is not stored. */

@@ -1,6 +1,6 @@
 /**
- * Decides whether a request is allowed. `Authoriser.authorise` is the only function that does so. The order is that of AWS within one
- * account:
+ * Decides whether a request is allowed. `Authoriser.authorise` is the only function that does so. The order is that of
+ * AWS within one account:
  *
  * 1. A Deny in an identity policy, a session policy or the bucket policy refuses the request.
  * 2. If the access key has a policy, that must allow it. If the session has policies, one of them must allow it.
@@ -30,12 +30,19 @@ const DENIED: Decision = { allowed: false, by: 'default' };
 const unreadable = (name: string): Decision => ({ allowed: false, by: 'unreadable', name });
 
 /** A grant to the bucket's owner allows nothing, because the owner's rights come from the owner's policies. */
-function grants({ grants: all }: Acl, needed: Permission | undefined, { principal, user }: AskedRequest, rules: BucketRules): boolean {
+function grants(
+  { grants: all }: Acl,
+  needed: Permission | undefined,
+  { principal, user }: AskedRequest,
+  rules: BucketRules,
+): boolean {
   if (needed === undefined) return false;
   return all.some((grant) => {
     const { to, permission } = grant;
     if (permission !== needed && permission !== 'FULL_CONTROL') return false;
-    if (isPublicGrant(grant)) return !rules.blocks.has('IgnorePublicAcls') && (to === 'everyone' || principal !== undefined);
+    if (isPublicGrant(grant)) {
+      return !rules.blocks.has('IgnorePublicAcls') && (to === 'everyone' || principal !== undefined);
+    }
     return typeof to === 'object' && to.user === user;
   });
 }
@@ -43,12 +50,15 @@ function grants({ grants: all }: Acl, needed: Permission | undefined, { principa
 /** Returns what allows an action in a bucket although no policy does. */
 function grantIn(bucket: Bucket, rules: BucketRules, asked: AskedRequest): Decision['by'] | undefined {
   const { action, user } = asked;
-  const isPartOfWrite = asked.wanted.isNew === true && (action === 's3:PutObjectAcl' || action === 's3:PutObjectTagging');
+  const isPartOfWrite =
+    asked.wanted.isNew === true && (action === 's3:PutObjectAcl' || action === 's3:PutObjectTagging');
   if (grants(rules.acl, isPartOfWrite ? 'WRITE' : BUCKET_PERMISSIONS[action], asked, rules)) return 'bucket ACL';
-  if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts')
+  if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts') {
     return user !== undefined && asked.content()?.initiator === user ? 'upload initiator' : undefined;
+  }
   const needed = OBJECT_PERMISSIONS[action];
-  const object = rules.usesObjectAcls && (needed !== undefined || OBJECT_OWNER_ACTIONS.has(action)) ? asked.object() : undefined;
+  const object =
+    rules.usesObjectAcls && (needed !== undefined || OBJECT_OWNER_ACTIONS.has(action)) ? asked.object() : undefined;
   if (object === undefined) return undefined;
   const acl = decodeAcl(bucket, object.metadata);
   if (user !== undefined && acl.owner === user && OBJECT_OWNER_ACTIONS.has(action)) return 'object owner';
@@ -128,7 +138,9 @@ export class Authoriser {
     const statement = policy && evaluate(policy, asked);
     if (statement === undefined) return undefined;
     const allowed = statement.effect === 'Allow';
-    if (allowed && (!asked.isOwnersToGrant || (hasPublicPolicy && blocks.has('RestrictPublicBuckets')))) return undefined;
+    if (allowed && (!asked.isOwnersToGrant || (hasPublicPolicy && blocks.has('RestrictPublicBuckets')))) {
+      return undefined;
+    }
     return { allowed, by: 'bucket policy', statement };
   }
 
@@ -140,7 +152,9 @@ export class Authoriser {
     const policy = this.#identities.ofSession(text);
     if (policy === undefined) return unreadable('the policy of the access key');
     const statement = evaluate(policy, asked);
-    return statement?.effect === 'Allow' ? undefined : { allowed: false, by: 'key policy', ...(statement && { statement }) };
+    return statement?.effect === 'Allow'
+      ? undefined
+      : { allowed: false, by: 'key policy', ...(statement && { statement }) };
   }
 
   /** Returns only a denial, because a session policy grants nothing. */

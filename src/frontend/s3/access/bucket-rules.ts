@@ -1,4 +1,7 @@
-/** Reads the settings of a bucket that concern access: its policy, its ACL, its object ownership and its Block Public Access. */
+/**
+ * Reads the settings of a bucket that concern access: its policy, its ACL, its object ownership and its Block Public
+ * Access.
+ */
 import { LRUCache } from 'lru-cache';
 import * as v from 'valibot';
 import { asOperatingError } from '../../../base/errors.js';
@@ -14,7 +17,12 @@ import { BUCKET_RULES_CHARS_KEPT } from './limits.js';
 export const OWNERSHIPS = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
 type Ownership = (typeof OWNERSHIPS)[number];
 
-export const PUBLIC_BLOCKS = ['BlockPublicAcls', 'IgnorePublicAcls', 'BlockPublicPolicy', 'RestrictPublicBuckets'] as const;
+export const PUBLIC_BLOCKS = [
+  'BlockPublicAcls',
+  'IgnorePublicAcls',
+  'BlockPublicPolicy',
+  'RestrictPublicBuckets',
+] as const;
 type PublicBlock = (typeof PUBLIC_BLOCKS)[number];
 
 export interface BucketRules {
@@ -23,7 +31,10 @@ export interface BucketRules {
   readonly hasPublicPolicy: boolean;
   /** It is the private ACL while ACLs are disabled. */
   readonly acl: Acl;
-  /** False if ACLs are disabled, or if no object of the bucket has ever had one. A refusal then need not read the object. */
+  /**
+   * False if ACLs are disabled, or if no object of the bucket has ever had one. A refusal then need not read the
+   * object.
+   */
   readonly usesObjectAcls: boolean;
   /** True if requests cannot set an ACL. As in MinIO, an upload that names one succeeds. */
   readonly ignoresAcls: boolean;
@@ -49,7 +60,11 @@ function storedPolicy({ name, settings }: Bucket): BucketRules['policy'] {
 }
 
 /** Matches the record of a migration from MinIO. */
-const fromMinioSchema = v.pipe(v.string(), v.parseJson(), v.object({ last: v.object({ from_minio: v.literal(true) }) }));
+const fromMinioSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({ last: v.object({ from_minio: v.literal(true) }) }),
+);
 
 /** Returns undefined if the bucket leaves the choice to the server. */
 function hasAclsOff({ settings }: Bucket): boolean | undefined {
@@ -59,7 +74,10 @@ function hasAclsOff({ settings }: Bucket): boolean | undefined {
 }
 
 export class BucketRuleCache {
-  /** A change of a bucket replaces its object, so an entry is never outdated. An entry keeps all of the bucket's settings in memory. */
+  /**
+   * A change of a bucket replaces its object, so an entry is never outdated. An entry keeps all of the bucket's
+   * settings in memory.
+   */
   readonly #rules = new LRUCache<Bucket, BucketRules>({
     maxSize: BUCKET_RULES_CHARS_KEPT,
     sizeCalculation: (_, { settings }) => [...settings.values()].reduce((sum, text) => sum + text.length, 100),
@@ -73,9 +91,9 @@ export class BucketRuleCache {
   of(bucket: Bucket): BucketRules {
     let rules = this.#rules.get(bucket);
     if (rules === undefined) {
-rules = this.#read(bucket);
-this.#rules.set(bucket, rules);
-}
+      rules = this.#read(bucket);
+      this.#rules.set(bucket, rules);
+    }
     return rules;
   }
 

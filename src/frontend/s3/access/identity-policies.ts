@@ -18,7 +18,10 @@ export interface Unreadable {
   readonly unreadable: string;
 }
 
-/** A stored policy can serve as a session policy, so the shorter limit of an inline one is checked only when the session begins. */
+/**
+ * A stored policy can serve as a session policy, so the shorter limit of an inline one is checked only when the session
+ * begins.
+ */
 function parsed(text: string): Policy | undefined {
   try {
     return parsePolicy(text, { kind: 'identity' });
@@ -29,7 +32,9 @@ function parsed(text: string): Policy | undefined {
 }
 
 export class IdentityPolicies {
-  readonly #builtIn = new Map([...BUILT_IN_POLICIES].map(([name, text]) => [name, parsePolicy(text, { kind: 'identity' })]));
+  readonly #builtIn = new Map(
+    [...BUILT_IN_POLICIES].map(([name, text]) => [name, parsePolicy(text, { kind: 'identity' })]),
+  );
   readonly #stored = new WeakMap<StoredPolicy, Policy | undefined>();
   readonly #sessions = new LRUCache<string, Policy>({
     maxSize: SESSION_POLICY_CHARS_KEPT,
@@ -45,19 +50,22 @@ export class IdentityPolicies {
   of({ user, session, person }: Identity): readonly NamedPolicy[] | Unreadable {
     const { accounts } = this;
     const role = session?.role?.name;
-    if (person !== undefined && accounts.provider(person.provider) === undefined)
+    if (person !== undefined && accounts.provider(person.provider) === undefined) {
       return { unreadable: `the provider "${person.provider}"` };
+    }
     if (person !== undefined && role === undefined) return this.#collect(user);
     // The user is looked up again, because a request can last longer than its user.
     const holder = role === undefined ? accounts.user(user.name) : accounts.role(role);
-    if (holder === undefined) return { unreadable: role === undefined ? `the user "${user.name}"` : `the role "${role}"` };
+    if (holder === undefined) {
+      return { unreadable: role === undefined ? `the user "${user.name}"` : `the role "${role}"` };
+    }
     if (this.#revision !== accounts.revision) this.#attached.clear();
     this.#revision = accounts.revision;
     let policies = this.#attached.get(holder);
     if (policies === undefined) {
-policies = this.#collect(holder);
-this.#attached.set(holder, policies);
-}
+      policies = this.#collect(holder);
+      this.#attached.set(holder, policies);
+    }
     return policies;
   }
 
@@ -65,9 +73,9 @@ this.#attached.set(holder, policies);
   ofSession(text: string): Policy | undefined {
     let policy = this.#sessions.get(text);
     if (policy === undefined) {
-policy = parsed(text);
-this.#sessions.set(text, policy);
-}
+      policy = parsed(text);
+      this.#sessions.set(text, policy);
+    }
     return policy;
   }
 

@@ -1,4 +1,7 @@
-/** Presents a request to the policy evaluator. It computes the value of a condition key only when a statement asks for it. */
+/**
+ * Presents a request to the policy evaluator. It computes the value of a condition key only when a statement asks for
+ * it.
+ */
 import { Buffer } from 'node:buffer';
 import { DAY_MS } from '../../../base/limits.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -27,12 +30,25 @@ type Reader = (asked: AskedRequest, tag: string) => Value;
 const LISTINGS = new Set<Action>(['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads']);
 /** A client can add any header to any request, so a header counts only for the actions that give it an effect. */
 const WRITES = new Set<Action>([
-  ...(['s3:PutObject', 's3:PutObjectAcl', 's3:PutObjectVersionAcl', 's3:PutObjectTagging', 's3:PutObjectVersionTagging'] as const),
-  ...(['s3:PutObjectRetention', 's3:PutObjectLegalHold', 's3:BypassGovernanceRetention', 's3:CreateBucket', 's3:PutBucketAcl'] as const),
+  ...([
+    's3:PutObject',
+    's3:PutObjectAcl',
+    's3:PutObjectVersionAcl',
+    's3:PutObjectTagging',
+    's3:PutObjectVersionTagging',
+  ] as const),
+  ...([
+    's3:PutObjectRetention',
+    's3:PutObjectLegalHold',
+    's3:BypassGovernanceRetention',
+    's3:CreateBucket',
+    's3:PutBucketAcl',
+  ] as const),
 ]);
 
 /** An empty header counts as absent, as it does for the operations. */
-const asText = (bytes: string | undefined): string | undefined => (bytes ? Buffer.from(bytes, 'latin1').toString() : undefined);
+const asText = (bytes: string | undefined): string | undefined =>
+  bytes ? Buffer.from(bytes, 'latin1').toString() : undefined;
 
 const header =
   (name: string): Reader =>
@@ -53,7 +69,10 @@ const written =
 const retainUntilMs = (asked: AskedRequest): number | undefined =>
   parseTimestamp(asked.written('x-amz-object-lock-retain-until-date') ?? '');
 
-/** The operations accept several spellings of some values. Each reader returns the standard one, so that a Deny matches all of them. */
+/**
+ * The operations accept several spellings of some values. Each reader returns the standard one, so that a Deny matches
+ * all of them.
+ */
 const READERS: Readonly<Record<ConditionKey, Reader>> = {
   'aws:currenttime': ({ environment }) => isoTime(environment.clock.now().seconds),
   'aws:epochtime': ({ environment }) => String(environment.clock.now().seconds),
@@ -62,16 +81,21 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   'aws:useragent': header('user-agent'),
   'aws:referer': header('referer'),
   'aws:username': ({ user }) => user,
-  'aws:userid': ({ principal: who }) => (who === undefined ? 'anonymous' : 'user' in who ? who.user : `${who.role}:${who.session}`),
+  'aws:userid': ({ principal: who }) =>
+    who === undefined ? 'anonymous' : 'user' in who ? who.user : `${who.role}:${who.session}`,
   'aws:principalarn': ({ principal: who }) => who && ('user' in who ? userArn(who.user) : roleArn(who.role)),
-  'aws:principaltype': ({ principal: who }) => (who === undefined ? 'Anonymous' : 'user' in who ? 'User' : 'AssumedRole'),
+  'aws:principaltype': ({ principal: who }) =>
+    who === undefined ? 'Anonymous' : 'user' in who ? 'User' : 'AssumedRole',
   'aws:principalaccount': ({ principal }) => (principal === undefined ? 'anonymous' : ACCOUNT),
   'aws:tokenissuetime': ({ sender: { identity } }) => identity?.session && isoTime(identity.session.issuedSeconds),
   'aws:requestedregion': ({ environment }) => environment.region,
   's3:prefix': forListing(({ sender, wanted }) => wanted.key ?? sender.query.get('prefix') ?? ''),
-  's3:delimiter': forListing(({ sender, wanted }) => (wanted.key === undefined && sender.query.get('delimiter')) || undefined),
+  's3:delimiter': forListing(
+    ({ sender, wanted }) => (wanted.key === undefined && sender.query.get('delimiter')) || undefined,
+  ),
   's3:max-keys': forListing(
-    ({ sender, wanted }) => (wanted.key === undefined && sender.query.get('max-keys')?.replace(/^0+(?=\d)/, '')) || undefined,
+    ({ sender, wanted }) =>
+      (wanted.key === undefined && sender.query.get('max-keys')?.replace(/^0+(?=\d)/, '')) || undefined,
   ),
   's3:versionid': ({ wanted: { version } }) => (version === undefined ? undefined : versionIdText(version)),
   's3:authtype': ({ sender }) => sender.signature?.type,
@@ -129,8 +153,8 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
 };
 
 /**
- * Returns true if the operator lets the bucket's owner weaken its locks. A lock in a bucket without Object Lock was set through the mount,
- * and is not the owner's to weaken.
+ * Returns true if the operator lets the bucket's owner weaken its locks. A lock in a bucket without Object Lock was set
+ * through the mount, and is not the owner's to weaken.
  */
 export function ownerMayWeakenLocks(bucket: NonNullable<Wanted['bucket']>): boolean {
   return bucket.objectLock === true && bypassOf(bucket) === 'owner';
@@ -170,7 +194,8 @@ export class AskedRequest implements Question {
     this.user = assumed === undefined ? sender.identity?.user.name : undefined;
     if (assumed !== undefined) this.principal = { role: assumed.name, session: assumed.session };
     else this.principal = this.user === undefined ? undefined : { user: this.user };
-    this.isOwnersToGrant = action !== 's3:BypassGovernanceRetention' || (bucket !== undefined && ownerMayWeakenLocks(bucket));
+    this.isOwnersToGrant =
+      action !== 's3:BypassGovernanceRetention' || (bucket !== undefined && ownerMayWeakenLocks(bucket));
   }
 
   value(key: ConditionKey, tag: string): Value {
@@ -179,20 +204,20 @@ export class AskedRequest implements Question {
 
   #keptValue(key: ConditionKey): Value {
     this.#values ??= new Map<ConditionKey, Value>();
-const values = this.#values;
+    const values = this.#values;
     if (!values.has(key)) values.set(key, READERS[key](this, ''));
     return values.get(key);
   }
 
   requestTags(): ReadonlyMap<string, string> {
     this.#requestTags ??= new Map(decodeTags(this.writtenBytes('x-amz-tagging') ?? ''));
-return this.#requestTags;
+    return this.#requestTags;
   }
 
   existingTags(): ReadonlyMap<string, string> {
     const object = seesExistingTags(this.action) ? this.object() : undefined;
     this.#existingTags ??= new Map(object && objectTags(object.metadata));
-return this.#existingTags;
+    return this.#existingTags;
   }
 
   object(): NonNullable<Wanted['object']> | undefined {

@@ -37,15 +37,18 @@ export interface Wanted {
   readonly partOf?: Action | undefined;
   /** Undefined means that it has not been read. */
   readonly content?: Content | undefined;
-  /** Returns the value of a condition key that the sender and the fields above do not provide, or that is to differ from theirs. */
+  /**
+   * Returns the value of a condition key that the sender and the fields above do not provide, or that is to differ from
+   * theirs.
+   */
   readonly given?: ((key: ConditionKey, tag: string) => string | readonly string[] | undefined) | undefined;
 }
 
 export interface Decision {
   readonly allowed: boolean;
   /**
-   * `default` is the denial in the absence of any permission, or a permission that every user has. `unreadable` is the denial because of a
-   * policy that is missing or cannot be parsed.
+   * `default` is the denial in the absence of any permission, or a permission that every user has. `unreadable` is the
+   * denial because of a policy that is missing or cannot be parsed.
    */
   readonly by:
     | 'identity policy'
@@ -63,8 +66,8 @@ export interface Decision {
   readonly name?: string;
   readonly statement?: Statement;
   /**
-   * These are true if the decision could change once that field of `Wanted` is known. `allowed` is then false, and the caller must read it
-   * and ask again.
+   * These are true if the decision could change once that field of `Wanted` is known. `allowed` is then false, and the
+   * caller must read it and ask again.
    */
   readonly needsObject?: boolean;
   readonly needsContent?: boolean;
@@ -74,7 +77,9 @@ export interface Decision {
 export function explain({ allowed, by, name, statement }: Decision, action: Action): string {
   if (by === 'unreadable') return `${name} is missing or cannot be read`;
   if (by === 'default') return allowed ? `every user may use ${action}` : `no policy or ACL allows ${action}`;
-  if (statement === undefined) return allowed ? `${action} is allowed by the ${by}` : `the ${by} does not allow ${action}`;
+  if (statement === undefined) {
+    return allowed ? `${action} is allowed by the ${by}` : `the ${by} does not allow ${action}`;
+  }
   const label = statement.sid === undefined ? '' : ` ("${statement.sid}")`;
   return `statement ${statement.number}${label} of the ${name === undefined ? by : `policy "${name}"`} ${allowed ? 'allows' : 'denies'} ${action}`;
 }

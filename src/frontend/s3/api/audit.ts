@@ -30,7 +30,10 @@ export interface EndedRequest {
   /** The version that the request named or created. */
   readonly version: string | undefined;
   readonly notes: Omit<RequestNotes, 'identity'> & { readonly identity?: ShownIdentity | undefined };
-  /** The access key of a request that was not authenticated. Unless that key exists, it may be a secret that was pasted by mistake. */
+  /**
+   * The access key of a request that was not authenticated. Unless that key exists, it may be a secret that was pasted
+   * by mistake.
+   */
   readonly claimedKeyId?: string | undefined;
   readonly status: number;
   /** The code of the S3 error. */

@@ -53,7 +53,9 @@ export interface Client {
   readonly tlsVersion?: string | undefined;
 }
 
-/** What the audit log records besides the request's target and result. Each step of a request fills in what it knows. */
+/**
+ * What the audit log records besides the request's target and result. Each step of a request fills in what it knows.
+ */
 export interface RequestNotes {
   /** The value of `x-amz-request-id`. */
   id?: string;
@@ -70,7 +72,11 @@ export interface RequestNotes {
   /** The source of a copy, as BUCKET/KEY. */
   source?: string;
   /** The keys of a DeleteObjects, each with the code of its error if it has one. */
-  deletions?: readonly { readonly key: string; readonly version: string | undefined; readonly error: string | undefined }[];
+  deletions?: readonly {
+    readonly key: string;
+    readonly version: string | undefined;
+    readonly error: string | undefined;
+  }[];
   /** The content that another node has written to the stores, or read from them. */
   directBytes?: number;
   /** Why access was denied. The client is not told, because it may reveal a policy or whether a key exists. */

@@ -1,4 +1,7 @@
-/** What lets an operation leave a large body to the node that has received the request. ../direct/README.md describes the design. */
+/**
+ * What lets an operation leave a large body to the node that has received the request. ../direct/README.md describes
+ * the design.
+ */
 import type { Duplex } from 'node:stream';
 
 /** A router offers this version of the protocol, and a leader with another ignores the offer. */

@@ -1,4 +1,7 @@
-/** What an operation receives and returns. The server has authenticated the request and decoded its target before an operation runs. */
+/**
+ * What an operation receives and returns. The server has authenticated the request and decoded its target before an
+ * operation runs.
+ */
 import type { Client, Identity, RequestNotes, Signature } from './caller.js';
 import type { DirectOffer } from './direct.js';
 
@@ -14,15 +17,19 @@ export interface Digests {
   readonly checksum: { readonly algorithm: ChecksumAlgorithm; readonly value: string } | undefined;
 }
 
-/** A request's body, without any `aws-chunked` framing. It can be read once. `100 Continue` is sent only when reading begins. */
+/**
+ * A request's body, without any `aws-chunked` framing. It can be read once. `100 Continue` is sent only when reading
+ * begins.
+ */
 export interface Body {
   /** The announced length, if there is one. */
   readonly bytes: number | undefined;
   /** The algorithm of the checksum that the client sends in a header or a trailer, if it sends one. */
   readonly algorithm: ChecksumAlgorithm | undefined;
   /**
-   * Passes the body to `sink`, one call at a time. The sink must copy what it keeps. The result resolves only if the length, the
-   * signatures and all digests that the client sent are right, so the caller must publish nothing before that.
+   * Passes the body to `sink`, one call at a time. The sink must copy what it keeps. The result resolves only if the
+   * length, the signatures and all digests that the client sent are right, so the caller must publish nothing before
+   * that.
    * @param algorithm the checksum to compute if the client sends none
    * @throws S3Error
    */
@@ -48,15 +55,23 @@ export interface S3Request {
   readonly method: string;
   /** From the host name or the path. It is empty for a request to the service. */
   readonly bucket: string;
-  /** Percent-decoded, and never normalised except that `compat` drops leading slashes. It is empty for a request to a bucket. */
+  /**
+   * Percent-decoded, and never normalised except that `compat` drops leading slashes. It is empty for a request to a
+   * bucket.
+   */
   readonly key: string;
   /** The decoded parameters, without those of a presigned URL's signature. */
   readonly query: ReadonlyMap<string, string>;
   /** The further values of the parameters that the query repeats. */
   readonly repeats?: readonly (readonly [name: string, value: string])[] | undefined;
-  /** Names are in lower case, and values have one character for each byte. The `x-amz-…` parameters of a presigned URL are included. */
+  /**
+   * Names are in lower case, and values have one character for each byte. The `x-amz-…` parameters of a presigned URL
+   * are included.
+   */
   readonly headers: ReadonlyMap<string, string>;
-  /** The scheme and host at which the client reached the server, and the bucket's path if that is not in the host name. */
+  /**
+   * The scheme and host at which the client reached the server, and the bucket's path if that is not in the host name.
+   */
   readonly bucketUrl: string;
   /** Both are undefined for an anonymous request. */
   readonly identity: Identity | undefined;
@@ -78,13 +93,20 @@ export interface S3Response {
   /** The type of that document if it is not XML. */
   readonly documentType?: string | undefined;
   /**
-   * Content, whose length is in `headers`. The server is done with a piece before it asks for the next. It asks for the first before it
-   * sends the headers, so that an early failure gets an error response. A later one closes the connection.
+   * Content, whose length is in `headers`. The server is done with a piece before it asks for the next. It asks for the
+   * first before it sends the headers, so that an early failure gets an error response. A later one closes the
+   * connection.
    */
   readonly content?: AsyncGenerator<Uint8Array, void, undefined>;
-  /** Takes the place of `content` if another node sends that. It follows the headers, and resolves with true if all was sent. */
+  /**
+   * Takes the place of `content` if another node sends that. It follows the headers, and resolves with true if all was
+   * sent.
+   */
   readonly transfer?: () => Promise<boolean>;
-  /** The content has no length, and ends with the connection. It yields an empty piece now and then, so that the server can end it. */
+  /**
+   * The content has no length, and ends with the connection. It yields an empty piece now and then, so that the server
+   * can end it.
+   */
   readonly isEndless?: boolean | undefined;
   /** The server calls this once when the response has ended, with any outcome. */
   readonly close?: () => Promise<void>;

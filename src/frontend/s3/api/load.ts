@@ -1,8 +1,12 @@
-/** The limits on load that the operator can change, and what a server reports about its load. The names are those of `--json`. */
+/**
+ * The limits on load that the operator can change, and what a server reports about its load. The names are those of
+ * `--json`.
+ */
 
 /**
- * The defaults lie above what real clients send: s5cmd has 256 workers, one client can make over 10,000 requests a second, and many
- * clients may share an address. The share of one address or key leaves room for the others. A rate is in requests a second.
+ * The defaults lie above what real clients send: s5cmd has 256 workers, one client can make over 10,000 requests a
+ * second, and many clients may share an address. The share of one address or key leaves room for the others. A rate is
+ * in requests a second.
  */
 const DEFAULTS = {
   // Holding an idle connection costs a few KiB. Closing it costs more, because a flood opens it again at once.

@@ -53,7 +53,10 @@ export interface PartitionServing {
   readonly url: string;
   /** Precedes the authentication of a request, and brings the accounts up to date. @throws Misdirected */
   prepare(bucket: string, key?: string): Promise<void>;
-  /** Precedes every response. It resolves once all that is visible now is durable, and this process is known to be the leader. */
+  /**
+   * Precedes every response. It resolves once all that is visible now is durable, and this process is known to be the
+   * leader.
+   */
   confirm(): Promise<void>;
   /** Returns why the partition was opened read-only, if it was. */
   readonly refusal?: (() => OperatingError | undefined) | undefined;

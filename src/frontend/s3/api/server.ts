@@ -1,4 +1,7 @@
-/** The interface between the daemon and the S3 server. ../server.ts implements it in one process, and ../workers/ in several. */
+/**
+ * The interface between the daemon and the S3 server. ../server.ts implements it in one process, and ../workers/ in
+ * several.
+ */
 import { isIPv6 } from 'node:net';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -68,7 +71,9 @@ export function urlOf({ host, tls, partition }: ListenAddress, realPort: number)
 export function cannotListen({ host, port, partition }: ListenAddress, cause: unknown): OperatingError {
   const { code, message } = asOperatingError(cause);
   const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;
-  return new OperatingError(code, `cannot listen on ${partition?.socket ?? hostAndPort(host, port)}: ${reason}`, { cause });
+  return new OperatingError(code, `cannot listen on ${partition?.socket ?? hostAndPort(host, port)}: ${reason}`, {
+    cause,
+  });
 }
 
 export interface WorkersState {
@@ -89,14 +94,17 @@ export interface S3Server {
   readonly load: Load;
   /** What the requests that have not ended yet have transferred so far. */
   readonly bytesInFlight: BodyBytes;
-  /** For the server of a partition: when the oldest write in progress began, on the monotonic clock. Infinity if there is none. */
+  /**
+   * For the server of a partition: when the oldest write in progress began, on the monotonic clock. Infinity if there
+   * is none.
+   */
   readonly oldestWriteMs: number;
   /** Only a server of worker processes has these two. The second must follow each change of `WebsiteHosts.reserved`. */
   readonly workers?: WorkersState;
   hostsChanged?(): void;
   /**
-   * Stops listening, gives the requests in progress a few seconds, and then closes their connections. When it resolves, no request uses
-   * the store.
+   * Stops listening, gives the requests in progress a few seconds, and then closes their connections. When it resolves,
+   * no request uses the store.
    * @param lingerMs the time in which an idle connection may still send one request
    */
   close(lingerMs?: number): Promise<void>;

@@ -1,4 +1,7 @@
-/** Where a server keeps what its limits count. The worker processes of one server share these, so that a limit holds for all together. */
+/**
+ * Where a server keeps what its limits count. The worker processes of one server share these, so that a limit holds for
+ * all together.
+ */
 import type { Buffer } from 'node:buffer';
 import type { Cancel } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';

@@ -1,4 +1,7 @@
-/** Lets the console use the S3 server's HTTP layer, with its timeouts, limits and TLS, and run S3 operations for a user it has signed in. */
+/**
+ * Lets the console use the S3 server's HTTP layer, with its timeouts, limits and TLS, and run S3 operations for a user
+ * it has signed in.
+ */
 import type { Client, Identity } from './caller.js';
 import type { S3Response } from './exchange.js';
 
@@ -31,7 +34,10 @@ export interface SiteRequest {
     /** For a refusal by the admin API. `refuse` then counts it against the client's address, even after `admit`. */
     readonly denied?: { readonly user: string | undefined; readonly reason: string };
   }): void;
-  /** Runs the request as the S3 operation that `target`, a path and query, names. The audit log records it. @throws S3Error */
+  /**
+   * Runs the request as the S3 operation that `target`, a path and query, names. The audit log records it.
+   * @throws S3Error
+   */
   runS3(identity: Identity, target: string): Promise<S3Response>;
 }
 

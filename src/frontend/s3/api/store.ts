@@ -1,6 +1,7 @@
 /**
- * The part of the object store that requests use. The pool's own `ObjectStore` has this type, and so has the `RemoteStore` of a worker
- * process. A condition is therefore also data, and what the store does not keep in memory may need a promise.
+ * The part of the object store that requests use. The pool's own `ObjectStore` has this type, and so has the
+ * `RemoteStore` of a worker process. A condition is therefore also data, and what the store does not keep in memory may
+ * need a promise.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { AccountView, Accounts } from '../../../engine/namespace/api/accounts.js';
@@ -22,12 +23,18 @@ export type Condition = store.Precondition & { readonly terms: Terms };
 export type WithTerms<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Terms | undefined };
 export type Conditional<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Condition | undefined };
 
-/** Promises that the caller uses only a reader's `info` and `parts`, or that it may also read, but has no draft share the content. */
+/**
+ * Promises that the caller uses only a reader's `info` and `parts`, or that it may also read, but has no draft share
+ * the content.
+ */
 export type Purpose = 'describe' | 'read';
 
 export type ServedAccounts = AccountView & Pick<Accounts, 'revision'>;
 
-export interface ServedUploads extends Pick<store.MultipartUploads, 'create' | 'get' | 'list' | 'putPart' | 'parts' | 'usage'> {
+export interface ServedUploads extends Pick<
+  store.MultipartUploads,
+  'create' | 'get' | 'list' | 'putPart' | 'parts' | 'usage'
+> {
   complete(
     bucket: store.Bucket,
     name: store.UploadName,
@@ -54,11 +61,23 @@ export interface ServedStore extends Pick<
   readonly uploads: ServedUploads;
   readonly versions: Omit<store.Versions, 'restore'>;
   readonly outbox: ServedOutbox;
-  /** Precedes each request. If it returns a promise, the accounts, buckets and classes are outdated until that resolves. */
+  /**
+   * Precedes each request. If it returns a promise, the accounts, buckets and classes are outdated until that resolves.
+   */
   refresh?(): Promise<void> | undefined;
   checkWritable(): Awaitable<void>;
-  open(bucket: store.Bucket, key: string, version?: store.VersionId, purpose?: Purpose): Promise<store.ObjectReader | undefined>;
+  open(
+    bucket: store.Bucket,
+    key: string,
+    version?: store.VersionId,
+    purpose?: Purpose,
+  ): Promise<store.ObjectReader | undefined>;
   draft(...wanted: Parameters<store.ObjectStore['draft']>): Promise<store.Draft>;
-  put(bucket: store.Bucket, key: string, draft: store.Draft, options: Conditional<store.PutOptions>): Promise<store.ObjectSummary>;
+  put(
+    bucket: store.Bucket,
+    key: string,
+    draft: store.Draft,
+    options: Conditional<store.PutOptions>,
+  ): Promise<store.ObjectSummary>;
   delete(bucket: store.Bucket, key: string, options?: Conditional<store.DeleteOptions>): Promise<store.Deleted>;
 }

@@ -8,7 +8,10 @@ import { Keyring, type Directory } from './keyring.js';
 import { SignatureV2, V2_PARAMETERS } from './signature-v2.js';
 import { SignatureV4, V4_ALGORITHM, V4_PARAMETERS, type Verified } from './signature-v4.js';
 
-/** A verified request. The `x-amz-…` parameters of a presigned URL have become headers, and its signature is gone from the query. An anonymous request has no identity. */
+/**
+ * A verified request. The `x-amz-…` parameters of a presigned URL have become headers, and its signature is gone from
+ * the query. An anonymous request has no identity.
+ */
 export interface Authenticated extends Partial<Verified> {
   readonly query: ReadonlyMap<string, string>;
   readonly headers: ReadonlyMap<string, string>;
@@ -21,17 +24,30 @@ export interface AuthenticatorOptions {
   readonly clock: Pick<Clock, 'now'>;
 }
 
-function moveParameters({ target, headers: sent }: SignedRequest, signature: readonly string[]): Pick<Authenticated, 'query' | 'headers'> {
+function moveParameters(
+  { target, headers: sent }: SignedRequest,
+  signature: readonly string[],
+): Pick<Authenticated, 'query' | 'headers'> {
   const query = new Map<string, string>();
-const headers = new Map(sent);
+  const headers = new Map(sent);
   for (const [name, value] of target.query) {
     const header = name.toLowerCase();
     if (signature.includes(name)) continue;
-    if (!header.startsWith('x-amz-')) query.set(name, value);
+    if (!header.startsWith('x-amz-')) {
+      query.set(name, value);
+    }
     // A line break would let one parameter pass for two signed headers.
-    else if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name) || /[\0\r\n]/.test(value) || (headers.get(header) ?? asBytes(value)) !== asBytes(value))
-      throw new S3Error('InvalidArgument', 'A query parameter is no valid header, or contradicts one.', { fields: { ArgumentName: name } });
-    else headers.set(header, asBytes(value));
+    else if (
+      !/^[\w!#$%&'*+.^`|~-]+$/.test(name) ||
+      /[\0\r\n]/.test(value) ||
+      (headers.get(header) ?? asBytes(value)) !== asBytes(value)
+    ) {
+      throw new S3Error('InvalidArgument', 'A query parameter is no valid header, or contradicts one.', {
+        fields: { ArgumentName: name },
+      });
+    } else {
+      headers.set(header, asBytes(value));
+    }
   }
   // The AWS SDK for JavaScript presigns a PUT with the CRC32 of an empty body, whatever is uploaded later.
   if (target.query.get('x-amz-checksum-crc32') === 'AAAAAA==') {
@@ -67,10 +83,12 @@ export class Authenticator {
     const { headers, target } = request;
     const now = this.#clock.now().seconds;
     const authorization = headers.get('authorization');
-    if (authorization === undefined)
+    if (authorization === undefined) {
       return { ...this.#sts.verifyQuery(request, now, bodySha256), ...moveParameters(request, V4_PARAMETERS) };
-    if (!authorization.startsWith(`${V4_ALGORITHM} `) || target.query.has('X-Amz-Signature'))
+    }
+    if (!authorization.startsWith(`${V4_ALGORITHM} `) || target.query.has('X-Amz-Signature')) {
       throw new S3Error('AuthorizationHeaderMalformed', `The request must be signed once, with ${V4_ALGORITHM}.`);
+    }
     return { ...this.#sts.verifyHeader(request, authorization, now, bodySha256), query: target.query, headers };
   }
 
@@ -84,7 +102,9 @@ export class Authenticator {
     const policy = fields.get('policy');
     if (!v4 && !fields.has('signature') && !fields.has('awsaccesskeyid') && policy === undefined) return {};
     if (policy === undefined) throw new S3Error('InvalidArgument', 'A signed form needs a policy.');
-    if (!v4 && !fields.has('awsaccesskeyid')) throw new S3Error('InvalidArgument', 'A form with a policy needs a signature.');
+    if (!v4 && !fields.has('awsaccesskeyid')) {
+      throw new S3Error('InvalidArgument', 'A form with a policy needs a signature.');
+    }
     return (v4 ? this.#v4 : this.#allowedV2()).verifyForm(fields, policy, this.#clock.now().seconds);
   }
 
@@ -94,14 +114,17 @@ export class Authenticator {
     const authorization = headers.get('authorization') ?? '';
     const queryV4 = query.has('X-Amz-Algorithm') || query.has('X-Amz-Signature');
     const queryV2 = query.has('AWSAccessKeyId') || query.has('Signature');
-    if (Number(authorization !== '') + Number(queryV4) + Number(queryV2) > 1)
+    if (Number(authorization !== '') + Number(queryV4) + Number(queryV2) > 1) {
       throw new S3Error('InvalidArgument', 'A request may be signed in only one way.');
+    }
     if (authorization.startsWith(`${V4_ALGORITHM} `)) {
       const { identity, signature, chunks } = this.#v4.verifyHeader(request, authorization, now);
       return { identity, signature, chunks, query, headers };
     }
     if (queryV4) return { ...this.#v4.verifyQuery(request, now), ...moveParameters(request, V4_PARAMETERS) };
-    if (authorization.startsWith('AWS ')) return { ...this.#allowedV2().verifyHeader(request, authorization, now), query, headers };
+    if (authorization.startsWith('AWS ')) {
+      return { ...this.#allowedV2().verifyHeader(request, authorization, now), query, headers };
+    }
     if (queryV2) {
       const moved = moveParameters(request, V2_PARAMETERS);
       return { ...this.#allowedV2().verifyQuery({ ...request, headers: moved.headers }, now), ...moved };
@@ -113,6 +136,9 @@ export class Authenticator {
   #allowedV2(): SignatureV2 {
     if (this.#v2 !== undefined) return this.#v2;
     // Some clients change to version 4 when they get exactly this message.
-    throw new S3Error('InvalidRequest', 'The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.');
+    throw new S3Error(
+      'InvalidRequest',
+      'The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.',
+    );
   }
 }

@@ -1,4 +1,7 @@
-/** What both signature versions need: the session token of a request, the check of its time, and the comparison of signatures. */
+/**
+ * What both signature versions need: the session token of a request, the check of its time, and the comparison of
+ * signatures.
+ */
 import { Buffer } from 'node:buffer';
 import { timingSafeEqual } from 'node:crypto';
 import { isoTime } from '../../../base/values/moment.js';
@@ -35,23 +38,34 @@ export function withoutToken(text: string, token: string | undefined): string {
 /** Compares in a time that does not depend on where the signatures differ. */
 export function sameSignature(expected: string, provided: string): boolean {
   const a = Buffer.from(expected);
-const b = Buffer.from(provided);
+  const b = Buffer.from(provided);
   return a.length === b.length && timingSafeEqual(a, b);
 }
 
 /** Returns the seconds since 1970 of a time such as 20130524T000000Z, or NaN. */
 export function parseCompactTime(text: string): number {
   const parts = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/.exec(text);
-  return parts === null ? NaN : Date.parse(`${parts[1]}-${parts[2]}-${parts[3]}T${parts[4]}:${parts[5]}:${parts[6]}Z`) / 1000;
+  return parts === null
+    ? NaN
+    : Date.parse(`${parts[1]}-${parts[2]}-${parts[3]}T${parts[4]}:${parts[5]}:${parts[6]}Z`) / 1000;
 }
 
-/** Returns the time of a request that is signed in its headers, in seconds. @throws S3Error if it is missing or far from `now` */
+/**
+ * Returns the time of a request that is signed in its headers, in seconds.
+ * @throws S3Error if it is missing or far from `now`
+ */
 export function requestTime(headers: ReadonlyMap<string, string>, now: number): number {
   const text = headers.get('x-amz-date') ?? headers.get('date') ?? '';
   const seconds = / (GMT|UTC|[+-]\d{4})$/.test(text) ? Date.parse(text) / 1000 : parseCompactTime(text);
-  if (!(seconds >= 0)) throw new S3Error('AccessDenied', 'AWS authentication requires a valid Date or x-amz-date header');
+  if (!(seconds >= 0)) {
+    throw new S3Error('AccessDenied', 'AWS authentication requires a valid Date or x-amz-date header');
+  }
   if (Math.abs(seconds - now) <= CLOCK_SKEW_SECONDS_MAX) return seconds;
-  const fields = { RequestTime: text, ServerTime: isoTime(now), MaxAllowedSkewMilliseconds: CLOCK_SKEW_SECONDS_MAX * 1000 };
+  const fields = {
+    RequestTime: text,
+    ServerTime: isoTime(now),
+    MaxAllowedSkewMilliseconds: CLOCK_SKEW_SECONDS_MAX * 1000,
+  };
   throw new S3Error('RequestTimeTooSkewed', undefined, { fields });
 }
 

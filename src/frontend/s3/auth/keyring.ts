@@ -1,4 +1,7 @@
-/** Finds the secret and the identity of a permanent or temporary access key. Every request does so, and sees any revocation at once. */
+/**
+ * Finds the secret and the identity of a permanent or temporary access key. Every request does so, and sees any
+ * revocation at once.
+ */
 import { LRUCache } from 'lru-cache';
 import type { AccessKey, AccountView, User } from '../../../engine/namespace/api/accounts.js';
 import type { Identity, Session } from '../api/caller.js';
@@ -9,7 +12,10 @@ import { webIdentity, type WebDirectory } from '../sso/web-session.js';
 import { openWebToken, WEB_TOKEN_PREFIX, type WebToken } from '../sso/web-token.js';
 import { openToken, type Claims, type Token } from './session-token.js';
 
-/** The opened tokens that are kept, since opening one costs more than the rest of a request's authentication. Each takes 1 to 10 KiB. */
+/**
+ * The opened tokens that are kept, since opening one costs more than the rest of a request's authentication. Each takes
+ * 1 to 10 KiB.
+ */
 const TOKENS_KEPT = 512;
 
 export type Directory = Pick<AccountView, 'accessKey' | 'user'> & WebDirectory;
@@ -33,7 +39,10 @@ export function policyText(accounts: Pick<AccountView, 'policy'>, name: string):
 /** Returns the user of a key, unless either is disabled, or the key has expired or lost its secret. */
 export function activeUser(accounts: Pick<AccountView, 'user'>, key: AccessKey, now: number): User | undefined {
   const user = accounts.user(key.user);
-  return key.disabled || key.unopened !== undefined || user?.disabled === true || now >= (key.expiresSeconds ?? Infinity)
+  return key.disabled ||
+    key.unopened !== undefined ||
+    user?.disabled === true ||
+    now >= (key.expiresSeconds ?? Infinity)
     ? undefined
     : user;
 }
@@ -50,7 +59,9 @@ export class Keyring {
     if (token) return this.#findTemporary(id, token, now);
     const key = this.accounts.accessKey(id);
     const user = key && activeUser(this.accounts, key, now);
-    if (key === undefined || user === undefined) throw new S3Error('InvalidAccessKeyId', undefined, { fields: { AWSAccessKeyId: id } });
+    if (key === undefined || user === undefined) {
+      throw new S3Error('InvalidAccessKeyId', undefined, { fields: { AWSAccessKeyId: id } });
+    }
     return { secret: key.secret, identity: { user, keyId: id, keyPolicy: key.policy } };
   }
 

@@ -17,7 +17,11 @@ export interface Presigning extends Signing {
 }
 
 /** @param path percent-encoded */
-export function presignGet({ origin, host }: URL, path: string, { key, region, startSeconds, seconds }: Presigning): string {
+export function presignGet(
+  { origin, host }: URL,
+  path: string,
+  { key, region, startSeconds, seconds }: Presigning,
+): string {
   const time = isoTime(startSeconds).replace(/[-:]/g, '');
   const scope = `${time.slice(0, 8)}/${region}/s3/aws4_request`;
   const credential = percentEncode(`${key.id}/${scope}`);
@@ -38,7 +42,9 @@ export function signHeaders(
   const scope = `${time.slice(0, 8)}/${region}/s3/aws4_request`;
   const headers = new Map(given).set('x-amz-date', time).set('x-amz-content-sha256', 'UNSIGNED-PAYLOAD');
   if (key.sessionToken !== undefined) headers.set(TOKEN_NAME, key.sessionToken);
-  const names = [...headers.keys()].filter((name) => name === 'host' || name === 'content-type' || name.startsWith('x-amz-')).sort();
+  const names = [...headers.keys()]
+    .filter((name) => name === 'host' || name === 'content-type' || name.startsWith('x-amz-'))
+    .sort();
   const pairs = [...target.query].map(([name, value]) => [percentEncode(name), percentEncode(value)] as const);
   const query = pairs
     .sort(([a], [b]) => (a < b ? -1 : 1))
@@ -46,8 +52,14 @@ export function signHeaders(
     .join('&');
   const path = percentEncodePath(target.path);
   const lines = names.map((name) => `${name}:${headers.get(name)?.replace(/[ \t]+/g, ' ')}\n`).join('');
-  const text = stringToSign(`${time}\n${scope}`, `${method}\n${path}\n${query}\n${lines}\n${names.join(';')}\nUNSIGNED-PAYLOAD`);
+  const text = stringToSign(
+    `${time}\n${scope}`,
+    `${method}\n${path}\n${query}\n${lines}\n${names.join(';')}\nUNSIGNED-PAYLOAD`,
+  );
   const signature = sign(signingKey(key.secret, scope), text);
-  headers.set('authorization', `${V4_ALGORITHM} Credential=${key.id}/${scope}, SignedHeaders=${names.join(';')}, Signature=${signature}`);
+  headers.set(
+    'authorization',
+    `${V4_ALGORITHM} Credential=${key.id}/${scope}, SignedHeaders=${names.join(';')}, Signature=${signature}`,
+  );
   return { url: query === '' ? path : `${path}?${query}`, headers };
 }

@@ -5,8 +5,9 @@
  *   CLAIMS  `Claims` as JSON, compressed with DEFLATE; they are not encrypted
  *   MAC     the HMAC-SHA256 of the text "KEY.CLAIMS" under that key's `tokenSecret`
  *
- * The temporary secret is another HMAC of the same text. `tokenSecret` never leaves the server, so even the holder of the permanent key
- * can neither make nor alter a token. A change of this format needs new labels, which make older tokens invalid.
+ * The temporary secret is another HMAC of the same text. `tokenSecret` never leaves the server, so even the holder of
+ * the permanent key can neither make nor alter a token. A change of this format needs new labels, which make older
+ * tokens invalid.
  */
 import { Buffer } from 'node:buffer';
 import { createHmac, timingSafeEqual } from 'node:crypto';
@@ -14,7 +15,10 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { assert } from '../../../base/assert.js';
 import type { AccessKey, AccountView } from '../../../engine/namespace/api/accounts.js';
 
-/** The longest token. It fits a URL or a header of the 8 KiB that common proxies allow, and holds any policy of 2,048 ASCII characters. */
+/**
+ * The longest token. It fits a URL or a header of the 8 KiB that common proxies allow, and holds any policy of 2,048
+ * ASCII characters.
+ */
 export const TOKEN_CHARS_MAX = 4096;
 
 const LABELS = { token: 'ostraka session token 1', secret: 'ostraka session secret 1' } as const;
@@ -27,7 +31,9 @@ export interface Claims {
   readonly issuedSeconds: number;
   readonly expiresSeconds: number;
   /** `byTrust` is false if one of the user's policies allowed the role. */
-  readonly role?: { readonly name: string; readonly id: string; readonly session: string; readonly byTrust: boolean } | undefined;
+  readonly role?:
+    | { readonly name: string; readonly id: string; readonly session: string; readonly byTrust: boolean }
+    | undefined;
   /** The document of the inline session policy. */
   readonly policy?: string | undefined;
   /** Stored session policies are only named, so that the token does not reveal their documents. */
@@ -49,7 +55,8 @@ function mac({ tokenSecret }: AccessKey, purpose: keyof typeof LABELS, signed: s
 }
 
 /** A secret that began with a hyphen would look like an option on a command line. */
-const secretOf = (key: AccessKey, signed: string): string => mac(key, 'secret', signed).slice(0, SECRET_CHARS).replaceAll('-', '+');
+const secretOf = (key: AccessKey, signed: string): string =>
+  mac(key, 'secret', signed).slice(0, SECRET_CHARS).replaceAll('-', '+');
 
 /** The caller must refuse a result that is longer than TOKEN_CHARS_MAX. */
 export function issueToken(key: AccessKey, claims: Claims): Token {
@@ -57,7 +64,9 @@ export function issueToken(key: AccessKey, claims: Claims): Token {
   return { text: `${signed}.${mac(key, 'token', signed)}`, secret: secretOf(key, signed), claims, key };
 }
 
-/** Returns undefined unless `issueToken` made this text for a key that still exists. It checks neither times nor states. */
+/**
+ * Returns undefined unless `issueToken` made this text for a key that still exists. It checks neither times nor states.
+ */
 export function openToken(accounts: Pick<AccountView, 'accessKey'>, text: string): Token | undefined {
   const parts = text.length > TOKEN_CHARS_MAX ? null : /^(([\w-]+)\.([\w-]+))\.([\w-]{43})$/.exec(text);
   if (parts === null) return undefined;

@@ -1,11 +1,19 @@
-/** Verifies Signature Version 4: in the Authorization header, in a presigned URL, in a form, and on the chunks of a body. */
+/**
+ * Verifies Signature Version 4: in the Authorization header, in a presigned URL, in a form, and on the chunks of a
+ * body.
+ */
 import { createHmac, hash } from 'node:crypto';
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { isoTime } from '../../../base/values/moment.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
-import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, REGION_CHARS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
+import {
+  CLOCK_SKEW_SECONDS_MAX,
+  PRESIGNED_SECONDS_MAX,
+  REGION_CHARS_MAX,
+  SIGNING_KEYS_KEPT,
+} from '../protocol/limits.js';
 import { percentEncode, percentEncodePath, type RequestUri } from '../protocol/request-uri.js';
 import {
   expired,
@@ -38,7 +46,9 @@ const EMPTY_SHA256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b78
 
 /** @param scope DATE/REGION/SERVICE/aws4_request */
 export function signingKey(secret: string, scope: string): Buffer {
-  return scope.split('/').reduce((key, part) => createHmac('sha256', key).update(part).digest(), Buffer.from(`AWS4${secret}`));
+  return scope
+    .split('/')
+    .reduce((key, part) => createHmac('sha256', key).update(part).digest(), Buffer.from(`AWS4${secret}`));
 }
 
 export function stringToSign(timeAndScope: string, canonicalRequest: string): string {
@@ -90,7 +100,8 @@ interface Claim {
 }
 
 function malformedAs(code: S3Error['s3Code'], prefix: string): Claim['malformed'] {
-  return (reason, Region) => new S3Error(code, `${prefix}; ${reason}`, { fields: { Region }, headers: { 'x-amz-bucket-region': Region } });
+  return (reason, Region) =>
+    new S3Error(code, `${prefix}; ${reason}`, { fields: { Region }, headers: { 'x-amz-bucket-region': Region } });
 }
 
 // Clients find the region by matching these messages, so they have the wording of AWS.
@@ -98,7 +109,10 @@ const malformedHeader = malformedAs('AuthorizationHeaderMalformed', 'The authori
 const malformedQuery = malformedAs('AuthorizationQueryParametersError', 'Error parsing the X-Amz-Credential parameter');
 const malformedForm = malformedAs('InvalidArgument', 'Error parsing the x-amz-credential field');
 
-/** @param sortsValues false keeps the values of a repeated parameter in the order in which they were sent, as MinIO's clients sign them */
+/**
+ * @param sortsValues false keeps the values of a repeated parameter in the order in which they were sent, as MinIO's
+ * clients sign them
+ */
 function canonicalQuery({ query, repeats = [] }: RequestUri, sortsValues: boolean): string {
   if (query.size === 0) return '';
   const order = (a: string, b: string): number => (a < b ? -1 : 1);
@@ -114,8 +128,9 @@ function canonicalHeaders(headers: ReadonlyMap<string, string>, signedHeaders: s
   const names = new Set(signedHeaders.split(';'));
   const unsigned = names.has('host') ? [] : ['host'];
   // The payload's hash is a line of the canonical request in any case.
-  for (const name of headers.keys())
+  for (const name of headers.keys()) {
     if (name.startsWith('x-amz-') && name !== 'x-amz-content-sha256' && !names.has(name)) unsigned.push(name);
+  }
   if (unsigned.length > 0) {
     const fields = { HeadersNotSigned: unsigned.join(', ') };
     throw new S3Error('AccessDenied', 'There were headers present in the request which were not signed', { fields });
@@ -149,36 +164,60 @@ export class SignatureV4 {
       parts.set(part.slice(0, Math.max(equals, 0)).trim(), part.slice(equals + 1).trim());
     }
     const credential = parts.get('Credential');
-const signedHeaders = parts.get('SignedHeaders');
-const signature = parts.get('Signature');
-    if (credential === undefined || signedHeaders === undefined || signature === undefined || parts.size !== 3)
+    const signedHeaders = parts.get('SignedHeaders');
+    const signature = parts.get('Signature');
+    if (credential === undefined || signedHeaders === undefined || signature === undefined || parts.size !== 3) {
       throw malformedHeader('it must consist of Credential, SignedHeaders and Signature.');
+    }
     const seconds = requestTime(request.headers, now);
     const sent = request.headers.get('x-amz-date') ?? '';
     const time = /^\d{8}T\d{6}Z$/.test(sent) ? sent : isoTime(seconds).replace(/[-:]/g, '');
     const payload = bodySha256 ?? request.headers.get('x-amz-content-sha256');
-    if (payload === undefined) throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256');
+    if (payload === undefined) {
+      throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256');
+    }
     const described = { version: V4_ALGORITHM, type: 'REST-HEADER', seconds } as const;
-    return this.#verify(request, { credential, time, signature, described, now, malformed: malformedHeader }, signedHeaders, payload);
+    return this.#verify(
+      request,
+      { credential, time, signature, described, now, malformed: malformedHeader },
+      signedHeaders,
+      payload,
+    );
   }
 
   verifyQuery(request: SignedRequest, now: number, bodySha256?: string): Verified {
     const { query } = request.target;
-    const [algorithm, credential, time = '', expires = '', signedHeaders, signature] = V4_PARAMETERS.map((name) => query.get(name));
+    const [algorithm, credential, time = '', expires = '', signedHeaders, signature] = V4_PARAMETERS.map((name) =>
+      query.get(name),
+    );
     const invalid = (message: string): S3Error => new S3Error('AuthorizationQueryParametersError', message);
     if (algorithm !== V4_ALGORITHM) throw invalid(`X-Amz-Algorithm must be ${V4_ALGORITHM}.`);
-    if (credential === undefined || signedHeaders === undefined || signature === undefined)
+    if (credential === undefined || signedHeaders === undefined || signature === undefined) {
       throw invalid(`A presigned URL needs the parameters ${V4_PARAMETERS.join(', ')}.`);
+    }
     const start = parseCompactTime(time);
     if (Number.isNaN(start)) throw invalid('X-Amz-Date must have the form 20130524T000000Z.');
     if (!/^-?\d+$/.test(expires)) throw invalid('X-Amz-Expires must be a number of seconds.');
-    if (Number(expires) > PRESIGNED_SECONDS_MAX)
-      throw new S3Error('AccessDenied', `X-Amz-Expires must be at most a week, which is ${PRESIGNED_SECONDS_MAX} seconds.`);
+    if (Number(expires) > PRESIGNED_SECONDS_MAX) {
+      throw new S3Error(
+        'AccessDenied',
+        `X-Amz-Expires must be at most a week, which is ${PRESIGNED_SECONDS_MAX} seconds.`,
+      );
+    }
     if (start > now + CLOCK_SKEW_SECONDS_MAX) throw new S3Error('AccessDenied', 'Request is not valid yet');
     if (Number(expires) <= 0 || now >= start + Number(expires)) throw expired(now);
-    const payload = bodySha256 ?? query.get('X-Amz-Content-Sha256') ?? request.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD';
+    const payload =
+      bodySha256 ??
+      query.get('X-Amz-Content-Sha256') ??
+      request.headers.get('x-amz-content-sha256') ??
+      'UNSIGNED-PAYLOAD';
     const described = { version: V4_ALGORITHM, type: 'REST-QUERY-STRING', seconds: start } as const;
-    return this.#verify(request, { credential, time, signature, described, now, malformed: malformedQuery }, signedHeaders, payload);
+    return this.#verify(
+      request,
+      { credential, time, signature, described, now, malformed: malformedQuery },
+      signedHeaders,
+      payload,
+    );
   }
 
   /** @param fields those of a POST form, with names in lower case */
@@ -186,11 +225,12 @@ const signature = parts.get('Signature');
     const [algorithm, credential, time, signature] = ['algorithm', 'credential', 'date', 'signature'].map((name) =>
       fields.get(`x-amz-${name}`),
     );
-    if (algorithm !== V4_ALGORITHM || credential === undefined || time === undefined || signature === undefined)
+    if (algorithm !== V4_ALGORITHM || credential === undefined || time === undefined || signature === undefined) {
       throw new S3Error(
         'InvalidArgument',
         `The form needs x-amz-algorithm (${V4_ALGORITHM}), x-amz-credential, x-amz-date and x-amz-signature.`,
       );
+    }
     const described = { version: V4_ALGORITHM, type: 'POST', seconds: parseCompactTime(time) || undefined } as const;
     const claim = { credential, time, signature, described, now, malformed: malformedForm };
     const { identity, key } = this.#signingKey(claim, fields.get(TOKEN_NAME), false);
@@ -207,14 +247,21 @@ const signature = parts.get('Signature');
     const rest = `${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
     const timeAndScope = `${claim.time}\n${scope}`;
     const canonical = (path: string, parameters = query): string => `${method}\n${path}\n${parameters}\n${rest}`;
-    const toSign = (path: string, parameters?: string): string => stringToSign(timeAndScope, canonical(path, parameters));
+    const toSign = (path: string, parameters?: string): string =>
+      stringToSign(timeAndScope, canonical(path, parameters));
     const queries = target.repeats?.length ? [query, canonicalQuery(target, false)] : [query];
-    const matches = (path: string): boolean => queries.some((each) => sameSignature(sign(key, toSign(path, each)), claim.signature));
+    const matches = (path: string): boolean =>
+      queries.some((each) => sameSignature(sign(key, toSign(path, each)), claim.signature));
     // Some clients sign the path as they send it, and others its standard encoding. Both decode to the same key.
-    if (matches(target.rawPath) || matches(percentEncodePath(target.path)))
+    if (matches(target.rawPath) || matches(percentEncodePath(target.path))) {
       return { identity, signature: claim.described, chunks: new ChunkSignatures(key, timeAndScope, claim.signature) };
+    }
     const path = percentEncodePath(target.path);
-    const fields = { AWSAccessKeyId: id, StringToSign: toSign(path), CanonicalRequest: withoutToken(canonical(path), token) };
+    const fields = {
+      AWSAccessKeyId: id,
+      StringToSign: toSign(path),
+      CanonicalRequest: withoutToken(canonical(path), token),
+    };
     throw new S3Error('SignatureDoesNotMatch', undefined, { fields });
   }
 
@@ -225,21 +272,25 @@ const signature = parts.get('Signature');
   ): { identity: Identity; key: Buffer; id: string; scope: string } {
     const parts = credential.split('/');
     const [id = '', date = '', region = '', service, terminator] = parts;
-    if (parts.length !== 5 || terminator !== 'aws4_request')
+    if (parts.length !== 5 || terminator !== 'aws4_request') {
       throw malformed(`the credential must be KEY/YYYYMMDD/REGION/${this.service}/aws4_request.`);
-    if (date.length !== 8 || !time.startsWith(date)) throw malformed("the credential's date is not the date of the request.");
+    }
+    if (date.length !== 8 || !time.startsWith(date)) {
+      throw malformed("the credential's date is not the date of the request.");
+    }
     if (service !== this.service) throw malformed(`the credential's service must be '${this.service}'.`);
     // MinIO's SDKs sign for STS without a region.
     const isDefault = (isGlobal && region === 'us-east-1') || (service === 'sts' && region === '');
-    if (region !== this.region && !isDefault && !(this.acceptsAnyRegion && region.length <= REGION_CHARS_MAX))
+    if (region !== this.region && !isDefault && !(this.acceptsAnyRegion && region.length <= REGION_CHARS_MAX)) {
       throw malformed(`the region '${region}' is wrong; expecting '${this.region}'`, this.region);
+    }
     const { secret, identity } = this.keyring.find({ id, token }, now);
     const scope = credential.slice(id.length + 1);
     let cached = this.#keys.get(credential);
     if (cached?.secret !== secret) {
-cached = { secret, key: signingKey(secret, scope) };
-this.#keys.set(credential, cached);
-}
+      cached = { secret, key: signingKey(secret, scope) };
+      this.#keys.set(credential, cached);
+    }
     return { identity, key: cached.key, id, scope };
   }
 }

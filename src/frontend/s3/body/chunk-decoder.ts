@@ -31,18 +31,22 @@ export class ChunkDecoder {
 
   constructor(private readonly signed: boolean) {}
 
-  /** Yields the data in the next bytes of the body, and the end of each chunk, including the empty last one. @throws S3Error */
+  /**
+   * Yields the data in the next bytes of the body, and the end of each chunk, including the empty last one.
+   * @throws S3Error
+   */
   *decode(input: Buffer): Generator<Buffer | ChunkEnd> {
     for (let at = 0; at < input.length;) {
       if (this.#state === 'data') {
         const data = input.subarray(at, at + Math.min(this.#bytesLeft, input.length));
         at += data.length;
         this.#bytesLeft -= data.length;
-if (this.#bytesLeft === 0) this.#state = 'separator';
+        if (this.#bytesLeft === 0) this.#state = 'separator';
         yield data;
       } else if (this.#state === 'trailer') {
-        if (this.#text.length + input.length - at > TRAILER_BYTES_MAX)
+        if (this.#text.length + input.length - at > TRAILER_BYTES_MAX) {
           throw new S3Error('MalformedTrailerError', 'The trailer is too long.');
+        }
         this.#text += input.toString('latin1', at);
         return;
       } else {

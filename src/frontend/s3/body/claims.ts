@@ -27,7 +27,10 @@ export function framingOf(headers: Headers): Framing {
   if (value === undefined) return PLAIN;
   const framing = /^[\da-fA-F]{64}$/.test(value) ? { ...PLAIN, sha256: value.toLowerCase() } : FRAMINGS.get(value);
   if (framing !== undefined) return framing;
-  throw new S3Error('InvalidArgument', `x-amz-content-sha256 must be a SHA-256 or one of ${[...FRAMINGS.keys()].join(', ')}.`);
+  throw new S3Error(
+    'InvalidArgument',
+    `x-amz-content-sha256 must be a SHA-256 or one of ${[...FRAMINGS.keys()].join(', ')}.`,
+  );
 }
 
 /** Returns the length without the framing, if it is announced. */
@@ -61,16 +64,22 @@ const NO_CHECKSUMS = new Set(['algorithm', 'mode', 'type'].map((name) => PREFIX 
 
 export function checksumOf(headers: Headers, framing: Framing): ChecksumClaim | undefined {
   const names: string[] = [];
-  for (const name of headers.keys()) if (name.startsWith(PREFIX) && !NO_CHECKSUMS.has(name)) names.push(name);
+  for (const name of headers.keys()) {
+    if (name.startsWith(PREFIX) && !NO_CHECKSUMS.has(name)) names.push(name);
+  }
   const trailer = headers.get('x-amz-trailer')?.toLowerCase();
   if (trailer !== undefined) {
-    if (!framing.trailer) throw new S3Error('InvalidRequest', 'x-amz-trailer needs an x-amz-content-sha256 that ends in -TRAILER.');
+    if (!framing.trailer) {
+      throw new S3Error('InvalidRequest', 'x-amz-trailer needs an x-amz-content-sha256 that ends in -TRAILER.');
+    }
     if (!trailer.startsWith(PREFIX)) throw new S3Error('InvalidRequest', 'x-amz-trailer must name a checksum.');
     names.push(trailer);
   }
   const [name] = names;
   if (name === undefined) return undefined;
-  if (names.length > 1) throw new S3Error('InvalidRequest', 'A request may have only one x-amz-checksum- header or trailer.');
+  if (names.length > 1) {
+    throw new S3Error('InvalidRequest', 'A request may have only one x-amz-checksum- header or trailer.');
+  }
   const algorithm = CHECKSUM_ALGORITHMS.find((known) => PREFIX + known.toLowerCase() === name);
   if (algorithm === undefined) throw new S3Error('NotImplemented', `The checksum ${name} is not implemented.`);
   return { algorithm, name, value: headers.get(name) };

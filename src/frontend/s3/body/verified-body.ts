@@ -1,4 +1,6 @@
-/** A request's body, which is compared with everything that the client claims about it while it passes to an operation. */
+/**
+ * A request's body, which is compared with everything that the client claims about it while it passes to an operation.
+ */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -51,7 +53,9 @@ export class VerifiedBody implements Body {
     this.#framing = framingOf(headers);
     this.bytes = lengthOf(headers, this.#framing);
     this.#checksum = checksumOf(headers, this.#framing);
-    if (this.#framing.signed && signatures === undefined) throw new S3Error('InvalidRequest', 'Signed chunks need Signature Version 4.');
+    if (this.#framing.signed && signatures === undefined) {
+      throw new S3Error('InvalidRequest', 'Signed chunks need Signature Version 4.');
+    }
     this.#signatures = this.#framing.signed ? signatures : undefined;
   }
 
@@ -66,7 +70,8 @@ export class VerifiedBody implements Body {
   }
 
   async buffer(bytesMax: number, ownChecksum = true): Promise<Buffer> {
-    const tooLarge = (): S3Error => new S3Error('MaxMessageLengthExceeded', `The body of this request may have at most ${bytesMax} bytes.`);
+    const tooLarge = (): S3Error =>
+      new S3Error('MaxMessageLengthExceeded', `The body of this request may have at most ${bytesMax} bytes.`);
     if ((this.bytes ?? 0) > bytesMax) throw tooLarge();
     let buffer = Buffer.alloc(0);
     let filled = 0;
@@ -96,8 +101,12 @@ export class VerifiedBody implements Body {
     const md5 = md5Of(this.headers);
     // A trailer always describes the body.
     const claim = ownChecksum || this.#checksum?.value === undefined ? this.#checksum : undefined;
-    if (ownChecksum && claim === undefined && this.headers.has('x-amz-sdk-checksum-algorithm'))
-      throw new S3Error('InvalidRequest', 'x-amz-sdk-checksum-algorithm needs an x-amz-checksum- header or an x-amz-trailer.');
+    if (ownChecksum && claim === undefined && this.headers.has('x-amz-sdk-checksum-algorithm')) {
+      throw new S3Error(
+        'InvalidRequest',
+        'x-amz-sdk-checksum-algorithm needs an x-amz-checksum- header or an x-amz-trailer.',
+      );
+    }
     const algorithm = claim?.algorithm ?? wanted;
     const algorithms: Algorithm[] = ['MD5'];
     if (algorithm !== undefined) algorithms.push(algorithm);
@@ -123,13 +132,15 @@ export class VerifiedBody implements Body {
     for (let input = await this.source.next(); input !== undefined; input = await this.source.next()) {
       for (const item of decoder?.decode(input) ?? [input]) {
         pieces++;
-if (pieces % BODY_YIELD_PIECES === 0) await this.resources.clock.yield();
+        if (pieces % BODY_YIELD_PIECES === 0) await this.resources.clock.yield();
         if (item instanceof Uint8Array) {
           this.#received += item.length;
-if (this.#received > (this.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
+          if (this.#received > (this.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
           await stream.update(item);
           await sink(item);
-        } else if (signatures?.verifyChunk(stream.endChunk(), item.signature) === false) throw forged();
+        } else if (signatures?.verifyChunk(stream.endChunk(), item.signature) === false) {
+          throw forged();
+        }
       }
       this.source.free?.(input);
     }
@@ -143,10 +154,15 @@ if (this.#received > (this.bytes ?? Infinity)) throw new S3Error('IncompleteBody
     const value = name && fields.get(name);
     const signatures = this.#framing.trailer ? this.#signatures : undefined;
     const expected = [name, signatures && TRAILER_SIGNATURE].filter((field) => field !== undefined);
-    if (fields.size !== expected.length || !expected.every((field) => fields.has(field)))
+    if (fields.size !== expected.length || !expected.every((field) => fields.has(field))) {
       throw new S3Error('MalformedTrailerError', 'The trailer does not have the announced fields.');
-    if (signatures?.verifyTrailer(name === undefined ? '' : `${name}:${value}\n`, fields.get(TRAILER_SIGNATURE) ?? '') === false)
+    }
+    if (
+      signatures?.verifyTrailer(name === undefined ? '' : `${name}:${value}\n`, fields.get(TRAILER_SIGNATURE) ?? '') ===
+      false
+    ) {
       throw forged();
+    }
     return value;
   }
 
@@ -156,10 +172,12 @@ if (this.#received > (this.bytes ?? Infinity)) throw new S3Error('IncompleteBody
       const fields = { ClientComputedContentSHA256: sha256, S3ComputedContentSHA256: values.SHA256 };
       throw new S3Error('XAmzContentSHA256Mismatch', undefined, { fields });
     }
-    if (md5 !== undefined && md5 !== values.MD5)
+    if (md5 !== undefined && md5 !== values.MD5) {
       throw new S3Error('BadDigest', 'The Content-MD5 does not match the content that was received.');
-    if (claim !== undefined && claim.value !== hexToBase64(values[claim.algorithm]))
+    }
+    if (claim !== undefined && claim.value !== hexToBase64(values[claim.algorithm])) {
       throw new S3Error('BadDigest', `The ${claim.algorithm} checksum does not match the content that was received.`);
+    }
   }
 }
 

@@ -33,9 +33,16 @@ export function findBucket(call: Call, name: string, expectedOwner: string | und
 }
 
 /** Works like `findBucket` for a bucket that the caller has looked up. */
-export function checkBucket(call: Call, name: string, bucket: Bucket | undefined, expectedOwner: string | undefined): Bucket {
+export function checkBucket(
+  call: Call,
+  name: string,
+  bucket: Bucket | undefined,
+  expectedOwner: string | undefined,
+): Bucket {
   if (bucket === undefined) throw new S3Error('NoSuchBucket', undefined, { fields: { BucketName: name } });
-  if (expectedOwner !== undefined && expectedOwner !== bucket.owner) throw accessDenied(call, 'the bucket has another owner');
+  if (expectedOwner !== undefined && expectedOwner !== bucket.owner) {
+    throw accessDenied(call, 'the bucket has another owner');
+  }
   return bucket;
 }
 
@@ -46,17 +53,25 @@ const EFFECTIVE_HEADERS: Readonly<Partial<Record<Action, RegExp>>> = {
 };
 const NO_CONTENT: Content = { headers: new Map() };
 
-/** Returns what the request's own headers write. A client can add any header, so one without an effect must not satisfy a condition. */
+/**
+ * Returns what the request's own headers write. A client can add any header, so one without an effect must not satisfy
+ * a condition.
+ */
 function ownContent({ request }: ReadingCall, action: Action): Content {
   if (action === 's3:PutObject') return request;
   const effective = EFFECTIVE_HEADERS[action];
-  return effective === undefined ? NO_CONTENT : { headers: new Map([...request.headers].filter(([name]) => effective.test(name))) };
+  return effective === undefined
+    ? NO_CONTENT
+    : { headers: new Map([...request.headers].filter(([name]) => effective.test(name))) };
 }
 
 /** Unless `wanted` has content, the request's own headers describe what it writes. */
 export function decide(call: ReadingCall, wanted: Wanted): Decision {
   // V8 gives a spread that gains a property a new shape each time, which slows all code that reads it.
-  return call.authoriser.authorise(call.request, Object.assign({}, wanted, { content: wanted.content ?? ownContent(call, wanted.action) }));
+  return call.authoriser.authorise(
+    call.request,
+    Object.assign({}, wanted, { content: wanted.content ?? ownContent(call, wanted.action) }),
+  );
 }
 
 /** @throws S3Error AccessDenied */
@@ -74,8 +89,8 @@ export function mayList(call: ReadingCall, { bucket, key, version }: ObjectName)
 }
 
 /**
- * Demands an action on an object, and reads the object or the request's content only if the decision depends on it. The object can be
- * replaced afterwards, so in that case the result repeats the check.
+ * Demands an action on an object, and reads the object or the request's content only if the decision depends on it. The
+ * object can be replaced afterwards, so in that case the result repeats the check.
  * @param readContent by default, the request's own headers describe what it writes
  * @throws S3Error AccessDenied; NoSuchKey if the sender may list the key
  */
@@ -92,10 +107,14 @@ export async function demandOnObject(
   for (;;) {
     const wanted = { action, bucket, key, version, object, content };
     const decision = authoriser.authorise(request, wanted);
-    if (decision.allowed) return object === undefined ? undefined : (current) => void demand(call, { ...wanted, object: current });
-    if (decision.needsObject === true) object = (await store.head(bucket, key, version)) ?? null;
-    else if (decision.needsContent === true) content = await readContent?.();
-    else {
+    if (decision.allowed) {
+      return object === undefined ? undefined : (current) => void demand(call, { ...wanted, object: current });
+    }
+    if (decision.needsObject === true) {
+      object = (await store.head(bucket, key, version)) ?? null;
+    } else if (decision.needsContent === true) {
+      content = await readContent?.();
+    } else {
       const mayLearnAbsence = decision.by === 'default' && action.startsWith('s3:Get') && mayList(call, name);
       if (mayLearnAbsence && (await store.head(bucket, key, version)) === undefined) throw noSuchKey(key);
       throw accessDenied(call, explain(decision, action));
@@ -104,27 +123,39 @@ export async function demandOnObject(
 }
 
 /**
- * Works like `demandOnObject` for an operation that begins by opening the object. It spares a second lookup: if the decision depends on the
- * object, the result makes that decision.
+ * Works like `demandOnObject` for an operation that begins by opening the object. It spares a second lookup: if the
+ * decision depends on the object, the result makes that decision.
  */
 export function demandOnOpening(call: Call, action: Action, name: ObjectName): Awaitable<Recheck | undefined> {
   const { allowed, needsObject } = decide(call, { action, ...name });
   if (allowed) return undefined;
-  return needsObject === true ? (object) => void demand(call, { action, ...name, object }) : demandOnObject(call, action, name);
+  return needsObject === true
+    ? (object) => void demand(call, { action, ...name, object })
+    : demandOnObject(call, action, name);
 }
 
-/** Lifting a legal hold and shortening the default retention weaken a lock as much as a bypass does. @throws S3Error AccessDenied */
+/**
+ * Lifting a legal hold and shortening the default retention weaken a lock as much as a bypass does.
+ * @throws S3Error AccessDenied
+ */
 export function checkMayWeakenLocks(call: Call, bucket: Bucket): void {
-  if (!ownerMayWeakenLocks(bucket)) demand(call, { action: 's3:BypassGovernanceRetention', bucket, key: call.request.key || '*' });
+  if (!ownerMayWeakenLocks(bucket)) {
+    demand(call, { action: 's3:BypassGovernanceRetention', bucket, key: call.request.key || '*' });
+  }
 }
 
-/** Returns true if the request asks to bypass governance mode, and its sender may. Otherwise the header has no effect. */
+/**
+ * Returns true if the request asks to bypass governance mode, and its sender may. Otherwise the header has no effect.
+ */
 export function bypassesGovernance(call: Call, name: ObjectName, content?: Content): boolean {
   if (call.request.headers.get('x-amz-bypass-governance-retention')?.toLowerCase() !== 'true') return false;
   return decide(call, { action: 's3:BypassGovernanceRetention', ...name, content }).allowed;
 }
 
-/** Returns the owner of the files that the request creates. The files of an anonymous request belong to the owner of the bucket. */
+/**
+ * Returns the owner of the files that the request creates. The files of an anonymous request belong to the owner of the
+ * bucket.
+ */
 export function fileOwner({ store, bucket, request }: BucketCall): Owner {
   return request.identity?.user ?? store.accounts.user(bucket.owner) ?? { ...UNPRIVILEGED, name: bucket.owner };
 }

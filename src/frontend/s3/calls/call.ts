@@ -61,7 +61,12 @@ export function parseInteger(name: string, text: string, min = 0, max = Number.M
 }
 
 /** Reads a parameter or header. An empty one counts as absent. */
-export function integerOf(from: ReadonlyMap<string, string>, name: string, min?: number, max?: number): number | undefined {
+export function integerOf(
+  from: ReadonlyMap<string, string>,
+  name: string,
+  min?: number,
+  max?: number,
+): number | undefined {
   const text = from.get(name) ?? '';
   return text === '' ? undefined : parseInteger(name, text, min, max);
 }
@@ -72,7 +77,11 @@ export function pageSizeOf(from: ReadonlyMap<string, string>, name: string): num
 }
 
 /** Reads a parameter or header that has one of a few values. */
-export function choiceOf<T extends string>(from: ReadonlyMap<string, string>, name: string, choices: readonly T[]): T | undefined {
+export function choiceOf<T extends string>(
+  from: ReadonlyMap<string, string>,
+  name: string,
+  choices: readonly T[],
+): T | undefined {
   const text = from.get(name);
   const choice = choices.find((each) => each.toLowerCase() === text?.toLowerCase());
   if (text !== undefined && choice === undefined) throw invalidArgument(name, text, `must be ${choices.join(' or ')}`);
@@ -83,7 +92,11 @@ export function choiceOf<T extends string>(from: ReadonlyMap<string, string>, na
 const documents = new WeakMap<S3Request, XmlElement | undefined>();
 
 /** Reads a body that holds a small document, or returns undefined if the body is empty. */
-export async function optionalDocument({ request, clock }: Call, root: string, alias?: string): Promise<XmlElement | undefined> {
+export async function optionalDocument(
+  { request, clock }: Call,
+  root: string,
+  alias?: string,
+): Promise<XmlElement | undefined> {
   if (!documents.has(request)) {
     const bytes = await request.body.buffer(SETTING_XML_BYTES_MAX);
     documents.set(request, bytes.length === 0 ? undefined : await readXml(bytes, root, clock, alias));

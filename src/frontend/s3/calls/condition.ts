@@ -18,7 +18,9 @@ export const matches = (etags: readonly string[], etag: string): boolean => etag
 export function checkUnchanged(terms: Omit<Terms, 'key'>, { etag, modified }: ObjectSummary, prefix = ''): void {
   const { ifMatch, unmodifiedSinceSeconds = Infinity } = terms;
   if (ifMatch !== undefined && !matches(ifMatch, etag)) throw preconditionFailed(`${prefix}If-Match`);
-  if (ifMatch === undefined && shownSeconds(modified) > unmodifiedSinceSeconds) throw preconditionFailed(`${prefix}If-Unmodified-Since`);
+  if (ifMatch === undefined && shownSeconds(modified) > unmodifiedSinceSeconds) {
+    throw preconditionFailed(`${prefix}If-Unmodified-Since`);
+  }
 }
 
 export function conditionOf(terms: Terms): Condition {
@@ -29,8 +31,9 @@ export function conditionOf(terms: Terms): Condition {
     checkUnchanged(terms, current);
     if (matches(ifNoneMatch, current.etag)) throw preconditionFailed('If-None-Match');
     if (size !== undefined && size !== current.size) throw preconditionFailed('x-amz-if-match-size');
-    if (modifiedSeconds !== undefined && modifiedSeconds !== shownSeconds(current.modified))
+    if (modifiedSeconds !== undefined && modifiedSeconds !== shownSeconds(current.modified)) {
       throw preconditionFailed('x-amz-if-match-last-modified-time');
+    }
   };
   return Object.assign(check, { terms });
 }

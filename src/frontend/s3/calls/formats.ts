@@ -14,7 +14,9 @@ export function shownSeconds({ seconds }: Pick<Time, 'seconds'>): number {
 function keepingLast(format: (date: Date) => string): (time: Pick<Time, 'seconds'>) => string {
   let last = { seconds: NaN, text: '' };
   return (time) => {
-    if (time.seconds !== last.seconds) last = { seconds: time.seconds, text: format(new Date(shownSeconds(time) * 1000)) };
+    if (time.seconds !== last.seconds) {
+      last = { seconds: time.seconds, text: format(new Date(shownSeconds(time) * 1000)) };
+    }
     return last.text;
   };
 }

@@ -7,7 +7,14 @@ import { S3Error } from '../protocol/errors.js';
 import { objectTags, TAGS, tagsOfHeader } from '../protocol/tags.js';
 
 /** Each is stored under its own name. */
-export const CONTENT_HEADERS = ['cache-control', 'content-disposition', 'content-encoding', 'content-language', 'content-type', 'expires'];
+export const CONTENT_HEADERS = [
+  'cache-control',
+  'content-disposition',
+  'content-encoding',
+  'content-language',
+  'content-type',
+  'expires',
+];
 
 export const TAG_COUNT = 'x-amz-tagging-count';
 const USER_HEADER = 'x-amz-meta-';
@@ -46,8 +53,9 @@ function sift(metadata: Metadata): { valid: Map<string, string>; invalid: string
     const kind = name.startsWith(USER_ENTRY) ? 'user' : 'content';
     if (kind === 'content' && !CONTENT_HEADERS.includes(name)) continue;
     const bytes = value.length + (kind === 'user' ? name.length - USER_ENTRY.length : 0);
-    if (bytes > room[kind] || !HEADER_NAME.test(name) || !HEADER_VALUE.test(value)) invalid.push(name);
-    else {
+    if (bytes > room[kind] || !HEADER_NAME.test(name) || !HEADER_VALUE.test(value)) {
+      invalid.push(name);
+    } else {
       room[kind] -= bytes;
       valid.set(name.toLowerCase(), value);
     }
@@ -63,8 +71,9 @@ function sift(metadata: Metadata): { valid: Map<string, string>; invalid: string
 export function describedBy(headers: ReadonlyMap<string, string>): Map<string, string> {
   const metadata = new Map<string, string>();
   for (const [name, value] of headers) {
-    if (name.startsWith(USER_HEADER)) metadata.set(USER_ENTRY + name.slice(USER_HEADER.length), value);
-    else if (CONTENT_HEADERS.includes(name)) {
+    if (name.startsWith(USER_HEADER)) {
+      metadata.set(USER_ENTRY + name.slice(USER_HEADER.length), value);
+    } else if (CONTENT_HEADERS.includes(name)) {
       const stored = name === 'content-encoding' ? withoutFraming(value) : value;
       if (stored !== '') metadata.set(name, stored);
     }
@@ -74,8 +83,9 @@ export function describedBy(headers: ReadonlyMap<string, string>): Map<string, s
   const [name] = sift(metadata).invalid;
   if (name === undefined) return metadata;
   // A presigned URL or a form can hold what a header cannot.
-  if (!HEADER_NAME.test(name) || !HEADER_VALUE.test(metadata.get(name) ?? ''))
+  if (!HEADER_NAME.test(name) || !HEADER_VALUE.test(metadata.get(name) ?? '')) {
     throw new S3Error('InvalidArgument', 'The metadata contains a character that an HTTP header cannot carry.');
+  }
   const limits = `${USER_METADATA_BYTES_MAX} bytes of user metadata and ${CONTENT_HEADERS_BYTES_MAX} bytes of content headers`;
   throw new S3Error('MetadataTooLarge', `An object has at most ${limits}.`);
 }
@@ -105,8 +115,14 @@ function headerOf(entry: string): string {
   return entry.startsWith(USER_ENTRY) ? USER_HEADER + entry.slice(USER_ENTRY.length) : entry;
 }
 
-/** Returns the headers that describe an object. The mount can store anything, so `x-amz-missing-meta` counts what had to be left out. */
-export function metadataHeaders({ key, metadata }: Pick<ObjectInfo, 'key' | 'metadata'>): Record<string, string | number | undefined> {
+/**
+ * Returns the headers that describe an object. The mount can store anything, so `x-amz-missing-meta` counts what had to
+ * be left out.
+ */
+export function metadataHeaders({
+  key,
+  metadata,
+}: Pick<ObjectInfo, 'key' | 'metadata'>): Record<string, string | number | undefined> {
   const headers: Record<string, string | number | undefined> = { 'content-type': typeOfKey(key) };
   if (metadata.size === 0) return headers;
   const { valid, invalid } = sift(metadata);

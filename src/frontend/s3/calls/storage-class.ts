@@ -13,7 +13,11 @@ export function wantedClass({ store: { classes }, request }: BucketCall): number
   if (name === '') return undefined;
   const number = classes.numberOf(name.toUpperCase());
   if (number !== undefined || (request.compat === 'minio' && name === 'REDUCED_REDUNDANCY')) return number;
-  throw new S3Error('InvalidStorageClass', `The storage class is not defined. This server has ${classes.names().join(', ')}.`, {
-    fields: { StorageClassRequested: name },
-  });
+  throw new S3Error(
+    'InvalidStorageClass',
+    `The storage class is not defined. This server has ${classes.names().join(', ')}.`,
+    {
+      fields: { StorageClassRequested: name },
+    },
+  );
 }

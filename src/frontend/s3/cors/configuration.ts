@@ -22,16 +22,20 @@ function parseRule(rule: XmlElement): CorsRule {
   rule.only('ID', 'AllowedOrigin', 'AllowedMethod', 'AllowedHeader', 'ExposeHeader', 'MaxAgeSeconds');
   const texts = (name: string): string[] => rule.all(name).map(({ text }) => text.trim());
   const origins = texts('AllowedOrigin');
-const methods = texts('AllowedMethod');
-const headers = texts('AllowedHeader');
-const exposed = texts('ExposeHeader');
+  const methods = texts('AllowedMethod');
+  const headers = texts('AllowedHeader');
+  const exposed = texts('ExposeHeader');
   const id = rule.optional('ID')?.text;
-const maxAge = rule.optional('MaxAgeSeconds')?.text.trim();
-  if (origins.length === 0 || methods.length === 0)
+  const maxAge = rule.optional('MaxAgeSeconds')?.text.trim();
+  if (origins.length === 0 || methods.length === 0) {
     throw new S3Error('MalformedXML', 'A CORS rule needs an AllowedOrigin and an AllowedMethod.');
-  if (maxAge !== undefined && !/^\d{1,10}$/.test(maxAge)) throw new S3Error('MalformedXML', 'MaxAgeSeconds must be a number of seconds.');
-  if (id !== undefined && id.length > ID_CHARS_MAX)
+  }
+  if (maxAge !== undefined && !/^\d{1,10}$/.test(maxAge)) {
+    throw new S3Error('MalformedXML', 'MaxAgeSeconds must be a number of seconds.');
+  }
+  if (id !== undefined && id.length > ID_CHARS_MAX) {
     throw new S3Error('InvalidArgument', `A rule's ID has at most ${ID_CHARS_MAX} characters.`);
+  }
   const refuse = (text: string | undefined, reason: string): void => {
     if (text !== undefined) throw new S3Error('InvalidRequest', `"${text}" ${reason}.`);
   };
@@ -53,8 +57,9 @@ const maxAge = rule.optional('MaxAgeSeconds')?.text.trim();
 /** Returns the stored form of a configuration. @throws S3Error */
 export function storedCors(document: XmlElement): string {
   const rules = document.only('CORSRule').children;
-  if (rules.length === 0 || rules.length > CORS_RULES_MAX)
+  if (rules.length === 0 || rules.length > CORS_RULES_MAX) {
     throw new S3Error('MalformedXML', `There must be 1 to ${CORS_RULES_MAX} CORS rules.`);
+  }
   return JSON.stringify(rules.map(parseRule));
 }
 
@@ -66,7 +71,9 @@ export async function putBucketCors({ store, clock, request, bucket }: CorsCall)
 
 export function getBucketCors({ bucket }: CorsCall): S3Response {
   const rules = rulesOf(bucket);
-  if (rules === undefined) throw new S3Error('NoSuchCORSConfiguration', undefined, { fields: { BucketName: bucket.name } });
+  if (rules === undefined) {
+    throw new S3Error('NoSuchCORSConfiguration', undefined, { fields: { BucketName: bucket.name } });
+  }
   const list = (name: string, texts: readonly string[]): string => texts.map((text) => element(name, text)).join('');
   const elements = rules.map((rule) =>
     group(

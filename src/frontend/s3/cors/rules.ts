@@ -39,12 +39,31 @@ export function rulesOf({ settings }: Bucket): readonly CorsRule[] | undefined {
 const MINIO_METHODS = ['GET', 'PUT', 'HEAD', 'POST', 'DELETE', 'OPTIONS', 'PATCH'];
 /** Browsers take the star for all headers only in a request without credentials. */
 const MINIO_EXPOSED = [
-  'Date', 'ETag', 'Server', 'Connection', 'Accept-Ranges', 'Content-Range', 'Content-Encoding', 'Content-Length', 'Content-Type',
-  'Content-Disposition', 'Last-Modified', 'Content-Language', 'Cache-Control', 'Retry-After', 'X-Amz-Bucket-Region', 'Expires', '*',
+  'Date',
+  'ETag',
+  'Server',
+  'Connection',
+  'Accept-Ranges',
+  'Content-Range',
+  'Content-Encoding',
+  'Content-Length',
+  'Content-Type',
+  'Content-Disposition',
+  'Last-Modified',
+  'Content-Language',
+  'Cache-Control',
+  'Retry-After',
+  'X-Amz-Bucket-Region',
+  'Expires',
+  '*',
 ];
 
 /** MinIO allows every origin by name, also outside of buckets. A bucket's own rules take the place of that. */
-function rulesInForce(bucket: Bucket | undefined, headers: Headers, compat: Compat | undefined): readonly CorsRule[] | undefined {
+function rulesInForce(
+  bucket: Bucket | undefined,
+  headers: Headers,
+  compat: Compat | undefined,
+): readonly CorsRule[] | undefined {
   if (compat === undefined || bucket?.settings.has(CORS_SETTING) === true) return bucket && rulesOf(bucket);
   return [{ origins: [headers.get('origin') ?? ''], headers: ['*'], methods: MINIO_METHODS, exposed: MINIO_EXPOSED }];
 }
@@ -52,11 +71,20 @@ function rulesInForce(bucket: Bucket | undefined, headers: Headers, compat: Comp
 function matches(pattern: string, text: string): boolean {
   const star = pattern.indexOf('*');
   if (star < 0) return pattern === text;
-  return text.length >= pattern.length - 1 && text.startsWith(pattern.slice(0, star)) && text.endsWith(pattern.slice(star + 1));
+  return (
+    text.length >= pattern.length - 1 &&
+    text.startsWith(pattern.slice(0, star)) &&
+    text.endsWith(pattern.slice(star + 1))
+  );
 }
 
 /** Returns the headers of the first rule that allows the request. */
-function grant(rules: readonly CorsRule[], origin: string, method: string, names: readonly string[]): S3Response['headers'] {
+function grant(
+  rules: readonly CorsRule[],
+  origin: string,
+  method: string,
+  names: readonly string[],
+): S3Response['headers'] {
   const rule = rules.find(
     ({ origins, methods, headers }) =>
       methods.includes(method) &&
@@ -77,11 +105,17 @@ function grant(rules: readonly CorsRule[], origin: string, method: string, names
 }
 
 /** Returns the headers for any response to a request, including an error. */
-export function corsHeaders(bucket: Bucket | undefined, method: string, headers: Headers, compat?: Compat): S3Response['headers'] {
+export function corsHeaders(
+  bucket: Bucket | undefined,
+  method: string,
+  headers: Headers,
+  compat?: Compat,
+): S3Response['headers'] {
   const rules = rulesInForce(bucket, headers, compat);
   if (rules === undefined) return undefined;
   const origin = headers.get('origin');
-  const granted = origin === undefined ? undefined : grant(rules, origin, headers.get('access-control-request-method') ?? method, []);
+  const granted =
+    origin === undefined ? undefined : grant(rules, origin, headers.get('access-control-request-method') ?? method, []);
   // Without Vary, a cache would answer a later cross-origin request with this response.
   return granted ?? { Vary: VARY };
 }
@@ -89,13 +123,15 @@ export function corsHeaders(bucket: Bucket | undefined, method: string, headers:
 /** Answers an OPTIONS request, which browsers never sign. @throws S3Error */
 export function preflight(bucket: Bucket | undefined, headers: Headers, compat?: Compat): S3Response {
   const origin = headers.get('origin');
-const method = headers.get('access-control-request-method');
-  if (origin === undefined || method === undefined)
+  const method = headers.get('access-control-request-method');
+  if (origin === undefined || method === undefined) {
     throw new S3Error('BadRequest', 'A preflight request needs the headers Origin and Access-Control-Request-Method.');
+  }
   const listed = (headers.get('access-control-request-headers') ?? '').toLowerCase().split(',');
   const names = [...new Set(listed.map((name) => name.trim()))].filter((name) => name !== '');
-  if (names.length > PREFLIGHT_HEADERS_MAX)
+  if (names.length > PREFLIGHT_HEADERS_MAX) {
     throw new S3Error('BadRequest', `A preflight request may name ${PREFLIGHT_HEADERS_MAX} headers.`);
+  }
   const granted = grant(rulesInForce(bucket, headers, compat) ?? [], origin, method, names);
   if (granted === undefined) throw new S3Error('AccessForbidden', undefined, { fields: { Method: method } });
   return { headers: granted };

@@ -1,4 +1,7 @@
-/** The leader's side of a direct transfer. It gives the job to the transfer worker, and connects that with a draft or a reader. */
+/**
+ * The leader's side of a direct transfer. It gives the job to the transfer worker, and connects that with a draft or a
+ * reader.
+ */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { isErrno, refuse } from '../../../base/errors.js';
@@ -11,7 +14,14 @@ import type { CustomerKey } from '../encryption/customer-key.js';
 import { S3Error } from '../protocol/errors.js';
 import type { Channel } from '../remote/channel.js';
 import { DIRECT_BYTES_MIN } from './limits.js';
-import { channelOver, type DownloadCalls, type LeaderCalls, type TransferCalls, type UploadCalls, type UploadJob } from './protocol.js';
+import {
+  channelOver,
+  type DownloadCalls,
+  type LeaderCalls,
+  type TransferCalls,
+  type UploadCalls,
+  type UploadJob,
+} from './protocol.js';
 
 interface Call {
   readonly request: S3Request;
@@ -24,8 +34,14 @@ export interface StoredObject {
   readonly key: CustomerKey | undefined;
 }
 
-/** When it ends, no call of the worker is running. It resolves with undefined if the router has closed the connection. */
-function delegate<T>(call: Call, { tunnel }: DirectOffer, work: (channel: Channel<TransferCalls>) => Promise<T>): Promise<T | undefined> {
+/**
+ * When it ends, no call of the worker is running. It resolves with undefined if the router has closed the connection.
+ */
+function delegate<T>(
+  call: Call,
+  { tunnel }: DirectOffer,
+  work: (channel: Channel<TransferCalls>) => Promise<T>,
+): Promise<T | undefined> {
   return tunnel.use(async (stream) => {
     const channel = channelOver<TransferCalls>(stream, call.clock);
     channel.serve<Pick<LeaderCalls, 'progress'>>({
@@ -53,13 +69,17 @@ export function receiveDirectly(
 ): Promise<Digests> | undefined {
   const { direct, headers, body } = call.request;
   const appendFrom = draft.appendFrom?.bind(draft);
-const { bytes = 0 } = body;
+  const { bytes = 0 } = body;
   if (direct === undefined || appendFrom === undefined || bytes < DIRECT_BYTES_MIN) return undefined;
   const storedBytes = key === undefined ? bytes : sealedSize(bytes);
   return delegate(call, direct, (channel) => {
     channel.serve<UploadCalls>({
       store: (length) =>
-        appendFrom({ length, encode: (recipe) => channel.call('encode', recipe), write: (places) => channel.call('write', places) }),
+        appendFrom({
+          length,
+          encode: (recipe) => channel.call('encode', recipe),
+          write: (places) => channel.call('write', places),
+        }),
       append: (data) => draft.write(data),
     });
     return channel.call('upload', { headers, signing: direct.signing, algorithm, key: key?.source, part, storedBytes });
@@ -77,7 +97,7 @@ export function sendDirectly(
   end: number,
 ): Pick<S3Response, 'transfer' | 'close'> | undefined {
   const { direct } = call.request;
-const { pinRange, info } = reader;
+  const { pinRange, info } = reader;
   if (direct === undefined || pinRange === undefined || end - start < DIRECT_BYTES_MIN) return undefined;
   const sealed = key && { key: key.source, info: { etag: info.etag, size: info.size, customerKey: info.customerKey } };
   let range: PinnedRange | undefined;

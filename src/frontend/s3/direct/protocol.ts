@@ -1,4 +1,7 @@
-/** The calls between a leader's S3 server and a transfer worker. Nodes of different releases meet here, so a change needs a new DIRECT_VERSION. */
+/**
+ * The calls between a leader's S3 server and a transfer worker. Nodes of different releases meet here, so a change
+ * needs a new DIRECT_VERSION.
+ */
 import type { Duplex } from 'node:stream';
 import type { Clock } from '../../../base/async/clock.js';
 import { MessageStream } from '../../../base/async/message-stream.js';
@@ -25,7 +28,9 @@ export interface DownloadJob {
   readonly start: number;
   readonly end: number;
   /** With a customer key, the offsets above are those of the plaintext. */
-  readonly sealed: { readonly key: KeySource; readonly info: Pick<ObjectInfo, 'etag' | 'size' | 'customerKey'> } | undefined;
+  readonly sealed:
+    | { readonly key: KeySource; readonly info: Pick<ObjectInfo, 'etag' | 'size' | 'customerKey'> }
+    | undefined;
 }
 
 /** What the leader asks. Its first call is `upload` or `download`, and the answer to that ends the transfer. */
@@ -37,7 +42,9 @@ export interface TransferCalls extends BlobSender {
 }
 
 export interface UploadCalls {
-  /** Appends the blob that the worker holds, by means of `encode` and `write`. After false, only `append` may follow. */
+  /**
+   * Appends the blob that the worker holds, by means of `encode` and `write`. After false, only `append` may follow.
+   */
   store: (bytes: number) => Promise<boolean>;
   append: (data: Uint8Array) => Promise<void>;
 }
@@ -56,7 +63,10 @@ export interface LeaderCalls extends UploadCalls, DownloadCalls {
 }
 
 /** Returns a channel that closes with the stream. */
-export function channelOver<Remote extends Methods<Remote>>(stream: Duplex, clock: Pick<Clock, 'yield'>): Channel<Remote> {
+export function channelOver<Remote extends Methods<Remote>>(
+  stream: Duplex,
+  clock: Pick<Clock, 'yield'>,
+): Channel<Remote> {
   const messages = new MessageStream(stream, MESSAGE_BYTES_MAX);
   const channel = new Channel<Remote>({ send: (payload) => void messages.write({ call: 0, payload }), clock });
   const listen = async (): Promise<void> => {

@@ -1,4 +1,7 @@
-/** The server of a transfer worker. The router opens two connections for each transfer, and names it in their first lines. */
+/**
+ * The server of a transfer worker. The router opens two connections for each transfer, and names it in their first
+ * lines.
+ */
 import { createServer, type Server, type Socket } from 'node:net';
 import { MessageStream } from '../../../base/async/message-stream.js';
 import { ignoreFailure } from '../../../base/errors.js';
@@ -14,22 +17,25 @@ import { Transfer } from './transfer.js';
 export function createTransferServer(options: DirectStoresOptions): Server {
   const { clock, random } = options;
   const stores = new DirectStores(options);
-const buffers = new DraftBuffers({ blobBytesMax: BLOB_BYTES_MAX, uploadMemoryBytes: 0 }, clock);
-const hasher = new Hasher(clock);
+  const buffers = new DraftBuffers({ blobBytesMax: BLOB_BYTES_MAX, uploadMemoryBytes: 0 }, clock);
+  const hasher = new Hasher(clock);
   const resources = { clock, random, stores, buffers, hasher, bufferedBytes: 0 };
   /** The connections whose partners have not arrived yet. The router's limit on transfers bounds them. */
   const single = new Map<string, Socket>();
   const accept = async (socket: Socket): Promise<void> => {
-    const [version, id = '', skipBytes, kind] = (await MessageStream.firstLine(socket, FIRST_LINE_BYTES_MAX)).split(' ');
+    const [version, id = '', skipBytes, kind] = (await MessageStream.firstLine(socket, FIRST_LINE_BYTES_MAX)).split(
+      ' ',
+    );
     const other = single.get(id);
     // The installed program may have changed since the node started.
-    if (Number(version) !== DIRECT_VERSION) socket.destroy();
-    else if (other === undefined)
+    if (Number(version) !== DIRECT_VERSION) {
+      socket.destroy();
+    } else if (other === undefined) {
       single.set(
         id,
         socket.on('close', () => single.delete(id)),
       );
-    else {
+    } else {
       single.delete(id);
       const [control, body] = kind === 'control' ? [socket, other] : [other, socket];
       new Transfer(resources, control, body, Number(skipBytes)).serve();

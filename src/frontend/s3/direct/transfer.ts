@@ -1,4 +1,7 @@
-/** One upload or download in a transfer worker. It moves the body between the router and the stores, as the leader directs. */
+/**
+ * One upload or download in a transfer worker. It moves the body between the router and the stores, as the leader
+ * directs.
+ */
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { must } from '../../../base/assert.js';
@@ -54,7 +57,8 @@ export class Transfer {
   }
 
   serve(): void {
-    const sender = (): BlobSender => this.#sender ?? refuse('EPROTO', 'the leader has asked for a blob that was not offered');
+    const sender = (): BlobSender =>
+      this.#sender ?? refuse('EPROTO', 'the leader has asked for a blob that was not offered');
     this.control.on('close', () => this.body.destroy());
     this.#leader.serve<TransferCalls>({
       upload: (job) => this.#run(() => this.#upload(job)),
@@ -67,7 +71,8 @@ export class Transfer {
   async #run<T>(work: () => Promise<T>): Promise<T> {
     const { clock, buffers } = this.resources;
     buffers.join();
-    // A message wakes two of the leader's processes, so the progress travels with the other calls and with the final answer.
+    // A message wakes two of the leader's processes, so the progress travels with the other calls and with the final
+    // answer.
     let hasSent = false;
     this.#leader.beforeSending = () => {
       hasSent = true;
@@ -96,7 +101,9 @@ export class Transfer {
       next: async () => {
         if (pieces === undefined) this.body.write('\n');
         pieces ??= this.body[Symbol.asyncIterator]() as AsyncIterator<Buffer, undefined>;
-        const piece = ((await pieces.next().catch(ignoreFailure)) ?? refuse('ECONNRESET', 'the router has ended the upload')).value;
+        const piece = (
+          (await pieces.next().catch(ignoreFailure)) ?? refuse('ECONNRESET', 'the router has ended the upload')
+        ).value;
         this.#bytes += piece?.length ?? 0;
         return piece;
       },
@@ -108,25 +115,25 @@ export class Transfer {
     const { buffers } = this.resources;
     const next: { buffer?: Buffer | undefined; filled: number } = { filled: 0 };
     let leftBytes = storedBytes;
-let storing = Promise.resolve();
+    let storing = Promise.resolve();
     const flush = async (): Promise<void> => {
       await storing;
       const { buffer, filled } = next;
       if (buffer === undefined) return;
       next.buffer = undefined;
-next.filled = 0;
+      next.filled = 0;
       storing = this.#store(buffer.subarray(0, filled)).finally(() => buffers.give(buffer));
       storing.catch(ignoreFailure);
     };
     const write = async (data: Uint8Array): Promise<void> => {
       for (let at = 0; at < data.length;) {
         next.buffer ??= buffers.take(leftBytes);
-const buffer = next.buffer;
+        const buffer = next.buffer;
         const piece = data.subarray(at, at + buffer.length - next.filled);
         buffer.set(piece, next.filled);
         at = at + piece.length;
-next.filled = next.filled + piece.length;
-leftBytes = leftBytes - piece.length;
+        next.filled = next.filled + piece.length;
+        leftBytes = leftBytes - piece.length;
         if (next.filled < buffer.length) continue;
         await flush();
         if (!buffers.plenty) await storing;
@@ -134,7 +141,12 @@ leftBytes = leftBytes - piece.length;
     };
     try {
       const encrypter = key && new Encrypter({ write }, this.#keyOf(key), part);
-      const body = new VerifiedBody(this.resources, this.#source(), headers, signing && new ChunkSignatures(...signing));
+      const body = new VerifiedBody(
+        this.resources,
+        this.#source(),
+        headers,
+        signing && new ChunkSignatures(...signing),
+      );
       const digests = await body.receive((data) => encrypter?.write(data) ?? write(data), algorithm);
       await encrypter?.end();
       await flush();
@@ -151,15 +163,24 @@ leftBytes = leftBytes - piece.length;
       this.#sender = sender;
       return this.#leader.call('store', data.length).finally(() => (this.#sender = undefined));
     };
-    this.#isRelayed ||= data.length < SENT_BLOB_BYTES_MIN || !(await this.resources.stores.send(data, () => this.control.destroyed, offer));
-    if (!this.#isRelayed) this.#directBytes += data.length;
-    else for (let at = 0; at < data.length; at += RELAYED_BYTES) await this.#leader.call('append', data.subarray(at, at + RELAYED_BYTES));
+    this.#isRelayed ||=
+      data.length < SENT_BLOB_BYTES_MIN ||
+      !(await this.resources.stores.send(data, () => this.control.destroyed, offer));
+    if (!this.#isRelayed) {
+      this.#directBytes += data.length;
+    } else {
+      for (let at = 0; at < data.length; at += RELAYED_BYTES) {
+        await this.#leader.call('append', data.subarray(at, at + RELAYED_BYTES));
+      }
+    }
   }
 
   async #download({ start, end, sealed }: DownloadJob): Promise<boolean> {
     const read = this.#read.bind(this);
-const from = start + this.skipBytes;
-    for await (const data of sealed ? decrypt({ info: sealed.info, read }, this.#keyOf(sealed.key), from, end) : read(from, end)) {
+    const from = start + this.skipBytes;
+    for await (const data of sealed
+      ? decrypt({ info: sealed.info, read }, this.#keyOf(sealed.key), from, end)
+      : read(from, end)) {
       if (!(await new Promise<boolean>((resolve) => this.body.write(data, (error) => resolve(!error))))) return false;
       this.#bytes += data.length;
     }
@@ -178,7 +199,7 @@ const from = start + this.skipBytes;
           pieces.push(piece);
           const span = await this.#leader.call('next', piece.buffer.length);
           piece.filled = this.#fetch(at, span, piece.buffer.subarray(0, span.bytes));
-piece.filled.catch(ignoreFailure);
+          piece.filled.catch(ignoreFailure);
           at += span.bytes;
         }
         const data = await must(pieces[0]?.filled, 'a span is being fetched');
@@ -194,10 +215,13 @@ piece.filled.catch(ignoreFailure);
   }
 
   async #fetch(offset: number, { from }: Span, target: Uint8Array): Promise<Uint8Array> {
-    if (from !== undefined && (await this.resources.stores.read(from.source, from.offset, target))) this.#directBytes += target.length;
-    else
-      for (let at = 0; at < target.length; at += RELAYED_BYTES)
+    if (from !== undefined && (await this.resources.stores.read(from.source, from.offset, target))) {
+      this.#directBytes += target.length;
+    } else {
+      for (let at = 0; at < target.length; at += RELAYED_BYTES) {
         target.set(await this.#leader.call('read', offset + at, Math.min(RELAYED_BYTES, target.length - at)), at);
+      }
+    }
     return target;
   }
 }

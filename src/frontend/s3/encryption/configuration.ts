@@ -1,4 +1,7 @@
-/** Reads and sets the encryption configuration of a bucket. The default changes nothing, because an encrypted pool encrypts every object. */
+/**
+ * Reads and sets the encryption configuration of a bucket. The default changes nothing, because an encrypted pool
+ * encrypts every object.
+ */
 import type { S3Response } from '../api/exchange.js';
 import { requiredDocument, type BucketCall } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
@@ -6,7 +9,10 @@ import { element, group, xmlDocument } from '../protocol/xml.js';
 import { CustomerKey } from './customer-key.js';
 import { ALGORITHM, clientKeyOf, KMS_ALGORITHMS, kmsRefused, poolNotEncrypted } from './headers.js';
 
-/** Its value lists, separated by commas, the default algorithm, the blocked type and "bucket-key", each only if it is set. */
+/**
+ * Its value lists, separated by commas, the default algorithm, the blocked type and "bucket-key", each only if it is
+ * set.
+ */
 const SETTING = 'encryption';
 const BLOCKED_TYPES = ['NONE', 'SSE-C'] as const;
 const DOCUMENT = 'ServerSideEncryptionConfiguration';
@@ -16,8 +22,11 @@ const storedRule = ({ bucket }: BucketCall): string[] | undefined => bucket.sett
 
 export function getBucketEncryption(call: BucketCall): S3Response {
   const rule = storedRule(call);
-  if (rule === undefined)
-    throw new S3Error('ServerSideEncryptionConfigurationNotFoundError', undefined, { fields: { BucketName: call.bucket.name } });
+  if (rule === undefined) {
+    throw new S3Error('ServerSideEncryptionConfigurationNotFoundError', undefined, {
+      fields: { BucketName: call.bucket.name },
+    });
+  }
   const blocked = BLOCKED_TYPES.find((type) => rule.includes(type));
   const parts = [
     rule.includes(ALGORITHM) ? group(DEFAULT, element('SSEAlgorithm', ALGORITHM)) : '',
@@ -35,12 +44,22 @@ export async function putBucketEncryption(call: BucketCall): Promise<S3Response>
     .required('SSEAlgorithm')
     .oneOf([ALGORITHM, ...KMS_ALGORITHMS]);
   if (algorithm !== undefined && algorithm !== ALGORITHM) throw kmsRefused();
-  if (byDefault?.optional('KMSMasterKeyID')?.text) throw new S3Error('InvalidArgument', `${ALGORITHM} takes no KMSMasterKeyID.`);
+  if (byDefault?.optional('KMSMasterKeyID')?.text) {
+    throw new S3Error('InvalidArgument', `${ALGORITHM} takes no KMSMasterKeyID.`);
+  }
   if (algorithm !== undefined && !call.encrypted) throw poolNotEncrypted();
-  const blocked = rule.optional('BlockedEncryptionTypes')?.only('EncryptionType').optional('EncryptionType')?.oneOf(BLOCKED_TYPES);
+  const blocked = rule
+    .optional('BlockedEncryptionTypes')
+    ?.only('EncryptionType')
+    .optional('EncryptionType')
+    ?.oneOf(BLOCKED_TYPES);
   // A bucket key has no effect without KMS. It is kept so that a program which compares configurations finds its own.
   const bucketKey = rule.optional('BucketKeyEnabled')?.oneOf(['true', 'false']) === 'true' ? 'bucket-key' : undefined;
-  await call.store.buckets.configure(call.bucket, SETTING, [algorithm, blocked, bucketKey].filter((each) => each !== undefined).join(','));
+  await call.store.buckets.configure(
+    call.bucket,
+    SETTING,
+    [algorithm, blocked, bucketKey].filter((each) => each !== undefined).join(','),
+  );
   return {};
 }
 
@@ -49,10 +68,14 @@ export async function deleteBucketEncryption({ store, bucket }: BucketCall): Pro
   return { status: 204 };
 }
 
-/** Returns the key for a new object or upload, if the request has one. @throws S3Error AccessDenied if the bucket blocks SSE-C */
+/**
+ * Returns the key for a new object or upload, if the request has one.
+ * @throws S3Error AccessDenied if the bucket blocks SSE-C
+ */
 export function keyOfNewObject(call: BucketCall): CustomerKey | undefined {
   const key = CustomerKey.create(clientKeyOf(call.request), call.random);
-  if (key !== undefined && storedRule(call)?.includes('SSE-C') === true)
+  if (key !== undefined && storedRule(call)?.includes('SSE-C') === true) {
     throw new S3Error('AccessDenied', 'The bucket blocks encryption with a customer key (SSE-C).');
+  }
   return key;
 }

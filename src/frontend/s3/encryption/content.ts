@@ -1,6 +1,6 @@
 /**
- * Encrypts and decrypts the content of SSE-C objects. The stored file describes itself, because a snapshot keeps no list of parts.
- * ../README.md has the format.
+ * Encrypts and decrypts the content of SSE-C objects. The stored file describes itself, because a snapshot keeps no
+ * list of parts. ../README.md has the format.
  */
 import { Buffer } from 'node:buffer';
 import { SEAL_BYTES } from '../../../base/crypto/sealed.js';
@@ -21,7 +21,8 @@ type SealedReader = Pick<ObjectReader, 'read'> & { readonly info: Pick<ObjectInf
 type PartSize = Pick<ObjectPart, 'number' | 'size'>;
 
 export const sealedSize = (bytes: number): number => bytes + SEAL_BYTES * Math.ceil(bytes / CHUNK_BYTES);
-export const plainSize = (sealedBytes: number): number => sealedBytes - SEAL_BYTES * Math.ceil(sealedBytes / SEALED_CHUNK_BYTES);
+export const plainSize = (sealedBytes: number): number =>
+  sealedBytes - SEAL_BYTES * Math.ceil(sealedBytes / SEALED_CHUNK_BYTES);
 
 /** Binds a chunk to its place. */
 function contextOf(part: number, chunk: number): Buffer {
@@ -65,7 +66,9 @@ export class Encrypter {
 /** Returns the table that follows the parts of an object. @param parts with the sizes of their plaintext */
 export function tableOfParts(parts: readonly PartSize[]): Buffer {
   const table = Buffer.alloc(parts.length * ENTRY_BYTES);
-  for (const [index, { number, size }] of parts.entries()) table.writeUIntLE(size, table.writeUInt16LE(number, index * ENTRY_BYTES), 6);
+  for (const [index, { number, size }] of parts.entries()) {
+    table.writeUIntLE(size, table.writeUInt16LE(number, index * ENTRY_BYTES), 6);
+  }
   return table;
 }
 
@@ -74,24 +77,34 @@ function damaged(what: string): OperatingError {
 }
 
 /** Yields a range in pieces of `bytes`. Only the last may be shorter. */
-async function* piecesOf(reader: SealedReader, start: number, end: number, bytes: number): AsyncGenerator<Uint8Array, void, undefined> {
+async function* piecesOf(
+  reader: SealedReader,
+  start: number,
+  end: number,
+  bytes: number,
+): AsyncGenerator<Uint8Array, void, undefined> {
   const buffer = Buffer.allocUnsafe(Math.min(bytes, end - start));
   let filled = 0;
-  for await (const data of reader.read(start, end))
+  for await (const data of reader.read(start, end)) {
     for (let at = 0; at < data.length;) {
       const piece = data.subarray(at, at + bytes - filled);
       at += piece.length;
-      if (piece.length === bytes) yield piece;
-      else {
+      if (piece.length === bytes) {
+        yield piece;
+      } else {
         buffer.set(piece, filled);
         filled = (filled + piece.length) % bytes;
         if (filled === 0) yield buffer;
       }
     }
+  }
   if (filled > 0) yield buffer.subarray(0, filled);
 }
 
-/** A completion need not have the key, so the table is checked against the index, and its entries through the chunks' contexts. */
+/**
+ * A completion need not have the key, so the table is checked against the index, and its entries through the chunks'
+ * contexts.
+ */
 async function readParts(reader: SealedReader, storedBytes: number): Promise<PartSize[]> {
   const { etag, size } = reader.info;
   const tableBytes = Number(etag.split('-')[1] ?? 0) * ENTRY_BYTES;
@@ -115,14 +128,19 @@ export async function* decrypt(
   end: number,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   let partStart = 0;
-let storedStart = 0;
+  let storedStart = 0;
   for (const { number, size } of await readParts(reader, reader.info.customerKey?.storedBytes ?? 0)) {
     const from = Math.max(start - partStart, 0);
-const to = Math.min(end - partStart, size);
+    const to = Math.min(end - partStart, size);
     if (from < to) {
       let chunk = Math.floor(from / CHUNK_BYTES);
       const storedEnd = storedStart + Math.min(Math.ceil(to / CHUNK_BYTES) * SEALED_CHUNK_BYTES, sealedSize(size));
-      for await (const sealed of piecesOf(reader, storedStart + chunk * SEALED_CHUNK_BYTES, storedEnd, SEALED_CHUNK_BYTES)) {
+      for await (const sealed of piecesOf(
+        reader,
+        storedStart + chunk * SEALED_CHUNK_BYTES,
+        storedEnd,
+        SEALED_CHUNK_BYTES,
+      )) {
         const data = key.unseal(sealed, contextOf(number, chunk));
         if (data === undefined) throw damaged('the content');
         yield data.subarray(Math.max(from - chunk * CHUNK_BYTES, 0), to - chunk * CHUNK_BYTES);

@@ -1,6 +1,6 @@
 /**
- * The key of one SSE-C object or upload. It is derived from the client's key and a random salt. Only the salt and a check value are
- * stored, so nothing on the disks can decrypt the object, or confirm a guess of its content.
+ * The key of one SSE-C object or upload. It is derived from the client's key and a random salt. Only the salt and a
+ * check value are stored, so nothing on the disks can decrypt the object, or confirm a guess of its content.
  */
 import { Buffer } from 'node:buffer';
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
@@ -51,15 +51,25 @@ export class CustomerKey {
   static open(clientKey: Uint8Array | undefined, check: string | undefined, random: Random): CustomerKey | undefined {
     if (check === undefined) {
       if (clientKey === undefined) return undefined;
-      throw new S3Error('InvalidRequest', 'The request has a customer key, but the object or upload was stored without one.');
+      throw new S3Error(
+        'InvalidRequest',
+        'The request has a customer key, but the object or upload was stored without one.',
+      );
     }
-    if (clientKey === undefined)
-      throw new S3Error('InvalidRequest', 'The object or upload is encrypted with a customer key (SSE-C). The request must have that key.');
+    if (clientKey === undefined) {
+      throw new S3Error(
+        'InvalidRequest',
+        'The object or upload is encrypted with a customer key (SSE-C). The request must have that key.',
+      );
+    }
     const key = new CustomerKey(clientKey, Buffer.from(check, 'hex').subarray(0, SALT_BYTES), random);
     const found = Buffer.from(key.check);
-const stored = Buffer.from(check);
+    const stored = Buffer.from(check);
     if (found.length === stored.length && timingSafeEqual(found, stored)) return key;
-    throw new S3Error('InvalidRequest', 'The customer key is not the one with which the object or upload was encrypted.');
+    throw new S3Error(
+      'InvalidRequest',
+      'The customer key is not the one with which the object or upload was encrypted.',
+    );
   }
 
   get source(): KeySource {
@@ -80,18 +90,22 @@ const stored = Buffer.from(check);
   }
 
   /**
-   * A checksum would reveal short or predictable content, so it is stored encrypted. An empty one stays empty. The digest is sealed without
-   * its base64 encoding, because the checksums of 10,000 parts must fit into one log entry.
+   * A checksum would reveal short or predictable content, so it is stored encrypted. An empty one stays empty. The
+   * digest is sealed without its base64 encoding, because the checksums of 10,000 parts must fit into one log entry.
    */
   sealChecksum(value: string): string {
-    return value.replace(DIGEST, (digest) => this.seal(Buffer.from(digest, 'base64'), CHECKSUM_CONTEXT).toString('base64'));
+    return value.replace(DIGEST, (digest) =>
+      this.seal(Buffer.from(digest, 'base64'), CHECKSUM_CONTEXT).toString('base64'),
+    );
   }
 
   /** @throws S3Error InternalError if the stored value was altered */
   unsealChecksum(stored: string): string {
     return stored.replace(DIGEST, (sealed) => {
       const digest = this.unseal(Buffer.from(sealed, 'base64'), CHECKSUM_CONTEXT);
-      if (digest === undefined) throw new S3Error('InternalError', 'A stored checksum of the encrypted object is damaged.');
+      if (digest === undefined) {
+        throw new S3Error('InternalError', 'A stored checksum of the encrypted object is damaged.');
+      }
       return digest.toString('base64');
     });
   }

@@ -1,4 +1,7 @@
-/** Connects the rules of the S3 API with targets. Clients check the form of an ARN, each in its own way, so several forms are accepted. */
+/**
+ * Connects the rules of the S3 API with targets. Clients check the form of an ARN, each in its own way, so several
+ * forms are accepted.
+ */
 import { asOperatingError } from '../../../base/errors.js';
 import { arnOf, type BucketRules } from '../../../engine/namespace/api/outbox.js';
 import type { NamedTarget } from '../api/store.js';
@@ -6,19 +9,25 @@ import { type BucketCall, invalidArgument } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
 
 /**
- * Returns a name, which the store then checks. It may be the fifth field, as in our ARNs and MinIO's, or the last, as in those of AWS.
- * The ARN of a bucket may also name the bucket of an S3 target.
+ * Returns a name, which the store then checks. It may be the fifth field, as in our ARNs and MinIO's, or the last, as
+ * in those of AWS. The ARN of a bucket may also name the bucket of an S3 target.
  * @throws S3Error InvalidArgument
  */
 export function targetNamed(arn: string, element: string, targets: readonly NamedTarget[], bucket: string): string {
   const [scheme, , service, , fifth, ...rest] = arn.split(':');
-  if (scheme !== 'arn' || fifth === undefined || arn.length > 2048)
+  if (scheme !== 'arn' || fifth === undefined || arn.length > 2048) {
     throw invalidArgument(element, arn.slice(0, 200), `must be the ARN of a target, such as ${arnOf('NAME')}`);
+  }
   const last = rest.at(-1) ?? fifth;
   const usable = targets.filter(({ buckets }) => buckets.length === 0 || buckets.includes(bucket));
   const atBucket = service === 's3' ? usable.filter(({ destination }) => destination === last) : [];
   const byName = (name: string): string | undefined => usable.find((each) => each.name === name)?.name;
-  return byName(fifth) ?? byName(last) ?? (atBucket.length === 1 ? atBucket[0]?.name : undefined) ?? (/^\d*$/.test(fifth) ? last : fifth);
+  return (
+    byName(fifth) ??
+    byName(last) ??
+    (atBucket.length === 1 ? atBucket[0]?.name : undefined) ??
+    (/^\d*$/.test(fifth) ? last : fifth)
+  );
 }
 
 /** @throws S3Error InvalidArgument */
@@ -27,7 +36,9 @@ export async function storeRules({ store, bucket }: BucketCall, rules: Partial<B
     .setRules(bucket, () => rules)
     .catch((thrown: unknown) => {
       const { code, message, hint = '' } = asOperatingError(thrown);
-      if (code === 'EINVAL') throw new S3Error('InvalidArgument', `The configuration is not valid: ${message}. ${hint}`.trim());
+      if (code === 'EINVAL') {
+        throw new S3Error('InvalidArgument', `The configuration is not valid: ${message}. ${hint}`.trim());
+      }
       throw thrown;
     });
 }

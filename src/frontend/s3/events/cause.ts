@@ -5,7 +5,10 @@ import type { BucketCall } from '../calls/call.js';
 import type { Action } from '../policy/actions.js';
 
 export const REPLICATION_STATUS = 'x-amz-replication-status';
-/** Another pool sends this with each change that it replicates. Other servers ignore it. MinIO sends REPLICATION_STATUS instead. */
+/**
+ * Another pool sends this with each change that it replicates. Other servers ignore it. MinIO sends REPLICATION_STATUS
+ * instead.
+ */
 export const REPLICA_HEADER = 'x-ostraka-replica';
 
 export function causeOf({ request: { identity, client, notes } }: BucketCall, way?: Cause['way']): Cause {
@@ -13,8 +16,8 @@ export function causeOf({ request: { identity, client, notes } }: BucketCall, wa
 }
 
 /**
- * Works like `causeOf` for a change that another server may have replicated. Such a change is not replicated again, so in a bucket
- * with replication rules it needs a permission of its own.
+ * Works like `causeOf` for a change that another server may have replicated. Such a change is not replicated again, so
+ * in a bucket with replication rules it needs a permission of its own.
  * @throws S3Error AccessDenied
  */
 export async function causeOfReplicable(call: BucketCall, action: Action, way?: Cause['way']): Promise<Cause> {

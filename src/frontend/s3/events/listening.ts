@@ -1,6 +1,6 @@
 /**
- * MinIO's ListenBucketNotification and ListenNotification, which `mc watch` calls. The response is a line of JSON for each event. Nothing is
- * stored for a listener, so it gets only the events that occur while it is connected.
+ * MinIO's ListenBucketNotification and ListenNotification, which `mc watch` calls. The response is a line of JSON for
+ * each event. Nothing is stored for a listener, so it gets only the events that occur while it is connected.
  */
 import { Buffer } from 'node:buffer';
 import { crashOnBug } from '../../../base/errors.js';
@@ -16,7 +16,9 @@ import { recordOf } from './message.js';
 /** A listener that falls this far behind is disconnected, so that it can tell that it has missed events. */
 const BUFFERED_EVENTS_MAX = 10_000;
 const EVENTS_AT_A_TIME = 256;
-/** The stream checks this often for new events, for a closed connection, and that the sender is still allowed to listen. */
+/**
+ * The stream checks this often for new events, for a closed connection, and that the sender is still allowed to listen.
+ */
 const POLL_MS = 100;
 const PING_SECONDS = 10;
 const PING = Buffer.from('{"Records":null}\n');
@@ -28,7 +30,7 @@ function mayStillListen(call: Call, keyring: Keyring, given: Bucket | undefined)
   const bucket = given && store.buckets.get(given.name);
   if (bucket?.directory !== given?.directory) return false;
   const id = request.identity?.session?.keyId ?? request.identity?.keyId;
-const token = request.headers.get('x-amz-security-token');
+  const token = request.headers.get('x-amz-security-token');
   let identity: Identity | undefined;
   try {
     identity = id === undefined ? undefined : keyring.find({ id, token }, clock.now().seconds).identity;
@@ -45,7 +47,9 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
   const { query, repeats = [] } = request;
   const events = [query.get('events') ?? '', ...repeats.flatMap(([name, value]) => (name === 'events' ? value : []))];
   const unknown = events.find((pattern) => !isEventPattern(pattern));
-  if (unknown !== undefined) throw invalidArgument('events', unknown.slice(0, 100), 'must name events, such as s3:ObjectCreated:*');
+  if (unknown !== undefined) {
+    throw invalidArgument('events', unknown.slice(0, 100), 'must name events, such as s3:ObjectCreated:*');
+  }
   const filter = { events: [...new Set(events)], prefix: query.get('prefix') ?? '', suffix: query.get('suffix') ?? '' };
   const pingMs = 1000 * Math.min(integerOf(query, 'ping', 1) ?? PING_SECONDS, PING_SECONDS);
   const keyring = new Keyring(store.accounts);
@@ -65,7 +69,9 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
   // The right to listen gives no right to read.
   const readable = (event: EventRow): EventRow => {
     const own = store.buckets.get(event.bucket);
-    return own && decide(call, { action: 's3:GetObject', bucket: own, key: event.key }).allowed ? event : { ...event, metadata: undefined };
+    return own && decide(call, { action: 's3:GetObject', bucket: own, key: event.key }).allowed
+      ? event
+      : { ...event, metadata: undefined };
   };
   async function* lines(): AsyncGenerator<Uint8Array, void, undefined> {
     for (let sentMs = -Infinity; mayStillListen(call, keyring, bucket) && (heard.length > 0 || !state.hasMissed);) {
@@ -92,6 +98,8 @@ export function listenToBucket(call: BucketCall): Promise<S3Response> {
 
 export async function listenToAll(call: Call): Promise<S3Response> {
   demand(call, { action: 's3:ListenNotification' });
-  if ((await call.others?.exist()) === true) throw notImplemented('Listening to all buckets of a cluster with several partitions');
+  if ((await call.others?.exist()) === true) {
+    throw notImplemented('Listening to all buckets of a cluster with several partitions');
+  }
   return listen(call, undefined);
 }

@@ -17,12 +17,12 @@ export const sequencerOf = ({ sequence }: EventRow): string => sequence.toString
 function metadataOf({ key, metadata }: EventRow): object | undefined {
   if (metadata === undefined) return undefined;
   const userMetadata: Record<string, string> = {};
-  for (const [name, value] of Object.entries(metadataHeaders({ key, metadata: new Map(metadata) })))
-    if (typeof value === 'string')
-      userMetadata[name.startsWith('x-amz-') ? name.replace(/(^|-)[a-z]/g, (start) => start.toUpperCase()) : name] = Buffer.from(
-        value,
-        'latin1',
-      ).toString();
+  for (const [name, value] of Object.entries(metadataHeaders({ key, metadata: new Map(metadata) }))) {
+    if (typeof value === 'string') {
+      userMetadata[name.startsWith('x-amz-') ? name.replace(/(^|-)[a-z]/g, (start) => start.toUpperCase()) : name] =
+        Buffer.from(value, 'latin1').toString();
+    }
+  }
   return { contentType: userMetadata['content-type'], userMetadata };
 }
 

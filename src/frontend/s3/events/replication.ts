@@ -8,13 +8,19 @@ import { element, group, xmlDocument, type XmlElement } from '../protocol/xml.js
 import { storeRules, targetNamed } from './arns.js';
 
 const DOCUMENT = 'ReplicationConfiguration';
-const SWITCHES = ['DeleteMarkerReplication', 'ExistingObjectReplication', 'DeleteReplication', 'SourceSelectionCriteria'];
+const SWITCHES = [
+  'DeleteMarkerReplication',
+  'ExistingObjectReplication',
+  'DeleteReplication',
+  'SourceSelectionCriteria',
+];
 /** These only ask for what is always done, or cannot apply. */
 const WITHOUT_EFFECT = ['Account', 'AccessControlTranslation', 'Metrics', 'ReplicationTime'];
 
 const statusXml = (isOn: boolean): string => element('Status', isOn ? 'Enabled' : 'Disabled');
 
-const isEnabled = (parent: XmlElement): boolean => parent.required('Status').oneOf(['Enabled', 'Disabled']) === 'Enabled';
+const isEnabled = (parent: XmlElement): boolean =>
+  parent.required('Status').oneOf(['Enabled', 'Disabled']) === 'Enabled';
 
 /** MinIO's clients send a switch that is not set with an empty status. */
 function switchOf(rule: XmlElement, name: string): boolean | undefined {
@@ -42,7 +48,9 @@ function ruleXml(rule: ReplicationRule): string {
 
 export function getBucketReplication({ bucket }: BucketCall): S3Response {
   const { replication: rules } = rulesOf(bucket);
-  if (rules.length === 0) throw new S3Error('ReplicationConfigurationNotFoundError', undefined, { fields: { BucketName: bucket.name } });
+  if (rules.length === 0) {
+    throw new S3Error('ReplicationConfigurationNotFoundError', undefined, { fields: { BucketName: bucket.name } });
+  }
   return { xml: xmlDocument(DOCUMENT, element('Role', rules[0]?.role ?? ''), ...rules.map(ruleXml)) };
 }
 
@@ -56,14 +64,19 @@ function selectionOf(rule: XmlElement): Pick<ReplicationRule, 'prefix' | 'tags'>
   const tags = places.flatMap((place) => place.all('Tag')).filter(({ children }) => children.length > 0);
   return {
     prefix: prefixes[0] ?? '',
-    tags: tags.map((tag) => ({ key: tag.only('Key', 'Value').required('Key').text, value: tag.optional('Value')?.text ?? '' })),
+    tags: tags.map((tag) => ({
+      key: tag.only('Key', 'Value').required('Key').text,
+      value: tag.optional('Value')?.text ?? '',
+    })),
   };
 }
 
 function ruleOf(rule: XmlElement, targets: readonly NamedTarget[], bucket: string): ReplicationRule {
   rule.only('ID', 'Priority', 'Prefix', 'Filter', 'Status', 'Destination', ...SWITCHES);
   const destination = rule.required('Destination');
-  if (destination.optional('EncryptionConfiguration') !== undefined) throw notImplemented('The encryption of replicas with a KMS key');
+  if (destination.optional('EncryptionConfiguration') !== undefined) {
+    throw notImplemented('The encryption of replicas with a KMS key');
+  }
   if (switchOf(rule, 'DeleteReplication') === true) throw notImplemented('The replication of permanent deletions');
   const arn = destination
     .only('Bucket', 'StorageClass', ...WITHOUT_EFFECT)
@@ -87,10 +100,12 @@ export async function putBucketReplication(call: BucketCall): Promise<S3Response
   const { store, bucket } = call;
   const document = (await requiredDocument(call, DOCUMENT)).only('Role', 'Rule');
   const targets = await store.outbox.targets();
-const role = document.optional('Role')?.text.trim() || undefined;
+  const role = document.optional('Role')?.text.trim() || undefined;
   const [first, ...others] = document.all('Rule').map((rule) => ruleOf(rule, targets, bucket.name));
   if (first === undefined) throw new S3Error('MalformedXML', 'A replication configuration needs a rule.');
-  if (bucket.versioning !== 'enabled') throw new S3Error('InvalidRequest', 'The versioning of a bucket must be enabled for replication.');
+  if (bucket.versioning !== 'enabled') {
+    throw new S3Error('InvalidRequest', 'The versioning of a bucket must be enabled for replication.');
+  }
   await storeRules(call, { replication: [{ ...first, role }, ...others] });
   return {};
 }

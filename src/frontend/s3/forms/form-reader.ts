@@ -1,4 +1,7 @@
-/** Reads a multipart/form-data body: first the fields before the file, and then the file as it arrives. Later fields are ignored. */
+/**
+ * Reads a multipart/form-data body: first the fields before the file, and then the file as it arrives. Later fields are
+ * ignored.
+ */
 import { Buffer } from 'node:buffer';
 import type { Writable } from 'node:stream';
 import type { Clock } from '../../../base/async/clock.js';
@@ -31,9 +34,14 @@ export class FormReader implements Source {
     let parser;
     try {
       // Some clients give every field a file name.
-      parser = new Busboy({ headers: { 'content-type': contentType }, isPartAFile: (name) => name?.toLowerCase() === 'file' });
+      parser = new Busboy({
+        headers: { 'content-type': contentType },
+        isPartAFile: (name) => name?.toLowerCase() === 'file',
+      });
     } catch (error) {
-      throw new S3Error('MalformedPOSTRequest', 'The Content-Type has no valid boundary.', { cause: asOperatingError(error) });
+      throw new S3Error('MalformedPOSTRequest', 'The Content-Type has no valid boundary.', {
+        cause: asOperatingError(error),
+      });
     }
     const form = new FormReader(source, parser, clock);
     const malformed = (): void => void (form.#failure ??= new S3Error('MalformedPOSTRequest'));
@@ -48,14 +56,17 @@ export class FormReader implements Source {
       form.#state = 'file';
       form.filename = wellFormed(filename ?? '');
       form.#otherBytes = 0;
-      // The parser reuses the buffer in which it keeps what may be the start of a boundary, so each piece is copied as it is pushed.
+      // The parser reuses the buffer in which it keeps what may be the start of a boundary, so each piece is copied as
+      // it is pushed.
       file.push = (data: Buffer | null): boolean => {
         if (data === null) form.#state = 'after';
         else form.#file.push(Buffer.from(data));
         return true;
       };
     });
-    while (form.#state === 'fields') if (!(await form.#parseMore())) throw new S3Error('IncorrectNumberOfFilesInPostRequest');
+    while (form.#state === 'fields') {
+      if (!(await form.#parseMore())) throw new S3Error('IncorrectNumberOfFilesInPostRequest');
+    }
     return form;
   }
 
@@ -71,9 +82,15 @@ export class FormReader implements Source {
   #addField(name: string, value: string): void {
     if (this.#state !== 'fields') return;
     const earlier = this.fields.get(name);
-    if (earlier === undefined) this.fields.set(name, wellFormed(value));
-    else if (name.startsWith('x-amz-meta-')) this.fields.set(name, `${earlier},${wellFormed(value)}`);
-    else this.#failure ??= new S3Error('InvalidArgument', 'A field of the form is repeated.', { fields: { ArgumentName: name } });
+    if (earlier === undefined) {
+      this.fields.set(name, wellFormed(value));
+    } else if (name.startsWith('x-amz-meta-')) {
+      this.fields.set(name, `${earlier},${wellFormed(value)}`);
+    } else {
+      this.#failure ??= new S3Error('InvalidArgument', 'A field of the form is repeated.', {
+        fields: { ArgumentName: name },
+      });
+    }
   }
 
   /** Returns false at the end of the body. */
@@ -84,10 +101,15 @@ export class FormReader implements Source {
     this.#input = input.subarray(piece.length);
     // The parser has stopped if it has not taken the earlier pieces. Before the file, that is a fault of the form.
     if (this.parser.writableLength > 0 && this.#state !== 'after') throw new S3Error('MalformedPOSTRequest');
-    if (this.#state !== 'file' && (this.#otherBytes += piece.length) > FORM_BYTES_MAX)
-      throw new S3Error('MaxPostPreDataLengthExceededError', `A form may have ${FORM_BYTES_MAX} bytes besides its file.`);
+    if (this.#state !== 'file' && (this.#otherBytes += piece.length) > FORM_BYTES_MAX) {
+      throw new S3Error(
+        'MaxPostPreDataLengthExceededError',
+        `A form may have ${FORM_BYTES_MAX} bytes besides its file.`,
+      );
+    }
     this.parser.write(piece);
-    // The parser's streams emit their events before the event loop continues. Its callbacks are not awaited, since bad input can lose one.
+    // The parser's streams emit their events before the event loop continues. Its callbacks are not awaited, since bad
+    // input can lose one.
     await this.clock.yield();
     if (this.#failure !== undefined) throw this.#failure;
     return true;

@@ -20,7 +20,8 @@ interface Condition {
 /** The fields that need no condition. A checksum can only make an upload fail. */
 const FREE_FIELDS = /^(policy|signature|awsaccesskeyid|x-amz-signature|x-ignore-.*|x-amz-checksum-(crc|sha).*)$/s;
 
-const invalid = (reason: string): S3Error => new S3Error('InvalidPolicyDocument', `The policy is not valid: ${reason}.`);
+const invalid = (reason: string): S3Error =>
+  new S3Error('InvalidPolicyDocument', `The policy is not valid: ${reason}.`);
 const denied = (reason: string): S3Error => new S3Error('AccessDenied', `Invalid according to Policy: ${reason}`);
 
 function decode(encoded: string): { expiration?: unknown; conditions?: unknown } {
@@ -39,7 +40,9 @@ function decode(encoded: string): { expiration?: unknown; conditions?: unknown }
 
 function sizeOf(value: unknown): number {
   const size = typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value;
-  if (typeof size !== 'number' || !Number.isInteger(size) || size < 0) throw invalid('content-length-range needs two sizes');
+  if (typeof size !== 'number' || !Number.isInteger(size) || size < 0) {
+    throw invalid('content-length-range needs two sizes');
+  }
   return size;
 }
 
@@ -66,7 +69,9 @@ function parseCondition(entry: unknown): (Condition | SizeRange)[] {
 function holds({ operator, field, value }: Condition, actual: string): boolean {
   if (operator === 'eq') return actual === value;
   // A browser uses the last type of a list, so each one must match.
-  return (field === 'content-type' ? actual.split(',').map((type) => type.trim()) : [actual]).every((each) => each.startsWith(value));
+  return (field === 'content-type' ? actual.split(',').map((type) => type.trim()) : [actual]).every((each) =>
+    each.startsWith(value),
+  );
 }
 
 /**
@@ -76,13 +81,15 @@ function holds({ operator, field, value }: Condition, actual: string): boolean {
 export function checkPolicy(fields: ReadonlyMap<string, string>, nowSeconds: number): SizeRange {
   const { expiration, conditions } = decode(fields.get('policy') ?? '');
   const endMs =
-    typeof expiration === 'string' && /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(expiration) ? Date.parse(expiration) : NaN;
+    typeof expiration === 'string' && /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(expiration)
+      ? Date.parse(expiration)
+      : NaN;
   if (Number.isNaN(endMs)) throw invalid('it needs an "expiration" such as 2030-01-01T00:00:00Z');
   if (!Array.isArray(conditions)) throw invalid('it needs a list of "conditions"');
   const parsed = conditions.flatMap(parseCondition);
   if (endMs <= nowSeconds * 1000) throw denied('Policy expired.');
   let min = 0;
-let max = Infinity;
+  let max = Infinity;
   const covered = new Set<string>();
   for (const condition of parsed) {
     if ('min' in condition) {
@@ -90,8 +97,9 @@ let max = Infinity;
       continue;
     }
     const { operator, field, value } = condition;
-    if (!holds(condition, fields.get(field) ?? ''))
+    if (!holds(condition, fields.get(field) ?? '')) {
       throw denied(`Policy Condition failed: ${JSON.stringify([operator, `$${field}`, value])}`);
+    }
     covered.add(field);
   }
   const extra = [...fields.keys()].filter((field) => !covered.has(field) && !FREE_FIELDS.test(field));

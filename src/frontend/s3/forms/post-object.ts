@@ -1,4 +1,7 @@
-/** PostObject, the upload from a browser's form. It checks the form, and then runs as a PutObject of the user who signed the policy, if any. */
+/**
+ * PostObject, the upload from a browser's form. It checks the form, and then runs as a PutObject of the user who signed
+ * the policy, if any.
+ */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import type { Handler, S3Request, S3Response } from '../api/exchange.js';
@@ -40,8 +43,7 @@ function fieldsOf(form: FormReader, bucket: string): Fields {
   for (const [name, value] of form.fields) {
     const parts = value.split('${filename}');
     chars += value.length + (parts.length - 1) * form.filename.length;
-if (chars > FORM_BYTES_MAX)
-      throw new S3Error('MaxPostPreDataLengthExceededError');
+    if (chars > FORM_BYTES_MAX) throw new S3Error('MaxPostPreDataLengthExceededError');
     fields.set(name, parts.join(form.filename));
   }
   if (fields.get('bucket') !== bucket) throw new S3Error('AccessDenied', 'The form names another bucket than its URL.');
@@ -52,10 +54,14 @@ async function headersOf(fields: Fields, clock: Clock): Promise<Map<string, stri
   const headers = new Map<string, string>();
   for (const [name, value] of fields) {
     if (REFUSED_FIELDS.test(name)) throw new S3Error('InvalidArgument', `A form cannot have the field ${name}.`);
-    const isHeader = name.startsWith('x-amz-') ? !SIGNATURE_FIELDS.test(name) : CONTENT_HEADERS.includes(name) || name === 'content-md5';
-    if (isHeader || name === 'if-match' || name === 'if-none-match') headers.set(name, asBytes(value));
-    else if (name === 'acl') headers.set('x-amz-acl', asBytes(value));
-    else if (name === 'tagging' && value !== '') {
+    const isHeader = name.startsWith('x-amz-')
+      ? !SIGNATURE_FIELDS.test(name)
+      : CONTENT_HEADERS.includes(name) || name === 'content-md5';
+    if (isHeader || name === 'if-match' || name === 'if-none-match') {
+      headers.set(name, asBytes(value));
+    } else if (name === 'acl') {
+      headers.set('x-amz-acl', asBytes(value));
+    } else if (name === 'tagging' && value !== '') {
       const document = await readXml(Buffer.from(value), 'Tagging', clock);
       headers.set('x-amz-tagging', tagsOfXml(document.only('TagSet').required('TagSet'), OBJECT_TAGS_MAX) ?? '');
     }
@@ -70,8 +76,9 @@ function withinRange(file: Source, { min, max }: SizeRange): Source {
       const data = await file.next();
       bytes += data?.length ?? 0;
       if (bytes > max) throw new S3Error('EntityTooLarge', undefined, { fields: { MaxSizeAllowed: max } });
-      if (data === undefined && bytes < min)
+      if (data === undefined && bytes < min) {
         throw new S3Error('EntityTooSmall', undefined, { fields: { ProposedSize: bytes, MinSizeAllowed: min } });
+      }
       return data;
     },
   };
@@ -81,10 +88,14 @@ function withinRange(file: Source, { min, max }: SizeRange): Source {
 function success(fields: Fields, stored: S3Response, bucket: string, key: string, location: string): S3Response {
   const etag = String(stored.headers?.etag ?? '');
   const redirect = fields.get('success_action_redirect') ?? fields.get('redirect') ?? '';
-  const [, url, fragment = ''] = /^(https?:\/\/[^#]+)(#.*)?$/i.exec(redirect.replace(/[^\x21-\x7e]+/g, percentEncode)) ?? [];
+  const [, url, fragment = ''] =
+    /^(https?:\/\/[^#]+)(#.*)?$/i.exec(redirect.replace(/[^\x21-\x7e]+/g, percentEncode)) ?? [];
   if (url !== undefined) {
     const query = `bucket=${percentEncode(bucket)}&key=${percentEncode(key)}&etag=${percentEncode(etag)}`;
-    return { status: 303, headers: { ...stored.headers, location: `${url}${url.includes('?') ? '&' : '?'}${query}${fragment}` } };
+    return {
+      status: 303,
+      headers: { ...stored.headers, location: `${url}${url.includes('?') ? '&' : '?'}${query}${fragment}` },
+    };
   }
   const headers = { ...stored.headers, location };
   const status = fields.get('success_action_status');
@@ -112,7 +123,9 @@ export async function postObject(
   const range = identity === undefined ? { min: 0, max: Infinity } : checkPolicy(fields, clock.now().seconds);
   const headers = await headersOf(fields, clock);
   // Policies can test these two. The request's other headers describe the form, and not the file.
-  for (const [name, value] of request.headers) if (name === 'referer' || name === 'user-agent') headers.set(name, value);
+  for (const [name, value] of request.headers) {
+    if (name === 'referer' || name === 'user-agent') headers.set(name, value);
+  }
   const body = new VerifiedBody(resources, withinRange(form, range), headers);
   const stored = await handler({
     method: 'PUT',

@@ -30,7 +30,9 @@ const NVME = '9a6c9329ac4bc9b5';
 let instances: Readonly<Record<'CRC32C' | 'CRC64NVME', IHasher>> | undefined;
 let loading: Promise<void> | undefined;
 
-/** Loads the code that a plan needs. If it returns a promise, the caller must await it before it makes a `DigestSet`. */
+/**
+ * Loads the code that a plan needs. If it returns a promise, the caller must await it before it makes a `DigestSet`.
+ */
 export function prepare({ algorithms }: DigestPlan): Promise<void> | undefined {
   if (instances !== undefined || !(algorithms.includes('CRC32C') || algorithms.includes('CRC64NVME'))) return undefined;
   loading ??= (async () => {
@@ -49,7 +51,9 @@ function sharedDigest(instance: IHasher): Digest {
 }
 
 function createDigest(algorithm: Algorithm): Digest {
-  if (algorithm === 'CRC32C' || algorithm === 'CRC64NVME') return sharedDigest(must(instances, 'the plan was prepared')[algorithm]);
+  if (algorithm === 'CRC32C' || algorithm === 'CRC64NVME') {
+    return sharedDigest(must(instances, 'the plan was prepared')[algorithm]);
+  }
   if (algorithm !== 'CRC32') return createHash(algorithm);
   let value = 0;
   return { update: (data) => (value = crc32(data, value)), digest: () => value.toString(16).padStart(8, '0') };
@@ -60,7 +64,9 @@ export class DigestSet {
   #chunk: Hash | undefined;
 
   constructor(plan: DigestPlan) {
-    for (const algorithm of plan.algorithms) if (!this.#digests.has(algorithm)) this.#digests.set(algorithm, createDigest(algorithm));
+    for (const algorithm of plan.algorithms) {
+      if (!this.#digests.has(algorithm)) this.#digests.set(algorithm, createDigest(algorithm));
+    }
     this.#chunk = plan.chunks ? createHash('sha256') : undefined;
   }
 

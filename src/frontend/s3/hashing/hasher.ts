@@ -1,6 +1,6 @@
 /**
- * Computes the digests of bodies. MD5 is the slowest, so native threads compute it for large bodies. The event loop computes the others
- * meanwhile, so that a single body uses two processors.
+ * Computes the digests of bodies. MD5 is the slowest, so native threads compute it for large bodies. The event loop
+ * computes the others meanwhile, so that a single body uses two processors.
  */
 import { availableParallelism } from 'node:os';
 import { must } from '../../../base/assert.js';
@@ -37,7 +37,9 @@ class Stream implements HashStream {
   }
 
   async #updateInSlices(data: Uint8Array): Promise<void> {
-    for (let at = 0; at < data.length; at += HASH_SHARE_BYTES_MAX) await this.update(data.subarray(at, at + HASH_SHARE_BYTES_MAX));
+    for (let at = 0; at < data.length; at += HASH_SHARE_BYTES_MAX) {
+      await this.update(data.subarray(at, at + HASH_SHARE_BYTES_MAX));
+    }
   }
 
   endChunk(): string {
@@ -77,14 +79,22 @@ export class Hasher implements Hashing {
   /** @param bytes the length of the stream, if it is known; the caller must not exceed it */
   async open(plan: DigestPlan, bytes: number | undefined): Promise<HashStream> {
     await prepare(plan);
-    if ((bytes ?? Infinity) <= HASH_INLINE_BYTES_MAX || !plan.algorithms.includes('MD5')) return new Stream(new DigestSet(plan));
+    if ((bytes ?? Infinity) <= HASH_INLINE_BYTES_MAX || !plan.algorithms.includes('MD5')) {
+      return new Stream(new DigestSet(plan));
+    }
     const others = new DigestSet({ ...plan, algorithms: plan.algorithms.filter((algorithm) => algorithm !== 'MD5') });
     this.#threads ??= this.#makeThreads();
-    return new Stream(others, this.#threads.reduce((least, thread) => (thread.streams < least.streams ? thread : least)).open());
+    return new Stream(
+      others,
+      this.#threads.reduce((least, thread) => (thread.streams < least.streams ? thread : least)).open(),
+    );
   }
 
   async digest(content: AsyncIterable<Uint8Array>, algorithm: ChecksumAlgorithm | undefined): Promise<Digests> {
-    const stream = await this.open({ algorithms: algorithm === undefined ? ['MD5'] : ['MD5', algorithm], chunks: false }, undefined);
+    const stream = await this.open(
+      { algorithms: algorithm === undefined ? ['MD5'] : ['MD5', algorithm], chunks: false },
+      undefined,
+    );
     try {
       let bytes = 0;
       for await (const piece of content) {

@@ -1,9 +1,9 @@
 /**
- * The event loop's side of one native MD5 thread. All streams of the thread copy their data into one ring buffer, which the thread hashes
- * in batches. No stream owns a part of the ring, so a slow client cannot delay the others.
+ * The event loop's side of one native MD5 thread. All streams of the thread copy their data into one ring buffer, which
+ * the thread hashes in batches. No stream owns a part of the ring, so a slow client cannot delay the others.
  *
- * A batch is sent at the end of an event-loop tick, and a stream that has used its share of the batch waits for that. A batch therefore
- * holds similar amounts of all busy streams, which the thread can hash at once.
+ * A batch is sent at the end of an event-loop tick, and a stream that has used its share of the batch waits for that. A
+ * batch therefore holds similar amounts of all busy streams, which the thread can hash at once.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -101,7 +101,7 @@ export class Md5Thread {
     const at = this.#filled % HASH_RING_BYTES;
     const bytes = Math.min(data.length, this.#roomBytes, HASH_RING_BYTES - at, HASH_SHARE_BYTES_MAX);
     this.#ring ??= this.options.rings.take();
-this.#ring.set(bytes === data.length ? data : data.subarray(0, bytes), at);
+    this.#ring.set(bytes === data.length ? data : data.subarray(0, bytes), at);
     const last = this.#steps.at(-1);
     if (last?.stream === stream && last.at + last.bytes === at) last.bytes += bytes;
     else this.#steps.push({ stream, at, bytes });
@@ -121,22 +121,24 @@ this.#ring.set(bytes === data.length ? data : data.subarray(0, bytes), at);
 
   #sendSoon(): Promise<void> {
     this.#sending ??= this.options.clock.yield().then(() => this.#send());
-return this.#sending;
+    return this.#sending;
   }
 
   #send(): void {
     const steps = this.#steps;
-const ring = must(this.#ring, 'a batch has data');
-const end = this.#filled;
+    const ring = must(this.#ring, 'a batch has data');
+    const end = this.#filled;
     this.#steps = [];
-this.#sent = end;
-this.#sending = undefined;
+    this.#sent = end;
+    this.#sending = undefined;
     const states = steps.map(({ stream }) => stream.state);
     const pieces = steps.map(({ at, bytes }) => ring.subarray(at, at + bytes));
     const hashing = this.options.native.updateMd5(this.number, states, pieces);
     const hashed = Promise.all([hashing, this.#batches.at(-1)]).then(([status]) => {
       void this.#batches.shift();
-      if (status < 0) for (const { stream } of steps) stream.failure ??= failure(status);
+      if (status < 0) {
+        for (const { stream } of steps) stream.failure ??= failure(status);
+      }
       this.#freed = end;
       if (end < this.#filled) return;
       // Starting again at the front keeps the used part of the ring small enough for the processor's cache.
@@ -146,9 +148,9 @@ this.#sending = undefined;
     });
     this.#batches.push(hashed);
     for (const { stream } of steps) {
-stream.unsentBytes = 0;
-stream.hashed = hashed;
-}
+      stream.unsentBytes = 0;
+      stream.hashed = hashed;
+    }
   }
 }
 

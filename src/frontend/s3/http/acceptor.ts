@@ -1,6 +1,7 @@
 /**
- * Accepts connections from a socket that several processes share. The kernel wakes all of them, and the fastest would get most connections.
- * Only the one with the fewest therefore accepts at once. The others do so a moment later, in case that one is busy.
+ * Accepts connections from a socket that several processes share. The kernel wakes all of them, and the fastest would
+ * get most connections. Only the one with the fewest therefore accepts at once. The others do so a moment later, in
+ * case that one is busy.
  */
 import { Socket, type SocketConstructorOpts } from 'node:net';
 import type { Clock } from '../../../base/async/clock.js';
@@ -32,8 +33,9 @@ export class Acceptor {
       if (this.#isOpen() && !isLeastLoaded()) await clock.sleep(ACCEPT_DEFERRAL_MS);
       if (!this.#isOpen()) return;
       const descriptor = failure ?? io.accept(listener);
-      if (descriptor >= 0) connect(new Socket({ ...socketOptions, fd: descriptor }).setNoDelay());
-      else if (errnoName(-descriptor) !== 'EAGAIN') {
+      if (descriptor >= 0) {
+        connect(new Socket({ ...socketOptions, fd: descriptor }).setNoDelay());
+      } else if (errnoName(-descriptor) !== 'EAGAIN') {
         const code = errnoName(-descriptor);
         if (code !== lastFailure) log('warn', `the S3 server could not accept a connection: ${code}`);
         lastFailure = code;

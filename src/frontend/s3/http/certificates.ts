@@ -49,7 +49,10 @@ export async function loadKeyPair(paths: Paths): Promise<KeyPair> {
   return pair;
 }
 
-/** Passes each new valid pair to `use`. The contents are compared, because renewal tools replace files, links or entire directories. */
+/**
+ * Passes each new valid pair to `use`. The contents are compared, because renewal tools replace files, links or entire
+ * directories.
+ */
 export function watchKeyPair(
   paths: Paths,
   first: KeyPair,
@@ -65,7 +68,7 @@ export function watchKeyPair(
       if (!stopped && !(pair.cert.equals(current.cert) && pair.key.equals(current.key))) {
         validate(pair, paths);
         current = pair;
-use(current);
+        use(current);
         log('info', 'the S3 server has loaded a new certificate', { path: paths.cert });
       }
       reported = '';

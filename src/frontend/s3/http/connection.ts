@@ -1,6 +1,6 @@
 /**
- * The state of one connection, and its timeouts. No timeout runs while the server itself works, so a transfer that makes progress may take
- * any time.
+ * The state of one connection, and its timeouts. No timeout runs while the server itself works, so a transfer that
+ * makes progress may take any time.
  */
 import type { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
@@ -38,8 +38,8 @@ export interface Registry {
 }
 
 /**
- * `busy`: it serves a request with a verified signature. `idle`: it has served one or is a trusted proxy's, and waits for the next.
- * All others are `new` for their first seconds, and then `unverified`.
+ * `busy`: it serves a request with a verified signature. `idle`: it has served one or is a trusted proxy's, and waits
+ * for the next. All others are `new` for their first seconds, and then `unverified`.
  */
 export type Standing = 'new' | 'unverified' | 'idle' | 'busy';
 
@@ -59,7 +59,10 @@ export class Connection {
   inputIgnored = false;
   /** True if the connection ends with the current response. */
   ending = false;
-  /** True while the current request's body is passed on or dropped as it arrives. Before that, it is collected in memory. */
+  /**
+   * True while the current request's body is passed on or dropped as it arrives. Before that, it is collected in
+   * memory.
+   */
   streaming = false;
   #busy = false;
   /** The requests that are being served or are queued. */
@@ -69,7 +72,10 @@ export class Connection {
   /** The memory that was ever charged, and the part of it that belongs to finished requests. */
   #chargedBytes = 0;
   #freedBytes = 0;
-  /** The time for which the client may keep the server waiting. It is counted down, so a stopped process does not time its clients out. */
+  /**
+   * The time for which the client may keep the server waiting. It is counted down, so a stopped process does not time
+   * its clients out.
+   */
   #leftMs = FIRST_BYTE_MS;
   /** What the socket had read when the connection became idle, or Infinity once the next request has begun. */
   #idleAtBytes = 0;
@@ -135,20 +141,25 @@ export class Connection {
     if (!this.registry.assign(this, key)) this.ending = true;
   }
 
-  /** Parses nothing more, and ends the connection with the current response. A little is still read, to notice that the client closes. */
+  /**
+   * Parses nothing more, and ends the connection with the current response. A little is still read, to notice that the
+   * client closes.
+   */
   ignoreInput(): void {
     if (this.inputIgnored) return;
     this.inputIgnored = this.ending = true;
     let bytes = 0;
     this.socket.removeAllListeners('data').on('data', ({ length }: Buffer) => {
       bytes += length;
-if (bytes > IGNORED_BYTES_MAX) this.socket.pause();
+      if (bytes > IGNORED_BYTES_MAX) this.socket.pause();
     });
     this.registry.classify(this);
     this.wake();
   }
 
-  /** Passes all further input to `receive` in place of the parser, and ends the connection with the current response. */
+  /**
+   * Passes all further input to `receive` in place of the parser, and ends the connection with the current response.
+   */
   divertInput(receive: (data: Buffer) => void): void {
     this.inputIgnored = this.ending = true;
     this.socket
@@ -164,7 +175,8 @@ if (bytes > IGNORED_BYTES_MAX) this.socket.pause();
     this.isUnused = false;
     if (this.#requests > 0) this.charge(PIPELINED_REQUEST_BYTES);
     if (this.#requests > PIPELINED_MAX) {
-      // The first request has yet to pay for its failure. If the connection closed now, a flood would send the next batch at once.
+      // The first request has yet to pay for its failure. If the connection closed now, a flood would send the next
+      // batch at once.
       if (this.verified) this.close();
       else this.ignoreInput();
       return Promise.resolve();
@@ -201,12 +213,17 @@ if (bytes > IGNORED_BYTES_MAX) this.socket.pause();
     this.#leftMs = this.#idleAtBytes = Infinity;
   }
 
-  /** Extends the time that `allow` has set, for bytes that were transferred. A client below the minimum rate uses it up. */
+  /**
+   * Extends the time that `allow` has set, for bytes that were transferred. A client below the minimum rate uses it up.
+   */
   progress(bytes: number): void {
     this.#leftMs = Math.min(this.#leftMs + (1000 * bytes) / TRANSFER_BYTES_PER_SECOND_MIN, STALL_MS);
   }
 
-  /** Waits until `wake` is called or the connection closes. Returns true if the time has run out instead. There is one waiter at a time. */
+  /**
+   * Waits until `wake` is called or the connection closes. Returns true if the time has run out instead. There is one
+   * waiter at a time.
+   */
   wait(): Promise<boolean> {
     if (this.closed) return Promise.resolve(false);
     return new Promise((resolve) => (this.#wake = resolve));
@@ -222,11 +239,11 @@ if (bytes > IGNORED_BYTES_MAX) this.socket.pause();
   countDown(): boolean {
     if (!this.#waitsForClient) return false;
     if (this.#requests === 0 && this.socket.bytesRead > this.#idleAtBytes) {
-this.#leftMs = HEADERS_MS;
-this.#idleAtBytes = Infinity;
-}
+      this.#leftMs = HEADERS_MS;
+      this.#idleAtBytes = Infinity;
+    }
     this.#leftMs -= TIMEOUT_CHECK_MS;
-return this.#leftMs < 0;
+    return this.#leftMs < 0;
   }
 
   /** Ends the wait or the connection. Returns false if the client has caught up since `countDown`. */
@@ -247,7 +264,7 @@ return this.#leftMs < 0;
     // The bytes that an unverified client has sent since the request began may belong to its next one.
     this.#freedBytes = this.verified ? this.#chargedBytes : chargedBytes;
     this.#requests--;
-if (this.#requests === 0) {
+    if (this.#requests === 0) {
       this.#newest = undefined;
       this.#awaitRequest(this.ending ? FIRST_BYTE_MS : IDLE_MS);
       // The last response may have promised to keep the connection open.

@@ -1,7 +1,8 @@
 /**
- * The table of open connections. It counts down their timeouts, and chooses the one that makes room for a new connection. Each connection
- * is in the sets of its standing, oldest first, so no choice needs a search. The limits count the connections of all workers, and each worker
- * makes room among its own. If only another worker has a connection to spare, the limit is exceeded until that worker's next check.
+ * The table of open connections. It counts down their timeouts, and chooses the one that makes room for a new
+ * connection. Each connection is in the sets of its standing, oldest first, so no choice needs a search. The limits
+ * count the connections of all workers, and each worker makes room among its own. If only another worker has a
+ * connection to spare, the limit is exceeded until that worker's next check.
  */
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
@@ -92,10 +93,10 @@ export class Connections implements Registry {
     tables: LoadTables,
   ) {
     this.#counts = tables.counts('connections');
-this.#keys = tables.counts('keyConnections');
-this.#refusals = tables.refusals;
+    this.#keys = tables.counts('keyConnections');
+    this.#refusals = tables.refusals;
     this.#unverifiedBytesMax = UNVERIFIED_BYTES_MAX / tables.processes;
-this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
+    this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
     this.#spare = tables.processes > 1 ? tables.counts('spareConnections') : undefined;
     this.#newcomersMin = NEWCOMERS_MIN / tables.processes;
     this.#cancelCheck = clock.after(TIMEOUT_CHECK_MS, () => this.#check());
@@ -105,7 +106,10 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
     return this.#open.size;
   }
 
-  /** Registers a new connection, in the place of another if necessary. If none can make room, it closes the socket and returns undefined. */
+  /**
+   * Registers a new connection, in the place of another if necessary. If none can make room, it closes the socket and
+   * returns undefined.
+   */
   add(socket: Socket, peer: Peer): Connection | undefined {
     const nowMs = this.clock.monotonicMs();
     this.#accepted = true;
@@ -182,14 +186,17 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
   /** Returns true if a connection that was opened in the last `withinMs` has yet to send its first request. */
   awaitsRequest(withinMs: number): boolean {
     const sinceMs = this.clock.monotonicMs() - withinMs;
-    for (const { connection, openedMs } of this.#young) if (connection.isUnused && openedMs > sinceMs) return true;
+    for (const { connection, openedMs } of this.#young) {
+      if (connection.isUnused && openedMs > sinceMs) return true;
+    }
     return false;
   }
 
   /** Closes the connections that have no request in progress, or only a failed one. */
   closeIdle(): void {
-    for (const { connection } of this.#open.values())
+    for (const { connection } of this.#open.values()) {
       if (!connection.inUse || (connection.inputIgnored && connection.standing !== 'busy')) connection.close();
+    }
   }
 
   closeAll(): void {
@@ -199,13 +206,17 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
   }
 
   #makeRoom({ group, isProxy }: Peer): boolean {
-    if (!isProxy && this.#counts.get(group) >= this.limits.address_connections) return this.#makeRoomIn(group, 'address_connections');
+    if (!isProxy && this.#counts.get(group) >= this.limits.address_connections) {
+      return this.#makeRoomIn(group, 'address_connections');
+    }
     return this.#counts.get('') < this.limits.connections || this.#makeRoomIn('', 'connections');
   }
 
   #makeRoomIn(group: string, limit: ConnectionLimit): boolean {
     const victim = this.#victimIn(group, limit);
-    if (victim === undefined && this.#counts.get(group) - (this.#spare?.get(group) ?? 0) < this.limits[limit]) return true;
+    if (victim === undefined && this.#counts.get(group) - (this.#spare?.get(group) ?? 0) < this.limits[limit]) {
+      return true;
+    }
     return this.#evict(victim, limit);
   }
 
@@ -230,7 +241,8 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
   }
 
   /**
-   * A new connection is chosen only if there are so many that they must be a flood. The oldest of them has then had the most time.
+   * A new connection is chosen only if there are so many that they must be a flood. The oldest of them has then had the
+   * most time.
    * @param worst the group in `population` with the most unverified connections
    */
   #victim(population: Population, worst: Population | undefined): Entry | undefined {
@@ -238,7 +250,9 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
     const newcomer = flooded ? oldest(population.new) : undefined;
     const unverified = oldest(worst?.unverified);
     if (unverified === undefined) return newcomer ?? oldest(population.idle);
-    return newcomer !== undefined && newcomer.neighbours.strangers > unverified.neighbours.strangers ? newcomer : unverified;
+    return newcomer !== undefined && newcomer.neighbours.strangers > unverified.neighbours.strangers
+      ? newcomer
+      : unverified;
   }
 
   /** Returns false if there is no victim. */
@@ -269,7 +283,9 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
     if (from === to) return;
     const before = neighbours.unverified.size;
     entry.standing = to;
-    if (this.#spare !== undefined && isSpare(from) !== isSpare(to)) this.#count(this.#spare, entry.connection.peer, isSpare(to) ? 1 : -1);
+    if (this.#spare !== undefined && isSpare(from) !== isSpare(to)) {
+      this.#count(this.#spare, entry.connection.peer, isSpare(to) ? 1 : -1);
+    }
     this.#all.move(entry, from, to);
     neighbours.move(entry, from, to);
     const rank = neighbours.unverified.size;
@@ -320,8 +336,8 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
   }
 
   /**
-   * A flood's connections expire together, and it opens each again at once. If they were closed faster than the new ones are accepted, a
-   * legitimate client would wait behind thousands in the kernel's backlog.
+   * A flood's connections expire together, and it opens each again at once. If they were closed faster than the new
+   * ones are accepted, a legitimate client would wait behind thousands in the kernel's backlog.
    */
   #closeOverdue(): void {
     let left = this.#accepted ? 1 : TIMEOUTS_AT_A_TIME;
@@ -331,6 +347,7 @@ this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
       this.#overdue.delete(entry);
       if (entry.connection.timeOut()) this.#refusals.timeout++;
     }
-    this.#cancelClosing = this.#overdue.size === 0 ? undefined : this.clock.after(TIMEOUTS_PAUSE_MS, () => this.#closeOverdue());
+    this.#cancelClosing =
+      this.#overdue.size === 0 ? undefined : this.clock.after(TIMEOUTS_PAUSE_MS, () => this.#closeOverdue());
   }
 }

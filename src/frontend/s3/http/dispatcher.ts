@@ -1,4 +1,7 @@
-/** Takes one request from its headers to its response: decodes the target, authenticates, runs the operation and reports failures. */
+/**
+ * Takes one request from its headers to its response: decodes the target, authenticates, runs the operation and reports
+ * failures.
+ */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { randomIdText } from '../../../base/data/ids.js';
@@ -42,12 +45,16 @@ export interface Arrival {
   readonly envelope?: Envelope | undefined;
 }
 
-type Circumstances = Pick<S3Request, 'client' | 'notes' | 'compat'> & { readonly id: string; readonly tunnel: Tunnel | undefined };
+type Circumstances = Pick<S3Request, 'client' | 'notes' | 'compat'> & {
+  readonly id: string;
+  readonly tunnel: Tunnel | undefined;
+};
 
 /** @throws S3Error */
 export function checkHeaderCount({ rawHeaders }: IncomingMessage): void {
-  if (rawHeaders.length > 2 * HEADERS_MAX)
+  if (rawHeaders.length > 2 * HEADERS_MAX) {
     throw new S3Error('RequestHeaderSectionTooLarge', `A request may have at most ${HEADERS_MAX} headers.`);
+  }
 }
 
 export class Dispatcher {
@@ -88,7 +95,7 @@ export class Dispatcher {
 
   nextId(): string {
     this.#requests++;
-return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
+    return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
   }
 
   /** It rejects only with a programmer error. */
@@ -113,15 +120,17 @@ return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0
         outgoing.addHeaders({ [HOP_HEADERS.signer]: keyId });
         if (envelope.waits) connection.socket.write(signerNotice(keyId));
       });
-    const confirm = (): Promise<void> | undefined => partition?.confirm().catch((thrown: unknown) => Promise.reject(unconfirmed(thrown)));
+    const confirm = (): Promise<void> | undefined =>
+      partition?.confirm().catch((thrown: unknown) => Promise.reject(unconfirmed(thrown)));
     this.#inFlight.set(incoming, outgoing);
     try {
       checkHeaderCount(request);
-      if (envelope !== undefined) ticket.group = addressGroup(client.address);
-      else if (connection.peer.isProxy) {
-client = this.proxies.clientOf(client, headers);
-ticket.group = addressGroup(client.address);
-}
+      if (envelope !== undefined) {
+        ticket.group = addressGroup(client.address);
+      } else if (connection.peer.isProxy) {
+        client = this.proxies.clientOf(client, headers);
+        ticket.group = addressGroup(client.address);
+      }
       if (site !== undefined) {
         const shared = { handler: this.handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
         answer = await site.answer(siteRequest({ method, url, client, incoming, ticket, record, signed, ...shared }));
@@ -142,8 +151,15 @@ ticket.group = addressGroup(client.address);
         answer = preflight(bucket, headers, compat);
       } else {
         outgoing.addHeaders(corsHeaders(bucket, method, headers, compat));
-        const tunnel = envelope?.direct === DIRECT_VERSION ? new ConnectionTunnel(connection, incoming, outgoing) : undefined;
-        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id, tunnel, compat }, signed);
+        const tunnel =
+          envelope?.direct === DIRECT_VERSION ? new ConnectionTunnel(connection, incoming, outgoing) : undefined;
+        answer = await this.#answer(
+          { method, target, headers },
+          incoming,
+          ticket,
+          { client, notes, id, tunnel, compat },
+          signed,
+        );
         record.error = answer.headers?.[ERROR_CODE]?.toString();
       }
       if (partition !== undefined) await confirm();
@@ -153,14 +169,20 @@ ticket.group = addressGroup(client.address);
       record.error = error.s3Code;
       resent = HOP_HEADERS.resend in error.headers;
       if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, resource: path });
-      if (outgoing.started) connection.socket.destroy();
-      else if ((envelope?.website ?? this.options.websites) !== undefined) await outgoing.send(errorPage(error, id));
-      else if (record.target && isStsRequest({ method, target: record.target, headers })) await outgoing.send(stsErrorResponse(error, id));
-      else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
+      if (outgoing.started) {
+        connection.socket.destroy();
+      } else if ((envelope?.website ?? this.options.websites) !== undefined) {
+        await outgoing.send(errorPage(error, id));
+      } else if (record.target && isStsRequest({ method, target: record.target, headers })) {
+        await outgoing.send(stsErrorResponse(error, id));
+      } else {
+        await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
+      }
     } finally {
       this.#inFlight.delete(incoming);
-      if (!resent && (site === undefined || notes.operation !== undefined || notes.identity !== undefined))
+      if (!resent && (site === undefined || notes.operation !== undefined || notes.identity !== undefined)) {
         this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
+      }
       await answer?.content?.return().catch(ignoreFailure);
       await answer?.close?.().catch(ignoreFailure);
       ticket.end();
@@ -175,7 +197,9 @@ ticket.group = addressGroup(client.address);
   #targetOf(method: string, url: string, host: string, envelope: Envelope | undefined): RequestUri {
     const { websites } = this.options;
     if (websites !== undefined) return parseSiteTarget(method, url, bucketOfSite(host, websites));
-    if (envelope?.website !== undefined) return parseSiteTarget(method, url.slice(WEBSITE_HOP.length), envelope.website);
+    if (envelope?.website !== undefined) {
+      return parseSiteTarget(method, url.slice(WEBSITE_HOP.length), envelope.website);
+    }
     return parseRequestUri(url, host, envelope === undefined ? this.#domain : envelope.domain);
   }
 
@@ -185,9 +209,13 @@ ticket.group = addressGroup(client.address);
     if (partition === undefined) return ticket.refuse(asS3Error(thrown));
     const error = asClusterError((isErrno(thrown, 'EROFS') ? partition.refusal?.() : undefined) ?? thrown);
     // The bucket may have left this partition during the request.
-    const moved = error.s3Code === 'NoSuchBucket' && target && (await partition.prepare(target.bucket, target.key).catch(asClusterError));
+    const moved =
+      error.s3Code === 'NoSuchBucket' &&
+      target &&
+      (await partition.prepare(target.bucket, target.key).catch(asClusterError));
     if (moved instanceof S3Error) return moved;
-    // A 503 says nothing about the state of the partition. A read-only log usually lacks etcd, which the failed confirmation then names.
+    // A 503 says nothing about the state of the partition. A read-only log usually lacks etcd, which the failed
+    // confirmation then names.
     if (error.status === 503 && error.s3Code !== 'SlowDown' && !isErrno(error.cause, 'EROFS')) return error;
     // The router delays the answer, because it holds the client's connection.
     if (ticket.isFailure(error)) outgoing.addHeaders({ [HOP_HEADERS.failure]: 1 });
@@ -210,18 +238,33 @@ ticket.group = addressGroup(client.address);
       const verified = withCompat(given, compat);
       const keyId = notes.identity?.keyId;
       if (keyId !== undefined) signed?.(keyId);
-      return ticket.admit(keyId, verified, incoming.length)?.then(() => this.handler(verified)) ?? this.handler(verified);
+      return (
+        ticket.admit(keyId, verified, incoming.length)?.then(() => this.handler(verified)) ?? this.handler(verified)
+      );
     };
     const origin = `${client.secure ? 'https' : 'http'}://${request.headers.get('host') ?? ''}`;
     const bucketUrl = target.virtualHost || bucket === '' ? origin : `${origin}/${percentEncode(bucket)}`;
     if (search !== undefined) {
       notes.operation = 'GetWebsitePage';
-      const visitor = { identity: undefined, signature: undefined, client, notes, headers: request.headers, query: target.query };
+      const visitor = {
+        identity: undefined,
+        signature: undefined,
+        client,
+        notes,
+        headers: request.headers,
+        query: target.query,
+      };
       const body = new VerifiedBody(this.#resources, incoming, new Map());
       return handler({ service: 'website', method, bucket, key, search, bucketUrl, body, ...visitor });
     }
-    if (isStsRequest(request))
-      return answerSts({ authenticator: this.#authenticator, handler }, request, incoming, { bucketUrl, client, notes, id });
+    if (isStsRequest(request)) {
+      return answerSts({ authenticator: this.#authenticator, handler }, request, incoming, {
+        bucketUrl,
+        client,
+        notes,
+        id,
+      });
+    }
     if (isFormUpload(request)) {
       const context = { authenticator: this.#authenticator, resources: this.#resources, handler, clock: this.clock };
       return postObject(context, request, incoming, { bucketUrl, client, notes, compat });
@@ -231,7 +274,21 @@ ticket.group = addressGroup(client.address);
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
     const { repeats } = request.target;
     const direct = tunnel && { tunnel, signing: framingOf(headers).signed ? chunks?.state : undefined };
-    return handler({ method, bucket, key, query, repeats, headers, bucketUrl, identity, signature, client, notes, body, direct });
+    return handler({
+      method,
+      bucket,
+      key,
+      query,
+      repeats,
+      headers,
+      bucketUrl,
+      identity,
+      signature,
+      client,
+      notes,
+      body,
+      direct,
+    });
   }
 
   /** The query is never logged, since it may hold a signature. */

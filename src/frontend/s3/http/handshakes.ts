@@ -1,6 +1,6 @@
 /**
- * Starts TLS handshakes. One takes milliseconds and precedes any signature, so only one starts in each event-loop tick, with the addresses
- * in rotation. A connection that sends nothing gets no TLS state.
+ * Starts TLS handshakes. One takes milliseconds and precedes any signature, so only one starts in each event-loop tick,
+ * with the addresses in rotation. A connection that sends nothing gets no TLS state.
  */
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
@@ -28,7 +28,9 @@ export class Handshakes {
     private readonly onSecure: (connection: Connection) => void,
   ) {
     this.#scheduler = new Scheduler(clock);
-    server.on('secureConnection', (socket: TLSSocket) => this.#finish(socket)).on('tlsClientError', (_, socket) => socket.destroy());
+    server
+      .on('secureConnection', (socket: TLSSocket) => this.#finish(socket))
+      .on('tlsClientError', (_, socket) => socket.destroy());
   }
 
   /** Takes a new connection, whose socket must stop reading as soon as it holds any data. */

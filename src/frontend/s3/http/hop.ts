@@ -1,6 +1,6 @@
 /**
- * What a cluster's router and a partition's server add to HTTP. `cluster/routing/README.md` describes the protocol. Only a server on a Unix
- * socket reads an envelope, so a client cannot send one.
+ * What a cluster's router and a partition's server add to HTTP. `cluster/routing/README.md` describes the protocol.
+ * Only a server on a Unix socket reads an envelope, so a client cannot send one.
  */
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
@@ -22,7 +22,10 @@ export const HOP_HEADERS = {
   resend: 'x-ostraka-resend',
   /** The server could not confirm its leadership. The request may have been executed. */
   unconfirmed: 'x-ostraka-unconfirmed',
-  /** In an interim response, the number of bytes for the transfer worker that follow. In a final one, that worker sends the content. */
+  /**
+   * In an interim response, the number of bytes for the transfer worker that follow. In a final one, that worker sends
+   * the content.
+   */
   direct: 'x-ostraka-direct',
 } as const;
 
@@ -53,13 +56,18 @@ export function takeEnvelope(rawHeaders: string[], token: string): Envelope | un
   return name === ENVELOPE && parsed.success && parsed.output.token === token ? parsed.output : undefined;
 }
 
-/** A server that stops writes this to every connection. It answers a request that is on its way, which the server will not read. */
+/**
+ * A server that stops writes this to every connection. It answers a request that is on its way, which the server will
+ * not read.
+ */
 export const FAREWELL = `HTTP/1.1 503 Service Unavailable\r\n${HOP_HEADERS.resend}:\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`;
 
 /** Tells the router, ahead of a long body, that the client has a valid signature. */
-export const signerNotice = (keyId: string): string => `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.signer}: ${keyId}\r\n\r\n`;
+export const signerNotice = (keyId: string): string =>
+  `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.signer}: ${keyId}\r\n\r\n`;
 
-export const tunnelHead = (bytes: number): string => `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.direct}: ${bytes}\r\n\r\n`;
+export const tunnelHead = (bytes: number): string =>
+  `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.direct}: ${bytes}\r\n\r\n`;
 
 export function unavailable(reason: string, cause: unknown): S3Error {
   return new S3Error('ServiceUnavailable', `The cluster cannot serve the request now: ${reason}.`, { cause });
@@ -67,12 +75,15 @@ export function unavailable(reason: string, cause: unknown): S3Error {
 
 /** Works like `asS3Error` for the failures that only a cluster has. */
 export function asClusterError(thrown: unknown): S3Error {
-  if (thrown instanceof Misdirected)
+  if (thrown instanceof Misdirected) {
     return new S3Error('ServiceUnavailable', undefined, { headers: { [HOP_HEADERS.resend]: thrown.partition } });
+  }
   const error = asS3Error(thrown);
   const summary = thrown instanceof S3Error ? undefined : summaryOf(thrown);
   if (summary !== undefined) return unavailable(summary, thrown);
-  if (error.s3Code !== 'InternalError' || (error.cause as { code?: unknown } | undefined)?.code !== 'ENOTCONN') return error;
+  if (error.s3Code !== 'InternalError' || (error.cause as { code?: unknown } | undefined)?.code !== 'ENOTCONN') {
+    return error;
+  }
   return new S3Error('ServiceUnavailable', 'The leader of a partition cannot be reached.', { cause: thrown });
 }
 

@@ -8,12 +8,15 @@ import { BODY_QUEUE_BYTES, COLLECTED_BODY_OVERHEAD_BYTES, DISCARD_BYTES_MAX, DIS
 import type { Connection } from './connection.js';
 import type { Ticket } from './ticket.js';
 
-/** Joins repeated headers with commas, as signatures do. Node's own `headers` drops some repetitions and adds spaces to others. */
+/**
+ * Joins repeated headers with commas, as signatures do. Node's own `headers` drops some repetitions and adds spaces to
+ * others.
+ */
 function headersOf({ rawHeaders }: IncomingMessage): Map<string, string> {
   const headers = new Map<string, string>();
   for (let at = 0; at < rawHeaders.length; at += 2) {
     const name = (rawHeaders[at] ?? '').toLowerCase();
-const value = rawHeaders[at + 1] ?? '';
+    const value = rawHeaders[at + 1] ?? '';
     const earlier = headers.get(name);
     headers.set(name, earlier === undefined ? value : `${earlier},${value}`);
   }
@@ -79,8 +82,9 @@ export class Incoming implements Source {
         return data;
       }
       if (this.#ended) return undefined;
-      if (this.connection.inputIgnored && this.unfinished)
+      if (this.connection.inputIgnored && this.unfinished) {
         throw new S3Error('IncompleteBody', 'The body is cut short or is not valid HTTP.');
+      }
       this.#flow();
       this.#timedOut = await this.connection.wait();
       if (this.#timedOut) throw new S3Error('RequestTimeout');
@@ -130,7 +134,9 @@ export class Incoming implements Source {
         this.#queue.push(data);
         // Each piece counts as at least 1 KiB, since tiny ones cost more memory than their length.
         this.#queuedBytes += data.length;
-if (this.#queuedBytes >= BODY_QUEUE_BYTES || this.#queue.length >= BODY_QUEUE_BYTES / 1024) this.request.pause();
+        if (this.#queuedBytes >= BODY_QUEUE_BYTES || this.#queue.length >= BODY_QUEUE_BYTES / 1024) {
+          this.request.pause();
+        }
         this.connection.wake();
       });
       this.request.on('end', () => {

@@ -1,7 +1,7 @@
 /**
- * Passes a connection's bytes to Node's HTTP server. Left to itself, Node reads the socket in C++, parses all requests in 64 KiB at once,
- * and does not reveal how much of a request it holds. A connection gets that fast path only if its first bytes hold a verified request.
- * Any other is parsed in small slices, which are charged to it, until it has one.
+ * Passes a connection's bytes to Node's HTTP server. Left to itself, Node reads the socket in C++, parses all requests
+ * in 64 KiB at once, and does not reveal how much of a request it holds. A connection gets that fast path only if its
+ * first bytes hold a verified request. Any other is parsed in small slices, which are charged to it, until it has one.
  */
 import type { Buffer } from 'node:buffer';
 import type { Server } from 'node:http';
@@ -15,7 +15,9 @@ const LINE_FEED = 0x0a;
 
 function memoryOf(slice: Buffer): number {
   let bytes = slice.length;
-  for (let at = slice.indexOf(LINE_FEED); at >= 0; at = slice.indexOf(LINE_FEED, at + 1)) bytes += HEADER_LINE_OVERHEAD_BYTES;
+  for (let at = slice.indexOf(LINE_FEED); at >= 0; at = slice.indexOf(LINE_FEED, at + 1)) {
+    bytes += HEADER_LINE_OVERHEAD_BYTES;
+  }
   return bytes;
 }
 
@@ -45,10 +47,17 @@ function begin(server: Server, connection: Connection, first: Buffer): void {
   const parse = must(socket.listeners('data')[0], "Node's HTTP server listens for data") as Parse;
   const rest = parseUnverified(connection, parse, first);
   if (!parses(connection)) return;
-  // Without a pending read, the stream would start one later, even if Node has paused the socket for a body that nothing reads.
-  if (connection.verified && !socket.isPaused()) socket.read(0);
+  // Without a pending read, the stream would start one later, even if Node has paused the socket for a body that
+  // nothing reads.
+  if (connection.verified && !socket.isPaused()) {
+    socket.read(0);
+  }
   // A listener for data makes Node read the socket in JavaScript.
-  else socket.off('data', parse).on('data', (data: Buffer) => parseRest(connection, parse, parseUnverified(connection, parse, data)));
+  else {
+    socket
+      .off('data', parse)
+      .on('data', (data: Buffer) => parseRest(connection, parse, parseUnverified(connection, parse, data)));
+  }
   parseRest(connection, parse, rest);
 }
 

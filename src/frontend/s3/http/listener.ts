@@ -37,7 +37,10 @@ import { errorDocument } from './outgoing.js';
 import { unparsableRequest } from './request-record.js';
 import { Ticket } from './ticket.js';
 
-/** Node's timeouts are off, because `Connection` has its own. Node's answer to a missing Host would bypass the budget for failures. */
+/**
+ * Node's timeouts are off, because `Connection` has its own. Node's answer to a missing Host would bypass the budget
+ * for failures.
+ */
 const HTTP_OPTIONS = {
   requestTimeout: 0,
   headersTimeout: 0,
@@ -66,9 +69,13 @@ async function createTlsServer(options: ListenerOptions): Promise<[TlsServer?, C
   if (options.tls === undefined || options.partition !== undefined) return [];
   const [tls, { loadKeyPair, watchKeyPair }] = await Promise.all([import('node:tls'), import('./certificates.js')]);
   const { shared } = options;
-const server = tls.createServer({ ALPNProtocols: ['http/1.1'] });
-  if (shared !== undefined)
-    return [server, shared.followKeyPair((pair) => server.setSecureContext({ ...pair, ticketKeys: shared.ticketKeys }))];
+  const server = tls.createServer({ ALPNProtocols: ['http/1.1'] });
+  if (shared !== undefined) {
+    return [
+      server,
+      shared.followKeyPair((pair) => server.setSecureContext({ ...pair, ticketKeys: shared.ticketKeys })),
+    ];
+  }
   const pair = await loadKeyPair(options.tls);
   server.setSecureContext(pair);
   return [server, watchKeyPair(options.tls, pair, options, (next) => server.setSecureContext(next))];
@@ -76,7 +83,10 @@ const server = tls.createServer({ ALPNProtocols: ['http/1.1'] });
 
 function unparsableError(code: string): S3Error {
   return code === 'HPE_HEADER_OVERFLOW'
-    ? new S3Error('RequestHeaderSectionTooLarge', `The request line and the headers may have at most ${HEADER_BYTES_MAX} bytes.`)
+    ? new S3Error(
+        'RequestHeaderSectionTooLarge',
+        `The request line and the headers may have at most ${HEADER_BYTES_MAX} bytes.`,
+      )
     : new S3Error('BadRequest', 'The request is not valid HTTP.');
 }
 
@@ -88,7 +98,9 @@ function badRequestResponse(error: S3Error): string {
 class Listener implements S3Server {
   url = '';
   readonly limits: Limits;
-  /** Only this server listens. It passes each socket to the TLS server, if there is one, and then to the HTTP server. */
+  /**
+   * Only this server listens. It passes each socket to the TLS server, if there is one, and then to the HTTP server.
+   */
   readonly #tcp: Server | Acceptor;
   readonly #http: HttpServer;
   /** What a partition's server greets its routers with. */
@@ -113,7 +125,10 @@ class Listener implements S3Server {
     const tables = shared?.tables ?? ownTables();
     this.#token = options.partition && Buffer.from(options.random.bytes(TOKEN_BYTES)).toString('hex');
     const envelopes = this.#token === undefined ? 0 : 1;
-    this.#http = createHttpServer({ ...HTTP_OPTIONS, maxHeaderSize: HEADER_BYTES_MAX + envelopes * ENVELOPE_BYTES_MAX });
+    this.#http = createHttpServer({
+      ...HTTP_OPTIONS,
+      maxHeaderSize: HEADER_BYTES_MAX + envelopes * ENVELOPE_BYTES_MAX,
+    });
     this.limits = limitsWithinDescriptors(options.limits);
     this.#admission = new Admission(this.limits, tables, clock, shared?.caughtUp);
     this.#proxies = new Proxies(options.trustedProxies);
@@ -132,11 +147,17 @@ class Listener implements S3Server {
     this.#http.on('checkContinue', (request, response) => this.#accept(request, response, true));
     // AWS ignores other expectations.
     this.#http.on('checkExpectation', (request, response) => this.#accept(request, response, false));
-    this.#http.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => this.#refuse(socket, error.code ?? ''));
+    this.#http.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) =>
+      this.#refuse(socket, error.code ?? ''),
+    );
   }
 
   get load(): Load {
-    return { connections: this.#connections.count, requests: this.#admission.inFlight, refusals: { ...this.#admission.refusals } };
+    return {
+      connections: this.#connections.count,
+      requests: this.#admission.inFlight,
+      refusals: { ...this.#admission.refusals },
+    };
   }
 
   get bytesInFlight(): BodyBytes {
@@ -150,12 +171,15 @@ class Listener implements S3Server {
 
   async listen(): Promise<void> {
     const { host, port, log, partition } = this.options;
-const tcp = this.#tcp;
+    const tcp = this.#tcp;
     if (tcp instanceof Acceptor) return this.#requests.track(tcp.run());
     try {
       // The caller leads the partition, so an existing socket is that of a dead process.
       if (partition !== undefined) await rm(partition.socket, { force: true });
-      await once(tcp.listen({ ...(partition === undefined ? { host, port } : { path: partition.socket }), backlog: BACKLOG }), 'listening');
+      await once(
+        tcp.listen({ ...(partition === undefined ? { host, port } : { path: partition.socket }), backlog: BACKLOG }),
+        'listening',
+      );
       if (partition !== undefined) await chmod(partition.socket, 0o600);
     } catch (error) {
       await this.close();
@@ -167,7 +191,7 @@ const tcp = this.#tcp;
 
   close(lingerMs = 0): Promise<void> {
     this.#closed ??= this.#close(lingerMs);
-return this.#closed;
+    return this.#closed;
   }
 
   #connect(socket: Socket): void {
@@ -187,7 +211,11 @@ return this.#closed;
       return;
     }
     const address = plainAddress(socket.remoteAddress);
-    const connection = this.#connections.add(socket, { address, group: addressGroup(address), isProxy: this.#proxies.has(address) });
+    const connection = this.#connections.add(socket, {
+      address,
+      group: addressGroup(address),
+      isProxy: this.#proxies.has(address),
+    });
     if (connection === undefined) return;
     if (this.#handshakes === undefined) serveHttp(this.#http, connection);
     else this.#handshakes.add(connection);
@@ -202,9 +230,17 @@ return this.#closed;
     }
     // The farewell answers this request.
     if (envelope !== undefined && this.#dispatcher.closing) return;
-    const arrival = { connection, request, response, envelope, awaitsContinue: expectsContinue || envelope?.waits === true };
+    const arrival = {
+      connection,
+      request,
+      response,
+      envelope,
+      awaitsContinue: expectsContinue || envelope?.waits === true,
+    };
     const isTimed = envelope !== undefined && request.method !== 'GET';
-    this.#requests.track(connection.serve(request, () => (isTimed ? this.#dispatchWrite(arrival) : this.#dispatcher.dispatch(arrival))));
+    this.#requests.track(
+      connection.serve(request, () => (isTimed ? this.#dispatchWrite(arrival) : this.#dispatcher.dispatch(arrival))),
+    );
   }
 
   #dispatchWrite(arrival: Arrival): Promise<void> {
@@ -228,7 +264,9 @@ return this.#closed;
       const error = unparsableError(code);
       await new Ticket(this.#admission, connection).refuse(error);
       // The connection stays until the client closes it or a timeout does, so that the client can read the response.
-      this.options.audit?.record(unparsableRequest(this.#dispatcher.nextId(), connection.client.address, error, socket.writable));
+      this.options.audit?.record(
+        unparsableRequest(this.#dispatcher.nextId(), connection.client.address, error, socket.writable),
+      );
       if (socket.writable) socket.end(badRequestResponse(error));
     };
     this.#requests.track(connection.serve(undefined, answer));
@@ -239,12 +277,19 @@ return this.#closed;
     const { clock, partition, graceMs = partition === undefined ? CLOSE_GRACE_MS : DRAIN_GRACE_MS } = this.options;
     this.#dispatcher.closing = true;
     this.#tcp.close();
-    // A client may be sending a request on a connection that is idle here, and would see it fail if that were closed now.
-    for (let leftMs = lingerMs; leftMs > 0 && this.#connections.count > 0; leftMs -= LINGER_CHECK_MS) await clock.sleep(LINGER_CHECK_MS);
-    // A client repeats a request that fails on a reused connection more readily than one that fails on a new connection.
+    // A client may be sending a request on a connection that is idle here, and would see it fail if that were closed
+    // now.
+    for (let leftMs = lingerMs; leftMs > 0 && this.#connections.count > 0; leftMs -= LINGER_CHECK_MS) {
+      await clock.sleep(LINGER_CHECK_MS);
+    }
+    // A client repeats a request that fails on a reused connection more readily than one that fails on a new
+    // connection.
     while (lingerMs > 0 && this.#connections.awaitsRequest(FIRST_REQUEST_LINGER_MS)) await clock.sleep(LINGER_CHECK_MS);
-    if (partition === undefined) this.#connections.closeIdle();
-    else for (const connection of this.#connections.all()) this.#requests.track(this.#sayFarewell(connection));
+    if (partition === undefined) {
+      this.#connections.closeIdle();
+    } else {
+      for (const connection of this.#connections.all()) this.#requests.track(this.#sayFarewell(connection));
+    }
     const cancel = clock.after(graceMs, closeAll);
     await this.#requests.idle();
     cancel();

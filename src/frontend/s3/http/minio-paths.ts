@@ -1,4 +1,7 @@
-/** Answers the paths below /minio that MinIO's clients and load balancers use. A bucket with that name does not stop the health checks. */
+/**
+ * Answers the paths below /minio that MinIO's clients and load balancers use. A bucket with that name does not stop the
+ * health checks.
+ */
 import { asOperatingError } from '../../../base/errors.js';
 import type { S3Response } from '../api/exchange.js';
 import type { ServedStore } from '../api/store.js';
@@ -8,18 +11,28 @@ import { S3Error } from '../protocol/errors.js';
 const BUCKET = 'minio';
 const HEALTH = /^health\/(live|ready|cluster|cluster\/read)$/;
 
-/** Returns undefined for an ordinary request. The answers need no signature, and reveal only whether the server works. */
-export function answerMinioPath(store: ServedStore, { method, target, headers }: SignedRequest): Promise<S3Response> | undefined {
+/**
+ * Returns undefined for an ordinary request. The answers need no signature, and reveal only whether the server works.
+ */
+export function answerMinioPath(
+  store: ServedStore,
+  { method, target, headers }: SignedRequest,
+): Promise<S3Response> | undefined {
   if (target.bucket !== BUCKET) return undefined;
   const isBucket = store.buckets.get(BUCKET) !== undefined;
   // The objects of such a bucket stay within reach of a signed request and of a virtual host.
   if (
     isBucket &&
-    (target.virtualHost || headers.has('authorization') || target.query.has('X-Amz-Signature') || target.query.has('Signature'))
-  )
+    (target.virtualHost ||
+      headers.has('authorization') ||
+      target.query.has('X-Amz-Signature') ||
+      target.query.has('Signature'))
+  ) {
     return undefined;
-  if (!isBucket && target.key.startsWith('admin/'))
+  }
+  if (!isBucket && target.key.startsWith('admin/')) {
     throw new S3Error('NotImplemented', "This server lacks MinIO's admin API. Use the ostraka command.");
+  }
   const [, check] = HEALTH.exec(target.key) ?? [];
   if (check === undefined || (method !== 'GET' && method !== 'HEAD')) return undefined;
   return check === 'cluster' ? answerWritable(store) : Promise.resolve({});

@@ -15,7 +15,13 @@ const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
 export function errorDocument(error: S3Error, resource?: string, requestId?: string): string {
-  const fields = { Code: error.s3Code, Message: error.message, ...error.fields, Resource: resource, RequestId: requestId };
+  const fields = {
+    Code: error.s3Code,
+    Message: error.message,
+    ...error.fields,
+    Resource: resource,
+    RequestId: requestId,
+  };
   return XML_DECLARATION + group('Error', ...Object.entries(fields).map(([name, value]) => element(name, value)));
 }
 
@@ -97,7 +103,10 @@ export class Outgoing {
   }
 
   /** Returns the announced length. */
-  #writeHead({ status = 200, headers, documentType = 'application/xml' }: S3Response, xmlBytes: number | undefined): number {
+  #writeHead(
+    { status = 200, headers, documentType = 'application/xml' }: S3Response,
+    xmlBytes: number | undefined,
+  ): number {
     const list = [...this.#common];
     const announced = appendHeaders(list, headers);
     const length = xmlBytes ?? announced ?? 0;
@@ -111,7 +120,8 @@ export class Outgoing {
 
   async #finish(data: Uint8Array | undefined): Promise<void> {
     if (this.incoming.unfinished) {
-      // The client gets the complete response now. Ending it could close the connection, so that waits until the client has stopped sending.
+      // The client gets the complete response now. Ending it could close the connection, so that waits until the client
+      // has stopped sending.
       if (data === undefined) this.response.flushHeaders();
       else await this.#write(data);
       this.complete = !this.connection.socket.destroyed;
@@ -135,7 +145,10 @@ export class Outgoing {
     }
   }
 
-  /** Returns whether the kernel has taken the bytes that `write` sends. It closes the connection if the client is too slow. */
+  /**
+   * Returns whether the kernel has taken the bytes that `write` sends. It closes the connection if the client is too
+   * slow.
+   */
   async #complete(bytes: number, write: (done: () => void) => void): Promise<boolean> {
     const { connection } = this;
     if (connection.closed) return false;
@@ -146,14 +159,19 @@ export class Outgoing {
       state.sent = !connection.socket.destroyed && connection.socket.errored === null;
       connection.wake();
     });
-    while (!state.done && !connection.closed) if (await connection.wait()) connection.close();
+    while (!state.done && !connection.closed) {
+      if (await connection.wait()) connection.close();
+    }
     if (state.sent) this.sentBytes += bytes;
     connection.progress(bytes);
     return state.sent;
   }
 }
 
-/** Appends the headers that HTTP can carry, except Content-Length, which it returns. Node would throw a TypeError for the others. */
+/**
+ * Appends the headers that HTTP can carry, except Content-Length, which it returns. Node would throw a TypeError for
+ * the others.
+ */
 function appendHeaders(list: string[], headers: S3Response['headers']): number | undefined {
   let length: number | undefined;
   for (const name in headers) {

@@ -15,7 +15,12 @@ function claimedKeyId(authorization: string | undefined, target: RequestUri | un
 }
 
 /** Describes bytes that Node's parser has refused. */
-export function unparsableRequest(id: string, address: string, { status, s3Code }: S3Error, complete: boolean): EndedRequest {
+export function unparsableRequest(
+  id: string,
+  address: string,
+  { status, s3Code }: S3Error,
+  complete: boolean,
+): EndedRequest {
   const unknown = { method: '', bucket: '', key: '', version: undefined, userAgent: undefined, notes: {} };
   return { id, address, ...unknown, status, error: s3Code, complete, bytesIn: 0, bytesOut: 0, durationMs: 0 };
 }
@@ -49,7 +54,8 @@ export class RequestRecord {
       key: target?.key ?? '',
       version: typeof answered === 'string' ? answered : target?.query.get('versionId'),
       notes: this.notes,
-      claimedKeyId: this.notes.identity === undefined ? claimedKeyId(incoming.headers.get('authorization'), target) : undefined,
+      claimedKeyId:
+        this.notes.identity === undefined ? claimedKeyId(incoming.headers.get('authorization'), target) : undefined,
       status: this.response.statusCode,
       error: this.error,
       complete: outgoing.complete,

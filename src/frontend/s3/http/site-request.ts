@@ -23,7 +23,9 @@ interface RequestFields {
   readonly signed: ((sender: string) => void) | undefined;
 }
 
-export function screenedRequest(parts: Pick<RequestFields, 'method' | 'url' | 'client' | 'incoming' | 'ticket' | 'signed'>): ScreenedRequest {
+export function screenedRequest(
+  parts: Pick<RequestFields, 'method' | 'url' | 'client' | 'incoming' | 'ticket' | 'signed'>,
+): ScreenedRequest {
   const { method, url, client, incoming, ticket, signed } = parts;
   return {
     method,
@@ -33,7 +35,11 @@ export function screenedRequest(parts: Pick<RequestFields, 'method' | 'url' | 'c
     admit: async (sender) => {
       if (sender !== undefined) signed?.(sender);
       // Only an upload competes for the slots of large requests.
-      await ticket.admit(sender, { method: method === 'PUT' ? method : 'GET', key: url, query: new Map() }, incoming.length);
+      await ticket.admit(
+        sender,
+        { method: method === 'PUT' ? method : 'GET', key: url, query: new Map() },
+        incoming.length,
+      );
     },
     refuse: async () => void (await ticket.refuse(new S3Error('AccessDenied'))),
   };
@@ -63,9 +69,9 @@ export function siteRequest(parts: RequestFields): SiteRequest {
 async function runS3(parts: RequestFields, identity: Identity, path: string): Promise<S3Response> {
   const { method, client, incoming, ticket, record, handler, resources, nowSeconds } = parts;
   record.target = parseRequestUri(path, '', undefined);
-const { bucket, key, query, repeats } = record.target;
+  const { bucket, key, query, repeats } = record.target;
   const { headers } = incoming;
-const { notes } = record;
+  const { notes } = record;
   notes.identity = identity;
   parts.signed?.(identity.keyId);
   await ticket.admit(identity.keyId, { method, key, query }, incoming.length);

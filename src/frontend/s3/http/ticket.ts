@@ -1,14 +1,27 @@
-/** Takes one request through the limits on load: its admission, its place in the queues, and the price of its failure. */
+/**
+ * Takes one request through the limits on load: its admission, its place in the queues, and the price of its failure.
+ */
 import type { S3Request } from '../api/exchange.js';
 import { ANONYMOUS, type Admission } from '../overload/admission.js';
-import { BYTES_PER_START, DISCARD_BYTES_PER_FAILURE, DISCARD_PIECE_BYTES_MIN, FAILURE_DELAY_MS_MAX, QUEUE_MS } from '../overload/limits.js';
+import {
+  BYTES_PER_START,
+  DISCARD_BYTES_PER_FAILURE,
+  DISCARD_PIECE_BYTES_MIN,
+  FAILURE_DELAY_MS_MAX,
+  QUEUE_MS,
+} from '../overload/limits.js';
 import type { Slots } from '../overload/slots.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { STALL_MS } from '../protocol/limits.js';
 import type { Connection } from './connection.js';
 
 /** An anonymous client gets these in the normal use of a public bucket. */
-const ORDINARY: ReadonlySet<S3ErrorCode> = new Set(['NoSuchKey', 'NoSuchVersion', 'PreconditionFailed', 'InvalidRange']);
+const ORDINARY: ReadonlySet<S3ErrorCode> = new Set([
+  'NoSuchKey',
+  'NoSuchVersion',
+  'PreconditionFailed',
+  'InvalidRange',
+]);
 
 export class Ticket {
   /** The name under which the client's address is counted. It must not change after `admit`. */
@@ -29,7 +42,11 @@ export class Ticket {
    * @param bytes the length of the body, or Infinity
    * @throws S3Error SlowDown
    */
-  admit(keyId: string | undefined, request: Pick<S3Request, 'method' | 'key' | 'query'>, bytes: number): Promise<void> | undefined {
+  admit(
+    keyId: string | undefined,
+    request: Pick<S3Request, 'method' | 'key' | 'query'>,
+    bytes: number,
+  ): Promise<void> | undefined {
     const { admission, connection } = this;
     if (keyId !== undefined) this.verify(keyId);
     admission.enter(this.group, this.#key);
@@ -42,7 +59,7 @@ export class Ticket {
   /** Notes that the request has a verified signature. */
   verify(keyId: string): void {
     this.#key = keyId;
-this.connection.verify(this.#key);
+    this.connection.verify(this.#key);
   }
 
   /** Makes the request count as one without a signature from now on. */
@@ -64,7 +81,12 @@ this.connection.verify(this.#key);
   /** Counts a discarded piece of the body. Returns false if the rest should not be read. */
   discarded(bytes: number): boolean {
     if (this.#key !== ANONYMOUS) return true;
-    return this.admission.failures.count(this.group, Math.max(bytes, DISCARD_PIECE_BYTES_MIN) / DISCARD_BYTES_PER_FAILURE) === 0;
+    return (
+      this.admission.failures.count(
+        this.group,
+        Math.max(bytes, DISCARD_PIECE_BYTES_MIN) / DISCARD_BYTES_PER_FAILURE,
+      ) === 0
+    );
   }
 
   /** Waits until a failure may be answered, and returns the error to answer with. */
@@ -120,7 +142,9 @@ this.connection.verify(this.#key);
   async #until(condition: () => boolean, limitMs: number): Promise<void> {
     const { connection } = this;
     connection.allow(limitMs);
-    while (!condition() && !connection.closed) if (await connection.wait()) break;
+    while (!condition() && !connection.closed) {
+      if (await connection.wait()) break;
+    }
     connection.allow(STALL_MS);
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Turns a router's connection into a stream to the transfer worker of that node. What the router sends is no longer HTTP. What the server
- * sends is wrapped in interim responses, so that the final response can follow. The connection ends with the request.
+ * Turns a router's connection into a stream to the transfer worker of that node. What the router sends is no longer
+ * HTTP. What the server sends is wrapped in interim responses, so that the final response can follow. The connection
+ * ends with the request.
  */
 import type { Buffer } from 'node:buffer';
 import { Duplex } from 'node:stream';
@@ -39,7 +40,9 @@ export class ConnectionTunnel implements Tunnel {
       stream.push(data);
     });
     const watch = async (): Promise<void> => {
-      while (!stream.destroyed && !connection.closed) if (await connection.wait()) connection.close();
+      while (!stream.destroyed && !connection.closed) {
+        if (await connection.wait()) connection.close();
+      }
       stream.destroy();
     };
     const watching = watch();

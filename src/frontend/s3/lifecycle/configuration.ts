@@ -1,4 +1,7 @@
-/** Validates a bucket's lifecycle configuration. It has the form of the AWS CLI's JSON, and is stored as such in the bucket's settings. */
+/**
+ * Validates a bucket's lifecycle configuration. It has the form of the AWS CLI's JSON, and is stored as such in the
+ * bucket's settings.
+ */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Infer } from '../../../base/data/schemas.js';
@@ -59,14 +62,20 @@ export interface Filter {
 }
 
 export function filterOf({ Prefix, Filter = {} }: Rule): Filter {
-  const { Prefix: prefix = Prefix ?? '', ObjectSizeGreaterThan: above, ObjectSizeLessThan: below } = Filter.And ?? Filter;
+  const {
+    Prefix: prefix = Prefix ?? '',
+    ObjectSizeGreaterThan: above,
+    ObjectSizeLessThan: below,
+  } = Filter.And ?? Filter;
   return { prefix, tags: Filter.And?.Tags ?? (Filter.Tag === undefined ? [] : [Filter.Tag]), above, below };
 }
 
 /** Delete markers and uploads have neither tags nor a size, so only such a filter selects them. */
-export const isPrefixOnly = ({ tags, above, below }: Filter): boolean => tags.length === 0 && (above ?? below) === undefined;
+export const isPrefixOnly = ({ tags, above, below }: Filter): boolean =>
+  tags.length === 0 && (above ?? below) === undefined;
 
-export const dateMs = (date: string): number | undefined => parseTimestamp(date.includes('T') ? date : `${date}T00:00:00Z`);
+export const dateMs = (date: string): number | undefined =>
+  parseTimestamp(date.includes('T') ? date : `${date}T00:00:00Z`);
 
 const countOf = (...values: unknown[]): number => values.filter((value) => value !== undefined).length;
 
@@ -76,12 +85,20 @@ function* rangeFaults(name: string, value: number | undefined, min: number, max:
 
 function* momentFaults(name: string, { Days, Date }: Moment, daysMin: number): Generator<string> {
   if (countOf(Days, Date) !== 1) yield `${name} needs either Days or Date`;
-  if (Date === undefined) yield* rangeFaults(`Days of ${name}`, Days, daysMin, DAYS_MAX);
-  else if ((dateMs(Date) ?? NaN) % DAY_MS !== 0) yield `Date of ${name} must be a midnight in UTC, such as 2030-01-31T00:00:00Z`;
+  if (Date === undefined) {
+    yield* rangeFaults(`Days of ${name}`, Days, daysMin, DAYS_MAX);
+  } else if ((dateMs(Date) ?? NaN) % DAY_MS !== 0) {
+    yield `Date of ${name} must be a midnight in UTC, such as 2030-01-31T00:00:00Z`;
+  }
 }
 
-function* noncurrentFaults({ NoncurrentDays, NewerNoncurrentVersions: kept }: Noncurrent, daysMin: number): Generator<string> {
-  if (NoncurrentDays !== undefined || kept === undefined) yield* rangeFaults('NoncurrentDays', NoncurrentDays, daysMin, DAYS_MAX);
+function* noncurrentFaults(
+  { NoncurrentDays, NewerNoncurrentVersions: kept }: Noncurrent,
+  daysMin: number,
+): Generator<string> {
+  if (NoncurrentDays !== undefined || kept === undefined) {
+    yield* rangeFaults('NoncurrentDays', NoncurrentDays, daysMin, DAYS_MAX);
+  }
   if (kept !== undefined) yield* rangeFaults('NewerNoncurrentVersions', kept, 1, KEPT_VERSIONS_MAX);
 }
 
@@ -89,10 +106,13 @@ function* filterFaults(each: Rule): Generator<string> {
   const { prefix, tags, above = -1, below = Infinity } = filterOf(each);
   const { Prefix, Tag, And, ObjectSizeGreaterThan, ObjectSizeLessThan } = each.Filter ?? {};
   if (countOf(each.Prefix, each.Filter) > 1) yield 'a rule has either Prefix or Filter';
-  if (countOf(Prefix || undefined, Tag, And, ObjectSizeGreaterThan, ObjectSizeLessThan) > 1) yield 'several conditions must be inside And';
+  if (countOf(Prefix || undefined, Tag, And, ObjectSizeGreaterThan, ObjectSizeLessThan) > 1) {
+    yield 'several conditions must be inside And';
+  }
   if (Buffer.byteLength(prefix) > KEY_BYTES_MAX) yield `a prefix has at most ${KEY_BYTES_MAX} bytes`;
-  if (tags.length > OBJECT_TAGS_MAX || new Set(tags.map(({ Key }) => Key)).size < tags.length)
+  if (tags.length > OBJECT_TAGS_MAX || new Set(tags.map(({ Key }) => Key)).size < tags.length) {
     yield `a filter has at most ${OBJECT_TAGS_MAX} tags, whose keys must differ`;
+  }
   if (above < -1 || below <= above + 1) yield 'no size lies within the bounds of the filter';
 }
 
@@ -103,12 +123,17 @@ function* ruleFaults(each: Rule): Generator<string> {
   yield* filterFaults(each);
   if (countOf(expiry, oldExpiry, abort) + moves.length + oldMoves.length === 0) yield 'a rule needs an action';
   const { Days, Date, ExpiredObjectDeleteMarker: markers } = expiry ?? {};
-  if (markers === true && countOf(Days, Date) > 0) yield 'ExpiredObjectDeleteMarker cannot be combined with Days or Date';
-  if (expiry !== undefined && (markers === undefined || countOf(Days, Date) > 0)) yield* momentFaults('Expiration', expiry, 1);
+  if (markers === true && countOf(Days, Date) > 0) {
+    yield 'ExpiredObjectDeleteMarker cannot be combined with Days or Date';
+  }
+  if (expiry !== undefined && (markers === undefined || countOf(Days, Date) > 0)) {
+    yield* momentFaults('Expiration', expiry, 1);
+  }
   if (oldExpiry !== undefined) yield* noncurrentFaults(oldExpiry, 1);
   if (abort !== undefined) yield* rangeFaults('DaysAfterInitiation', abort.DaysAfterInitiation, 1, DAYS_MAX);
-  if ((abort !== undefined || markers === true) && !isPrefixOnly(filterOf(each)))
+  if ((abort !== undefined || markers === true) && !isPrefixOnly(filterOf(each))) {
     yield 'uploads and delete markers cannot be selected by tag or size';
+  }
   for (const move of moves) yield* momentFaults('a transition', move, 0);
   for (const move of oldMoves) yield* noncurrentFaults(move, 0);
 }
@@ -119,13 +144,15 @@ function normalise(rules: Configuration['Rules']): void {
   let number = 0;
   for (const each of rules) {
     while (each.ID === '') {
-number++;
-if (!ids.has(`rule-${number}`)) each.ID = `rule-${number}`;
-}
-    for (const dated of [each.Expiration, ...(each.Transitions ?? [])])
+      number++;
+      if (!ids.has(`rule-${number}`)) each.ID = `rule-${number}`;
+    }
+    for (const dated of [each.Expiration, ...(each.Transitions ?? [])]) {
       if (dated?.Date !== undefined) dated.Date = new Date(dateMs(dated.Date) ?? 0).toISOString();
-    for (const move of [...(each.Transitions ?? []), ...(each.NoncurrentVersionTransitions ?? [])])
+    }
+    for (const move of [...(each.Transitions ?? []), ...(each.NoncurrentVersionTransitions ?? [])]) {
       move.StorageClass = move.StorageClass.toUpperCase();
+    }
   }
 }
 
@@ -141,7 +168,9 @@ export function validConfiguration(given: unknown, classes?: readonly string[]):
     throw new S3Error('MalformedXML', `The lifecycle configuration is not valid at ${reason}.`);
   }
   const { Rules: rules } = parsed.output;
-  if (rules.length === 0 || rules.length > RULES_MAX) throw new S3Error('InvalidArgument', `A bucket can have 1 to ${RULES_MAX} rules.`);
+  if (rules.length === 0 || rules.length > RULES_MAX) {
+    throw new S3Error('InvalidArgument', `A bucket can have 1 to ${RULES_MAX} rules.`);
+  }
   const ids = new Set<string>();
   for (const [at, each] of rules.entries()) {
     const [fault = ids.has(each.ID) ? 'another rule has the same ID' : undefined] = ruleFaults(each);
@@ -149,10 +178,16 @@ export function validConfiguration(given: unknown, classes?: readonly string[]):
     if (each.ID !== '') ids.add(each.ID);
   }
   normalise(rules);
-  for (const each of rules)
-    for (const { StorageClass: name } of [...(each.Transitions ?? []), ...(each.NoncurrentVersionTransitions ?? [])])
-      if (classes?.includes(name) === false)
-        throw new S3Error('InvalidStorageClass', `The pool has no storage class "${name.slice(0, 64)}". It has ${classes.join(', ')}.`);
+  for (const each of rules) {
+    for (const { StorageClass: name } of [...(each.Transitions ?? []), ...(each.NoncurrentVersionTransitions ?? [])]) {
+      if (classes?.includes(name) === false) {
+        throw new S3Error(
+          'InvalidStorageClass',
+          `The pool has no storage class "${name.slice(0, 64)}". It has ${classes.join(', ')}.`,
+        );
+      }
+    }
+  }
   return parsed.output;
 }
 

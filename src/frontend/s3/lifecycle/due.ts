@@ -31,7 +31,11 @@ function timeOf({ Days, Date }: Moment, sinceMs: number): number {
   return Date !== undefined ? (dateMs(Date) ?? Infinity) : Days === undefined ? Infinity : after(sinceMs, Days);
 }
 
-function noncurrentTime({ NoncurrentDays = 0, NewerNoncurrentVersions = 0 }: Noncurrent, sinceMs: number, newer: number): number {
+function noncurrentTime(
+  { NoncurrentDays = 0, NewerNoncurrentVersions = 0 }: Noncurrent,
+  sinceMs: number,
+  newer: number,
+): number {
   return newer < NewerNoncurrentVersions ? Infinity : after(sinceMs, NoncurrentDays);
 }
 
@@ -66,7 +70,10 @@ export class KeyRules {
   }
 
   /** @param tags undefined matches every tag */
-  #selecting({ size }: ObjectSummary, tags: readonly Tag[] | undefined): { readonly rule: Rule; readonly filter: Filter }[] {
+  #selecting(
+    { size }: ObjectSummary,
+    tags: readonly Tag[] | undefined,
+  ): { readonly rule: Rule; readonly filter: Filter }[] {
     return this.#rules.filter(
       ({ filter }) =>
         size > (filter.above ?? -1) &&
@@ -76,7 +83,9 @@ export class KeyRules {
   }
 
   #byPrefix(time: (rule: Rule) => number): Due | undefined {
-    return earliest(this.#rules.flatMap(({ rule, filter }) => (isPrefixOnly(filter) ? { rule: rule.ID, atMs: time(rule) } : [])));
+    return earliest(
+      this.#rules.flatMap(({ rule, filter }) => (isPrefixOnly(filter) ? { rule: rule.ID, atMs: time(rule) } : [])),
+    );
   }
 
   /**
@@ -85,26 +94,43 @@ export class KeyRules {
    */
   expiry(object: ObjectSummary, tags: readonly Tag[] | undefined, newer = 0): Due | undefined {
     const { isCurrent, lockedUntilMs } = object.age;
-const sinceMs = this.startMs(object.age.sinceMs);
+    const sinceMs = this.startMs(object.age.sinceMs);
     const time = ({ Expiration: current, NoncurrentVersionExpiration: older }: Rule): number =>
-      isCurrent ? timeOf(current ?? {}, sinceMs) : older === undefined ? Infinity : noncurrentTime(older, sinceMs, newer);
-    const kept = (rule: Rule): number | undefined => (isCurrent ? undefined : rule.NoncurrentVersionExpiration?.NewerNoncurrentVersions);
-    const due = (rule: Rule): Due => ({ rule: rule.ID, atMs: Math.max(time(rule), lockedUntilMs), newerVersionsMin: kept(rule) });
+      isCurrent
+        ? timeOf(current ?? {}, sinceMs)
+        : older === undefined
+          ? Infinity
+          : noncurrentTime(older, sinceMs, newer);
+    const kept = (rule: Rule): number | undefined =>
+      isCurrent ? undefined : rule.NoncurrentVersionExpiration?.NewerNoncurrentVersions;
+    const due = (rule: Rule): Due => ({
+      rule: rule.ID,
+      atMs: Math.max(time(rule), lockedUntilMs),
+      newerVersionsMin: kept(rule),
+    });
     return earliest(this.#selecting(object, tags).map(({ rule }) => due(rule)));
   }
 
-  /** Returns the latest of the transitions that are due, so that a version never goes back to the class of an earlier one. */
+  /**
+   * Returns the latest of the transitions that are due, so that a version never goes back to the class of an earlier
+   * one.
+   */
   transition(object: ObjectSummary, tags: readonly Tag[] | undefined, newer: number, nowMs: number): Due | undefined {
     const { isCurrent } = object.age;
-const sinceMs = this.startMs(object.age.sinceMs);
+    const sinceMs = this.startMs(object.age.sinceMs);
     let latest: Due | undefined;
     for (const { rule, filter } of this.#selecting(object, tags)) {
-      if (this.#hasMinimumSize && object.size < TRANSITION_BYTES_MIN && (filter.above ?? filter.below) === undefined) continue;
+      if (this.#hasMinimumSize && object.size < TRANSITION_BYTES_MIN && (filter.above ?? filter.below) === undefined) {
+        continue;
+      }
       const moves = isCurrent
         ? rule.Transitions?.map((move) => [move.StorageClass, timeOf(move, sinceMs)] as const)
-        : rule.NoncurrentVersionTransitions?.map((move) => [move.StorageClass, noncurrentTime(move, sinceMs, newer)] as const);
-      for (const [storageClass, atMs] of moves ?? [])
+        : rule.NoncurrentVersionTransitions?.map(
+            (move) => [move.StorageClass, noncurrentTime(move, sinceMs, newer)] as const,
+          );
+      for (const [storageClass, atMs] of moves ?? []) {
         if (atMs <= nowMs && atMs >= (latest?.atMs ?? -Infinity)) latest = { rule: rule.ID, atMs, storageClass };
+      }
     }
     return latest;
   }

@@ -13,5 +13,8 @@ export const UPLOAD_EXPIRY_RULE = 'upload-expiry';
 
 /** A thousand years. An expiry date must fit into a header. */
 export const DAYS_MAX = 365_000;
-/** The versions or uploads of one step. Their changes share one wait for the disks, and their report fits into a control message. */
+/**
+ * The versions or uploads of one step. Their changes share one wait for the disks, and their report fits into a control
+ * message.
+ */
 export const STEP_ITEMS = 100;

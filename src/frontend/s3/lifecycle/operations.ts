@@ -36,13 +36,16 @@ function jsonOf(node: XmlElement, depth: number): unknown {
   // Text in place of conditions must not pass for an empty filter, which selects every object.
   if (text.trim() !== '') return text;
   const fields = new Map<string, unknown>();
-  for (const child of new Set(node.children.map((each) => each.name)))
-    if (repeats(child, name))
+  for (const child of new Set(node.children.map((each) => each.name))) {
+    if (repeats(child, name)) {
       fields.set(
         `${child}s`,
         node.all(child).map((each) => jsonOf(each, depth + 1)),
       );
-    else fields.set(child, jsonOf(node.required(child), depth + 1));
+    } else {
+      fields.set(child, jsonOf(node.required(child), depth + 1));
+    }
+  }
   return Object.fromEntries(fields);
 }
 
@@ -56,9 +59,14 @@ function xmlOf(name: string, value: unknown): string {
 
 export function getBucketLifecycle({ bucket }: BucketCall): S3Response {
   const configuration = configurationOf(bucket);
-  if (configuration === undefined) throw new S3Error('NoSuchLifecycleConfiguration', undefined, { fields: { BucketName: bucket.name } });
+  if (configuration === undefined) {
+    throw new S3Error('NoSuchLifecycleConfiguration', undefined, { fields: { BucketName: bucket.name } });
+  }
   const { Rules, TransitionDefaultMinimumObjectSize = MINIMUM_SIZES[0] } = configuration;
-  return { headers: { [MINIMUM_SIZE]: TransitionDefaultMinimumObjectSize }, xml: xmlDocument(DOCUMENT, xmlOf('Rules', Rules)) };
+  return {
+    headers: { [MINIMUM_SIZE]: TransitionDefaultMinimumObjectSize },
+    xml: xmlDocument(DOCUMENT, xmlOf('Rules', Rules)),
+  };
 }
 
 export async function putBucketLifecycle(call: BucketCall): Promise<S3Response> {
@@ -100,5 +108,10 @@ export function expirationOf(bucket: Bucket, object: ObjectSummary, metadata: Me
 /** Returns the headers that say when a rule will abort an upload. */
 export function abortHeaders(bucket: Bucket, { key, created }: Upload): Record<string, string> {
   const due = rulesOf(bucket, key)?.upload(toMs(created));
-  return due ? { 'x-amz-abort-date': httpTime({ seconds: due.atMs / 1000 }), 'x-amz-abort-rule-id': encodeURIComponent(due.rule) } : {};
+  return due
+    ? {
+        'x-amz-abort-date': httpTime({ seconds: due.atMs / 1000 }),
+        'x-amz-abort-rule-id': encodeURIComponent(due.rule),
+      }
+    : {};
 }

@@ -1,7 +1,8 @@
 /**
- * Applies lifecycle rules to a bucket in steps. A pass visits the versions below each prefix that a rule names, and then the uploads. It
- * keeps no state but its cursor, and each change is one transaction that tests whether the version and the rules are still as they were
- * judged. A pass may therefore stop anywhere, and run concurrently with clients or another pass.
+ * Applies lifecycle rules to a bucket in steps. A pass visits the versions below each prefix that a rule names, and
+ * then the uploads. It keeps no state but its cursor, and each change is one transaction that tests whether the version
+ * and the rules are still as they were judged. A pass may therefore stop anywhere, and run concurrently with clients or
+ * another pass.
  */
 import { must } from '../../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -85,17 +86,21 @@ const isDue = ({ nowMs }: Pass, due: Due | undefined): due is Due => due !== und
 
 /** A client that has replaced or deleted the rules relies on that at once, also in the middle of a step. */
 function checkRules({ store, bucket }: Pass): void {
-  if (store.buckets.get(bucket.name)?.settings.get(LIFECYCLE_SETTING) !== bucket.settings.get(LIFECYCLE_SETTING))
+  if (store.buckets.get(bucket.name)?.settings.get(LIFECYCLE_SETTING) !== bucket.settings.get(LIFECYCLE_SETTING)) {
     throw new ObjectError('ObjectChanged', 'the rules have changed');
+  }
 }
 
 /** A change of the tags, the lock or the attributes shows in the time of change. */
 function unchanged(pass: Pass, judged: ObjectSummary): Precondition {
   // A bucket without versioning lists the null version, also for a file that has an id from another bucket.
-  const state = ({ etag, version, age }: ObjectSummary): string => JSON.stringify([etag, pass.bucket.versioning && version, age]);
+  const state = ({ etag, version, age }: ObjectSummary): string =>
+    JSON.stringify([etag, pass.bucket.versioning && version, age]);
   return (now) => {
     checkRules(pass);
-    if (now === undefined || state(now) !== state(judged)) throw new ObjectError('ObjectChanged', 'the version has changed');
+    if (now === undefined || state(now) !== state(judged)) {
+      throw new ObjectError('ObjectChanged', 'the version has changed');
+    }
   };
 }
 
@@ -120,7 +125,11 @@ function unjudged(pass: Pass, rules: KeyRules, listed: ObjectSummary, newer: num
   const subject = { key: listed.key, id: listed.version, size: listed.size, error };
   const expiry = rules.expiry(listed, undefined, newer);
   if (isDue(pass, expiry)) return { action: listed.age.isCurrent ? 'expire' : 'remove', ...subject, due: expiry };
-  return { action: 'transition', ...subject, due: must(rules.transition(listed, undefined, newer, pass.nowMs), 'an action is due') };
+  return {
+    action: 'transition',
+    ...subject,
+    due: must(rules.transition(listed, undefined, newer, pass.nowMs), 'an action is due'),
+  };
 }
 
 async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): Promise<Action[]> {
@@ -128,36 +137,52 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
   const { key, version } = listed;
   const rules = new KeyRules(pass.configuration, key, pass.startMs);
   // Reading the tags costs a lookup, which most versions are too young to need.
-  if (!isDue(pass, rules.expiry(listed, undefined, newer)) && rules.transition(listed, undefined, newer, nowMs) === undefined) return [];
+  if (
+    !isDue(pass, rules.expiry(listed, undefined, newer)) &&
+    rules.transition(listed, undefined, newer, nowMs) === undefined
+  ) {
+    return [];
+  }
   if (await store.isInMirror(bucket, key)) return [];
   const info = rules.needTags ? await store.head(bucket, key, version).catch(asOperatingError) : undefined;
   // One damaged object must not keep the rules from the keys that follow it.
   if (info instanceof OperatingError) return isKeyAway(info) ? [] : [unjudged(pass, rules, listed, newer, info)];
   if (rules.needTags && info?.age.isCurrent !== listed.age.isCurrent) return [];
   const object = info ?? listed;
-const tags = info === undefined ? [] : objectTags(info.metadata);
+  const tags = info === undefined ? [] : objectTags(info.metadata);
   const subject = { key, id: version, size: object.size };
-const precondition = unchanged(pass, object);
+  const precondition = unchanged(pass, object);
   const expiry = rules.expiry(object, tags, newer);
   if (isDue(pass, expiry)) {
     const { isCurrent } = object.age;
     // A version stays until its copy is made, so that an outage of the target does not cost it.
     if (!isCurrent && (await store.outbox.awaitsCopy(bucket, key, version))) return [];
     // The age is that of the committed content, which a writer may be about to replace.
-    const guards = isCurrent ? ({ sparesWriters: true } as const) : { version, newerVersionsMin: expiry.newerVersionsMin };
-    const remove = async (): Promise<boolean> => (await store.delete(bucket, key, { precondition, ...guards, cause: CAUSE })).existed;
+    const guards = isCurrent
+      ? ({ sparesWriters: true } as const)
+      : { version, newerVersionsMin: expiry.newerVersionsMin };
+    const remove = async (): Promise<boolean> =>
+      (await store.delete(bucket, key, { precondition, ...guards, cause: CAUSE })).existed;
     return perform(pass, { action: isCurrent ? 'expire' : 'remove', ...subject, due: expiry }, remove);
   }
   const due = rules.transition(object, tags, newer, nowMs);
   const isFolder = object.size === 0 && key.endsWith('/');
-  if (due?.storageClass === undefined || due.storageClass === store.classes.nameOf(object.storageClass) || isFolder) return [];
+  if (due?.storageClass === undefined || due.storageClass === store.classes.nameOf(object.storageClass) || isFolder) {
+    return [];
+  }
   const target = store.classes.numberOf(due.storageClass);
   const action: Action = { action: 'transition', ...subject, due };
-  if (target === undefined) return [{ ...action, error: new OperatingError('EINVAL', `there is no storage class "${due.storageClass}"`) }];
+  if (target === undefined) {
+    return [{ ...action, error: new OperatingError('EINVAL', `there is no storage class "${due.storageClass}"`) }];
+  }
   return perform(pass, action, () => store.setClass(bucket, key, target, { version, precondition }));
 }
 
-async function visitMarker(pass: Pass, marker: DeleteMarker & { readonly isLatest: boolean }, newer: number): Promise<Action[]> {
+async function visitMarker(
+  pass: Pass,
+  marker: DeleteMarker & { readonly isLatest: boolean },
+  newer: number,
+): Promise<Action[]> {
   const { store, bucket } = pass;
   const { key, version, modified, isLatest } = marker;
   const rules = new KeyRules(pass.configuration, key, pass.startMs);
@@ -173,17 +198,20 @@ async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise
   const options = { prefix, delimiter: '', after: cursor.key, afterVersion: cursor.id, limit: STEP_ITEMS };
   const { versions, next } = await pass.store.versions.list(pass.bucket, options);
   // A listing cannot resume exactly after a null version that was removed. It would count some versions twice.
-  const page = next !== undefined && versions.at(-1)?.version === 0 && pass.bucket.versioning ? versions.slice(0, -1) : versions;
+  const page =
+    next !== undefined && versions.at(-1)?.version === 0 && pass.bucket.versioning ? versions.slice(0, -1) : versions;
   const last = next === undefined ? undefined : page.at(-1);
   let { key, noncurrent } = cursor;
   const counted = page.map((item) => {
     if (item.key !== key) {
-key = item.key;
-noncurrent = 0;
-}
+      key = item.key;
+      noncurrent = 0;
+    }
     return { item, newer: item.isLatest || item.isMarker ? noncurrent : noncurrent++ };
   });
-  const ofVersions = await Promise.all(counted.map(async ({ item, newer }) => (item.isMarker ? [] : visitVersion(pass, item, newer))));
+  const ofVersions = await Promise.all(
+    counted.map(async ({ item, newer }) => (item.isMarker ? [] : visitVersion(pass, item, newer))),
+  );
   // Markers come last, because the removal of versions may have left one alone.
   const ofMarkers = await Promise.all(
     counted.map(async ({ item, newer }) => (item.isMarker ? unlessMoved(visitMarker(pass, item, newer)) : [])),
@@ -196,7 +224,10 @@ noncurrent = 0;
   };
 }
 
-/** A rule counts from the start of an upload, as on Amazon S3. The pool's setting applies only without one, and counts from the last part. */
+/**
+ * A rule counts from the start of an upload, as on Amazon S3. The pool's setting applies only without one, and counts
+ * from the last part.
+ */
 async function visitUpload(pass: Pass, upload: Upload): Promise<Action[]> {
   const { store, bucket, configuration, uploadExpiryDays } = pass;
   const { key, id, created } = upload;
@@ -212,7 +243,9 @@ async function visitUpload(pass: Pass, upload: Upload): Promise<Action[]> {
     checkRules(pass);
     if (!isDue(pass, dueAfter(now.activeMs))) throw new ObjectError('ObjectChanged', 'the upload has received a part');
   };
-  return perform(pass, { action: 'abort', key, id, size: bytes, due }, () => store.uploads.abort(bucket, upload, check).then(() => true));
+  return perform(pass, { action: 'abort', key, id, size: bytes, due }, () =>
+    store.uploads.abort(bucket, upload, check).then(() => true),
+  );
 }
 
 async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
@@ -224,9 +257,14 @@ async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
   return { actions, examined: uploads.length, next: next && { ...cursor, ...next } };
 }
 
-/** If the configuration changes between two steps, the pass may skip keys. @throws OperatingError if the bucket cannot be listed */
+/**
+ * If the configuration changes between two steps, the pass may skip keys.
+ * @throws OperatingError if the bucket cannot be listed
+ */
 export async function passStep(pass: Pass, cursor: Cursor): Promise<Step> {
   // The rules apply at the source of a mirror, whose changes bring their results.
-  const prefix = (await pass.store.isInMirror(pass.bucket, '')) ? undefined : prefixesOf(pass.configuration)[cursor.prefix];
+  const prefix = (await pass.store.isInMirror(pass.bucket, ''))
+    ? undefined
+    : prefixesOf(pass.configuration)[cursor.prefix];
   return prefix === undefined ? uploadsStep(pass, cursor) : versionsStep(pass, cursor, prefix);
 }

@@ -1,6 +1,7 @@
 /**
- * Handles the features of Amazon S3 that this server lacks. A request that asks for one is refused. A request that only reads the state of
- * one, or sets it to what the server does anyway, gets the answer of a bucket that does not use the feature.
+ * Handles the features of Amazon S3 that this server lacks. A request that asks for one is refused. A request that only
+ * reads the state of one, or sets it to what the server does anyway, gets the answer of a bucket that does not use the
+ * feature.
  */
 import type { S3Response } from '../api/exchange.js';
 import { notImplemented } from '../calls/call.js';
@@ -28,8 +29,12 @@ export function refuseAbsentFeatures(headers: ReadonlyMap<string, string>): void
   for (const [name, value] of headers) {
     const accepted = ACCEPTED_VALUES.get(name);
     // The value of another header may be a secret key, so the message does not repeat it.
-    if (accepted === undefined && REFUSED.test(name)) throw notImplemented(`The feature that the header ${name} asks for`);
-    if (accepted !== undefined && value !== '' && !accepted.includes(value.toLowerCase())) throw notImplemented(`"${name}: ${value}"`);
+    if (accepted === undefined && REFUSED.test(name)) {
+      throw notImplemented(`The feature that the header ${name} asks for`);
+    }
+    if (accepted !== undefined && value !== '' && !accepted.includes(value.toLowerCase())) {
+      throw notImplemented(`"${name}: ${value}"`);
+    }
   }
 }
 

@@ -6,7 +6,15 @@ import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.j
 import type { S3Response } from '../api/exchange.js';
 import type { BucketSummary } from '../api/partition.js';
 import { accessDenied, decide, demand } from '../calls/access.js';
-import { choiceOf, integerOf, invalidArgument, notImplemented, optionalDocument, type BucketCall, type Call } from '../calls/call.js';
+import {
+  choiceOf,
+  integerOf,
+  invalidArgument,
+  notImplemented,
+  optionalDocument,
+  type BucketCall,
+  type Call,
+} from '../calls/call.js';
 import { userXml, xmlTime } from '../calls/formats.js';
 import { PAGE_BUCKETS_MAX } from '../calls/limits.js';
 import { accessSettingsOfNewBucket } from '../permissions/bucket-settings.js';
@@ -38,8 +46,11 @@ async function usableBuckets(call: Call): Promise<BucketSummary[]> {
   let startMs = clock.monotonicMs();
   for (const summary of await allBuckets(call)) {
     const bucket = bareBucket(summary.name, summary.owner);
-    if ((['s3:ListBucket', 's3:GetBucketLocation'] as const).some((action) => decide(asking, { action, bucket }).allowed))
+    if (
+      (['s3:ListBucket', 's3:GetBucketLocation'] as const).some((action) => decide(asking, { action, bucket }).allowed)
+    ) {
       usable.push(summary);
+    }
     if (clock.monotonicMs() - startMs < AUTHORISING_MS_AT_A_TIME) continue;
     await clock.yield();
     startMs = clock.monotonicMs();
@@ -55,7 +66,9 @@ async function shownBuckets(call: Call): Promise<BucketSummary[]> {
   if (allowed && by !== 'default') return allBuckets(call);
   if (call.authoriser.cameFromMinio(call.request)) return usableBuckets(call);
   demand(call, wanted);
-  return (await allBuckets(call)).filter(({ owner }) => owner === identity?.user.name && identity.session?.role === undefined);
+  return (await allBuckets(call)).filter(
+    ({ owner }) => owner === identity?.user.name && identity.session?.role === undefined,
+  );
 }
 
 export async function listBuckets(call: Call): Promise<S3Response> {
@@ -71,21 +84,34 @@ export async function listBuckets(call: Call): Promise<S3Response> {
   const found = inRegion.filter((bucket) => bucket.name > after && bucket.name.startsWith(prefix ?? ''));
   const page = found.slice(0, limit);
   const entries = page.map(({ name, createdSeconds: seconds }) =>
-    group('Bucket', element('Name', name), element('CreationDate', xmlTime({ seconds })), element('BucketRegion', region)),
+    group(
+      'Bucket',
+      element('Name', name),
+      element('CreationDate', xmlTime({ seconds })),
+      element('BucketRegion', region),
+    ),
   );
   const last = found.length > limit ? page.at(-1) : undefined;
   const next = element('ContinuationToken', last && tokenAfter(last.name));
   const buckets = group('Buckets', entries.join(''));
-  return { xml: xmlDocument('ListAllMyBucketsResult', userXml('Owner', user), buckets, next, element('Prefix', prefix)) };
+  return {
+    xml: xmlDocument('ListAllMyBucketsResult', userXml('Owner', user), buckets, next, element('Prefix', prefix)),
+  };
 }
 
 /** Returns the settings of a new bucket. */
 async function readConfiguration(call: Call): Promise<Map<string, string>> {
   const configuration = await optionalDocument(call, 'CreateBucketConfiguration');
-  if (configuration?.optional('Location') ?? configuration?.optional('Bucket')) throw notImplemented('A directory bucket');
+  if (configuration?.optional('Location') ?? configuration?.optional('Bucket')) {
+    throw notImplemented('A directory bucket');
+  }
   const location = configuration?.only('LocationConstraint', 'Tags').optional('LocationConstraint')?.text.trim() ?? '';
-  if (location !== '' && location !== call.region && call.request.compat === undefined)
-    throw new S3Error('IllegalLocationConstraintException', `The region of this server is ${call.region}, not ${location}.`);
+  if (location !== '' && location !== call.region && call.request.compat === undefined) {
+    throw new S3Error(
+      'IllegalLocationConstraintException',
+      `The region of this server is ${call.region}, not ${location}.`,
+    );
+  }
   const list = configuration?.optional('Tags');
   const tags = list && tagsOfXml(list, BUCKET_TAGS_MAX);
   return new Map(tags === undefined ? [] : [[TAGS, tags]]);
@@ -94,8 +120,9 @@ async function readConfiguration(call: Call): Promise<Map<string, string>> {
 export const WITH_OBJECT_LOCK = 'x-amz-bucket-object-lock-enabled';
 
 /**
- * Returns true if the sender's own policies let it use the bucket, which makes it like a user of the owner's account on AWS. The bucket's
- * policy and ACL do not count, or a user could take a name and attract the uploads of another who tries to create it.
+ * Returns true if the sender's own policies let it use the bucket, which makes it like a user of the owner's account on
+ * AWS. The bucket's policy and ACL do not count, or a user could take a name and attract the uploads of another who
+ * tries to create it.
  */
 function actsForOwner(call: Call, bucket: Bucket): boolean {
   return (['s3:ListBucket', 's3:PutObject'] as const).some((action) => {
@@ -114,10 +141,12 @@ export async function createBucket(call: Call): Promise<S3Response> {
   // rclone creates the bucket before an upload, and continues after this error.
   if (taken !== undefined && !isRepeated && actsForOwner(call, taken)) throw new S3Error('BucketAlreadyOwnedByYou');
   demand(call, { action: 's3:CreateBucket', bucket });
-  const locks = headers.get(WITH_OBJECT_LOCK) !== '' && choiceOf(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
+  const locks =
+    headers.get(WITH_OBJECT_LOCK) !== '' && choiceOf(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
   const versioning = locks ? ({ state: 'enabled', objectLock: true } as const) : undefined;
-  for (const action of locks ? (['s3:PutBucketVersioning', 's3:PutBucketObjectLockConfiguration'] as const) : [])
+  for (const action of locks ? (['s3:PutBucketVersioning', 's3:PutBucketObjectLockConfiguration'] as const) : []) {
     demand(call, { action, bucket });
+  }
   const settings = new Map([...accessSettingsOfNewBucket({ ...call, bucket }), ...(await readConfiguration(call))]);
   if (settings.has(TAGS)) demand(call, { action: 's3:PutBucketTagging', bucket });
   try {

@@ -1,4 +1,7 @@
-/** Shows checksums in responses, and derives the checksum of a multipart object from those of its parts without reading any data. */
+/**
+ * Shows checksums in responses, and derives the checksum of a multipart object from those of its parts without reading
+ * any data.
+ */
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import type { Clock } from '../../../base/async/clock.js';
@@ -30,15 +33,22 @@ export function algorithmNamed(name: string | undefined): ChecksumAlgorithm | un
 /** Reads the algorithm that a request asks the server to use. */
 export function wantedAlgorithm(headers: ReadonlyMap<string, string>): ChecksumAlgorithm | undefined {
   const name = headers.get('x-amz-checksum-algorithm')?.toUpperCase();
-  if (name !== undefined && /^(MD5|SHA512|XXHASH\d+)$/.test(name)) throw notImplemented(`The checksum algorithm ${name}`);
+  if (name !== undefined && /^(MD5|SHA512|XXHASH\d+)$/.test(name)) {
+    throw notImplemented(`The checksum algorithm ${name}`);
+  }
   return choiceOf(headers, 'x-amz-checksum-algorithm', CHECKSUM_ALGORITHMS);
 }
 
-/** Returns the checksum type of a multipart upload. @throws S3Error InvalidRequest if the algorithm does not have the wanted type */
+/**
+ * Returns the checksum type of a multipart upload.
+ * @throws S3Error InvalidRequest if the algorithm does not have the wanted type
+ */
 export function checksumType(algorithm: ChecksumAlgorithm, wanted: string | undefined): string {
   const types = algorithm === 'CRC64NVME' ? ['FULL_OBJECT'] : algorithm in CRCS ? CHECKSUM_TYPES : ['COMPOSITE'];
   const type = types.find((each) => wanted === undefined || each === wanted);
-  if (type === undefined) throw new S3Error('InvalidRequest', `The checksum type ${wanted} cannot be used with ${algorithm}.`);
+  if (type === undefined) {
+    throw new S3Error('InvalidRequest', `The checksum type ${wanted} cannot be used with ${algorithm}.`);
+  }
   return type;
 }
 
@@ -49,7 +59,9 @@ export function fullChecksum({ checksum }: Pick<Digests, 'checksum'>): Checksum 
 export const checksumHeader = (algorithm: string): string => `x-amz-checksum-${algorithm.toLowerCase()}`;
 
 export function checksumHeaders(checksum: Checksum | undefined): Record<string, string> {
-  return checksum === undefined ? {} : { [checksumHeader(checksum.algorithm)]: checksum.value, 'x-amz-checksum-type': checksum.type };
+  return checksum === undefined
+    ? {}
+    : { [checksumHeader(checksum.algorithm)]: checksum.value, 'x-amz-checksum-type': checksum.type };
 }
 
 /** Returns nothing if the algorithm or the value is missing or empty. */
@@ -74,8 +86,13 @@ function multiply({ bytes, polynomial }: Crc, a: bigint, b: bigint): bigint {
 /** Returns x^(8 * bytes). Appending that many bytes multiplies the CRC of what precedes them by it. */
 function shiftBy(crc: Crc, bytes: number): bigint {
   let power = 1n << BigInt(8 * crc.bytes - 1);
-  for (let left = bytes, square = power >> 8n; left > 0; left = Math.floor(left / 2), square = multiply(crc, square, square))
+  for (
+    let left = bytes, square = power >> 8n;
+    left > 0;
+    left = Math.floor(left / 2), square = multiply(crc, square, square)
+  ) {
     if (left % 2 === 1) power = multiply(crc, power, square);
+  }
   return power;
 }
 
@@ -98,7 +115,9 @@ export async function joinChecksums(
   parts: readonly ObjectPart[],
 ): Promise<Checksum> {
   const crc = CRCS[algorithm];
-  if (type === 'FULL_OBJECT' && crc !== undefined) return { algorithm, type, value: await combineCrcs(crc, parts, clock) };
+  if (type === 'FULL_OBJECT' && crc !== undefined) {
+    return { algorithm, type, value: await combineCrcs(crc, parts, clock) };
+  }
   async function* values(): AsyncGenerator<Uint8Array> {
     yield Buffer.concat(parts.map(({ checksum }) => Buffer.from(checksum, 'base64')));
   }

@@ -21,7 +21,15 @@ import { S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, readXml, xmlDocument, type XmlElement } from '../protocol/xml.js';
 import { checkRepeatedLock } from '../versions/object-locks.js';
-import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumXml, joinChecksums, joinEtags } from './checksums.js';
+import {
+  algorithmNamed,
+  CHECKSUM_TYPES,
+  checksumHeader,
+  checksumType,
+  checksumXml,
+  joinChecksums,
+  joinEtags,
+} from './checksums.js';
 import { writeCondition } from './conditions.js';
 import { keyCheckOf, optionalKeyOfUpload, uploadNameOf } from './uploads.js';
 import { createdHeaders } from './writing.js';
@@ -73,37 +81,59 @@ function choose(listed: readonly ListedPart[], stored: readonly Part[]): Part[] 
 }
 
 /**
- * Returns the object's checksum, and compares it with the one in the request. An upload that was started without an algorithm can still get
- * a checksum, if the client has sent one with each part.
+ * Returns the object's checksum, and compares it with the one in the request. An upload that was started without an
+ * algorithm can still get a checksum, if the client has sent one with each part.
  */
-async function verifiedChecksum(call: BucketCall, upload: Upload, parts: readonly Part[]): Promise<Checksum | undefined> {
+async function verifiedChecksum(
+  call: BucketCall,
+  upload: Upload,
+  parts: readonly Part[],
+): Promise<Checksum | undefined> {
   const { headers } = call.request;
   const sent = CHECKSUM_ALGORITHMS.filter((each) => headers.has(checksumHeader(each)));
   const algorithm = algorithmNamed(upload.checksumAlgorithm) ?? sent[0];
   if (algorithm === undefined) return undefined;
-  if (sent.some((each) => each !== algorithm)) throw new S3Error('InvalidRequest', `The checksum of this upload must be ${algorithm}.`);
-  if (parts.some(({ checksum }) => checksum === ''))
-    throw new S3Error('InvalidRequest', 'The checksum cannot be verified, because the upload was created without an algorithm.');
+  if (sent.some((each) => each !== algorithm)) {
+    throw new S3Error('InvalidRequest', `The checksum of this upload must be ${algorithm}.`);
+  }
+  if (parts.some(({ checksum }) => checksum === '')) {
+    throw new S3Error(
+      'InvalidRequest',
+      'The checksum cannot be verified, because the upload was created without an algorithm.',
+    );
+  }
   const expected = headers.get(checksumHeader(algorithm));
   const wantedType = choiceOf(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
   const impliedType = algorithm.startsWith('CRC') && expected?.includes('-') === false ? 'FULL_OBJECT' : undefined;
   const type = upload.checksumType || checksumType(algorithm, wantedType ?? impliedType);
   if ((wantedType ?? type) !== type) throw new S3Error('BadDigest', `The checksum type of this upload is ${type}.`);
   const checksum = await joinChecksums(call, algorithm, type, parts);
-  if (expected !== undefined && expected !== checksum.value && `${expected}-${parts.length}` !== checksum.value)
+  if (expected !== undefined && expected !== checksum.value && `${expected}-${parts.length}` !== checksum.value) {
     throw new S3Error('BadDigest', `The ${algorithm} that you sent does not match the parts.`);
+  }
   return checksum;
 }
 
-async function plainParts({ clock }: BucketCall, stored: readonly Part[], key: CustomerKey | undefined): Promise<Part[]> {
+async function plainParts(
+  { clock }: BucketCall,
+  stored: readonly Part[],
+  key: CustomerKey | undefined,
+): Promise<Part[]> {
   const parts: Part[] = [];
-  for (const part of stored) if (parts.push(plainPart(part, key)) % (8 * PARTS_AT_A_TIME) === 0) await clock.yield();
+  for (const part of stored) {
+    if (parts.push(plainPart(part, key)) % (8 * PARTS_AT_A_TIME) === 0) await clock.yield();
+  }
   return parts;
 }
 
 type Completed = ObjectSummary & Pick<ObjectInfo, 'checksum' | 'metadata'>;
 
-async function complete(call: BucketCall, name: UploadName, listed: readonly ListedPart[], etag: string): Promise<Completed> {
+async function complete(
+  call: BucketCall,
+  name: UploadName,
+  listed: readonly ListedPart[],
+  etag: string,
+): Promise<Completed> {
   const { store, bucket, request } = call;
   const upload = await store.uploads.get(bucket, name);
   checkRepeatedLock(call, upload);
@@ -111,18 +141,21 @@ async function complete(call: BucketCall, name: UploadName, listed: readonly Lis
   if (upload.headers !== undefined) await permitNewObject(call, upload.headers, upload.metadata);
   const stored = await store.uploads.parts(bucket, name, 0, PARTS_MAX);
   const check = keyCheckOf(upload);
-const key = optionalKeyOfUpload(call, upload);
-  // Without the key, the checksums of encrypted parts cannot be read. Their ETags identify them, and the object gets no checksum.
+  const key = optionalKeyOfUpload(call, upload);
+  // Without the key, the checksums of encrypted parts cannot be read. Their ETags identify them, and the object gets no
+  // checksum.
   const isSealed = check !== undefined && key === undefined;
-  if (isSealed && CHECKSUM_ALGORITHMS.some((each) => request.headers.has(checksumHeader(each))))
+  if (isSealed && CHECKSUM_ALGORITHMS.some((each) => request.headers.has(checksumHeader(each)))) {
     throw new S3Error('InvalidRequest', 'The checksum cannot be verified without the customer key of the upload.');
+  }
   const parts = choose(
     isSealed ? listed.map((part) => ({ ...part, checksums: [] })) : listed,
     check === undefined ? stored : await plainParts(call, stored, key),
   );
   const size = parts.reduce((sum, part) => sum + part.size, 0);
-  if ((integerOf(request.headers, 'x-amz-mp-object-size') ?? size) !== size)
+  if ((integerOf(request.headers, 'x-amz-mp-object-size') ?? size) !== size) {
     throw new S3Error('InvalidRequest', `The parts have ${size} bytes, which differs from x-amz-mp-object-size.`);
+  }
   const checksum = isSealed ? undefined : await verifiedChecksum(call, upload, parts);
   const precondition = writeCondition(request.headers, name.key);
   const options = {
@@ -146,7 +179,8 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
   const etag = joinEtags(listed);
   const object = await complete(call, name, listed, etag).catch(async (error: unknown) => {
     if (!(error instanceof ObjectError) || error.reason !== 'NoSuchUpload') throw error;
-    // A client repeats the request if the response was lost. That succeeds while the key still has the upload's content.
+    // A client repeats the request if the response was lost. That succeeds while the key still has the upload's
+    // content.
     const info = await store.head(bucket, name.key);
     if (info?.upload !== name.id || info.etag !== etag) throw error;
     // The first request may still be waiting for the disks.

@@ -10,11 +10,14 @@ type Headers = ReadonlyMap<string, string>;
 
 /** Returns the seconds of an HTTP or ISO 8601 date. `Date.parse` alone would accept almost any text with a digit. */
 function secondsOf(date: string | undefined): number | undefined {
-  const ms = date !== undefined && /\d:\d\d:\d\d/.test(date) ? Date.parse(/ \d{4}$/.test(date) ? `${date} GMT` : date) : NaN;
+  const ms =
+    date !== undefined && /\d:\d\d:\d\d/.test(date) ? Date.parse(/ \d{4}$/.test(date) ? `${date} GMT` : date) : NaN;
   return Number.isNaN(ms) ? undefined : Math.floor(ms / 1000);
 }
 
-/** Reads the date of a condition that guards a deletion. Unlike an HTTP condition, it is not ignored if it is malformed. */
+/**
+ * Reads the date of a condition that guards a deletion. Unlike an HTTP condition, it is not ignored if it is malformed.
+ */
 export function requiredSeconds(name: string, date: string | undefined): number | undefined {
   const seconds = secondsOf(date);
   if (date !== undefined && seconds === undefined) throw invalidArgument(name, date, 'must be a date');
@@ -42,7 +45,9 @@ function termsOf(headers: Headers, prefix = ''): Omit<Terms, 'key'> {
 export function checkRead(headers: Headers, object: ObjectSummary, prefix = ''): string | undefined {
   const terms = termsOf(headers, prefix);
   checkUnchanged(terms, object, prefix);
-  if (terms.ifNoneMatch !== undefined) return matches(terms.ifNoneMatch, object.etag) ? `${prefix}If-None-Match` : undefined;
+  if (terms.ifNoneMatch !== undefined) {
+    return matches(terms.ifNoneMatch, object.etag) ? `${prefix}If-None-Match` : undefined;
+  }
   const since = secondsOf(headers.get(`${prefix}if-modified-since`)) ?? -Infinity;
   return shownSeconds(object.modified) <= since ? `${prefix}If-Modified-Since` : undefined;
 }
@@ -56,10 +61,14 @@ export function rangeApplies(headers: Headers, { etag, modified }: ObjectSummary
 export const WRITE_CONDITIONS = ['if-match', 'if-none-match', 'if-unmodified-since'];
 export const DELETE_CONDITIONS = [...WRITE_CONDITIONS, 'x-amz-if-match-size', 'x-amz-if-match-last-modified-time'];
 
-/** The result of a condition other than `*` reveals the object's ETag, size or time, so it needs the permission to read the object. */
+/**
+ * The result of a condition other than `*` reveals the object's ETag, size or time, so it needs the permission to read
+ * the object.
+ */
 export async function permitConditions(call: Call, name: ObjectName, headers: Headers): Promise<void> {
-  if (DELETE_CONDITIONS.some((header) => unquoted(headers.get(header) ?? '*') !== '*'))
+  if (DELETE_CONDITIONS.some((header) => unquoted(headers.get(header) ?? '*') !== '*')) {
     await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
+  }
 }
 
 /** Returns the condition under which a request may replace or delete `key`, if it has one. */
@@ -71,6 +80,6 @@ export function writeCondition(headers: Headers, key: string): Condition | undef
 export function deleteCondition(headers: Headers, key: string): Condition | undefined {
   if (!DELETE_CONDITIONS.some((name) => headers.has(name))) return undefined;
   const size = integerOf(headers, 'x-amz-if-match-size');
-const time = 'x-amz-if-match-last-modified-time';
+  const time = 'x-amz-if-match-last-modified-time';
   return conditionOf({ key, ...termsOf(headers), size, modifiedSeconds: requiredSeconds(time, headers.get(time)) });
 }

@@ -1,6 +1,7 @@
 /**
- * CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the source lacks. If
- * either side has a customer key, or the source is in another partition of a cluster, the data is read and written.
+ * CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the
+ * source lacks. If either side has a customer key, or the source is in another partition of a cluster, the data is read
+ * and written.
  */
 import type { Draft, ObjectInfo, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
@@ -47,11 +48,16 @@ async function sourceOf(call: BucketCall): Promise<Source> {
   if (source === undefined) throw invalidArgument(COPY_SOURCE, header, 'must be BUCKET/KEY, in percent-encoded UTF-8');
   notes.source = `${source.bucket}/${source.key}`;
   const own = call.store.buckets.get(source.bucket);
-  const { bucket: found = own, store = call.store } = (own === undefined ? await call.others?.source(source.bucket) : undefined) ?? {};
+  const { bucket: found = own, store = call.store } =
+    (own === undefined ? await call.others?.source(source.bucket) : undefined) ?? {};
   const bucket = checkBucket(call, source.bucket, found, headers.get('x-amz-source-expected-bucket-owner'));
   const id = await ownId(store, bucket, source.key, source.versionId);
   const name = { bucket, key: source.key, version: namedVersion(id) };
-  const recheck = await demandOnObject({ ...call, store }, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
+  const recheck = await demandOnObject(
+    { ...call, store },
+    name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion',
+    name,
+  );
   return { ...name, version: versionOf(bucket, id), recheck, store, namedId: source.versionId };
 }
 
@@ -64,7 +70,11 @@ function tagsOfSource(call: BucketCall, { bucket, key, version }: Source, object
 }
 
 /** Opens the source for `use`, and adds its version to the response. */
-async function withSource(call: BucketCall, from: Source, use: (source: ObjectReader) => Promise<S3Response>): Promise<S3Response> {
+async function withSource(
+  call: BucketCall,
+  from: Source,
+  use: (source: ObjectReader) => Promise<S3Response>,
+): Promise<S3Response> {
   try {
     return await withObject(
       { ...call, store: from.store },
@@ -98,7 +108,10 @@ function knownDigests(info: ObjectInfo, bytes: number, algorithm: ChecksumAlgori
 }
 
 /** Yields the pieces after it has written each. */
-async function* writing(pieces: AsyncIterable<Uint8Array>, sink: Pick<Draft, 'write'>): AsyncGenerator<Uint8Array, void, undefined> {
+async function* writing(
+  pieces: AsyncIterable<Uint8Array>,
+  sink: Pick<Draft, 'write'>,
+): AsyncGenerator<Uint8Array, void, undefined> {
   for await (const piece of pieces) {
     await sink.write(piece);
     yield piece;
@@ -116,8 +129,12 @@ async function withCopy(
 ): Promise<S3Response> {
   const { store, hashing } = call;
   const { algorithm, key, part } = destination;
-  if (end - start > PUT_BYTES_MAX)
-    throw new S3Error('InvalidRequest', `One request copies at most ${PUT_BYTES_MAX} bytes. Copy a larger object in parts.`);
+  if (end - start > PUT_BYTES_MAX) {
+    throw new S3Error(
+      'InvalidRequest',
+      `One request copies at most ${PUT_BYTES_MAX} bytes. Copy a larger object in parts.`,
+    );
+  }
   const shares = from.store === store && key === undefined && source.info.customerKey === undefined;
   // Shared blobs need no free space, so their size is not announced.
   const draft = await draftFor(call, destination, shares ? undefined : end - start);
@@ -129,7 +146,8 @@ async function withCopy(
       return await publish(draft, digests);
     }
     await draft.share(source, start, end);
-    const digests = knownDigests(source.info, end - start, algorithm) ?? (await hashing.digest(source.read(start, end), algorithm));
+    const digests =
+      knownDigests(source.info, end - start, algorithm) ?? (await hashing.digest(source.read(start, end), algorithm));
     return await publish(draft, digests);
   } finally {
     await draft.close();
@@ -148,22 +166,31 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
   const from = await sourceOf(call);
   const replaces = (directive: string): boolean => choiceOf(headers, directive, ['COPY', 'REPLACE']) === 'REPLACE';
   const description = replaces('x-amz-metadata-directive') ? describedBy(headers) : undefined;
-  const tagging = replaces('x-amz-tagging-directive') ? { tags: tagsOfHeader(headers.get('x-amz-tagging')) } : undefined;
+  const tagging = replaces('x-amz-tagging-directive')
+    ? { tags: tagsOfHeader(headers.get('x-amz-tagging')) }
+    : undefined;
   const wanted = wantedAlgorithm(headers);
-const redirect = redirectOf(headers);
+  const redirect = redirectOf(headers);
   const range = headers.get(`${COPY_SOURCE}-range`);
-  if (range !== undefined) throw invalidArgument(`${COPY_SOURCE}-range`, range, 'is only for the parts of a multipart upload');
+  if (range !== undefined) {
+    throw invalidArgument(`${COPY_SOURCE}-range`, range, 'is only for the parts of a multipart upload');
+  }
   const lock = wantedLock(call);
   const customerKey = keyOfNewObject(call);
   const storageClass = wantedClass(call);
   const precondition = await checkedCondition(call);
   return withSource(call, from, async (source) => {
     const { info } = source;
-    const changes = description ?? tagging ?? wanted ?? lock ?? customerKey ?? info.customerKey ?? headers.get(SSE) ?? storageClass;
+    const changes =
+      description ?? tagging ?? wanted ?? lock ?? customerKey ?? info.customerKey ?? headers.get(SSE) ?? storageClass;
     // A copy of a version to its own key is how clients restore it.
     const restores = from.version !== undefined && bucket.versioning !== undefined;
-    if (from.bucket.name === bucket.name && from.key === key && (changes ?? redirect) === undefined && !restores)
-      throw new S3Error('InvalidRequest', 'A copy of an object to itself must replace its metadata, tags, checksum, class or encryption.');
+    if (from.bucket.name === bucket.name && from.key === key && (changes ?? redirect) === undefined && !restores) {
+      throw new S3Error(
+        'InvalidRequest',
+        'A copy of an object to itself must replace its metadata, tags, checksum, class or encryption.',
+      );
+    }
     checkSource(call, info);
     const tags = tagging ? tagging.tags : tagsOfSource(call, from, info);
     const described = withTags(withRedirect(new Map(description ?? copiedDescription(info.metadata)), redirect), tags);
@@ -177,10 +204,20 @@ const redirect = redirectOf(headers);
       { algorithm, key: customerKey, part: WHOLE_OBJECT, storageClass },
       async (draft, digests) => {
         const checksum = fullChecksum(digests);
-        const options = { owner: fileOwner(call), ...describeContent(digests, customerKey), metadata, precondition, lock };
+        const options = {
+          owner: fileOwner(call),
+          ...describeContent(digests, customerKey),
+          metadata,
+          precondition,
+          lock,
+        };
         const stored = await store.put(bucket, key, draft, { ...options, cause: causeOf(call, 'Copy') });
         const { etag, modified } = stored;
-        const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag)), checksumXml(checksum)];
+        const result = [
+          element('LastModified', xmlTime(modified)),
+          element('ETag', quoted(etag)),
+          checksumXml(checksum),
+        ];
         return { headers: createdHeaders(bucket, stored, metadata), xml: xmlDocument('CopyObjectResult', ...result) };
       },
     );
@@ -206,7 +243,11 @@ export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
     const range = header === undefined ? { start: 0, end: source.info.size } : parseCopyRange(header, source.info.size);
     return withCopy(call, from, source, range, destination, async (draft, digests) => {
       const { etag, checksum: stored } = describeContent(digests, destination.key);
-      const { modified } = await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
+      const { modified } = await store.uploads.putPart(bucket, upload, draft, {
+        number,
+        etag,
+        checksum: stored?.value ?? '',
+      });
       const { checksum } = digests;
       const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag))];
       return { xml: xmlDocument('CopyPartResult', ...result, checksumValueXml(checksum?.algorithm, checksum?.value)) };

@@ -11,7 +11,15 @@ import { asS3Error, S3Error } from '../protocol/errors.js';
 import { storedKey } from '../protocol/leading-slashes.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument } from '../protocol/xml.js';
-import { DELETE_MARKER, namedVersion, objectNameOf, ownId, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
+import {
+  DELETE_MARKER,
+  namedVersion,
+  objectNameOf,
+  ownId,
+  shownVersion,
+  VERSION_ID,
+  versionOf,
+} from '../versions/naming.js';
 import { DELETE_CONDITIONS, deleteCondition, permitConditions } from './conditions.js';
 import { deleteAllVersions, isForced } from './forced-deletion.js';
 
@@ -20,16 +28,29 @@ export async function deleteObject(call: BucketCall): Promise<S3Response> {
   const name = objectNameOf(call);
   const { bucket, key, version } = name;
   const precondition = deleteCondition(request.headers, key);
-  if (version === undefined && !DELETE_CONDITIONS.some((each) => request.headers.has(each)) && isForced(call))
+  if (version === undefined && !DELETE_CONDITIONS.some((each) => request.headers.has(each)) && isForced(call)) {
     return deleteAllVersions(call).then(() => ({ status: 204 }));
+  }
   const cause = await causeOfReplicable(call, 's3:ReplicateDelete');
-  const { marker } = await store.delete(bucket, key, { version, precondition, cause, bypassGovernance: bypassesGovernance(call, name) });
-  const headers = { [VERSION_ID]: shownVersion(bucket, marker ?? version), [DELETE_MARKER]: marker === undefined ? undefined : 'true' };
+  const { marker } = await store.delete(bucket, key, {
+    version,
+    precondition,
+    cause,
+    bypassGovernance: bypassesGovernance(call, name),
+  });
+  const headers = {
+    [VERSION_ID]: shownVersion(bucket, marker ?? version),
+    [DELETE_MARKER]: marker === undefined ? undefined : 'true',
+  };
   return { status: 204, headers };
 }
 
 /** The elements that hold a condition, and the headers that mean the same in DeleteObject. */
-const CONDITIONS = { ETag: 'if-match', Size: 'x-amz-if-match-size', LastModifiedTime: 'x-amz-if-match-last-modified-time' };
+const CONDITIONS = {
+  ETag: 'if-match',
+  Size: 'x-amz-if-match-size',
+  LastModifiedTime: 'x-amz-if-match-last-modified-time',
+};
 
 interface Deletion {
   readonly key: string;
@@ -40,8 +61,9 @@ interface Deletion {
 async function readDeletions({ request, clock }: BucketCall): Promise<{ deletions: Deletion[]; quiet: boolean }> {
   const document = await readXml(await request.body.buffer(XML_BYTES_MAX), 'Delete', clock);
   const objects = document.only('Object', 'Quiet').all('Object');
-  if (objects.length === 0 || objects.length > PAGE_ITEMS_MAX)
+  if (objects.length === 0 || objects.length > PAGE_ITEMS_MAX) {
     throw new S3Error('MalformedXML', `A request deletes 1 to ${PAGE_ITEMS_MAX} keys.`);
+  }
   const deletions = objects.map((object) => {
     object.only('Key', 'VersionId', ...Object.keys(CONDITIONS));
     const conditions = new Map<string, string>();
@@ -72,13 +94,19 @@ async function permit(call: BucketCall, { key, versionId, conditions }: Deletion
 }
 
 /** Returns the elements that describe a delete marker, or the error. */
-async function attempt(call: BucketCall, { conditions, versionId }: Deletion, permitted: Permitted): Promise<string | S3Error> {
+async function attempt(
+  call: BucketCall,
+  { conditions, versionId }: Deletion,
+  permitted: Permitted,
+): Promise<string | S3Error> {
   if (permitted instanceof S3Error) return permitted;
   const { bucket, key, version, bypassGovernance } = permitted;
   try {
     const options = { version, precondition: deleteCondition(conditions, key), bypassGovernance, cause: causeOf(call) };
     const { marker } = await call.store.delete(bucket, key, options);
-    return marker === undefined ? '' : element('DeleteMarker', true) + element('DeleteMarkerVersionId', versionId ?? versionIdText(marker));
+    return marker === undefined
+      ? ''
+      : element('DeleteMarker', true) + element('DeleteMarkerVersionId', versionId ?? versionIdText(marker));
   } catch (error) {
     return asS3Error(error);
   }
@@ -88,7 +116,9 @@ export async function deleteObjects(call: BucketCall): Promise<S3Response> {
   const { authoriser, bucket, clock, request } = call;
   const { policy, acl } = authoriser.rulesOf(bucket);
   // Every key would be refused, so the body is not worth reading.
-  if (request.identity === undefined && policy === undefined && isPrivateAcl(acl)) throw accessDenied(call, 'the bucket is private');
+  if (request.identity === undefined && policy === undefined && isPrivateAcl(acl)) {
+    throw accessDenied(call, 'the bucket is private');
+  }
   const { deletions, quiet } = await readDeletions(call);
   const checked: [Deletion, Permitted][] = [];
   let startMs = clock.monotonicMs();
@@ -99,17 +129,24 @@ export async function deleteObjects(call: BucketCall): Promise<S3Response> {
     startMs = clock.monotonicMs();
   }
   const outcomes: (string | S3Error)[] = [];
-  for (let at = 0; at < checked.length; at += DELETES_AT_A_TIME)
-    outcomes.push(...(await Promise.all(checked.slice(at, at + DELETES_AT_A_TIME).map((each) => attempt(call, ...each)))));
+  for (let at = 0; at < checked.length; at += DELETES_AT_A_TIME) {
+    outcomes.push(
+      ...(await Promise.all(checked.slice(at, at + DELETES_AT_A_TIME).map((each) => attempt(call, ...each)))),
+    );
+  }
   request.notes.deletions = deletions.map(({ key, versionId }, at) => {
     const outcome = outcomes[at];
     return { key, version: versionId, error: outcome instanceof S3Error ? outcome.s3Code : undefined };
   });
   // A request that may delete none of its keys is refused like any other.
-  if (checked.every(([, each]) => each instanceof S3Error && each.s3Code === 'AccessDenied')) throw new S3Error('AccessDenied');
+  if (checked.every(([, each]) => each instanceof S3Error && each.s3Code === 'AccessDenied')) {
+    throw new S3Error('AccessDenied');
+  }
   const results = deletions.map(({ key, versionId }, at) => {
     const [name, outcome = ''] = [element('Key', key) + element('VersionId', versionId), outcomes[at]];
-    if (outcome instanceof S3Error) return group('Error', name, element('Code', outcome.s3Code), element('Message', outcome.message));
+    if (outcome instanceof S3Error) {
+      return group('Error', name, element('Code', outcome.s3Code), element('Message', outcome.message));
+    }
     return quiet ? '' : group('Deleted', name, outcome);
   });
   return { xml: xmlDocument('DeleteResult', ...results) };

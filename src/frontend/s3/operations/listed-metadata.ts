@@ -1,6 +1,6 @@
 /**
- * MinIO's extension `metadata=true`, with which a listing includes each object's metadata and tags. The permission to list does not cover
- * those, so each object shows only what the sender could get from HeadObject and GetObjectTagging.
+ * MinIO's extension `metadata=true`, with which a listing includes each object's metadata and tags. The permission to
+ * list does not cover those, so each object shows only what the sender could get from HeadObject and GetObjectTagging.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';

@@ -22,7 +22,11 @@ class Page {
     limitName = 'max-keys',
   ) {
     const { query } = call.request;
-    this.#options = { prefix: query.get('prefix') ?? '', delimiter: query.get('delimiter') ?? '', limit: pageSizeOf(query, limitName) };
+    this.#options = {
+      prefix: query.get('prefix') ?? '',
+      delimiter: query.get('delimiter') ?? '',
+      limit: pageSizeOf(query, limitName),
+    };
     this.#encoding = choiceOf(query, 'encoding-type', ['url']);
   }
 
@@ -52,7 +56,12 @@ class Page {
   }
 
   /** @param shared the elements that are the same for every object */
-  objects(name: string, objects: readonly ObjectSummary[], shared: string, timeText: (time: Time) => string = xmlTime): string {
+  objects(
+    name: string,
+    objects: readonly ObjectSummary[],
+    shared: string,
+    timeText: (time: Time) => string = xmlTime,
+  ): string {
     const { classes } = this.call.store;
     let xml = '';
     for (const object of objects) {
@@ -94,7 +103,7 @@ export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
   const page = new Page(call);
   const owner = choiceOf(query, 'fetch-owner', ['true', 'false']) === 'true' ? userXml('Owner', bucket.owner) : '';
   const token = query.get('continuation-token');
-const startAfter = query.get('start-after');
+  const startAfter = query.get('start-after');
   const after = token ? keyOfToken(token) : (startAfter ?? '');
   if (after === undefined) throw invalidArgument('continuation-token', token, 'is not from this server');
   const { objects, prefixes, next } = await page.list(after);
@@ -123,8 +132,14 @@ export async function listObjectVersions(call: BucketCall): Promise<S3Response> 
   const { store, bucket, request } = call;
   const page = new Page(call);
   const [marker = '', versionMarker = ''] = [request.query.get('key-marker'), request.query.get('version-id-marker')];
-  if (versionMarker !== '' && marker === '') throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
-  const afterVersion = versionOf(bucket, await ownId(store, bucket, marker, versionMarker || undefined), 'version-id-marker');
+  if (versionMarker !== '' && marker === '') {
+    throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
+  }
+  const afterVersion = versionOf(
+    bucket,
+    await ownId(store, bucket, marker, versionMarker || undefined),
+    'version-id-marker',
+  );
   const { versions, prefixes, next } = await store.versions.list(bucket, { ...page.options(marker), afterVersion });
   const objects = versions.flatMap((item) => (item.isMarker ? [] : item));
   await page.describe(objects, true);
@@ -151,11 +166,17 @@ export async function listUploads(call: BucketCall): Promise<S3Response> {
   const marker = request.query.get('key-marker') ?? '';
   const idMarker = marker === '' ? '' : (request.query.get('upload-id-marker') ?? '');
   const afterId = parseUploadId(idMarker);
-  if (idMarker !== '' && (afterId ?? Infinity) >= Number.MAX_SAFE_INTEGER)
+  if (idMarker !== '' && (afterId ?? Infinity) >= Number.MAX_SAFE_INTEGER) {
     throw invalidArgument('upload-id-marker', idMarker, 'is not the id of an upload');
+  }
   const { uploads, prefixes, next } = await store.uploads.list(bucket, { ...page.options(marker), afterId });
   const entries = uploads.map((upload) =>
-    group('Upload', page.key('Key', upload.key), uploadXml(upload, call), element('Initiated', xmlTime(upload.created))),
+    group(
+      'Upload',
+      page.key('Key', upload.key),
+      uploadXml(upload, call),
+      element('Initiated', xmlTime(upload.created)),
+    ),
   );
   const xml = xmlDocument(
     'ListMultipartUploadsResult',

@@ -14,8 +14,8 @@ function unsatisfiable(header: string, size: number): S3Error {
 }
 
 /**
- * Returns the range that a Range header selects. It returns undefined for a malformed header or one with several ranges. The client then
- * gets the entire object, as HTTP allows and Amazon S3 does.
+ * Returns the range that a Range header selects. It returns undefined for a malformed header or one with several
+ * ranges. The client then gets the entire object, as HTTP allows and Amazon S3 does.
  * @throws S3Error InvalidRange if the range has no byte of the object
  */
 export function parseRange(header: string, size: number): ByteRange | undefined {
@@ -30,8 +30,9 @@ export function parseRange(header: string, size: number): ByteRange | undefined 
 /** Parses an `x-amz-copy-source-range` header, which must have both ends, and both inside the object. */
 export function parseCopyRange(header: string, size: number): ByteRange {
   const [, first, last] = /^bytes=(\d+)-(\d+)$/.exec(header) ?? [];
-  if (first === undefined || last === undefined || BigInt(first) > BigInt(last))
+  if (first === undefined || last === undefined || BigInt(first) > BigInt(last)) {
     throw invalidArgument('x-amz-copy-source-range', header, 'must have the form bytes=FIRST-LAST');
+  }
   if (Number(last) >= size) throw unsatisfiable(header, size);
   return { start: Number(first), end: Number(last) + 1 };
 }

@@ -1,11 +1,25 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import { Buffer } from 'node:buffer';
 import { PRIVATE_FILES_SETTING } from '../../../engine/namespace/api/access-settings.js';
-import { ObjectError, type Checksum, type ObjectInfo, type ObjectPart, type ObjectReader } from '../../../engine/namespace/api/object-store.js';
+import {
+  ObjectError,
+  type Checksum,
+  type ObjectInfo,
+  type ObjectPart,
+  type ObjectReader,
+} from '../../../engine/namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import type { Purpose } from '../api/store.js';
 import { type ObjectName, decide, demandOnObject } from '../calls/access.js';
-import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall, type ReadingCall, type Recheck } from '../calls/call.js';
+import {
+  choiceOf,
+  integerOf,
+  invalidArgument,
+  pageSizeOf,
+  type BucketCall,
+  type ReadingCall,
+  type Recheck,
+} from '../calls/call.js';
 import { httpTime, quoted } from '../calls/formats.js';
 import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
 import { STORAGE_CLASS } from '../calls/storage-class.js';
@@ -29,8 +43,8 @@ import { parseRange, type ByteRange } from './ranges.js';
 const PURPOSES: Readonly<Partial<Record<string, Purpose>>> = { HEAD: 'describe', GET: 'read' };
 
 /**
- * Opens an object for `use`, and starts again if the mount changes the file meanwhile. It closes the reader afterwards, unless the response
- * has a `close` of its own.
+ * Opens an object for `use`, and starts again if the mount changes the file meanwhile. It closes the reader afterwards,
+ * unless the response has a `close` of its own.
  * @param keyHeaders see `clientKeyOf`; if the request has a customer key, `use` reads the plaintext
  */
 export async function withObject(
@@ -53,20 +67,29 @@ export async function withObject(
       const key = CustomerKey.open(clientKeyOf(call.request, keyHeaders), reader.info.customerKey?.check, call.random);
       return (response = await use(key === undefined ? reader : decrypting(reader, key), { reader, key }));
     } catch (error) {
-      if (!(error instanceof ObjectError) || error.reason !== 'ObjectChanged' || attempt === OPEN_ATTEMPTS_MAX) throw error;
+      if (!(error instanceof ObjectError) || error.reason !== 'ObjectChanged' || attempt === OPEN_ATTEMPTS_MAX) {
+        throw error;
+      }
     } finally {
       if (response?.close === undefined) await reader.close();
     }
   }
 }
 
-/** Returns true if the bucket refuses private files to the public, and the sender has no right of its own to the object. */
+/**
+ * Returns true if the bucket refuses private files to the public, and the sender has no right of its own to the object.
+ */
 function isOnlyVisitor(call: ReadingCall, name: ObjectName, object: ObjectInfo): boolean {
   if (name.bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse') return false;
   if (call.request.identity === undefined) return true;
-  const wanted = { ...name, object, action: name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion' } as const;
+  const wanted = {
+    ...name,
+    object,
+    action: name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion',
+  } as const;
   return (
-    decide(call, wanted).by !== 'identity policy' && decide({ ...call, request: { ...call.request, identity: undefined } }, wanted).allowed
+    decide(call, wanted).by !== 'identity policy' &&
+    decide({ ...call, request: { ...call.request, identity: undefined } }, wanted).allowed
   );
 }
 
@@ -79,9 +102,12 @@ interface Selection {
   readonly partsCount?: number | undefined;
 }
 
-/** Parts are counted by their position, because the numbers of an upload may have gaps. Any other object has one part. */
+/**
+ * Parts are counted by their position, because the numbers of an upload may have gaps. Any other object has one part.
+ */
 function selectPart(info: ObjectInfo, parts: readonly ObjectPart[], number: number): Selection {
-  const part = parts.length === 0 && number === 1 ? { size: info.size, checksum: info.checksum?.value ?? '' } : parts[number - 1];
+  const part =
+    parts.length === 0 && number === 1 ? { size: info.size, checksum: info.checksum?.value ?? '' } : parts[number - 1];
   if (part === undefined) throw new S3Error('InvalidPart', `The object has no part ${number}.`);
   const start = parts.slice(0, number - 1).reduce((sum, { size }) => sum + size, 0);
   const checksum = info.checksum && { ...info.checksum, value: part.checksum };
@@ -92,20 +118,28 @@ async function select({ query, headers }: S3Request, reader: ObjectReader): Prom
   const { info } = reader;
   const number = integerOf(query, 'partNumber', 1, PARTS_MAX);
   const header = headers.get('range');
-  if (number !== undefined && header !== undefined) throw new S3Error('InvalidRequest', 'A request cannot have a range and a part number.');
+  if (number !== undefined && header !== undefined) {
+    throw new S3Error('InvalidRequest', 'A request cannot have a range and a part number.');
+  }
   if (number !== undefined) return selectPart(info, await reader.parts(), number);
   const range = header !== undefined && rangeApplies(headers, info) ? parseRange(header, info.size) : undefined;
   return { range, checksum: range === undefined || range.end - range.start === info.size ? info.checksum : undefined };
 }
 
-/** Returns the headers that describe the object, with the request's `response-…` parameters in place of the stored ones. */
+/**
+ * Returns the headers that describe the object, with the request's `response-…` parameters in place of the stored ones.
+ */
 function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, string | number | undefined> {
   const { bucket, request } = call;
   const { query } = request;
   const may = (action: Action): boolean => decide(call, { action, ...objectNameOf(call), object: info }).allowed;
   const headers = metadataHeaders(info);
-  if (headers[TAG_COUNT] !== undefined && !may(query.has('versionId') ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging'))
+  if (
+    headers[TAG_COUNT] !== undefined &&
+    !may(query.has('versionId') ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging')
+  ) {
     headers[TAG_COUNT] = undefined;
+  }
   headers.etag = quoted(info.etag);
   headers[EXPIRATION] = expirationOf(bucket, info, info.metadata);
   headers['last-modified'] = httpTime(info.modified);
@@ -118,9 +152,13 @@ function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, strin
     const text = query.get(`response-${name}`);
     if (text === undefined) continue;
     // Otherwise anyone could have a public object served as a web page.
-    if (request.identity === undefined) throw new S3Error('InvalidRequest', `An anonymous request cannot have response-${name}.`);
+    if (request.identity === undefined) {
+      throw new S3Error('InvalidRequest', `An anonymous request cannot have response-${name}.`);
+    }
     const value = Buffer.from(text).toString('latin1');
-    if (!HEADER_VALUE.test(value)) throw invalidArgument(`response-${name}`, text, 'must not contain control characters');
+    if (!HEADER_VALUE.test(value)) {
+      throw invalidArgument(`response-${name}`, text, 'must not contain control characters');
+    }
     headers[name] = value;
   }
   return headers;
@@ -130,12 +168,17 @@ function notModified(call: BucketCall, info: ObjectInfo): S3Response {
   const all = objectHeaders(call, info);
   return {
     status: 304,
-    headers: Object.fromEntries(['etag', 'last-modified', 'cache-control', 'expires', VERSION_ID].map((name) => [name, all[name]])),
+    headers: Object.fromEntries(
+      ['etag', 'last-modified', 'cache-control', 'expires', VERSION_ID].map((name) => [name, all[name]]),
+    ),
   };
 }
 
 /** Starts a read, so that a change of the file shows while the request can still open it again. */
-async function startContent(reader: ObjectReader, { start, end }: ByteRange): Promise<Pick<S3Response, 'content' | 'close'>> {
+async function startContent(
+  reader: ObjectReader,
+  { start, end }: ByteRange,
+): Promise<Pick<S3Response, 'content' | 'close'>> {
   const pieces = reader.read(start, end);
   const first = await pieces.next();
   async function* content(): AsyncGenerator<Uint8Array, void, undefined> {
@@ -160,8 +203,9 @@ export async function answerRead(
   const headers = objectHeaders(call, info);
   // A Content-Range cannot describe an empty part.
   const isPartial = range !== undefined && end > start;
-  if (call.bucket.versioning !== undefined)
+  if (call.bucket.versioning !== undefined) {
     headers[REPLICATION_STATUS] = await call.store.outbox.replicationStatus(call.bucket, info.key, info.version);
+  }
   headers['accept-ranges'] = 'bytes';
   headers['content-length'] = end - start;
   if (isPartial) headers['content-range'] = `bytes ${start}-${end - 1}/${info.size}`;
@@ -176,7 +220,9 @@ export async function answerRead(
 /** Answers GET and HEAD. */
 export function getObject(call: BucketCall): Promise<S3Response> {
   const wantsChecksum = choiceOf(call.request.headers, 'x-amz-checksum-mode', ['ENABLED']) !== undefined;
-  return withObject(call, objectNameOf(call), call.recheck, (reader, stored) => answerRead(call, reader, wantsChecksum, stored));
+  return withObject(call, objectNameOf(call), call.recheck, (reader, stored) =>
+    answerRead(call, reader, wantsChecksum, stored),
+  );
 }
 
 function partsXml({ headers }: S3Request, { checksum }: ObjectInfo, parts: readonly ObjectPart[]): string {
@@ -208,8 +254,9 @@ export async function getObjectAttributes(call: BucketCall): Promise<S3Response>
   const header = request.headers.get('x-amz-object-attributes');
   const wanted = (header ?? '').split(',').map((name) => name.trim());
   const known = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
-  if (!wanted.every((name) => known.includes(name)))
+  if (!wanted.every((name) => known.includes(name))) {
     throw invalidArgument('x-amz-object-attributes', header, `must list some of ${known.join(', ')}`);
+  }
   const name = objectNameOf(call);
   // As on AWS, the attributes need the permission to read the object too.
   const mayRead = await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
@@ -225,6 +272,9 @@ export async function getObjectAttributes(call: BucketCall): Promise<S3Response>
       wanted.includes('StorageClass') ? element('StorageClass', call.store.classes.nameOf(info.storageClass)) : '',
       wanted.includes('ObjectSize') ? element('ObjectSize', info.size) : '',
     );
-    return { headers: { 'last-modified': httpTime(info.modified), [VERSION_ID]: shownVersion(bucket, info.version) }, xml };
+    return {
+      headers: { 'last-modified': httpTime(info.modified), [VERSION_ID]: shownVersion(bucket, info.version) },
+      xml,
+    };
   });
 }

@@ -1,6 +1,7 @@
 /**
- * Finds the route of a request, has it authorised, and runs its operation. A route names every parameter and condition that its operation
- * understands. A request with another sub-resource or condition is refused, and any other parameter is ignored.
+ * Finds the route of a request, has it authorised, and runs its operation. A route names every parameter and condition
+ * that its operation understands. A request with another sub-resource or condition is refused, and any other parameter
+ * is ignored.
  */
 import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
@@ -28,7 +29,10 @@ function hasGuard(headers: S3Request['headers'], name: string): boolean {
   return !LOCK_HEADERS.includes(name) || asksForLock(headers, name);
 }
 
-/** Returns the route, and the request without the parameters that it ignores. Those must not satisfy the condition of a policy. */
+/**
+ * Returns the route, and the request without the parameters that it ignores. Those must not satisfy the condition of a
+ * policy.
+ */
 function routeOf(request: S3Request): [Route, S3Request] {
   const { method, bucket, key, query, repeats = [], headers } = request;
   const target = `${method} ${bucket === '' ? '/' : key === '' ? '/bucket' : '/bucket/key'}`;
@@ -41,8 +45,12 @@ function routeOf(request: S3Request): [Route, S3Request] {
   const lacking = resources.find((name) => !isUsed(name));
   if (lacking !== undefined) throw notImplemented(`${method} with the parameter "${lacking}"`);
   if (found === undefined) throw new S3Error('MethodNotAllowed', undefined, { fields: { Method: method } });
-  for (const [name] of repeats) if (isUsed(name) && name !== 'events') throw repeatedParameter(name);
-  const guard = isRead ? undefined : GUARDS.find((name) => hasGuard(headers, name) && found.guards?.includes(name) !== true);
+  for (const [name] of repeats) {
+    if (isUsed(name) && name !== 'events') throw repeatedParameter(name);
+  }
+  const guard = isRead
+    ? undefined
+    : GUARDS.find((name) => hasGuard(headers, name) && found.guards?.includes(name) !== true);
   if (guard !== undefined) throw notImplemented(`This operation with the header ${guard}`);
   const used = [...query].filter(([name]) => isUsed(name));
   return [found, used.length === query.size ? request : { ...request, query: new Map(used) }];
@@ -65,7 +73,19 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
     return found.run(outer);
   }
   const bucket = findBucket(outer, request.bucket, request.headers.get('x-amz-expected-bucket-owner'));
-  const call: BucketCall = { store, region, hashing, clock, random, encrypted, authoriser, others, request, bucket, recheck: undefined };
+  const call: BucketCall = {
+    store,
+    region,
+    hashing,
+    clock,
+    random,
+    encrypted,
+    authoriser,
+    others,
+    request,
+    bucket,
+    recheck: undefined,
+  };
   if (found.scope === 'bucket') demand(call, { action, bucket });
   if (found.scope === 'object') {
     const id = request.query.get('versionId');
@@ -78,7 +98,8 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
     }
     const name = { bucket, key: request.key, version: namedVersion(request.query.get('versionId')) };
     const needed = name.version === undefined ? action : (found.versionAction ?? action);
-    // With a version, the operation could fail before it opens the object, and so reveal that the bucket has no versioning.
+    // With a version, the operation could fail before it opens the object, and so reveal that the bucket has no
+    // versioning.
     if (found.opens === true && name.version === undefined) call.recheck = await demandOnOpening(call, needed, name);
     else call.recheck = await demandOnObject(call, needed, name, content && (() => content(call)));
     if (found.guards?.includes('if-match') === true) await permitConditions(call, name, request.headers);

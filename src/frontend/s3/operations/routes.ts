@@ -78,8 +78,8 @@ interface Details {
 }
 
 /**
- * The router demands `action` for the routes of the scopes `bucket` and `object`. The other operations demand it themselves: those of the
- * scope `service` have no bucket, and the one of the scope `keys` has its keys in its body.
+ * The router demands `action` for the routes of the scopes `bucket` and `object`. The other operations demand it
+ * themselves: those of the scope `service` have no bucket, and the one of the scope `keys` has its keys in its body.
  */
 export type Route = Details & { readonly name: string; readonly action: Action } & (
     | { readonly scope: 'service'; readonly run: Operation<Call> }
@@ -88,14 +88,27 @@ export type Route = Details & { readonly name: string; readonly action: Action }
 
 const inScope =
   (scope: 'bucket' | 'object' | 'keys') =>
-  (name: string, action: Action, run: Operation<BucketCall>, details?: Details): Route => ({ scope, name, action, run, ...details });
+  (name: string, action: Action, run: Operation<BucketCall>, details?: Details): Route => ({
+    scope,
+    name,
+    action,
+    run,
+    ...details,
+  });
 const onBucket = inScope('bucket');
 const onObject = inScope('object');
 const onKeys = inScope('keys');
 
-const versioned = (versionAction?: Action, ...more: string[]): Details => ({ versionAction, parameters: ['versionId', ...more] });
+const versioned = (versionAction?: Action, ...more: string[]): Details => ({
+  versionAction,
+  parameters: ['versionId', ...more],
+});
 const listing = (...more: string[]): Details => ({ parameters: ['prefix', 'delimiter', 'encoding-type', ...more] });
-const ofUpload = (guards: readonly string[], ...parameters: string[]): Details => ({ guards, parameters, content: uploadContent });
+const ofUpload = (guards: readonly string[], ...parameters: string[]): Details => ({
+  guards,
+  parameters,
+  content: uploadContent,
+});
 const creating = (guards: readonly string[]): Details => ({ guards, encryption: 'creates' });
 const continuing = (guards: readonly string[], ...parameters: string[]): Details => ({
   ...ofUpload(guards, ...parameters),

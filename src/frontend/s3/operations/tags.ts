@@ -30,8 +30,18 @@ async function setObjectTags(call: BucketCall, tags: string | undefined): Promis
   const name = objectNameOf(call);
   // The response names the version that was changed, even if a newer one arrives meanwhile.
   const version = name.version ?? (bucket.versioning && (await headObject(call)).version);
-  if (!(await store.updateMetadata(bucket, name.key, new Map([[TAGS, tags]]), version, metadataCheck(call), causeOf(call))))
+  if (
+    !(await store.updateMetadata(
+      bucket,
+      name.key,
+      new Map([[TAGS, tags]]),
+      version,
+      metadataCheck(call),
+      causeOf(call),
+    ))
+  ) {
     throw await notFound(call, name);
+  }
   return { [VERSION_ID]: shownVersion(bucket, version) };
 }
 

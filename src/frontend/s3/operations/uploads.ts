@@ -17,7 +17,14 @@ import { permitNewObject, policyHeaders } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
-import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumValueXml, wantedAlgorithm } from './checksums.js';
+import {
+  algorithmNamed,
+  CHECKSUM_TYPES,
+  checksumHeader,
+  checksumType,
+  checksumValueXml,
+  wantedAlgorithm,
+} from './checksums.js';
 import { requiredSeconds } from './conditions.js';
 import { metadataOf } from '../calls/metadata.js';
 import { describeContent, withBody } from './writing.js';
@@ -86,8 +93,9 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
   const lock = wantedLock(call);
   const algorithm = wantedAlgorithm(headers);
   const wantedType = choiceOf(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
-  if (algorithm === undefined && wantedType !== undefined)
+  if (algorithm === undefined && wantedType !== undefined) {
     throw new S3Error('InvalidRequest', 'The header x-amz-checksum-type requires x-amz-checksum-algorithm.');
+  }
   const type = algorithm && checksumType(algorithm, wantedType);
   const checksum = { checksumAlgorithm: algorithm ?? '', checksumType: type ?? '' };
   const metadata = await permitNewObject(call, headers, metadataOf(headers));
@@ -125,7 +133,9 @@ export async function uploadPart(call: BucketCall): Promise<S3Response> {
       const { etag, checksum: stored } = describeContent(digests, key);
       await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
       const { checksum } = digests;
-      return { headers: { etag: quoted(etag), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) } };
+      return {
+        headers: { etag: quoted(etag), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) },
+      };
     },
   );
 }
@@ -166,7 +176,9 @@ export async function abortUpload({ store, bucket, request }: BucketCall): Promi
   const name = uploadNameOf(request);
   const condition = 'x-amz-if-match-initiated-time';
   const seconds = requiredSeconds(condition, request.headers.get(condition));
-  if (seconds !== undefined && seconds !== (await store.uploads.get(bucket, name)).created.seconds) throw preconditionFailed(condition);
+  if (seconds !== undefined && seconds !== (await store.uploads.get(bucket, name)).created.seconds) {
+    throw preconditionFailed(condition);
+  }
   await store.uploads.abort(bucket, name);
   return { status: 204 };
 }

@@ -22,11 +22,15 @@ import { writeCondition } from './conditions.js';
 import { metadataOf } from '../calls/metadata.js';
 
 function checkSize(bytes: number): void {
-  if (bytes > PUT_BYTES_MAX)
+  if (bytes > PUT_BYTES_MAX) {
     throw new S3Error('EntityTooLarge', undefined, { fields: { ProposedSize: bytes, MaxSizeAllowed: PUT_BYTES_MAX } });
+  }
 }
 
-/** Returns the request's condition for the store. It fails now if the condition is already false, which spares the transfer. */
+/**
+ * Returns the request's condition for the store. It fails now if the condition is already false, which spares the
+ * transfer.
+ */
 export async function checkedCondition({ store, bucket, request }: BucketCall): Promise<Condition | undefined> {
   const precondition = writeCondition(request.headers, request.key);
   if (precondition !== undefined) precondition(await store.head(bucket, request.key));
@@ -51,11 +55,24 @@ export function draftFor(call: BucketCall, destination: Destination, bytes: numb
   const { store, bucket, request } = call;
   const { key, part: number, upload, storageClass } = destination;
   const part = upload === undefined ? undefined : { upload, number };
-  return store.draft(bucket, request.key, key && bytes ? sealedSize(bytes) : bytes, storageClass, part, fileOwner(call));
+  return store.draft(
+    bucket,
+    request.key,
+    key && bytes ? sealedSize(bytes) : bytes,
+    storageClass,
+    part,
+    fileOwner(call),
+  );
 }
 
-/** Returns what the store keeps about the content of an object or a part. With a customer key, none of it reveals the plaintext. */
-export function describeContent(digests: Digests, key: CustomerKey | undefined): Pick<PutOptions, 'etag' | 'checksum' | 'encryption'> {
+/**
+ * Returns what the store keeps about the content of an object or a part. With a customer key, none of it reveals the
+ * plaintext.
+ */
+export function describeContent(
+  digests: Digests,
+  key: CustomerKey | undefined,
+): Pick<PutOptions, 'etag' | 'checksum' | 'encryption'> {
   const checksum = fullChecksum(digests);
   if (key === undefined) return { etag: digests.md5, checksum };
   return {
@@ -73,8 +90,9 @@ export async function withBody<T>(
 ): Promise<T> {
   const { body } = call.request;
   const { algorithm, key, part } = destination;
-  if (algorithm !== undefined && (body.algorithm ?? algorithm) !== algorithm)
+  if (algorithm !== undefined && (body.algorithm ?? algorithm) !== algorithm) {
     throw new S3Error('InvalidRequest', `The checksum must be ${algorithm}, not ${body.algorithm}.`);
+  }
   checkSize(body.bytes ?? 0);
   const draft = await draftFor(call, destination, body.bytes);
   try {
@@ -107,12 +125,24 @@ export async function putObject(call: BucketCall): Promise<S3Response> {
   const key = keyOfNewObject(call);
   const storageClass = wantedClass(call);
   const precondition = await checkedCondition(call);
-  const cause = await causeOfReplicable(call, 's3:ReplicateObject', request.notes.operation === 'PostObject' ? 'Post' : undefined);
-  return withBody(call, { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT, storageClass }, async (draft, digests) => {
-    const options = { owner: fileOwner(call), ...describeContent(digests, key), metadata, precondition, lock, cause };
-    const stored = await store.put(bucket, request.key, draft, options);
-    return {
-      headers: { etag: quoted(options.etag), ...createdHeaders(bucket, stored, metadata), ...checksumHeaders(fullChecksum(digests)) },
-    };
-  });
+  const cause = await causeOfReplicable(
+    call,
+    's3:ReplicateObject',
+    request.notes.operation === 'PostObject' ? 'Post' : undefined,
+  );
+  return withBody(
+    call,
+    { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT, storageClass },
+    async (draft, digests) => {
+      const options = { owner: fileOwner(call), ...describeContent(digests, key), metadata, precondition, lock, cause };
+      const stored = await store.put(bucket, request.key, draft, options);
+      return {
+        headers: {
+          etag: quoted(options.etag),
+          ...createdHeaders(bucket, stored, metadata),
+          ...checksumHeaders(fullChecksum(digests)),
+        },
+      };
+    },
+  );
 }

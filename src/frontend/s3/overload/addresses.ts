@@ -10,17 +10,23 @@ export function plainAddress(address: string): string {
   return address.replace(/^::ffff:(?=\d+\.)|%.*$/g, '');
 }
 
-/** Returns an IPv4 address itself, and the /64 network of an IPv6 address, since one machine can use all addresses of that. */
+/**
+ * Returns an IPv4 address itself, and the /64 network of an IPv6 address, since one machine can use all addresses of
+ * that.
+ */
 export function addressGroup(address: string): string {
   return address.includes(':') ? (parseNetwork(address)?.groups.slice(0, 4).join(':') ?? address) : address;
 }
 
 /** Parses one element of X-Forwarded-For. Some proxies add the port. */
 function hopAddress(text: string): string | undefined {
-  const [, bracketed, beforePort, bare] = /^(?:\[([\da-f.:]+)\](?::\d+)?|([\d.]+):\d+|([\da-f.:]+))$/i.exec(text.trim()) ?? [];
+  const [, bracketed, beforePort, bare] =
+    /^(?:\[([\da-f.:]+)\](?::\d+)?|([\d.]+):\d+|([\da-f.:]+))$/i.exec(text.trim()) ?? [];
   const address = bracketed ?? beforePort ?? bare ?? '';
   const groups = parseNetwork(address)?.groups;
-  return groups?.length === 2 ? groups.flatMap((group) => [group >> 8, group & 0xff]).join('.') : groups && address.toLowerCase();
+  return groups?.length === 2
+    ? groups.flatMap((group) => [group >> 8, group & 0xff]).join('.')
+    : groups && address.toLowerCase();
 }
 
 export class Proxies {
@@ -36,20 +42,22 @@ export class Proxies {
   }
 
   /**
-   * Returns the client for which a trusted proxy has sent a request. Each proxy appends the address of its peer, so everything to the left
-   * of the last untrusted address may be forged.
+   * Returns the client for which a trusted proxy has sent a request. Each proxy appends the address of its peer, so
+   * everything to the left of the last untrusted address may be forged.
    * @throws S3Error if the client's address is malformed, since a policy might allow any address that replaced it
    */
   clientOf(proxy: Client, headers: ReadonlyMap<string, string>): Client {
     const hops = headers.get('x-forwarded-for');
-const scheme = headers.get('x-forwarded-proto');
+    const scheme = headers.get('x-forwarded-proto');
     if (hops === undefined && scheme === undefined) return proxy;
     const last = scheme?.slice(scheme.lastIndexOf(',') + 1);
     const secure = last === undefined ? proxy.secure : last.trim().toLowerCase() === 'https';
     let { address } = proxy;
     for (const [passed, hop] of (hops?.split(',') ?? []).reverse().entries()) {
       const parsed = passed < FORWARDED_HOPS_MAX ? hopAddress(hop) : undefined;
-      if (parsed === undefined) throw new S3Error('BadRequest', 'The X-Forwarded-For header has no valid address of the client.');
+      if (parsed === undefined) {
+        throw new S3Error('BadRequest', 'The X-Forwarded-For header has no valid address of the client.');
+      }
       address = parsed;
       if (!this.has(address)) break;
     }

@@ -1,4 +1,7 @@
-/** Decides whether a request may start, by the requests in flight and the rate of its address, of its key and of the server. */
+/**
+ * Decides whether a request may start, by the requests in flight and the rate of its address, of its key and of the
+ * server.
+ */
 import type { Clock } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';
 import { DRAFTS_MAX } from '../../../engine/namespace/limits.js';
@@ -92,14 +95,22 @@ export class Admission {
     this.failures = new Failures(limits, tables, clock);
     this.scheduler = new Scheduler(caughtUp === undefined ? clock : { yield: () => clock.yield().then(caughtUp) });
     this.#uploads = new Slots(Math.floor(DRAFTS_MAX / tables.processes), UPLOADS_KEY_SHARE);
-    this.#documents = new Slots(Math.max(Math.floor(DOCUMENTS_MAX / tables.processes), WORKER_DOCUMENTS_MIN), DOCUMENTS_KEY_SHARE);
+    this.#documents = new Slots(
+      Math.max(Math.floor(DOCUMENTS_MAX / tables.processes), WORKER_DOCUMENTS_MIN),
+      DOCUMENTS_KEY_SHARE,
+    );
     this.#total = new Allowance(tables, 'requests', limit('requests'), limit('rate'));
     this.#signed = {
       address: new Allowance(tables, 'addressRequests', limit('address_requests'), limit('address_rate')),
       key: new Allowance(tables, 'keyRequests', limit('key_requests'), limit('key_rate')),
     };
     this.#anonymous = {
-      address: new Allowance(tables, 'anonymousAddressRequests', anonymousAddress('requests'), anonymousAddress('rate')),
+      address: new Allowance(
+        tables,
+        'anonymousAddressRequests',
+        anonymousAddress('requests'),
+        anonymousAddress('rate'),
+      ),
       key: new Allowance(tables, 'anonymousRequests', limit('anonymous_requests'), limit('anonymous_rate')),
     };
   }
@@ -116,7 +127,8 @@ export class Admission {
   enter(group: string, key: string): void {
     const nowMs = this.clock.monotonicMs();
     const own = key === ANONYMOUS ? this.#anonymous : this.#signed;
-    const exceeded = own.key.exceeded(key, nowMs) ?? own.address.exceeded(group, nowMs) ?? this.#total.exceeded('', nowMs);
+    const exceeded =
+      own.key.exceeded(key, nowMs) ?? own.address.exceeded(group, nowMs) ?? this.#total.exceeded('', nowMs);
     if (exceeded !== undefined) {
       this.refusals[exceeded]++;
       throw new S3Error('SlowDown');
@@ -138,9 +150,12 @@ export class Admission {
    * @param bytes the length of its body, or Infinity
    */
   slotsFor({ method, key, query }: Pick<S3Request, 'method' | 'key' | 'query'>, bytes: number): Slots | undefined {
-    if (method === 'GET') return (key === '' && !query.has('events')) || query.has('uploadId') ? this.#documents : undefined;
-    if (method === 'PUT' && key !== '' && !OBJECT_SETTINGS.some((name) => query.has(name)))
+    if (method === 'GET') {
+      return (key === '' && !query.has('events')) || query.has('uploadId') ? this.#documents : undefined;
+    }
+    if (method === 'PUT' && key !== '' && !OBJECT_SETTINGS.some((name) => query.has(name))) {
       return bytes >= LARGE_UPLOAD_BYTES ? this.#uploads : undefined;
+    }
     return bytes > LARGE_DOCUMENT_BYTES || query.has('delete') ? this.#documents : undefined;
   }
 }

@@ -1,6 +1,7 @@
 /**
- * The budget for work that ends without a verified signature. A signature is always checked, so a flood cannot lock out a client at its
- * address. Only the answer to a failure is delayed, which slows down a flood that waits for its answers.
+ * The budget for work that ends without a verified signature. A signature is always checked, so a flood cannot lock out
+ * a client at its address. Only the answer to a failure is delayed, which slows down a flood that waits for its
+ * answers.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { Limits } from '../api/load.js';
@@ -21,11 +22,14 @@ export class Failures {
     this.#total = new Rate(limits.failures, FAILURE_BURST_MS, tables.dueTimes('failures'));
   }
 
-  /** Counts failures of an address group, and returns the delay of the answer. At the longest delay, the budget is not reduced further. */
+  /**
+   * Counts failures of an address group, and returns the delay of the answer. At the longest delay, the budget is not
+   * reduced further.
+   */
   count(group: string, failures = 1): number {
     const nowMs = this.clock.monotonicMs();
     const ownMs = this.#byAddress.waitMs(group, nowMs);
-const totalMs = this.#total.waitMs('', nowMs);
+    const totalMs = this.#total.waitMs('', nowMs);
     const delayMs = Math.max(ownMs, totalMs);
     if (delayMs > 0) this.tables.refusals[ownMs >= totalMs ? 'address_failures' : 'failures']++;
     if (delayMs >= FAILURE_DELAY_MS_MAX) return FAILURE_DELAY_MS_MAX;
@@ -34,7 +38,10 @@ const totalMs = this.#total.waitMs('', nowMs);
     return delayMs;
   }
 
-  /** A handshake is costly and precedes the signature, so all those of an address that has exceeded its budget start a little late. */
+  /**
+   * A handshake is costly and precedes the signature, so all those of an address that has exceeded its budget start a
+   * little late.
+   */
   handshakeDelayMs(group: string): number {
     return Math.min(this.#byAddress.waitMs(group, this.clock.monotonicMs()), HANDSHAKE_DELAY_MS_MAX);
   }

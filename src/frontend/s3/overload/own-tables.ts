@@ -6,7 +6,8 @@ import type { DueTimes, LoadTables } from '../api/shared-load.js';
 import { RATES_KEPT } from './limits.js';
 
 /** Unlike `max`, `maxSize` allocates nothing in advance. */
-export const ownDueTimes = (): DueTimes => new LRUCache<string, number>({ maxSize: RATES_KEPT, sizeCalculation: () => 1 });
+export const ownDueTimes = (): DueTimes =>
+  new LRUCache<string, number>({ maxSize: RATES_KEPT, sizeCalculation: () => 1 });
 
 export function ownTables(refusals: Refusals = noRefusals()): LoadTables {
   return { processes: 1, refusals, counts: () => new OwnCounts(), dueTimes: ownDueTimes };

@@ -1,6 +1,6 @@
 /**
- * Limits a rate for each of many names, with the generic cell rate algorithm. A name's state is one number: the time at which its events
- * so far would have ended, had they come at exactly the allowed rate.
+ * Limits a rate for each of many names, with the generic cell rate algorithm. A name's state is one number: the time at
+ * which its events so far would have ended, had they come at exactly the allowed rate.
  */
 import type { DueTimes } from '../api/shared-load.js';
 

@@ -1,6 +1,7 @@
 /**
- * Shares the event loop. Only a few requests start in each tick, and the keys that wait are served in rotation. Without this, a client with
- * a thousand connections would put a thousand requests before each request of the mount, in the event loop and at the metadata lock.
+ * Shares the event loop. Only a few requests start in each tick, and the keys that wait are served in rotation. Without
+ * this, a client with a thousand connections would put a thousand requests before each request of the mount, in the
+ * event loop and at the metadata lock.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { ACCEPTING_TICKS_MAX, STARTS_PER_TICK } from './limits.js';
@@ -33,14 +34,17 @@ export class Scheduler {
     });
   }
 
-  /** Node accepts one connection in each tick, and more may be waiting. The next tick starts nothing, so that it is short. */
+  /**
+   * Node accepts one connection in each tick, and more may be waiting. The next tick starts nothing, so that it is
+   * short.
+   */
   accepted(): void {
     this.#hasAccepted = true;
   }
 
   #spend(cost: number): void {
     this.#left -= cost;
-if (this.#left <= 0) void this.clock.yield().then(() => this.#tick());
+    if (this.#left <= 0) void this.clock.yield().then(() => this.#tick());
   }
 
   #tick(): void {

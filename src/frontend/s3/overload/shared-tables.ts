@@ -1,9 +1,11 @@
 /**
- * The tables of a server's worker processes, in memory that they and the daemon share. No process ever waits for another.
+ * The tables of a server's worker processes, in memory that they and the daemon share. No process ever waits for
+ * another.
  *
- * Each worker publishes its counts in an area that only it writes, and a count is the sum of all areas. The daemon clears the area of a
- * worker that has ended, which releases all that it held. Workers that test a limit in the same microsecond may each admit one request.
- * The times of the rates are in one table that all write, where such a race loses one event.
+ * Each worker publishes its counts in an area that only it writes, and a count is the sum of all areas. The daemon
+ * clears the area of a worker that has ended, which releases all that it held. Workers that test a limit in the same
+ * microsecond may each admit one request. The times of the rates are in one table that all write, where such a race
+ * loses one event.
  *
  * A name is found by a keyed hash, so a client cannot choose one that collides with another's.
  */
@@ -33,7 +35,9 @@ const totalOf = (worker: number, kind: CountKind): number => areaOf(worker) + AR
 
 /** Returns the cell of a fingerprint in its set, or -1. */
 function find(cells: Float64Array, set: number, fingerprint: number): number {
-  for (let at = set; at < set + SET_CELLS; at += 2) if (cells[at] === fingerprint) return at;
+  for (let at = set; at < set + SET_CELLS; at += 2) {
+    if (cells[at] === fingerprint) return at;
+  }
   return -1;
 }
 
@@ -90,7 +94,9 @@ export class SharedTables {
   /** They include those of the workers that have ended. */
   allRefusals(): Refusals {
     const refusals = noRefusals();
-    for (const worker of this.workers) for (const [at, cause] of CAUSES.entries()) refusals[cause] += this.cells[areaOf(worker) + at] ?? 0;
+    for (const worker of this.workers) {
+      for (const [at, cause] of CAUSES.entries()) refusals[cause] += this.cells[areaOf(worker) + at] ?? 0;
+    }
     return refusals;
   }
 
@@ -114,8 +120,11 @@ export class WorkerTables extends SharedTables implements LoadTables {
     this.#others = this.workers.filter((other) => other !== worker);
     for (const [index, cause] of CAUSES.entries()) {
       const { cells } = this;
-const at = areaOf(worker) + AREA.refusals + index;
-      Object.defineProperty(this.refusals, cause, { get: () => cells[at], set: (count: number) => void (cells[at] = count) });
+      const at = areaOf(worker) + AREA.refusals + index;
+      Object.defineProperty(this.refusals, cause, {
+        get: () => cells[at],
+        set: (count: number) => void (cells[at] = count),
+      });
     }
   }
 
@@ -126,34 +135,39 @@ const at = areaOf(worker) + AREA.refusals + index;
 
   isLeastLoaded(): boolean {
     const connections = (worker: number): number => this.cells[totalOf(worker, 'connections')] ?? 0;
-    return this.#others.every((other) => this.cells[areaOf(other) + AREA.serves] === 0 || connections(other) >= connections(this.worker));
+    return this.#others.every(
+      (other) => this.cells[areaOf(other) + AREA.serves] === 0 || connections(other) >= connections(this.worker),
+    );
   }
 
   counts(kind: CountKind): Counts {
     const { cells, worker } = this;
     const own = new OwnCounts();
-const fingerprintOf = this.#hasher(kind);
-const others = this.#others;
+    const fingerprintOf = this.#hasher(kind);
+    const others = this.#others;
     const ownTotal = totalOf(worker, kind);
-const totals = others.map((other) => totalOf(other, kind));
+    const totals = others.map((other) => totalOf(other, kind));
     const setOf = (owner: number, fingerprint: number): number =>
       areaOf(owner) + AREA.counts + (fingerprint % SHARED_COUNT_SETS) * SET_CELLS;
     return {
       get(name) {
         let sum = own.get(name);
-        if (name === '') for (const at of totals) sum += cells[at] ?? 0;
-        else
+        if (name === '') {
+          for (const at of totals) sum += cells[at] ?? 0;
+        } else {
           for (const other of others) {
             const fingerprint = fingerprintOf(name);
             const at = find(cells, setOf(other, fingerprint), fingerprint);
             if (at >= 0) sum += cells[at + 1] ?? 0;
           }
+        }
         return sum;
       },
       add(name, amount) {
         own.add(name, amount);
-        if (name === '') cells[ownTotal] = own.get(name);
-        else if (others.length > 0) {
+        if (name === '') {
+          cells[ownTotal] = own.get(name);
+        } else if (others.length > 0) {
           // A full set drops its smallest count, which only this worker then knows until that count changes again.
           const fingerprint = fingerprintOf(name);
           const at = findOrLowest(cells, setOf(worker, fingerprint), fingerprint);
@@ -167,7 +181,7 @@ const totals = others.map((other) => totalOf(other, kind));
   dueTimes(kind: string): DueTimes {
     if (this.processes === 1) return ownDueTimes();
     const { cells } = this;
-const fingerprintOf = this.#hasher(`rate of ${kind}`);
+    const fingerprintOf = this.#hasher(`rate of ${kind}`);
     const setOf = (fingerprint: number): number => MEMORY.rates + (fingerprint % RATE_SETS) * SET_CELLS;
     return {
       get(name) {
@@ -186,7 +200,8 @@ const fingerprintOf = this.#hasher(`rate of ${kind}`);
   /** Returns a function that gives each name a positive number of 48 bits. */
   #hasher(kind: string): (name: string) => number {
     const seed = new Uint8Array(this.cells.buffer, 8 * MEMORY.seed, 8 * (MEMORY.rates - MEMORY.seed));
-    const hash = (name: string): number => createHash('sha256').update(seed).update(`${kind}\0${name}`).digest().readUIntLE(0, 6) + 1;
+    const hash = (name: string): number =>
+      createHash('sha256').update(seed).update(`${kind}\0${name}`).digest().readUIntLE(0, 6) + 1;
     const known = new LRUCache<string, number>({ maxSize: NAMES_HASHED, sizeCalculation: () => 1, memoMethod: hash });
     return (name) => known.get(name) ?? known.memo(name);
   }

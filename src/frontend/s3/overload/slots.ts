@@ -1,6 +1,6 @@
 /**
- * Shares a number of slots among keys. A key gets another slot only while it holds less than a fixed multiple of those that are free. One
- * key alone therefore gets its share of all slots, the next gets that share of the rest, and so on.
+ * Shares a number of slots among keys. A key gets another slot only while it holds less than a fixed multiple of those
+ * that are free. One key alone therefore gets its share of all slots, the next gets that share of the rest, and so on.
  */
 export class Slots {
   #free: number;

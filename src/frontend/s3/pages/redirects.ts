@@ -33,7 +33,8 @@ export function redirectByRule(request: S3Request, website: Website, status?: nu
   if (website.RedirectAllRequestsTo !== undefined) return follow(request, { Redirect: website.RedirectAllRequestsTo });
   const rule = website.RoutingRules?.find(
     ({ Condition }) =>
-      Condition?.HttpErrorCodeReturnedEquals === status?.toString() && request.key.startsWith(Condition?.KeyPrefixEquals ?? ''),
+      Condition?.HttpErrorCodeReturnedEquals === status?.toString() &&
+      request.key.startsWith(Condition?.KeyPrefixEquals ?? ''),
   );
   return rule && follow(request, rule);
 }

@@ -11,17 +11,32 @@ import { redirectByRule, redirectToFolder } from './redirects.js';
 
 /** Policies can test these. */
 const OF_VISITOR = ['referer', 'user-agent'];
-const OF_PAGE = [...OF_VISITOR, 'range', 'if-range', 'if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since'];
+const OF_PAGE = [
+  ...OF_VISITOR,
+  'range',
+  'if-range',
+  'if-match',
+  'if-none-match',
+  'if-modified-since',
+  'if-unmodified-since',
+];
 
 /** Reads an object, and passes on only the headers in `names`. */
-async function read(site: BucketCall, key: string, names: readonly string[], method = site.request.method): Promise<S3Response | S3Error> {
+async function read(
+  site: BucketCall,
+  key: string,
+  names: readonly string[],
+  method = site.request.method,
+): Promise<S3Response | S3Error> {
   const headers = new Map([...site.request.headers].filter(([name]) => names.includes(name)));
   const call = { ...site, request: { ...site.request, method, key, headers } };
   const name = { bucket: site.bucket, key, version: undefined };
   try {
     return await withObject(call, name, await demandOnOpening(call, 's3:GetObject', name), (reader) => {
       const location = metadataHeaders(reader.info)[REDIRECT_HEADER];
-      return location === undefined ? answerRead(call, reader) : Promise.resolve({ status: 301, headers: { location } });
+      return location === undefined
+        ? answerRead(call, reader)
+        : Promise.resolve({ status: 301, headers: { location } });
     });
   } catch (thrown) {
     return asS3Error(thrown);
@@ -36,7 +51,11 @@ async function answerError(call: BucketCall, website: Website, error: S3Error): 
   const page = key === undefined ? error : await read(call, key, OF_VISITOR);
   if (page instanceof Error) throw error;
   if (page.status !== 200) return page;
-  return { ...page, status: error.status, headers: { ...page.headers, 'accept-ranges': undefined, ...errorHeaders(error) } };
+  return {
+    ...page,
+    status: error.status,
+    headers: { ...page.headers, 'accept-ranges': undefined, ...errorHeaders(error) },
+  };
 }
 
 /** @throws S3Error if the website has no page for the error */
@@ -51,7 +70,9 @@ export async function servePage(context: Context, request: S3Request): Promise<S
   const page = await read(call, isFolder ? key + index : key, OF_PAGE);
   if (!(page instanceof Error)) return page;
   const mayBeFolder = !isFolder && (page.status === 403 || page.status === 404);
-  if (!mayBeFolder || (await read(call, `${key}/${index}`, OF_VISITOR, 'HEAD')) instanceof Error) return answerError(call, website, page);
+  if (!mayBeFolder || (await read(call, `${key}/${index}`, OF_VISITOR, 'HEAD')) instanceof Error) {
+    return answerError(call, website, page);
+  }
   request.notes.refusal = undefined;
   return redirectToFolder(request);
 }

@@ -19,7 +19,8 @@ const GROUP_URIS = {
   'log-delivery': 'http://acs.amazonaws.com/groups/s3/LogDelivery',
 } as const;
 
-const grantsTo = (to: Grantee, ...permissions: Permission[]): Grant[] => permissions.map((permission) => ({ to, permission }));
+const grantsTo = (to: Grantee, ...permissions: Permission[]): Grant[] =>
+  permissions.map((permission) => ({ to, permission }));
 
 /** The grants of each canned ACL, besides the owner's full control. */
 const CANNED_GRANTS = new Map<string, readonly Grant[]>([
@@ -50,7 +51,11 @@ function granteeOf({ store, bucket }: Place, type: string, value: string): Grant
   if (type === 'id' && store.accounts.user(value) !== undefined) return { user: value };
   const name = (['everyone', 'authenticated', 'log-delivery'] as const).find((each) => GROUP_URIS[each] === value);
   if (type === 'uri' && name !== undefined) return name;
-  throw invalidArgument('Grantee', value, 'must be the id of a user, which is its name, or the URI of a predefined group');
+  throw invalidArgument(
+    'Grantee',
+    value,
+    'must be the id of a user, which is its name, or the URI of a predefined group',
+  );
 }
 
 function limited(owner: string | undefined, grants: readonly Grant[]): Acl {
@@ -63,14 +68,22 @@ function grantsOfHeader(place: Place, permission: Permission, header: string): G
   return (header.match(/(?:[^,"]|"[^"]*")+/g) ?? []).map((item) => {
     const equals = item.indexOf('=');
     const value = item.slice(equals + 1).trim();
-    return { to: granteeOf(place, item.slice(0, Math.max(equals, 0)).trim().toLowerCase(), value.replace(/^"(.*)"$/, '$1')), permission };
+    return {
+      to: granteeOf(place, item.slice(0, Math.max(equals, 0)).trim().toLowerCase(), value.replace(/^"(.*)"$/, '$1')),
+      permission,
+    };
   });
 }
 
-/** Returns the ACL that the headers ask for, which by default is `private`. @param owner undefined for the bucket's owner */
+/**
+ * Returns the ACL that the headers ask for, which by default is `private`.
+ * @param owner undefined for the bucket's owner
+ */
 export function aclOfHeaders(place: Place, headers: Headers, owner: string | undefined): Acl {
   const canned = cannedName(headers);
-  const grants = PERMISSIONS.flatMap((permission) => grantsOfHeader(place, permission, headers.get(grantHeader(permission)) ?? ''));
+  const grants = PERMISSIONS.flatMap((permission) =>
+    grantsOfHeader(place, permission, headers.get(grantHeader(permission)) ?? ''),
+  );
   if (grants.length === 0) return cannedAcl(canned ?? 'private', owner);
   if (canned !== undefined) throw new S3Error('InvalidRequest', 'A request cannot have both a canned ACL and grants.');
   return limited(owner, grants);
@@ -79,11 +92,16 @@ export function aclOfHeaders(place: Place, headers: Headers, owner: string | und
 /** @param owner undefined for the bucket's owner */
 export function aclOfXml(place: Place, document: XmlElement, owner: string | undefined): Acl {
   const named = document.only('Owner', 'AccessControlList').optional('Owner')?.optional('ID')?.text.trim();
-  if (named !== undefined && named !== (owner ?? place.bucket.owner)) throw new S3Error('AccessDenied', 'An ACL cannot change the owner.');
+  if (named !== undefined && named !== (owner ?? place.bucket.owner)) {
+    throw new S3Error('AccessDenied', 'An ACL cannot change the owner.');
+  }
   const grants = (document.optional('AccessControlList')?.only('Grant').children ?? []).map((grant) => {
     const grantee = grant.only('Grantee', 'Permission').required('Grantee');
     const name = grantee.optional('ID') ?? grantee.optional('URI') ?? grantee.required('EmailAddress');
-    return { to: granteeOf(place, name.name.toLowerCase(), name.text.trim()), permission: grant.required('Permission').oneOf(PERMISSIONS) };
+    return {
+      to: granteeOf(place, name.name.toLowerCase(), name.text.trim()),
+      permission: grant.required('Permission').oneOf(PERMISSIONS),
+    };
   });
   return limited(owner, grants);
 }
@@ -103,5 +121,9 @@ export function aclDocument({ owner, grants }: Acl, bucketOwner: string): string
   const list = [...grants]
     .sort((a, b) => isGroup(b) - isGroup(a))
     .map(({ to, permission }) => group('Grant', granteeXml(to, bucketOwner), element('Permission', permission)));
-  return xmlDocument('AccessControlPolicy', userXml('Owner', owner ?? bucketOwner), group('AccessControlList', ...list));
+  return xmlDocument(
+    'AccessControlPolicy',
+    userXml('Owner', owner ?? bucketOwner),
+    group('AccessControlList', ...list),
+  );
 }

@@ -14,8 +14,9 @@ import { ACL_HEADERS, aclDocument, aclOfHeaders, aclOfXml, cannedAcl, cannedName
 
 /** @throws S3Error AccessDenied */
 export function checkNotBlocked(call: BucketCall, acl: Acl): void {
-  if (acl.grants.some(isPublicGrant) && call.authoriser.rulesOf(call.bucket).blocks.has('BlockPublicAcls'))
+  if (acl.grants.some(isPublicGrant) && call.authoriser.rulesOf(call.bucket).blocks.has('BlockPublicAcls')) {
     throw accessDenied(call, 'Block Public Access forbids a public ACL');
+  }
 }
 
 /** Makes the authoriser read the ACLs of the bucket's objects from now on. Returns the changed bucket. */
@@ -28,10 +29,13 @@ export async function useObjectAcls({ store, bucket }: BucketCall): Promise<Buck
 /** Returns the document of a PutBucketAcl or PutObjectAcl, or undefined if its headers have the ACL. */
 async function readRequest(call: BucketCall): Promise<XmlElement | undefined> {
   const { authoriser, bucket, request } = call;
-  if (authoriser.rulesOf(bucket).ownership === 'BucketOwnerEnforced') throw new S3Error('AccessControlListNotSupported');
+  if (authoriser.rulesOf(bucket).ownership === 'BucketOwnerEnforced') {
+    throw new S3Error('AccessControlListNotSupported');
+  }
   const document = await optionalDocument(call, 'AccessControlPolicy');
-  if ((document !== undefined) === namesAcl(request.headers))
+  if ((document !== undefined) === namesAcl(request.headers)) {
     throw new S3Error('InvalidArgument', 'The request must have an ACL either in its headers or in its body.');
+  }
   return document;
 }
 
@@ -45,14 +49,21 @@ function wantedAcl(call: BucketCall, document: XmlElement | undefined, owner: st
   if (call.authoriser.rulesOf(call.bucket).ignoresAcls) {
     // The private ACL is stored, so that an earlier one does not return when ACLs are switched on.
     if (minioAccepts(call, document)) return cannedAcl('private', owner);
-    throw new S3Error('NotImplemented', 'This bucket ignores ACLs. The operator can switch them on with "ostraka bucket set --acls".');
+    throw new S3Error(
+      'NotImplemented',
+      'This bucket ignores ACLs. The operator can switch them on with "ostraka bucket set --acls".',
+    );
   }
-  const acl = document === undefined ? aclOfHeaders(call, call.request.headers, owner) : aclOfXml(call, document, owner);
+  const acl =
+    document === undefined ? aclOfHeaders(call, call.request.headers, owner) : aclOfXml(call, document, owner);
   checkNotBlocked(call, acl);
   return acl;
 }
 
-/** Describes the ACL of a PutObjectAcl to policies. A document that only gives the owner full control counts as the canned ACL `private`. */
+/**
+ * Describes the ACL of a PutObjectAcl to policies. A document that only gives the owner full control counts as the
+ * canned ACL `private`.
+ */
 export async function aclContent(call: BucketCall): Promise<Content> {
   const { headers } = call.request;
   if (namesAcl(headers)) return { headers: new Map([...headers].filter(([name]) => ACL_HEADERS.includes(name))) };
@@ -95,7 +106,8 @@ export async function putObjectAcl(call: BucketCall): Promise<S3Response> {
     if (decodeAcl(bucket, metadata).owner !== owner) throw new S3Error('OperationAborted');
   };
   const version = bucket.versioning && info.version;
-  if (!(await store.updateMetadata(bucket, name.key, new Map([[ACL_ENTRY, stored]]), version, check, causeOf(call))))
+  if (!(await store.updateMetadata(bucket, name.key, new Map([[ACL_ENTRY, stored]]), version, check, causeOf(call)))) {
     throw await notFound(call, name);
+  }
   return { headers: { [VERSION_ID]: shownVersion(bucket, version) } };
 }

@@ -50,8 +50,9 @@ export async function putBucketPolicy(call: BucketCall): Promise<S3Response> {
   const bytes = await request.body.buffer(POLICY_BODY_BYTES_MAX);
   if (!isUtf8(bytes)) throw new S3Error('MalformedPolicy', 'The policy is not in UTF-8.');
   const text = withoutByteOrderMark(bytes.toString());
-  if (isPublic(policyOf(text, bucket.name)) && authoriser.rulesOf(bucket).blocks.has('BlockPublicPolicy'))
+  if (isPublic(policyOf(text, bucket.name)) && authoriser.rulesOf(bucket).blocks.has('BlockPublicPolicy')) {
     throw accessDenied(call, 'Block Public Access forbids a public policy');
+  }
   await store.buckets.configure(bucket, ACCESS_SETTINGS.policy, text);
   return { status: 204 };
 }
@@ -64,7 +65,12 @@ export function getBucketPolicyStatus({ authoriser, bucket }: BucketCall): S3Res
 export function getPublicAccessBlock(call: BucketCall): S3Response {
   const blocks = storedBlocks(call.bucket);
   if (blocks === undefined) throw missing('NoSuchPublicAccessBlockConfiguration', call);
-  return { xml: xmlDocument('PublicAccessBlockConfiguration', ...PUBLIC_BLOCKS.map((name) => element(name, blocks.includes(name)))) };
+  return {
+    xml: xmlDocument(
+      'PublicAccessBlockConfiguration',
+      ...PUBLIC_BLOCKS.map((name) => element(name, blocks.includes(name))),
+    ),
+  };
 }
 
 export async function putPublicAccessBlock(call: BucketCall): Promise<S3Response> {
@@ -88,8 +94,9 @@ export async function putOwnershipControls(call: BucketCall): Promise<S3Response
   const { authoriser, store, bucket } = call;
   const rule = (await requiredDocument(call, 'OwnershipControls')).only('Rule').required('Rule');
   const ownership = rule.only('ObjectOwnership').required('ObjectOwnership').oneOf(OWNERSHIPS);
-  if (ownership === 'BucketOwnerEnforced' && grantsToOthers(authoriser.rulesOf(bucket).acl))
+  if (ownership === 'BucketOwnerEnforced' && grantsToOthers(authoriser.rulesOf(bucket).acl)) {
     throw new S3Error('InvalidBucketAclWithObjectOwnership');
+  }
   await store.buckets.configure(bucket, ACCESS_SETTINGS.ownership, ownership);
   return {};
 }
@@ -102,10 +109,14 @@ export function accessSettingsOfNewBucket(call: BucketCall): Map<string, string>
   const { bucket, request } = call;
   const header = 'x-amz-object-ownership';
   const ownership = request.headers.get(header) ? choiceOf(request.headers, header, OWNERSHIPS) : undefined;
-  const acl = call.authoriser.rulesOf(bucket).ignoresAcls ? PRIVATE_ACL : aclOfHeaders(call, request.headers, undefined);
+  const acl = call.authoriser.rulesOf(bucket).ignoresAcls
+    ? PRIVATE_ACL
+    : aclOfHeaders(call, request.headers, undefined);
   const stored = encodeBucketAcl(acl);
   const settings = new Map<string, string>();
-  if (ownership === 'BucketOwnerEnforced' && grantsToOthers(acl)) throw new S3Error('InvalidBucketAclWithObjectOwnership');
+  if (ownership === 'BucketOwnerEnforced' && grantsToOthers(acl)) {
+    throw new S3Error('InvalidBucketAclWithObjectOwnership');
+  }
   checkNotBlocked(call, acl);
   if (ownership !== undefined) {
     demand(call, { action: 's3:PutBucketOwnershipControls', bucket });

@@ -11,9 +11,19 @@ import { checkNotBlocked, useObjectAcls } from './acls.js';
 
 type Headers = ReadonlyMap<string, string>;
 
-const CONTENT_HEADERS = [...ACL_HEADERS, ...LOCK_HEADERS, 'x-amz-tagging', 'x-amz-storage-class', SSE, CUSTOMER_ALGORITHM];
+const CONTENT_HEADERS = [
+  ...ACL_HEADERS,
+  ...LOCK_HEADERS,
+  'x-amz-tagging',
+  'x-amz-storage-class',
+  SSE,
+  CUSTOMER_ALGORITHM,
+];
 
-/** Returns the headers that a policy can test. A multipart upload keeps them, since its later requests do not repeat them. */
+/**
+ * Returns the headers that a policy can test. A multipart upload keeps them, since its later requests do not repeat
+ * them.
+ */
 export function policyHeaders(headers: Headers): Headers {
   return new Map([...headers].filter(([name]) => CONTENT_HEADERS.includes(name)));
 }
@@ -25,7 +35,10 @@ function aclOfNewObject(call: BucketCall, headers: Headers): Acl {
   if (ignoresAcls) return PRIVATE_ACL;
   const isForOwner = cannedName(headers) === 'bucket-owner-full-control';
   // A user whose own policies allow the write acts for the bucket's owner, like a user of the owner's account on AWS.
-  const isGuest = by !== 'identity policy' && request.identity?.session?.role === undefined && request.identity?.user.name !== bucket.owner;
+  const isGuest =
+    by !== 'identity policy' &&
+    request.identity?.session?.role === undefined &&
+    request.identity?.user.name !== bucket.owner;
   const mayOwn = ownership !== 'BucketOwnerEnforced' && !(ownership === 'BucketOwnerPreferred' && isForOwner);
   const owner = isGuest && mayOwn ? request.identity?.user.name : undefined;
   if (owner === undefined && !namesAcl(headers)) return PRIVATE_ACL;
@@ -46,13 +59,18 @@ export async function permitNewObject(call: BucketCall, headers: Headers, descri
   const stored = encodeAcl(call.bucket, acl);
   const bucket = stored === undefined ? call.bucket : await useObjectAcls(call);
   // The wanted grants are left out, or they could permit themselves.
-  const object = { metadata: new Map(owner === undefined ? [] : [[ACL_ENTRY, encodeAcl(bucket, { owner, grants: [] }) ?? '']]) };
+  const object = {
+    metadata: new Map(owner === undefined ? [] : [[ACL_ENTRY, encodeAcl(bucket, { owner, grants: [] }) ?? '']]),
+  };
   const wanted = { bucket, key: call.request.key, object, isNew: true, content: { headers } };
-  if (grants.some(({ to }) => (typeof to === 'string' ? to !== 'bucket-owner' : to.user !== owner)))
+  if (grants.some(({ to }) => (typeof to === 'string' ? to !== 'bucket-owner' : to.user !== owner))) {
     demand(call, { action: 's3:PutObjectAcl', ...wanted });
+  }
   if (headers.get('x-amz-tagging')) demand(call, { action: 's3:PutObjectTagging', partOf: 's3:PutObject', ...wanted });
-  for (const name of LOCK_HEADERS)
-    if (asksForLock(headers, name))
+  for (const name of LOCK_HEADERS) {
+    if (asksForLock(headers, name)) {
       demand(call, { action: name === LEGAL_HOLD ? 's3:PutObjectLegalHold' : 's3:PutObjectRetention', ...wanted });
+    }
+  }
   return stored === undefined ? described : new Map(described).set(ACL_ENTRY, stored);
 }

@@ -83,7 +83,10 @@ export type Action = (typeof BY_TARGET)[ResourceKind][number];
 
 export const ACTIONS: readonly Action[] = Object.values(BY_TARGET).flat();
 
-/** The other actions of Amazon S3. Policies from the manuals of S3 clients list some, so they are accepted, but they have no effect. */
+/**
+ * The other actions of Amazon S3. Policies from the manuals of S3 clients list some, so they are accepted, but they
+ * have no effect.
+ */
 export const FOREIGN_ACTIONS: readonly string[] = `
   AssociateAccessGrantsIdentityCenter CreateAccessGrant CreateAccessGrantsInstance CreateAccessGrantsLocation CreateAccessPoint
   CreateAccessPointForObjectLambda CreateBucketMetadataTableConfiguration CreateJob CreateMultiRegionAccessPoint CreateStorageLensGroup

@@ -1,4 +1,7 @@
-/** The identity policies that every pool has. This file imports nothing, so that the daemon can load it without the S3 server. */
+/**
+ * The identity policies that every pool has. This file imports nothing, so that the daemon can load it without the S3
+ * server.
+ */
 
 const LIST = ['s3:ListAllMyBuckets', 's3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
 
@@ -26,7 +29,12 @@ const READ = [
 
 const UPLOAD = ['s3:PutObject', 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts'];
 const DELETE = ['s3:DeleteObject', 's3:DeleteObjectVersion'];
-const TAG = ['s3:PutObjectTagging', 's3:PutObjectVersionTagging', 's3:DeleteObjectTagging', 's3:DeleteObjectVersionTagging'];
+const TAG = [
+  's3:PutObjectTagging',
+  's3:PutObjectVersionTagging',
+  's3:DeleteObjectTagging',
+  's3:DeleteObjectVersionTagging',
+];
 
 function allow(Sid: string, Action: string | readonly string[], Condition?: object): object {
   return { Sid, Effect: 'Allow', Action, Resource: '*', Condition };

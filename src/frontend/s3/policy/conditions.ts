@@ -19,7 +19,11 @@ export interface Condition {
 type Compile = (reference: KeyReference, values: readonly string[], scope: Scope) => Condition['holds'];
 
 /** Returns undefined for a missing key. An empty list counts as missing. */
-function lookUp(evaluation: Evaluation, reference: KeyReference, { isMinio = false }: Scope): string | readonly string[] | undefined {
+function lookUp(
+  evaluation: Evaluation,
+  reference: KeyReference,
+  { isMinio = false }: Scope,
+): string | readonly string[] | undefined {
   evaluation.stepsLeft -= LOOKUP_STEPS;
   const actual = (isMinio ? valueInMinio : valueOf)(evaluation, reference);
   return typeof actual === 'object' && actual.length === 0 ? undefined : actual;
@@ -63,7 +67,8 @@ function textsOf(value: unknown, { refuse }: Scope): string[] {
 export function parseConditions(element: unknown, scope: Scope): Condition[] {
   const within = (place: string): Scope => ({ ...scope, refuse: (problem) => scope.refuse(`${place}: ${problem}`) });
   return [...membersOf(element, scope.refuse)].flatMap(([operator, block]) => {
-    const compile = compilerOf(operator, scope.isMinio === true) ?? scope.refuse(`the operator ${quoted(operator)} is not supported`);
+    const compile =
+      compilerOf(operator, scope.isMinio === true) ?? scope.refuse(`the operator ${quoted(operator)} is not supported`);
     const keys = membersOf(block, within(operator).refuse);
     if (keys.size === 0) scope.refuse(`${operator} has no condition key`);
     return [...keys].map(([name, value]) => {

@@ -1,4 +1,6 @@
-/** Parses a policy and compiles it for `evaluate`. Whatever the evaluator would not understand is refused here, by name. */
+/**
+ * Parses a policy and compiles it for `evaluate`. Whatever the evaluator would not understand is refused here, by name.
+ */
 import { Buffer } from 'node:buffer';
 import { printable } from '../../../base/printable.js';
 import { actionNamed, ACTIONS, FOREIGN_ACTIONS, MINIO_ACTIONS, OTHER_SERVICE, type Action } from './actions.js';
@@ -15,7 +17,10 @@ import { matchesShortText, parseWildcards } from './wildcards.js';
 
 export { PolicyError };
 
-export type PolicyUse = { readonly kind: 'identity' } | { readonly kind: 'session' } | { readonly kind: 'bucket'; readonly bucket: string };
+export type PolicyUse =
+  | { readonly kind: 'identity' }
+  | { readonly kind: 'session' }
+  | { readonly kind: 'bucket'; readonly bucket: string };
 
 export interface Statement {
   readonly effect: 'Allow' | 'Deny';
@@ -58,7 +63,17 @@ interface Element {
   readonly refuse: Refuse;
 }
 
-const ELEMENTS = ['Sid', 'Effect', 'Principal', 'NotPrincipal', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition'];
+const ELEMENTS = [
+  'Sid',
+  'Effect',
+  'Principal',
+  'NotPrincipal',
+  'Action',
+  'NotAction',
+  'Resource',
+  'NotResource',
+  'Condition',
+];
 const LOWER_CASE_ACTIONS = ACTIONS.map((action) => ({ action, name: action.toLowerCase() }));
 const LOWER_CASE_FOREIGN = [...FOREIGN_ACTIONS, ...MINIO_ACTIONS].map((name) => name.toLowerCase());
 
@@ -68,7 +83,11 @@ function refuser(place: string): Refuse {
   };
 }
 
-function expandAction(text: string, { bucket, expansions, isMinio, warnings }: Parsing, refuse: Refuse): readonly Action[] {
+function expandAction(
+  text: string,
+  { bucket, expansions, isMinio, warnings }: Parsing,
+  refuse: Refuse,
+): readonly Action[] {
   if (text === '*') return ACTIONS;
   const lower = text.toLowerCase();
   const ignore = (): Action[] => {
@@ -80,15 +99,19 @@ function expandAction(text: string, { bucket, expansions, isMinio, warnings }: P
   if (known !== undefined) return [known];
   if (OTHER_SERVICE.test(lower)) return ignore();
   // MinIO has checked the actions of its policies, and a later release of it may have more.
-  if (!/[*?]/.test(lower))
+  if (!/[*?]/.test(lower)) {
     return isMinio || LOWER_CASE_FOREIGN.includes(lower) ? ignore() : refuse(`${quoted(text)} is not a known action`);
+  }
   const earlier = expansions.get(lower);
   if (earlier !== undefined) return earlier;
-  if (expansions.size === ACTION_PATTERNS_MAX) refuse(`a policy may have at most ${ACTION_PATTERNS_MAX} different actions with wildcards`);
+  if (expansions.size === ACTION_PATTERNS_MAX) {
+    refuse(`a policy may have at most ${ACTION_PATTERNS_MAX} different actions with wildcards`);
+  }
   const pattern = parseWildcards(lower);
   const actions = LOWER_CASE_ACTIONS.filter(({ name }) => matchesShortText(pattern, name)).map(({ action }) => action);
-  if (actions.length === 0 && !isMinio && !LOWER_CASE_FOREIGN.some((name) => matchesShortText(pattern, name)))
+  if (actions.length === 0 && !isMinio && !LOWER_CASE_FOREIGN.some((name) => matchesShortText(pattern, name))) {
     refuse(`${quoted(text)} matches no known action`);
+  }
   expansions.set(lower, actions);
   return actions.length === 0 ? ignore() : actions;
 }
@@ -97,14 +120,19 @@ function parseActions({ value, negated, refuse }: Element, effect: Statement['ef
   // Here s3:PutBucketCORS also deletes the rules, so a Deny of MinIO's action for that must stop it.
   const spelled = (text: string): string =>
     effect === 'Deny' && !negated && /^s3:DeleteBucketCors$/i.test(text) ? 's3:PutBucketCORS' : text;
-  const listed = new Set([...new Set(stringsOf(value, refuse))].flatMap((text) => expandAction(spelled(text), parsing, refuse)));
+  const listed = new Set(
+    [...new Set(stringsOf(value, refuse))].flatMap((text) => expandAction(spelled(text), parsing, refuse)),
+  );
   const named = negated ? new Set(ACTIONS.filter((action) => !listed.has(action))) : listed;
   return parsing.isMinio ? actionsInMinio(named, effect) : named;
 }
 
 /** The resources and conditions of such a statement are those of another service, and it may have none. */
 function isForOtherService({ value, negated, refuse }: Element, { isMinio }: Parsing): boolean {
-  return !negated && stringsOf(value, refuse).every((text) => OTHER_SERVICE.test(text) || (isMinio && text.startsWith('sts:')));
+  return (
+    !negated &&
+    stringsOf(value, refuse).every((text) => OTHER_SERVICE.test(text) || (isMinio && text.startsWith('sts:')))
+  );
 }
 
 /** A Deny on a tag that is never seen would only seem to protect the object. */
@@ -128,7 +156,9 @@ function parseStatement(json: unknown, number: number, parsing: Parsing): Statem
   membersOf(json, refuse, ELEMENTS);
   const element = (name: string): Element => {
     const negated = members.has(`Not${name}`);
-    if (members.has(name) === negated) refuse(negated ? `${name} and Not${name} exclude each other` : `${name} is missing`);
+    if (members.has(name) === negated) {
+      refuse(negated ? `${name} and Not${name} exclude each other` : `${name} is missing`);
+    }
     const written = negated ? `Not${name}` : name;
     return { value: members.get(written), negated, refuse: refuser(`${place}, ${written}`) };
   };
@@ -139,38 +169,55 @@ function parseStatement(json: unknown, number: number, parsing: Parsing): Statem
   if (effect !== 'Allow' && effect !== 'Deny') refuse('Effect must be "Allow" or "Deny"');
 
   const principal = parsing.bucket === undefined ? undefined : element('Principal');
-  const misplaced = principal === undefined ? ['Principal', 'NotPrincipal'].find((name) => members.has(name)) : undefined;
+  const misplaced =
+    principal === undefined ? ['Principal', 'NotPrincipal'].find((name) => members.has(name)) : undefined;
   if (misplaced !== undefined) refuse(`only a bucket policy may have ${misplaced}`);
   if (principal?.negated === true && effect === 'Allow') refuse('NotPrincipal needs the Effect "Deny"');
-  const principals = principal && (parsing.isMinio ? parseMinioPrincipals : parsePrincipals)(principal.value, principal.refuse);
-  if (parsing.isMinio && principals?.everyone === false)
+  const principals =
+    principal && (parsing.isMinio ? parseMinioPrincipals : parsePrincipals)(principal.value, principal.refuse);
+  if (parsing.isMinio && principals?.everyone === false) {
     parsing.warnings.add(`${place} has no effect, as in MinIO, because it names users`);
+  }
   const head = { effect, sid, number, principals, notPrincipal: principal?.negated === true } as const;
 
   const action = element('Action');
   const actions = parseActions(action, effect, parsing);
-  if (isForOtherService(action, parsing))
+  if (isForOtherService(action, parsing)) {
     return { ...head, actions, listsResource: () => false, notResource: false, conditions: [], usesClaims: false };
+  }
   const resource = element('Resource');
   const listsResource = parseResources(resource.value, parsing.bucket, scope(resource.refuse));
-  const conditions = members.has('Condition') ? parseConditions(members.get('Condition'), scope(refuser(`${place}, Condition`))) : [];
+  const conditions = members.has('Condition')
+    ? parseConditions(members.get('Condition'), scope(refuser(`${place}, Condition`)))
+    : [];
   if (usedKeys.has('s3:existingobjecttag') && !parsing.isMinio) checkExistingTags(action, actions);
 
-  return { ...head, actions, listsResource, notResource: resource.negated, conditions, usesClaims: usedKeys.has('claim') };
+  return {
+    ...head,
+    actions,
+    listsResource,
+    notResource: resource.negated,
+    conditions,
+    usesClaims: usedKeys.has('claim'),
+  };
 }
 
 /** @throws PolicyError, whose message names the statement and the element */
 export function parsePolicy(text: string, use: PolicyUse): Policy {
-  if (use.kind === 'session' && text.length > SESSION_POLICY_CHARS_MAX)
+  if (use.kind === 'session' && text.length > SESSION_POLICY_CHARS_MAX) {
     throw new PolicyError(`a session policy may have at most ${SESSION_POLICY_CHARS_MAX} characters`);
-  if (text.length > POLICY_BYTES_MAX || Buffer.byteLength(text) > POLICY_BYTES_MAX)
+  }
+  if (text.length > POLICY_BYTES_MAX || Buffer.byteLength(text) > POLICY_BYTES_MAX) {
     throw new PolicyError(`a policy may have at most ${POLICY_BYTES_MAX} bytes`);
+  }
   const refuse: Refuse = refuser('the policy');
   const members = membersOf(parseJson(text), refuse, ['Version', 'Id', 'Dialect', 'Statement']);
   const isMinio = members.has('Dialect');
   if (isMinio && members.get('Dialect') !== DIALECT) refuse(`Dialect must be "${DIALECT}"`);
   const version = members.get('Version');
-  if (version !== undefined && version !== '2012-10-17' && version !== '2008-10-17') refuse('Version must be "2012-10-17" or "2008-10-17"');
+  if (version !== undefined && version !== '2012-10-17' && version !== '2008-10-17') {
+    refuse('Version must be "2012-10-17" or "2008-10-17"');
+  }
   if (members.has('Id') && typeof members.get('Id') !== 'string') refuse('Id must be a string');
   if (!members.has('Statement') && !isMinio) refuse('Statement is missing');
   const bucket = use.kind === 'bucket' ? use.bucket : undefined;

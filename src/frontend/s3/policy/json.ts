@@ -26,7 +26,9 @@ function refuseDuplicates(json: string): void {
     } else if (token === ':' && parent?.names !== undefined) {
       parent.latest = JSON.parse(previous) as string;
       const place = statementDepth === Infinity ? 'the policy' : `statement ${statements}`;
-      if (parent.names.has(parent.latest)) throw new PolicyError(`${place}: ${quoted(parent.latest)} occurs twice in one JSON object`);
+      if (parent.names.has(parent.latest)) {
+        throw new PolicyError(`${place}: ${quoted(parent.latest)} occurs twice in one JSON object`);
+      }
       parent.names.add(parent.latest);
     }
     previous = token;
@@ -60,5 +62,7 @@ export function listOf(value: unknown, refuse: Refuse): readonly unknown[] {
 }
 
 export function stringsOf(value: unknown, refuse: Refuse): string[] {
-  return listOf(value, refuse).map((item) => (typeof item === 'string' ? item : refuse('expected a string or a list of strings')));
+  return listOf(value, refuse).map((item) =>
+    typeof item === 'string' ? item : refuse('expected a string or a list of strings'),
+  );
 }

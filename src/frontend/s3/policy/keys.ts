@@ -85,7 +85,11 @@ export function parseConditionKey(text: string): KeyReference | undefined {
 /** These actions replace or remove an object. As on AWS, the tags of that object cannot decide them. */
 export const REPLACING_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:DeleteObject', 's3:DeleteObjectVersion'];
 
-const WITHOUT_EXISTING_TAGS = new Set<Action>([...REPLACING_ACTIONS, 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts']);
+const WITHOUT_EXISTING_TAGS = new Set<Action>([
+  ...REPLACING_ACTIONS,
+  's3:AbortMultipartUpload',
+  's3:ListMultipartUploadParts',
+]);
 
 /** Returns true if s3:ExistingObjectTag can have a value for this action. */
 export function seesExistingTags(action: Action): boolean {

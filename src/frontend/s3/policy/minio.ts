@@ -1,6 +1,6 @@
 /**
- * The meaning of a policy that has the element `"Dialect": "MinIO"`. MinIO reads the same words differently from AWS, so without this
- * element one of its policies could allow more here than it did there, or less.
+ * The meaning of a policy that has the element `"Dialect": "MinIO"`. MinIO reads the same words differently from AWS,
+ * so without this element one of its policies could allow more here than it did there, or less.
  */
 import { ACTIONS, targetOf, type Action } from './actions.js';
 import { resourceArn } from './arns.js';
@@ -15,12 +15,29 @@ export const DIALECT = 'MinIO';
 const NESTING_MAX = 16;
 
 const READS_POLICY: readonly Action[] = [
-  ...(['s3:GetBucketAcl', 's3:GetObjectAcl', 's3:GetObjectVersionAcl', 's3:GetBucketWebsite', 's3:GetAccelerateConfiguration'] as const),
-  ...(['s3:GetBucketRequestPayment', 's3:GetBucketLogging', 's3:GetBucketPublicAccessBlock', 's3:GetBucketOwnershipControls'] as const),
+  ...([
+    's3:GetBucketAcl',
+    's3:GetObjectAcl',
+    's3:GetObjectVersionAcl',
+    's3:GetBucketWebsite',
+    's3:GetAccelerateConfiguration',
+  ] as const),
+  ...([
+    's3:GetBucketRequestPayment',
+    's3:GetBucketLogging',
+    's3:GetBucketPublicAccessBlock',
+    's3:GetBucketOwnershipControls',
+  ] as const),
 ];
 /** MinIO has none of these ways to publish data, so only a user who could publish there gets them. */
 const WRITES_POLICY: readonly Action[] = [
-  ...(['s3:PutBucketAcl', 's3:PutObjectAcl', 's3:PutObjectVersionAcl', 's3:PutBucketWebsite', 's3:DeleteBucketWebsite'] as const),
+  ...([
+    's3:PutBucketAcl',
+    's3:PutObjectAcl',
+    's3:PutObjectVersionAcl',
+    's3:PutBucketWebsite',
+    's3:DeleteBucketWebsite',
+  ] as const),
   ...(['s3:PutBucketPublicAccessBlock', 's3:PutBucketOwnershipControls'] as const),
 ];
 
@@ -41,20 +58,24 @@ const NEEDED = new Map<Action, readonly Action[]>([
 
 /** Returns the actions of this server to which a statement applies, from those that it names. */
 export function actionsInMinio(named: ReadonlySet<Action>, effect: 'Allow' | 'Deny'): Set<Action> {
-  const actions = new Set(ACTIONS.filter((action) => (NEEDED.get(action) ?? [action]).some((needed) => named.has(needed))));
+  const actions = new Set(
+    ACTIONS.filter((action) => (NEEDED.get(action) ?? [action]).some((needed) => named.has(needed))),
+  );
   if (effect === 'Deny' && named.has('s3:DeleteObjectVersion')) actions.add('s3:DeleteObjectVersion');
   if (effect === 'Allow' && !named.has('s3:GetObjectVersion')) actions.delete('s3:GetObjectVersionAttributes');
   return actions;
 }
 
 /**
- * Returns the question that MinIO would ask in place of this one. In an identity policy the name of a bucket ends with a slash, so
- * `BUCKET/*` also covers the actions on the bucket.
+ * Returns the question that MinIO would ask in place of this one. In an identity policy the name of a bucket ends with
+ * a slash, so `BUCKET/*` also covers the actions on the bucket.
  */
 export function questionInMinio(question: Question, isBucketPolicy: boolean): Pick<Question, 'action' | 'resource'> {
   const { action, resource } = question.partOf ?? question;
   if (targetOf(action) === 'service') return { action, resource: resourceArn('/') };
-  if (targetOf(action) === 'object' && !READS_POLICY.includes(action) && !WRITES_POLICY.includes(action)) return { action, resource };
+  if (targetOf(action) === 'object' && !READS_POLICY.includes(action) && !WRITES_POLICY.includes(action)) {
+    return { action, resource };
+  }
   return { action, resource: resource.replace(/\/.*/s, '') + (isBucketPolicy ? '' : '/') };
 }
 
@@ -63,7 +84,9 @@ export function valueInMinio(evaluation: Evaluation, reference: KeyReference): R
   const { key, tag } = reference;
   const { action } = evaluation.question.partOf ?? evaluation.question;
   if (key === 's3:locationconstraint') return undefined;
-  if (key === 's3:existingobjecttag' && action === 's3:PutObject') return valueOf(evaluation, { key: 's3:requestobjecttag', tag });
+  if (key === 's3:existingobjecttag' && action === 's3:PutObject') {
+    return valueOf(evaluation, { key: 's3:requestobjecttag', tag });
+  }
   const value = valueOf(evaluation, reference);
   // MinIO compares the header as the client has spelled it.
   if (key === 's3:x-amz-copy-source' && typeof value === 'string') return [value, `/${value}`];
@@ -73,16 +96,23 @@ export function valueInMinio(evaluation: Evaluation, reference: KeyReference): R
 /** MinIO writes its sets in random order, and an absent element as null or as an empty list. */
 function canonical(value: unknown, depth: number, nesting = 0): unknown {
   if (nesting > NESTING_MAX) throw new PolicyError('the policy is nested too deeply');
-  if (Array.isArray(value))
-    return value.every((item) => typeof item === 'string') ? value.toSorted() : value.map((item) => canonical(item, depth, nesting + 1));
+  if (Array.isArray(value)) {
+    return value.every((item) => typeof item === 'string')
+      ? value.toSorted()
+      : value.map((item) => canonical(item, depth, nesting + 1));
+  }
   if (typeof value !== 'object' || value === null) return value;
-  const isAbsent = (member: unknown): boolean => member === null || member === '' || (Array.isArray(member) && member.length === 0);
+  const isAbsent = (member: unknown): boolean =>
+    member === null || member === '' || (Array.isArray(member) && member.length === 0);
   const members = Object.entries(value).filter(([, member]) => depth > 1 || !isAbsent(member));
   if (depth > 1) members.sort(([a], [b]) => (a < b ? -1 : 1));
   return Object.fromEntries(members.map(([name, member]) => [name, canonical(member, depth + 1, nesting + 1)]));
 }
 
-/** Adds the dialect to a document that MinIO wrote. Two exports of one policy give the same text. @throws PolicyError */
+/**
+ * Adds the dialect to a document that MinIO wrote. Two exports of one policy give the same text.
+ * @throws PolicyError
+ */
 export function asMinioPolicy(text: string): string {
   if (text.length > MINIO_TEXT_CHARS_MAX) throw new PolicyError(`a policy may have at most ${POLICY_BYTES_MAX} bytes`);
   const members = new Map(

@@ -1,9 +1,21 @@
-/** The condition operators. Each compiles a policy's values into a test of whether one value of a request matches any of them. */
+/**
+ * The condition operators. Each compiles a policy's values into a test of whether one value of a request matches any of
+ * them.
+ */
 import { Buffer } from 'node:buffer';
 import { quoted } from './errors.js';
 import type { Evaluation } from './question.js';
 import { isWithin, parseNetwork, parseNumber, parseTime } from './scalars.js';
-import { anyOf, lacksVariables, matcherOf, parseTemplate, resolve, type Scope, type Template, type TextTest } from './templates.js';
+import {
+  anyOf,
+  lacksVariables,
+  matcherOf,
+  parseTemplate,
+  resolve,
+  type Scope,
+  type Template,
+  type TextTest,
+} from './templates.js';
 
 type Compile = (values: readonly string[], scope: Scope) => TextTest;
 
@@ -49,11 +61,17 @@ export function parseBoolean(text: string, scope: Scope): boolean {
 }
 
 const booleans: Compile = (values, scope) => {
-  for (const value of values) if (lacksVariables(parseTemplate(value, 'literal', scope))) parseBoolean(value, scope);
+  for (const value of values) {
+    if (lacksVariables(parseTemplate(value, 'literal', scope))) parseBoolean(value, scope);
+  }
   return stringsIgnoringCase(values, scope);
 };
 
-function scalars<T>(kind: string, parse: (text: string) => T | undefined, holds: (actual: T, given: T) => boolean): Compile {
+function scalars<T>(
+  kind: string,
+  parse: (text: string) => T | undefined,
+  holds: (actual: T, given: T) => boolean,
+): Compile {
   return (values, scope) => {
     const parsed = values.map((value) => parse(value) ?? scope.refuse(`${quoted(value)} is not ${kind}`));
     return (text, evaluation) => {
@@ -66,7 +84,9 @@ function scalars<T>(kind: string, parse: (text: string) => T | undefined, holds:
 
 /** Both sides are in base64, which has one padded spelling for any bytes. */
 const binaries: Compile = (values, scope) => {
-  for (const value of values) if (Buffer.from(value, 'base64').toString('base64') !== value) scope.refuse(`${quoted(value)} is not base64`);
+  for (const value of values) {
+    if (Buffer.from(value, 'base64').toString('base64') !== value) scope.refuse(`${quoted(value)} is not base64`);
+  }
   return strings('literal')(values, scope);
 };
 
@@ -91,7 +111,9 @@ function arnMatcher(value: string, scope: Scope): TextTest {
   const template = parseTemplate(value, 'wildcards', scope);
   if (value === '*' || (template.length === 1 && !lacksVariables(template))) return matcherOf(template);
   const fields = fieldsOfArn(template).map(matcherOf);
-  if (fields.length < ARN_FIELDS || !value.startsWith('arn:')) scope.refuse(`${quoted(value)} is not an ARN with six fields`);
+  if (fields.length < ARN_FIELDS || !value.startsWith('arn:')) {
+    scope.refuse(`${quoted(value)} is not an ARN with six fields`);
+  }
   return (text, evaluation) => {
     let start = 0;
     return fields.every((matches, i) => {

@@ -26,28 +26,47 @@ function addAws(principals: Principals, text: string, refuse: Refuse): void {
   const refuseAccount = (): never => refuse(`${quoted(text)} is not in the pool's account, ${ACCOUNT}; ${ADVICE}`);
   const root = ACCOUNT_ARN.exec(text);
   const name = root === null ? text : (root[1] ?? ACCOUNT);
-  if (text === '*') principals.everyone = true;
-  else if (name === ACCOUNT) principals.account = true;
-  else if (ACCOUNT_NUMBER.test(name)) refuseAccount();
-  else if (PLAIN_NAME.test(name)) principals.users.add(name);
-  else {
+  if (text === '*') {
+    principals.everyone = true;
+  } else if (name === ACCOUNT) {
+    principals.account = true;
+  } else if (ACCOUNT_NUMBER.test(name)) {
+    refuseAccount();
+  } else if (PLAIN_NAME.test(name)) {
+    principals.users.add(name);
+  } else {
     const [, account, kind, path = ''] =
-      USER_OR_ROLE.exec(text) ?? SESSION.exec(text) ?? refuse(`${quoted(text)} is not one user, role or session; ${ADVICE}`);
+      USER_OR_ROLE.exec(text) ??
+      SESSION.exec(text) ??
+      refuse(`${quoted(text)} is not one user, role or session; ${ADVICE}`);
     if (account !== '' && account !== ACCOUNT) refuseAccount();
     (kind === 'user' ? principals.users : kind === 'role' ? principals.roles : principals.sessions).add(path);
   }
 }
 
 export function parsePrincipals(element: unknown, refuse: Refuse): Principals {
-  const principals: Principals = { everyone: element === '*', account: false, users: new Set(), roles: new Set(), sessions: new Set() };
+  const principals: Principals = {
+    everyone: element === '*',
+    account: false,
+    users: new Set(),
+    roles: new Set(),
+    sessions: new Set(),
+  };
   if (principals.everyone) return principals;
   const members = membersOf(element, () => refuse(ADVICE));
   if (members.size === 0) refuse(`the element is empty; ${ADVICE}`);
   for (const [type, value] of members) {
-    if (type !== 'AWS' && type !== 'CanonicalUser') refuse(`principals of the type ${quoted(type)} are not supported; ${ADVICE}`);
+    if (type !== 'AWS' && type !== 'CanonicalUser') {
+      refuse(`principals of the type ${quoted(type)} are not supported; ${ADVICE}`);
+    }
     for (const text of stringsOf(value, refuse)) {
-      if (type === 'AWS') addAws(principals, text, refuse);
-      else principals.users.add(PLAIN_NAME.test(text) ? text : refuse(`the CanonicalUser ${quoted(text)} is not a user's name`));
+      if (type === 'AWS') {
+        addAws(principals, text, refuse);
+      } else {
+        principals.users.add(
+          PLAIN_NAME.test(text) ? text : refuse(`the CanonicalUser ${quoted(text)} is not a user's name`),
+        );
+      }
     }
   }
   return principals;
@@ -56,7 +75,13 @@ export function parsePrincipals(element: unknown, refuse: Refuse): Principals {
 /** MinIO applies a bucket policy only to anonymous callers, so a principal with a name matches nobody. */
 export function parseMinioPrincipals(element: unknown, refuse: Refuse): Principals {
   const names = element === '*' ? ['*'] : stringsOf(membersOf(element, refuse, ['AWS']).get('AWS'), refuse);
-  return { everyone: names.some((name) => /^\**$/.test(name)), account: false, users: new Set(), roles: new Set(), sessions: new Set() };
+  return {
+    everyone: names.some((name) => /^\**$/.test(name)),
+    account: false,
+    users: new Set(),
+    roles: new Set(),
+    sessions: new Set(),
+  };
 }
 
 /** Returns true if the caller is named by itself, by its role or by a star. The account does not count. */

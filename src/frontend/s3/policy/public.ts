@@ -16,7 +16,10 @@ const MATCHING = /^(ForAnyValue:)?(StringEquals|StringEqualsIgnoreCase|StringLik
 
 function isNarrow(range: string): boolean {
   const network = parseNetwork(range);
-  return network !== undefined && network.prefixBits >= (network.groups.length === 2 ? IPV4_PREFIX_BITS_MIN : IPV6_PREFIX_BITS_MIN);
+  return (
+    network !== undefined &&
+    network.prefixBits >= (network.groups.length === 2 ? IPV4_PREFIX_BITS_MIN : IPV6_PREFIX_BITS_MIN)
+  );
 }
 
 /** An unsigned request has the user ID and the account "anonymous". */
@@ -29,9 +32,12 @@ function confines({ operator, key, values }: Condition): boolean {
   return IDENTIFYING.has(key) && MATCHING.test(operator) && values.every(isFixedIdentity);
 }
 
-/** A policy is public if it allows something to `*` without a condition that confines it to fixed callers or networks. */
+/**
+ * A policy is public if it allows something to `*` without a condition that confines it to fixed callers or networks.
+ */
 export function isPublic({ statements }: Policy): boolean {
   return statements.some(
-    ({ effect, principals, conditions }) => effect === 'Allow' && principals?.everyone === true && !conditions.some(confines),
+    ({ effect, principals, conditions }) =>
+      effect === 'Allow' && principals?.everyone === true && !conditions.some(confines),
   );
 }

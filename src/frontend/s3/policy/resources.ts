@@ -28,10 +28,17 @@ function templatesOf(text: string, bucket: string | undefined, scope: Scope): Te
   const templates: Template[] = [];
   if (fits(partition, 'aws') && fits(region, '')) {
     const template = parseTemplate(path, 'wildcards', scope);
-    if (fits(service, 's3') && fits(account, '') && (bucket === undefined || canBeUnder(template, bucket)))
+    if (fits(service, 's3') && fits(account, '') && (bucket === undefined || canBeUnder(template, bucket))) {
       templates.push([resourceArn(''), ...template]);
-    if (fits(service, 'iam') && (account === '' || fits(account, ACCOUNT)) && bucket === undefined && canBeUnder(template, 'role'))
+    }
+    if (
+      fits(service, 'iam') &&
+      (account === '' || fits(account, ACCOUNT)) &&
+      bucket === undefined &&
+      canBeUnder(template, 'role')
+    ) {
       templates.push([`arn:aws:iam::${ACCOUNT}:`, ...template]);
+    }
   }
   if (templates.length > 0) return templates;
   return scope.refuse(
@@ -47,6 +54,9 @@ export function parseResources(element: unknown, bucket: string | undefined, sco
   const matches = anyOf(templates.map(matcherOf));
   if (scope.isMinio !== true) return matches;
   // In MinIO, a resource without wildcards also matches its name with a slash at the end.
-  const equals = anyOf(templates.filter((template) => !template.includes(STAR) && !template.includes(ANY_CHARACTER)).map(matcherOf));
-  return (text, evaluation) => matches(text, evaluation) || (text.endsWith('/') && equals(text.slice(0, -1), evaluation));
+  const equals = anyOf(
+    templates.filter((template) => !template.includes(STAR) && !template.includes(ANY_CHARACTER)).map(matcherOf),
+  );
+  return (text, evaluation) =>
+    matches(text, evaluation) || (text.endsWith('/') && equals(text.slice(0, -1), evaluation));
 }

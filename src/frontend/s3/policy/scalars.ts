@@ -38,12 +38,17 @@ function groupsOfIPv4(text: string): number[] {
 
 function groupsOfIPv6(text: string): number[] {
   const parse = (side: string): number[] =>
-    side === '' ? [] : side.split(':').flatMap((group) => (group.includes('.') ? groupsOfIPv4(group) : parseInt(group, 16)));
+    side === ''
+      ? []
+      : side.split(':').flatMap((group) => (group.includes('.') ? groupsOfIPv4(group) : parseInt(group, 16)));
   const [head = [], tail = []] = text.split('::').map(parse);
   return [...head, ...Array<number>(8 - head.length - tail.length).fill(0), ...tail];
 }
 
-/** Parses ADDRESS or ADDRESS/BITS. An IPv4 address that is mapped into IPv6 counts as IPv4, and a zone such as `%eth0` is ignored. */
+/**
+ * Parses ADDRESS or ADDRESS/BITS. An IPv4 address that is mapped into IPv6 counts as IPv4, and a zone such as `%eth0`
+ * is ignored.
+ */
 export function parseNetwork(text: string): Network | undefined {
   if (text.length > SCALAR_CHARS_MAX) return undefined;
   const [, address = '', bits] = /^([^/%]+)(?:%[^/]+|\/(\d{1,3}))?$/.exec(text) ?? [];
@@ -53,12 +58,15 @@ export function parseNetwork(text: string): Network | undefined {
   if (prefixBits > groups.length * GROUP_BITS) return undefined;
   const mappedBits = MAPPED_PREFIX.length * GROUP_BITS;
   const isMapped = prefixBits >= mappedBits && MAPPED_PREFIX.every((group, i) => groups[i] === group);
-  return isMapped ? { groups: groups.slice(MAPPED_PREFIX.length), prefixBits: prefixBits - mappedBits } : { groups, prefixBits };
+  return isMapped
+    ? { groups: groups.slice(MAPPED_PREFIX.length), prefixBits: prefixBits - mappedBits }
+    : { groups, prefixBits };
 }
 
 export function isWithin(inner: Network, outer: Network): boolean {
   if (inner.groups.length !== outer.groups.length || inner.prefixBits < outer.prefixBits) return false;
-  for (let i = 0, bits = outer.prefixBits; bits > 0; i++, bits -= GROUP_BITS)
+  for (let i = 0, bits = outer.prefixBits; bits > 0; i++, bits -= GROUP_BITS) {
     if (((inner.groups[i] ?? 0) ^ (outer.groups[i] ?? 0)) >> Math.max(0, GROUP_BITS - bits) !== 0) return false;
+  }
   return true;
 }

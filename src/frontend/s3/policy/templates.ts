@@ -26,8 +26,13 @@ export interface Scope {
 export const LOOKUP_STEPS = 32;
 
 export function parseKey(text: string, scope: Scope): KeyReference {
-  const reference = scope.keyOf?.(text) ?? parseConditionKey(text) ?? scope.refuse(`the condition key ${quoted(text)} is not supported`);
-  if (scope.isMinio === true && reference.key === 'aws:principaltype') scope.refuse(`${quoted(text)} has other values here than in MinIO`);
+  const reference =
+    scope.keyOf?.(text) ??
+    parseConditionKey(text) ??
+    scope.refuse(`the condition key ${quoted(text)} is not supported`);
+  if (scope.isMinio === true && reference.key === 'aws:principaltype') {
+    scope.refuse(`${quoted(text)} has other values here than in MinIO`);
+  }
   if (reference.key === 'claim') scope.warnings?.add(`the key ${quoted(text)} has no value here`);
   scope.usedKeys.add(reference.key);
   return reference;
@@ -37,8 +42,9 @@ function parseVariable(name: string, fallback: string | undefined, scope: Scope)
   if (fallback === undefined && /^[*?$]$/.test(name)) return name;
   const { key, tag } = parseKey(name, scope);
   if (key === 's3:requestobjecttagkeys') scope.refuse(`${quoted(name)} has several values, so it cannot be a variable`);
-  if (scope.isMinio === true && (fallback !== undefined || key.startsWith('s3:')))
+  if (scope.isMinio === true && (fallback !== undefined || key.startsWith('s3:'))) {
     scope.refuse(`MinIO does not replace the variable ${quoted(name)}`);
+  }
   return { key, tag, fallback };
 }
 
@@ -52,7 +58,8 @@ export function parseTemplate(text: string, syntax: 'wildcards' | 'literal', sco
     if (start < 0) return template;
     variable.lastIndex = start;
     const [, name = '', fallback] =
-      variable.exec(text) ?? scope.refuse(`${quoted(text)} has a malformed variable; write \${KEY} or \${KEY, 'default'}`);
+      variable.exec(text) ??
+      scope.refuse(`${quoted(text)} has a malformed variable; write \${KEY} or \${KEY, 'default'}`);
     template.push(parseVariable(name.trim(), fallback, scope));
   }
 }
@@ -61,7 +68,10 @@ export function lacksVariables(template: Template): template is readonly Piece[]
   return template.every((piece) => typeof piece !== 'object');
 }
 
-/** Replaces each variable by its value as literal text. Returns undefined if a variable has neither a value nor a default. */
+/**
+ * Replaces each variable by its value as literal text. Returns undefined if a variable has neither a value nor a
+ * default.
+ */
 export function resolve(template: Template, evaluation: Evaluation): Piece[] | undefined {
   const pieces: Piece[] = [];
   for (const piece of template) {

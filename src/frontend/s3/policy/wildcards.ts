@@ -10,7 +10,9 @@ export const ANY_CHARACTER = 1;
 export type Piece = string | typeof STAR | typeof ANY_CHARACTER;
 
 export function parseWildcards(text: string): Piece[] {
-  return (text.match(/\*+|\?|[^*?]+/g) ?? []).map((piece) => (piece.startsWith('*') ? STAR : piece === '?' ? ANY_CHARACTER : piece));
+  return (text.match(/\*+|\?|[^*?]+/g) ?? []).map((piece) =>
+    piece.startsWith('*') ? STAR : piece === '?' ? ANY_CHARACTER : piece,
+  );
 }
 
 function nextCharacter(text: string, at: number): number {
@@ -18,8 +20,8 @@ function nextCharacter(text: string, at: number): number {
 }
 
 /**
- * After a mismatch only the latest star takes one more character, since it can also take whatever an earlier star could. The work is
- * therefore at most the product of the two lengths.
+ * After a mismatch only the latest star takes one more character, since it can also take whatever an earlier star
+ * could. The work is therefore at most the product of the two lengths.
  */
 export function matchesWildcards(pattern: readonly Piece[], text: string, budget: Budget): boolean {
   let steps = budget.stepsLeft;

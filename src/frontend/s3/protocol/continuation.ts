@@ -1,4 +1,7 @@
-/** The continuation tokens of listings. A token has a prefix, so that it never looks like a number. Tokens without one are accepted too. */
+/**
+ * The continuation tokens of listings. A token has a prefix, so that it never looks like a number. Tokens without one
+ * are accepted too.
+ */
 import { Buffer, isUtf8 } from 'node:buffer';
 
 /** No bucket name begins with this, and it is not the base64 of any UTF-8. */

@@ -42,7 +42,10 @@ const CODES = {
   InvalidPartOrder: [400, 'The parts are not in ascending order.'],
   InvalidPolicyDocument: [400, 'The policy of the form is not valid.'],
   InvalidRange: [416, 'The requested range is not satisfiable.'],
-  InvalidRedirectLocation: [400, 'The redirect location must begin with "/", "http://" or "https://", and have at most 2048 bytes.'],
+  InvalidRedirectLocation: [
+    400,
+    'The redirect location must begin with "/", "http://" or "https://", and have at most 2048 bytes.',
+  ],
   InvalidRequest: [400, 'The request is not valid.'],
   InvalidRetentionPeriod: [400, 'The default retention period is not valid.'],
   InvalidIdentityToken: [400, 'The web identity token is not valid.'],
@@ -90,10 +93,16 @@ const CODES = {
   RequestTimeout: [400, 'The connection was not read from or written to within the timeout.'],
   ServerSideEncryptionConfigurationNotFoundError: [404, 'The bucket has no encryption configuration.'],
   ServiceUnavailable: [503, 'The server cannot handle the request now.'],
-  SignatureDoesNotMatch: [403, 'The signature does not match the one that the server calculated. Check your key and signing method.'],
+  SignatureDoesNotMatch: [
+    403,
+    'The signature does not match the one that the server calculated. Check your key and signing method.',
+  ],
   SlowDown: [503, 'Please reduce your request rate.'],
   TooManyBuckets: [400, 'The pool has the maximum number of buckets.'],
-  UnresolvableGrantByEmailAddress: [400, 'Users have no e-mail addresses. Name the grantee by its id, which is its name.'],
+  UnresolvableGrantByEmailAddress: [
+    400,
+    'Users have no e-mail addresses. Name the grantee by its id, which is its name.',
+  ],
   ValidationError: [400, 'A parameter is not valid.'],
   XAmzContentSHA256Mismatch: [400, 'The x-amz-content-sha256 header does not match the content that was received.'],
 } as const satisfies Record<string, readonly [number, string]>;
@@ -174,9 +183,12 @@ const BY_ERRNO: Readonly<Partial<Record<ErrnoName, readonly [S3ErrorCode, string
 export function asS3Error(thrown: unknown): S3Error {
   if (thrown instanceof S3Error) return thrown;
   if (thrown instanceof ObjectError) return new S3Error(BY_REASON[thrown.reason], thrown.message, { cause: thrown });
-  if (thrown instanceof LockError || thrown instanceof MirrorError)
+  if (thrown instanceof LockError || thrown instanceof MirrorError) {
     return new S3Error('AccessDenied', `Access Denied: ${thrown.message}.`, { cause: thrown });
-  if (thrown instanceof QuotaError) return new S3Error('QuotaExceeded', `The quota is exceeded: ${thrown.message}.`, { cause: thrown });
+  }
+  if (thrown instanceof QuotaError) {
+    return new S3Error('QuotaExceeded', `The quota is exceeded: ${thrown.message}.`, { cause: thrown });
+  }
   const cause = asOperatingError(thrown);
   const [code, message] = BY_ERRNO[cause.code] ?? ['InternalError'];
   return new S3Error(code, message, { cause });

@@ -1,6 +1,6 @@
 /**
- * Drops the slashes at the start of a key, as MinIO does. This precedes routing and authorisation, so a policy sees the key that the store
- * gets. MinIO keeps them in the prefix and the markers of a listing of objects.
+ * Drops the slashes at the start of a key, as MinIO does. This precedes routing and authorisation, so a policy sees the
+ * key that the store gets. MinIO keeps them in the prefix and the markers of a listing of objects.
  */
 import { refuse } from '../../../base/errors.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
@@ -8,7 +8,8 @@ import type { Compat, S3Request } from '../api/exchange.js';
 import { S3Error } from './errors.js';
 import { decodeCopySource, percentEncodePath, type RequestUri } from './request-uri.js';
 
-export const storedKey = (key: string, compat: Compat | undefined): string => (compat === undefined ? key : key.replace(/^\/+/, ''));
+export const storedKey = (key: string, compat: Compat | undefined): string =>
+  compat === undefined ? key : key.replace(/^\/+/, '');
 
 /** The path stays as it was signed. @throws S3Error */
 export function storedTarget(target: RequestUri, compat: Compat | undefined): RequestUri {
@@ -19,14 +20,20 @@ export function storedTarget(target: RequestUri, compat: Compat | undefined): Re
   return { ...target, key };
 }
 
-/** Changes the source of a copy and the prefix of a listing of uploads. Both may be signed, so the request must be verified already. */
+/**
+ * Changes the source of a copy and the prefix of a listing of uploads. Both may be signed, so the request must be
+ * verified already.
+ */
 export function withCompat(request: S3Request, compat: Compat | undefined): S3Request {
   if (compat === undefined) return request;
   let { headers, query } = request;
   const source = decodeCopySource(headers.get('x-amz-copy-source') ?? '');
   if (source?.key.startsWith('/') === true) {
     const path = percentEncodePath(`${source.bucket}/${storedKey(source.key, compat)}`);
-    headers = new Map(headers).set('x-amz-copy-source', source.versionId === undefined ? path : `${path}?versionId=${source.versionId}`);
+    headers = new Map(headers).set(
+      'x-amz-copy-source',
+      source.versionId === undefined ? path : `${path}?versionId=${source.versionId}`,
+    );
   }
   const prefix = query.has('uploads') ? storedKey(query.get('prefix') ?? '', compat) : '';
   if (prefix !== '') query = new Map(query).set('prefix', prefix);
@@ -35,11 +42,13 @@ export function withCompat(request: S3Request, compat: Compat | undefined): S3Re
 
 /** A request for such a key would act on another one. @throws OperatingError EEXIST */
 export async function checkNoLeadingSlashes(store: ObjectStore): Promise<void> {
-  for (const bucket of store.buckets.all())
-    if ((await store.list(bucket, { prefix: '/', delimiter: '', after: '', limit: 1 })).objects.length > 0)
+  for (const bucket of store.buckets.all()) {
+    if ((await store.list(bucket, { prefix: '/', delimiter: '', after: '', limit: 1 })).objects.length > 0) {
       refuse(
         'EEXIST',
         `the bucket "${bucket.name}" has keys that begin with a slash, which --compat minio would hide`,
         'Rename them first.',
       );
+    }
+  }
 }

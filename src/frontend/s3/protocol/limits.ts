@@ -1,7 +1,13 @@
-/** The limits of the S3 server, each with the reason for its value. The limits of single operations are with those operations. */
+/**
+ * The limits of the S3 server, each with the reason for its value. The limits of single operations are with those
+ * operations.
+ */
 import { KiB, MiB } from '../../../base/limits.js';
 
-/** The largest XML request. A DeleteObjects with 1,000 long keys and a CompleteMultipartUpload with 10,000 parts each need about 2 MiB. */
+/**
+ * The largest XML request. A DeleteObjects with 1,000 long keys and a CompleteMultipartUpload with 10,000 parts each
+ * need about 2 MiB.
+ */
 export const XML_BYTES_MAX = 4 * MiB;
 /** The deepest nesting of elements. The parser recurses, and no S3 schema is deeper than 8. */
 export const XML_DEPTH_MAX = 16;
@@ -9,12 +15,18 @@ export const XML_DEPTH_MAX = 16;
 export const XML_ELEMENTS_MAX = 65_536;
 /** A document is parsed in batches of about this many characters, each of which takes about a millisecond. */
 export const XML_BATCH_CHARS = 16 * KiB;
-/** The longest child of the root element, since a child is parsed in one piece. The largest real one is a set of 50 tags. */
+/**
+ * The longest child of the root element, since a child is parsed in one piece. The largest real one is a set of 50
+ * tags.
+ */
 export const XML_CHILD_CHARS_MAX = 128 * KiB;
 /** The most bytes of XML that all requests together may have received and not yet handed to their operations. */
 export const BUFFERED_BYTES_MAX = 32 * MiB;
 
-/** The request line and the headers together. A long key, a copy source, tags and metadata need about 16 KiB when they are encoded. */
+/**
+ * The request line and the headers together. A long key, a copy source, tags and metadata need about 16 KiB when they
+ * are encoded.
+ */
 export const HEADER_BYTES_MAX = 32 * KiB;
 /** The headers of one request. A short one takes many times its length in memory. AWS allows 8 KB of headers in all. */
 export const HEADERS_MAX = 256;
@@ -26,16 +38,27 @@ export const ACCEPT_DEFERRAL_MS = 5;
 export const ACCEPT_RETRY_MS = 100;
 /** A closing server that lingers checks this often whether connections are left. */
 export const LINGER_CHECK_MS = 10;
-/** It also waits until a new connection has had this long for its first request, which a distant client's TLS handshake precedes. */
+/**
+ * It also waits until a new connection has had this long for its first request, which a distant client's TLS handshake
+ * precedes.
+ */
 export const FIRST_REQUEST_LINGER_MS = 2000;
-/** Connections may take this share of the process's file descriptors, and more if that leaves OTHER_DESCRIPTORS to the disks. */
+/**
+ * Connections may take this share of the process's file descriptors, and more if that leaves OTHER_DESCRIPTORS to the
+ * disks.
+ */
 export const CONNECTIONS_DESCRIPTOR_SHARE = 1 / 4;
 export const OTHER_DESCRIPTORS = 10_000;
-/** A new connection has this long to send its first request before it can be evicted like any other without a verified signature. */
+/**
+ * A new connection has this long to send its first request before it can be evicted like any other without a verified
+ * signature.
+ */
 export const NEWCOMER_MS = 3000;
 /** New connections evict each other only if there are at least this many, so each has the time of this many accepts. */
 export const NEWCOMERS_MIN = 64;
-/** A connection without a verified signature may hold this much in unfinished headers, queued requests and form fields. */
+/**
+ * A connection without a verified signature may hold this much in unfinished headers, queued requests and form fields.
+ */
 export const UNVERIFIED_BYTES_FREE = 4 * KiB;
 /** Those that hold more share this much. Beyond it, the one that has held its memory longest is closed. */
 export const UNVERIFIED_BYTES_MAX = 24 * MiB;
@@ -45,7 +68,9 @@ export const UNVERIFIED_TLS_MAX = 1536;
 export const HEADER_LINE_OVERHEAD_BYTES = 64;
 export const PIPELINED_REQUEST_BYTES = 2 * KiB;
 export const COLLECTED_BODY_OVERHEAD_BYTES = 32 * KiB;
-/** Such a connection's bytes are parsed in slices of these sizes. A slice of headers holds at most about 60 requests. */
+/**
+ * Such a connection's bytes are parsed in slices of these sizes. A slice of headers holds at most about 60 requests.
+ */
 export const HEADER_SLICE_BYTES = 1 * KiB;
 export const BODY_SLICE_BYTES = 8 * KiB;
 /** The server stops reading a connection when it has ignored this much. */
@@ -54,21 +79,31 @@ export const IGNORED_BYTES_MAX = 128 * KiB;
 export const PIPELINED_MAX = 16;
 /** The server stops reading a connection when this much of a body waits for its operation. */
 export const BODY_QUEUE_BYTES = 128 * KiB;
-/** A body lets other work run after this many pieces, since one read from a socket can hold thousands of tiny chunks. */
+/**
+ * A body lets other work run after this many pieces, since one read from a socket can hold thousands of tiny chunks.
+ */
 export const BODY_YIELD_PIECES = 256;
 /** A response is written in slices of this size, and each slice counts as progress. */
 export const WRITE_SLICE_BYTES = 256 * KiB;
-/** After an early response, a connection stays open if the body is at most this long. Otherwise a new connection is cheaper. */
+/**
+ * After an early response, a connection stays open if the body is at most this long. Otherwise a new connection is
+ * cheaper.
+ */
 export const DISCARD_BYTES_MAX = 1 * MiB;
 
 /** The timeouts below are checked at this interval, so that a request needs no timer of its own. */
 export const TIMEOUT_CHECK_MS = 5000;
-/** Connections that have timed out are closed at this interval: one if new ones are arriving, and otherwise this many. */
+/**
+ * Connections that have timed out are closed at this interval: one if new ones are arriving, and otherwise this many.
+ */
 export const TIMEOUTS_PAUSE_MS = 10;
 export const TIMEOUTS_AT_A_TIME = 16;
 /** The time for a new connection's first byte. */
 export const FIRST_BYTE_MS = 10_000;
-/** The time from the first byte to the end of a TLS handshake or of the headers, and then for a body that precedes its signature. */
+/**
+ * The time from the first byte to the end of a TLS handshake or of the headers, and then for a body that precedes its
+ * signature.
+ */
 export const HEADERS_MS = 20_000;
 /** The time for the next request to begin. It exceeds the 90 s after which common clients drop an idle connection. */
 export const IDLE_MS = 120_000;
@@ -76,15 +111,22 @@ export const IDLE_MS = 120_000;
 export const TRANSFER_BYTES_PER_SECOND_MIN = 480;
 /** The time by which a client may fall behind that rate. */
 export const STALL_MS = 120_000;
-/** A transfer worker that is silent for this long loses its leases and pins. Its node would have replaced it by then. */
+/**
+ * A transfer worker that is silent for this long loses its leases and pins. Its node would have replaced it by then.
+ */
 export const TUNNEL_SILENCE_MS = 30_000;
-/** The time for which the server discards a refused body. Closing at once would reset the connection before the client reads the error. */
+/**
+ * The time for which the server discards a refused body. Closing at once would reset the connection before the client
+ * reads the error.
+ */
 export const DISCARD_MS = 30_000;
 /** The time that requests in progress get when the server closes. */
 export const CLOSE_GRACE_MS = 3000;
 /** The same for a partition's server. The routers hold new requests meanwhile, and do so for longer than this. */
 export const DRAIN_GRACE_MS = 30_000;
-/** The time that routers get to close their connections to a server that has finished. One that is cut off never does. */
+/**
+ * The time that routers get to close their connections to a server that has finished. One that is cut off never does.
+ */
 export const FAREWELL_MS = 2000;
 /** The interval at which the certificate's files are compared with those in use. */
 export const CERTIFICATE_CHECK_MS = 2000;
@@ -127,9 +169,15 @@ export const CORS_XML_BYTES_MAX = 64 * KiB;
 export const CORS_RULES_MAX = 100;
 /** The header names in a preflight request. Each is compared with every allowed header of the bucket. */
 export const PREFLIGHT_HEADERS_MAX = 128;
-/** The bytes of a POST form before its file, and those after it. The form is not authenticated until its file begins. AWS allows 20 KB. */
+/**
+ * The bytes of a POST form before its file, and those after it. The form is not authenticated until its file begins.
+ * AWS allows 20 KB.
+ */
 export const FORM_BYTES_MAX = 64 * KiB;
-/** A form's bytes before and after its file are parsed in pieces of this size, which bounds the work on very many small fields. */
+/**
+ * A form's bytes before and after its file are parsed in pieces of this size, which bounds the work on very many small
+ * fields.
+ */
 export const FORM_PIECE_BYTES = 16 * KiB;
 
 /** A website configuration with the most rules that AWS allows fits. */

@@ -1,6 +1,7 @@
 /**
- * The query parameters that have a meaning in the S3 API. As on AWS, any other parameter is ignored. A sub-resource selects another
- * operation, so the lists include those that this server lacks: such a request must never run as a plain PUT, DELETE or listing.
+ * The query parameters that have a meaning in the S3 API. As on AWS, any other parameter is ignored. A sub-resource
+ * selects another operation, so the lists include those that this server lacks: such a request must never run as a
+ * plain PUT, DELETE or listing.
  */
 
 // prettier-ignore
@@ -24,12 +25,17 @@ const OF_BUCKETS = [
 const OBJECT_RESOURCES: ReadonlySet<string> = new Set(OF_OBJECTS);
 const RESOURCES: ReadonlySet<string> = new Set([...OF_OBJECTS, ...OF_BUCKETS]);
 
-/** Web pages add parameters such as `session` to the URL of an object, so a read of an object ignores the sub-resources of buckets. */
+/**
+ * Web pages add parameters such as `session` to the URL of an object, so a read of an object ignores the sub-resources
+ * of buckets.
+ */
 export function isSubResource(name: string, readsObject = false): boolean {
   return (readsObject ? OBJECT_RESOURCES : RESOURCES).has(name);
 }
 
-/** The parameters of signatures and of STS, and those that stand for headers. They are read before a request is routed. */
+/**
+ * The parameters of signatures and of STS, and those that stand for headers. They are read before a request is routed.
+ */
 export function isReadBeforeRouting(name: string): boolean {
   return /^[A-Z]|^x-amz-/.test(name);
 }

@@ -24,7 +24,9 @@ export type Parameter = readonly [name: string, value: string];
 /** @param raw has one character for each byte */
 export function percentDecode(raw: string): string {
   if (!/[%\x80-\xff]/.test(raw)) return raw;
-  if (/%(?![\da-f]{2})/i.test(raw)) throw new S3Error('InvalidURI', 'The URI contains a "%" that two hexadecimal digits do not follow.');
+  if (/%(?![\da-f]{2})/i.test(raw)) {
+    throw new S3Error('InvalidURI', 'The URI contains a "%" that two hexadecimal digits do not follow.');
+  }
   const bytes = Buffer.from(
     raw.replace(/%(..)/g, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))),
     'latin1',
@@ -36,7 +38,10 @@ export function percentDecode(raw: string): string {
 /** Percent-encodes all but the unreserved characters of RFC 3986. */
 export function percentEncode(text: string): string {
   if (/^[\w.~-]*$/.test(text)) return text;
-  return asBytes(text).replace(/[^\w.~-]/g, (char) => `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`);
+  return asBytes(text).replace(
+    /[^\w.~-]/g,
+    (char) => `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`,
+  );
 }
 
 /** Works like `percentEncode`, but keeps slashes. */
@@ -109,7 +114,9 @@ export function createsBucket(method: string, { bucket, key, query }: RequestUri
 }
 
 /** Decodes an `x-amz-copy-source` header. The key is never normalised, so it cannot name another bucket. */
-export function decodeCopySource(header: string): { bucket: string; key: string; versionId: string | undefined } | undefined {
+export function decodeCopySource(
+  header: string,
+): { bucket: string; key: string; versionId: string | undefined } | undefined {
   const [, path = '', versionId] = /^(.*?)(?:\?versionId=(.*))?$/s.exec(header) ?? [];
   // AWS takes a plus sign for a space here, and s5cmd relies on that.
   const bytes = Buffer.from(

@@ -11,10 +11,14 @@ export type Tag = readonly [key: string, value: string];
 
 /** Returns the rule that a tag breaks, if it breaks one. */
 function faultOf([key, value]: Tag): string | undefined {
-  if (key === '' || key.length > TAG_KEY_CHARS_MAX) return `A tag's key must have 1 to ${TAG_KEY_CHARS_MAX} characters.`;
+  if (key === '' || key.length > TAG_KEY_CHARS_MAX) {
+    return `A tag's key must have 1 to ${TAG_KEY_CHARS_MAX} characters.`;
+  }
   if (value.length > TAG_VALUE_CHARS_MAX) return `A tag's value must have at most ${TAG_VALUE_CHARS_MAX} characters.`;
   if (key.startsWith('aws:')) return `A tag's key must not begin with "aws:".`;
-  if (/[^\p{L}\p{M}\p{N}\p{Z}_.:/=+@-]/u.test(key + value)) return 'A tag may contain only letters, digits, spaces and _ . : / = + - @.';
+  if (/[^\p{L}\p{M}\p{N}\p{Z}_.:/=+@-]/u.test(key + value)) {
+    return 'A tag may contain only letters, digits, spaces and _ . : / = + - @.';
+  }
   return undefined;
 }
 
@@ -48,7 +52,9 @@ export function tagsOfXml(list: XmlElement, countMax: number): string | undefine
 /** Returns the tags of an object. It leaves out what is no valid tag, because the mount can store anything. */
 export function objectTags(metadata: Metadata): Tag[] {
   const stored = metadata.get(TAGS);
-  return stored === undefined ? [] : [...new Map(decodeTags(stored))].filter((tag) => !faultOf(tag)).slice(0, OBJECT_TAGS_MAX);
+  return stored === undefined
+    ? []
+    : [...new Map(decodeTags(stored))].filter((tag) => !faultOf(tag)).slice(0, OBJECT_TAGS_MAX);
 }
 
 /** Returns the stored form of the tags that a copy of this object gets. */

@@ -10,18 +10,24 @@ export const XML_DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n';
 /* eslint-disable no-control-regex */
 const NEEDS_ESCAPE = /[\x00-\x1f"&<>\ufffe\uffff]/;
 const TO_ESCAPE = new RegExp(NEEDS_ESCAPE, 'g');
-/** What the parser refuses or what must be hidden from it (see `protect`). A CDATA section is matched since it has no references. */
-const TO_PROTECT = /<!\[CDATA\[[^]*?(?:\]\]>|$)|&#(?:x([\da-fA-F]+)|(\d+));|[\x00-\x08\x0b\x0c\x0e-\x1f\ufdd0\ufffe\uffff]/g;
+/**
+ * What the parser refuses or what must be hidden from it (see `protect`). A CDATA section is matched since it has no
+ * references.
+ */
+const TO_PROTECT =
+  /<!\[CDATA\[[^]*?(?:\]\]>|$)|&#(?:x([\da-fA-F]+)|(\d+));|[\x00-\x08\x0b\x0c\x0e-\x1f\ufdd0\ufffe\uffff]/g;
 const PROTECTED = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufdd0\ufffe\uffff]/g;
 /* eslint-enable no-control-regex */
 const ENTITIES: Readonly<Record<string, string>> = { '"': '&quot;', '&': '&amp;', '<': '&lt;', '>': '&gt;' };
 
 /**
- * Control characters become character references, as on AWS. XML 1.0 forbids most of them even then, so a client that expects such keys
- * asks for URL encoding.
+ * Control characters become character references, as on AWS. XML 1.0 forbids most of them even then, so a client that
+ * expects such keys asks for URL encoding.
  */
 function escapeXml(text: string): string {
-  return NEEDS_ESCAPE.test(text) ? text.replace(TO_ESCAPE, (char) => ENTITIES[char] ?? `&#x${char.charCodeAt(0).toString(16)};`) : text;
+  return NEEDS_ESCAPE.test(text)
+    ? text.replace(TO_ESCAPE, (char) => ENTITIES[char] ?? `&#x${char.charCodeAt(0).toString(16)};`)
+    : text;
 }
 
 /** Returns an element with escaped text, or nothing if the value is undefined. */
@@ -86,11 +92,15 @@ function malformed(reason: string): S3Error {
   return new S3Error('MalformedXML', `The XML is not valid: ${reason.slice(0, 200)}.`);
 }
 
-/** A key may contain characters that XML 1.0 forbids. The parser sees each as this noncharacter and four hexadecimal digits. */
+/**
+ * A key may contain characters that XML 1.0 forbids. The parser sees each as this noncharacter and four hexadecimal
+ * digits.
+ */
 const MARK = '\ufdd0';
 
 function protect(text: string): string {
-  const hide = (chars: string): string => chars.replace(PROTECTED, (char) => MARK + char.charCodeAt(0).toString(16).padStart(4, '0'));
+  const hide = (chars: string): string =>
+    chars.replace(PROTECTED, (char) => MARK + char.charCodeAt(0).toString(16).padStart(4, '0'));
   return text.replace(TO_PROTECT, (match, hex: string | undefined, decimal: string | undefined) => {
     if (hex === undefined && decimal === undefined) return hide(match);
     const code = hex === undefined ? Number(decimal) : parseInt(hex, 16);
@@ -100,7 +110,9 @@ function protect(text: string): string {
 }
 
 function restore(text: string): string {
-  return text.includes(MARK) ? text.replace(/\ufdd0(.{4})/g, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))) : text;
+  return text.includes(MARK)
+    ? text.replace(/\ufdd0(.{4})/g, (_, hex: string) => String.fromCharCode(parseInt(hex, 16)))
+    : text;
 }
 
 const TAG = /<(\/?)([^\s<>"'/]+)(?:[\s/][^<>"']*(?:(?:"[^"<]*"|'[^'<]*')[^<>"']*){0,16})?>/y;
@@ -120,18 +132,20 @@ function skip(text: string, at: number): number {
 }
 
 /**
- * Checks the limits, and cuts a document between the children of its root into small documents with the same root. The parser checks
- * everything else.
+ * Checks the limits, and cuts a document between the children of its root into small documents with the same root. The
+ * parser checks everything else.
  */
 function* batches(text: string): Generator<string> {
   let depth = 0;
-let elements = 0;
-let start = 0;
-let boundary = 0;
+  let elements = 0;
+  let start = 0;
+  let boundary = 0;
   let open = '';
-let close = '';
+  let close = '';
   const checkLength = (end: number): void => {
-    if (end - boundary > XML_CHILD_CHARS_MAX) throw malformed(`an element is longer than ${XML_CHILD_CHARS_MAX} characters`);
+    if (end - boundary > XML_CHILD_CHARS_MAX) {
+      throw malformed(`an element is longer than ${XML_CHILD_CHARS_MAX} characters`);
+    }
   };
   for (let at = text.indexOf('<'); at >= 0; at = text.indexOf('<', at)) {
     checkLength(at);
@@ -144,14 +158,15 @@ let close = '';
     if (tag === undefined) throw malformed('a tag is malformed');
     at += tag.length;
     checkLength(at);
-    if (slash === '/') depth--;
-    else {
+    if (slash === '/') {
+      depth--;
+    } else {
       if (elements === 0) {
-open = `<${name}>`;
-close = `</${name}>`;
-}
+        open = `<${name}>`;
+        close = `</${name}>`;
+      }
       elements++;
-if (elements > XML_ELEMENTS_MAX) throw malformed(`it has more than ${XML_ELEMENTS_MAX} elements`);
+      if (elements > XML_ELEMENTS_MAX) throw malformed(`it has more than ${XML_ELEMENTS_MAX} elements`);
       if (depth >= XML_DEPTH_MAX) throw malformed(`it is nested more than ${XML_DEPTH_MAX} deep`);
       if (!tag.endsWith('/>')) depth++;
     }
@@ -192,7 +207,12 @@ function parseBatch(batch: string): XmlElement {
  * Parses a request's document, whose root element must be `root` or `alias`. Only the five predefined entities exist.
  * @throws S3Error MalformedXML, MaxMessageLengthExceeded
  */
-export async function readXml(bytes: Uint8Array, root: string, clock: Pick<Clock, 'yield'>, alias = root): Promise<XmlElement> {
+export async function readXml(
+  bytes: Uint8Array,
+  root: string,
+  clock: Pick<Clock, 'yield'>,
+  alias = root,
+): Promise<XmlElement> {
   if (bytes.length > XML_BYTES_MAX) throw new S3Error('MaxMessageLengthExceeded');
   if (!isUtf8(bytes)) throw malformed('it is not in UTF-8');
   const parts: XmlElement[] = [];

@@ -1,9 +1,10 @@
 /**
  * Keeps the owner's answers to a worker's reads, so that a repeated HEAD or small GET needs no call.
  *
- * The owner counts all commits of the namespace in shared memory, before anyone can see or acknowledge them. An answer is kept only if that
- * count was the same before its call and after it, and is used only while the count stays the same (I11). Any commit thus empties the cache,
- * and no kind of change needs a rule of its own. The cache holds no decision: each request is authenticated and authorised again.
+ * The owner counts all commits of the namespace in shared memory, before anyone can see or acknowledge them. An answer
+ * is kept only if that count was the same before its call and after it, and is used only while the count stays the same
+ * (I11). Any commit thus empties the cache, and no kind of change needs a rule of its own. The cache holds no decision:
+ * each request is authenticated and authorised again.
  */
 import { Buffer } from 'node:buffer';
 import type { ObjectInfo, VersionId } from '../../../engine/namespace/api/object-store.js';
@@ -14,17 +15,27 @@ import type { BucketName } from './protocol.js';
 export interface Answer {
   /** It is undefined if the object does not exist. */
   readonly info?: ObjectInfo | undefined;
-  /** All stored bytes of the object. In an answer from the cache, they are valid only until the caller awaits anything. */
+  /**
+   * All stored bytes of the object. In an answer from the cache, they are valid only until the caller awaits anything.
+   */
   readonly content?: Buffer | undefined;
   readonly replication?: ReplicationStatus | undefined;
 }
 
 /** Returns the name of an answer. Only the key, which comes last, can contain a zero byte. */
-export function questionOf(call: 'open' | 'replicationStatus', bucket: BucketName, key: string, version: VersionId | undefined): string {
+export function questionOf(
+  call: 'open' | 'replicationStatus',
+  bucket: BucketName,
+  key: string,
+  version: VersionId | undefined,
+): string {
   return `${call}\0${bucket[0]}\0${bucket[1]}\0${bucket[2]}\0${version ?? ''}\0${key}`;
 }
 
-/** Estimates the memory of an answer. A character may take two bytes, and the key is in both the question and the description. */
+/**
+ * Estimates the memory of an answer. A character may take two bytes, and the key is in both the question and the
+ * description.
+ */
 function bytesOf(question: string, { info, content }: Answer): number {
   let bytes = ANSWER_OVERHEAD_BYTES + 4 * question.length + (content?.length ?? 0);
   for (const [name, value] of info?.metadata ?? []) bytes += METADATA_ENTRY_OVERHEAD_BYTES + name.length + value.length;
@@ -42,12 +53,14 @@ export class AnswerCache {
   /** @param commits returns the owner's present count; without it, nothing is kept */
   constructor(private readonly commits: (() => number) | undefined) {}
 
-  /** Drops outdated answers, and returns the count that `keep` needs. The caller must take it before it calls the owner. */
+  /**
+   * Drops outdated answers, and returns the count that `keep` needs. The caller must take it before it calls the owner.
+   */
   validate(): number {
     const commits = this.commits?.() ?? 0;
     if (commits !== this.#commits) this.#clear();
     this.#commits = commits;
-return this.#commits;
+    return this.#commits;
   }
 
   get(question: string): Answer | undefined {
@@ -62,7 +75,10 @@ return this.#commits;
     if (bytes > ANSWERS_BYTES_MAX) return;
     if (this.#bytes + bytes > ANSWERS_BYTES_MAX) this.#clear();
     this.#bytes += bytes;
-    this.#answers.set(question, answer.content === undefined ? answer : { info: answer.info, content: this.#copyOf(answer.content) });
+    this.#answers.set(
+      question,
+      answer.content === undefined ? answer : { info: answer.info, content: this.#copyOf(answer.content) },
+    );
   }
 
   #copyOf(content: Buffer): Buffer {

@@ -1,6 +1,7 @@
 /**
- * Calls between a worker and the owner of the pool, in both directions. All that one side has to say in an event-loop tick goes into one
- * message, in V8's serialisation. Calls start in the order in which they were made, and those of a message before its answers are taken.
+ * Calls between a worker and the owner of the pool, in both directions. All that one side has to say in an event-loop
+ * tick goes into one message, in V8's serialisation. Calls start in the order in which they were made, and those of a
+ * message before its answers are taken.
  */
 import type { Buffer } from 'node:buffer';
 import { deserialize, serialize } from 'node:v8';
@@ -63,11 +64,16 @@ export class Channel<Remote extends Methods<Remote>> {
 
   /** Adds methods that the other side may call. */
   serve<Local extends Methods<Local>>(methods: Local): void {
-    for (const [name, method] of Object.entries(methods)) this.#methods.set(name, method as (...args: readonly unknown[]) => unknown);
+    for (const [name, method] of Object.entries(methods)) {
+      this.#methods.set(name, method as (...args: readonly unknown[]) => unknown);
+    }
   }
 
   /** @throws OperatingError that of the method, or the one with which the channel was closed */
-  call<Name extends keyof Remote & string>(name: Name, ...args: Parameters<Remote[Name]>): Promise<Awaited<ReturnType<Remote[Name]>>> {
+  call<Name extends keyof Remote & string>(
+    name: Name,
+    ...args: Parameters<Remote[Name]>
+  ): Promise<Awaited<ReturnType<Remote[Name]>>> {
     return this.#call(name, args) as Promise<Awaited<ReturnType<Remote[Name]>>>;
   }
 
@@ -76,7 +82,10 @@ export class Channel<Remote extends Methods<Remote>> {
     if (this.#closedBy === undefined) this.#add([UNANSWERED, name, args]);
   }
 
-  /** Returns a promise if the other side is far behind. It resolves when that side has started all calls so far, or is gone. */
+  /**
+   * Returns a promise if the other side is far behind. It resolves when that side has started all calls so far, or is
+   * gone.
+   */
   caughtUp(): Promise<void> | undefined {
     if (this.#made - this.#startedThere <= UNSTARTED_CALLS_MAX) return undefined;
     return this.#call(PING, []).then(() => undefined, ignoreFailure);
@@ -95,8 +104,8 @@ export class Channel<Remote extends Methods<Remote>> {
     this.beforeSending?.();
     const message: Message = [this.#startedHere, this.#calls, this.#answers];
     this.#calls = [];
-this.#answers = [];
-this.#isSendingSoon = false;
+    this.#answers = [];
+    this.#isSendingSoon = false;
     this.#options.send(serialize(message));
   }
 
@@ -115,14 +124,16 @@ this.#isSendingSoon = false;
   }
 
   /**
-   * Fails the calls that await their answers. Of the other side's calls that have not started, only those without an answer run. It
-   * resolves when no method is running.
+   * Fails the calls that await their answers. Of the other side's calls that have not started, only those without an
+   * answer run. It resolves when no method is running.
    */
   async close(error = new OperatingError('ECONNRESET', 'the other process has ended')): Promise<void> {
     this.#closedBy ??= error;
     for (const { reject } of this.#waiters.values()) reject(error);
     this.#waiters.clear();
-    for (const call of this.#arrived.splice(0)) if (call[0] === UNANSWERED) this.#start(call);
+    for (const call of this.#arrived.splice(0)) {
+      if (call[0] === UNANSWERED) this.#start(call);
+    }
     await this.#running.idle();
   }
 
@@ -130,7 +141,7 @@ this.#isSendingSoon = false;
     if (this.#closedBy !== undefined) return Promise.reject(this.#closedBy);
     return new Promise((resolve, reject) => {
       this.#lastId++;
-this.#waiters.set(this.#lastId, { resolve, reject });
+      this.#waiters.set(this.#lastId, { resolve, reject });
       this.#add([this.#lastId, name, args]);
     });
   }
@@ -154,14 +165,16 @@ this.#waiters.set(this.#lastId, { resolve, reject });
       // After an upgrade of the installed files, a new worker may know other calls than its daemon.
       const method = this.#methods.get(name) ?? refuse('EPROTO', `the other process does not know the call ${name}`);
       const result = method(...args);
-      if (!(result instanceof Promise)) this.#answer(id, result);
-      else
+      if (!(result instanceof Promise)) {
+        this.#answer(id, result);
+      } else {
         this.#running.track(
           result.then(
             (value) => this.#answer(id, value),
             (thrown: unknown) => this.#refuse(id, thrown),
           ),
         );
+      }
     } catch (thrown) {
       this.#refuse(id, thrown);
     }

@@ -8,7 +8,16 @@ import { ClusterError, Misdirected, summaryOf } from '../api/partition.js';
 import { S3Error } from '../protocol/errors.js';
 
 /** An error gets the first of these to which it belongs. Their positions also pass between nodes, so they must stay. */
-const CLASSES = [S3Error, ObjectError, LockError, QuotaError, MirrorError, Misdirected, ClusterError, OperatingError] as const;
+const CLASSES = [
+  S3Error,
+  ObjectError,
+  LockError,
+  QuotaError,
+  MirrorError,
+  Misdirected,
+  ClusterError,
+  OperatingError,
+] as const;
 
 export interface Failure {
   readonly kind: number;
@@ -24,12 +33,22 @@ const PROPERTIES = ['disk', 'path', 'hint', 'reason', 'partition', 's3Code', 'st
 export function failureOf(error: OperatingError): Failure {
   const properties = Object.fromEntries(Object.entries(error).filter(([name]) => PROPERTIES.includes(name)));
   const { code, message } = error;
-  return { kind: CLASSES.findIndex((each) => error instanceof each), code, message, properties, summary: summaryOf(error.cause) };
+  return {
+    kind: CLASSES.findIndex((each) => error instanceof each),
+    code,
+    message,
+    properties,
+    summary: summaryOf(error.cause),
+  };
 }
 
 export function errorOf({ kind, code, message, properties, summary }: Failure): OperatingError {
   const cause = summary === undefined ? undefined : new ClusterError(code, message, { summary });
   // The constructors of the classes differ, but do nothing except set properties.
-  const error: OperatingError = Reflect.construct(OperatingError, [code, message, { cause }], CLASSES[kind] ?? OperatingError);
+  const error: OperatingError = Reflect.construct(
+    OperatingError,
+    [code, message, { cause }],
+    CLASSES[kind] ?? OperatingError,
+  );
   return Object.assign(error, properties);
 }

@@ -25,7 +25,7 @@ export class HostedRange implements ObjectRange {
         }
       } catch (thrown) {
         this.#failure = asOperatingError(thrown);
-throw this.#failure;
+        throw this.#failure;
       }
     });
   }

@@ -1,4 +1,6 @@
-/** What the drafts and readers of one worker share: the channel to the owner, and the buffers in their common memory. */
+/**
+ * What the drafts and readers of one worker share: the channel to the owner, and the buffers in their common memory.
+ */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
@@ -57,22 +59,31 @@ export class Link {
 
   constructor({ channel, slabs, blobBytesMax, uploadMemoryBytes, counts, clock }: LinkOptions) {
     const memory = new SlabAllocator(slabs);
-this.#memory = memory;
-const resting = { keepMax: 0, clock };
+    this.#memory = memory;
+    const resting = { keepMax: 0, clock };
     this.channel = channel;
-    this.blobs = new DraftBuffers({ blobBytesMax, uploadMemoryBytes }, clock, counts('uploadBytes'), counts('uploads'), memory);
+    this.blobs = new DraftBuffers(
+      { blobBytesMax, uploadMemoryBytes },
+      clock,
+      counts('uploadBytes'),
+      counts('uploads'),
+      memory,
+    );
     this.smallBytesMax = Math.min(SMALL_CONTENT_BYTES, blobBytesMax);
     this.small = new BufferPool(this.smallBytesMax, { keepMax: SMALL_BUFFERS_KEPT, resting, memory });
     this.#pieces = new BufferPool(PIECE_BYTES, { keepMax: PIECES_MAX / 4, resting, memory });
     this.#piecesTaken = counts('pieces');
-    this.#directPiecesMax = Math.min(DIRECT_PIECES_MAX, Math.max(DIRECT_PIECES_MIN, Math.floor(uploadMemoryBytes / blobBytesMax)));
+    this.#directPiecesMax = Math.min(
+      DIRECT_PIECES_MAX,
+      Math.max(DIRECT_PIECES_MIN, Math.floor(uploadMemoryBytes / blobBytesMax)),
+    );
     this.#directPieces = new BufferPool(blobBytesMax, { keepMax: this.#directPiecesMax, resting, memory });
     this.#directPiecesTaken = counts('directPieces');
   }
 
   newHandle(): Handle {
     this.#lastHandle++;
-return this.#lastHandle;
+    return this.#lastHandle;
   }
 
   placeOf(buffer: Buffer, bytes: number): Place {
@@ -82,7 +93,7 @@ return this.#lastHandle;
   /** Returns the buffers for a range of an object. */
   piecesFor(rangeBytes: number, objectBytes: number): PieceSupply {
     const pool = this.#directPieces;
-const taken = this.#directPiecesTaken;
+    const taken = this.#directPiecesTaken;
     const count = Math.min(Math.ceil(rangeBytes / pool.bytes), DIRECT_PIECES_AHEAD);
     const isLarge = rangeBytes >= pool.bytes / 2 && objectBytes >= DIRECT_OBJECT_BLOBS_MIN * pool.bytes;
     if (!isLarge || taken.get('') + count > this.#directPiecesMax) return this.#cachedPieces;

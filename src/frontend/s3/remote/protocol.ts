@@ -7,7 +7,10 @@ import type { ServedOutbox, WithTerms } from '../api/store.js';
 import type { SettingsChange } from './settings.js';
 import type { Place } from './shared-memory.js';
 
-/** Names the bucket that a request was authorised for. `isElsewhere` marks the source of a copy in another partition of a cluster. */
+/**
+ * Names the bucket that a request was authorised for. `isElsewhere` marks the source of a copy in another partition of
+ * a cluster.
+ */
 export type BucketName = readonly [name: string, directory: number, owner: string, isElsewhere?: true];
 
 /** Names a draft, a reader, a range or a listener in the owner. The worker chooses it. */
@@ -25,7 +28,10 @@ export type NewDraft = readonly [
 /** A draft that is to be published, with its last bytes. A small one does not exist in the owner before that. */
 export type Content = readonly [draft: Handle | NewDraft, last: Place | undefined];
 
-/** The metadata for which the worker has authorised a change, or `any`. Undefined stands for none, and so asks what the object has. */
+/**
+ * The metadata for which the worker has authorised a change, or `any`. Undefined stands for none, and so asks what the
+ * object has.
+ */
 export type Approved = store.Metadata | undefined | 'any';
 /** The result of such a change, or the metadata that has prevented it. */
 export type Rechecked = boolean | store.Metadata;
@@ -51,7 +57,11 @@ export interface StoreCalls {
   checkWritable: () => void;
   space: store.ObjectStore['space'];
   isInMirror: OnBucket<store.ObjectStore['isInMirror']>;
-  head: (bucket: BucketName, key: string, version: store.VersionId | undefined) => Promise<store.ObjectInfo | undefined>;
+  head: (
+    bucket: BucketName,
+    key: string,
+    version: store.VersionId | undefined,
+  ) => Promise<store.ObjectInfo | undefined>;
   list: OnBucket<store.ObjectStore['list']>;
 
   /** @param wanted `info` if the content is not needed, or the place for a small content */
@@ -78,7 +88,12 @@ export interface StoreCalls {
   appendFrom: (draft: Handle, bytes: number) => Promise<boolean>;
   share: (draft: Handle, reader: Handle, start: number, end: number) => Promise<void>;
   /** This call and `putPart` close the draft. */
-  put: (bucket: BucketName, key: string, content: Content, options: WithTerms<store.PutOptions>) => Promise<store.ObjectSummary>;
+  put: (
+    bucket: BucketName,
+    key: string,
+    content: Content,
+    options: WithTerms<store.PutOptions>,
+  ) => Promise<store.ObjectSummary>;
   release: (handle: Handle) => Promise<void>;
 
   delete: (bucket: BucketName, key: string, options: WithTerms<store.DeleteOptions>) => Promise<store.Deleted>;
@@ -131,7 +146,11 @@ export interface StoreCalls {
   targets: ServedOutbox['targets'];
   setRules: (bucket: BucketName, rules: Partial<BucketRules>) => Promise<BucketRules>;
   enableOutbox: () => Promise<void>;
-  replicationStatus: (bucket: BucketName, key: string, version: store.VersionId) => Promise<ReplicationStatus | undefined>;
+  replicationStatus: (
+    bucket: BucketName,
+    key: string,
+    version: store.VersionId,
+  ) => Promise<ReplicationStatus | undefined>;
   listen: (bucket: BucketName | undefined, listener: Handle) => Promise<void>;
 
   /** These two are called only in a cluster. */

@@ -1,6 +1,7 @@
 /**
- * Collects the content of an object or a part in a worker. It fills buffers in shared memory, and the owner stores each as a blob without
- * another copy. The last bytes go with the call that publishes the draft, which is the only call for a small object.
+ * Collects the content of an object or a part in a worker. It fills buffers in shared memory, and the owner stores each
+ * as a blob without another copy. The last bytes go with the call that publishes the draft, which is the only call for
+ * a small object.
  */
 import type { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -42,7 +43,7 @@ export class RemoteDraft implements Draft {
     assert(this.size + data.length <= this.expectedBytes, 'a draft gets no more bytes than were announced');
     for (let at = 0; at < data.length;) {
       this.#buffer ??= this.#newBuffer();
-const buffer = this.#buffer;
+      const buffer = this.#buffer;
       const bytes = Math.min(data.length - at, buffer.length - this.#filled);
       buffer.set(data.subarray(at, at + bytes), this.#filled);
       at += bytes;
@@ -55,7 +56,7 @@ const buffer = this.#buffer;
   async appendFrom(content: RemoteContent): Promise<boolean> {
     assert(!this.#isLarge, 'written bytes do not precede those of another node');
     const { senders, channel } = this.link;
-const handle = this.#handle;
+    const handle = this.#handle;
     senders.set(handle, content);
     const isStored = await channel.call('appendFrom', handle, content.length).finally(() => senders.delete(handle));
     if (isStored) this.size += content.length;
@@ -63,7 +64,10 @@ const handle = this.#handle;
   }
 
   async share(source: ObjectReader, start: number, end: number): Promise<void> {
-    assert(source instanceof RemoteReader && source.handle !== undefined, 'the reader is of this store, and was opened for sharing');
+    assert(
+      source instanceof RemoteReader && source.handle !== undefined,
+      'the reader is of this store, and was opened for sharing',
+    );
     assert(this.#filled === 0, 'written bytes do not precede shared ones');
     await this.#stored();
     await this.link.channel.call('share', this.#handle, source.handle, start, end);
@@ -83,10 +87,10 @@ const handle = this.#handle;
     await this.#storing;
     const { link, inOwner } = this;
     const buffer = this.#buffer;
-const isLarge = this.#isLarge;
+    const isLarge = this.#isLarge;
     this.#buffer = undefined;
-this.#isLarge = false;
-this.inOwner = undefined;
+    this.#isLarge = false;
+    this.inOwner = undefined;
     if (buffer !== undefined) (isLarge ? link.blobs : link.small).give(buffer);
     if (isLarge) link.blobs.leave();
     if (typeof inOwner === 'number') await link.channel.call('release', inOwner).catch(ignoreFailure);
@@ -109,7 +113,7 @@ this.inOwner = undefined;
     const { link } = this;
     await this.#stored();
     this.#buffer = undefined;
-this.#filled = 0;
+    this.#filled = 0;
     this.#storing = link.channel
       .call('append', this.#handle, link.placeOf(buffer, buffer.length))
       .catch((error: unknown) => void (this.#failure = asOperatingError(error)))

@@ -16,7 +16,7 @@ interface Piece {
 
 function pinRange(link: Link, reader: Handle, start: number, end: number): PinnedRange {
   const { channel } = link;
-const range = link.newHandle();
+  const range = link.newHandle();
   channel.notify('pinRange', reader, range, start, end);
   return {
     next: (bytesMax) => channel.call('nextSpan', range, bytesMax),
@@ -64,7 +64,7 @@ export class RemoteReader implements ObjectReader {
     if (this.content !== undefined) return yield this.content.subarray(start, end);
     const { link } = this;
     const reader = must(this.handle, 'the object was opened for reading');
-const range = link.newHandle();
+    const range = link.newHandle();
     const supply = link.piecesFor(end - start, this.info.size);
     const pieces: Piece[] = [];
     link.channel.notify('beginRange', reader, range, start, end, supply.isDirect);
@@ -81,7 +81,9 @@ const range = link.newHandle();
         }
         const { buffer, bytes, filled } = must(pieces[0], 'a piece was asked for');
         await filled;
-        for (let done = 0; done < bytes; done += PIECE_BYTES) yield buffer.subarray(done, Math.min(done + PIECE_BYTES, bytes));
+        for (let done = 0; done < bytes; done += PIECE_BYTES) {
+          yield buffer.subarray(done, Math.min(done + PIECE_BYTES, bytes));
+        }
         pieces.shift();
         supply.give(buffer);
       }
@@ -96,7 +98,7 @@ const range = link.newHandle();
   async close(): Promise<void> {
     const { link, handle, content } = this;
     this.handle = undefined;
-this.content = undefined;
+    this.content = undefined;
     if (handle !== undefined) link.channel.notify('release', handle);
     if (content !== undefined) link.small.give(content);
   }

@@ -1,4 +1,6 @@
-/** The object store of a worker. It answers from its copy of the settings what the pool's own store answers from memory. */
+/**
+ * The object store of a worker. It answers from its copy of the settings what the pool's own store answers from memory.
+ */
 import { assert, must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
 import type * as api from '../../../engine/namespace/api/object-store.js';
@@ -8,7 +10,15 @@ import type { Conditional, Purpose, ServedAccounts, ServedStore, WithTerms } fro
 import { AnswerCache, questionOf } from './answer-cache.js';
 import { RECHECKS_MAX } from './limits.js';
 import { Link, type LinkOptions } from './link.js';
-import { storedBytes, type Approved, type BucketName, type Content, type Handle, type Rechecked, type StoreNotices } from './protocol.js';
+import {
+  storedBytes,
+  type Approved,
+  type BucketName,
+  type Content,
+  type Handle,
+  type Rechecked,
+  type StoreNotices,
+} from './protocol.js';
 import { RemoteDraft } from './remote-draft.js';
 import { RemoteReader } from './remote-reader.js';
 import { SettingsCopy } from './settings.js';
@@ -34,8 +44,14 @@ function publish<T>(draft: api.Draft, send: (content: Content) => Promise<T>): P
   return draft.publish(send);
 }
 
-/** A check cannot run in the owner's transaction, so it runs here, and the transaction requires the metadata that it has seen. */
-async function rechecking(check: api.MetadataCheck | undefined, change: (approved: Approved) => Promise<Rechecked>): Promise<boolean> {
+/**
+ * A check cannot run in the owner's transaction, so it runs here, and the transaction requires the metadata that it has
+ * seen.
+ */
+async function rechecking(
+  check: api.MetadataCheck | undefined,
+  change: (approved: Approved) => Promise<Rechecked>,
+): Promise<boolean> {
   let approved: Approved = check === undefined ? 'any' : undefined;
   for (let attempt = 0; attempt < RECHECKS_MAX; attempt++) {
     const result: Rechecked = await change(approved);
@@ -62,13 +78,13 @@ export class RemoteStore implements ServedStore {
 
   constructor(options: RemoteStoreOptions) {
     const channel = options.channel;
-this.#channel = channel;
+    this.#channel = channel;
     const settings = new SettingsCopy(options.generation);
-this.#settings = settings;
+    this.#settings = settings;
     this.#link = new Link(options);
     this.#answers = new AnswerCache(options.commits);
     this.accounts = settings.accounts;
-this.classes = settings;
+    this.classes = settings;
     channel.serve<StoreNotices>({
       settings: (change) => settings.apply(change),
       event: (handle, event) => this.#listeners.get(handle)?.(event),
@@ -87,7 +103,8 @@ this.classes = settings;
       create: (bucket, upload) => channel.call('createUpload', nameOf(bucket), upload),
       get: (bucket, name) => channel.call('getUpload', nameOf(bucket), uploadOf(name)),
       list: (bucket, wanted) => channel.call('listUploads', nameOf(bucket), wanted),
-      parts: (bucket, name, after, limit) => channel.call('partsOfUpload', nameOf(bucket), uploadOf(name), after, limit),
+      parts: (bucket, name, after, limit) =>
+        channel.call('partsOfUpload', nameOf(bucket), uploadOf(name), after, limit),
       usage: (upload) => channel.call('usageOfUpload', upload),
       abort: (bucket, name) => channel.call('abortUpload', nameOf(bucket), uploadOf(name)),
       putPart: (bucket, name, draft, part) =>
@@ -148,8 +165,15 @@ this.classes = settings;
     return this.#channel.call('head', nameOf(bucket), key, version);
   }
 
-  open(bucket: api.Bucket, key: string, version?: api.VersionId, purpose?: Purpose): Promise<api.ObjectReader | undefined> {
-    return purpose === undefined ? this.#open(nameOf(bucket), key, version) : this.#openCached(nameOf(bucket), key, version, purpose);
+  open(
+    bucket: api.Bucket,
+    key: string,
+    version?: api.VersionId,
+    purpose?: Purpose,
+  ): Promise<api.ObjectReader | undefined> {
+    return purpose === undefined
+      ? this.#open(nameOf(bucket), key, version)
+      : this.#openCached(nameOf(bucket), key, version, purpose);
   }
 
   list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
@@ -160,7 +184,12 @@ this.classes = settings;
     return RemoteDraft.open(this.#link, [nameOf(bucket), key, bytes, storageClass, part, owner && ownerOf(owner)]);
   }
 
-  put(bucket: api.Bucket, key: string, draft: api.Draft, options: Conditional<api.PutOptions>): Promise<api.ObjectSummary> {
+  put(
+    bucket: api.Bucket,
+    key: string,
+    draft: api.Draft,
+    options: Conditional<api.PutOptions>,
+  ): Promise<api.ObjectSummary> {
     const sent = withTerms({ ...options, owner: ownerOf(options.owner) });
     return publish(draft, (content) => this.#channel.call('put', nameOf(bucket), key, content, sent));
   }
@@ -173,7 +202,9 @@ this.classes = settings;
     check?: api.MetadataCheck,
     cause?: Cause,
   ): Promise<boolean> {
-    return rechecking(check, (approved) => this.#channel.call('updateMetadata', nameOf(bucket), key, changes, version, approved, cause));
+    return rechecking(check, (approved) =>
+      this.#channel.call('updateMetadata', nameOf(bucket), key, changes, version, approved, cause),
+    );
   }
 
   delete(bucket: api.Bucket, key: string, options: Conditional<api.DeleteOptions> = {}): Promise<api.Deleted> {
@@ -185,7 +216,11 @@ this.classes = settings;
   }
 
   /** Opens an object that the owner keeps open, so that a draft can share its content. */
-  async #open(bucket: BucketName, key: string, version: api.VersionId | undefined): Promise<api.ObjectReader | undefined> {
+  async #open(
+    bucket: BucketName,
+    key: string,
+    version: api.VersionId | undefined,
+  ): Promise<api.ObjectReader | undefined> {
     const handle = this.#link.newHandle();
     const opened = await this.#channel.call('open', bucket, key, version, handle, 'handle');
     return opened && new RemoteReader(this.#link, opened.info, handle, undefined, opened.canPin);
@@ -198,11 +233,12 @@ this.classes = settings;
     purpose: Purpose,
   ): Promise<api.ObjectReader | undefined> {
     const link = this.#link;
-const answers = this.#answers;
-const question = questionOf('open', bucket, key, version);
+    const answers = this.#answers;
+    const question = questionOf('open', bucket, key, version);
     const kept = answers.get(question);
-    if (kept !== undefined && (kept.info === undefined || purpose === 'describe'))
+    if (kept !== undefined && (kept.info === undefined || purpose === 'describe')) {
       return kept.info && new RemoteReader(link, kept.info, undefined, undefined, false);
+    }
     const buffer = purpose === 'read' ? link.small.take() : undefined;
     if (kept?.info !== undefined && kept.content !== undefined) {
       // The cache may reuse its memory while the response is being sent.
@@ -210,7 +246,7 @@ const question = questionOf('open', bucket, key, version);
       return new RemoteReader(link, kept.info, undefined, buffer, false);
     }
     const handle = link.newHandle();
-const commits = answers.validate();
+    const commits = answers.validate();
     let content: typeof buffer;
     try {
       const wanted = buffer === undefined ? 'info' : link.placeOf(buffer, buffer.length);
@@ -225,9 +261,13 @@ const commits = answers.validate();
     }
   }
 
-  async #replicationStatus(bucket: BucketName, key: string, version: api.VersionId): Promise<ReplicationStatus | undefined> {
+  async #replicationStatus(
+    bucket: BucketName,
+    key: string,
+    version: api.VersionId,
+  ): Promise<ReplicationStatus | undefined> {
     const answers = this.#answers;
-const question = questionOf('replicationStatus', bucket, key, version);
+    const question = questionOf('replicationStatus', bucket, key, version);
     const kept = answers.get(question);
     if (kept !== undefined) return kept.replication;
     const commits = answers.validate();

@@ -1,11 +1,17 @@
 /**
  * Keeps a worker's copy of what requests read from memory: the accounts, the buckets and the storage classes.
  *
- * The owner counts each change in shared memory at its commit, and sends the changed rows ahead of any later answer. A worker compares that
- * generation with the one of its copy before each request, so no request that follows a change sees the old state (I11).
+ * The owner counts each change in shared memory at its commit, and sends the changed rows ahead of any later answer. A
+ * worker compares that generation with the one of its copy before each request, so no request that follows a change
+ * sees the old state (I11).
  */
 import { TableView, Tables } from '../../../engine/objects/accounts/account-tables.js';
-import { STANDARD_CLASS, type Bucket, type ClassNames, type ObjectStore } from '../../../engine/namespace/api/object-store.js';
+import {
+  STANDARD_CLASS,
+  type Bucket,
+  type ClassNames,
+  type ObjectStore,
+} from '../../../engine/namespace/api/object-store.js';
 import type { ServedAccounts } from '../api/store.js';
 
 /** The numbers that a storage class can have. */
@@ -25,7 +31,8 @@ export interface SettingsChange {
 
 type Source = Pick<ObjectStore, 'accounts' | 'buckets' | 'classes' | 'hasMirrors'>;
 
-const byName = (rows: readonly { readonly name: string }[]): Map<string, object> => new Map(rows.map((row) => [row.name, row]));
+const byName = (rows: readonly { readonly name: string }[]): Map<string, object> =>
+  new Map(rows.map((row) => [row.name, row]));
 
 function tablesOf(accounts: Source['accounts']): [TableName, Map<string, object>][] {
   return [
@@ -42,7 +49,10 @@ function tablesOf(accounts: Source['accounts']): [TableName, Map<string, object>
 /** The owner's side. A change replaces a row's object, so rows are compared by identity. */
 export class SettingsFeed {
   readonly #sent = new Map<TableName, Map<string, object>>();
-  /** The revision of the accounts that was sent completely. Any user can change a bucket, which must not cost a pass over all accounts. */
+  /**
+   * The revision of the accounts that was sent completely. Any user can change a bucket, which must not cost a pass
+   * over all accounts.
+   */
   #revision: number | undefined;
 
   constructor(private readonly store: Source) {}
@@ -56,7 +66,9 @@ export class SettingsFeed {
     for (const [table, present] of tables) {
       const sent = this.#sent.get(table) ?? new Map<string, object>();
       this.#sent.set(table, sent);
-      for (const name of sent.keys()) if (!present.has(name) && sent.delete(name)) rows.push([table, name, undefined]);
+      for (const name of sent.keys()) {
+        if (!present.has(name) && sent.delete(name)) rows.push([table, name, undefined]);
+      }
       for (const [name, row] of present) {
         if (sent.get(name) === row || rows.length >= rowsMax) continue;
         rows.push([table, name, row]);
@@ -66,7 +78,12 @@ export class SettingsFeed {
     if (rows.length < rowsMax) this.#revision = accounts.revision;
     const names = Array.from({ length: CLASS_NUMBERS }, (_, number) => classes.nameOf(number));
     const numbers = new Map(classes.names().map((name) => [name, classes.numberOf(name)]));
-    return { generation: rows.length < rowsMax ? generation : undefined, rows, classes: { names, numbers }, hasMirrors };
+    return {
+      generation: rows.length < rowsMax ? generation : undefined,
+      rows,
+      classes: { names, numbers },
+      hasMirrors,
+    };
   }
 }
 
@@ -96,8 +113,8 @@ export class SettingsCopy implements ClassNames {
       if (name !== 'buckets') this.accounts.revision++;
     }
     this.#generation = generation;
-this.#classes = classes;
-this.hasMirrors = hasMirrors;
+    this.#classes = classes;
+    this.hasMirrors = hasMirrors;
     for (const wake of this.#waiting.splice(0)) wake();
   }
 

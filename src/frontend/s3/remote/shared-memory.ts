@@ -1,6 +1,7 @@
 /**
- * The memory through which content passes between one worker and the owner of the pool. The worker allocates it, and lends a range with
- * a call. The owner uses that range only until it answers. No other worker has this memory, so a dead one can spoil nothing.
+ * The memory through which content passes between one worker and the owner of the pool. The worker allocates it, and
+ * lends a range with a call. The owner uses that range only until it answers. No other worker has this memory, so a
+ * dead one can spoil nothing.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../base/assert.js';
@@ -15,7 +16,10 @@ export type Place = readonly [address: number, bytes: number];
 export interface Slabs {
   /** Returns SLAB_BYTES, and the same array for each call. @throws OperatingError */
   slab(number: number): ArrayBuffer;
-  /** Announces that a range will be used. A large one gets huge pages, from which a virtual disk writes almost twice as fast. */
+  /**
+   * Announces that a range will be used. A large one gets huge pages, from which a virtual disk writes almost twice as
+   * fast.
+   */
   prepare?(range: Uint8Array): void;
   /** Frees the pages of a range in all processes. */
   free(range: Uint8Array): void;
@@ -25,12 +29,16 @@ export interface Slabs {
 export function bytesAt(slabs: Slabs, [address, bytes]: Place): Buffer {
   const offset = address % SLAB_BYTES;
   const isWhole = Number.isInteger(address) && Number.isInteger(bytes);
-  if (!isWhole || address < 0 || address >= SLABS_MAX * SLAB_BYTES || bytes < 0 || offset + bytes > SLAB_BYTES)
+  if (!isWhole || address < 0 || address >= SLABS_MAX * SLAB_BYTES || bytes < 0 || offset + bytes > SLAB_BYTES) {
     refuse('EPROTO', 'a worker has named memory that it does not have');
+  }
   return Buffer.from(slabs.slab(Math.floor(address / SLAB_BYTES)), offset, bytes);
 }
 
-/** Divides the slabs into buffers. Those of a slab have one size, and a released buffer keeps its address but not its pages. */
+/**
+ * Divides the slabs into buffers. Those of a slab have one size, and a released buffer keeps its address but not its
+ * pages.
+ */
 export class SlabAllocator implements BufferMemory {
   readonly #addresses = new Map<ArrayBufferLike, number>();
   readonly #unused = new Map<number, Buffer[]>();
@@ -44,7 +52,9 @@ export class SlabAllocator implements BufferMemory {
     if (unused.length === 0) {
       const slab = this.slabs.slab(this.#addresses.size);
       this.#addresses.set(slab, this.#addresses.size * SLAB_BYTES);
-      for (let at = Math.floor(SLAB_BYTES / bytes) - 1; at >= 0; at--) unused.push(Buffer.from(slab, at * bytes, bytes));
+      for (let at = Math.floor(SLAB_BYTES / bytes) - 1; at >= 0; at--) {
+        unused.push(Buffer.from(slab, at * bytes, bytes));
+      }
     }
     const buffer = must(unused.pop(), 'a slab has a buffer');
     this.slabs.prepare?.(buffer);

@@ -1,6 +1,7 @@
 /**
- * The owner's side of one worker's object store. It runs the worker's calls, and keeps what the worker has open. When the worker has ended,
- * `close` releases all of that (I10). A worker's mistake with a handle or a range fails its call, and does not end the owner.
+ * The owner's side of one worker's object store. It runs the worker's calls, and keeps what the worker has open. When
+ * the worker has ended, `close` releases all of that (I10). A worker's mistake with a handle or a range fails its call,
+ * and does not end the owner.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Cancel } from '../../../base/async/clock.js';
@@ -13,7 +14,17 @@ import { withCondition } from '../calls/condition.js';
 import type { Channel } from './channel.js';
 import { HostedRange } from './hosted-range.js';
 import { SETTINGS_ROWS_AT_A_TIME } from './limits.js';
-import type { Approved, BucketName, Content, Handle, NewDraft, Opened, Rechecked, StoreCalls, StoreNotices } from './protocol.js';
+import type {
+  Approved,
+  BucketName,
+  Content,
+  Handle,
+  NewDraft,
+  Opened,
+  Rechecked,
+  StoreCalls,
+  StoreNotices,
+} from './protocol.js';
 import { storedBytes } from './protocol.js';
 import { SettingsFeed } from './settings.js';
 import { bytesAt, type Place, type Slabs } from './shared-memory.js';
@@ -23,12 +34,24 @@ export interface StoreHostOptions {
   readonly others?: OtherPartitions | undefined;
   readonly channel: Pick<Channel<StoreNotices>, 'serve' | 'call' | 'notify' | 'sendSoon' | 'beforeSending' | 'close'>;
   readonly slabs: Slabs;
-  /** Returns the generation of the settings, which the caller raises at each change before it calls `settingsChanged`. */
+  /**
+   * Returns the generation of the settings, which the caller raises at each change before it calls `settingsChanged`.
+   */
   readonly generation: () => number;
 }
 
 type ContentCall =
-  'open' | 'partsOfObject' | 'beginRange' | 'read' | 'draft' | 'append' | 'share' | 'put' | 'putPart' | 'listen' | 'release';
+  | 'open'
+  | 'partsOfObject'
+  | 'beginRange'
+  | 'read'
+  | 'draft'
+  | 'append'
+  | 'share'
+  | 'put'
+  | 'putPart'
+  | 'listen'
+  | 'release';
 type DirectCall = 'appendFrom' | 'pinRange' | 'nextSpan' | 'readSpan';
 
 interface HostedDraft {
@@ -39,14 +62,17 @@ interface HostedDraft {
 const misused = (what: string): never => refuse('EPROTO', `a worker has ${what}`);
 
 /** Makes a change only if the object has the metadata for which the worker has authorised it. */
-async function ifApproved(approved: Approved, change: (check: api.MetadataCheck | undefined) => Promise<boolean>): Promise<Rechecked> {
+async function ifApproved(
+  approved: Approved,
+  change: (check: api.MetadataCheck | undefined) => Promise<boolean>,
+): Promise<Rechecked> {
   if (approved === 'any') return change(undefined);
   const refusal = new OperatingError('ESTALE', 'the metadata of the object has changed');
   let found: api.Metadata = new Map();
   try {
     return await change((metadata) => {
       found = metadata;
-if (!isDeepStrictEqual(found, approved)) throw refusal;
+      if (!isDeepStrictEqual(found, approved)) throw refusal;
     });
   } catch (thrown) {
     if (thrown !== refusal) throw thrown;
@@ -72,7 +98,7 @@ export class StoreHost {
 
   constructor(options: StoreHostOptions) {
     this.#options = options;
-const { channel, store } = this.#options;
+    const { channel, store } = this.#options;
     this.#feed = new SettingsFeed(store);
     channel.serve<StoreCalls>({ ...this.#contentCalls(), ...this.#directCalls(), ...this.#plainCalls() });
     channel.beforeSending = () => this.#sendSettings();
@@ -93,10 +119,13 @@ const { channel, store } = this.#options;
   async close(): Promise<void> {
     this.#isClosing = true;
     const ended = this.#options.channel.close();
-    for (const [handle, reader] of this.#readers) if (this.#foreign.has(reader)) await this.#release(handle);
+    for (const [handle, reader] of this.#readers) {
+      if (this.#foreign.has(reader)) await this.#release(handle);
+    }
     await ended;
-    for (const open of [this.#listeners, this.#ranges, this.#pinned, this.#drafts, this.#readers])
+    for (const open of [this.#listeners, this.#ranges, this.#pinned, this.#drafts, this.#readers]) {
       for (const handle of open.keys()) await this.#release(handle);
+    }
   }
 
   #sendSettings(): void {
@@ -104,17 +133,20 @@ const { channel, store } = this.#options;
     if (!this.#hasChanges) return;
     const change = this.#feed.next(generation(), this.#rowsMax);
     channel.notify('settings', change);
-    if (change.generation === undefined) queueMicrotask(() => channel.sendSoon());
-    else {
-this.#hasChanges = false;
-this.#rowsMax = Infinity;
-}
+    if (change.generation === undefined) {
+      queueMicrotask(() => channel.sendSoon());
+    } else {
+      this.#hasChanges = false;
+      this.#rowsMax = Infinity;
+    }
   }
 
   /** @throws ObjectError NoSuchBucket */
   #bucket(named: BucketName, found = this.#options.store.buckets.get(named[0])): api.Bucket {
     const [name, directory, owner] = named;
-    if (found?.directory !== directory || found.owner !== owner) throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
+    if (found?.directory !== directory || found.owner !== owner) {
+      throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
+    }
     return found;
   }
 
@@ -125,15 +157,22 @@ this.#rowsMax = Infinity;
   }
 
   async #release(handle: Handle): Promise<void> {
-    const open = this.#drafts.get(handle)?.draft ?? this.#readers.get(handle) ?? this.#ranges.get(handle) ?? this.#pinned.get(handle);
+    const open =
+      this.#drafts.get(handle)?.draft ??
+      this.#readers.get(handle) ??
+      this.#ranges.get(handle) ??
+      this.#pinned.get(handle);
     this.#listeners.get(handle)?.();
-    for (const table of [this.#drafts, this.#readers, this.#ranges, this.#pinned, this.#listeners]) table.delete(handle);
+    for (const table of [this.#drafts, this.#readers, this.#ranges, this.#pinned, this.#listeners]) {
+      table.delete(handle);
+    }
     await open?.close().catch(ignoreFailure);
   }
 
   #reader(handle: Handle, start = 0, end = 0): api.ObjectReader {
     const reader = this.#readers.get(handle) ?? misused('used a reader that is not open');
-    const exists = Number.isInteger(start) && Number.isInteger(end) && start >= 0 && start <= end && end <= storedBytes(reader.info);
+    const exists =
+      Number.isInteger(start) && Number.isInteger(end) && start >= 0 && start <= end && end <= storedBytes(reader.info);
     return exists ? reader : misused('asked for bytes that an object lacks');
   }
 
@@ -142,7 +181,10 @@ this.#rowsMax = Infinity;
   }
 
   async #newDraft([bucket, key, bytes, ...rest]: NewDraft): Promise<HostedDraft> {
-    return { draft: await this.#options.store.draft(this.#bucket(bucket), key, bytes, ...rest), bytesMax: bytes ?? Infinity };
+    return {
+      draft: await this.#options.store.draft(this.#bucket(bucket), key, bytes, ...rest),
+      bytesMax: bytes ?? Infinity,
+    };
   }
 
   #append({ draft, bytesMax }: HostedDraft, place: Place, isLast: boolean): Promise<void> {
@@ -167,20 +209,22 @@ this.#rowsMax = Infinity;
     const { info } = reader;
     let left: Opened['left'] = 'handle';
     // The parts of a multipart object must be read from the same version.
-    if (info.upload === 0 && wanted === 'info') left = 'none';
-    else if (info.upload === 0 && typeof wanted === 'object' && storedBytes(info) <= wanted[1])
+    if (info.upload === 0 && wanted === 'info') {
+      left = 'none';
+    } else if (info.upload === 0 && typeof wanted === 'object' && storedBytes(info) <= wanted[1]) {
       try {
         const target = bytesAt(this.#options.slabs, wanted);
         let at = 0;
         for await (const piece of reader.read(0, storedBytes(info))) {
-at += piece.length;
-target.set(piece, at - piece.length);
-}
+          at += piece.length;
+          target.set(piece, at - piece.length);
+        }
         left = 'content';
       } catch (thrown) {
         // The request may not need the content, or may be refused. Otherwise its own read fails.
         crashOnBug(thrown);
       }
+    }
     if (left === 'handle' && !this.#isClosing) this.#readers.set(handle, reader);
     else await reader.close();
     return { info, left, canPin: left === 'handle' && reader.pinRange !== undefined };
@@ -200,13 +244,16 @@ target.set(piece, at - piece.length);
         const reader = this.#reader(handle, start, end);
         this.#ranges.set(
           range,
-          (isDirect === true ? reader.readDirectly?.(start, end) : undefined) ?? new HostedRange(reader.read(start, end)),
+          (isDirect === true ? reader.readDirectly?.(start, end) : undefined) ??
+            new HostedRange(reader.read(start, end)),
         );
       },
-      read: (range, into) => (this.#ranges.get(range) ?? misused('read a range that is not open')).fill(bytesAt(slabs, into)),
+      read: (range, into) =>
+        (this.#ranges.get(range) ?? misused('read a range that is not open')).fill(bytesAt(slabs, into)),
       draft: async (handle, wanted) => void this.#drafts.set(handle, await this.#newDraft(wanted)),
       append: (draft, data) => this.#append(this.#draft(draft), data, false),
-      share: (draft, reader, start, end) => this.#draft(draft).draft.share(this.#reader(reader, start, end), start, end),
+      share: (draft, reader, start, end) =>
+        this.#draft(draft).draft.share(this.#reader(reader, start, end), start, end),
       put: (bucket, key, content, options) =>
         this.#publish(content, (draft) => store.put(this.#bucket(bucket), key, draft, withCondition(options))),
       putPart: (bucket, name, content, part) =>
@@ -228,8 +275,9 @@ target.set(piece, at - piece.length);
     return {
       appendFrom: async (handle, length) => {
         const { draft, bytesMax } = this.#draft(handle);
-        if (!Number.isInteger(length) || length <= 0 || draft.size + length > bytesMax)
+        if (!Number.isInteger(length) || length <= 0 || draft.size + length > bytesMax) {
           misused('offered content that does not fit its draft');
+        }
         const stored = draft.appendFrom?.({
           length,
           encode: (recipe) => channel.call('encodeBlob', handle, recipe),
@@ -256,12 +304,16 @@ target.set(piece, at - piece.length);
       space: () => store.space(),
       isInMirror: (bucket, key) => store.isInMirror(this.#bucket(bucket), key),
       head: (named, key, version) => this.#onSource(named, (source, bucket) => source.head(bucket, key, version)),
-      bySourceId: (named, key, id) => this.#onSource(named, (source, bucket) => source.versions.bySourceId(bucket, key, id)),
-      marker: (named, key, version) => this.#onSource(named, (source, bucket) => source.versions.marker(bucket, key, version)),
+      bySourceId: (named, key, id) =>
+        this.#onSource(named, (source, bucket) => source.versions.bySourceId(bucket, key, id)),
+      marker: (named, key, version) =>
+        this.#onSource(named, (source, bucket) => source.versions.marker(bucket, key, version)),
       list: (bucket, options) => store.list(this.#bucket(bucket), options),
       delete: (bucket, key, options) => store.delete(this.#bucket(bucket), key, withCondition(options)),
       updateMetadata: (bucket, key, changes, version, approved, cause) =>
-        ifApproved(approved, (check) => store.updateMetadata(this.#bucket(bucket), key, changes, version, check, cause)),
+        ifApproved(approved, (check) =>
+          store.updateMetadata(this.#bucket(bucket), key, changes, version, check, cause),
+        ),
       lock: (bucket, key, change, version, approved, cause) =>
         ifApproved(approved, (check) => versions.lock(this.#bucket(bucket), key, change, version, check, cause)),
       listVersions: (bucket, options) => versions.list(this.#bucket(bucket), options),
@@ -279,7 +331,8 @@ target.set(piece, at - piece.length);
       configureBucket: (bucket, name, value) => buckets.configure(this.#bucket(bucket), name, value),
       setVersioning: (bucket, change) => buckets.setVersioning(this.#bucket(bucket), change),
       // The rest of a target holds its secrets.
-      targets: () => outbox.targets().map(({ name, buckets: allowed, destination }) => ({ name, buckets: allowed, destination })),
+      targets: () =>
+        outbox.targets().map(({ name, buckets: allowed, destination }) => ({ name, buckets: allowed, destination })),
       setRules: (bucket, rules) => outbox.setRules(this.#bucket(bucket), () => rules),
       enableOutbox: () => outbox.enable(),
       replicationStatus: (bucket, key, version) => outbox.replicationStatus(this.#bucket(bucket), key, version),

@@ -1,8 +1,10 @@
 /**
- * The authorisation code flow, with which a person signs in to the console. It loads openid-client, so others import it only when needed.
+ * The authorisation code flow, with which a person signs in to the console. It loads openid-client, so others import it
+ * only when needed.
  *
- * The server keeps nothing between the two steps, so strangers can fill no table and a sign-in survives a change of leader. The browser
- * keeps a random text, the flow. The state, the nonce and the PKCE verifier are HMACs of it, so a code is of no use in another browser.
+ * The server keeps nothing between the two steps, so strangers can fill no table and a sign-in survives a change of
+ * leader. The browser keeps a random text, the flow. The state, the nonce and the PKCE verifier are HMACs of it, so a
+ * code is of no use in another browser.
  */
 import { Buffer } from 'node:buffer';
 import * as oidc from 'openid-client';
@@ -22,15 +24,22 @@ const waiting = new WeakMap<Provider, number>();
 /** @throws OperatingError */
 async function askProvider<T>(provider: Provider, work: () => Promise<T>): Promise<T> {
   const count = (change: number): void => void waiting.set(provider, (waiting.get(provider) ?? 0) + change);
-  if (waiting.get(provider) === SIGN_INS_MAX) refuse('EAGAIN', 'too many sign-ins are waiting for the provider', 'Try again in a moment.');
+  if (waiting.get(provider) === SIGN_INS_MAX) {
+    refuse('EAGAIN', 'too many sign-ins are waiting for the provider', 'Try again in a moment.');
+  }
   count(1);
   return work()
     .catch((thrown: unknown) => Promise.reject(providerFailure(thrown, 'the sign-in')))
     .finally(() => count(-1));
 }
 
-function secretsOf(provider: Provider, flow: string, redirectUri: string): Record<'state' | 'nonce' | 'verifier', string> {
-  const of = (purpose: string): string => derive(provider, `ostraka sign-in ${purpose} 1`, `${redirectUri}\n${flow}`).toString('base64url');
+function secretsOf(
+  provider: Provider,
+  flow: string,
+  redirectUri: string,
+): Record<'state' | 'nonce' | 'verifier', string> {
+  const of = (purpose: string): string =>
+    derive(provider, `ostraka sign-in ${purpose} 1`, `${redirectUri}\n${flow}`).toString('base64url');
   return { state: of('state'), nonce: of('nonce'), verifier: of('verifier') };
 }
 
@@ -75,11 +84,14 @@ export function finishSignIn(
 ): Promise<Claims> {
   return askProvider(provider, async () => {
     const client = clientOf(provider, clock);
-const { clientId, groupsClaim, policyClaim } = provider.settings;
+    const { clientId, groupsClaim, policyClaim } = provider.settings;
     const { state, nonce, verifier } = secretsOf(provider, flow, redirectUri);
     const url = Object.assign(new URL(redirectUri), { search: query });
-    if (url.searchParams.get('state') !== state || !(clock.now().seconds < parseInt(flow)))
-      throw new OperatingError('EACCES', 'this sign-in has expired, or was begun in another browser or tab', { hint: 'Try again.' });
+    if (url.searchParams.get('state') !== state || !(clock.now().seconds < parseInt(flow))) {
+      throw new OperatingError('EACCES', 'this sign-in has expired, or was begun in another browser or tab', {
+        hint: 'Try again.',
+      });
+    }
     const { configuration } = await client.current();
     const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier };
     const tokens = await oidc.authorizationCodeGrant(configuration, url, checks);
@@ -88,19 +100,23 @@ const { clientId, groupsClaim, policyClaim } = provider.settings;
     const claims = claimsOf(provider, payload);
     // Many providers leave the groups out of an ID token that comes with an access token.
     if (claims.has(groupsClaim) || configuration.serverMetadata().userinfo_endpoint === undefined) return claims;
-    const more = await oidc.fetchUserInfo(configuration, tokens.access_token, payload.sub ?? '').catch((thrown: unknown) => {
-      // Entra ID and AD FS refuse an access token that is meant for another API.
-      const { status } =
-        thrown instanceof oidc.ClientError && thrown.cause instanceof Response ? thrown.cause : (thrown as { status?: unknown });
-      if (status !== 401 && status !== 403) throw thrown;
-      const [claim, option] = groupsClaim === '' ? [policyClaim, '--policy-claim'] : [groupsClaim, '--groups-claim'];
-      if (claim === '' || claims.has(claim)) return {};
-      return refuse(
-        'EACCES',
-        `the ID token lacks the claim "${claim}", and the provider refuses to tell it`,
-        `Let the provider put it into the ID token, or give ${option} '' if it is not used.`,
-      );
-    });
+    const more = await oidc
+      .fetchUserInfo(configuration, tokens.access_token, payload.sub ?? '')
+      .catch((thrown: unknown) => {
+        // Entra ID and AD FS refuse an access token that is meant for another API.
+        const { status } =
+          thrown instanceof oidc.ClientError && thrown.cause instanceof Response
+            ? thrown.cause
+            : (thrown as { status?: unknown });
+        if (status !== 401 && status !== 403) throw thrown;
+        const [claim, option] = groupsClaim === '' ? [policyClaim, '--policy-claim'] : [groupsClaim, '--groups-claim'];
+        if (claim === '' || claims.has(claim)) return {};
+        return refuse(
+          'EACCES',
+          `the ID token lacks the claim "${claim}", and the provider refuses to tell it`,
+          `Let the provider put it into the ID token, or give ${option} '' if it is not used.`,
+        );
+      });
     return claimsOf(provider, { ...more, ...payload });
   });
 }

@@ -8,7 +8,10 @@ import { ACCOUNT } from '../policy/arns.js';
 export const GOOGLE = 'https://accounts.google.com';
 export const DISCOVERY_PATH = '/.well-known/openid-configuration';
 
-/** Returns an issuer without its scheme and a final slash. ARNs and condition keys have this form, and no two providers share it. */
+/**
+ * Returns an issuer without its scheme and a final slash. ARNs and condition keys have this form, and no two providers
+ * share it.
+ */
 export const issuerName = (issuer: string): string => issuer.replace(/^https?:\/\//, '').replace(/\/$/, '');
 
 export const PROVIDER_ARN_PREFIX = `arn:aws:iam::${ACCOUNT}:oidc-provider/`;
@@ -16,7 +19,10 @@ export const PROVIDER_ARN_PREFIX = `arn:aws:iam::${ACCOUNT}:oidc-provider/`;
 export const providerArn = ({ settings }: Provider): string => PROVIDER_ARN_PREFIX + issuerName(settings.issuer);
 
 /** Returns true if the server may contact this address of a provider. */
-export function isPermitted(url: URL, { issuer, allowHttp }: Pick<Provider['settings'], 'issuer' | 'allowHttp'>): boolean {
+export function isPermitted(
+  url: URL,
+  { issuer, allowHttp }: Pick<Provider['settings'], 'issuer' | 'allowHttp'>,
+): boolean {
   if (url.protocol !== 'http:') return url.protocol === 'https:';
   return allowHttp || (isLoopbackHost(url.hostname) && isLoopbackHost(new URL(issuer).hostname));
 }

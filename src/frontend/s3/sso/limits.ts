@@ -3,7 +3,10 @@ import { KiB } from '../../../base/limits.js';
 
 /** The longest token of a provider, as on AWS. */
 export const IDENTITY_TOKEN_CHARS_MAX = 20_000;
-/** The longest session token. It fits a header of the 8 KiB that common proxies allow, and holds 200 groups that are named by UUIDs. */
+/**
+ * The longest session token. It fits a header of the 8 KiB that common proxies allow, and holds 200 groups that are
+ * named by UUIDs.
+ */
 export const WEB_TOKEN_CHARS_MAX = 7 * KiB;
 /** A longer subject is replaced by its digest, because the name of a bucket's owner has at most 255 bytes. */
 export const SUBJECT_CHARS_MAX = 160;
@@ -14,13 +17,19 @@ export const CLOCK_TOLERANCE_SECONDS = 60;
 export const PROVIDER_TIMEOUT_MS = 8000;
 /** Real documents and key sets have a few KiB. */
 export const PROVIDER_RESPONSE_BYTES_MAX = 256 * KiB;
-/** Anyone can send a token with an unknown key, so the keys are fetched at most this often. The same holds after a failure. */
+/**
+ * Anyone can send a token with an unknown key, so the keys are fetched at most this often. The same holds after a
+ * failure.
+ */
 export const REFETCH_MS_MIN = 10_000;
 /** Older keys are fetched again while they are still used, so that a slow provider delays nobody. */
 export const KEYS_FRESH_MS = 5 * 60_000;
 /** Older keys are not used, because the provider may have withdrawn them. */
 export const KEYS_USABLE_MS = 3_600_000;
-/** The console's requests that wait for one provider. A slow provider must leave room for those who sign in with an access key. */
+/**
+ * The console's requests that wait for one provider. A slow provider must leave room for those who sign in with an
+ * access key.
+ */
 export const SIGN_INS_MAX = 8;
 /** The time that a person has for the provider's pages. */
 export const SIGN_IN_SECONDS = 15 * 60;

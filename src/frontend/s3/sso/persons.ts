@@ -2,7 +2,12 @@
 import { sha256Of } from '../../../base/crypto/sha256.js';
 import { policyName } from '../../../engine/objects/accounts/policy-names.js';
 import { hasPolicy } from '../../../engine/objects/accounts/references.js';
-import { BUILT_IN_POLICY_NAMES, type AccountView, type Provider, type User } from '../../../engine/namespace/api/accounts.js';
+import {
+  BUILT_IN_POLICY_NAMES,
+  type AccountView,
+  type Provider,
+  type User,
+} from '../../../engine/namespace/api/accounts.js';
 import type { Claims, Person } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { percentEncode } from '../protocol/request-uri.js';
@@ -22,21 +27,39 @@ function memberAt(payload: unknown, path: string): unknown {
   return member(payload, path) ?? path.split('.').reduce(member, payload);
 }
 
-/** Entra ID sends only a reference if a person has more than 200 groups. One of those may hold a Deny. @throws S3Error */
+/**
+ * Entra ID sends only a reference if a person has more than 200 groups. One of those may hold a Deny.
+ * @throws S3Error
+ */
 function checkComplete(payload: object, claim: string): void {
-  const isElsewhere = memberAt(memberAt(payload, '_claim_names'), claim) ?? memberAt(payload, `_claim_names.${claim.split('.')[0] ?? ''}`);
-  if (isElsewhere !== undefined || (claim === 'groups' && [true, 'true'].some((yes) => yes === memberAt(payload, 'hasgroups'))))
-    throw new S3Error('AccessDenied', `The token leaves out values of the claim "${claim}", so the person's rights are unknown.`);
+  const isElsewhere =
+    memberAt(memberAt(payload, '_claim_names'), claim) ??
+    memberAt(payload, `_claim_names.${claim.split('.')[0] ?? ''}`);
+  if (
+    isElsewhere !== undefined ||
+    (claim === 'groups' && [true, 'true'].some((yes) => yes === memberAt(payload, 'hasgroups')))
+  ) {
+    throw new S3Error(
+      'AccessDenied',
+      `The token leaves out values of the claim "${claim}", so the person's rights are unknown.`,
+    );
+  }
 }
 
-/** Keeps the claims that a policy can test, and the nested ones that the provider's settings name, such as realm_access.roles. */
+/**
+ * Keeps the claims that a policy can test, and the nested ones that the provider's settings name, such as
+ * realm_access.roles.
+ */
 export function claimsOf({ settings }: Provider, payload: object): Claims {
   for (const claim of [settings.groupsClaim, settings.policyClaim]) checkComplete(payload, claim);
   const named = [settings.nameClaim, settings.groupsClaim, settings.policyClaim].filter((name) => name !== '');
   const members: [string, unknown][] = [
     ...Object.entries(payload),
     ...named.map((name): [string, unknown] => [name, memberAt(payload, name)]),
-    ...POD_CLAIMS.map((name): [string, unknown] => [`kubernetes.io.${name}`, memberAt(memberAt(payload, 'kubernetes.io'), name)]),
+    ...POD_CLAIMS.map((name): [string, unknown] => [
+      `kubernetes.io.${name}`,
+      memberAt(memberAt(payload, 'kubernetes.io'), name),
+    ]),
   ];
   const claims = new Map<string, string | readonly string[]>();
   for (const [name, value] of members) {
@@ -47,22 +70,28 @@ export function claimsOf({ settings }: Provider, payload: object): Claims {
   return claims;
 }
 
-export const valuesOf = (claims: Claims, name: string): string[] => (name === '' ? [] : [claims.get(name) ?? []].flat());
+export const valuesOf = (claims: Claims, name: string): string[] =>
+  name === '' ? [] : [claims.get(name) ?? []].flat();
 
 export const audiencesOf = ({ settings }: Provider): string[] => [settings.clientId, ...settings.audiences];
 
 /**
- * Returns the client to which a token was issued, unless the operator has named it. The audience proves nothing then: at Google, anybody's
- * service account can choose it. Entra ID 1.0, RFC 9068 and Okta have their own names for `azp`.
+ * Returns the client to which a token was issued, unless the operator has named it. The audience proves nothing then:
+ * at Google, anybody's service account can choose it. Entra ID 1.0, RFC 9068 and Okta have their own names for `azp`.
  */
 export function foreignClient(provider: Provider, claims: Claims): string | undefined {
   const [client] = ['azp', 'appid', 'client_id', 'cid'].flatMap((claim) => valuesOf(claims, claim));
   return client === undefined || audiencesOf(provider).includes(client) ? undefined : client;
 }
 
-/** Keycloak writes a group as its path. Only the slash of a group at the top is dropped, so that /other/staff is not staff. */
+/**
+ * Keycloak writes a group as its path. Only the slash of a group at the top is dropped, so that /other/staff is not
+ * staff.
+ */
 const groupValues = ({ settings }: Provider, claims: Claims): string[] =>
-  valuesOf(claims, settings.groupsClaim).flatMap((value) => (/^\/[^/]+$/.test(value) ? [value, value.slice(1)] : [value]));
+  valuesOf(claims, settings.groupsClaim).flatMap((value) =>
+    /^\/[^/]+$/.test(value) ? [value, value.slice(1)] : [value],
+  );
 
 export function isAdministrator(provider: Provider, claims: Claims): boolean {
   return (
@@ -72,21 +101,25 @@ export function isAdministrator(provider: Provider, claims: Claims): boolean {
 }
 
 export function personOf({ name, settings }: Provider, claims: Claims): Person {
-  const [shown = ''] = [settings.nameClaim, 'email', 'sub'].flatMap((claim) => valuesOf(claims, claim)).filter((value) => value !== '');
+  const [shown = ''] = [settings.nameClaim, 'email', 'sub']
+    .flatMap((claim) => valuesOf(claims, claim))
+    .filter((value) => value !== '');
   return { provider: name, shownName: `sso:${name}:${shown}`, claims };
 }
 
 /**
  * Describes the person as a user, with the mapped groups, and the named groups and policies that exist now.
- * The name of a stored user has no colon. A person's is made from the subject, because a person can change most other claims, and could
- * then take over the buckets of another.
+ * The name of a stored user has no colon. A person's is made from the subject, because a person can change most other
+ * claims, and could then take over the buckets of another.
  */
 export function userOf(accounts: Pick<AccountView, 'group' | 'policy'>, provider: Provider, claims: Claims): User {
   const { groupMap, policyClaim, uid, gid } = provider.settings;
   const [subject = ''] = valuesOf(claims, 'sub');
   const plain = /\p{Surrogate}/u.test(subject) ? undefined : percentEncode(subject);
   const id =
-    plain !== undefined && plain.length <= SUBJECT_CHARS_MAX ? plain : `sha256:${sha256Of(JSON.stringify(subject)).toString('hex')}`;
+    plain !== undefined && plain.length <= SUBJECT_CHARS_MAX
+      ? plain
+      : `sha256:${sha256Of(JSON.stringify(subject)).toString('hex')}`;
   const values = groupValues(provider, claims);
   const mapped = groupMap.filter(({ value }) => value === '*' || values.includes(value)).map(({ group }) => group);
   const groups = [...new Set([...values.filter((name) => accounts.group(name) !== undefined), ...mapped])];
@@ -95,13 +128,16 @@ export function userOf(accounts: Pick<AccountView, 'group' | 'policy'>, provider
   const spellings = (name: string): string[] =>
     BUILT_IN_POLICY_NAMES.includes(policyName(name)) ? [`minio-${name}`, policyName(name)] : [name];
   const spelled = named.flatMap((name) => spellings(name).find((each) => hasPolicy(accounts, each)) ?? []);
-  const rights = foreignClient(provider, claims) === undefined ? { groups, policies: [...new Set(spelled)] } : { groups: [], policies: [] };
+  const rights =
+    foreignClient(provider, claims) === undefined
+      ? { groups, policies: [...new Set(spelled)] }
+      : { groups: [], policies: [] };
   return { name: `sso:${provider.name}:${id}`, uid, gid, ...rights, disabled: false };
 }
 
 /**
- * A person without any would still count as an authenticated user in ACLs, and a provider may know all the world. A mapped group can be
- * missing only after damage, and may have held a Deny.
+ * A person without any would still count as an authenticated user in ACLs, and a provider may know all the world. A
+ * mapped group can be missing only after damage, and may have held a Deny.
  */
 export function hasRights(accounts: Pick<AccountView, 'group'>, { groups, policies }: User): boolean {
   return groups.length + policies.length > 0 && groups.every((name) => accounts.group(name) !== undefined);

@@ -1,8 +1,10 @@
 /**
- * Discovers a provider, keeps its keys, and verifies its tokens. It loads openid-client and jose, so others import it only when needed.
+ * Discovers a provider, keeps its keys, and verifies its tokens. It loads openid-client and jose, so others import it
+ * only when needed.
  *
- * Nothing in a token chooses an address: `iss` only selects among the operator's providers, and `kid` among the keys that the provider
- * publishes. The libraries throw a TypeError for some bad input, so none of their errors counts as a programmer error.
+ * Nothing in a token chooses an address: `iss` only selects among the operator's providers, and `kid` among the keys
+ * that the provider publishes. The libraries throw a TypeError for some bad input, so none of their errors counts as a
+ * programmer error.
  */
 import * as jose from 'jose';
 import * as oidc from 'openid-client';
@@ -17,8 +19,23 @@ import { DISCOVERY_PATH, issuerName, GOOGLE } from './issuers.js';
 import { CLOCK_TOLERANCE_SECONDS, KEYS_FRESH_MS, KEYS_USABLE_MS, REFETCH_MS_MIN } from './limits.js';
 import { ProviderError, providerFetch } from './provider-fetch.js';
 
-/** The algorithms with a public key. With any other, a holder of the client secret, or anyone at all, could make a token. */
-const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519'];
+/**
+ * The algorithms with a public key. With any other, a holder of the client secret, or anyone at all, could make a
+ * token.
+ */
+const ALGORITHMS = [
+  'RS256',
+  'RS384',
+  'RS512',
+  'PS256',
+  'PS384',
+  'PS512',
+  'ES256',
+  'ES384',
+  'ES512',
+  'EdDSA',
+  'Ed25519',
+];
 /** A token without `kid` is tried with at most this many keys. */
 const KEYS_TRIED_MAX = 8;
 /** A provider's error description can be of any length. */
@@ -41,20 +58,29 @@ const invalid = (problem: string): S3Error => new S3Error('InvalidIdentityToken'
 /** Describes what openid-client has thrown. */
 export function providerFailure(thrown: unknown, step: string): OperatingError {
   const { cause, message } = thrown instanceof Error ? thrown : new Error(String(thrown));
-  for (const each of [thrown, cause]) if (each instanceof OperatingError) return each;
+  for (const each of [thrown, cause]) {
+    if (each instanceof OperatingError) return each;
+  }
   if (thrown instanceof oidc.ResponseBodyError || thrown instanceof oidc.AuthorizationResponseError) {
-    const reason = printable([thrown.error, thrown.error_description].filter(Boolean).join(': ').slice(0, REASON_CHARS_MAX));
+    const reason = printable(
+      [thrown.error, thrown.error_description].filter(Boolean).join(': ').slice(0, REASON_CHARS_MAX),
+    );
     return new OperatingError('EACCES', `the provider has refused ${step} (${reason})`, {
       hint: thrown.error === 'invalid_client' ? CLIENT_HINT : undefined,
     });
   }
-  if (thrown instanceof oidc.WWWAuthenticateChallengeError)
+  if (thrown instanceof oidc.WWWAuthenticateChallengeError) {
     return new OperatingError('EACCES', `the provider has refused ${step}`, { hint: CLIENT_HINT });
-  const detail = cause instanceof Error ? cause.message : cause instanceof Response ? `the status is ${cause.status}` : message;
+  }
+  const detail =
+    cause instanceof Error ? cause.message : cause instanceof Response ? `the status is ${cause.status}` : message;
   return new ProviderError(`${step} has failed: ${detail.slice(0, REASON_CHARS_MAX)}`);
 }
 
-/** The library also encodes "-", ".", "_" and "~", and Google decodes nothing. A provider that does decode reads both forms alike. */
+/**
+ * The library also encodes "-", ".", "_" and "~", and Google decodes nothing. A provider that does decode reads both
+ * forms alike.
+ */
 function basicAuthentication(secret: string): oidc.ClientAuth {
   return (_server, { client_id: id }, _body, headers) =>
     headers.set('authorization', `Basic ${btoa(`${encodeURIComponent(id)}:${encodeURIComponent(secret)}`)}`);
@@ -63,8 +89,9 @@ function basicAuthentication(secret: string): oidc.ClientAuth {
 function refusalOf(thrown: unknown): S3Error {
   const { errors } = jose;
   if (thrown instanceof errors.JWTExpired) return new S3Error('ExpiredTokenException');
-  if (thrown instanceof errors.JWTClaimValidationFailed)
+  if (thrown instanceof errors.JWTClaimValidationFailed) {
     return invalid(thrown.claim === 'nbf' ? 'is not valid yet' : `has a wrong or missing claim "${thrown.claim}"`);
+  }
   if (thrown instanceof errors.JOSEAlgNotAllowed) return invalid(`must be signed with one of ${ALGORITHMS.join(', ')}`);
   return invalid('has no valid signature of its issuer');
 }
@@ -95,7 +122,9 @@ export class ProviderClient {
   }
 
   #refresh(): Promise<Discovered> {
-    if (this.#attempt !== undefined && this.clock.monotonicMs() - this.#attempt.endedMs < REFETCH_MS_MIN) return this.#attempt.result;
+    if (this.#attempt !== undefined && this.clock.monotonicMs() - this.#attempt.endedMs < REFETCH_MS_MIN) {
+      return this.#attempt.result;
+    }
     const result = this.#discover()
       .then(
         (found) => (this.#known = found),
@@ -103,7 +132,7 @@ export class ProviderClient {
       )
       .finally(() => (attempt.endedMs = this.clock.monotonicMs()));
     const attempt = { result, endedMs: Infinity };
-this.#attempt = attempt;
+    this.#attempt = attempt;
     return result;
   }
 
@@ -111,7 +140,8 @@ this.#attempt = attempt;
     const { provider, clock } = this;
     const { issuer, clientId, clientAuth } = provider.settings;
     const secret = provider.secrets?.clientSecret ?? '';
-    const authentication = secret === '' ? oidc.None() : (clientAuth === 'post' ? oidc.ClientSecretPost : basicAuthentication)(secret);
+    const authentication =
+      secret === '' ? oidc.None() : (clientAuth === 'post' ? oidc.ClientSecretPost : basicAuthentication)(secret);
     const client = { [oidc.clockTolerance]: CLOCK_TOLERANCE_SECONDS };
     const configuration = await oidc.discovery(new URL(issuer + DISCOVERY_PATH), clientId, client, authentication, {
       [oidc.customFetch]: (url, request) => providerFetch(provider, clock, url, request),
@@ -119,10 +149,15 @@ this.#attempt = attempt;
       execute: [oidc.allowInsecureRequests],
     });
     const { issuer: named, jwks_uri: keysUrl } = configuration.serverMetadata();
-    if (named.includes('{tenantid}'))
+    if (named.includes('{tenantid}')) {
       throw new ProviderError('this address stands for all tenants of Entra ID', "Put your tenant's id into it.");
-    if (named !== issuer && named !== `${issuer}/`)
-      throw new ProviderError(`the provider calls itself ${named.slice(0, REASON_CHARS_MAX)}, not ${issuer}`, 'Add it under that address.');
+    }
+    if (named !== issuer && named !== `${issuer}/`) {
+      throw new ProviderError(
+        `the provider calls itself ${named.slice(0, REASON_CHARS_MAX)}, not ${issuer}`,
+        'Add it under that address.',
+      );
+    }
     if (typeof keysUrl !== 'string') throw new ProviderError('the provider does not say where its keys are');
     const response = await providerFetch(provider, clock, keysUrl, {
       method: 'GET',
@@ -149,9 +184,13 @@ this.#attempt = attempt;
     const payload = await this.#verifyWith(known, token, audience)
       .catch(async (thrown: unknown) => {
         // The provider may have a new key, even under the id of the old one.
-        const lacksKey = thrown instanceof jose.errors.JWKSNoMatchingKey || thrown instanceof jose.errors.JWSSignatureVerificationFailed;
+        const lacksKey =
+          thrown instanceof jose.errors.JWKSNoMatchingKey ||
+          thrown instanceof jose.errors.JWSSignatureVerificationFailed;
         const latest = lacksKey ? await keys(true) : known;
-        return latest.fetchedMs === known.fetchedMs ? Promise.reject(refusalOf(thrown)) : this.#verifyWith(latest, token, audience);
+        return latest.fetchedMs === known.fetchedMs
+          ? Promise.reject(refusalOf(thrown))
+          : this.#verifyWith(latest, token, audience);
       })
       .catch((thrown: unknown) => Promise.reject(thrown instanceof OperatingError ? thrown : refusalOf(thrown)));
     if (typeof payload.sub !== 'string' || payload.sub === '') throw invalid('has no subject');
@@ -170,18 +209,20 @@ this.#attempt = attempt;
       clockTolerance: CLOCK_TOLERANCE_SECONDS,
       currentDate: new Date(this.clock.now().seconds * 1000),
     };
-    const verified = await jose.jwtVerify(token, jose.createLocalJWKSet({ keys }), options).catch(async (thrown: unknown) => {
-      if (!(thrown instanceof jose.errors.JWKSMultipleMatchingKeys)) throw thrown;
-      let left = KEYS_TRIED_MAX;
-      for await (const key of thrown) {
-        // eslint-disable-next-line local/keep-bugs -- jose throws a TypeError for an unsuitable key.
-        const isSigner = await jose.compactVerify(token, key, options).then(Boolean, () => false);
-        if (isSigner) return jose.jwtVerify(token, key, options);
-        left--;
-if (left === 0) break;
-      }
-      throw new jose.errors.JWSSignatureVerificationFailed();
-    });
+    const verified = await jose
+      .jwtVerify(token, jose.createLocalJWKSet({ keys }), options)
+      .catch(async (thrown: unknown) => {
+        if (!(thrown instanceof jose.errors.JWKSMultipleMatchingKeys)) throw thrown;
+        let left = KEYS_TRIED_MAX;
+        for await (const key of thrown) {
+          // eslint-disable-next-line local/keep-bugs -- jose throws a TypeError for an unsuitable key.
+          const isSigner = await jose.compactVerify(token, key, options).then(Boolean, () => false);
+          if (isSigner) return jose.jwtVerify(token, key, options);
+          left--;
+          if (left === 0) break;
+        }
+        throw new jose.errors.JWSSignatureVerificationFailed();
+      });
     return verified.payload;
   }
 }
@@ -191,21 +232,27 @@ const clients = new WeakMap<Provider, ProviderClient>();
 
 /** @throws OperatingError ENOKEY */
 export function clientOf(provider: Provider, clock: Clock): ProviderClient {
-  if (provider.secrets === undefined)
+  if (provider.secrets === undefined) {
     throw new OperatingError('ENOKEY', `the secrets of the provider "${provider.name}" cannot be read`, {
       hint: 'Remove it and add it again.',
     });
+  }
   const client = clients.get(provider) ?? new ProviderClient(provider, clock);
   clients.set(provider, client);
   return client;
 }
 
-/** Returns the provider that a token names as its issuer. Nothing is verified yet. @throws S3Error InvalidIdentityToken */
+/**
+ * Returns the provider that a token names as its issuer. Nothing is verified yet.
+ * @throws S3Error InvalidIdentityToken
+ */
 export async function claimedProvider(accounts: Pick<AccountView, 'providers'>, token: string): Promise<Provider> {
   const { iss } = await Promise.resolve(token)
     .then(jose.decodeJwt)
     // eslint-disable-next-line local/keep-bugs -- Only the library runs here, on a stranger's text.
     .catch(() => Promise.reject(invalid('is not a signed JSON Web Token')));
-  const provider = typeof iss === 'string' && accounts.providers().find(({ settings }) => issuerName(settings.issuer) === issuerName(iss));
+  const provider =
+    typeof iss === 'string' &&
+    accounts.providers().find(({ settings }) => issuerName(settings.issuer) === issuerName(iss));
   return provider || Promise.reject(invalid('is not from a provider that this server knows'));
 }

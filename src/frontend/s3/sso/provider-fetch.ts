@@ -1,4 +1,7 @@
-/** Sends every request to a provider. It follows no redirect, bounds the time and the size, and trusts the provider's own CA. */
+/**
+ * Sends every request to a provider. It follows no redirect, bounds the time and the size, and trusts the provider's
+ * own CA.
+ */
 import type { IncomingMessage } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -31,28 +34,45 @@ function responseOf({ statusCode: status = 0, headers }: IncomingMessage, body: 
 }
 
 /** @throws ProviderError */
-export async function providerFetch({ settings }: Provider, clock: Clock, address: string, wanted: ProviderRequest): Promise<Response> {
+export async function providerFetch(
+  { settings }: Provider,
+  clock: Clock,
+  address: string,
+  wanted: ProviderRequest,
+): Promise<Response> {
   const url = URL.canParse(address) ? new URL(address) : undefined;
-  if (url === undefined || !isPermitted(url, settings) || url.username + url.password !== '')
+  if (url === undefined || !isPermitted(url, settings) || url.username + url.password !== '') {
     throw new ProviderError(
       'the provider names an address that does not use https',
       'If its network is safe, allow that with --allow-http.',
     );
+  }
   const { method, headers, body } = wanted;
-  if (!Object.values(headers).every((value) => /^[ -~]*$/.test(value))) throw new ProviderError('the provider has sent an invalid token');
+  if (!Object.values(headers).every((value) => /^[ -~]*$/.test(value))) {
+    throw new ProviderError('the provider has sent an invalid token');
+  }
   const http = new HttpClient(url, { ca: settings.ca }, clock);
-const place = url.origin + url.pathname;
+  const place = url.origin + url.pathname;
   const failed = (thrown: unknown): never => {
     const { code, message } = asOperatingError(thrown);
-    if (code === 'E2BIG') throw new ProviderError(`${place} answers with more than ${PROVIDER_RESPONSE_BYTES_MAX} bytes`);
-    if (code === 'ETIMEDOUT') throw new ProviderError(`${place} has not answered in ${PROVIDER_TIMEOUT_MS / 1000} seconds`);
-    throw new ProviderError(`${place} cannot be reached: ${message}`, code === 'EPROTO' ? 'Give a private CA with --ca-file.' : undefined);
+    if (code === 'E2BIG') {
+      throw new ProviderError(`${place} answers with more than ${PROVIDER_RESPONSE_BYTES_MAX} bytes`);
+    }
+    if (code === 'ETIMEDOUT') {
+      throw new ProviderError(`${place} has not answered in ${PROVIDER_TIMEOUT_MS / 1000} seconds`);
+    }
+    throw new ProviderError(
+      `${place} cannot be reached: ${message}`,
+      code === 'EPROTO' ? 'Give a private CA with --ca-file.' : undefined,
+    );
   };
   try {
     const form = body instanceof URLSearchParams ? body.toString() : undefined;
     const response = await http.send({ method, headers, body: form, limitMs: PROVIDER_TIMEOUT_MS }).catch(failed);
     const status = response.statusCode ?? 0;
-    if (status !== 200 && (status < 400 || status > 499)) throw new ProviderError(`${place} answers with the status ${status}`);
+    if (status !== 200 && (status < 400 || status > 499)) {
+      throw new ProviderError(`${place} answers with the status ${status}`);
+    }
     return responseOf(response, await readBody(response, PROVIDER_RESPONSE_BYTES_MAX).catch(failed));
   } finally {
     http.close();

@@ -42,10 +42,17 @@ function issuerOf(principal: unknown, refuse: Refuse): string {
 function keyOf(text: string, issuer: string, refuse: Refuse): KeyReference {
   const lower = text.toLowerCase();
   if (lower === 'sts:rolesessionname') return { key: lower, tag: '' };
-  const prefix = [`${issuer}:`, `${issuer}/:`, 'jwt:'].find((each) => lower.startsWith(each.toLowerCase()) && text.length > each.length);
-  if (prefix === undefined) refuse(`the condition key ${quoted(text)} is not supported; write ${issuer}:CLAIM or sts:RoleSessionName`);
+  const prefix = [`${issuer}:`, `${issuer}/:`, 'jwt:'].find(
+    (each) => lower.startsWith(each.toLowerCase()) && text.length > each.length,
+  );
+  if (prefix === undefined) {
+    refuse(`the condition key ${quoted(text)} is not supported; write ${issuer}:CLAIM or sts:RoleSessionName`);
+  }
   const claim = text.slice(prefix.length);
-  return { key: 'jwt:', tag: prefix === 'jwt:' ? claim : claim === 'aud' ? AUTHORISED_PARTY : claim === 'oaud' ? 'aud' : claim };
+  return {
+    key: 'jwt:',
+    tag: prefix === 'jwt:' ? claim : claim === 'aud' ? AUTHORISED_PARTY : claim === 'oaud' ? 'aud' : claim,
+  };
 }
 
 function parseStatement(json: unknown, refuse: Refuse): TrustStatement {
@@ -53,7 +60,9 @@ function parseStatement(json: unknown, refuse: Refuse): TrustStatement {
   const effect = members.get('Effect');
   if (effect !== 'Allow' && effect !== 'Deny') refuse('Effect must be "Allow" or "Deny"');
   const issuer = issuerOf(members.get('Principal'), refuse);
-  const actions = stringsOf(members.get('Action') ?? refuse('Action is missing'), refuse).filter((action) => !HARMLESS.test(action));
+  const actions = stringsOf(members.get('Action') ?? refuse('Action is missing'), refuse).filter(
+    (action) => !HARMLESS.test(action),
+  );
   if (actions.length === 0 || !actions.every((action) => COVERING.test(action))) refuse(`Action must be "${ACTION}"`);
   let testsToken = false;
   const noted = (text: string): KeyReference => {
@@ -100,14 +109,21 @@ export interface Applicant {
   readonly sessionName: string;
 }
 
-/** Returns true if the trust policy allows the person, or the role trusts one of the person's groups, and no statement denies it. */
+/**
+ * Returns true if the trust policy allows the person, or the role trusts one of the person's groups, and no statement
+ * denies it.
+ */
 export function mayAssume(accounts: Pick<AccountView, 'trustPolicy'>, role: Role, applicant: Applicant): boolean {
   const { provider, claims, user, sessionName } = applicant;
   const policy = accounts.trustPolicy(role.name);
   const statements = policy === undefined ? [] : statementsOf(policy);
   if (statements === undefined) return false;
   const value: Question['value'] = (key, tag) =>
-    key !== 'jwt:' ? sessionName : tag === AUTHORISED_PARTY ? (claims.get('azp') ?? claims.get('aud')) : claims.get(tag);
+    key !== 'jwt:'
+      ? sessionName
+      : tag === AUTHORISED_PARTY
+        ? (claims.get('azp') ?? claims.get('aud'))
+        : claims.get(tag);
   const question: Question = { action: 'sts:AssumeRole', resource: roleArn(role.name), principal: undefined, value };
   const evaluation: Evaluation = { question, stepsLeft: EVALUATION_STEPS_MAX };
   // Only a statement that tests the token can admit one of another client.
@@ -115,7 +131,8 @@ export function mayAssume(accounts: Pick<AccountView, 'trustPolicy'>, role: Role
   const effects = statements
     .filter(({ effect, testsToken }) => isOwn || testsToken || effect === 'Deny')
     .filter(
-      ({ issuer, conditions }) => issuer === issuerName(provider.settings.issuer) && conditions.every(({ holds }) => holds(evaluation)),
+      ({ issuer, conditions }) =>
+        issuer === issuerName(provider.settings.issuer) && conditions.every(({ holds }) => holds(evaluation)),
     )
     .map(({ effect }) => effect);
   return evaluation.stepsLeft >= 0 && !effects.includes('Deny') && (effects.length > 0 || trusts(role, user));

@@ -1,4 +1,7 @@
-/** Finds the identity behind a person's session token. Every request does so, and sees any change of the accounts at once. */
+/**
+ * Finds the identity behind a person's session token. Every request does so, and sees any change of the accounts at
+ * once.
+ */
 import { hasPolicy } from '../../../engine/objects/accounts/references.js';
 import type { AccountView, Provider } from '../../../engine/namespace/api/accounts.js';
 import type { Identity } from '../api/caller.js';
@@ -15,19 +18,35 @@ export function presentProvider(accounts: Pick<AccountView, 'provider'>, { provi
 }
 
 /**
- * Returns undefined if the provider, the role, its trust, or one of the person's groups and policies is gone. It checks no times.
+ * Returns undefined if the provider, the role, its trust, or one of the person's groups and policies is gone. It checks
+ * no times.
  * @param policies the documents of the session policies
  */
-export function webIdentity(accounts: WebDirectory, token: WebToken, policies: readonly string[]): Identity | undefined {
+export function webIdentity(
+  accounts: WebDirectory,
+  token: WebToken,
+  policies: readonly string[],
+): Identity | undefined {
   const { keyId, issuedSeconds, role, ...held } = token.claims;
   const provider = presentProvider(accounts, token);
   if (provider === undefined) return undefined;
-  if (!held.groups.every((name) => accounts.group(name)) || !held.policies.every((name) => hasPolicy(accounts, name))) return undefined;
+  if (!held.groups.every((name) => accounts.group(name)) || !held.policies.every((name) => hasPolicy(accounts, name))) {
+    return undefined;
+  }
   const claims = new Map(held.claims);
   const user = userOf(accounts, provider, claims);
   if (role !== undefined) {
     const stored = accounts.role(role.name);
-    if (stored?.id !== role.id || !mayAssume(accounts, stored, { provider, claims, user, sessionName: role.session })) return undefined;
-  } else if (!hasRights(accounts, user)) return undefined;
-  return { user, keyId: user.name, person: personOf(provider, claims), session: { keyId, issuedSeconds, role, policies } };
+    if (stored?.id !== role.id || !mayAssume(accounts, stored, { provider, claims, user, sessionName: role.session })) {
+      return undefined;
+    }
+  } else if (!hasRights(accounts, user)) {
+    return undefined;
+  }
+  return {
+    user,
+    keyId: user.name,
+    person: personOf(provider, claims),
+    session: { keyId, issuedSeconds, role, policies },
+  };
 }

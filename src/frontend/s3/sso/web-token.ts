@@ -1,11 +1,13 @@
 /**
- * Issues and opens the session tokens of persons. A token is stateless, and has the form web.PROVIDER.BOX, with both parts in base64url:
+ * Issues and opens the session tokens of persons. A token is stateless, and has the form web.PROVIDER.BOX, with both
+ * parts in base64url:
  *
  *   PROVIDER  the provider's name
  *   BOX       a nonce of 12 bytes, `WebClaims` as JSON compressed with DEFLATE and encrypted with AES-256-GCM, and the tag of 16 bytes
  *
- * The claims are encrypted because a presigned URL contains the token. The key and the temporary secret are HMACs under the provider's
- * `tokenSecret`, so all tokens end with their provider. A change of this format needs new labels, which make older tokens invalid.
+ * The claims are encrypted because a presigned URL contains the token. The key and the temporary secret are HMACs under
+ * the provider's `tokenSecret`, so all tokens end with their provider. A change of this format needs new labels, which
+ * make older tokens invalid.
  */
 import { Buffer } from 'node:buffer';
 import { createCipheriv, createDecipheriv, createHmac } from 'node:crypto';
@@ -55,7 +57,9 @@ export function newTemporaryKeyId(random: Random): string {
 
 /** Derives 32 bytes that only the server can know. The caller has checked that the provider's secrets are readable. */
 export function derive({ secrets }: Provider, label: string, text = ''): Buffer {
-  return createHmac('sha256', must(secrets, 'the secrets are readable').tokenSecret).update(`${label}\n${text}`).digest();
+  return createHmac('sha256', must(secrets, 'the secrets are readable').tokenSecret)
+    .update(`${label}\n${text}`)
+    .digest();
 }
 
 const cipherKey = (provider: Provider): Buffer => derive(provider, 'ostraka web token 1');
@@ -68,18 +72,26 @@ const secretOf = (provider: Provider, { keyId }: WebClaims): string =>
 export function issueWebToken(provider: Provider, claims: WebClaims, random: Random): WebToken {
   const nonce = random.bytes(NONCE_BYTES);
   const cipher = createCipheriv('aes-256-gcm', cipherKey(provider), nonce);
-  const box = Buffer.concat([nonce, cipher.update(deflateRawSync(JSON.stringify(claims))), cipher.final(), cipher.getAuthTag()]);
+  const box = Buffer.concat([
+    nonce,
+    cipher.update(deflateRawSync(JSON.stringify(claims))),
+    cipher.final(),
+    cipher.getAuthTag(),
+  ]);
   const text = `${WEB_TOKEN_PREFIX}${Buffer.from(provider.name).toString('base64url')}.${box.toString('base64url')}`;
   return { text, secret: secretOf(provider, claims), claims, provider };
 }
 
 /** Returns undefined unless `issueWebToken` made this text for a provider that still exists. It checks no times. */
 export function openWebToken(accounts: Pick<AccountView, 'provider'>, text: string): WebToken | undefined {
-  const [, name = '', packed = ''] = (text.length > WEB_TOKEN_CHARS_MAX ? null : /^web\.([\w-]+)\.([\w-]+)$/.exec(text)) ?? [];
+  const [, name = '', packed = ''] =
+    (text.length > WEB_TOKEN_CHARS_MAX ? null : /^web\.([\w-]+)\.([\w-]+)$/.exec(text)) ?? [];
   const provider = accounts.provider(Buffer.from(name, 'base64url').toString());
   const box = Buffer.from(packed, 'base64url');
   if (provider?.secrets === undefined || box.length <= NONCE_BYTES + TAG_BYTES) return undefined;
-  const decipher = createDecipheriv('aes-256-gcm', cipherKey(provider), box.subarray(0, NONCE_BYTES)).setAuthTag(box.subarray(-TAG_BYTES));
+  const decipher = createDecipheriv('aes-256-gcm', cipherKey(provider), box.subarray(0, NONCE_BYTES)).setAuthTag(
+    box.subarray(-TAG_BYTES),
+  );
   const compressed = decipher.update(box.subarray(NONCE_BYTES, -TAG_BYTES));
   try {
     decipher.final();

@@ -1,7 +1,10 @@
 /** The limits of the STS operations. Most are those of AWS. */
 import { KiB } from '../../../base/limits.js';
 
-/** The body, which is read before its signature can be verified. It holds the longest parameters in any percent-encoding. */
+/**
+ * The body, which is read before its signature can be verified. It holds the longest parameters in any
+ * percent-encoding.
+ */
 export const BODY_BYTES_MAX = 32 * KiB;
 /** The duration of GetSessionToken. */
 export const SESSION_SECONDS = { min: 900, default: 12 * 3600, max: 36 * 3600 } as const;

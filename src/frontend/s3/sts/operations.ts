@@ -1,4 +1,7 @@
-/** The operations of STS: AssumeRole, GetSessionToken and GetCallerIdentity. web-identity.ts has AssumeRoleWithWebIdentity. */
+/**
+ * The operations of STS: AssumeRole, GetSessionToken and GetCallerIdentity. web-identity.ts has
+ * AssumeRoleWithWebIdentity.
+ */
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { isoTime } from '../../../base/values/moment.js';
 import type { AccountView } from '../../../engine/namespace/api/accounts.js';
@@ -47,60 +50,100 @@ function denied({ request, identity }: StsCall, action: string, reason: string):
 
 /** Temporary credentials could otherwise prolong themselves, or shed their session policies. */
 function demand(call: StsCall, wanted: Wanted): Decision {
-  if (call.identity.session !== undefined) throw denied(call, wanted.action, 'temporary credentials cannot obtain further ones');
+  if (call.identity.session !== undefined) {
+    throw denied(call, wanted.action, 'temporary credentials cannot obtain further ones');
+  }
   const decision = call.authoriser.authorise(call.request, wanted);
   if (!decision.allowed) throw denied(call, wanted.action, explain(decision, wanted.action));
   return decision;
 }
 
 /** Returns the element `Credentials`. */
-function issue({ accounts, clock, random, request, identity }: StsCall, seconds: number, role: Claims['role'], isMinio = false): string {
+function issue(
+  { accounts, clock, random, request, identity }: StsCall,
+  seconds: number,
+  role: Claims['role'],
+  isMinio = false,
+): string {
   const policies = sessionPoliciesOf(request.query, accounts, isMinio);
   // The key may have been deleted while the request waited to be admitted.
   const key = accounts.accessKey(identity.keyId);
   if (key === undefined) throw new S3Error('InvalidAccessKeyId');
-  if (key.tokenSecret === '')
-    throw invalid('This access key is too old to obtain temporary credentials. The operator can replace it with "ostraka key rotate".');
+  if (key.tokenSecret === '') {
+    throw invalid(
+      'This access key is too old to obtain temporary credentials. The operator can replace it with "ostraka key rotate".',
+    );
+  }
   const issuedSeconds = clock.now().seconds;
   const expiresSeconds = Math.min(issuedSeconds + seconds, key.expiresSeconds ?? Infinity);
   const keyId = newTemporaryKeyId(random);
   const { text, secret } = issueToken(key, { keyId, issuedSeconds, expiresSeconds, role, ...policies });
-  if (text.length > TOKEN_CHARS_MAX)
-    throw new S3Error('PackedPolicyTooLarge', `The session policies make the token longer than ${TOKEN_CHARS_MAX} characters.`);
+  if (text.length > TOKEN_CHARS_MAX) {
+    throw new S3Error(
+      'PackedPolicyTooLarge',
+      `The session policies make the token longer than ${TOKEN_CHARS_MAX} characters.`,
+    );
+  }
   request.notes.requested = { ...request.notes.requested, keyId };
   const parts = [element('AccessKeyId', keyId), element('SecretAccessKey', secret), element('SessionToken', text)];
   return group('Credentials', ...parts, element('Expiration', isoTime(expiresSeconds)));
 }
 
-/** MinIO ignores the role, and gives the user's own rights. That is what GetSessionToken does, so a Deny of either action refuses it. */
+/**
+ * MinIO ignores the role, and gives the user's own rights. That is what GetSessionToken does, so a Deny of either
+ * action refuses it.
+ */
 function assumeOwnRights(call: StsCall): string {
   const { authoriser, request, identity } = call;
   const decision = authoriser.authorise(request, { action: 'sts:AssumeRole' });
   if (decision.statement?.effect === 'Deny') throw denied(call, 'sts:AssumeRole', explain(decision, 'sts:AssumeRole'));
   demand(call, { action: 'sts:GetSessionToken' });
   const credentials = issue(call, durationOf(request.query, OWN_SESSION_SECONDS), undefined, true);
-  return credentials + group('AssumedRoleUser', element('AssumedRoleId', identity.user.name), element('Arn', arnOf(identity)));
+  return (
+    credentials +
+    group('AssumedRoleUser', element('AssumedRoleId', identity.user.name), element('Arn', arnOf(identity)))
+  );
 }
 
 function assumeRole(call: StsCall): string {
   const { query, notes } = call.request;
-  const [name, session = '', externalId] = [roleNamedBy(query.get('RoleArn') ?? ''), query.get('RoleSessionName'), query.get('ExternalId')];
+  const [name, session = '', externalId] = [
+    roleNamedBy(query.get('RoleArn') ?? ''),
+    query.get('RoleSessionName'),
+    query.get('ExternalId'),
+  ];
   // A deleted role of this pool, or a mistake in the ARN of one, must not yield the user's rights, which may be wider.
-  const meansRole = name !== undefined || call.accounts.role(query.get('RoleArn')?.split('/').at(-1) ?? '') !== undefined;
-  if (!meansRole && (call.request.compat === 'minio' || call.authoriser.cameFromMinio(call.request))) return assumeOwnRights(call);
+  const meansRole =
+    name !== undefined || call.accounts.role(query.get('RoleArn')?.split('/').at(-1) ?? '') !== undefined;
+  if (!meansRole && (call.request.compat === 'minio' || call.authoriser.cameFromMinio(call.request))) {
+    return assumeOwnRights(call);
+  }
   if (name === undefined) throw invalid(`RoleArn must have the form ${roleArn('NAME')}.`);
-  if (!SESSION_NAME.test(session)) throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
+  if (!SESSION_NAME.test(session)) {
+    throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
+  }
   notes.requested = { role: name, session };
-  if (externalId !== undefined && (!/^[\w+=,.@:/-]+$/.test(externalId) || externalId.length > EXTERNAL_ID_CHARS_MAX))
+  if (externalId !== undefined && (!/^[\w+=,.@:/-]+$/.test(externalId) || externalId.length > EXTERNAL_ID_CHARS_MAX)) {
     throw invalid(`ExternalId must have 1 to ${EXTERNAL_ID_CHARS_MAX} letters, digits and characters of +=,.@:/_-`);
+  }
   const role = call.accounts.role(name);
   if (role === undefined) throw denied(call, 'sts:AssumeRole', 'the role does not exist');
-  const values: Partial<Record<ConditionKey, string | undefined>> = { 'sts:rolesessionname': session, 'sts:externalid': externalId };
+  const values: Partial<Record<ConditionKey, string | undefined>> = {
+    'sts:rolesessionname': session,
+    'sts:externalid': externalId,
+  };
   const { by } = demand(call, { action: 'sts:AssumeRole', role, given: (key) => values[key] });
   const max = role.sessionSecondsMax;
-  const seconds = durationOf(query, { min: ROLE_SESSION_SECONDS.min, default: Math.min(ROLE_SESSION_SECONDS.default, max), max });
+  const seconds = durationOf(query, {
+    min: ROLE_SESSION_SECONDS.min,
+    default: Math.min(ROLE_SESSION_SECONDS.default, max),
+    max,
+  });
   const credentials = issue(call, seconds, { name, id: role.id, session, byTrust: by === 'role trust' });
-  return credentials + group('AssumedRoleUser', element('AssumedRoleId', `${name}:${session}`), element('Arn', sessionArn(name, session)));
+  return (
+    credentials +
+    group('AssumedRoleUser', element('AssumedRoleId', `${name}:${session}`), element('Arn', sessionArn(name, session)))
+  );
 }
 
 function getSessionToken(call: StsCall): string {
@@ -117,12 +160,14 @@ function getCallerIdentity({ identity }: StsCall): string {
 
 const FOR_SESSIONS = ['DurationSeconds', 'Policy', 'PolicyArns'];
 
-export const STS_OPERATIONS: ReadonlyMap<string, { readonly run: (call: StsCall) => string; readonly parameters: readonly string[] }> =
-  new Map([
-    ['AssumeRole', { run: assumeRole, parameters: ['RoleArn', 'RoleSessionName', 'ExternalId', ...FOR_SESSIONS] }],
-    ['GetSessionToken', { run: getSessionToken, parameters: FOR_SESSIONS }],
-    ['GetCallerIdentity', { run: getCallerIdentity, parameters: [] }],
-  ]);
+export const STS_OPERATIONS: ReadonlyMap<
+  string,
+  { readonly run: (call: StsCall) => string; readonly parameters: readonly string[] }
+> = new Map([
+  ['AssumeRole', { run: assumeRole, parameters: ['RoleArn', 'RoleSessionName', 'ExternalId', ...FOR_SESSIONS] }],
+  ['GetSessionToken', { run: getSessionToken, parameters: FOR_SESSIONS }],
+  ['GetCallerIdentity', { run: getCallerIdentity, parameters: [] }],
+]);
 
 /** Returns only the element of the result, around which `answerSts` puts the document. @throws S3Error */
 export async function runSts(context: StsContext, request: S3Request): Promise<S3Response> {
@@ -130,7 +175,9 @@ export async function runSts(context: StsContext, request: S3Request): Promise<S
   const action = query.get('Action');
   const begin = (name: string, parameters: readonly string[]): void => {
     notes.operation = name;
-    if ((query.get('Version') ?? STS_VERSION) !== STS_VERSION) throw new S3Error('InvalidAction', `Version must be ${STS_VERSION}.`);
+    if ((query.get('Version') ?? STS_VERSION) !== STS_VERSION) {
+      throw new S3Error('InvalidAction', `Version must be ${STS_VERSION}.`);
+    }
     refuseOthers(query, parameters);
   };
   if (action === WEB_IDENTITY_ACTION) {

@@ -18,11 +18,16 @@ const POLICY_ARN = new RegExp(`^arn:aws:iam::(?:${ACCOUNT})?:policy/(${NAME})$`)
 
 export const invalid = (message: string): S3Error => new S3Error('ValidationError', message);
 
-/** A parameter that was ignored, such as the code of an MFA device, could make the client rely on a protection that it lacks. */
+/**
+ * A parameter that was ignored, such as the code of an MFA device, could make the client rely on a protection that it
+ * lacks.
+ */
 export function refuseOthers(parameters: Parameters, known: readonly string[]): void {
-  for (const name of parameters.keys())
-    if (name !== 'Action' && name !== 'Version' && !known.includes(POLICY_MEMBER.test(name) ? 'PolicyArns' : name))
+  for (const name of parameters.keys()) {
+    if (name !== 'Action' && name !== 'Version' && !known.includes(POLICY_MEMBER.test(name) ? 'PolicyArns' : name)) {
       throw invalid(`The parameter ${quoted(name)} is not supported.`);
+    }
+  }
 }
 
 export function durationOf(
@@ -35,7 +40,11 @@ export function durationOf(
 }
 
 /** @param isMinio gives the parameter `Policy` the meaning that it has in MinIO */
-export function sessionPoliciesOf(parameters: Parameters, accounts: AccountView, isMinio = false): Pick<Claims, 'policy' | 'policyNames'> {
+export function sessionPoliciesOf(
+  parameters: Parameters,
+  accounts: AccountView,
+  isMinio = false,
+): Pick<Claims, 'policy' | 'policyNames'> {
   const given = parameters.get('Policy');
   let policy = given && withoutByteOrderMark(given);
   try {
@@ -51,7 +60,9 @@ export function sessionPoliciesOf(parameters: Parameters, accounts: AccountView,
   const names = arns.map(([, arn]) => {
     const name = POLICY_ARN.exec(arn)?.[1];
     if (name === undefined) throw invalid(`${quoted(arn)} does not have the form arn:aws:iam::${ACCOUNT}:policy/NAME.`);
-    if (policyText(accounts, name) === undefined) throw new S3Error('MalformedPolicyDocument', `The policy "${name}" does not exist.`);
+    if (policyText(accounts, name) === undefined) {
+      throw new S3Error('MalformedPolicyDocument', `The policy "${name}" does not exist.`);
+    }
     return name;
   });
   return { policy, policyNames: [...new Set(names)] };

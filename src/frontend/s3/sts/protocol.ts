@@ -1,4 +1,7 @@
-/** The query protocol of STS: recognises a request, reads and authenticates its parameters, and writes responses and errors. */
+/**
+ * The query protocol of STS: recognises a request, reads and authenticates its parameters, and writes responses and
+ * errors.
+ */
 import { Buffer } from 'node:buffer';
 import { hash } from 'node:crypto';
 import type { Body, Handler, S3Request, S3Response } from '../api/exchange.js';
@@ -33,19 +36,23 @@ const CONSUMED: Body = { bytes: 0, algorithm: undefined, receive: unreadable, bu
 export function isStsRequest({ method, target, headers }: SignedRequest): boolean {
   if (target.bucket !== '' || (method !== 'POST' && method !== 'GET')) return false;
   return (
-    target.query.has('Action') || (method === 'POST' && /^application\/x-www-form-urlencoded\b/i.test(headers.get('content-type') ?? ''))
+    target.query.has('Action') ||
+    (method === 'POST' && /^application\/x-www-form-urlencoded\b/i.test(headers.get('content-type') ?? ''))
   );
 }
 
 async function readBody(source: Source, announced: number): Promise<Buffer> {
-  const tooLarge = (): S3Error => new S3Error('MaxMessageLengthExceeded', `The body may have at most ${BODY_BYTES_MAX} bytes.`);
+  const tooLarge = (): S3Error =>
+    new S3Error('MaxMessageLengthExceeded', `The body may have at most ${BODY_BYTES_MAX} bytes.`);
   if (announced > BODY_BYTES_MAX) throw tooLarge();
   let buffer = Buffer.alloc(0);
   let filled = 0;
   // The buffer grows with what has arrived, since a client without a key can announce any length.
   for (let data = await source.next(); data !== undefined; data = await source.next()) {
     if (filled + data.length > BODY_BYTES_MAX) throw tooLarge();
-    if (filled + data.length > buffer.length) buffer = Buffer.concat([buffer], Math.min(2 * (filled + data.length), BODY_BYTES_MAX));
+    if (filled + data.length > buffer.length) {
+      buffer = Buffer.concat([buffer], Math.min(2 * (filled + data.length), BODY_BYTES_MAX));
+    }
     filled += data.copy(buffer, filled);
   }
   return buffer.subarray(0, filled);
@@ -55,7 +62,10 @@ function document(root: string, ...children: readonly string[]): string {
   return `${XML_DECLARATION}<${root} xmlns="https://sts.amazonaws.com/doc/${STS_VERSION}/">${children.join('')}</${root}>`;
 }
 
-/** Authenticates a request if it is signed, and passes it to the handler with all of its parameters in `query`. @throws S3Error */
+/**
+ * Authenticates a request if it is signed, and passes it to the handler with all of its parameters in `query`.
+ * @throws S3Error
+ */
 export async function answerSts(
   { authenticator, handler }: { readonly authenticator: Authenticator; readonly handler: Handler },
   request: SignedRequest,
@@ -79,7 +89,17 @@ export async function answerSts(
   }
   const { method } = request;
   const place = { service: 'sts', bucket: '', key: '', bucketUrl } as const;
-  const { xml = '' } = await handler({ ...place, method, query, headers, identity, signature, client, notes, body: CONSUMED });
+  const { xml = '' } = await handler({
+    ...place,
+    method,
+    query,
+    headers,
+    identity,
+    signature,
+    client,
+    notes,
+    body: CONSUMED,
+  });
   const root = `${query.get('Action') ?? ''}Response`;
   const responseHeaders = { 'x-amzn-RequestId': id, 'cache-control': 'no-store' };
   return { headers: responseHeaders, xml: document(root, xml, group('ResponseMetadata', element('RequestId', id))) };
@@ -87,6 +107,15 @@ export async function answerSts(
 
 export function stsErrorResponse({ s3Code, status: s3Status, message, headers }: S3Error, id: string): S3Response {
   const [status, code] = TRANSLATIONS[s3Code] ?? [s3Status, s3Code];
-  const error = group('Error', element('Type', status < 500 ? 'Sender' : 'Receiver'), element('Code', code), element('Message', message));
-  return { status, headers: { ...headers, 'x-amzn-RequestId': id }, xml: document('ErrorResponse', error, element('RequestId', id)) };
+  const error = group(
+    'Error',
+    element('Type', status < 500 ? 'Sender' : 'Receiver'),
+    element('Code', code),
+    element('Message', message),
+  );
+  return {
+    status,
+    headers: { ...headers, 'x-amzn-RequestId': id },
+    xml: document('ErrorResponse', error, element('RequestId', id)),
+  };
 }

@@ -40,7 +40,10 @@ interface Context {
   readonly providerKeys?: SharedServing['providerKeys'] | undefined;
 }
 
-/** Returns undefined for a request without a role. AWS's clients demand some ARN, so that of a provider or of MinIO counts as none. */
+/**
+ * Returns undefined for a request without a role. AWS's clients demand some ARN, so that of a provider or of MinIO
+ * counts as none.
+ */
 function wantedRole(arn = ''): string | undefined {
   if (arn === '' || arn.startsWith(PROVIDER_ARN_PREFIX) || arn.startsWith('arn:minio:iam:')) return undefined;
   const name = roleNamedBy(arn);
@@ -55,14 +58,20 @@ async function verify(
 ): Promise<{ provider: Provider; claims: Claims }> {
   // A token file often ends with a line break.
   const token = query.get('WebIdentityToken')?.trim() ?? '';
-  if (token.length < 4 || token.length > IDENTITY_TOKEN_CHARS_MAX)
+  if (token.length < 4 || token.length > IDENTITY_TOKEN_CHARS_MAX) {
     throw invalid(`WebIdentityToken must have 4 to ${IDENTITY_TOKEN_CHARS_MAX} characters.`);
-  if (accounts.providers().length === 0) throw new S3Error('InvalidIdentityToken', 'This server has no OpenID Connect provider.');
+  }
+  if (accounts.providers().length === 0) {
+    throw new S3Error('InvalidIdentityToken', 'This server has no OpenID Connect provider.');
+  }
   const { claimedProvider, clientOf } = await import('../sso/provider-client.js');
   try {
     const provider = await claimedProvider(accounts, token);
     const keys = providerKeys?.bind(undefined, provider.name);
-    return { provider, claims: claimsOf(provider, await clientOf(provider, clock).verify(token, audiencesOf(provider), keys)) };
+    return {
+      provider,
+      claims: claimsOf(provider, await clientOf(provider, clock).verify(token, audiencesOf(provider), keys)),
+    };
   } catch (error) {
     notes.refusal = asOperatingError(error).message;
     throw error instanceof S3Error ? error : new S3Error('IDPCommunicationError');
@@ -70,33 +79,52 @@ async function verify(
 }
 
 /** The message is the same for every reason, so it does not reveal whether a role exists. */
-function authorise(accounts: AccountView, { notes }: S3Request, name: string | undefined, applicant: Applicant): Role | undefined {
+function authorise(
+  accounts: AccountView,
+  { notes }: S3Request,
+  name: string | undefined,
+  applicant: Applicant,
+): Role | undefined {
   const role = name === undefined ? undefined : accounts.role(name);
-  if (name === undefined ? hasRights(accounts, applicant.user) : role !== undefined && mayAssume(accounts, role, applicant)) return role;
-  if (name === undefined && foreignClient(applicant.provider, applicant.claims) !== undefined)
+  if (
+    name === undefined
+      ? hasRights(accounts, applicant.user)
+      : role !== undefined && mayAssume(accounts, role, applicant)
+  ) {
+    return role;
+  }
+  if (name === undefined && foreignClient(applicant.provider, applicant.claims) !== undefined) {
     notes.refusal = 'the token was issued to a client that --audience does not name';
-  else if (name === undefined) notes.refusal = "the token's claims name no group and no policy of this pool, or a mapped group is missing";
-  else notes.refusal = role === undefined ? 'the role does not exist' : 'the role does not trust this person';
+  } else if (name === undefined) {
+    notes.refusal = "the token's claims name no group and no policy of this pool, or a mapped group is missing";
+  } else {
+    notes.refusal = role === undefined ? 'the role does not exist' : 'the role does not trust this person';
+  }
   throw new S3Error('AccessDenied', `Not authorized to perform sts:${WEB_IDENTITY_ACTION}.`);
 }
 
 /** Returns the children of the result. @throws S3Error */
 export async function assumeRoleWithWebIdentity(context: Context, request: S3Request): Promise<string> {
   const { accounts, clock, random } = context;
-const { query, notes } = request;
+  const { query, notes } = request;
   const [roleName, sessionName = ''] = [wantedRole(query.get('RoleArn')), query.get('RoleSessionName')];
-  if (roleName !== undefined && !SESSION_NAME.test(sessionName))
+  if (roleName !== undefined && !SESSION_NAME.test(sessionName)) {
     throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
+  }
   if (roleName !== undefined) notes.requested = { role: roleName, session: sessionName };
   const { provider, claims } = await verify(context, request);
   const user = userOf(accounts, provider, claims);
-const person = personOf(provider, claims);
+  const person = personOf(provider, claims);
   notes.tokenUser = person.shownName;
   const role = authorise(accounts, request, roleName, { provider, claims, user, sessionName });
   const max = role?.sessionSecondsMax ?? ROLE_SESSION_SECONDS.max;
-  const seconds = durationOf(query, { min: ROLE_SESSION_SECONDS.min, default: Math.min(ROLE_SESSION_SECONDS.default, max), max });
+  const seconds = durationOf(query, {
+    min: ROLE_SESSION_SECONDS.min,
+    default: Math.min(ROLE_SESSION_SECONDS.default, max),
+    max,
+  });
   const keyId = newTemporaryKeyId(random);
-const issuedSeconds = clock.now().seconds;
+  const issuedSeconds = clock.now().seconds;
   const times = { issuedSeconds, expiresSeconds: issuedSeconds + seconds };
   const held = role
     ? { groups: [], policies: [], role: { name: role.name, id: role.id, session: sessionName } }
@@ -106,15 +134,22 @@ const issuedSeconds = clock.now().seconds;
     { keyId, ...times, claims: [...claims], ...held, ...sessionPoliciesOf(query, accounts) },
     random,
   );
-  if (text.length > WEB_TOKEN_CHARS_MAX)
+  if (text.length > WEB_TOKEN_CHARS_MAX) {
     throw new S3Error(
       'PackedPolicyTooLarge',
       `The claims and session policies make the token longer than ${WEB_TOKEN_CHARS_MAX} characters.`,
     );
+  }
   notes.requested = { ...notes.requested, keyId };
   notes.identity = { user, keyId: user.name, person };
-  const credentials = [element('AccessKeyId', keyId), element('SecretAccessKey', secret), element('SessionToken', text)];
-  const [id, arn] = role ? [`${role.name}:${sessionName}`, sessionArn(role.name, sessionName)] : [user.name, userArn(user.name)];
+  const credentials = [
+    element('AccessKeyId', keyId),
+    element('SecretAccessKey', secret),
+    element('SessionToken', text),
+  ];
+  const [id, arn] = role
+    ? [`${role.name}:${sessionName}`, sessionArn(role.name, sessionName)]
+    : [user.name, userArn(user.name)];
   const audience = valuesOf(claims, 'aud').find((each) => audiencesOf(provider).includes(each));
   return [
     group('Credentials', ...credentials, element('Expiration', isoTime(times.expiresSeconds))),

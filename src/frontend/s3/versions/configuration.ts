@@ -17,8 +17,11 @@ export function getBucketVersioning({ bucket: { versioning } }: BucketCall): S3R
 
 export async function putBucketVersioning(call: BucketCall): Promise<S3Response> {
   const document = (await requiredDocument(call, 'VersioningConfiguration')).only('Status', 'MfaDelete', 'MFADelete');
-  if (document.children.some((child) => child.name !== 'Status' && child.oneOf(['Enabled', 'Disabled']) === 'Enabled'))
+  if (
+    document.children.some((child) => child.name !== 'Status' && child.oneOf(['Enabled', 'Disabled']) === 'Enabled')
+  ) {
     throw notImplemented('MFA delete');
+  }
   const status = document.optional('Status')?.oneOf(['Enabled', 'Suspended']);
   if (status === undefined) throw new S3Error('IllegalVersioningConfigurationException');
   await call.store.buckets.setVersioning(call.bucket, { state: status === 'Enabled' ? 'enabled' : 'suspended' });
@@ -26,11 +29,16 @@ export async function putBucketVersioning(call: BucketCall): Promise<S3Response>
 }
 
 function ruleXml({ mode, count, unit }: DefaultRetention): string {
-  return group('Rule', group('DefaultRetention', element('Mode', mode.toUpperCase()), element(UNIT_NAMES[unit], count)));
+  return group(
+    'Rule',
+    group('DefaultRetention', element('Mode', mode.toUpperCase()), element(UNIT_NAMES[unit], count)),
+  );
 }
 
 export function getObjectLockConfiguration({ bucket: { name, objectLock, defaultRetention } }: BucketCall): S3Response {
-  if (objectLock !== true) throw new S3Error('ObjectLockConfigurationNotFoundError', undefined, { fields: { BucketName: name } });
+  if (objectLock !== true) {
+    throw new S3Error('ObjectLockConfigurationNotFoundError', undefined, { fields: { BucketName: name } });
+  }
   const rule = defaultRetention === undefined ? '' : ruleXml(defaultRetention);
   return { xml: xmlDocument('ObjectLockConfiguration', element('ObjectLockEnabled', 'Enabled'), rule) };
 }
@@ -40,11 +48,16 @@ function retentionOfRule(rule: XmlElement): DefaultRetention {
   const mode = modeOfXml(retention);
   const unit = retention.optional('Days') === undefined ? 'years' : 'days';
   const text = retention.optional(UNIT_NAMES[unit])?.text.trim() ?? '';
-  if (retention.children.length !== 2 || !/^-?\d+$/.test(text))
+  if (retention.children.length !== 2 || !/^-?\d+$/.test(text)) {
     throw new S3Error('MalformedXML', 'DefaultRetention must have a whole number of either Days or Years.');
+  }
   const count = Number(text);
-  if (count < 1 || count > DEFAULT_RETENTION_MAX[unit])
-    throw new S3Error('InvalidRetentionPeriod', `${UNIT_NAMES[unit]} must be from 1 to ${DEFAULT_RETENTION_MAX[unit]}.`);
+  if (count < 1 || count > DEFAULT_RETENTION_MAX[unit]) {
+    throw new S3Error(
+      'InvalidRetentionPeriod',
+      `${UNIT_NAMES[unit]} must be from 1 to ${DEFAULT_RETENTION_MAX[unit]}.`,
+    );
+  }
   return { mode, count, unit };
 }
 

@@ -11,19 +11,38 @@ import { S3Error } from '../protocol/errors.js';
 export const VERSION_ID = 'x-amz-version-id';
 export const DELETE_MARKER = 'x-amz-delete-marker';
 
-/** Returns true for an id that a version may have had at the source of a migration. An id in this pool's form is always its own. */
+/**
+ * Returns true for an id that a version may have had at the source of a migration. An id in this pool's form is always
+ * its own.
+ */
 export function isSourceId({ settings, versioning }: Bucket, text: string | undefined): boolean {
-  return Boolean(text) && versioning !== undefined && settings.has(MIGRATION_SETTING) && parseVersionId(text ?? '') === undefined;
+  return (
+    Boolean(text) &&
+    versioning !== undefined &&
+    settings.has(MIGRATION_SETTING) &&
+    parseVersionId(text ?? '') === undefined
+  );
 }
 
-/** Translates an id from the source. An unknown one becomes that of no version, so that only an authorised sender learns of it. */
-export async function ownId(store: SourceStore, bucket: Bucket, key: string, text: string | undefined): Promise<string | undefined> {
+/**
+ * Translates an id from the source. An unknown one becomes that of no version, so that only an authorised sender learns
+ * of it.
+ */
+export async function ownId(
+  store: SourceStore,
+  bucket: Bucket,
+  key: string,
+  text: string | undefined,
+): Promise<string | undefined> {
   return text !== undefined && isSourceId(bucket, text)
     ? versionIdText((await store.versions.bySourceId(bucket, key, text)) ?? ABSENT_VERSION)
     : text;
 }
 
-/** Parses a version for the authorisation, before which a response must not depend on the bucket. @throws S3Error InvalidArgument */
+/**
+ * Parses a version for the authorisation, before which a response must not depend on the bucket.
+ * @throws S3Error InvalidArgument
+ */
 export function namedVersion(text: string | undefined, name = 'versionId'): VersionId | undefined {
   const version = text === undefined ? undefined : parseVersionId(text);
   if (text !== undefined && version === undefined) throw invalidArgument(name, text, 'is not a version in this bucket');
@@ -33,7 +52,9 @@ export function namedVersion(text: string | undefined, name = 'versionId'): Vers
 /** A bucket that never had versioning has only the version "null". @throws S3Error InvalidArgument */
 export function versionOf(bucket: Bucket, text: string | undefined, name = 'versionId'): VersionId | undefined {
   const version = namedVersion(text, name);
-  if ((version ?? 0) !== 0 && bucket.versioning === undefined) throw invalidArgument(name, text, 'is not a version in this bucket');
+  if ((version ?? 0) !== 0 && bucket.versioning === undefined) {
+    throw invalidArgument(name, text, 'is not a version in this bucket');
+  }
   return version;
 }
 
@@ -61,11 +82,15 @@ export async function notFound(call: ReadingCall, name: ObjectName): Promise<S3E
     [VERSION_ID]: shownVersion(bucket, marker?.version),
     'last-modified': marker && httpTime(marker.modified),
   };
-  if (version === undefined || bucket.versioning === undefined)
+  if (version === undefined || bucket.versioning === undefined) {
     return new S3Error('NoSuchKey', undefined, { fields: { Key: key }, headers });
+  }
   const fields = { Key: key, VersionId: version === ABSENT_VERSION ? undefined : versionIdText(version) };
   if (marker === undefined) return new S3Error('NoSuchVersion', undefined, { fields, headers });
-  return new S3Error('MethodNotAllowed', 'The version is a delete marker.', { fields, headers: { ...headers, allow: 'DELETE' } });
+  return new S3Error('MethodNotAllowed', 'The version is a delete marker.', {
+    fields,
+    headers: { ...headers, allow: 'DELETE' },
+  });
 }
 
 /** Describes the version that a request names. @throws S3Error if there is none */

@@ -17,7 +17,8 @@ export const LEGAL_HOLD = 'x-amz-object-lock-legal-hold';
 export const LOCK_HEADERS = [MODE, RETAIN_UNTIL, LEGAL_HOLD];
 
 const MODES = ['GOVERNANCE', 'COMPLIANCE'] as const;
-const modeNamed = (name: (typeof MODES)[number]): Retention['mode'] => (name === 'COMPLIANCE' ? 'compliance' : 'governance');
+const modeNamed = (name: (typeof MODES)[number]): Retention['mode'] =>
+  name === 'COMPLIANCE' ? 'compliance' : 'governance';
 
 /** @throws S3Error MalformedXML */
 export function modeOfXml(parent: XmlElement): Retention['mode'] {
@@ -27,8 +28,9 @@ export function modeOfXml(parent: XmlElement): Retention['mode'] {
 const untilText = ({ untilMs }: Retention): string => new Date(Math.min(untilMs, TIMESTAMP_MS_MAX)).toISOString();
 
 function checkFuture({ clock }: BucketCall, name: string, retention: Retention | undefined): void {
-  if (retention !== undefined && retention.untilMs <= toMs(clock.now()))
+  if (retention !== undefined && retention.untilMs <= toMs(clock.now())) {
     throw invalidArgument(name, untilText(retention), 'must be in the future');
+  }
 }
 
 function checkHasObjectLock({ bucket }: BucketCall): void {
@@ -52,27 +54,41 @@ function readLockHeaders(call: BucketCall): ObjectLock | undefined {
   if (mode === undefined) throw invalidArgument(MODE, undefined, `is required with ${RETAIN_UNTIL}`);
   if (until === undefined) throw invalidArgument(RETAIN_UNTIL, undefined, `is required with ${MODE}`);
   const untilMs = parseTimestamp(until);
-  if (untilMs === undefined) throw invalidArgument(RETAIN_UNTIL, until, 'must be a time in ISO 8601, such as 2031-05-17T00:00:00Z');
+  if (untilMs === undefined) {
+    throw invalidArgument(RETAIN_UNTIL, until, 'must be a time in ISO 8601, such as 2031-05-17T00:00:00Z');
+  }
   return { retention: { mode: modeNamed(mode), untilMs }, legalHold };
 }
 
-/** Returns the lock that a request wants for the object that it creates. @throws S3Error InvalidRequest, InvalidArgument */
+/**
+ * Returns the lock that a request wants for the object that it creates.
+ * @throws S3Error InvalidRequest, InvalidArgument
+ */
 export function wantedLock(call: BucketCall): ObjectLock | undefined {
   const lock = readLockHeaders(call);
   checkFuture(call, RETAIN_UNTIL, lock?.retention);
   return lock;
 }
 
-/** Some clients repeat an upload's headers with its parts or its completion. A lock that the upload lacks would not take effect. */
+/**
+ * Some clients repeat an upload's headers with its parts or its completion. A lock that the upload lacks would not take
+ * effect.
+ */
 export function checkRepeatedLock(call: BucketCall, { lock }: Upload): void {
   const { retention, legalHold = false } = readLockHeaders(call) ?? {};
-  const differs = retention !== undefined && (retention.mode !== lock?.retention?.mode || retention.untilMs !== lock.retention.untilMs);
-  if (differs || (legalHold && lock?.legalHold !== true))
+  const differs =
+    retention !== undefined &&
+    (retention.mode !== lock?.retention?.mode || retention.untilMs !== lock.retention.untilMs);
+  if (differs || (legalHold && lock?.legalHold !== true)) {
     throw new S3Error('InvalidRequest', 'The lock of a multipart upload must be given when the upload is created.');
+  }
 }
 
 /** Adds the headers that describe a lock. */
-export function addLockHeaders(headers: Record<string, string | number | undefined>, { retention, legalHold }: ObjectLock): void {
+export function addLockHeaders(
+  headers: Record<string, string | number | undefined>,
+  { retention, legalHold }: ObjectLock,
+): void {
   if (legalHold) headers[LEGAL_HOLD] = 'ON';
   if (retention === undefined) return;
   headers[MODE] = retention.mode.toUpperCase();
@@ -81,8 +97,11 @@ export function addLockHeaders(headers: Record<string, string | number | undefin
 
 async function changeLock(call: BucketCall, change: LockChange): Promise<S3Response> {
   const name = objectNameOf(call);
-  if (!(await call.store.versions.lock(name.bucket, name.key, change, name.version, metadataCheck(call), causeOf(call))))
+  if (
+    !(await call.store.versions.lock(name.bucket, name.key, change, name.version, metadataCheck(call), causeOf(call)))
+  ) {
     throw await notFound(call, name);
+  }
   return {};
 }
 
@@ -98,7 +117,9 @@ export async function getObjectRetention(call: BucketCall): Promise<S3Response> 
 function retentionOfXml(document: XmlElement): Retention | undefined {
   if (document.only('Mode', 'RetainUntilDate').children.length === 0) return undefined;
   const untilMs = parseTimestamp(document.required('RetainUntilDate').text.trim());
-  if (untilMs === undefined) throw new S3Error('MalformedXML', 'RetainUntilDate must be a time in ISO 8601, such as 2031-05-17T00:00:00Z.');
+  if (untilMs === undefined) {
+    throw new S3Error('MalformedXML', 'RetainUntilDate must be a time in ISO 8601, such as 2031-05-17T00:00:00Z.');
+  }
   return { mode: modeOfXml(document), untilMs };
 }
 
@@ -107,7 +128,9 @@ const wantedRetention = async (call: BucketCall): Promise<Retention | undefined>
 
 export async function retentionContent(call: BucketCall): Promise<Content> {
   const retention = await wantedRetention(call);
-  return { headers: new Map(retention && Object.entries({ [MODE]: retention.mode, [RETAIN_UNTIL]: untilText(retention) })) };
+  return {
+    headers: new Map(retention && Object.entries({ [MODE]: retention.mode, [RETAIN_UNTIL]: untilText(retention) })),
+  };
 }
 
 export async function putObjectRetention(call: BucketCall): Promise<S3Response> {

@@ -12,8 +12,12 @@ const KEY_CHARS_MAX = 1024;
 const text = v.pipe(v.string(), v.maxLength(KEY_CHARS_MAX, `can have at most ${KEY_CHARS_MAX} characters`));
 const Protocol = v.optional(v.picklist(['http', 'https'], 'must be http or https'));
 /** As on AWS, a path may follow the name. */
-const HostName = v.pipe(text, v.regex(/^([\w.-]+|\[[\dA-Fa-f:.]+\])(:\d{1,5})?(\/[!-~]*)?$/, 'must be a host name without a scheme'));
-const status = (pattern: RegExp, rule: string) => v.optional(v.pipe(v.string('must be a number in quotes'), v.regex(pattern, rule)));
+const HostName = v.pipe(
+  text,
+  v.regex(/^([\w.-]+|\[[\dA-Fa-f:.]+\])(:\d{1,5})?(\/[!-~]*)?$/, 'must be a host name without a scheme'),
+);
+const status = (pattern: RegExp, rule: string) =>
+  v.optional(v.pipe(v.string('must be a number in quotes'), v.regex(pattern, rule)));
 const hasField = (fields: object): boolean => Object.values(fields).some((value) => value !== undefined);
 const fields = <Entries extends v.ObjectEntries>(entries: Entries) =>
   v.strictObject(entries, ({ expected }) =>
@@ -43,13 +47,16 @@ export type Website = Infer<typeof websiteSchema>;
 export type RoutingRule = Infer<typeof ruleSchema>;
 
 function faultOf({ RedirectAllRequestsTo: all, ...others }: Website): string | undefined {
-  if (all !== undefined) return hasField(others) ? 'RedirectAllRequestsTo cannot be combined with documents or routing rules' : undefined;
+  if (all !== undefined) {
+    return hasField(others) ? 'RedirectAllRequestsTo cannot be combined with documents or routing rules' : undefined;
+  }
   if (others.IndexDocument === undefined) return 'it needs an IndexDocument or RedirectAllRequestsTo';
   for (const { Condition, Redirect } of others.RoutingRules ?? []) {
     if (Condition !== undefined && !hasField(Condition)) return 'a Condition must not be empty';
     if (!hasField(Redirect)) return 'a Redirect must not be empty';
-    if (Redirect.ReplaceKeyWith !== undefined && Redirect.ReplaceKeyPrefixWith !== undefined)
+    if (Redirect.ReplaceKeyWith !== undefined && Redirect.ReplaceKeyPrefixWith !== undefined) {
       return 'a Redirect cannot have both ReplaceKeyWith and ReplaceKeyPrefixWith';
+    }
   }
   return undefined;
 }
@@ -79,6 +86,8 @@ export function websiteOf({ settings }: Bucket): Website | undefined {
 /** @throws S3Error NoSuchWebsiteConfiguration */
 export function requiredWebsite(bucket: Bucket): Website {
   const website = websiteOf(bucket);
-  if (website === undefined) throw new S3Error('NoSuchWebsiteConfiguration', undefined, { fields: { BucketName: bucket.name } });
+  if (website === undefined) {
+    throw new S3Error('NoSuchWebsiteConfiguration', undefined, { fields: { BucketName: bucket.name } });
+  }
   return website;
 }

@@ -8,19 +8,33 @@ import { element, group, readXml, xmlDocument, type XmlElement } from '../protoc
 import { requiredWebsite, validWebsite } from './configuration.js';
 
 const DOCUMENT = 'WebsiteConfiguration';
-const GROUPS = [DOCUMENT, 'RedirectAllRequestsTo', 'IndexDocument', 'ErrorDocument', 'RoutingRule', 'Condition', 'Redirect'];
+const GROUPS = [
+  DOCUMENT,
+  'RedirectAllRequestsTo',
+  'IndexDocument',
+  'ErrorDocument',
+  'RoutingRule',
+  'Condition',
+  'Redirect',
+];
 
 function jsonOf(node: XmlElement): unknown {
   // Spaces belong to a key.
-  if (node.name !== 'RoutingRules' && !GROUPS.includes(node.name)) return /Key|Suffix/.test(node.name) ? node.text : node.text.trim();
+  if (node.name !== 'RoutingRules' && !GROUPS.includes(node.name)) {
+    return /Key|Suffix/.test(node.name) ? node.text : node.text.trim();
+  }
   if (node.name === 'RoutingRules') return node.only('RoutingRule').children.map(jsonOf);
   const members = new Map(node.children.map((child) => [child.name, jsonOf(child)]));
-  if (members.size < node.children.length) throw new S3Error('MalformedXML', `The XML is not valid: ${node.name} repeats an element.`);
+  if (members.size < node.children.length) {
+    throw new S3Error('MalformedXML', `The XML is not valid: ${node.name} repeats an element.`);
+  }
   return Object.fromEntries(members);
 }
 
 function xmlOf([name, value]: [string, unknown]): string {
-  if (Array.isArray(value)) return value.length === 0 ? '' : group(name, ...value.map((rule: unknown) => xmlOf(['RoutingRule', rule])));
+  if (Array.isArray(value)) {
+    return value.length === 0 ? '' : group(name, ...value.map((rule: unknown) => xmlOf(['RoutingRule', rule])));
+  }
   if (typeof value === 'object' && value !== null) return group(name, ...Object.entries(value).map(xmlOf));
   return typeof value === 'string' ? element(name, value) : '';
 }

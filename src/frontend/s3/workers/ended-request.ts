@@ -1,7 +1,12 @@
-/** Carries the record of an ended request to the daemon. Without the names of its fields, it costs half as much to serialise. */
+/**
+ * Carries the record of an ended request to the daemon. Without the names of its fields, it costs half as much to
+ * serialise.
+ */
 import { shownIdentity, type EndedRequest } from '../api/audit.js';
 
-type ValuesOf<Names extends readonly (keyof EndedRequest)[]> = { readonly [At in keyof Names]: EndedRequest[Names[At]] };
+type ValuesOf<Names extends readonly (keyof EndedRequest)[]> = {
+  readonly [At in keyof Names]: EndedRequest[Names[At]];
+};
 
 export type PackedRequest = ValuesOf<
   [

@@ -1,12 +1,17 @@
 /** The limits of the worker processes, each with the reason for its value. */
 import { MiB } from '../../../base/limits.js';
 
-/** A worker that has died is replaced at once. If that one ends within STEADY_MS too, the pause doubles from the first to the longest. */
+/**
+ * A worker that has died is replaced at once. If that one ends within STEADY_MS too, the pause doubles from the first
+ * to the longest.
+ */
 export const REPLACE_BACKOFF = { firstMs: 100, maxMs: 2000 } as const;
 export const STEADY_MS = 10_000;
 /** A worker sends a message at least this often. */
 export const HEARTBEAT_MS = 1000;
-/** One that is silent for this many checks is killed. They are counted, so a stopped daemon does not blame its workers. */
+/**
+ * One that is silent for this many checks is killed. They are counted, so a stopped daemon does not blame its workers.
+ */
 export const SILENCE_CHECK_MS = 5000;
 export const SILENT_CHECKS_MAX = 4;
 /** A new worker may be silent for longer, because it loads its code from a disk that may be slow. */

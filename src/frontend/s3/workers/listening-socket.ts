@@ -1,4 +1,7 @@
-/** The listening socket of a server. The daemon holds it and never accepts from it, so connections wait there while no worker runs. */
+/**
+ * The listening socket of a server. The daemon holds it and never accepts from it, so connections wait there while no
+ * worker runs.
+ */
 import { lookup } from 'node:dns/promises';
 import { chmod, rm } from 'node:fs/promises';
 import { getSystemErrorMap } from 'node:util';
@@ -16,8 +19,12 @@ export async function openListener(at: ListenAddress): Promise<number> {
     // The caller leads the partition, so an existing socket is that of a dead process.
     if (partition !== undefined) await rm(partition.socket, { force: true });
     descriptor = nativeIo().listenOn(partition?.socket ?? (await lookup(host)).address, port, BACKLOG);
-    if (descriptor < 0)
-      throw new OperatingError(errnoName(-descriptor), getSystemErrorMap().get(descriptor)?.[1] ?? errnoName(-descriptor));
+    if (descriptor < 0) {
+      throw new OperatingError(
+        errnoName(-descriptor),
+        getSystemErrorMap().get(descriptor)?.[1] ?? errnoName(-descriptor),
+      );
+    }
     if (partition !== undefined) await chmod(partition.socket, 0o600);
     return descriptor;
   } catch (error) {

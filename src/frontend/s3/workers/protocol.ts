@@ -19,7 +19,16 @@ export const DESCRIPTORS = { channel: 3, listener: 4, tables: 5, slabs: 6 } as c
 /** All that a worker needs to serve. */
 export interface WorkerSettings extends Pick<
   S3ServerOptions,
-  'encrypted' | 'host' | 'port' | 'tls' | 'domain' | 'region' | 'signatureV2' | 'compat' | 'blockPublicAccess' | 'trustedProxies'
+  | 'encrypted'
+  | 'host'
+  | 'port'
+  | 'tls'
+  | 'domain'
+  | 'region'
+  | 'signatureV2'
+  | 'compat'
+  | 'blockPublicAccess'
+  | 'trustedProxies'
 > {
   /** The daemon's `ownBuild`. After an upgrade of the installed files, a new worker has another. */
   readonly build: string;
@@ -107,10 +116,14 @@ export class FileSlabs implements Slabs {
     nativeIo().removePages(range);
   }
 
-  /** Frees the pages of a dead worker. The mappings end when they are collected, because a thread that hangs on a disk may still read them. */
+  /**
+   * Frees the pages of a dead worker. The mappings end when they are collected, because a thread that hangs on a disk
+   * may still read them.
+   */
   freeAll(): void {
     for (let number = 0; ; number++) {
-      const slab = this.#mapped.get(number) ?? nativeIo().mapMemoryFile(this.descriptor, number * SLAB_BYTES, SLAB_BYTES, false);
+      const slab =
+        this.#mapped.get(number) ?? nativeIo().mapMemoryFile(this.descriptor, number * SLAB_BYTES, SLAB_BYTES, false);
       if (typeof slab === 'number') break;
       this.free(new Uint8Array(slab));
     }

@@ -1,6 +1,6 @@
 /**
- * One worker process, as the daemon sees it. The daemon serves its calls, kills it if it falls silent, and releases what it held once it has
- * exited. Nothing that the worker does or fails to do makes the daemon wait.
+ * One worker process, as the daemon sees it. The daemon serves its calls, kills it if it falls silent, and releases
+ * what it held once it has exited. Nothing that the worker does or fails to do makes the daemon wait.
  */
 import type { Socket } from 'node:net';
 import { limitWait } from '../../../base/async/clock.js';
@@ -30,7 +30,10 @@ export interface LaunchedWorker {
   kill(): void;
 }
 
-export interface WorkerProcessOptions extends Pick<S3ServerOptions, 'clock' | 'log' | 'audit' | 'partition' | 'others'> {
+export interface WorkerProcessOptions extends Pick<
+  S3ServerOptions,
+  'clock' | 'log' | 'audit' | 'partition' | 'others'
+> {
   readonly store: ObjectStore;
   /** Starts a process that inherits these descriptors, after the one of its socket. */
   readonly launch: (descriptors: readonly number[]) => Promise<LaunchedWorker>;
@@ -44,7 +47,10 @@ export interface WorkerProcessOptions extends Pick<S3ServerOptions, 'clock' | 'l
 export function createMemoryFile(name: string): number {
   const descriptor = nativeIo().createMemoryFile(name);
   if (descriptor >= 0) return descriptor;
-  throw new OperatingError(errnoName(-descriptor), `the memory of an S3 worker cannot be created: ${errnoName(-descriptor)}`);
+  throw new OperatingError(
+    errnoName(-descriptor),
+    `the memory of an S3 worker cannot be created: ${errnoName(-descriptor)}`,
+  );
 }
 
 export class WorkerProcess {
@@ -79,16 +85,17 @@ export class WorkerProcess {
     private readonly child: LaunchedWorker,
   ) {
     const { clock, partition } = options;
-const { socket } = child;
+    const { socket } = child;
     const messages = new Messages(socket);
-const slabs = new FileSlabs(memory, false);
+    const slabs = new FileSlabs(memory, false);
     const send = (message: Buffer): void => {
       if (socket.writableLength > UNREAD_BYTES_MAX) this.#kill('it did not read its messages');
       else messages.send(message);
     };
-    const explain = (error: OperatingError): OperatingError => (error.code === 'EROFS' ? partition?.refusal?.() : undefined) ?? error;
+    const explain = (error: OperatingError): OperatingError =>
+      (error.code === 'EROFS' ? partition?.refusal?.() : undefined) ?? error;
     const channel = new Channel({ send, clock, callsPerTick: CALLS_PER_TICK, explain });
-this.#channel = channel;
+    this.#channel = channel;
     channel.serve(this.#calls());
     this.#host = new StoreHost({ ...options, channel, slabs });
     const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
@@ -170,7 +177,7 @@ this.#channel = channel;
       ended: (request) => audit?.record(unpackRequest(request)),
       progress: (bytesIn, bytesOut, oldestWriteAgeMs) => {
         this.bytesInFlight = { bytesIn, bytesOut };
-this.oldestWriteMs = clock.monotonicMs() - oldestWriteAgeMs;
+        this.oldestWriteMs = clock.monotonicMs() - oldestWriteAgeMs;
       },
       log,
       providerKeys: (name, refetch) => this.#providerKeys(name, refetch),

@@ -1,5 +1,6 @@
 /**
- * An S3 server that consists of worker processes. It runs in the daemon, and replaces a worker that ends. README.md has the design.
+ * An S3 server that consists of worker processes. It runs in the daemon, and replaces a worker that ends. README.md has
+ * the design.
  *
  * This file and what it imports must not load the HTTP layer, which the daemon does not need.
  */
@@ -83,7 +84,11 @@ class WorkerServer implements S3Server {
 
   get load(): Load {
     const tables = this.#tables;
-    return { connections: tables.total('connections'), requests: tables.total('requests'), refusals: tables.allRefusals() };
+    return {
+      connections: tables.total('connections'),
+      requests: tables.total('requests'),
+      refusals: tables.allRefusals(),
+    };
   }
 
   get bytesInFlight(): BodyBytes {
@@ -98,20 +103,31 @@ class WorkerServer implements S3Server {
 
   get workers(): WorkersState {
     const pids = [...this.#serving].map(({ pid }) => pid);
-    return { wanted: this.options.workers, pids, replaced: this.#replaced, failure: pids.length === 0 ? this.#failure : undefined };
+    return {
+      wanted: this.options.workers,
+      pids,
+      replaced: this.#replaced,
+      failure: pids.length === 0 ? this.#failure : undefined,
+    };
   }
 
   hostsChanged(): void {
     const reserved = this.options.websites?.reserved();
-    if (reserved !== undefined) for (const each of this.#processes.values()) each.reserveHosts(reserved);
+    if (reserved !== undefined) {
+      for (const each of this.#processes.values()) each.reserveHosts(reserved);
+    }
   }
 
   /** @throws OperatingError after closing the server */
   async start(): Promise<void> {
     try {
       await this.#followCertificate();
-      const results = await allSettled(Array.from({ length: this.options.workers }, (_, number) => this.#startWorker(number, 0)));
-      for (const result of results) if (result.status === 'rejected') throw result.reason;
+      const results = await allSettled(
+        Array.from({ length: this.options.workers }, (_, number) => this.#startWorker(number, 0)),
+      );
+      for (const result of results) {
+        if (result.status === 'rejected') throw result.reason;
+      }
     } catch (error) {
       await this.close();
       throw error;
@@ -131,7 +147,7 @@ class WorkerServer implements S3Server {
 
   close(): Promise<void> {
     this.#closed ??= this.#close();
-return this.#closed;
+    return this.#closed;
   }
 
   async #close(): Promise<void> {
@@ -142,7 +158,9 @@ return this.#closed;
     if (!isKept) closeDescriptor(this.listener);
     const limitMs = (partition === undefined ? CLOSE_GRACE_MS : DRAIN_GRACE_MS + FAREWELL_MS) + CLOSE_MARGIN_MS;
     await Promise.all(
-      [...this.#processes.values()].map((each) => each.close(isKept ? LINGER_MS : 0, this.#serving.has(each) ? limitMs : 0)),
+      [...this.#processes.values()].map((each) =>
+        each.close(isKept ? LINGER_MS : 0, this.#serving.has(each) ? limitMs : 0),
+      ),
     );
     await this.#pending.idle();
     for (const cancel of this.#watches) cancel();
@@ -153,7 +171,12 @@ return this.#closed;
   async #startWorker(number: number, failures: number): Promise<void> {
     const { options, listener } = this;
     const startedMs = options.clock.monotonicMs();
-    const worker = await WorkerProcess.spawn({ ...options, listener, tables: this.#tablesFile, generation: () => this.#tables.generation });
+    const worker = await WorkerProcess.spawn({
+      ...options,
+      listener,
+      tables: this.#tablesFile,
+      generation: () => this.#tables.generation,
+    });
     this.#processes.set(number, worker);
     this.#pending.track(worker.released);
     const ended = worker.exited.then((cause) => {
@@ -161,9 +184,14 @@ return this.#closed;
       this.#tables.clear(number);
       addBytes(this.#lost, worker.bytesInFlight);
       if (!this.#serving.delete(worker) || this.#closed !== undefined) return;
-      options.log('error', `an S3 worker has ended (${cause}): its requests have failed, and another takes its place`, { pid: worker.pid });
+      options.log('error', `an S3 worker has ended (${cause}): its requests have failed, and another takes its place`, {
+        pid: worker.pid,
+      });
       this.#replaced++;
-      this.#replace(number, options.clock.monotonicMs() - startedMs < STEADY_MS && this.#replaced > 1 ? failures + 1 : 0);
+      this.#replace(
+        number,
+        options.clock.monotonicMs() - startedMs < STEADY_MS && this.#replaced > 1 ? failures + 1 : 0,
+      );
     });
     try {
       await (this.#closed === undefined ? worker.start(this.#settings(number)) : worker.close(0, 0));
@@ -182,8 +210,9 @@ return this.#closed;
     const failed = (thrown: unknown): void => {
       const error = asOperatingError(thrown);
       if (this.#closed !== undefined) return;
-      if (error.message !== this.#failure?.message)
+      if (error.message !== this.#failure?.message) {
         log('error', `an S3 worker could not be replaced: ${error.message}`, { hint: error.hint });
+      }
       this.#failure = error;
       this.#replace(number, failures + 1);
     };
@@ -196,13 +225,38 @@ return this.#closed;
   }
 
   #settings(worker: number): WorkerSettings {
-    const { encrypted, host, port, tls, domain, region, signatureV2, compat, blockPublicAccess, trustedProxies, workers, ...rest } =
-      this.options;
+    const {
+      encrypted,
+      host,
+      port,
+      tls,
+      domain,
+      region,
+      signatureV2,
+      compat,
+      blockPublicAccess,
+      trustedProxies,
+      workers,
+      ...rest
+    } = this.options;
     const { store, websites, partition, others } = rest;
     return {
-      build: ownBuild, worker, workers, limits: this.limits, ticketKeys: this.#ticketKeys,
+      build: ownBuild,
+      worker,
+      workers,
+      limits: this.limits,
+      ticketKeys: this.#ticketKeys,
       sizes: { blobBytesMax: store.blobBytesMax, uploadMemoryBytes: store.uploadMemoryBytes },
-      encrypted, host, port, tls, domain, region, signatureV2, compat, blockPublicAccess, trustedProxies,
+      encrypted,
+      host,
+      port,
+      tls,
+      domain,
+      region,
+      signatureV2,
+      compat,
+      blockPublicAccess,
+      trustedProxies,
       keyPair: this.#keyPair,
       websites: websites && { domain: websites.domain, reserved: websites.reserved() },
       partition: partition && { socket: partition.socket, url: partition.url, hasOthers: others !== undefined },
@@ -215,7 +269,10 @@ function addBytes(sum: { bytesIn: number; bytesOut: number }, { bytesIn, bytesOu
   sum.bytesOut += bytesOut;
 }
 
-/** Resolves when all workers accept connections. @throws OperatingError if the address or the certificate cannot be used */
+/**
+ * Resolves when all workers accept connections.
+ * @throws OperatingError if the address or the certificate cannot be used
+ */
 export async function startWorkerServer(options: WorkerServerOptions): Promise<S3Server> {
   const listener = options.keeper?.take() ?? (await openListener(options));
   let server: WorkerServer;

@@ -1,4 +1,6 @@
-/** The work of a worker process: it serves S3 from the inherited socket, over the store of the daemon that started it. */
+/**
+ * The work of a worker process: it serves S3 from the inherited socket, over the store of the daemon that started it.
+ */
 import { Buffer } from 'node:buffer';
 import { Socket } from 'node:net';
 import { commonClock, systemClock, systemRandom } from '../../../base/async/clock.js';
@@ -16,12 +18,23 @@ import { RemoteStore } from '../remote/remote-store.js';
 import { startS3Server } from '../server.js';
 import { packRequest } from './ended-request.js';
 import { HEARTBEAT_MS } from './limits.js';
-import { DESCRIPTORS, FileSlabs, mapMemory, Messages, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
+import {
+  DESCRIPTORS,
+  FileSlabs,
+  mapMemory,
+  Messages,
+  type DaemonCalls,
+  type WorkerCalls,
+  type WorkerSettings,
+} from './protocol.js';
 
 export class S3Worker {
   readonly #messages = new Messages(new Socket({ fd: DESCRIPTORS.channel }));
   readonly #clock = commonClock();
-  readonly #channel = new Channel<StoreCalls & DaemonCalls>({ send: (message) => this.#messages.send(message), clock: systemClock });
+  readonly #channel = new Channel<StoreCalls & DaemonCalls>({
+    send: (message) => this.#messages.send(message),
+    clock: systemClock,
+  });
   #tables: WorkerTables | undefined;
   #server: S3Server | undefined;
   #reserved: readonly string[] = [];
@@ -56,13 +69,28 @@ export class S3Worker {
     this.#channel.sendNow();
   }
 
-  async #start({ build, worker, workers, sizes, ticketKeys, websites, partition, ...settings }: WorkerSettings): Promise<void> {
-    if (build !== ownBuild) refuse('EPROTO', 'the installed program has changed since the daemon started', 'Run "ostraka restart".');
+  async #start({
+    build,
+    worker,
+    workers,
+    sizes,
+    ticketKeys,
+    websites,
+    partition,
+    ...settings
+  }: WorkerSettings): Promise<void> {
+    if (build !== ownBuild) {
+      refuse('EPROTO', 'the installed program has changed since the daemon started', 'Run "ostraka restart".');
+    }
     const channel = this.#channel;
-const clock = this.#clock;
+    const clock = this.#clock;
     // A core dump would hold the names, the content and the access keys of the pool (I13).
     if (settings.encrypted === true) nativeIo().forbidCoreDumps();
-    const tables = new WorkerTables(mapMemory(DESCRIPTORS.tables, 0, sharedTablesBytes(workers), false), workers, worker);
+    const tables = new WorkerTables(
+      mapMemory(DESCRIPTORS.tables, 0, sharedTablesBytes(workers), false),
+      workers,
+      worker,
+    );
     // The settings follow this call at once, so the store must exist before anything is awaited.
     const slabs = new FileSlabs(DESCRIPTORS.slabs, true);
     const store = new RemoteStore({
@@ -115,9 +143,11 @@ const clock = this.#clock;
     const server = this.#server;
     if (server === undefined) return;
     const { bytesIn, bytesOut } = server.bytesInFlight;
-const { oldestWriteMs } = server;
+    const { oldestWriteMs } = server;
     const progress = `${bytesIn} ${bytesOut} ${oldestWriteMs}`;
-    if (progress !== this.#progress) this.#channel.notify('progress', bytesIn, bytesOut, this.#clock.monotonicMs() - oldestWriteMs);
+    if (progress !== this.#progress) {
+      this.#channel.notify('progress', bytesIn, bytesOut, this.#clock.monotonicMs() - oldestWriteMs);
+    }
     this.#progress = progress;
   }
 }

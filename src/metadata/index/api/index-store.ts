@@ -1,6 +1,6 @@
 /**
- * The public interface of the index: serializable transactions over an ordered key space. Keys and values are bytes here. ../schema/
- * defines their meaning.
+ * The public interface of the index: serializable transactions over an ordered key space. Keys and values are bytes
+ * here. ../schema/ defines their meaning.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -20,7 +20,9 @@ export interface Range {
   readonly reverse?: boolean;
 }
 
-/** Reads see the state before the transaction plus its own writes. An engine with local rows answers without a promise. */
+/**
+ * Reads see the state before the transaction plus its own writes. An engine with local rows answers without a promise.
+ */
 export interface Transaction {
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
   scan(range: Range): Awaitable<Row[]>;
@@ -52,22 +54,26 @@ export interface IndexStore {
   /** The error code for changes while the store is not writable. It is ENOSPC if the voters' disks are full. */
   readonly refusalCode: 'EROFS' | 'ENOSPC';
   /**
-   * Runs `body` and commits its writes as one log entry. When the call returns or its promise resolves, the commit is visible and survives
-   * a crash of the daemon. If nothing had to be awaited, the result is not a promise, and no other code has run in between.
+   * Runs `body` and commits its writes as one log entry. When the call returns or its promise resolves, the commit is
+   * visible and survives a crash of the daemon. If nothing had to be awaited, the result is not a promise, and no other
+   * code has run in between.
    *
-   * Transactions run one at a time. `body` may await only its own transaction or a yield to the event loop. It may be run again after a
-   * conflict, so it must have no other effects. If it throws, nothing is written.
+   * Transactions run one at a time. `body` may await only its own transaction or a yield to the event loop. It may be
+   * run again after a conflict, so it must have no other effects. If it throws, nothing is written.
    * @param onCommit called once, at the moment the commit becomes visible, before any reader can see it
    * @throws OperatingError EROFS without a majority of voters; EFBIG if the entry would be too large
    */
   transact<T>(body: (tx: Transaction) => Awaitable<T>, onCommit?: () => void): Awaitable<Committed<T>>;
-  /** `get` and `scan` read the committed state. Rows may share memory, so a caller that keeps their bytes for long should copy them. */
+  /**
+   * `get` and `scan` read the committed state. Rows may share memory, so a caller that keeps their bytes for long
+   * should copy them.
+   */
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
   scan(range: Range): Awaitable<Row[]>;
   /**
-   * Opens a view of the current state, for callers that read all of it, such as check and export. Commits continue, and take extra disk
-   * space until the view is closed. A read of the view fails with EBUSY if too much has been committed since; the caller must then start
-   * over.
+   * Opens a view of the current state, for callers that read all of it, such as check and export. Commits continue, and
+   * take extra disk space until the view is closed. A read of the view fails with EBUSY if too much has been committed
+   * since; the caller must then start over.
    * @param isLong once a view has failed in that way, such a one reads a copy of the index, which no commit ends
    */
   view(isLong?: boolean): IndexView;
@@ -79,7 +85,10 @@ export interface IndexStore {
   readonly headPosition: number;
   /** Bytes that this process has committed. */
   readonly appendedBytes: number;
-  /** The part of `appendedBytes` that the durable replicas of a majority hold. The rest will still take space on the voters' disks. */
+  /**
+   * The part of `appendedBytes` that the durable replicas of a majority hold. The rest will still take space on the
+   * voters' disks.
+   */
   readonly appliedBytes: number;
 }
 

@@ -1,8 +1,10 @@
 /**
- * Encodes a transaction's write set as the payload of one log entry. ../README.md has the layout, and golden files pin it. The encoding is
- * canonical: keys ascend strictly, so each write set has one encoding, and the decoder accepts no other.
+ * Encodes a transaction's write set as the payload of one log entry. ../README.md has the layout, and golden files pin
+ * it. The encoding is canonical: keys ascend strictly, so each write set has one encoding, and the decoder accepts no
+ * other.
  *
- * The index store encodes one payload per commit. The replicas decode payloads, and so does recovery, to find blob locations.
+ * The index store encodes one payload per commit. The replicas decode payloads, and so does recovery, to find blob
+ * locations.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -117,7 +119,10 @@ export function visitKeys(payload: Uint8Array, visitor: KeyVisitor): void {
   }
 }
 
-/** Returns the value of the key that ends at `keyEnd` (see `visitKeys`): a view into the payload, or null for a deletion. */
+/**
+ * Returns the value of the key that ends at `keyEnd` (see `visitKeys`): a view into the payload, or null for a
+ * deletion.
+ */
 export function valueBehind(payload: Uint8Array, keyEnd: number): Buffer | null {
   cursor = keyEnd;
   const mark = varintOf(payload);
@@ -137,8 +142,12 @@ export function visitWrites(payload: Uint8Array, visit: (key: Buffer, value: Buf
   let bytes = 1 + varintBytes(count);
   for (let i = 0; i < count; i++) {
     const key = reader.sized();
-    if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) throw new DecodeError(`key of ${key.length} bytes in a write set`);
-    if (last !== undefined && compareKeys(last, key) >= 0) throw new DecodeError('the keys of a write set are not in ascending order');
+    if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) {
+      throw new DecodeError(`key of ${key.length} bytes in a write set`);
+    }
+    if (last !== undefined && compareKeys(last, key) >= 0) {
+      throw new DecodeError('the keys of a write set are not in ascending order');
+    }
     last = key;
     const mark = reader.varint();
     const value = mark === 0 ? undefined : reader.bytes(mark - 1);

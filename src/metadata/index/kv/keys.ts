@@ -1,9 +1,10 @@
 /**
- * An order-preserving encoding of keys. A key is a table tag byte followed by elements, and the bytewise order of keys equals the order of
- * their elements. ../README.md has the layout.
+ * An order-preserving encoding of keys. A key is a table tag byte followed by elements, and the bytewise order of keys
+ * equals the order of their elements. ../README.md has the layout.
  *
- * Every file operation builds several keys, so this code allocates only the finished key. `keyOf(tag)` restarts one shared builder, and
- * `end()` copies the key out of it. The caller must therefore finish one key before it begins the next, and must not await in between.
+ * Every file operation builds several keys, so this code allocates only the finished key. `keyOf(tag)` restarts one
+ * shared builder, and `end()` copies the key out of it. The caller must therefore finish one key before it begins the
+ * next, and must not await in between.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -138,7 +139,10 @@ export function compareKeys(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-/** Decodes a key element by element, in the order in which it was built. Its methods throw `DecodeError` on malformed keys. */
+/**
+ * Decodes a key element by element, in the order in which it was built. Its methods throw `DecodeError` on malformed
+ * keys.
+ */
 export class KeyReader {
   readonly #key: Uint8Array;
   #at = 1;

@@ -1,10 +1,10 @@
 /**
- * Merges rows in memory over an underlying state. The rows are a transaction's writes, or rows that the working replica has not yet written
- * to its file.
+ * Merges rows in memory over an underlying state. The rows are a transaction's writes, or rows that the working replica
+ * has not yet written to its file.
  *
- * Deleting a range step by step from its front (a queue, or the extents of a large file) hides thousands of underlying rows, and each step
- * would read them all again. The overlay therefore remembers the last such run and skips it. This is valid as long as the overlay's rows
- * are only added, and the underlying state changes only where they hide it.
+ * Deleting a range step by step from its front (a queue, or the extents of a large file) hides thousands of underlying
+ * rows, and each step would read them all again. The overlay therefore remembers the last such run and skips it. This
+ * is valid as long as the overlay's rows are only added, and the underlying state changes only where they hide it.
  */
 import { Buffer } from 'node:buffer';
 import type { Range, Row } from '../api/index-store.js';
@@ -43,7 +43,8 @@ export class Overlay {
     let lastHidden: Buffer | undefined;
     while (merged.length < limit) {
       const under = rows.peek();
-      const order = mine.done === true ? 1 : under === undefined ? -1 : compareKeys(mine.value[0], under.key) * (reverse ? -1 : 1);
+      const order =
+        mine.done === true ? 1 : under === undefined ? -1 : compareKeys(mine.value[0], under.key) * (reverse ? -1 : 1);
       if (order >= 0) rows.pass();
       if (mine.done === true || order > 0) {
         if (under === undefined) break;
@@ -61,7 +62,10 @@ export class Overlay {
   }
 }
 
-/** Reads the underlying rows of a range page by page. A page is fetched only on demand, to avoid a useless scan after the last row. */
+/**
+ * Reads the underlying rows of a range page by page. A page is fetched only on demand, to avoid a useless scan after
+ * the last row.
+ */
 class RowsBelow {
   readonly #scan: Scan;
   readonly #hidden: Span | undefined;

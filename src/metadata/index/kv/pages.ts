@@ -5,8 +5,8 @@ import type { Range, Row } from '../api/index-store.js';
 import { keyAfter } from './keys.js';
 
 /**
- * Yields the rows of a range in order, in non-empty pages of at most `range.limit`. Each page shows the index at the time when it is read,
- * so changes to rows after the previous page are visible.
+ * Yields the rows of a range in order, in non-empty pages of at most `range.limit`. Each page shows the index at the
+ * time when it is read, so changes to rows after the previous page are visible.
  * @param clock if given, is used to yield to the event loop between pages; otherwise the caller must yield
  */
 export async function* pages(

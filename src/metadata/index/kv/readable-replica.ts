@@ -1,4 +1,7 @@
-/** Extends the log's interface of the working replica with what the index store needs: synchronous reads of the applied state. */
+/**
+ * Extends the log's interface of the working replica with what the index store needs: synchronous reads of the applied
+ * state.
+ */
 import type { Range, Row } from '../api/index-store.js';
 import { assert } from '../../../base/assert.js';
 import type { OperatingError } from '../../../base/errors.js';
@@ -27,7 +30,10 @@ export interface ReadableReplica extends WorkingReplica {
    * @throws the same errors as `get`
    */
   scan(range: Range): Row[];
-  /** Why the replica's file cannot be written at present. Its memory buffer is bounded, so commits may be refused until this clears. */
+  /**
+   * Why the replica's file cannot be written at present. Its memory buffer is bounded, so commits may be refused until
+   * this clears.
+   */
   readonly trouble: OperatingError | undefined;
   /**
    * Opens a view of everything applied so far.
@@ -42,5 +48,8 @@ export interface ReadableReplica extends WorkingReplica {
 
 /** Asserts that the range's limit is valid. */
 export function checkRange({ limit }: Range): void {
-  assert(Number.isInteger(limit) && limit >= 1 && limit <= INDEX_SCAN_ROWS_MAX, () => `scan of ${limit} rows; 1 … ${INDEX_SCAN_ROWS_MAX}`);
+  assert(
+    Number.isInteger(limit) && limit >= 1 && limit <= INDEX_SCAN_ROWS_MAX,
+    () => `scan of ${limit} rows; 1 … ${INDEX_SCAN_ROWS_MAX}`,
+  );
 }

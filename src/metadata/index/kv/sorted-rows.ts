@@ -1,6 +1,6 @@
 /**
- * An ordered in-memory map, stored as a list of short sorted runs. It holds a transaction's writes and the unwritten rows that a scan needs
- * in order. Keys and values are kept by reference.
+ * An ordered in-memory map, stored as a list of short sorted runs. It holds a transaction's writes and the unwritten
+ * rows that a scan needs in order. Keys and values are kept by reference.
  */
 import { must } from '../../../base/assert.js';
 import { compareKeys } from './keys.js';
@@ -117,10 +117,15 @@ export class SortedRows<V> {
 
   /** Calls `visit` with all keys and values, ascending. The map must not change meanwhile. */
   forEach(visit: (key: Buffer, value: V) => void): void {
-    for (const { keys, values } of this.#runs) for (let at = 0; at < keys.length; at++) visit(must(keys[at], 'key'), values[at] as V);
+    for (const { keys, values } of this.#runs) {
+      for (let at = 0; at < keys.length; at++) visit(must(keys[at], 'key'), values[at] as V);
+    }
   }
 
-  /** Keys and values from `start` (inclusive) to `end` (exclusive; undefined: no end), ascending. The map must not change meanwhile. */
+  /**
+   * Keys and values from `start` (inclusive) to `end` (exclusive; undefined: no end), ascending. The map must not
+   * change meanwhile.
+   */
   *entries(start?: Uint8Array, end?: Uint8Array): Generator<[key: Buffer, value: V]> {
     const first = start === undefined ? 0 : this.#runOf(start);
     for (let index = first; index < this.#runs.length; index++) {

@@ -102,11 +102,12 @@ export function encodeUser({ disabled, uid, gid, policies, groups }: UserRow): B
 /** @throws DecodeError */
 export function decodeUser({ key, value }: Row): UserRow {
   const name = parseAccountKey(key);
-  if (value[0] === VERSION)
+  if (value[0] === VERSION) {
     return decodeRow(value, 'user', (reader) => {
       const policies = [getBoolean(reader) ? 'admin' : 'own-buckets'];
       return { name, disabled: false, uid: reader.varint(), gid: reader.varint(), policies, groups: [] };
     });
+  }
   const read = (reader: ByteReader): UserRow => {
     const head = { name, disabled: getBoolean(reader), uid: reader.varint(), gid: reader.varint() };
     return { ...head, policies: getNames(reader), groups: getNames(reader) };
@@ -131,7 +132,14 @@ export function decodeGroup({ key, value }: Row): GroupRow {
   return decodeRow(value, 'group', (reader) => ({ name: parseAccountKey(key), policies: getNames(reader) }));
 }
 
-export function encodeRole({ id, createdSeconds, sessionSecondsMax, policies, trustedUsers, trustedGroups }: RoleRow): Buffer {
+export function encodeRole({
+  id,
+  createdSeconds,
+  sessionSecondsMax,
+  policies,
+  trustedUsers,
+  trustedGroups,
+}: RoleRow): Buffer {
   writer.reset().u8(VERSION).text(id).varint(createdSeconds).varint(sessionSecondsMax);
   return putNames(policies, trustedUsers, trustedGroups).copy();
 }
@@ -139,7 +147,12 @@ export function encodeRole({ id, createdSeconds, sessionSecondsMax, policies, tr
 /** @throws DecodeError */
 export function decodeRole({ key, value }: Row): RoleRow {
   return decodeRow(value, 'role', (reader) => {
-    const head = { name: parseAccountKey(key), id: reader.text(), createdSeconds: reader.varint(), sessionSecondsMax: reader.varint() };
+    const head = {
+      name: parseAccountKey(key),
+      id: reader.text(),
+      createdSeconds: reader.varint(),
+      sessionSecondsMax: reader.varint(),
+    };
     return { ...head, policies: getNames(reader), trustedUsers: getNames(reader), trustedGroups: getNames(reader) };
   });
 }
@@ -151,7 +164,15 @@ export function decodePolicy({ key, value }: Row): PolicyRow {
   return decodeRow(value, 'policy', (reader) => ({ name: parseAccountKey(key), document: reader.text() }));
 }
 
-export function encodeAccessKey({ secret, user, createdSeconds, disabled, expiresSeconds, tokenSecret, policy }: AccessKeyRow): Buffer {
+export function encodeAccessKey({
+  secret,
+  user,
+  createdSeconds,
+  disabled,
+  expiresSeconds,
+  tokenSecret,
+  policy,
+}: AccessKeyRow): Buffer {
   writer.reset().u8(policy === undefined ? VERSION_WITH_STATE : VERSION_WITH_POLICY);
   writer.text(secret).text(user).varint(createdSeconds).u8(Number(disabled));
   writer.varint(expiresSeconds === undefined ? 0 : expiresSeconds + 1);
@@ -168,13 +189,14 @@ export function decodeAccessKey({ key, value }: Row): AccessKeyRow {
     user: reader.text(),
     createdSeconds: reader.varint(),
   });
-  if (value[0] === VERSION)
+  if (value[0] === VERSION) {
     return decodeRow(value, 'access key', (reader) => ({
       ...getHead(reader),
       disabled: false,
       expiresSeconds: undefined,
       tokenSecret: '',
     }));
+  }
   const hasPolicy = value[0] === VERSION_WITH_POLICY;
   const read = (reader: ByteReader): AccessKeyRow => {
     const head = { ...getHead(reader), disabled: getBoolean(reader) };

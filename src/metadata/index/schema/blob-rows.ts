@@ -1,6 +1,7 @@
 /**
- * Rows about blobs. Locations are opaque here, because storage encodes them. Every referenced blob has a row in the blob table, and a row
- * in the references table if it has more than one reference. When the last reference is dropped, the location moves to the free table.
+ * Rows about blobs. Locations are opaque here, because storage encodes them. Every referenced blob has a row in the
+ * blob table, and a row in the references table if it has more than one reference. When the last reference is dropped,
+ * the location moves to the free table.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import { decodeBytes } from './dirent-row.js';
@@ -60,23 +61,32 @@ export function decodeEndangered(value: Uint8Array): number[] {
 }
 
 /**
- * Returns the encoded location if the row is in the blob table. Recovery verifies these locations in the entries after the last barrier
- * (I4), and the search for stranded records looks them up (I10). Rows of the free table do not keep data alive.
+ * Returns the encoded location if the row is in the blob table. Recovery verifies these locations in the entries after
+ * the last barrier (I4), and the search for stranded records looks them up (I10). Rows of the free table do not keep
+ * data alive.
  * @throws DecodeError
  */
 export function pointedLocation(key: Uint8Array, value: Uint8Array): Buffer | undefined {
   return key[0] === TABLES.blob ? decodeLocationRow(value) : undefined;
 }
 
-/** The parts of the table of borrowed blobs. `used` and `returning` correspond to the blob and free tables, and `lost` holds markers. */
+/**
+ * The parts of the table of borrowed blobs. `used` and `returning` correspond to the blob and free tables, and `lost`
+ * holds markers.
+ */
 export const BORROWED = { used: 0, returning: 1, lost: 2 } as const;
 type BorrowedPart = keyof typeof BORROWED;
 
-export const borrowedKey = (part: BorrowedPart, local: BlobId): Buffer => keyOf(TABLES.borrowed).number(BORROWED[part]).number(local).end();
-export const borrowedRange = (part: BorrowedPart, limit: number): Range => keyOf(TABLES.borrowed).number(BORROWED[part]).range(limit);
-export const borrowedIdKey = (lender: number, blob: BlobId): Buffer => keyOf(TABLES.borrowedId).number(lender).number(blob).end();
-export const borrowedIdRange = (lender: number, limit: number): Range => keyOf(TABLES.borrowedId).number(lender).range(limit);
-export const lentKey = (blob: BlobId, borrower: number): Buffer => keyOf(TABLES.lent).number(blob).number(borrower).end();
+export const borrowedKey = (part: BorrowedPart, local: BlobId): Buffer =>
+  keyOf(TABLES.borrowed).number(BORROWED[part]).number(local).end();
+export const borrowedRange = (part: BorrowedPart, limit: number): Range =>
+  keyOf(TABLES.borrowed).number(BORROWED[part]).range(limit);
+export const borrowedIdKey = (lender: number, blob: BlobId): Buffer =>
+  keyOf(TABLES.borrowedId).number(lender).number(blob).end();
+export const borrowedIdRange = (lender: number, limit: number): Range =>
+  keyOf(TABLES.borrowedId).number(lender).range(limit);
+export const lentKey = (blob: BlobId, borrower: number): Buffer =>
+  keyOf(TABLES.lent).number(blob).number(borrower).end();
 export const lentRange = (blob: BlobId, limit: number): Range => keyOf(TABLES.lent).number(blob).range(limit);
 /** This row holds the highest serial number of a borrower's requests. No blob has the id 0. */
 export const loanFenceKey = (borrower: number): Buffer => lentKey(0, borrower);
@@ -89,7 +99,8 @@ export function parseLoanKey(key: Uint8Array): [number, number] {
 /** Returns the key of the row that a blob, own or borrowed, has while something refers to it. */
 export const usedKey = (blob: BlobId): Buffer => (isBorrowed(blob) ? borrowedKey('used', blob) : blobKey(blob));
 /** Returns the key to which that row moves when the last reference is dropped. */
-export const unusedKey = (blob: BlobId): Buffer => (isBorrowed(blob) ? borrowedKey('returning', blob) : freeKey(blob, 0));
+export const unusedKey = (blob: BlobId): Buffer =>
+  isBorrowed(blob) ? borrowedKey('returning', blob) : freeKey(blob, 0);
 
 export function encodeLoan({ lender, blob, storageClass, layout, hint }: Loan): Buffer {
   return writer.reset().u8(VERSION).varint(lender).varint(blob).u8(storageClass).text(layout).bytes(hint).copy();

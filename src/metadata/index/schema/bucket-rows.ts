@@ -25,7 +25,9 @@ export interface BucketRow {
   readonly createdSeconds: number;
   /** True if the directory was made for the bucket, and false if an existing one was published. */
   readonly madeDirectory: boolean;
-  /** The owner of files made through S3. If it is undefined, they belong to the uid and gid of the user who makes them. */
+  /**
+   * The owner of files made through S3. If it is undefined, they belong to the uid and gid of the user who makes them.
+   */
   readonly files: { readonly uid: number; readonly gid: number } | undefined;
   readonly settings: ReadonlyMap<string, string>;
   /** It is undefined until versioning is first enabled or suspended. */
@@ -58,14 +60,23 @@ const COMPLIANCE = 64;
 const YEARS = 128;
 
 function versioningFlags({ versioning, objectLock, defaultRetention }: BucketRow): number {
-  const state = (versioning === undefined ? 0 : VERSIONED) | (versioning === 'suspended' ? SUSPENDED : 0) | (objectLock ? OBJECT_LOCK : 0);
+  const state =
+    (versioning === undefined ? 0 : VERSIONED) |
+    (versioning === 'suspended' ? SUSPENDED : 0) |
+    (objectLock ? OBJECT_LOCK : 0);
   if (defaultRetention === undefined) return state;
   return (
-    state | HAS_RETENTION | (defaultRetention.mode === 'compliance' ? COMPLIANCE : 0) | (defaultRetention.unit === 'years' ? YEARS : 0)
+    state |
+    HAS_RETENTION |
+    (defaultRetention.mode === 'compliance' ? COMPLIANCE : 0) |
+    (defaultRetention.unit === 'years' ? YEARS : 0)
   );
 }
 
-function getVersioning(reader: ByteReader, flags: number): Pick<BucketRow, 'versioning' | 'objectLock' | 'defaultRetention'> {
+function getVersioning(
+  reader: ByteReader,
+  flags: number,
+): Pick<BucketRow, 'versioning' | 'objectLock' | 'defaultRetention'> {
   const has = (flag: number): boolean => (flags & flag) !== 0;
   return {
     ...(has(VERSIONED) && { versioning: has(SUSPENDED) ? 'suspended' : 'enabled' }),
@@ -83,7 +94,9 @@ function getVersioning(reader: ByteReader, flags: number): Pick<BucketRow, 'vers
 export function encodeBucket(bucket: BucketRow): Buffer {
   const { directory, owner, createdSeconds, madeDirectory, files, settings, defaultRetention } = bucket;
   writer.reset().u8(VERSION).varint(directory).text(owner).varint(createdSeconds);
-  writer.u8((madeDirectory ? MADE_DIRECTORY : 0) | (files === undefined ? 0 : HAS_FILE_OWNER) | versioningFlags(bucket));
+  writer.u8(
+    (madeDirectory ? MADE_DIRECTORY : 0) | (files === undefined ? 0 : HAS_FILE_OWNER) | versioningFlags(bucket),
+  );
   if (files !== undefined) writer.varint(files.uid).varint(files.gid);
   if (defaultRetention !== undefined) writer.varint(defaultRetention.count);
   return putMap(writer, settings).copy();
@@ -92,10 +105,21 @@ export function encodeBucket(bucket: BucketRow): Buffer {
 /** @throws DecodeError */
 export function decodeBucket({ key, value }: Row): BucketRow {
   return decodeRow(value, 'bucket', (reader) => {
-    const head = { name: new KeyReader(key).restText(), directory: reader.varint(), owner: reader.text(), createdSeconds: reader.varint() };
+    const head = {
+      name: new KeyReader(key).restText(),
+      directory: reader.varint(),
+      owner: reader.text(),
+      createdSeconds: reader.varint(),
+    };
     const flags = reader.u8();
     const files = (flags & HAS_FILE_OWNER) === 0 ? undefined : { uid: reader.varint(), gid: reader.varint() };
-    return { ...head, madeDirectory: (flags & MADE_DIRECTORY) !== 0, files, ...getVersioning(reader, flags), settings: getMap(reader) };
+    return {
+      ...head,
+      madeDirectory: (flags & MADE_DIRECTORY) !== 0,
+      files,
+      ...getVersioning(reader, flags),
+      settings: getMap(reader),
+    };
   });
 }
 
@@ -114,15 +138,22 @@ export interface LayoutRow {
 export const layoutKey = (directory: number): Buffer => keyOf(TABLES.layout).number(directory).end();
 
 export function encodeLayoutRow({ partition, arrivedAt, layout, recovery }: LayoutRow): Buffer {
-  return writer.reset().u8(VERSION).varint(partition).varint(arrivedAt).text(JSON.stringify(layout)).varint(recovery).copy();
+  return writer
+    .reset()
+    .u8(VERSION)
+    .varint(partition)
+    .varint(arrivedAt)
+    .text(JSON.stringify(layout))
+    .varint(recovery)
+    .copy();
 }
 
 /** @throws DecodeError */
 export function decodeLayoutRow({ key, value }: Row): LayoutRow {
   return decodeRow(value, 'layout', (reader) => {
     const partition = reader.varint();
-const arrivedAt = reader.varint();
-const layout = readJson(reader, 'layout', layoutSchema);
+    const arrivedAt = reader.varint();
+    const layout = readJson(reader, 'layout', layoutSchema);
     return {
       directory: parseNumberKey(key),
       partition,
@@ -136,4 +167,5 @@ const layout = readJson(reader, 'layout', layoutSchema);
 /** The row that leads from another partition's file with hard links to its copy, while its bucket moves. */
 export const movedLinkKey = (directory: number, partition: number, ino: number): Buffer =>
   keyOf(TABLES.movedLink).number(directory).number(partition).number(ino).end();
-export const movedLinkRange = (directory: number, limit: number): Range => keyOf(TABLES.movedLink).number(directory).range(limit);
+export const movedLinkRange = (directory: number, limit: number): Range =>
+  keyOf(TABLES.movedLink).number(directory).range(limit);

@@ -31,7 +31,10 @@ export interface ClassRow {
   readonly compressionLevel: number;
   /** The group of disks that holds the class's blobs, or empty for all disks. */
   readonly group: string;
-  /** Blobs with a lower id were stored under another compression setting. A location cannot tell, because some data does not shrink. */
+  /**
+   * Blobs with a lower id were stored under another compression setting. A location cannot tell, because some data does
+   * not shrink.
+   */
   readonly firstBlob: BlobId;
 }
 
@@ -48,8 +51,9 @@ export function decodeClass({ key, value }: Row): ClassRow {
     const head = { number, name: reader.text(), k: reader.u8(), m: reader.u8() };
     return { ...head, compressionLevel: reader.u8(), group: reader.text(), firstBlob: reader.varint() };
   });
-  if (number > CLASS_NUMBER_MAX || row.k === 0 || row.k + row.m > BLOB_SHARDS_MAX)
+  if (number > CLASS_NUMBER_MAX || row.k === 0 || row.k + row.m > BLOB_SHARDS_MAX) {
     throw new DecodeError(`class ${number} with the code ${row.k}+${row.m}`);
+  }
   return row;
 }
 
@@ -91,7 +95,8 @@ export function decodeConversion({ key, value }: Row): ConversionRow {
 /**
  * What a walk visits:
  * - `tree`: the inode and, for a directory, its entries. The cursor is the last cookie.
- * - `versions`: the older versions of keys below the directory. The cursor is the next inode, as in the remaining kinds.
+ * - `versions`: the older versions of keys below the directory. The cursor is the next inode, as in the remaining
+ *   kinds.
  * - `deleted`: the files below the directory that only snapshots have.
  * - `extents`: all extents of the pool, to find the blobs that do not match their class.
  */
@@ -117,9 +122,15 @@ export const encodeClassWalk = ({ storageClass, cursor }: ClassWalkRow): Buffer 
 export function decodeClassWalk({ key, value }: Row): ClassWalkRow {
   const parsed = new KeyReader(key);
   const serial = parsed.number();
-const kind = WALK_KINDS[parsed.number()];
-const ino = parsed.number();
+  const kind = WALK_KINDS[parsed.number()];
+  const ino = parsed.number();
   parsed.end();
   if (kind === undefined) throw new DecodeError('class walk of unknown kind');
-  return decodeRow(value, 'class walk', (reader) => ({ serial, kind, ino, storageClass: reader.u8(), cursor: reader.varint() }));
+  return decodeRow(value, 'class walk', (reader) => ({
+    serial,
+    kind,
+    ino,
+    storageClass: reader.u8(),
+    cursor: reader.varint(),
+  }));
 }

@@ -27,7 +27,9 @@ export interface Copy {
 /** @param copies ranges of the chunk, in order and without overlaps */
 export function encodeCopies(copies: readonly Copy[]): Buffer {
   writer.reset().u8(VERSION);
-  for (const { start, end, blob, blobOffset } of copies) writer.varint(start).varint(end).varint(blob).varint(blobOffset);
+  for (const { start, end, blob, blobOffset } of copies) {
+    writer.varint(start).varint(end).varint(blob).varint(blobOffset);
+  }
   return writer.copy();
 }
 
@@ -38,7 +40,9 @@ export function decodeCopies(value: Uint8Array): Copy[] {
   const copies: Copy[] = [];
   while (reader.remaining > 0) {
     const copy = { start: reader.varint(), end: reader.varint(), blob: reader.varint(), blobOffset: reader.varint() };
-    if (copy.end <= copy.start || copy.start < (copies.at(-1)?.end ?? 0)) throw new DecodeError('the ranges of a chunk are out of order');
+    if (copy.end <= copy.start || copy.start < (copies.at(-1)?.end ?? 0)) {
+      throw new DecodeError('the ranges of a chunk are out of order');
+    }
     copies.push(copy);
   }
   return copies;

@@ -15,7 +15,13 @@ export const GIVEN_UP: BlobId = 0;
 
 export type Extent =
   | { readonly kind: 'inline'; readonly offset: number; readonly bytes: number; readonly data: Buffer }
-  | { readonly kind: 'blob'; readonly offset: number; readonly bytes: number; readonly blob: BlobId; readonly blobOffset: number };
+  | {
+      readonly kind: 'blob';
+      readonly offset: number;
+      readonly bytes: number;
+      readonly blob: BlobId;
+      readonly blobOffset: number;
+    };
 
 export type BlobExtent = Extract<Extent, { kind: 'blob' }>;
 
@@ -30,7 +36,14 @@ export function encodeExtent(extent: Extent): Buffer {
     value.set(extent.data, INLINE_HEADER_BYTES);
     return value;
   }
-  return writer.reset().u8(VERSION).u8(KIND_BLOB).varint(extent.bytes).varint(extent.blob).varint(extent.blobOffset).copy();
+  return writer
+    .reset()
+    .u8(VERSION)
+    .u8(KIND_BLOB)
+    .varint(extent.bytes)
+    .varint(extent.blob)
+    .varint(extent.blobOffset)
+    .copy();
 }
 
 /**
@@ -48,7 +61,13 @@ export function decodeExtent(offset: number, value: Buffer): Extent {
     return { kind: 'inline', offset, bytes: data.length, data };
   }
   if (kind !== KIND_BLOB) throw new DecodeError(`extent of unknown kind ${kind}`);
-  const extent = { kind: 'blob' as const, offset, bytes: reader.varint(), blob: reader.varint(), blobOffset: reader.varint() };
+  const extent = {
+    kind: 'blob' as const,
+    offset,
+    bytes: reader.varint(),
+    blob: reader.varint(),
+    blobOffset: reader.varint(),
+  };
   if (extent.bytes === 0) throw new DecodeError('empty extent');
   reader.end();
   return extent;

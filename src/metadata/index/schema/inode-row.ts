@@ -1,4 +1,6 @@
-/** Inode rows. They are immutable: a change creates a new object, so that caches can share one object among all callers. */
+/**
+ * Inode rows. They are immutable: a change creates a new object, so that caches can share one object among all callers.
+ */
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import type { Time } from '../../../base/async/clock.js';
 
@@ -10,7 +12,10 @@ const QUOTA = 1;
 const OBJECT = 2;
 const HISTORY = 3;
 const WRITER = 4;
-/** The last group in each version, and whether a creation time precedes them. A row uses the shortest encoding that holds it. */
+/**
+ * The last group in each version, and whether a creation time precedes them. A row uses the shortest encoding that
+ * holds it.
+ */
 const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly groups: number }> = new Map([
   [1, { birth: false, groups: 0 }],
   [2, { birth: true, groups: 0 }],
@@ -25,7 +30,9 @@ const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly groups: 
 ]);
 const writer = new ByteWriter(128);
 
-/** The largest number of seconds before or after 1970. The row stores twice the value, which must be exact in a double. */
+/**
+ * The largest number of seconds before or after 1970. The row stores twice the value, which must be exact in a double.
+ */
 export const TIME_SECONDS_MAX = 2 ** 52 - 1;
 /** Flag: the inode has rows in the xattr table. */
 export const INODE_HAS_XATTRS = 1;
@@ -43,17 +50,23 @@ export const INODE_LEGAL_HOLD = 32;
 export const INODE_IMMUTABLE = 64;
 export const INODE_APPEND_ONLY = 128;
 /**
- * Flag: the retention is a bucket's default on a version that the mount wrote. It forbids only the permanent removal of that version. The
- * mount may still change the file, because that keeps the version.
+ * Flag: the retention is a bucket's default on a version that the mount wrote. It forbids only the permanent removal of
+ * that version. The mount may still change the file, because that keeps the version.
  */
 export const INODE_SOFT_RETENTION = 256;
-/** Flag: when the file became an older version, the directories between it and its bucket were no more private than new ones. */
+/**
+ * Flag: when the file became an older version, the directories between it and its bucket were no more private than new
+ * ones.
+ */
 export const INODE_ORDINARY_PATH = 512;
 /** These eight bits of the flags hold the number of the inode's storage class. */
 export const INODE_CLASS_SHIFT = 12;
 export const INODE_CLASS_MASK = 0xff << INODE_CLASS_SHIFT;
 export const INODE_LOCK_FLAGS = INODE_COMPLIANCE | INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY;
-/** The `writer` of an inode without a link that counts in no owner's quota, such as an upload in progress. No user has this name. */
+/**
+ * The `writer` of an inode without a link that counts in no owner's quota, such as an upload in progress. No user has
+ * this name.
+ */
 export const UNCHARGED = '*';
 
 export interface InodeRow {
@@ -80,7 +93,9 @@ export interface InodeRow {
   readonly ctime: Time;
   /** The creation time. It is undefined for inodes from before creation times were stored. */
   readonly btime: Time | undefined;
-  /** The inode number of the quota directory that this inode counts toward, or 0. A directory with a quota names itself. */
+  /**
+   * The inode number of the quota directory that this inode counts toward, or 0. A directory with a quota names itself.
+   */
   readonly quota: number;
   /** Counts the commits that changed the content, in a pool that uses the S3 API. */
   readonly changes: number;
@@ -90,15 +105,18 @@ export interface InodeRow {
    */
   readonly etag: string;
   /**
-   * With `parent`, the order row that holds a name of this inode. This is only a hint, which `nameOf` verifies: it is 0 for inodes of
-   * format version 1, and outdated if a file has lost that one of its names.
+   * With `parent`, the order row that holds a name of this inode. This is only a hint, which `nameOf` verifies: it is 0
+   * for inodes of format version 1, and outdated if a file has lost that one of its names.
    */
   readonly cookie: number;
   /** The number of the file's version in a versioned bucket, or 0. */
   readonly version: number;
   /** The end of the retention period, in milliseconds since 1970, or 0. */
   readonly lockedUntilMs: number;
-  /** The S3 user in whose quota the inode counts, or UNCHARGED. It is always empty in a pool without the feature `owner-quotas`. */
+  /**
+   * The S3 user in whose quota the inode counts, or UNCHARGED. It is always empty in a pool without the feature
+   * `owner-quotas`.
+   */
   readonly writer: string;
 }
 
@@ -111,8 +129,8 @@ export function hasName({ links, flags }: InodeRow): boolean {
 export type InodeDraft = { -readonly [Part in keyof InodeRow]: InodeRow[Part] };
 
 /**
- * Returns a mutable copy of a row. The fields are listed explicitly, in a fixed order, so that all rows have one shape in V8. Spreading
- * produces many shapes, which makes every property read slow.
+ * Returns a mutable copy of a row. The fields are listed explicitly, in a fixed order, so that all rows have one shape
+ * in V8. Spreading produces many shapes, which makes every property read slow.
  */
 export function draftOf(row: InodeRow): InodeDraft {
   return {
@@ -178,7 +196,13 @@ export function encodeInode(row: InodeRow): Buffer {
   const groups = groupsOf(row);
   const version = groups === 0 ? (btime === undefined ? 1 : 2) : 2 * groups + (btime === undefined ? 2 : 1);
   writer.reset().u8(version).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid).varint(row.rdev);
-  writer.varint(row.size).varint(row.allocatedBytes).varint(row.generation).varint(row.flags).varint(row.parent).varint(row.nextCookie);
+  writer
+    .varint(row.size)
+    .varint(row.allocatedBytes)
+    .varint(row.generation)
+    .varint(row.flags)
+    .varint(row.parent)
+    .varint(row.nextCookie);
   putTime(row.atime);
   putTime(row.mtime);
   putTime(row.ctime);

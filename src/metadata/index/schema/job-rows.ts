@@ -1,6 +1,7 @@
 /**
- * Rows that let long-running jobs survive a restart. Each kind of job has one row for its current run, with its options and progress, and
- * one row for each recent finished run. Options, cursor and result are JSON texts that only the job itself interprets.
+ * Rows that let long-running jobs survive a restart. Each kind of job has one row for its current run, with its options
+ * and progress, and one row for each recent finished run. Options, cursor and result are JSON texts that only the job
+ * itself interprets.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import type { Range } from '../api/index-store.js';

@@ -1,6 +1,6 @@
 /**
- * The rows that say which entries of a directory are locked, or hold something locked. They are ordered by the end of the lock, so one read
- * tells whether a tree of any size may be renamed.
+ * The rows that say which entries of a directory are locked, or hold something locked. They are ordered by the end of
+ * the lock, so one read tells whether a tree of any size may be renamed.
  */
 import type { Range } from '../api/index-store.js';
 import { keyOf, parseKey } from '../kv/keys.js';
@@ -22,7 +22,8 @@ export const lockedEntryKey = ({ directory, untilMs, ino }: LockedEntry): Buffer
   keyOf(TABLES.lockedEntry).number(directory).number(untilMs).number(ino).end();
 
 /** The row with the latest end in a directory. */
-export const lastLockedEntryRange = (directory: number): Range => keyOf(TABLES.lockedEntry).number(directory).range(1, true);
+export const lastLockedEntryRange = (directory: number): Range =>
+  keyOf(TABLES.lockedEntry).number(directory).range(1, true);
 
 export function parseLockedEntryKey(key: Uint8Array): LockedEntry {
   return parseKey(key, (reader) => ({ directory: reader.number(), untilMs: reader.number(), ino: reader.number() }));

@@ -10,12 +10,23 @@ import { decodeJson, encodeJson } from './values.js';
 const whole = integer(0);
 const words = v.pipe(text, v.maxLength(8192));
 
-/** One state of a tree. Its id is the same in every pool that has it. `name` and `createdSeconds` are those of the sender's snapshot. */
+/**
+ * One state of a tree. Its id is the same in every pool that has it. `name` and `createdSeconds` are those of the
+ * sender's snapshot.
+ */
 export const treeStateSchema = v.object({ id: uuid, name: words, createdSeconds: integer(0, 2 ** 40) });
 export type TreeState = Infer<typeof treeStateSchema>;
 
-/** What a list of changes does. `source` is the id of the sending pool, and `path` is the tree's path there, for messages. */
-export const transferSchema = v.object({ source: uuid, path: words, base: v.optional(treeStateSchema), target: treeStateSchema });
+/**
+ * What a list of changes does. `source` is the id of the sending pool, and `path` is the tree's path there, for
+ * messages.
+ */
+export const transferSchema = v.object({
+  source: uuid,
+  path: words,
+  base: v.optional(treeStateSchema),
+  target: treeStateSchema,
+});
 export type Transfer = Infer<typeof transferSchema>;
 
 export const positionSchema = v.object({ count: whole, offset: whole, hash: whole });
@@ -24,7 +35,10 @@ export const positionSchema = v.object({ count: whole, offset: whole, hash: whol
 const cursorSchema = v.object({
   /** `clear` takes the live rows to the state from which the records begin. */
   stage: v.picklist(['clear', 'records']),
-  /** The offset of the next record in the spool, the bytes of its content that are done, and the offset of the next data. */
+  /**
+   * The offset of the next record in the spool, the bytes of its content that are done, and the offset of the next
+   * data.
+   */
   record: whole,
   within: whole,
   data: whole,
@@ -51,7 +65,10 @@ const receiptSchema = v.object({
   recovery: whole,
   /** The directory becomes an ordinary one afterwards. */
   promotes: flag,
-  /** From `applying` on: the spool of the records has the plan of a restore, which makes a plain copy or brings back everything. */
+  /**
+   * From `applying` on: the spool of the records has the plan of a restore, which makes a plain copy or brings back
+   * everything.
+   */
   restores: v.optional(v.picklist(['copy', 'all'])),
   /** The directory was made for this transfer. */
   madeDirectory: v.optional(flag),
@@ -70,7 +87,15 @@ export type Receipt = Infer<typeof receiptSchema>;
 
 const mirrorSchema = v.object({
   /** The transfer that was published last, and when. `snapshot` has the same inodes as the live rows. */
-  holds: v.optional(v.object({ source: uuid, path: words, state: treeStateSchema, receivedSeconds: whole, snapshot: v.optional(whole) })),
+  holds: v.optional(
+    v.object({
+      source: uuid,
+      path: words,
+      state: treeStateSchema,
+      receivedSeconds: whole,
+      snapshot: v.optional(whole),
+    }),
+  ),
   /** The directory was writable before, so its files may have names outside it. */
   adopted: flag,
   receipt: v.optional(receiptSchema),
@@ -96,15 +121,17 @@ export function decodeMirror({ key, value }: Row): MirrorRow {
   return { ...decodeJson(value, 'replica', mirrorSchema), directory: parseNumberKey(key) };
 }
 
-export const receivedKey = (directory: number, snapshot: number): Buffer => keyOf(TABLES.received).number(directory).number(snapshot).end();
-export const receivedRange = (directory: number, limit: number): Range => keyOf(TABLES.received).number(directory).range(limit);
+export const receivedKey = (directory: number, snapshot: number): Buffer =>
+  keyOf(TABLES.received).number(directory).number(snapshot).end();
+export const receivedRange = (directory: number, limit: number): Range =>
+  keyOf(TABLES.received).number(directory).range(limit);
 export const encodeReceived = ({ state, definitions }: ReceivedRow): Buffer => encodeJson({ ...state, definitions });
 
 /** @throws DecodeError */
 export function parseReceivedKey(key: Uint8Array): Omit<ReceivedRow, 'state'> {
   const parsed = new KeyReader(key);
   const directory = parsed.number();
-const snapshot = parsed.number();
+  const snapshot = parsed.number();
   parsed.end();
   return { directory, snapshot };
 }

@@ -11,8 +11,8 @@ const VERSION = 1;
 const writer = new ByteWriter(256);
 
 /**
- * Content headers, user metadata and tags. Names and values have one character for each byte. The entry NAME of an object is the extended
- * attribute `user.s3.NAME` of its file.
+ * Content headers, user metadata and tags. Names and values have one character for each byte. The entry NAME of an
+ * object is the extended attribute `user.s3.NAME` of its file.
  */
 export type Metadata = ReadonlyMap<string, string>;
 
@@ -32,7 +32,10 @@ export interface ObjectRow {
 export interface ObjectPart {
   readonly number: number;
   readonly size: number;
-  /** In the upload's algorithm. If the upload has none, this is the checksum that the client sent with the part, or empty. */
+  /**
+   * In the upload's algorithm. If the upload has none, this is the checksum that the client sent with the part, or
+   * empty.
+   */
   readonly checksum: string;
 }
 
@@ -52,7 +55,10 @@ export interface UploadRow {
   readonly headers?: ReadonlyMap<string, string> | undefined;
   /** The number of the storage class that the client has chosen. */
   readonly storageClass?: number | undefined;
-  /** An upload that has come from another partition keeps its parts under this number, because another one may have its id. */
+  /**
+   * An upload that has come from another partition keeps its parts under this number, because another one may have its
+   * id.
+   */
   readonly partsId?: number | undefined;
 }
 
@@ -86,7 +92,10 @@ export function storedEtag(etag: string, encryption: CustomerEncryption | undefi
 
 export const hasCustomerKey = ({ etag }: { readonly etag: string }): boolean => etag.includes(' ');
 
-export function parseEtag(stored: string): { readonly etag: string; readonly encryption: CustomerEncryption | undefined } {
+export function parseEtag(stored: string): {
+  readonly etag: string;
+  readonly encryption: CustomerEncryption | undefined;
+} {
   if (!stored.includes(' ')) return { etag: stored, encryption: undefined };
   const [etag = '', size, check = ''] = stored.split(' ');
   return { etag, encryption: { size: Number(size), check } };
@@ -97,7 +106,8 @@ export const objectPartsKey = (ino: number): Buffer => keyOf(TABLES.objectParts)
 export const uploadKey = (bucket: number, key: string, id: number): Buffer =>
   keyOf(TABLES.upload).number(bucket).text(key).number(id).end();
 export const uploadRange = (bucket: number, limit: number): Range => keyOf(TABLES.upload).number(bucket).range(limit);
-export const partKey = (upload: number, number: number): Buffer => keyOf(TABLES.part).number(upload).number(number).end();
+export const partKey = (upload: number, number: number): Buffer =>
+  keyOf(TABLES.part).number(upload).number(number).end();
 export const partRange = (upload: number, limit: number): Range => keyOf(TABLES.part).number(upload).range(limit);
 /** Marks a completed or aborted upload whose parts are still to be removed. */
 export const endedUploadKey = (upload: number): Buffer => keyOf(TABLES.endedUpload).number(upload).end();
@@ -128,7 +138,9 @@ export function encodeObjectParts(parts: readonly ObjectPart[]): Buffer {
 export function decodeObjectParts(value: Uint8Array): ObjectPart[] {
   return decodeRow(value, 'object parts', (reader) => {
     const parts: ObjectPart[] = [];
-    while (reader.remaining > 0) parts.push({ number: reader.varint(), size: reader.varint(), checksum: reader.text() });
+    while (reader.remaining > 0) {
+      parts.push({ number: reader.varint(), size: reader.varint(), checksum: reader.text() });
+    }
     return parts;
   });
 }
@@ -144,7 +156,10 @@ function getLockAndHeaders(reader: ByteReader): Pick<UploadRow, 'lock' | 'header
   const flags = reader.u8();
   const untilMs = reader.varint();
   const mode = (flags & COMPLIANCE) === 0 ? 'governance' : 'compliance';
-  const lock: UploadLock = { retention: untilMs === 0 ? undefined : { mode, untilMs }, legalHold: (flags & LEGAL_HOLD) !== 0 };
+  const lock: UploadLock = {
+    retention: untilMs === 0 ? undefined : { mode, untilMs },
+    legalHold: (flags & LEGAL_HOLD) !== 0,
+  };
   return {
     ...((flags & NO_LOCK) === 0 && { lock }),
     ...((flags & HAS_HEADERS) !== 0 && { headers: getMap(reader) }),
@@ -168,7 +183,9 @@ export function encodeUpload({
   putMap(writer.text(checksumAlgorithm).text(checksumType), metadata);
   if (lock === undefined && headers.size === 0 && (storageClass ?? partsId) === undefined) return writer.copy();
   const lockFlags =
-    lock === undefined ? NO_LOCK : (lock.retention?.mode === 'compliance' ? COMPLIANCE : 0) | (lock.legalHold ? LEGAL_HOLD : 0);
+    lock === undefined
+      ? NO_LOCK
+      : (lock.retention?.mode === 'compliance' ? COMPLIANCE : 0) | (lock.legalHold ? LEGAL_HOLD : 0);
   writer
     .u8(
       lockFlags |

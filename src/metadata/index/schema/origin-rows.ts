@@ -25,7 +25,8 @@ export function originKey(bucket: number, key: string, origin: string): Buffer {
 }
 export const originRange = (bucket: number, key: string, limit: number): Range =>
   keyOf(TABLES.origin).number(bucket).text(originDigest(key)).range(limit);
-export const bucketOriginRange = (bucket: number, limit: number): Range => keyOf(TABLES.origin).number(bucket).range(limit);
+export const bucketOriginRange = (bucket: number, limit: number): Range =>
+  keyOf(TABLES.origin).number(bucket).range(limit);
 /** The bucket's first row. Its time is the start of the last run that has recorded every key. */
 export const recordedKey = (bucket: number): Buffer => keyOf(TABLES.origin).number(bucket).text('').text('').end();
 
@@ -35,6 +36,10 @@ export function encodeOrigin({ version, modifiedMs }: Omit<OriginRow, 'origin'>)
 
 /** @throws DecodeError */
 export function decodeOrigin({ key, value }: Row): OriginRow {
-  const { origin } = parseKey(key, (reader) => ({ bucket: reader.number(), key: reader.text(), origin: reader.text() }));
+  const { origin } = parseKey(key, (reader) => ({
+    bucket: reader.number(),
+    key: reader.text(),
+    origin: reader.text(),
+  }));
   return decodeRow(value, 'origin', (reader) => ({ origin, version: reader.varint(), modifiedMs: reader.varint() }));
 }

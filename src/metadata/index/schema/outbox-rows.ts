@@ -1,4 +1,7 @@
-/** The rows of the outbox: targets, their queues, the state of replicated versions, and the changes whose events are still to come. */
+/**
+ * The rows of the outbox: targets, their queues, the state of replicated versions, and the changes whose events are
+ * still to come.
+ */
 import * as v from 'valibot';
 import { ByteWriter } from '../../../base/data/bytes.js';
 import { count, flag, type Infer, text, texts } from '../../../base/data/schemas.js';
@@ -31,7 +34,10 @@ const targetSchema = v.looseObject({
   backlogMax: count,
   /** The copies that were made in another generation do not count. */
   generation: text,
-  /** Versions that have arrived as copies are sent too if their ids are below this, because the operator has asked for everything. */
+  /**
+   * Versions that have arrived as copies are sent too if their ids are below this, because the operator has asked for
+   * everything.
+   */
   refillBelow: v.optional(count),
   /** The changes that found the queue full. */
   dropped: count,
@@ -41,7 +47,9 @@ const targetSchema = v.looseObject({
   /** What some copies lack. */
   lacks: v.optional(lacksSchema),
   /** It is set while the bucket is searched for versions that lack a copy. A new search has a new serial number. */
-  scan: v.optional(v.object({ serial: count, after: text, afterVersion: v.optional(count), ofRemovals: v.optional(flag) })),
+  scan: v.optional(
+    v.object({ serial: count, after: text, afterVersion: v.optional(count), ofRemovals: v.optional(flag) }),
+  ),
 });
 export type TargetRow = Pick<Infer<typeof targetSchema>, keyof typeof targetSchema.entries>;
 
@@ -76,7 +84,8 @@ export interface EventRow {
   readonly metadata?: readonly (readonly [string, string])[] | undefined;
 }
 
-export const queuedKey = (target: string, number: number): Buffer => keyOf(TABLES.queued).text(target).number(number).end();
+export const queuedKey = (target: string, number: number): Buffer =>
+  keyOf(TABLES.queued).text(target).number(number).end();
 export const queuedRange = (target: string, limit: number, reverse = false): Range =>
   keyOf(TABLES.queued).text(target).range(limit, reverse);
 
@@ -86,7 +95,14 @@ export function parseQueuedKey(key: Uint8Array): { target: string; number: numbe
 }
 
 export function encodeEvent(event: EventRow): Buffer {
-  writer.reset().u8(VERSION).text(event.name).text(event.bucket).varint(event.directory).text(event.owner).text(event.key);
+  writer
+    .reset()
+    .u8(VERSION)
+    .text(event.name)
+    .text(event.bucket)
+    .varint(event.directory)
+    .text(event.owner)
+    .text(event.key);
   writer.varint((event.version ?? -1) + 1).varint(event.size);
   writer.text(event.etag).varint(event.timeMs).varint(event.sequence);
   writer.text(event.rule).text(event.user).text(event.address).text(event.requestId);
@@ -136,7 +152,8 @@ export const REMOVAL = Number.MAX_SAFE_INTEGER - 1;
 /** @param key has one character for each byte */
 export const replicationKey = (bucket: number, key: string, version: number): Buffer =>
   keyOf(TABLES.replication).number(bucket).text(key).number(version).end();
-export const replicationRange = (bucket: number, limit: number): Range => keyOf(TABLES.replication).number(bucket).range(limit);
+export const replicationRange = (bucket: number, limit: number): Range =>
+  keyOf(TABLES.replication).number(bucket).range(limit);
 
 export function parseReplicationKey(key: Uint8Array): { key: string; version: number } {
   const reader = new KeyReader(key);
@@ -145,7 +162,8 @@ export function parseReplicationKey(key: Uint8Array): { key: string; version: nu
 }
 
 export const encodeReplication = (row: ReplicationRow): Buffer => encodeJson(row);
-export const decodeReplication = ({ value }: Pick<Row, 'value'>): ReplicationRow => decodeJson(value, 'replication', replicationSchema);
+export const decodeReplication = ({ value }: Pick<Row, 'value'>): ReplicationRow =>
+  decodeJson(value, 'replication', replicationSchema);
 
 /** The row of a file that has changed since its last event. Its value is 0. */
 export const unannouncedKey = (ino: number): Buffer => keyOf(TABLES.unannounced).number(ino).end();

@@ -49,12 +49,15 @@ function settingText(value: Uint8Array): string | undefined {
 }
 
 /**
- * This marker exists while the pool is closed after a clean stop with all disks online and no stranded records; `clean-stop.ts` defines its
- * value. The next start removes it durably before it writes anything else. Markers begin with a dot, which no setting does.
+ * This marker exists while the pool is closed after a clean stop with all disks online and no stranded records;
+ * `clean-stop.ts` defines its value. The next start removes it durably before it writes anything else. Markers begin
+ * with a dot, which no setting does.
  */
 export const cleanStopKey = (): Buffer => settingKey('.clean-stop');
 
-/** This marker holds a `LastSearch` as JSON. Only a partition of a cluster has it, and without it searches all segments. */
+/**
+ * This marker holds a `LastSearch` as JSON. Only a partition of a cluster has it, and without it searches all segments.
+ */
 export const lastSearchKey = (): Buffer => settingKey('.last-search');
 
 const lastSearchSchema = v.object({
@@ -83,7 +86,9 @@ export async function jsonSetting<T>(
 export const lastSearch = (index: Pick<IndexStore, 'get'>): Promise<LastSearch | undefined> =>
   jsonSetting(index, lastSearchKey(), lastSearchSchema);
 
-/** This marker holds the results of a partition's passes over all blobs and stores, as JSON (pool/jobs/last-passes.ts). */
+/**
+ * This marker holds the results of a partition's passes over all blobs and stores, as JSON (pool/jobs/last-passes.ts).
+ */
 export const lastPassesKey = (): Buffer => settingKey('.last-passes');
 
 /** This marker names the group of disks that `ostraka index place` has chosen for the voters, as JSON. */
@@ -104,7 +109,9 @@ export const featureKey = (feature: OptionalFeature): Buffer => settingKey(`.${f
 /** Returns the optional features that an index uses. */
 export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<OptionalFeature[]> {
   const used: OptionalFeature[] = [];
-  for (const feature of OPTIONAL_FEATURES) if ((await index.get(featureKey(feature))) !== undefined) used.push(feature);
+  for (const feature of OPTIONAL_FEATURES) {
+    if ((await index.get(featureKey(feature))) !== undefined) used.push(feature);
+  }
   return used;
 }
 
@@ -117,7 +124,10 @@ export const operatorKey = (): Buffer => settingKey('console-operator');
 /** This row holds the points that the operator has dismissed in `ostraka doctor`. */
 export const dismissedKey = (): Buffer => settingKey('doctor-dismissed');
 
-/** This row lists the access keys that have been the root credentials of `ostraka server`. An older index may still have them. */
+/**
+ * This row lists the access keys that have been the root credentials of `ostraka server`. An older index may still have
+ * them.
+ */
 export const rootKeysKey = (): Buffer => settingKey('server-root-keys');
 
 /** This row holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
@@ -134,7 +144,10 @@ export const sentBasesKey = (): Buffer => settingKey('.sent-bases');
 /** This row holds the fingerprints of the accounts that other pools have sent. */
 export const importedAccountsKey = (): Buffer => settingKey('.imported-accounts');
 
-/** Holds the id of the key that seals new secrets. Its name has no dot, so that a restore keeps it together with the backups' rows. */
+/**
+ * Holds the id of the key that seals new secrets. Its name has no dot, so that a restore keeps it together with the
+ * backups' rows.
+ */
 export const secretKeyKey = (): Buffer => settingKey('secret-key');
 
 /** This marker exists while the voters' files may still hold secrets that have been sealed since. */
@@ -143,7 +156,10 @@ export const plainRemnantsKey = (): Buffer => settingKey('.plain-remnants');
 /** This marker exists while an export is being imported. A pool that has it is not served. */
 export const restoringKey = (): Buffer => settingKey('.restoring');
 
-/** This marker holds an epoch after a recovery. Records of unknown blobs from earlier epochs are kept until the operator discards them. */
+/**
+ * This marker holds an epoch after a recovery. Records of unknown blobs from earlier epochs are kept until the operator
+ * discards them.
+ */
 export const keepUnknownKey = (): Buffer => settingKey('.keep-unknown');
 
 /** This marker holds the epoch of the last recovery or import. */
@@ -156,7 +172,10 @@ export async function restoredEpoch(index: Pick<IndexStore, 'get'>): Promise<num
   return text !== undefined && /^\d{1,7}$/.test(text) ? Number(text) : 0;
 }
 
-/** This marker holds the epoch of a recovery until all other partitions have stated what they borrow. No older blob is freed meanwhile. */
+/**
+ * This marker holds the epoch of a recovery until all other partitions have stated what they borrow. No older blob is
+ * freed meanwhile.
+ */
 export const unverifiedLoansKey = (): Buffer => settingKey('.unverified-loans');
 
 /** Returns that epoch, or 0. A damaged marker protects all epochs. */
@@ -167,7 +186,10 @@ export async function unverifiedLoansEpoch(index: Pick<IndexStore, 'get'>): Prom
   return /^\d+$/.test(text) ? Number(text) : Number.MAX_SAFE_INTEGER;
 }
 
-/** This marker exists from a recovery until the operator has decided, and all lenders know what this partition still borrows. */
+/**
+ * This marker exists from a recovery until the operator has decided, and all lenders know what this partition still
+ * borrows.
+ */
 export const unstatedLoansKey = (): Buffer => settingKey('.unstated-loans');
 
 /** Whether the operator has yet to decide about a recovery. */

@@ -1,7 +1,7 @@
 /**
- * Quota rows: the limits and the usage of everything below a directory, or of an owner, which is an S3 user, a uid or a gid. A directory's
- * quota is identified by its inode number. Rows are immutable, like inode rows. The usage changes in the same transaction as the files that
- * it counts.
+ * Quota rows: the limits and the usage of everything below a directory, or of an owner, which is an S3 user, a uid or a
+ * gid. A directory's quota is identified by its inode number. Rows are immutable, like inode rows. The usage changes in
+ * the same transaction as the files that it counts.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
@@ -18,7 +18,8 @@ const writer = new ByteWriter(64);
  * The states of a quota:
  * - `counting`: the directory's existing contents are being counted in steps.
  * - `active`: everything is counted.
- * - `clearing`: the quota was removed. Its inodes already count toward the enclosing quota, and their rows are being updated in steps.
+ * - `clearing`: the quota was removed. Its inodes already count toward the enclosing quota, and their rows are being
+ *   updated in steps.
  */
 export const QUOTA_STATES = ['counting', 'active', 'clearing'] as const;
 export type QuotaState = (typeof QUOTA_STATES)[number];
@@ -37,7 +38,13 @@ export interface QuotaRow {
 }
 
 export function encodeQuota(row: QuotaRow): Buffer {
-  writer.reset().u8(VERSION).u8(QUOTA_STATES.indexOf(row.state)).varint(row.parent).varint(row.usedInodes).varint(row.usedBytes);
+  writer
+    .reset()
+    .u8(VERSION)
+    .u8(QUOTA_STATES.indexOf(row.state))
+    .varint(row.parent)
+    .varint(row.usedInodes)
+    .varint(row.usedBytes);
   // One more than the limit, so that there is room for none.
   const limit = (max: number | undefined): number => (max === undefined ? 0 : max + 1);
   return writer.varint(limit(row.inodesMax)).varint(limit(row.bytesMax)).copy();
@@ -72,7 +79,8 @@ export type OwnerKind = (typeof OWNER_KINDS)[number];
 export type OwnerId = `${OwnerKind}:${string}`;
 
 export const isOwnerId = (text: string): text is OwnerId =>
-  text.length <= OWNER_CHARACTERS_MAX && /^(?:user:[\w+=,.@-]{1,64}|user:sso:[^:]+:[ -~]+|[ug]id:(?:0|[1-9]\d{0,9}))$/.test(text);
+  text.length <= OWNER_CHARACTERS_MAX &&
+  /^(?:user:[\w+=,.@-]{1,64}|user:sso:[^:]+:[ -~]+|[ug]id:(?:0|[1-9]\d{0,9}))$/.test(text);
 
 export function parseOwnerId(owner: OwnerId): { readonly kind: OwnerKind; readonly name: string } {
   const kind = OWNER_KINDS.find((each) => owner.startsWith(each)) ?? 'user';
@@ -109,7 +117,12 @@ export function decodeOwnerQuota(value: Uint8Array): OwnerQuotaRow {
       const max = reader.varint();
       return max === 0 ? undefined : max - 1;
     };
-    const counted = { countFrom: reader.varint(), countEnd: reader.varint(), usedInodes: reader.varint(), usedBytes: reader.varint() };
+    const counted = {
+      countFrom: reader.varint(),
+      countEnd: reader.varint(),
+      usedInodes: reader.varint(),
+      usedBytes: reader.varint(),
+    };
     return { ...counted, inodesMax: limit(), bytesMax: limit() };
   });
 }

@@ -1,6 +1,7 @@
 /**
- * The rows of snapshots. A snapshot stores nothing when it is taken. The first later change saves what it replaces: an entire row for the
- * tables that traits.ts marks as saved, and a range of bytes for file contents. README.md has the layout and the rules.
+ * The rows of snapshots. A snapshot stores nothing when it is taken. The first later change saves what it replaces: an
+ * entire row for the tables that traits.ts marks as saved, and a range of bytes for file contents. README.md has the
+ * layout and the rules.
  */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
@@ -17,11 +18,17 @@ const DELETED = 2;
 const FULL = 4;
 const writer = new ByteWriter(256);
 
-/** Slots are the numbers from 1 to one less than this. A front end can fit a slot and an inode number in one number of 52 bits. */
+/**
+ * Slots are the numbers from 1 to one less than this. A front end can fit a slot and an inode number in one number of
+ * 52 bits.
+ */
 export const SNAPSHOT_SLOTS = 2 ** 14;
 
 export interface SnapshotRow {
-  /** Comes from the counter of inode numbers, so ids increase with time, and the snapshot has only inodes with lower numbers. */
+  /**
+   * Comes from the counter of inode numbers, so ids increase with time, and the snapshot has only inodes with lower
+   * numbers.
+   */
   readonly id: number;
   /** No other snapshot has it. Slots are assigned in rotation, so it is long before one is used again. */
   readonly slot: number;
@@ -39,8 +46,23 @@ export interface SnapshotRow {
 
 export const snapshotKey = (id: number): Buffer => keyOf(TABLES.snapshot).number(id).end();
 
-export function encodeSnapshot({ slot, name, created, heldUntilSeconds, scheduled, deleted, full }: SnapshotRow): Buffer {
-  writer.reset().u8(VERSION).varint(slot).text(name).varint(created.seconds).varint(created.nanoseconds).varint(heldUntilSeconds);
+export function encodeSnapshot({
+  slot,
+  name,
+  created,
+  heldUntilSeconds,
+  scheduled,
+  deleted,
+  full,
+}: SnapshotRow): Buffer {
+  writer
+    .reset()
+    .u8(VERSION)
+    .varint(slot)
+    .text(name)
+    .varint(created.seconds)
+    .varint(created.nanoseconds)
+    .varint(heldUntilSeconds);
   return writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0)).copy();
 }
 
@@ -50,7 +72,12 @@ export function decodeSnapshot({ key, value }: Row): SnapshotRow {
   const id = parsed.number();
   parsed.end();
   return decodeRow(value, 'snapshot', (reader) => {
-    const head = { id, slot: reader.varint(), name: reader.text(), created: { seconds: reader.varint(), nanoseconds: reader.varint() } };
+    const head = {
+      id,
+      slot: reader.varint(),
+      name: reader.text(),
+      created: { seconds: reader.varint(), nanoseconds: reader.varint() },
+    };
     const heldUntilSeconds = reader.varint();
     const flags = reader.u8();
     return {
@@ -104,7 +131,7 @@ export function encodeSavedRow(value: Uint8Array | undefined): Buffer {
 export function parseSavedRowKey(saved: Uint8Array): Omit<SavedRow, 'value'> {
   const parsed = new KeyReader(saved);
   const key = parsed.bytes();
-const id = parsed.number();
+  const id = parsed.number();
   parsed.end();
   return { key, id };
 }
@@ -119,7 +146,10 @@ export function decodeSavedRow(row: Row): SavedRow {
   return { key, id, value: exists === 0 ? undefined : reader.bytes(reader.remaining) };
 }
 
-/** Lists a saved row, or the saved ranges of a content (`savedRangesPrefix`), under its snapshot. Diffs and deletions read this table. */
+/**
+ * Lists a saved row, or the saved ranges of a content (`savedRangesPrefix`), under its snapshot. Diffs and deletions
+ * read this table.
+ */
 export const changeKey = (id: number, key: Uint8Array): Buffer => keyOf(TABLES.change).number(id).rest(key).end();
 
 /** The changes that are listed under the snapshots from `from` (inclusive) to `to` (exclusive). */
@@ -137,12 +167,21 @@ export function parseChangeKey(key: Uint8Array): { id: number; key: Buffer } {
   return { id: parsed.number(), key: parsed.rest() };
 }
 
-/** The data of an inode's saved ranges is in the extent table, in this generation plus the snapshot's id. No file reaches it. */
+/**
+ * The data of an inode's saved ranges is in the extent table, in this generation plus the snapshot's id. No file
+ * reaches it.
+ */
 export const SAVED_GENERATION = 2 ** 52;
-/** A garbage row with this generation stands for the extended attributes of a removed inode, which are too large to save in one step. */
+/**
+ * A garbage row with this generation stands for the extended attributes of a removed inode, which are too large to save
+ * in one step.
+ */
 export const XATTRS_GENERATION = SAVED_GENERATION - 1;
 
-/** A range of a content whose bytes at the time of a snapshot are saved. Where it has no saved extent, the file had a hole. */
+/**
+ * A range of a content whose bytes at the time of a snapshot are saved. Where it has no saved extent, the file had a
+ * hole.
+ */
 export interface SavedRange {
   readonly ino: number;
   readonly generation: number;
@@ -151,7 +190,8 @@ export interface SavedRange {
   readonly end: number;
 }
 
-export const savedRangesPrefix = (ino: number, generation: number): Buffer => keyOf(TABLES.savedRange).number(ino).number(generation).end();
+export const savedRangesPrefix = (ino: number, generation: number): Buffer =>
+  keyOf(TABLES.savedRange).number(ino).number(generation).end();
 
 /** Parses a prefix of saved ranges, or a key of the saved packable table. @throws DecodeError */
 export function parseContentKey(key: Uint8Array): { ino: number; generation: number } {
@@ -170,9 +210,9 @@ export const encodeSavedRange = (end: number): Buffer => writer.reset().u8(VERSI
 export function decodeSavedRange({ key, value }: Row): SavedRange {
   const parsed = new KeyReader(key);
   const ino = parsed.number();
-const generation = parsed.number();
-const id = parsed.number();
-const start = parsed.number();
+  const generation = parsed.number();
+  const id = parsed.number();
+  const start = parsed.number();
   parsed.end();
   const end = decodeRow(value, 'saved range', (reader) => reader.varint());
   if (end <= start) throw new DecodeError('empty saved range');

@@ -40,7 +40,10 @@ export interface ProviderRow {
   readonly sealed: { readonly clientSecret: string; readonly tokenSecret: string };
 }
 
-/** It has the name of its role. A release that does not know this row can replace the role, so the row also names the role's id. */
+/**
+ * It has the name of its role. A release that does not know this row can replace the role, so the row also names the
+ * role's id.
+ */
 export interface TrustPolicyRow {
   readonly name: string;
   readonly roleId: string;
@@ -51,14 +54,24 @@ export const providerKey = (name: string): Buffer => keyOf(TABLES.provider).rest
 export const trustPolicyKey = (name: string): Buffer => keyOf(TABLES.trustPolicy).restText(name).end();
 
 export function encodeProvider({ settings, sealed }: ProviderRow): Buffer {
-  return writer.reset().u8(VERSION).text(JSON.stringify(settings)).text(sealed.clientSecret).text(sealed.tokenSecret).copy();
+  return writer
+    .reset()
+    .u8(VERSION)
+    .text(JSON.stringify(settings))
+    .text(sealed.clientSecret)
+    .text(sealed.tokenSecret)
+    .copy();
 }
 
 /** @throws DecodeError */
 export function decodeProvider({ key, value }: Row): ProviderRow {
   return decodeRow(value, 'provider', (reader) => {
     const settings = readJson(reader, 'provider', settingsSchema);
-    return { name: parseAccountKey(key), settings, sealed: { clientSecret: reader.text(), tokenSecret: reader.text() } };
+    return {
+      name: parseAccountKey(key),
+      settings,
+      sealed: { clientSecret: reader.text(), tokenSecret: reader.text() },
+    };
   });
 }
 
@@ -67,5 +80,9 @@ export const encodeTrustPolicy = ({ roleId, document }: TrustPolicyRow): Buffer 
 
 /** @throws DecodeError */
 export function decodeTrustPolicy({ key, value }: Row): TrustPolicyRow {
-  return decodeRow(value, 'trust policy', (reader) => ({ name: parseAccountKey(key), roleId: reader.text(), document: reader.text() }));
+  return decodeRow(value, 'trust policy', (reader) => ({
+    name: parseAccountKey(key),
+    roleId: reader.text(),
+    document: reader.text(),
+  }));
 }

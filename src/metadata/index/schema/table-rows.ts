@@ -14,10 +14,14 @@ export async function* tableRows<Name extends TableName>(
   table: Name,
   clock?: Pick<Clock, 'yield'>,
 ): AsyncGenerator<Decoded<Name>> {
-  for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock)) yield* rows.map(decoderOf(table));
+  for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock)) {
+    yield* rows.map(decoderOf(table));
+  }
 }
 
-/** Calls `use` for each row. It skips a damaged row, also if `use` finds the damage, and returns the last such error. */
+/**
+ * Calls `use` for each row. It skips a damaged row, also if `use` finds the damage, and returns the last such error.
+ */
 export async function loadTable<Name extends TableName>(
   from: Source,
   table: Name,
@@ -29,7 +33,8 @@ export async function loadTable<Name extends TableName>(
     last = error;
     onDamage?.(error);
   };
-  for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock))
+  for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock)) {
     for (const row of rows) await attempt(() => use(decoderOf(table)(row)), damaged);
+  }
   return last;
 }

@@ -1,6 +1,6 @@
 /**
- * Defines the tables of the key space, and builds and parses their keys. README.md lists them. Tags are printable, so that a dump is
- * readable. A tag is never reused with another meaning.
+ * Defines the tables of the key space, and builds and parses their keys. README.md lists them. Tags are printable, so
+ * that a dump is readable. A tag is never reused with another meaning.
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Range } from '../api/index-store.js';
@@ -89,10 +89,12 @@ export const countersKey = (): Buffer => keyOf(TABLES.counters).end();
 
 export const inodeKey = (ino: number): Buffer => keyOf(TABLES.inode).number(ino).end();
 
-export const direntKey = (parent: number, name: string): Buffer => keyOf(TABLES.dirent).number(parent).restText(name).end();
+export const direntKey = (parent: number, name: string): Buffer =>
+  keyOf(TABLES.dirent).number(parent).restText(name).end();
 export const direntRange = (parent: number, limit: number): Range => keyOf(TABLES.dirent).number(parent).range(limit);
 
-export const orderKey = (parent: number, cookie: number): Buffer => keyOf(TABLES.order).number(parent).number(cookie).end();
+export const orderKey = (parent: number, cookie: number): Buffer =>
+  keyOf(TABLES.order).number(parent).number(cookie).end();
 /** Entries of a directory with cookies greater than `after`. */
 export function orderRange(parent: number, after: number, limit: number): Range {
   const all = keyOf(TABLES.order).number(parent).range(limit);
@@ -117,8 +119,18 @@ export const parseXattrKey = (key: Uint8Array): { ino: number; name: string } =>
 export const extentKey = (ino: number, generation: number, offset: number): Buffer =>
   keyOf(TABLES.extent).number(ino).number(generation).number(offset).end();
 /** Extents of one content whose offsets are `from` (inclusive) to `to` (exclusive, default: all). */
-export function extentRange(ino: number, generation: number, from: number, to: number | undefined, limit: number, reverse = false): Range {
-  const end = to === undefined ? keyOf(TABLES.extent).number(ino).number(generation).range(limit).end : extentKey(ino, generation, to);
+export function extentRange(
+  ino: number,
+  generation: number,
+  from: number,
+  to: number | undefined,
+  limit: number,
+  reverse = false,
+): Range {
+  const end =
+    to === undefined
+      ? keyOf(TABLES.extent).number(ino).number(generation).range(limit).end
+      : extentKey(ino, generation, to);
   return { start: extentKey(ino, generation, from), end, limit, reverse };
 }
 export const parseExtentKey = (key: Uint8Array): { ino: number; generation: number; offset: number } => {
@@ -134,7 +146,10 @@ export const endangeredKey = (blob: BlobId): Buffer => keyOf(TABLES.endangered).
 /** Returns the blob id in a key of the blob, references or endangered table. */
 export const parseBlobKey: (key: Uint8Array) => BlobId = parseNumberKey;
 
-/** `serial` distinguishes the dropped locations of one blob: 0 is the entire blob, and 1 and up are places that a rebuild replaced. */
+/**
+ * `serial` distinguishes the dropped locations of one blob: 0 is the entire blob, and 1 and up are places that a
+ * rebuild replaced.
+ */
 export const freeKey = (blob: BlobId, serial: number): Buffer => keyOf(TABLES.free).number(blob).number(serial).end();
 export const freeRangeOfBlob = (blob: BlobId, limit: number, reverse = false): Range =>
   keyOf(TABLES.free).number(blob).range(limit, reverse);
@@ -142,21 +157,26 @@ export const parseFreeKey = (key: Uint8Array): { blob: BlobId; serial: number } 
   parseKey(key, (reader) => ({ blob: reader.number(), serial: reader.number() }));
 
 export const writeBackKey = (writeBackId: number): Buffer => keyOf(TABLES.writeBack).number(writeBackId).end();
-export const stagedBlobKey = (writeBackId: number, blob: BlobId): Buffer => keyOf(TABLES.stagedBlob).number(writeBackId).number(blob).end();
-export const stagedBlobRange = (writeBackId: number, limit: number): Range => keyOf(TABLES.stagedBlob).number(writeBackId).range(limit);
+export const stagedBlobKey = (writeBackId: number, blob: BlobId): Buffer =>
+  keyOf(TABLES.stagedBlob).number(writeBackId).number(blob).end();
+export const stagedBlobRange = (writeBackId: number, limit: number): Range =>
+  keyOf(TABLES.stagedBlob).number(writeBackId).range(limit);
 export const parseStagedBlobKey = (key: Uint8Array): { writeBackId: number; blob: BlobId } =>
   parseKey(key, (reader) => ({ writeBackId: reader.number(), blob: reader.number() }));
 
 export const orphanKey = (ino: number): Buffer => keyOf(TABLES.orphan).number(ino).end();
 export const packableKey = (ino: number): Buffer => keyOf(TABLES.packable).number(ino).end();
-export const garbageKey = (ino: number, generation: number): Buffer => keyOf(TABLES.garbage).number(ino).number(generation).end();
+export const garbageKey = (ino: number, generation: number): Buffer =>
+  keyOf(TABLES.garbage).number(ino).number(generation).end();
 export const parseGarbageKey = (key: Uint8Array): { ino: number; generation: number } =>
   parseKey(key, (reader) => ({ ino: reader.number(), generation: reader.number() }));
 
 export const quotaKey = (quota: number): Buffer => keyOf(TABLES.quota).number(quota).end();
 /** A directory whose entries are still to be counted in a quota. */
-export const quotaWalkKey = (quota: number, ino: number): Buffer => keyOf(TABLES.quotaWalk).number(quota).number(ino).end();
-export const quotaWalkRange = (quota: number, limit: number): Range => keyOf(TABLES.quotaWalk).number(quota).range(limit);
+export const quotaWalkKey = (quota: number, ino: number): Buffer =>
+  keyOf(TABLES.quotaWalk).number(quota).number(ino).end();
+export const quotaWalkRange = (quota: number, limit: number): Range =>
+  keyOf(TABLES.quotaWalk).number(quota).range(limit);
 export const parseQuotaWalkKey = (key: Uint8Array): { quota: number; ino: number } =>
   parseKey(key, (reader) => ({ quota: reader.number(), ino: reader.number() }));
 
@@ -169,4 +189,5 @@ export function parseNumberKey(key: Uint8Array): number {
 }
 
 /** All rows of a table, `limit` at a time. */
-export const tableRange = (table: (typeof TABLES)[keyof typeof TABLES], limit: number): Range => keyOf(table).range(limit);
+export const tableRange = (table: (typeof TABLES)[keyof typeof TABLES], limit: number): Range =>
+  keyOf(table).range(limit);

@@ -1,11 +1,28 @@
-/** Declares, for each table, how its rows are decoded and what snapshots, locks, backups, moves and the check do with them. */
+/**
+ * Declares, for each table, how its rows are decoded and what snapshots, locks, backups, moves and the check do with
+ * them.
+ */
 import { DecodeError } from '../../../base/data/bytes.js';
 import type { Loan } from '../../../base/data/location.js';
 import type { Row } from '../api/index-store.js';
 import { KeyReader } from '../kv/keys.js';
-import { decodeAccessKey, decodeUser, decodeDeletedUser, decodeGroup, decodePolicy, decodeRole } from './account-rows.js';
+import {
+  decodeAccessKey,
+  decodeUser,
+  decodeDeletedUser,
+  decodeGroup,
+  decodePolicy,
+  decodeRole,
+} from './account-rows.js';
 import { decodeProvider, decodeTrustPolicy } from './sso-rows.js';
-import { decodeEndangered, decodeLocationRow, decodeReferences, BORROWED, decodeLoan, parseLoanKey } from './blob-rows.js';
+import {
+  decodeEndangered,
+  decodeLocationRow,
+  decodeReferences,
+  BORROWED,
+  decodeLoan,
+  parseLoanKey,
+} from './blob-rows.js';
 import { decodeBytes, decodeOrder, parseDirent } from './dirent-row.js';
 import { decodeExtent, type Extent } from './extent-row.js';
 import { decodeInode, type InodeRow } from './inode-row.js';
@@ -47,17 +64,33 @@ import { decodeCounters, decodeNumber, decodeWriteBack } from './work-rows.js';
 export type TableName = keyof typeof TABLES;
 
 interface Traits {
-  /** Which snapshots hold the rows: all, only full ones, or none. Saving, reading, releasing and checking follow this. */
+  /**
+   * Which snapshots hold the rows: all, only full ones, or none. Saving, reading, releasing and checking follow this.
+   */
   readonly saved: 'always' | 'full' | 'never';
-  /** Which guards examine a written key. `locks` includes `mirrors`. Both guards also see every changed inode and name, as decoded rows. */
+  /**
+   * Which guards examine a written key. `locks` includes `mirrors`. Both guards also see every changed inode and name,
+   * as decoded rows.
+   */
   readonly guard: 'locks' | 'mirrors' | 'none';
-  /** How a backup carries a row: among the attributes of its inode, as a link to an inode, in a record, or in the settings of the tree. */
+  /**
+   * How a backup carries a row: among the attributes of its inode, as a link to an inode, in a record, or in the
+   * settings of the tree.
+   */
   readonly sent: 'attribute' | 'link' | 'record' | 'setting' | 'no';
-  /** The same for a move between partitions. It finds a `key` row by its S3 key, and copies a `setting` to each partition of the bucket. */
+  /**
+   * The same for a move between partitions. It finds a `key` row by its S3 key, and copies a `setting` to each
+   * partition of the bucket.
+   */
   readonly moved: 'attribute' | 'key' | 'record' | 'setting' | 'no';
-  /** The key begins with the number of an inode, or with the id of an upload or a snapshot, which comes from the same counter. */
+  /**
+   * The key begins with the number of an inode, or with the id of an upload or a snapshot, which comes from the same
+   * counter.
+   */
   readonly byInode: boolean;
-  /** The rows follow from other rows, or are rewritten when they are needed. Any other table needs a repair of its own. */
+  /**
+   * The rows follow from other rows, or are rewritten when they are needed. Any other table needs a repair of its own.
+   */
   readonly derived?: true | undefined;
   /** The name in README.md and in messages, unless it is the words of the identifier. */
   readonly title?: string;
@@ -79,7 +112,8 @@ const decodeSymlink = pair(parseNumberKey, (value) => decodeBytes(value, 'symlin
 const decodeXattr = pair(parseXattrKey, (value) => decodeBytes(value, 'xattr'));
 const decodeInodeRow = ({ key, value }: Row): InodeRow => decodeInode(parseNumberKey(key), value);
 const decodeExtentRow = ({ key, value }: Row): Extent => decodeExtent(parseExtentKey(key).offset, value);
-const decodeBorrowed = ({ key, value }: Row): Loan | number => (parseLoanKey(key)[0] === BORROWED.lost ? decodeNumber : decodeLoan)(value);
+const decodeBorrowed = ({ key, value }: Row): Loan | number =>
+  (parseLoanKey(key)[0] === BORROWED.lost ? decodeNumber : decodeLoan)(value);
 const location = ({ value }: Row): Uint8Array => decodeLocationRow(value);
 
 function locationOfLoan(row: Row): Uint8Array | undefined {
@@ -92,7 +126,14 @@ const TRAITS = {
   dirent: { saved: 'always', guard: 'none', sent: 'link', moved: 'key', byInode: true, decode: parseDirent },
   // A snapshot saves contents as ranges instead.
   extent: { saved: 'never', guard: 'locks', sent: 'record', moved: 'record', byInode: true, decode: decodeExtentRow },
-  symlink: { saved: 'always', guard: 'locks', sent: 'attribute', moved: 'attribute', byInode: true, decode: decodeSymlink },
+  symlink: {
+    saved: 'always',
+    guard: 'locks',
+    sent: 'attribute',
+    moved: 'attribute',
+    byInode: true,
+    decode: decodeSymlink,
+  },
   xattr: { saved: 'always', guard: 'locks', sent: 'record', moved: 'record', byInode: true, decode: decodeXattr },
   object: {
     saved: 'full',
@@ -111,7 +152,14 @@ const TRAITS = {
     decode: pair(parseNumberKey, decodeObjectParts),
   },
   version: { saved: 'full', guard: 'mirrors', sent: 'link', moved: 'key', byInode: true, decode: decodeVersion },
-  quota: { saved: 'full', guard: 'none', sent: 'setting', moved: 'setting', byInode: true, decode: pair(parseNumberKey, decodeQuota) },
+  quota: {
+    saved: 'full',
+    guard: 'none',
+    sent: 'setting',
+    moved: 'setting',
+    byInode: true,
+    decode: pair(parseNumberKey, decodeQuota),
+  },
   bucket: { saved: 'full', guard: 'mirrors', sent: 'record', moved: 'setting', byInode: false, decode: decodeBucket },
   // An unfinished upload is no file yet.
   upload: { ...LOCAL, guard: 'mirrors', moved: 'key', byInode: true, decode: decodeUpload },
@@ -128,7 +176,13 @@ const TRAITS = {
   borrowedId: { ...LOCAL, byInode: false, derived: true, decode: pair(parseLoanKey, decodeNumber) },
   lent: { ...LOCAL, byInode: false, decode: pair(parseLoanKey, decodeNumber) },
   chunkHash: { ...LOCAL, byInode: false, derived: true, decode: ({ value }) => decodeCopies(value) },
-  examined: { ...LOCAL, byInode: false, derived: true, title: 'examined blob', decode: pair(parseBlobKey, decodeNumber) },
+  examined: {
+    ...LOCAL,
+    byInode: false,
+    derived: true,
+    title: 'examined blob',
+    decode: pair(parseBlobKey, decodeNumber),
+  },
   backReference: { ...LOCAL, byInode: false, derived: true, decode: decodeBackReference },
   blobUsage: { ...LOCAL, byInode: false, derived: true, decode: pair(parseBlobKey, decodeUsage) },
   sparseBlob: { ...LOCAL, byInode: false, derived: true, decode: pair(parseSparseBlobKey, decodeNumber) },
@@ -159,7 +213,12 @@ const TRAITS = {
   replica: { ...LOCAL, byInode: true, decode: decodeMirror },
   received: { ...LOCAL, byInode: true, title: 'received state', decode: decodeReceived },
   target: { ...LOCAL, byInode: false, decode: decodeTarget },
-  queued: { ...LOCAL, byInode: false, title: 'queued event', decode: (row) => [parseQueuedKey(row.key), decodeEvent(row)] },
+  queued: {
+    ...LOCAL,
+    byInode: false,
+    title: 'queued event',
+    decode: (row) => [parseQueuedKey(row.key), decodeEvent(row)],
+  },
   unannounced: { ...LOCAL, byInode: false, title: 'unannounced file', decode: numbers },
   eventWalk: { ...LOCAL, byInode: false, decode: decodeEventWalk },
   binding: { ...LOCAL, byInode: false, decode: ({ value }) => decodeNumber(value) },
@@ -174,13 +233,21 @@ const TRAITS = {
   quotaWalk: { ...LOCAL, byInode: true, decode: pair(parseQuotaWalkKey, decodeNumber) },
   setting: { ...LOCAL, byInode: false, decode: ({ value }) => decodeSetting(value) },
   writeBack: { ...LOCAL, byInode: false, title: 'write-back', decode: pair(parseNumberKey, decodeWriteBack) },
-  diskOut: { ...LOCAL, byInode: false, derived: true, title: 'offline disk', decode: pair(parseNumberKey, decodeDiskOut) },
+  diskOut: {
+    ...LOCAL,
+    byInode: false,
+    derived: true,
+    title: 'offline disk',
+    decode: pair(parseNumberKey, decodeDiskOut),
+  },
   orphan: { ...LOCAL, byInode: true, derived: true, decode: numbers },
   // The owner of the jobs decodes their rows.
   job: { ...LOCAL, byInode: false, decode: (row) => row },
 } as const satisfies Record<TableName, Traits>;
 
-/** The tables with one value of a trait. Code that handles each of them is typed with this, so that it cannot omit one. */
+/**
+ * The tables with one value of a trait. Code that handles each of them is typed with this, so that it cannot omit one.
+ */
 export type TablesWith<Trait extends keyof Traits, Value extends Traits[Trait]> = {
   [Name in TableName]: (typeof TRAITS)[Name] extends Readonly<Record<Trait, Value>> ? Name : never;
 }[TableName];

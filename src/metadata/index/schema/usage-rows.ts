@@ -1,6 +1,7 @@
 /**
- * The rows that tell how much of each blob is in use, and by which extents. They are hints that follow from the extents: a wrong or missing
- * one costs space or time, and never data. namespace/usage/README.md explains how they are kept.
+ * The rows that tell how much of each blob is in use, and by which extents. They are hints that follow from the
+ * extents: a wrong or missing one costs space or time, and never data. namespace/usage/README.md explains how they are
+ * kept.
  */
 import * as v from 'valibot';
 import { ByteWriter, DecodeError } from '../../../base/data/bytes.js';
@@ -27,7 +28,8 @@ export function backReferenceKey(ino: number, generation: number, { blob, offset
   return keyOf(TABLES.backReference).number(blob).number(ino).number(generation).number(offset).end();
 }
 
-export const backReferenceRange = (blob: BlobId, limit: number): Range => keyOf(TABLES.backReference).number(blob).range(limit);
+export const backReferenceRange = (blob: BlobId, limit: number): Range =>
+  keyOf(TABLES.backReference).number(blob).range(limit);
 
 export function encodeBackReference({ bytes, blobOffset }: BlobExtent): Buffer {
   return writer.reset().u8(VERSION).varint(bytes).varint(blobOffset).copy();
@@ -41,13 +43,16 @@ export function decodeBackReference({ key, value }: Row): BackReference {
     generation: reader.number(),
     offset: reader.number(),
   }));
-  const { bytes, blobOffset } = decodeRow(value, 'back reference', (reader) => ({ bytes: reader.varint(), blobOffset: reader.varint() }));
+  const { bytes, blobOffset } = decodeRow(value, 'back reference', (reader) => ({
+    bytes: reader.varint(),
+    blobOffset: reader.varint(),
+  }));
   return { ino, generation, extent: { kind: 'blob', offset, bytes, blob, blobOffset } };
 }
 
 /**
- * - `plain`: the blob is not compressed, no two extents overlap, and no older version or other partition has one. A transaction can
- *   update the figures exactly.
+ * - `plain`: the blob is not compressed, no two extents overlap, and no older version or other partition has one. A
+ *   transaction can update the figures exactly.
  * - `measured`: the figures are exact until the next change.
  * - `outdated`: the blob waits to be measured.
  */
@@ -77,7 +82,10 @@ export interface BlobUsage extends SpaceTotals {
   readonly historyBytes: number;
   /** The content that other partitions cover. */
   readonly elsewhereBytes: number;
-  /** The stored size that the blob would have if all its content compressed as the covered part does. By default it is `storedBytes`. */
+  /**
+   * The stored size that the blob would have if all its content compressed as the covered part does. By default it is
+   * `storedBytes`.
+   */
   readonly scaledBytes?: number | undefined;
 }
 
@@ -140,7 +148,8 @@ export function addTotals(sum: SpaceTotals, more: SpaceTotals, sign: 1 | -1 = 1)
   };
 }
 
-export const sameTotals = (a: SpaceTotals, b: SpaceTotals): boolean => TOTALS_FIELDS.every((field) => a[field] === b[field]);
+export const sameTotals = (a: SpaceTotals, b: SpaceTotals): boolean =>
+  TOTALS_FIELDS.every((field) => a[field] === b[field]);
 
 export const spaceTotalsKey = (storageClass: number): Buffer => keyOf(TABLES.spaceTotals).number(storageClass).end();
 
@@ -162,7 +171,10 @@ export function decodeSpaceTotals(value: Uint8Array): SpaceTotals {
 }
 
 /** Returns the class and the totals in a row. @throws DecodeError */
-export const decodeSpaceTotalsRow = ({ key, value }: Row): [number, SpaceTotals] => [parseNumberKey(key), decodeSpaceTotals(value)];
+export const decodeSpaceTotalsRow = ({ key, value }: Row): [number, SpaceTotals] => [
+  parseNumberKey(key),
+  decodeSpaceTotals(value),
+];
 
 /** A blob that is worth repacking. Blobs of a lower rank gain more space for each byte that is copied. */
 export interface SparseBlob {
@@ -200,7 +212,9 @@ export const usageSurveyKey = (): Buffer => settingKey('.usage-survey');
 export const usageSurveySchema = v.object({
   /** The last epoch whose daemon has kept these rows. */
   epoch: integer(0),
-  /** The key, in hexadecimal, at which the comparison with the extents continues. It is null once the rows are complete. */
+  /**
+   * The key, in hexadecimal, at which the comparison with the extents continues. It is null once the rows are complete.
+   */
   next: v.nullable(v.string()),
 });
 export type UsageSurvey = Infer<typeof usageSurveySchema>;

@@ -29,7 +29,8 @@ const flipped = (number: number): number => (number === 0 ? 0 : Number.MAX_SAFE_
 
 export const versionKey = (bucket: number, key: string, version: number): Buffer =>
   keyOf(TABLES.version).number(bucket).text(key).number(flipped(version)).end();
-export const bucketVersionRange = (bucket: number, limit: number): Range => keyOf(TABLES.version).number(bucket).range(limit);
+export const bucketVersionRange = (bucket: number, limit: number): Range =>
+  keyOf(TABLES.version).number(bucket).range(limit);
 export const versionRange = (bucket: number, key: string, limit: number): Range =>
   keyOf(TABLES.version).number(bucket).text(key).range(limit);
 /** The row that leads from the inode of an older version back to its key. */
@@ -50,7 +51,12 @@ export function decodeVersion({ key, value }: Row): VersionRow {
   return decodeRow(value, 'version', (reader) => {
     const ino = reader.varint();
     const order = name.version === 0 ? reader.varint() : name.version;
-    return { ...name, order, ino, deleted: ino === 0 ? { seconds: reader.varint(), nanoseconds: reader.varint() } : undefined };
+    return {
+      ...name,
+      order,
+      ino,
+      deleted: ino === 0 ? { seconds: reader.varint(), nanoseconds: reader.varint() } : undefined,
+    };
   });
 }
 
@@ -64,7 +70,9 @@ export function decodeVersionLink({ key, value }: Row): VersionRow {
   return decodeRow(value, 'version link', (reader) => {
     const numbers = { bucket: reader.varint(), version: reader.varint(), order: reader.varint() };
     const text = reader.text();
-    if (text.length > KEY_BYTES_MAX || /[\u0100-\uffff]/.test(text)) throw new DecodeError('version link row with an invalid key');
+    if (text.length > KEY_BYTES_MAX || /[\u0100-\uffff]/.test(text)) {
+      throw new DecodeError('version link row with an invalid key');
+    }
     return { ...numbers, key: text, ino, deleted: undefined };
   });
 }

@@ -1,6 +1,6 @@
 /**
- * Rows of work in progress, which the next daemon finishes after a crash: write-backs and their staged blobs, unlinked open files, content
- * to be dropped, and files to be packed. The pool's counters are here too.
+ * Rows of work in progress, which the next daemon finishes after a crash: write-backs and their staged blobs, unlinked
+ * open files, content to be dropped, and files to be packed. The pool's counters are here too.
  */
 import { ByteWriter } from '../../../base/data/bytes.js';
 import { decodeRow } from './values.js';
@@ -50,5 +50,9 @@ export function encodeCounters(counters: Counters): Buffer {
 
 /** @throws DecodeError */
 export function decodeCounters(value: Uint8Array): Counters {
-  return decodeRow(value, 'counters', (reader) => ({ inodes: reader.varint(), usedBytes: reader.varint(), nextIno: reader.varint() }));
+  return decodeRow(value, 'counters', (reader) => ({
+    inodes: reader.varint(),
+    usedBytes: reader.varint(),
+    nextIno: reader.varint(),
+  }));
 }

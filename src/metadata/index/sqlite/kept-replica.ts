@@ -1,7 +1,7 @@
 /**
- * The synced replica of a cluster's node. A file beside it records its last full verification, and a follower renews that in the
- * background, so a node that becomes the leader need not read the whole replica. A reboot voids the record, because a disk may lose writes
- * in a power cut.
+ * The synced replica of a cluster's node. A file beside it records its last full verification, and a follower renews
+ * that in the background, so a node that becomes the leader need not read the whole replica. A reboot voids the record,
+ * because a disk may lose writes in a power cut.
  */
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -55,7 +55,9 @@ export class KeptReplica extends SqliteWorkingReplica {
     const { bootId, clock } = this.#options;
     const damage = await super.verify(pause);
     const recording =
-      damage === undefined ? writeFile(this.#record, `${bootId} ${clock.now().seconds}`, { mode: 0o600 }) : rm(this.#record);
+      damage === undefined
+        ? writeFile(this.#record, `${bootId} ${clock.now().seconds}`, { mode: 0o600 })
+        : rm(this.#record);
     await recording.catch(ignoreFailure);
     return damage;
   }

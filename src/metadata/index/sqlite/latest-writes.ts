@@ -1,6 +1,7 @@
 /**
- * Finds the last write to a key among undecoded log entries. It is a hash table (open addressing, linear probing) of positions in the
- * entries. It allocates no object per write, because most writes are never looked up. `UnwrittenRows` owns it.
+ * Finds the last write to a key among undecoded log entries. It is a hash table (open addressing, linear probing) of
+ * positions in the entries. It allocates no object per write, because most writes are never looked up. `UnwrittenRows`
+ * owns it.
  */
 import { must } from '../../../base/assert.js';
 import { valueBehind, type KeyVisitor } from '../kv/entry.js';
@@ -25,7 +26,10 @@ export class LatestWrites implements KeyVisitor {
     return this.#size;
   }
 
-  /** Registers the latest write to the key between `start` and `end` in the payload. The payload must not change afterwards. */
+  /**
+   * Registers the latest write to the key between `start` and `end` in the payload. The payload must not change
+   * afterwards.
+   */
   add(payload: Uint8Array, start: number, end: number): void {
     if (this.#payloads.at(-1) !== payload) this.#payloads.push(payload);
     if (2 * this.#size * SLOT_WORDS >= this.#words.length) this.#grow();
@@ -42,7 +46,9 @@ export class LatestWrites implements KeyVisitor {
   /** A view of the value, null (deleted) or undefined (nothing was written to this key). */
   get(key: Uint8Array): Buffer | null | undefined {
     const slot = this.#slotOf(hashOf(key, 0, key.length), key, 0, key.length);
-    return this.#words[slot + ENTRY] === 0 ? undefined : valueBehind(this.#payloadOf(slot), this.#words[slot + KEY_END] as number);
+    return this.#words[slot + ENTRY] === 0
+      ? undefined
+      : valueBehind(this.#payloadOf(slot), this.#words[slot + KEY_END] as number);
   }
 
   /** Returns an independent copy. */
@@ -62,7 +68,9 @@ export class LatestWrites implements KeyVisitor {
   #slotOf(hash: number, bytes: Uint8Array, start: number, end: number): number {
     const words = this.#words;
     let slot = firstSlot(words, hash);
-    while (words[slot + ENTRY] !== 0 && !(words[slot + HASH] === hash && this.#has(slot, bytes, start, end))) slot = nextSlot(words, slot);
+    while (words[slot + ENTRY] !== 0 && !(words[slot + HASH] === hash && this.#has(slot, bytes, start, end))) {
+      slot = nextSlot(words, slot);
+    }
     return slot;
   }
 
@@ -70,14 +78,16 @@ export class LatestWrites implements KeyVisitor {
     const shift = (this.#words[slot + KEY_START] as number) - start;
     if (this.#words[slot + KEY_END] !== end + shift) return false;
     const payload = this.#payloadOf(slot);
-    for (let at = start; at < end; at++) if (bytes[at] !== payload[at + shift]) return false;
+    for (let at = start; at < end; at++) {
+      if (bytes[at] !== payload[at + shift]) return false;
+    }
     return true;
   }
 
   #grow(): void {
     const old = this.#words;
     const words = new Int32Array(old.length * 4);
-this.#words = words;
+    this.#words = words;
     for (let from = 0; from < old.length; from += SLOT_WORDS) {
       if (old[from + ENTRY] === 0) continue;
       let slot = firstSlot(words, old[from + HASH] as number);
@@ -87,7 +97,8 @@ this.#words = words;
   }
 }
 
-const firstSlot = (words: Int32Array, hash: number): number => Math.imul(hash ^ (hash >>> 15), SLOT_WORDS) & (words.length - 1);
+const firstSlot = (words: Int32Array, hash: number): number =>
+  Math.imul(hash ^ (hash >>> 15), SLOT_WORDS) & (words.length - 1);
 const nextSlot = (words: Int32Array, slot: number): number => (slot + SLOT_WORDS) & (words.length - 1);
 
 /** FNV-1a, 32 bits. */

@@ -9,7 +9,9 @@ import { packageRoot } from '../../../base/package-root.js';
 
 type Binding = Pick<Database.Options, 'nativeBinding'>;
 
-/** An installation by npm has the module here. A checkout and the Debian package have it in better-sqlite3's own folder. */
+/**
+ * An installation by npm has the module here. A checkout and the Debian package have it in better-sqlite3's own folder.
+ */
 const INSTALLED = join(packageRoot, 'native/sqlite/build/better_sqlite3.node');
 const KEY = 'ostraka-sqlite';
 
@@ -43,6 +45,10 @@ function hidesReadErrors(open: Open): boolean {
 
 /** @throws OperatingError ENOENT unless this SQLite has the cipher and reports failed reads (I8) */
 export function verifyLibrary(open: Open): void {
-  const fault = !hasCipher(open) ? 'has no cipher' : hidesReadErrors(open) ? 'takes a failed read for a success' : undefined;
+  const fault = !hasCipher(open)
+    ? 'has no cipher'
+    : hidesReadErrors(open)
+      ? 'takes a failed read for a success'
+      : undefined;
   if (fault !== undefined) throw loadFailure('SQLite', new Error(`it is not Ostraka's own build, and ${fault}`));
 }

@@ -1,6 +1,6 @@
 /**
- * Reads entries from a voter's log on the replica thread. It reads them in chunks, verifies them, and keeps only their payloads. The
- * buffers are reused for the next batch.
+ * Reads entries from a voter's log on the replica thread. It reads them in chunks, verifies them, and keeps only their
+ * payloads. The buffers are reused for the next batch.
  */
 import { Buffer } from 'node:buffer';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
@@ -39,7 +39,9 @@ export class LogEntries {
     const reader = new RunReader(from, to, this.#cipher);
     // Records are longer than what is kept of them. Memory that is never written is never there.
     const most = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
-    if (this.#packed.length < most) this.#packed = Buffer.allocUnsafeSlow(Math.ceil(most / PACKED_STEP_BYTES) * PACKED_STEP_BYTES);
+    if (this.#packed.length < most) {
+      this.#packed = Buffer.allocUnsafeSlow(Math.ceil(most / PACKED_STEP_BYTES) * PACKED_STEP_BYTES);
+    }
     if (this.#chunk.length === 0) this.#chunk = Buffer.allocUnsafeSlow(READ_BYTES);
     let path = '';
     try {

@@ -8,8 +8,8 @@ import { nativeRows } from '../../../base/native/native-rows.js';
 import { binding, hasCipher, verifyLibrary } from './library.js';
 
 /**
- * Returns the statements that make a new connection encrypt its pages. AEGIS-256 is authenticated, and uses the processor's AES
- * instructions. The prefix "raw:" bypasses the library's derivation of a key from a passphrase.
+ * Returns the statements that make a new connection encrypt its pages. AEGIS-256 is authenticated, and uses the
+ * processor's AES instructions. The prefix "raw:" bypasses the library's derivation of a key from a passphrase.
  */
 export function keyStatements(keys: PoolKeys): string {
   return `PRAGMA cipher = 'aegis'; PRAGMA algorithm = 'aegis-256'; PRAGMA key = 'raw:${keys.derive('replica').toString('hex')}';`;
@@ -22,7 +22,8 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
     if (keys !== undefined) db.exec(keyStatements(keys));
     // The declared type lacks the second parameter, the entry point.
     const load: (path: string, entry: string) => unknown = db.loadExtension.bind(db);
-    // Each entry point serves one copy of SQLite. After an upgrade, the new threads of a running daemon may have another than its old ones.
+    // Each entry point serves one copy of SQLite. After an upgrade, the new threads of a running daemon may have
+    // another than its old ones.
     load(nativeRows().path, db instanceof Database ? 'ostraka_plain_init' : 'ostraka_encrypted_init');
   } catch (error) {
     db.close();
@@ -31,7 +32,8 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
   return db;
 }
 
-const open = (path: string, options?: Database.Options): Database.Database => new Database(path, { ...options, ...binding });
+const open = (path: string, options?: Database.Options): Database.Database =>
+  new Database(path, { ...options, ...binding });
 let verified = false;
 
 function openVerified(path: string, options: Database.Options, encrypted: boolean): Database.Database {
@@ -42,15 +44,23 @@ function openVerified(path: string, options: Database.Options, encrypted: boolea
   return open(path, options);
 }
 
-/** The library reports a missing directory as a TypeError. Here it means that a disk has gone, which is an operating error. */
+/**
+ * The library reports a missing directory as a TypeError. Here it means that a disk has gone, which is an operating
+ * error.
+ */
 function connect(path: string, options: Database.Options, encrypted: boolean): Database.Database {
   try {
     return openVerified(path, options, encrypted);
   } catch (error) {
-    if (error instanceof TypeError && error.message.includes('the directory does not exist'))
+    if (error instanceof TypeError && error.message.includes('the directory does not exist')) {
       throw new OperatingError('EIO', error.message, { path, cause: error });
-    if (error instanceof Error && /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message))
+    }
+    if (
+      error instanceof Error &&
+      /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message)
+    ) {
       throw loadFailure('SQLite', error);
+    }
     throw error;
   }
 }

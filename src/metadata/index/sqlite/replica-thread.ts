@@ -1,6 +1,7 @@
 /**
- * The main thread's handle on one worker thread that runs SQLite (replica-worker.ts). The thread runs one job at a time, for any replica.
- * Only `ReplicaThreads` creates and ends it. It keeps the process alive only while a job is running.
+ * The main thread's handle on one worker thread that runs SQLite (replica-worker.ts). The thread runs one job at a
+ * time, for any replica. Only `ReplicaThreads` creates and ends it. It keeps the process alive only while a job is
+ * running.
  */
 import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../../../base/assert.js';
@@ -77,11 +78,15 @@ export class ReplicaThread {
    * Runs a job. `alive` is called whenever the job signals progress, and `detail` is attached to errors.
    * @throws JobError; OperatingError EIO if the thread has ended
    */
-  run<K extends Job['kind']>(job: Extract<Job, { kind: K }>, detail: ErrorDetail, alive: () => void): Promise<JobAnswers[K]> {
+  run<K extends Job['kind']>(
+    job: Extract<Job, { kind: K }>,
+    detail: ErrorDetail,
+    alive: () => void,
+  ): Promise<JobAnswers[K]> {
     assert(this.#running === undefined, 'a thread runs one job at a time');
     if (this.#gone !== undefined) return Promise.reject(ended(this.#gone, detail));
     this.#lastId++;
-const id = this.#lastId;
+    const id = this.#lastId;
     return new Promise<JobAnswers[K]>((resolve, reject) => {
       this.#running = { id, detail, alive, resolve: resolve as (answer: unknown) => void, reject };
       this.#worker.ref();
@@ -96,7 +101,10 @@ const id = this.#lastId;
     this.#worker.postMessage(request);
   }
 
-  /** Abandons a hung thread. The process will not wait for it, not even in `process.exit`, which normally joins all threads. */
+  /**
+   * Abandons a hung thread. The process will not wait for it, not even in `process.exit`, which normally joins all
+   * threads.
+   */
   leaveBehind(): void {
     this.#worker.unref();
     if (leftBehind.size === 0) process.on('exit', exitWithoutThreads);
@@ -139,8 +147,8 @@ const id = this.#lastId;
 function ended(why: Error, detail: ErrorDetail): Error {
   const { message, cause } = why;
   if (isBug(why)) return why;
-  // If a thread cannot start for lack of descriptors, only its error message shows that, or the message of a native module that failed to
-  // load.
+  // If a thread cannot start for lack of descriptors, only its error message shows that, or the message of a native
+  // module that failed to load.
   const code = /EMFILE|ENFILE|too many open files/i.test(`${message} ${String(cause)}`) ? 'EMFILE' : 'EIO';
   return new OperatingError(code, `a replica's thread ended: ${message}`, { ...detail, cause: why });
 }

@@ -1,10 +1,11 @@
 /**
- * Runs the SQLite calls of all of a pool's replicas on one thread, and keeps a hung disk from blocking the others. Each replica has a
- * `ReplicaClient`, and jobs run in arrival order. The thread starts with the first job and ends with the last client.
+ * Runs the SQLite calls of all of a pool's replicas on one thread, and keeps a hung disk from blocking the others. Each
+ * replica has a `ReplicaClient`, and jobs run in arrival order. The thread starts with the first job and ends with the
+ * last client.
  *
- * Nothing can interrupt a system call that does not return. After a job has hung, all jobs of its client fail with ETIMEDOUT. If the call
- * does return, the thread ends and the client's owner is notified. A thread keeps one file open at a time, so an abandoned thread holds no
- * other disk.
+ * Nothing can interrupt a system call that does not return. After a job has hung, all jobs of its client fail with
+ * ETIMEDOUT. If the call does return, the thread ends and the client's owner is notified. A thread keeps one file open
+ * at a time, so an abandoned thread holds no other disk.
  *
  *   waiting ──▶ running on the shared thread ──answer──▶ done
  *                  │
@@ -68,7 +69,10 @@ export class ReplicaThreads {
     return new ReplicaClient(this, detail, listener);
   }
 
-  /** Called when the pool closes. From now on any job, even a running one, is abandoned after REPLICA_STOP_STALL_MS without progress. */
+  /**
+   * Called when the pool closes. From now on any job, even a running one, is abandoned after REPLICA_STOP_STALL_MS
+   * without progress.
+   */
   hurry(): void {
     this.#stallMs = REPLICA_STOP_STALL_MS;
     for (const watch of this.#watches) watch();
@@ -89,7 +93,7 @@ export class ReplicaThreads {
   /** Called by a `ReplicaClient` that has ended. The last one stops the thread. */
   async left(): Promise<void> {
     this.#clients--;
-if (this.#clients > 0) return;
+    if (this.#clients > 0) return;
     this.#cancelRest?.();
     const shared = this.#shared;
     this.#shared = undefined;

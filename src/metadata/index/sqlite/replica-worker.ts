@@ -1,7 +1,8 @@
 /**
- * The worker thread that makes the replicas' SQLite calls, which may block on a disk. replica-thread.ts starts it. It serves one request at
- * a time, for any replica, and signals progress so that a slow disk can be told from a dead one. It keeps one file open at a time, so if it
- * hangs it holds no other disk, and another thread can serve the other replicas.
+ * The worker thread that makes the replicas' SQLite calls, which may block on a disk. replica-thread.ts starts it. It
+ * serves one request at a time, for any replica, and signals progress so that a slow disk can be told from a dead one.
+ * It keeps one file open at a time, so if it hangs it holds no other disk, and another thread can serve the other
+ * replicas.
  */
 import { closeSync, openSync, rmSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -59,8 +60,8 @@ function opened(path: string, use: ReplicaUse): SqliteFile {
 }
 
 /**
- * Opens a file, and verifies it if it is small or `verifyAll` is set. Returns undefined if it is damaged. Other errors are thrown, because
- * they do not imply damage.
+ * Opens a file, and verifies it if it is small or `verifyAll` is set. Returns undefined if it is damaged. Other errors
+ * are thrown, because they do not imply damage.
  */
 function openVerified(
   path: string,
@@ -73,8 +74,9 @@ function openVerified(
     file = new SqliteFile(path, use, create, keys);
     const { point, contents } = file.meta();
     // Format version 1 kept no totals in the working replica. They are counted once.
-    if (contents === undefined && use === 'working') file.setMeta(point, file.verify(alive));
-    else if (verifyAll || file.bytes() <= REPLICA_CHECK_BYTES_MAX) {
+    if (contents === undefined && use === 'working') {
+      file.setMeta(point, file.verify(alive));
+    } else if (verifyAll || file.bytes() <= REPLICA_CHECK_BYTES_MAX) {
       file.verify(alive);
       file.verifyPages(true);
     }
@@ -90,7 +92,10 @@ function openVerified(
   }
 }
 
-function openDurable({ path, create, suspect }: Extract<Job, { kind: 'open' }>, alive: () => void): LogPoint | undefined {
+function openDurable(
+  { path, create, suspect }: Extract<Job, { kind: 'open' }>,
+  alive: () => void,
+): LogPoint | undefined {
   close();
   open = openVerified(path, 'durable', { create, verifyAll: suspect }, alive);
   if (open === undefined) return undefined;
@@ -122,7 +127,9 @@ function stage(packed: Uint8Array): number {
   return stageRows(packed);
 }
 
-/** Stages a run and returns its row count. Equal points imply equal entries, whichever voter's log they were read from. */
+/**
+ * Stages a run and returns its row count. Equal points imply equal entries, whichever voter's log they were read from.
+ */
 function stageRun(run: RunFiles, alive: () => void): number {
   const { from, to } = run;
   if (staged === undefined || !samePoint(staged.from, from) || !samePoint(staged.to, to)) {
@@ -160,13 +167,16 @@ function apply({ path, run, tallies }: Extract<Job, { kind: 'apply' }>, alive: (
 function verify({ path, use, tally: before, at }: Extract<Job, { kind: 'verify' }>, alive: () => void): VerifyStep {
   try {
     const first = before.through.length === 0;
-    // The header and the schema are read when the file is opened. The working replica stays open, because it serves on if its name is removed.
+    // The header and the schema are read when the file is opened. The working replica stays open, because it serves on
+    // if its name is removed.
     if (first && use === 'durable') close();
     const file = opened(path, use);
     if (first) file.forgetPages();
     const { point, contents } = file.meta();
     if (contents === undefined) throw new DamagedFileError(`${path} has no row count or checksum total`);
-    if (at !== undefined && !samePoint(point, at)) throw new DamagedFileError(`${path} is not at the expected log position`);
+    if (at !== undefined && !samePoint(point, at)) {
+      throw new DamagedFileError(`${path} is not at the expected log position`);
+    }
     const endMs = systemClock.monotonicMs() + VERIFY_STEP_MS;
     let bytes = 0;
     for (let next = file.verifyNext(before, alive); next !== undefined; next = file.verifyNext(next.tally, alive)) {
@@ -189,8 +199,13 @@ function shrink({ path, use, rewrites }: Extract<Job, { kind: 'shrink' }>): bool
     if (rewrites === true && file.bytes() <= REPLICA_REWRITE_BYTES_MAX) whereRoom(() => file.rewrite());
     const before = file.excessPages();
     // Each step that succeeds makes room for a larger one in the next call.
-    for (let bytes = REPLICA_SHRINK_BYTES; bytes >= SHRINK_BYTES_MIN && before > 0 && file.excessPages() === before; bytes /= 4)
+    for (
+      let bytes = REPLICA_SHRINK_BYTES;
+      bytes >= SHRINK_BYTES_MIN && before > 0 && file.excessPages() === before;
+      bytes /= 4
+    ) {
       whereRoom(() => file.shrink(bytes), spoils);
+    }
     const after = file.excessPages();
     let more = after > 0 && after < before;
     if (use === 'working') whereRoom(() => (more = !file.truncateWal() || more), spoils);
@@ -207,7 +222,9 @@ async function copy({ from, to, pages }: Extract<Job, { kind: 'copy' }>, alive: 
   } catch (error) {
     discard(to);
     // Which of the two is it? Damage is copied faithfully; a disk that cannot be read or written shows itself here too.
-    if (isDamage(error) && isDamaged(from, alive)) throw new DamagedSourceError(error instanceof Error ? error.message : String(error));
+    if (isDamage(error) && isDamaged(from, alive)) {
+      throw new DamagedSourceError(error instanceof Error ? error.message : String(error));
+    }
     throw error;
   }
 }
@@ -238,8 +255,8 @@ function isDamaged(path: string, alive: () => void): boolean {
 }
 
 /**
- * Clears the WAL flags in bytes 18 and 19 of the header (https://www.sqlite.org/fileformat.html). They are copied with the rest of the
- * file, but a copy has no write-ahead log. An encrypted file has these bytes in plain text too.
+ * Clears the WAL flags in bytes 18 and 19 of the header (https://www.sqlite.org/fileformat.html). They are copied with
+ * the rest of the file, but a copy has no write-ahead log. An encrypted file has these bytes in plain text too.
  */
 function leaveWalMode(path: string): void {
   const descriptor = openSync(path, 'r+');
@@ -260,12 +277,14 @@ function pin(path: string): undefined {
 
 async function copyVerified(from: string, to: string, pages: boolean, alive: () => void): Promise<LogPoint> {
   const source = pinned ?? new SqliteFile(from, 'reading', false, keys);
-const isPinned = pinned !== undefined;
+  const isPinned = pinned !== undefined;
   pinned = undefined;
   try {
     // The working replica is written meanwhile, and each write would start the copy over.
     if (!isPinned) source.beginReading();
-    if (source.meta().contents === undefined) throw new DamagedSourceError(`${from} has no row count or checksum total`);
+    if (source.meta().contents === undefined) {
+      throw new DamagedSourceError(`${from} has no row count or checksum total`);
+    }
     // A damaged or crafted file may claim to be larger than any disk.
     checkRoom(dirname(to), source.bytes());
     await source.copyTo(to, alive);
@@ -297,7 +316,10 @@ function stand(path: string, create: boolean): LogPoint {
   return file.meta().point;
 }
 
-/** A write or sync that was refused leaves the working replica at its last commit, and the next attempt writes the same pages again. */
+/**
+ * A write or sync that was refused leaves the working replica at its last commit, and the next attempt writes the same
+ * pages again.
+ */
 const spoilsWorking = (error: unknown): boolean => isDamage(error) && !isRefusal(error);
 
 /** Commits since the last checkpoint. */
@@ -324,7 +346,7 @@ function write(
     throw isRefusal(error) ? new OperatingError('EROFS', 'the disk rejects writes', { cause: error }) : error;
   }
   commits++;
-if (commits < WORKING_CHECKPOINT_COMMITS) return { walBytes: 0, tallies };
+  if (commits < WORKING_CHECKPOINT_COMMITS) return { walBytes: 0, tallies };
   alive();
   let walBytes = 0;
   // The rows are in the write-ahead file. Where a view or a full disk stands in the way, the next commit tries again.
@@ -400,7 +422,13 @@ async function serve({ id, job }: Request): Promise<void> {
     const bug = isBug(error) || error instanceof DecodeError;
     const message = error instanceof Error ? ((bug ? error.stack : undefined) ?? error.message) : String(error);
     const damaged =
-      error instanceof DamagedLogError ? 'log' : error instanceof DamagedSourceError ? 'source' : isDamage(error) ? 'own' : 'none';
+      error instanceof DamagedLogError
+        ? 'log'
+        : error instanceof DamagedSourceError
+          ? 'source'
+          : isDamage(error)
+            ? 'own'
+            : 'none';
     // A native module that cannot be loaded has a remedy of its own.
     const hint = error instanceof OperatingError && error.code === 'ENOENT' ? error.hint : undefined;
     reply({ id, type: 'failed', failure: { code: bug ? 'EIO' : errnoOf(error), message, hint, damaged, bug } });

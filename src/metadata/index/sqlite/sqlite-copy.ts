@@ -18,11 +18,16 @@ export class SqliteCopy implements WorkingCopy {
 }
 
 /**
- * Copies the file at `from` as of one commit, lends the copy to `use`, and removes it. The file may be written in the meantime. The copy is
- * on the system disk, so a hung voter never keeps the working replica's write-ahead log from being reset.
+ * Copies the file at `from` as of one commit, lends the copy to `use`, and removes it. The file may be written in the
+ * meantime. The copy is on the system disk, so a hung voter never keeps the working replica's write-ahead log from
+ * being reset.
  * @param worker is ended by this call
  */
-export async function withCopy<T>(from: string, worker: ReplicaClient, use: (copy: SqliteCopy) => Promise<T>): Promise<T> {
+export async function withCopy<T>(
+  from: string,
+  worker: ReplicaClient,
+  use: (copy: SqliteCopy) => Promise<T>,
+): Promise<T> {
   const to = `${from}.copy`;
   try {
     const point = await worker.request<'copy'>({ kind: 'copy', from, to, pages: true }).finally(() => worker.end());

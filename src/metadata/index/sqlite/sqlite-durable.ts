@@ -1,10 +1,12 @@
 /**
- * Durable replicas: one SQLite file, `replica.sqlite`, on each voter's disk. The quorum log is the only caller. All SQLite calls run in
- * `ReplicaThreads`, so that a hung disk blocks nothing else. Renames, removals and directory syncs go through the `Disk`.
+ * Durable replicas: one SQLite file, `replica.sqlite`, on each voter's disk. The quorum log is the only caller. All
+ * SQLite calls run in `ReplicaThreads`, so that a hung disk blocks nothing else. Renames, removals and directory syncs
+ * go through the `Disk`.
  *
- * After a failed write or sync, damage, or a hung thread, the replica loses its point and is no longer used (I4, I6). After ENOSPC it keeps
- * its point. A replica that lost its point or failed `verify` is suspect: the next open verifies it, whatever its size. A disk on which a
- * thread hangs is refused until the call returns or the disk comes back as a new `Disk`.
+ * After a failed write or sync, damage, or a hung thread, the replica loses its point and is no longer used (I4, I6).
+ * After ENOSPC it keeps its point. A replica that lost its point or failed `verify` is suspect: the next open verifies
+ * it, whatever its size. A disk on which a thread hangs is refused until the call returns or the disk comes back as a
+ * new `Disk`.
  *
  *   open ──▶ at a point ──apply──▶ at a later point (one SQLite transaction)
  *     └────▶ without a point (damaged) ──rebuildFrom / reset──▶ at a point
@@ -19,7 +21,15 @@ import { crashOnBug, isErrno, OperatingError, type ErrorDetail } from '../../../
 import type { Log } from '../../../base/log.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import { damageOf, dropCache, withFile } from '../../../data/disk/device/media.js';
-import type { DurableReplica, LogPoint, LogRun, Pause, PreparedCopy, ReplicaSource, ReplicaStore } from '../../quorum/api/state-machine.js';
+import type {
+  DurableReplica,
+  LogPoint,
+  LogRun,
+  Pause,
+  PreparedCopy,
+  ReplicaSource,
+  ReplicaStore,
+} from '../../quorum/api/state-machine.js';
 import { VERIFY_READ_BYTES, REPLICA_CALLS_MAX } from '../limits.js';
 import { JobError } from './replica-thread.js';
 import { ReplicaThreads, type HangListener, type ReplicaClient } from './replica-threads.js';
@@ -37,7 +47,10 @@ const JOURNAL_MAGIC = Buffer.from('d9d505f920a163d7', 'hex');
 export interface ReplicaStoreOptions {
   readonly clock: Clock;
   readonly log: Log;
-  /** The threads to share with other stores. They hold an encrypted pool's keys. By default the store creates its own, without keys. */
+  /**
+   * The threads to share with other stores. They hold an encrypted pool's keys. By default the store creates its own,
+   * without keys.
+   */
   readonly threads?: ReplicaThreads;
 }
 
@@ -94,13 +107,19 @@ export class SqliteDurableReplica implements DurableReplica {
       const names = await disk.list(this.#directory);
       // SQLite opens the path even if it is a symbolic link or a device, which would not be our file.
       const there = names.includes(FILE) && (await this.#isFile(FILE));
-      // Remove an unfinished copy, a journal without its database, and write-ahead files, which our durable replicas never have.
-      for (const name of names) if (name.startsWith(FILE) && !(there && (name === FILE || name === JOURNAL))) await this.#remove(name);
+      // Remove an unfinished copy, a journal without its database, and write-ahead files, which our durable replicas
+      // never have.
+      for (const name of names) {
+        if (name.startsWith(FILE) && !(there && (name === FILE || name === JOURNAL))) await this.#remove(name);
+      }
       if (there && names.includes(JOURNAL)) await this.#disarmJournal();
       await this.#stand(!there);
       if (this.#point !== undefined) return;
       disk.health.checksumErrors++;
-      this.#log('warn', 'a replica of the index is damaged', { disk: disk.directory, path: posix.join(this.#directory, FILE) });
+      this.#log('warn', 'a replica of the index is damaged', {
+        disk: disk.directory,
+        path: posix.join(this.#directory, FILE),
+      });
     });
   }
 
@@ -113,7 +132,9 @@ export class SqliteDurableReplica implements DurableReplica {
         `entries ${from.position + 1} … ${to.position} applied at ${at.position}`,
       );
       assert(to.epoch >= from.epoch, `entry of epoch ${to.epoch} after epoch ${from.epoch}`);
-      const pieces = await Promise.all(run.pieces.map(async (piece) => ({ ...piece, path: await disk.externalPath(piece.path) })));
+      const pieces = await Promise.all(
+        run.pieces.map(async (piece) => ({ ...piece, path: await disk.externalPath(piece.path) })),
+      );
       const files = { pieces, from: clonePoint(from), to: clonePoint(to) };
       try {
         await this.#verifications.write((tallies) =>
@@ -136,7 +157,13 @@ export class SqliteDurableReplica implements DurableReplica {
       (await this.#readMedia(pause)) ??
       (await this.#verifications.run(
         (tally) =>
-          this.#worker.request<'verify'>({ kind: 'verify', path: this.#path(FILE), use: 'durable', tally, at: clonePoint(this.#usable()) }),
+          this.#worker.request<'verify'>({
+            kind: 'verify',
+            path: this.#path(FILE),
+            use: 'durable',
+            tally,
+            at: clonePoint(this.#usable()),
+          }),
         pause,
       ));
     this.#damage = damage;
@@ -148,8 +175,9 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   /**
-   * Reads the entire file sequentially from the media. This finds unreadable sectors, and fills the page cache for the walk in key order.
-   * Each read takes the lock, because closing a descriptor drops the locks that SQLite holds on the file.
+   * Reads the entire file sequentially from the media. This finds unreadable sectors, and fills the page cache for the
+   * walk in key order. Each read takes the lock, because closing a descriptor drops the locks that SQLite holds on the
+   * file.
    */
   async #readMedia(pause: Pause): Promise<string | undefined> {
     const path = posix.join(this.#directory, FILE);
@@ -169,7 +197,12 @@ export class SqliteDurableReplica implements DurableReplica {
     return this.#exclusive(async () => {
       if (this.#point === undefined || this.#damage !== undefined) return false;
       try {
-        return await this.#worker.request<'shrink'>({ kind: 'shrink', path: this.#path(FILE), use: 'durable', rewrites });
+        return await this.#worker.request<'shrink'>({
+          kind: 'shrink',
+          path: this.#path(FILE),
+          use: 'durable',
+          rewrites,
+        });
       } catch (error) {
         this.#distrust();
         throw error;
@@ -204,7 +237,9 @@ export class SqliteDurableReplica implements DurableReplica {
     this.#base = await disk.externalPath(this.#directory);
     const copy = async (): Promise<LogPoint> => {
       await this.#create(NEW_FILE);
-      return source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: this.#path(NEW_FILE), pages: true }));
+      return source.lend((from) =>
+        this.#worker.request<'copy'>({ kind: 'copy', from, to: this.#path(NEW_FILE), pages: true }),
+      );
     };
     const point = await copy().catch(async (error: unknown) => {
       const { onFull } = disk;
@@ -221,14 +256,16 @@ export class SqliteDurableReplica implements DurableReplica {
     const disk = this.#voter;
     this.#point = undefined;
     await this.#release();
-    // The old database goes before its journal, and both before the new one comes: a journal never meets a database that is not its own.
+    // The old database goes before its journal, and both before the new one comes: a journal never meets a database
+    // that is not its own.
     await this.#removeAll([FILE, JOURNAL]);
     this.#suspects.delete(disk.id);
     await disk.syncDirectory(this.#directory);
     await disk.rename(posix.join(this.#directory, NEW_FILE), posix.join(this.#directory, FILE));
     await this.#stand(false);
-    if (this.point?.position !== point.position)
+    if (this.point?.position !== point.position) {
       throw new OperatingError('EIO', 'a new copy of the index replica failed verification', { disk: disk.directory });
+    }
   }
 
   reset(): Promise<void> {
@@ -259,7 +296,8 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   /**
-   * Lends the file for reading. Nothing changes it until `use` ends. If it proves to be damaged, this replica loses its point.
+   * Lends the file for reading. Nothing changes it until `use` ends. If it proves to be damaged, this replica loses its
+   * point.
    * @throws OperatingError EIO if the replica has no point; any error of `use`
    */
   lend<T>(use: (path: string) => Promise<T>): Promise<T> {
@@ -271,7 +309,10 @@ export class SqliteDurableReplica implements DurableReplica {
         if (error instanceof JobError && error.damaged === 'source') {
           this.#distrust();
           this.#voter.health.checksumErrors++;
-          this.#log('error', 'a replica of the index is damaged', { disk: this.#voter.directory, error: error.message });
+          this.#log('error', 'a replica of the index is damaged', {
+            disk: this.#voter.directory,
+            error: error.message,
+          });
         }
         throw error;
       }
@@ -295,8 +336,8 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   /**
-   * A journal can name a super-journal, which SQLite deletes after the rollback, whatever file on this machine that is. Our journals never
-   * do, so such a journal was crafted. Appending one byte turns it into an ordinary journal.
+   * A journal can name a super-journal, which SQLite deletes after the rollback, whatever file on this machine that is.
+   * Our journals never do, so such a journal was crafted. Appending one byte turns it into an ordinary journal.
    */
   async #disarmJournal(): Promise<void> {
     const file = await this.#openFile(JOURNAL);
@@ -330,7 +371,11 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   #checkOpen(): void {
-    if (this.#closed) throw new OperatingError('EBADF', 'the replica was closed: its voter is offline', { disk: this.#voter.directory });
+    if (this.#closed) {
+      throw new OperatingError('EBADF', 'the replica was closed: its voter is offline', {
+        disk: this.#voter.directory,
+      });
+    }
   }
 
   #distrust(): void {
@@ -383,7 +428,9 @@ export class SqliteDurableReplica implements DurableReplica {
 
   async #removeAll(names: readonly string[]): Promise<void> {
     const there = await this.#voter.list(this.#directory);
-    for (const name of names) if (there.includes(name)) await this.#remove(name);
+    for (const name of names) {
+      if (there.includes(name)) await this.#remove(name);
+    }
   }
 
   #remove(name: string): Promise<void> {
@@ -397,7 +444,11 @@ function parentOf(directory: string): string {
 }
 
 function detailOf(voter: Disk, directory: string): ErrorDetail {
-  return { disk: voter.directory, path: posix.join(directory, FILE), hint: 'The replica will be rebuilt from another voter.' };
+  return {
+    disk: voter.directory,
+    path: posix.join(directory, FILE),
+    hint: 'The replica will be rebuilt from another voter.',
+  };
 }
 
 /** Opens durable replicas in SQLite. */
@@ -420,17 +471,21 @@ export class SqliteReplicaStore implements ReplicaStore {
   /** @throws OperatingError ETIMEDOUT while an earlier call hangs on this disk */
   async open(voter: Disk, directory: string): Promise<DurableReplica> {
     const detail = detailOf(voter, directory);
-    if (this.#hung.has(voter))
+    if (this.#hung.has(voter)) {
       throw new OperatingError('ETIMEDOUT', 'a call to the index replica on this disk is hung', {
         ...detail,
         hint: 'The replica will be used again when the call returns or the disk is remounted.',
       });
+    }
     const shared = { log: this.#log, threads: this.#threads, suspects: this.#suspects };
     const replica = new SqliteDurableReplica(voter, directory, shared, {
       hung: () => {
         voter.health.stalls++;
         this.#hung.add(voter);
-        this.#log('error', 'a replica is hung on its disk; its thread was abandoned', { ...detail, threads: this.#threads.stuck });
+        this.#log('error', 'a replica is hung on its disk; its thread was abandoned', {
+          ...detail,
+          threads: this.#threads.stuck,
+        });
       },
       returned: () => {
         this.#hung.delete(voter);

@@ -17,22 +17,32 @@ function codeOf(thrown: unknown): string {
 }
 
 /**
- * Returns whether the file can no longer be trusted after this error. That holds for damage, and for a failed write or sync, which leaves
- * the disk's content unknown. It does not hold for a full disk, because SQLite rolls back.
+ * Returns whether the file can no longer be trusted after this error. That holds for damage, and for a failed write or
+ * sync, which leaves the disk's content unknown. It does not hold for a full disk, because SQLite rolls back.
  */
 export function isDamage(thrown: unknown): boolean {
   const code = codeOf(thrown);
   return (
-    thrown instanceof DamagedFileError || /^SQLITE_(CORRUPT|NOTADB|IOERR|SCHEMA|MISMATCH|CONSTRAINT)/.test(code) || hasDamagedSchema(thrown)
+    thrown instanceof DamagedFileError ||
+    /^SQLITE_(CORRUPT|NOTADB|IOERR|SCHEMA|MISMATCH|CONSTRAINT)/.test(code) ||
+    hasDamagedSchema(thrown)
   );
 }
 
-/** A flipped bit in the header or in the stored schema can leave a file that SQLite opens, and on which our statements make no sense. */
+/**
+ * A flipped bit in the header or in the stored schema can leave a file that SQLite opens, and on which our statements
+ * make no sense.
+ */
 function hasDamagedSchema(thrown: unknown): boolean {
-  return codeOf(thrown) === 'SQLITE_ERROR' && /^(no such (table|column|index)|unsupported file format)/.test((thrown as Error).message);
+  return (
+    codeOf(thrown) === 'SQLITE_ERROR' &&
+    /^(no such (table|column|index)|unsupported file format)/.test((thrown as Error).message)
+  );
 }
 
-/** Returns whether the disk refused a write. The file is still readable, because SQLite rolls back to the last commit. */
+/**
+ * Returns whether the disk refused a write. The file is still readable, because SQLite rolls back to the last commit.
+ */
 export function isRefusal(thrown: unknown): boolean {
   return /^SQLITE_(READONLY|IOERR_(WRITE|TRUNCATE|FSYNC|SHMSIZE))/.test(codeOf(thrown));
 }
@@ -53,5 +63,8 @@ export function errnoOf(thrown: unknown): ErrnoName {
 /** Wraps an error of SQLite or of a file call. A programmer error ends the process. */
 export function asIndexError(thrown: unknown, detail: ErrorDetail): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
-  return new OperatingError(errnoOf(thrown), thrown instanceof Error ? thrown.message : String(thrown), { ...detail, cause: thrown });
+  return new OperatingError(errnoOf(thrown), thrown instanceof Error ? thrown.message : String(thrown), {
+    ...detail,
+    cause: thrown,
+  });
 }

@@ -1,12 +1,14 @@
 /**
- * One SQLite file of rows: its layout, settings and verification. Both kinds of replica are such files, and ../README.md explains the
- * settings. The main thread uses this class only to read the working replica; the replica threads do everything else.
+ * One SQLite file of rows: its layout, settings and verification. Both kinds of replica are such files, and
+ * ../README.md explains the settings. The main thread uses this class only to read the working replica; the replica
+ * threads do everything else.
  *
- * Every row holds the position of the entry that wrote it and a CRC-32 over its key, position and value (I6). The file also holds the
- * number of rows and the sum of their checksums, updated in the same transaction as the rows. These totals reveal a lost or stale page.
+ * Every row holds the position of the entry that wrote it and a CRC-32 over its key, position and value (I6). The file
+ * also holds the number of rows and the sum of their checksums, updated in the same transaction as the rows. These
+ * totals reveal a lost or stale page.
  *
- * The table has a rowid and a unique index. WITHOUT ROWID would keep entire rows in the tree's inner nodes, and is much slower for large
- * values.
+ * The table has a rowid and a unique index. WITHOUT ROWID would keep entire rows in the tree's inner nodes, and is much
+ * slower for large values.
  */
 import { Buffer } from 'node:buffer';
 import type Database from 'better-sqlite3';
@@ -49,8 +51,8 @@ export interface Contents {
 }
 
 /**
- * Computes the net effect of entries packed by `putEntry`, for later `writeStaged` calls on any file of this thread. The entries must not
- * change until then.
+ * Computes the net effect of entries packed by `putEntry`, for later `writeStaged` calls on any file of this thread.
+ * The entries must not change until then.
  * @returns the number of rows in the net effect
  * @throws DecodeError
  */
@@ -73,8 +75,9 @@ type ScanStatement = Database.Statement<[start: Uint8Array, end: Uint8Array, lim
 /** A row's value. This function, `write_rows`, `verified_rows` and `packed_rows` are ours: native/io/rows/rows.h. */
 const VALUE = 'verified_value(key, position, checksum, value)';
 /**
- * Goes through the key index to each row. The table has a second copy of the key, which a deletion relies on: where the two differ, `verified_rows` gets no key and fails.
- * All rows pass the condition; one in 32, picked by its checksum, is a sign of progress.
+ * Goes through the key index to each row. The table has a second copy of the key, which a deletion relies on: where the
+ * two differ, `verified_rows` gets no key and fails. All rows pass the condition; one in 32, picked by its checksum, is
+ * a sign of progress.
  */
 const VERIFY = `SELECT verified_rows(key, position, checksum, value) AS found, min(key) AS first, max(key) AS last, sum(length(value)) AS bytes FROM
   (SELECT CASE WHEN row.key = entry.key THEN entry.key END AS key, row.position AS position, row.checksum AS checksum, row.value AS value
@@ -105,7 +108,8 @@ function unpackRows(packed: Buffer): Row[] {
 
 function configure(db: Database.Database, use: FileUse): void {
   db.pragma('mmap_size = 0');
-  // Keep statement journals, a few pages, in memory. If the temporary directory were full, a pool disk with room would appear full too.
+  // Keep statement journals, a few pages, in memory. If the temporary directory were full, a pool disk with room would
+  // appear full too.
   db.pragma('temp_store = MEMORY');
   db.pragma('trusted_schema = OFF');
   db.pragma(`cache_size = -${(use === 'working' ? WORKING_CACHE_BYTES : REPLICA_CACHE_BYTES) / KiB}`);
@@ -164,16 +168,25 @@ export class SqliteFile {
     keys?: PoolKeys,
   ) {
     this.#keys = keys;
-    const db = openDatabase(path, { fileMustExist: !createNew, readonly: use === 'reading', timeout: BUSY_TIMEOUT_MS }, keys);
+    const db = openDatabase(
+      path,
+      { fileMustExist: !createNew, readonly: use === 'reading', timeout: BUSY_TIMEOUT_MS },
+      keys,
+    );
     this.#db = db;
     try {
       if (createNew) layOut(db);
       configure(db, use);
       if (createNew) create(db);
-      if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) throw new DamagedFileError(`${path} is not an Ostraka index`);
+      if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) {
+        throw new DamagedFileError(`${path} is not an Ostraka index`);
+      }
       const version = db.pragma('user_version', { simple: true });
-      if (version !== LAYOUT_VERSION)
-        throw new DamagedFileError(`${path} has layout ${String(version)}, but this program supports layout ${LAYOUT_VERSION}`);
+      if (version !== LAYOUT_VERSION) {
+        throw new DamagedFileError(
+          `${path} has layout ${String(version)}, but this program supports layout ${LAYOUT_VERSION}`,
+        );
+      }
       this.#get = db.prepare<[Uint8Array], Buffer>(`SELECT ${VALUE} FROM kv WHERE key = ?`).pluck();
       this.#setMeta = db.prepare('UPDATE meta SET position = ?, epoch = ?, chain = ?, rows = ?, sum = ?');
       this.#begin = db.prepare('BEGIN IMMEDIATE');
@@ -184,7 +197,9 @@ export class SqliteFile {
     }
   }
 
-  /** The point and contents in the meta row. `contents` is undefined in a working replica that format version 1 left. */
+  /**
+   * The point and contents in the meta row. `contents` is undefined in a working replica that format version 1 left.
+   */
   meta(): { point: LogPoint; contents: Contents | undefined } {
     const row = this.#db.prepare<[], MetaRow>('SELECT position, epoch, chain, rows, sum FROM meta WHERE id = 1').get();
     if (
@@ -193,8 +208,9 @@ export class SqliteFile {
       row.chain.length !== CHAIN_BYTES ||
       !isCount(row.position) ||
       !isCount(row.epoch)
-    )
+    ) {
       throw new DamagedFileError(`${this.path} has no valid log position`);
+    }
     const { position, epoch, chain, rows, sum } = row;
     return {
       point: { position, epoch, chain: new Uint8Array(chain) },
@@ -211,7 +227,10 @@ export class SqliteFile {
     return this.#get.get(key);
   }
 
-  /** Returns the verified rows of a range, in order. They share one buffer, because separate buffers would cost more than the lookup. */
+  /**
+   * Returns the verified rows of a range, in order. They share one buffer, because separate buffers would cost more
+   * than the lookup.
+   */
   scan(start: Uint8Array, end: Uint8Array, limit: number, reverse: boolean): Row[] {
     const packed = this.#scanStatement(reverse).get(start, end, limit);
     return packed instanceof Buffer ? unpackRows(packed) : [];
@@ -223,8 +242,9 @@ export class SqliteFile {
     if (statement === undefined) {
       statement = this.#db
         .prepare<[Uint8Array, Uint8Array, number], Buffer | null>(
-          // A sum: SQLite prepares a statement again whenever a limit that is a bare parameter is bound, since its plan may depend on it.
-          // An aggregate gets the rows of such a subquery in their order (sqlite.org/optoverview.html, flattening, rule 16).
+          // A sum: SQLite prepares a statement again whenever a limit that is a bare parameter is bound, since its plan
+          // may depend on it. An aggregate gets the rows of such a subquery in their order
+          // (sqlite.org/optoverview.html, flattening, rule 16).
           `SELECT packed_rows(key, verified) FROM
              (SELECT key, ${VALUE} AS verified FROM kv WHERE key >= ? AND key < ? ORDER BY key ${order} LIMIT ? + 0)`,
         )
@@ -247,7 +267,9 @@ export class SqliteFile {
       const to = Math.min(rows, from + STEP_ROWS, ...corrected.flatMap(({ end }) => (end > from ? [end] : [])));
       const growth = write.get(from, to);
       count(contents, growth);
-      for (const { tally, end } of corrected) if (to <= end) count(tally, growth);
+      for (const { tally, end } of corrected) {
+        if (to <= end) count(tally, growth);
+      }
       progress();
       from = to;
     }
@@ -287,13 +309,15 @@ export class SqliteFile {
    */
   verify(progress: () => void): Contents {
     let tally = emptyTally();
-    for (let next = this.verifyNext(tally, progress); next !== undefined; next = this.verifyNext(tally, progress)) ({ tally } = next);
+    for (let next = this.verifyNext(tally, progress); next !== undefined; next = this.verifyNext(tally, progress)) {
+      ({ tally } = next);
+    }
     return { rows: tally.rows, sum: tally.sum };
   }
 
   /**
-   * Verifies the order and the checksums of the rows that follow a tally. If there are none, it compares the tally with the meta row and
-   * returns undefined.
+   * Verifies the order and the checksums of the rows that follow a tally. If there are none, it compares the tally with
+   * the meta row and returns undefined.
    * @throws DamagedFileError; SQLite's errors
    */
   verifyNext(before: Tally, progress: () => void): { tally: Tally; bytes: number } | undefined {
@@ -302,8 +326,11 @@ export class SqliteFile {
     const { found, first, last, bytes } = must(this.#verify.get(before.through), 'an aggregate answers');
     if (first === null || last === null) {
       const { contents } = this.meta();
-      if (contents !== undefined && (contents.rows !== before.rows || contents.sum !== before.sum))
-        throw new DamagedFileError(`${this.path}: rows are missing or stale (${before.rows} rows found, ${contents.rows} written)`);
+      if (contents !== undefined && (contents.rows !== before.rows || contents.sum !== before.sum)) {
+        throw new DamagedFileError(
+          `${this.path}: rows are missing or stale (${before.rows} rows found, ${contents.rows} written)`,
+        );
+      }
       return undefined;
     }
     if (first.compare(before.through) <= 0) throw new DamagedFileError(`${this.path}: rows are out of order`);
@@ -323,13 +350,15 @@ export class SqliteFile {
   }
 
   /**
-   * Has SQLite check the structures that reading rows does not touch. If `all` is false, it checks only the schema table and the free list
-   * (https://www.sqlite.org/pragma.html#pragma_integrity_check).
+   * Has SQLite check the structures that reading rows does not touch. If `all` is false, it checks only the schema
+   * table and the free list (https://www.sqlite.org/pragma.html#pragma_integrity_check).
    * @throws DamagedFileError; SQLite's errors
    */
   verifyPages(all: boolean): void {
     const answer = this.#db.pragma(all ? 'quick_check(1)' : 'quick_check(sqlite_schema)', { simple: true });
-    if (answer !== 'ok') throw new DamagedFileError(`${this.path}: ${String(answer).split('\n').slice(0, 2).join(' ')}`);
+    if (answer !== 'ok') {
+      throw new DamagedFileError(`${this.path}: ${String(answer).split('\n').slice(0, 2).join(' ')}`);
+    }
   }
 
   /** Empties this connection's page cache, so that the next reads come from the file. */
@@ -347,7 +376,8 @@ export class SqliteFile {
   }
 
   /**
-   * Returns free pages to the file system, except those kept for future rows. It does nothing to a file that cannot shrink.
+   * Returns free pages to the file system, except those kept for future rows. It does nothing to a file that cannot
+   * shrink.
    * @param bytes the most to free; each freed page may move one page of rows
    */
   shrink(bytes: number): void {
@@ -360,15 +390,23 @@ export class SqliteFile {
     const pageBytes = this.#number('page_size');
     const free = this.#number('freelist_count') * pageBytes;
     if (free <= INDEX_FREE_BYTES_MIN || this.#number('auto_vacuum') !== INCREMENTAL) return 0;
-    return Math.max(0, Math.floor((free - Math.max(INDEX_FREE_BYTES_MIN, this.bytes() / INDEX_FREE_SHARE)) / pageBytes));
+    return Math.max(
+      0,
+      Math.floor((free - Math.max(INDEX_FREE_BYTES_MIN, this.bytes() / INDEX_FREE_SHARE)) / pageBytes),
+    );
   }
 
-  /** True if the file has the current layout. Earlier versions made files that cannot shrink or have another page size. */
+  /**
+   * True if the file has the current layout. Earlier versions made files that cannot shrink or have another page size.
+   */
   get isCurrent(): boolean {
     return this.#number('auto_vacuum') === INCREMENTAL && this.#number('page_size') === INDEX_PAGE_BYTES;
   }
 
-  /** Rewrites the file in the current layout, in one transaction. It needs free space of the file's size, and does not work in WAL mode. */
+  /**
+   * Rewrites the file in the current layout, in one transaction. It needs free space of the file's size, and does not
+   * work in WAL mode.
+   */
   rewrite(): void {
     layOut(this.#db);
     // All rows are in a temporary database meanwhile, whose file would not be encrypted.
@@ -390,7 +428,10 @@ export class SqliteFile {
     return { walBytes: row.log * this.#number('page_size'), complete: row.busy === 0 && row.log === row.checkpointed };
   }
 
-  /** Copies the write-ahead file into the database and cuts it to length zero, without waiting. Returns false if a reader is in the way. */
+  /**
+   * Copies the write-ahead file into the database and cuts it to length zero, without waiting. Returns false if a
+   * reader is in the way.
+   */
   truncateWal(): boolean {
     this.#db.pragma('busy_timeout = 0');
     try {

@@ -1,9 +1,15 @@
-/** Recognises that a job of the replica thread failed for lack of descriptors. SQLite reports that as SQLITE_CANTOPEN, without the errno. */
+/**
+ * Recognises that a job of the replica thread failed for lack of descriptors. SQLite reports that as SQLITE_CANTOPEN,
+ * without the errno.
+ */
 import { closeSync, openSync } from 'node:fs';
 import { isDescriptorShortage } from '../../../base/async/descriptors.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
 
-/** A job has at most this many files open: two databases, each with its journal or its two write-ahead files, a directory and a log. */
+/**
+ * A job has at most this many files open: two databases, each with its journal or its two write-ahead files, a
+ * directory and a log.
+ */
 const JOB_DESCRIPTORS_MAX = 8;
 
 function lacksDescriptors(): boolean {
@@ -28,8 +34,9 @@ export async function namingShortage<T>(job: () => Promise<T>, isRepeat = false)
     return await job();
   } catch (cause) {
     const cannotOpen = String((cause as { code?: unknown } | null)?.code).startsWith('SQLITE_CANTOPEN');
-    if (isDescriptorShortage(cause) || (cannotOpen && lacksDescriptors()))
+    if (isDescriptorShortage(cause) || (cannotOpen && lacksDescriptors())) {
       throw new OperatingError('EMFILE', 'too many open files', { cause });
+    }
     // Another thread may have closed files between the failure and the test.
     if (cannotOpen && !isRepeat) return namingShortage(job, true);
     throw cause;

@@ -1,7 +1,7 @@
 /**
- * A fixed view of the working replica: a read transaction on a separate connection, plus the rows that were not yet in the file. It is read
- * on the main thread, in small steps. The working replica creates it, and invalidates it if it makes the write-ahead log too large. A
- * view can escape that by moving to a copy of the file.
+ * A fixed view of the working replica: a read transaction on a separate connection, plus the rows that were not yet in
+ * the file. It is read on the main thread, in small steps. The working replica creates it, and invalidates it if it
+ * makes the write-ahead log too large. A view can escape that by moving to a copy of the file.
  */
 import { rm } from 'node:fs/promises';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
@@ -39,7 +39,13 @@ export class SqliteView implements ReplicaView {
    * @param onDamage called with an error after which the file cannot be trusted
    * @throws SQLite's errors
    */
-  constructor(path: string, { point, layers }: Above, onClose: () => void, onDamage: (error: unknown) => void, keys: PoolKeys | undefined) {
+  constructor(
+    path: string,
+    { point, layers }: Above,
+    onClose: () => void,
+    onDamage: (error: unknown) => void,
+    keys: PoolKeys | undefined,
+  ) {
     this.#path = path;
     this.point = point;
     this.#layers = layers;
@@ -80,10 +86,11 @@ export class SqliteView implements ReplicaView {
   }
 
   #read<T>(read: (file: SqliteFile) => T): T {
-    if (this.#file === undefined)
+    if (this.#file === undefined) {
       throw new OperatingError('EBUSY', 'too much was written to the pool while its index was read', {
         hint: 'Try again when the pool is less busy.',
       });
+    }
     try {
       return read(this.#file);
     } catch (error) {
@@ -93,14 +100,17 @@ export class SqliteView implements ReplicaView {
   }
 
   /**
-   * Has a thread copy the pages of the file, which is much faster than reading its rows, and continues on the copy. If that fails, as for
-   * lack of room, the view stays on the shared file.
+   * Has a thread copy the pages of the file, which is much faster than reading its rows, and continues on the copy. If
+   * that fails, as for lack of room, the view stays on the shared file.
    * @param beforeWrites runs a call before any batch that is later than the view
    */
-  async moveToCopy(worker: ReplicaClient, beforeWrites: (call: () => Promise<unknown>) => Promise<unknown>): Promise<void> {
+  async moveToCopy(
+    worker: ReplicaClient,
+    beforeWrites: (call: () => Promise<unknown>) => Promise<unknown>,
+  ): Promise<void> {
     const from = this.#path;
-copies++;
-const to = `${this.#path}.view-${copies}`;
+    copies++;
+    const to = `${this.#path}.view-${copies}`;
     this.source = 'copying';
     try {
       await beforeWrites(() => worker.request<'pin'>({ kind: 'pin', path: from }));
@@ -109,7 +119,7 @@ const to = `${this.#path}.view-${copies}`;
       const copy = new SqliteFile(to, 'reading', false, this.#keys);
       this.#file.close();
       this.#file = copy;
-this.source = 'own';
+      this.source = 'own';
       copy.beginReading();
     } finally {
       if (this.source === 'copying') this.source = 'shared';

@@ -1,11 +1,12 @@
 /**
- * The working replica, which serves the index store's reads. The daemon opens it, and the quorum log applies entries to it. Applied rows
- * are first kept in memory (unwritten-rows.ts), and a thread writes their net effect in batches to an SQLite file in the daemon's state
- * directory. The file is named after the boot and is never synced. A killed daemon leaves it at its last commit, and the logs and the
- * journal supply the rest. Files of other boots are deleted. A cluster's node has no durable replica, and keeps a synced file instead.
+ * The working replica, which serves the index store's reads. The daemon opens it, and the quorum log applies entries to
+ * it. Applied rows are first kept in memory (unwritten-rows.ts), and a thread writes their net effect in batches to an
+ * SQLite file in the daemon's state directory. The file is named after the boot and is never synced. A killed daemon
+ * leaves it at its last commit, and the logs and the journal supply the rest. Files of other boots are deleted. A
+ * cluster's node has no durable replica, and keeps a synced file instead.
  *
- * Reads consult `active`, `writing` and the file, in this order. At most one batch is being written. When the next one is full, `room`
- * makes commits wait, or refuses them while the system disk is full.
+ * Reads consult `active`, `writing` and the file, in this order. At most one batch is being written. When the next one
+ * is full, `room` makes commits wait, or refuses them while the system disk is full.
  *
  *   unusable (point undefined) ──rebuildFrom──▶ following ──apply──▶ following
  *      ▲                                           │
@@ -27,7 +28,13 @@ import type { Log } from '../../../base/log.js';
 import { makePrivateDirectory, prepareFile } from '../../../base/owned-files.js';
 import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../../quorum/api/state-machine.js';
 import type { Range, Row } from '../api/index-store.js';
-import { WORKING_IDLE_MS, WORKING_VIEW_WAL_BYTES_MAX, WORKING_WRITE_BYTES, WORKING_WRITE_MS, WORKING_WRITE_ROWS } from '../limits.js';
+import {
+  WORKING_IDLE_MS,
+  WORKING_VIEW_WAL_BYTES_MAX,
+  WORKING_WRITE_BYTES,
+  WORKING_WRITE_MS,
+  WORKING_WRITE_ROWS,
+} from '../limits.js';
 import { follows } from '../kv/point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from '../kv/readable-replica.js';
 import { withCopy } from './sqlite-copy.js';
@@ -47,15 +54,17 @@ export interface WorkingReplicaOptions {
   readonly directory: string;
   /** Identifies this boot of the machine; see `currentBootId`. */
   readonly bootId: string;
-  /** Syncs every batch, so that the file survives a reboot and a power cut. It takes over an unsynced file of this boot. */
+  /**
+   * Syncs every batch, so that the file survives a reboot and a power cut. It takes over an unsynced file of this boot.
+   */
   readonly synced?: boolean;
   readonly clock: Clock;
   readonly log: Log;
   /** The keys of an encrypted pool. */
   readonly keys?: PoolKeys | undefined;
   /**
-   * Called when the replica has become unusable, so that a new process can rebuild it. It may not return. Without this callback no process
-   * would take over, so an existing file is verified when it is opened, whatever its size.
+   * Called when the replica has become unusable, so that a new process can rebuild it. It may not return. Without this
+   * callback no process would take over, so an existing file is verified when it is opened, whatever its size.
    */
   readonly onFailed?: (() => void) | undefined;
   /** Tests lower it. */
@@ -70,14 +79,17 @@ const HINT = 'Restart the daemon, which rebuilds the working replica from a vote
 const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EROFS', 'EMFILE']);
 
 function refused(directory: string, then: string, cause: OperatingError): OperatingError {
-  if (cause.code === 'EMFILE')
+  if (cause.code === 'EMFILE') {
     return new OperatingError('EROFS', 'the working replica cannot be opened: too many open files', {
       hint: `Raise the limit. ${then}`,
       cause,
     });
+  }
   const full = cause.code === 'ENOSPC';
   const what = full ? 'is full' : 'rejects writes';
-  const hint = full ? `Free space there (${cause.message}).` : 'Check the kernel log (dmesg) and repair the file system.';
+  const hint = full
+    ? `Free space there (${cause.message}).`
+    : 'Check the kernel log (dmesg) and repair the file system.';
   const message = `the system disk ${what}: the working replica cannot be written there`;
   return new OperatingError(cause.code, message, { path: directory, hint: `${hint} ${then}`, cause });
 }
@@ -132,7 +144,8 @@ export class SqliteWorkingReplica implements ReadableReplica {
   /** Use `openWorkingReplica`. */
   constructor(options: WorkingReplicaOptions) {
     this.#options = options;
-    this.#path = options.synced === true ? syncedPath(options.directory) : unsyncedPath(options.directory, options.bootId);
+    this.#path =
+      options.synced === true ? syncedPath(options.directory) : unsyncedPath(options.directory, options.bootId);
     this.#worker = this.#newThread();
   }
 
@@ -248,8 +261,8 @@ export class SqliteWorkingReplica implements ReadableReplica {
   }
 
   /**
-   * Reads between two batches share one transaction, because beginning one costs as much as reading a few rows. None is kept open while the
-   * thread writes, because it would block the checkpoint.
+   * Reads between two batches share one transaction, because beginning one costs as much as reading a few rows. None is
+   * kept open while the thread writes, because it would block the checkpoint.
    */
   #read(file: SqliteFile): void {
     if (this.#reading || this.#writing !== undefined || this.#shrinking) return;
@@ -285,7 +298,9 @@ export class SqliteWorkingReplica implements ReadableReplica {
       };
       const view = new SqliteView(this.#path, { point, layers }, close, fail, this.#options.keys);
       this.#views.add(view);
-      if (isLong && this.#hasEndedView) void view.moveToCopy(this.#newThread(), (call) => this.#calling.enqueue(call)).catch(ignoreFailure);
+      if (isLong && this.#hasEndedView) {
+        void view.moveToCopy(this.#newThread(), (call) => this.#calling.enqueue(call)).catch(ignoreFailure);
+      }
       return view;
     } catch (error) {
       // If the file was deleted, for example, the open connections keep working.
@@ -307,7 +322,9 @@ export class SqliteWorkingReplica implements ReadableReplica {
     }
   }
 
-  /** Declares that the rows applied so far are the state at `point`. A cluster's node restores a checkpoint in this way. */
+  /**
+   * Declares that the rows applied so far are the state at `point`. A cluster's node restores a checkpoint in this way.
+   */
   resumeAt(point: LogPoint): Promise<void> {
     this.#following();
     this.#point = point;
@@ -406,7 +423,9 @@ export class SqliteWorkingReplica implements ReadableReplica {
     if (this.#writing !== rows) return;
     this.#writing = undefined;
     this.#written = undefined;
-    if (this.#trouble !== undefined) this.#options.log('info', 'the working replica can be written again', { path: this.#path });
+    if (this.#trouble !== undefined) {
+      this.#options.log('info', 'the working replica can be written again', { path: this.#path });
+    }
     this.#trouble = undefined;
     this.#shrinkIn(WORKING_IDLE_MS);
     this.#schedule();
@@ -456,7 +475,9 @@ export class SqliteWorkingReplica implements ReadableReplica {
     throw new OperatingError('EIO', 'the working replica cannot be used', { path: this.#path, hint: HINT });
   }
 
-  /** Gives the replica up, loudly, and removes what cannot be trusted, so that the next start does not meet it again. */
+  /**
+   * Gives the replica up, loudly, and removes what cannot be trusted, so that the next start does not meet it again.
+   */
   #fail(error: unknown): Error {
     if (error instanceof DecodeError) return error;
     const failure = asIndexError(error, { path: this.#path, hint: HINT });
@@ -464,7 +485,9 @@ export class SqliteWorkingReplica implements ReadableReplica {
     this.#release();
     const damaged = isDamage(error) || (error instanceof JobError && error.damaged === 'own');
     try {
-      if (damaged) for (const suffix of ['', '-wal', '-shm']) rmSync(this.#path + suffix, { force: true });
+      if (damaged) {
+        for (const suffix of ['', '-wal', '-shm']) rmSync(this.#path + suffix, { force: true });
+      }
     } catch (thrown) {
       // The disk itself has failed. The next daemon verifies whatever it finds.
       crashOnBug(thrown);

@@ -1,9 +1,9 @@
 /**
  * The rows that the working replica has applied but not yet written to its file.
  *
- * Most rows are written before they are read, so the entries are kept undecoded and go to the writing thread in that form. A lookup finds
- * the last write to a key in a hash table (`LatestWrites`). Only a scan needs rows in order. It sorts just the rows of its own table, and
- * just those from entries added since that table's last scan.
+ * Most rows are written before they are read, so the entries are kept undecoded and go to the writing thread in that
+ * form. A lookup finds the last write to a key in a hash table (`LatestWrites`). Only a scan needs rows in order. It
+ * sorts just the rows of its own table, and just those from entries added since that table's last scan.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -48,7 +48,8 @@ export class UnwrittenRows {
   }
 
   /**
-   * Returns the rows of `range`, merged over those that `below` returns. Between calls, `below` may change only in rows that these hide.
+   * Returns the rows of `range`, merged over those that `below` returns. Between calls, `below` may change only in rows
+   * that these hide.
    */
   scan(range: Range, below: (range: Range) => Row[]): Row[] {
     const { start, end } = range;
@@ -84,11 +85,15 @@ export class UnwrittenRows {
     return held;
   }
 
-  /** Returns a new set with the entries after `position`. This one still shows them to readers, but no longer packs them. */
+  /**
+   * Returns a new set with the entries after `position`. This one still shows them to readers, but no longer packs
+   * them.
+   */
   carryOver(position: number): UnwrittenRows {
     const next = new UnwrittenRows();
-    for (let at = this.#positions.findLastIndex((each) => each <= position) + 1; at < this.#positions.length; at++)
+    for (let at = this.#positions.findLastIndex((each) => each <= position) + 1; at < this.#positions.length; at++) {
       next.apply(must(this.#positions[at], 'in range'), must(this.#payloads[at], 'one for each'));
+    }
     this.#carried = next.#positions.length;
     return next;
   }

@@ -1,7 +1,8 @@
 /**
- * Verifies a replica's file in short steps while it is still being written. A verification walks the keys in order and keeps a tally: the
- * number of rows up to the last key that it has seen, and the sum of their checksums. Each batch that is written in the meantime corrects
- * the tallies by what it changed up to that key. At the end a tally must equal the totals in the file's meta row.
+ * Verifies a replica's file in short steps while it is still being written. A verification walks the keys in order and
+ * keeps a tally: the number of rows up to the last key that it has seen, and the sum of their checksums. Each batch
+ * that is written in the meantime corrects the tallies by what it changed up to that key. At the end a tally must equal
+ * the totals in the file's meta row.
  *
  * The replica runs steps and batches one at a time.
  */
@@ -23,7 +24,10 @@ export class Verifications {
     this.#exclusive = exclusive;
   }
 
-  /** Resolves with a description of the damage, or undefined if the file is intact. @throws what `step` or `pause` throws */
+  /**
+   * Resolves with a description of the damage, or undefined if the file is intact.
+   * @throws what `step` or `pause` throws
+   */
   async run(step: (tally: Tally) => Promise<VerifyStep>, pause: Pause): Promise<string | undefined> {
     const state = { tally: emptyTally() };
     this.#running.add(state);
@@ -44,7 +48,9 @@ export class Verifications {
   }
 
   /** Runs a write of the file, which answers with the corrected tallies. The caller has exclusive use of the file. */
-  async write<T extends { readonly tallies: readonly Tally[] }>(write: (tallies: readonly Tally[]) => Promise<T>): Promise<T> {
+  async write<T extends { readonly tallies: readonly Tally[] }>(
+    write: (tallies: readonly Tally[]) => Promise<T>,
+  ): Promise<T> {
     const running = [...this.#running];
     const answer = await write(running.map(({ tally }) => tally));
     for (const [index, state] of running.entries()) state.tally = must(answer.tallies[index], 'each tally is answered');

@@ -30,7 +30,10 @@ export interface PackedEntries {
   readonly bytes: number;
 }
 
-/** How far a verification has come: the number of rows up to and including a key, and the sum of their checksums (verifications.ts). */
+/**
+ * How far a verification has come: the number of rows up to and including a key, and the sum of their checksums
+ * (verifications.ts).
+ */
 export interface Tally {
   readonly through: Uint8Array;
   readonly rows: number;
@@ -47,12 +50,21 @@ export type ReplicaUse = 'working' | 'durable';
 
 /** One request. A thread serves all replicas, one request at a time, and keeps the last file open. */
 export type Job =
-  /** Opens a durable replica, or creates one. Verifies it if it is small or `suspect`. Answers with its point, or undefined if damaged. */
+  /**
+   * Opens a durable replica, or creates one. Verifies it if it is small or `suspect`. Answers with its point, or
+   * undefined if damaged.
+   */
   | { readonly kind: 'open'; readonly path: string; readonly create: boolean; readonly suspect: boolean }
   /** Applies entries to a durable replica in one transaction. */
   | { readonly kind: 'apply'; readonly path: string; readonly run: RunFiles; readonly tallies: readonly Tally[] }
   /** Verifies the next rows. A durable replica must be at the point `at`. */
-  | { readonly kind: 'verify'; readonly path: string; readonly use: ReplicaUse; readonly tally: Tally; readonly at?: LogPoint }
+  | {
+      readonly kind: 'verify';
+      readonly path: string;
+      readonly use: ReplicaUse;
+      readonly tally: Tally;
+      readonly at?: LogPoint;
+    }
   /** Returns unused pages to the file system. Answers whether another call would return more. */
   | { readonly kind: 'shrink'; readonly path: string; readonly use: ReplicaUse; readonly rewrites?: boolean }
   /** Closes the file, so that it can be removed or replaced. Without a path, it closes whichever file is open. */
@@ -61,16 +73,22 @@ export type Job =
   | { readonly kind: 'rest' }
   /** Fixes the state of a file that the next `copy` gets. */
   | { readonly kind: 'pin'; readonly path: string }
-  /** Copies a replica's file and verifies the copy's rows; `pages`: its page structure too, whatever its size. Answers with its point. */
+  /**
+   * Copies a replica's file and verifies the copy's rows; `pages`: its page structure too, whatever its size. Answers
+   * with its point.
+   */
   | { readonly kind: 'copy'; readonly from: string; readonly to: string; readonly pages: boolean }
   /**
-   * Checks a working replica that an earlier process left, and verifies it if it is small or `verifyAll` is set. Answers with its point, or
-   * undefined if it is damaged.
+   * Checks a working replica that an earlier process left, and verifies it if it is small or `verifyAll` is set.
+   * Answers with its point, or undefined if it is damaged.
    */
   | { readonly kind: 'check'; readonly path: string; readonly verifyAll: boolean }
   /** Opens a working replica's file for writing; `create`: an empty one. Answers with its point. */
   | { readonly kind: 'stand'; readonly path: string; readonly create: boolean }
-  /** Writes rows of a working replica in one transaction that brings it to `point`. Answers with the bytes of its write-ahead file. */
+  /**
+   * Writes rows of a working replica in one transaction that brings it to `point`. Answers with the bytes of its
+   * write-ahead file.
+   */
   | {
       readonly kind: 'write';
       readonly path: string;
@@ -99,7 +117,10 @@ export interface Request {
   readonly job: Job;
 }
 
-/** A job's error, in a form that can be posted. `damaged` names the untrusted file: the replica's own, a copy's source, or the log. */
+/**
+ * A job's error, in a form that can be posted. `damaged` names the untrusted file: the replica's own, a copy's source,
+ * or the log.
+ */
 export interface JobFailure {
   readonly code: ErrnoName;
   readonly message: string;
@@ -115,7 +136,10 @@ export type Reply =
   | { readonly id: number; readonly type: 'done'; readonly answer: unknown }
   | { readonly id: number; readonly type: 'failed'; readonly failure: JobFailure };
 
-/** Each packed entry begins with its position (f64) and its payload's length (u32), little endian. native/io/rows/batch.cc reads them. */
+/**
+ * Each packed entry begins with its position (f64) and its payload's length (u32), little endian.
+ * native/io/rows/batch.cc reads them.
+ */
 export const ENTRY_HEADER_BYTES = 12;
 
 /** Packs an entry at offset `at`, and returns the offset of its end. */

@@ -1,10 +1,15 @@
-/** Names, finds and removes the files of a working replica. The name of a file tells whether it may be used after a reboot. */
+/**
+ * Names, finds and removes the files of a working replica. The name of a file tells whether it may be used after a
+ * reboot.
+ */
 import { open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { assert } from '../../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 
-/** Every commit to a file of this name is synced. Release 0.2.0 takes it for the file of another boot, and removes it. */
+/**
+ * Every commit to a file of this name is synced. Release 0.2.0 takes it for the file of another boot, and removes it.
+ */
 const SYNCED_NAME = 'working-synced.sqlite';
 
 export const syncedPath = (directory: string): string => join(directory, SYNCED_NAME);
@@ -21,7 +26,10 @@ export async function currentBootId(): Promise<string> {
   return (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
 }
 
-/** Returns the paths of all files of working replicas. A database precedes its write-ahead file, without which it must not remain. */
+/**
+ * Returns the paths of all files of working replicas. A database precedes its write-ahead file, without which it must
+ * not remain.
+ */
 export async function workingFiles(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch((thrown: unknown) => {
     if (asOperatingError(thrown).code !== 'ENOENT') throw thrown;
@@ -33,7 +41,9 @@ export async function workingFiles(directory: string): Promise<string[]> {
 /** Removes the files of all working replicas in a directory, except the one at `kept`. */
 export async function removeWorkingFiles(directory: string, kept?: string): Promise<void> {
   const spared = kept === undefined ? [] : [kept, `${kept}-wal`, `${kept}-shm`];
-  for (const path of await workingFiles(directory)) if (!spared.includes(path)) await rm(path, { force: true });
+  for (const path of await workingFiles(directory)) {
+    if (!spared.includes(path)) await rm(path, { force: true });
+  }
 }
 
 async function sync(path: string): Promise<void> {
@@ -41,17 +51,25 @@ async function sync(path: string): Promise<void> {
   await handle.sync().finally(() => handle.close());
 }
 
-/** Makes room for a new replica at `path`. No power cut may bring the old write-ahead file back beside the new database. */
+/**
+ * Makes room for a new replica at `path`. No power cut may bring the old write-ahead file back beside the new database.
+ */
 export async function clearPlace(path: string): Promise<void> {
   for (const suffix of ['', '-wal', '-shm', '.new', '.new-journal']) await rm(path + suffix, { force: true });
   if (isSynced(path)) await sync(dirname(path));
 }
 
-/** Turns a closed file that was never synced into the synced one. @throws OperatingError EBUSY if it still has a write-ahead file */
+/**
+ * Turns a closed file that was never synced into the synced one.
+ * @throws OperatingError EBUSY if it still has a write-ahead file
+ */
 export async function makeSynced(path: string): Promise<void> {
   const directory = dirname(path);
-  if ((await workingFiles(directory)).includes(`${path}-wal`))
-    throw new OperatingError('EBUSY', 'the replica of the earlier release is still in use, or its disk is full', { path });
+  if ((await workingFiles(directory)).includes(`${path}-wal`)) {
+    throw new OperatingError('EBUSY', 'the replica of the earlier release is still in use, or its disk is full', {
+      path,
+    });
+  }
   await clearPlace(syncedPath(directory));
   await sync(path);
   await rename(path, syncedPath(directory));

@@ -4,7 +4,10 @@ import type { Pause } from './state-machine.js';
 
 export interface AuditOptions {
   readonly repair: boolean;
-  /** Also verifies log files, marks and promises. This is unnecessary right after the log was opened, because opening reads them. */
+  /**
+   * Also verifies log files, marks and promises. This is unnecessary right after the log was opened, because opening
+   * reads them.
+   */
   readonly logs: boolean;
   readonly pause: Pause;
 }

@@ -6,7 +6,10 @@ import type { LogPoint } from './state-machine.js';
 /** The point of the empty history. */
 export const originPoint: LogPoint = { position: 0, epoch: 0, chain: Buffer.alloc(CHECKSUM_BYTES) };
 
-/** Returns the point with a copy of its chain. An entry's chain is a view that would keep the record's whole buffer alive. */
+/**
+ * Returns the point with a copy of its chain. An entry's chain is a view that would keep the record's whole buffer
+ * alive.
+ */
 export function ownPoint(point: LogPoint): LogPoint {
   return { ...point, chain: Buffer.from(point.chain) };
 }
@@ -16,7 +19,9 @@ export function samePoint(a: LogPoint, b: LogPoint): boolean {
   return a.position === b.position && sameBytes(a.chain, b.chain);
 }
 
-/** Positive if `a` is more advanced than `b`. As in Raft, the epoch of the last entry decides first, then the position. */
+/**
+ * Positive if `a` is more advanced than `b`. As in Raft, the epoch of the last entry decides first, then the position.
+ */
 export function compareAdvance(a: LogPoint, b: LogPoint): number {
   return a.epoch - b.epoch || a.position - b.position;
 }

@@ -1,7 +1,7 @@
 /**
- * The journal: a ring buffer in shared memory (tmpfs) that survives a daemon crash, but not a reboot. An entry is copied in and then
- * published by one atomic store, so the next process finds it completely or not at all. Only the pool's owner uses it (I9). ../README.md
- * gives the layout.
+ * The journal: a ring buffer in shared memory (tmpfs) that survives a daemon crash, but not a reboot. An entry is
+ * copied in and then published by one atomic store, so the next process finds it completely or not at all. Only the
+ * pool's owner uses it (I9). ../README.md gives the layout.
  *
  * `openSharedJournal` maps a real file. `memoryJournal` uses plain memory, which a test keeps across a simulated crash.
  */
@@ -45,7 +45,10 @@ class RingJournal implements Journal {
   readonly #units: number;
   readonly #identity: Buffer;
   readonly #release: () => void;
-  /** The head counter after each entry that this process appended. `#first` is the position of the first of these entries. */
+  /**
+   * The head counter after each entry that this process appended. `#first` is the position of the first of these
+   * entries.
+   */
   #ends: number[] = [];
   #first = 0;
   #closed = false;
@@ -145,8 +148,9 @@ class RingJournal implements Journal {
 
   #copyIn(at: number, bytes: Uint8Array): void {
     const fits = this.#ring.length - at;
-    if (bytes.length <= fits) this.#ring.set(bytes, at);
-    else {
+    if (bytes.length <= fits) {
+      this.#ring.set(bytes, at);
+    } else {
       this.#ring.set(bytes.subarray(0, fits), at);
       this.#ring.set(bytes.subarray(fits), 0);
     }
@@ -189,11 +193,12 @@ export function openSharedJournal(options: SharedJournalOptions): Journal {
   const { path } = options;
   const native = nativeIo();
   const memory = native.mapShared(path, HEADER_BYTES + options.bytes);
-  if (typeof memory === 'number')
+  if (typeof memory === 'number') {
     throw new OperatingError(errnoName(-memory), `the journal cannot be mapped into memory: ${errnoName(-memory)}`, {
       path,
       hint: 'Check that the directory is on tmpfs, has room, and belongs to the user that mounts the pool.',
     });
+  }
   return new RingJournal(memory, options, () => {
     native.unmapShared(memory);
   });

@@ -1,11 +1,18 @@
 /**
- * The file that holds a disk's lineage record. Its two slots are overwritten alternately, so a torn write leaves the previous record, and
- * an update needs no free space. Reading needs no lock. The caller of `writeLineage` holds the disk's lock.
+ * The file that holds a disk's lineage record. Its two slots are overwritten alternately, so a torn write leaves the
+ * previous record, and an update needs no free space. Reading needs no lock. The caller of `writeLineage` holds the
+ * disk's lock.
  */
 import { attempt } from '../../../base/data/bytes.js';
 import { isErrno } from '../../../base/errors.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
-import { decodeLineage, encodeLineage, LINEAGE_SLOT_BYTES, type LineageRecord, type LineageSlot } from '../format/lineage-record.js';
+import {
+  decodeLineage,
+  encodeLineage,
+  LINEAGE_SLOT_BYTES,
+  type LineageRecord,
+  type LineageSlot,
+} from '../format/lineage-record.js';
 import type { VoterIdentity } from '../format/voter-format.js';
 import { closeQuietly } from './voter-reader.js';
 
@@ -38,13 +45,14 @@ export async function readLineage(directory: Pick<Disk, 'open'>, identity: Voter
   try {
     const intact: LineageSlot[] = [];
     let readErrors = 0;
-    for (const index of [0, 1])
+    for (const index of [0, 1]) {
       try {
         const slot = await readSlot(file, index, identity);
         if (slot !== undefined) intact.push(slot);
       } catch (error) {
         if (!isErrno(error, 'EIO') || ++readErrors === 2) throw error;
       }
+    }
     return { exists: true, current: intact.sort((a, b) => b.sequence - a.sequence)[0], intactSlots: intact.length };
   } finally {
     await closeQuietly(file);
@@ -55,12 +63,18 @@ export async function readLineage(directory: Pick<Disk, 'open'>, identity: Voter
  * Stores a record durably. A file without an intact slot gets both.
  * @param stored what `readLineage` found on this disk
  */
-export async function writeLineage(disk: Disk, identity: VoterIdentity, stored: StoredLineage, record: LineageRecord): Promise<void> {
+export async function writeLineage(
+  disk: Disk,
+  identity: VoterIdentity,
+  stored: StoredLineage,
+  record: LineageRecord,
+): Promise<void> {
   const sequences = stored.current === undefined ? [0, 1] : [stored.current.sequence + 1];
   const file = await disk.open(LINEAGE_FILE, { create: !stored.exists, write: true });
   try {
-    for (const sequence of sequences)
+    for (const sequence of sequences) {
       await file.write((sequence % 2) * LINEAGE_SLOT_BYTES, [encodeLineage(identity, { sequence, record })]);
+    }
     await file.sync();
   } finally {
     await closeQuietly(file);

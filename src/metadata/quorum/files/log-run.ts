@@ -1,6 +1,7 @@
 /**
- * Lets a durable replica read entries directly from a voter's log. The leader supplies only their location. The file is not trusted: each
- * record must be intact and follow the previous one, and the last record must be the one that the leader expects (I6).
+ * Lets a durable replica read entries directly from a voter's log. The leader supplies only their location. The file is
+ * not trusted: each record must be intact and follow the previous one, and the last record must be the one that the
+ * leader expects (I6).
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../base/assert.js';
@@ -24,25 +25,37 @@ export function runOf(disk: Disk, table: EntryTable, from: LogPoint, to: number)
     const start = table.place(first);
     const last = lastOfFile(table, first, to);
     const end = table.place(last);
-    pieces.push({ path: voterPath(logName(start.file)), offset: start.offset, bytes: end.offset + end.bytes - start.offset });
+    pieces.push({
+      path: voterPath(logName(start.file)),
+      offset: start.offset,
+      bytes: end.offset + end.bytes - start.offset,
+    });
     first = last + 1;
   }
   return { from, to: must(table.pointAt(to), 'it has it'), disk, pieces, cipher: table.cipher };
 }
 
 /**
- * Applies the entries after `from` up to `to`, or as many as the disk has room for. SQLite must journal every page that a batch changes, so
- * a smaller batch may fit on a nearly full disk. If that batch deletes rows, it makes room for the next.
+ * Applies the entries after `from` up to `to`, or as many as the disk has room for. SQLite must journal every page that
+ * a batch changes, so a smaller batch may fit on a nearly full disk. If that batch deletes rows, it makes room for the
+ * next.
  * @throws OperatingError ENOSPC if not even one entry fits, or the error from `apply`.
  */
-export async function applySome(replica: DurableReplica, disk: Disk, table: EntryTable, from: LogPoint, to: number): Promise<void> {
-  for (let entries = to - from.position; ; entries = Math.ceil(entries / 4))
+export async function applySome(
+  replica: DurableReplica,
+  disk: Disk,
+  table: EntryTable,
+  from: LogPoint,
+  to: number,
+): Promise<void> {
+  for (let entries = to - from.position; ; entries = Math.ceil(entries / 4)) {
     try {
       await replica.apply(runOf(disk, table, from, from.position + entries));
       return;
     } catch (error) {
       if (!isErrno(error, 'ENOSPC') || entries === 1 || replica.point === undefined) throw error;
     }
+  }
 }
 
 /** The last position up to `to` whose entry is in the same file as entry `first`. */
@@ -70,7 +83,8 @@ export class RunReader {
   }
 
   /**
-   * Calls `visit` for each complete record in `bytes`, which were read at `offset` of a file. The entries are views into `bytes`.
+   * Calls `visit` for each complete record in `bytes`, which were read at `offset` of a file. The entries are views
+   * into `bytes`.
    * @param last whether `bytes` reach the end of the piece
    * @returns the number of bytes consumed. The rest is the start of a record.
    * @throws OperatingError EBADMSG if the next record is damaged or does not follow the previous one.

@@ -1,12 +1,12 @@
 /**
  * Reads a voter's promises, mark and log, and changes nothing. It is used during recovery and when a voter returns.
  *
- * Files are read in the order of (epoch, sequence). If a later file has a different entry at a known position, that entry replaces the old
- * one and all that follow it. A leader also rewrites the entries above the mark unchanged. Such a duplicate leaves the following entries
- * alone, so a torn rewrite loses nothing.
+ * Files are read in the order of (epoch, sequence). If a later file has a different entry at a known position, that
+ * entry replaces the old one and all that follow it. A leader also rewrites the entries above the mark unchanged. Such
+ * a duplicate leaves the following entries alone, so a torn rewrite loses nothing.
  *
- * A torn tail, or a file that does not continue the log, is ignored. If the resulting log does not contain the marked point, the voter is
- * broken and not merely behind.
+ * A torn tail, or a file that does not continue the log, is ignored. If the resulting log does not contain the marked
+ * point, the voter is broken and not merely behind.
  */
 import { Buffer } from 'node:buffer';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
@@ -50,7 +50,9 @@ export interface VoterImage {
   readonly names: VoterNames;
   /** The highest promised epoch, judged by file names alone. */
   readonly promised: number;
-  /** Why the voter does not count toward a majority: its log is damaged below the mark, or required files are missing. */
+  /**
+   * Why the voter does not count toward a majority: its log is damaged below the mark, or required files are missing.
+   */
   readonly broken: string | undefined;
   readonly mark: Mark | undefined;
   /** The readable part of the log. For a broken voter it ends at the damage. */
@@ -115,8 +117,9 @@ class ImageReader {
     const first = this.mark?.first ?? { epoch: 0, sequence: 0 };
     const files = this.names.logs.filter((id) => compareFiles(id, first) >= 0);
     const firstThere = files[0];
-    if (first.epoch > 0 && (firstThere === undefined || compareFiles(firstThere, first) !== 0))
+    if (first.epoch > 0 && (firstThere === undefined || compareFiles(firstThere, first) !== 0)) {
       this.#damage ??= `its log file ${logName(first)} is gone`;
+    }
     let checked = false;
     let started = first.epoch === 0;
     for (const id of files) {
@@ -130,8 +133,9 @@ class ImageReader {
   }
 
   #checkMark(mark: Mark): true {
-    if (!this.table.holds(mark.point))
+    if (!this.table.holds(mark.point)) {
       this.#damage ??= `its log is damaged: synced up to ${mark.point.position}, readable up to ${this.table.lastPosition}`;
+    }
     return true;
   }
 
@@ -286,10 +290,17 @@ class LogFileScan {
 const READ_RECORDS_MAX = 1024;
 
 /**
- * Reads consecutive records, starting at `from`. It stops at `to`, at the end of the file or at about `bytesMax`, but reads at least one.
+ * Reads consecutive records, starting at `from`. It stops at `to`, at the end of the file or at about `bytesMax`, but
+ * reads at least one.
  * @throws OperatingError EIO if a record no longer matches the table.
  */
-export async function readRecords(disk: Disk, table: EntryTable, from: number, to: number, bytesMax: number): Promise<LogRecord[]> {
+export async function readRecords(
+  disk: Disk,
+  table: EntryTable,
+  from: number,
+  to: number,
+  bytesMax: number,
+): Promise<LogRecord[]> {
   const first = table.place(from);
   const places = [first];
   // As far as the records lie in order in the same file.
@@ -311,9 +322,13 @@ export async function readRecords(disk: Disk, table: EntryTable, from: number, t
       const bytes = await file.read(start, (places[records.length + some.length]?.offset ?? end) - start);
       for (const place of some) {
         const position = from + records.length;
-        const record = decodeRecord(bytes.subarray(place.offset - start, place.offset - start + place.bytes), table.cipher);
-        if (record === undefined || !table.holds(record.point) || record.position !== position)
+        const record = decodeRecord(
+          bytes.subarray(place.offset - start, place.offset - start + place.bytes),
+          table.cipher,
+        );
+        if (record === undefined || !table.holds(record.point) || record.position !== position) {
           throw asOperatingError(new Error(`log entry ${position} is damaged`), { disk: disk.directory, path });
+        }
         records.push(record);
       }
     }
@@ -334,11 +349,14 @@ export async function closeQuietly(file: { close(): Promise<void> }): Promise<vo
 }
 
 /**
- * The voter promised a higher epoch to another start, which may have failed. ../README.md ("Opening") explains why the log can safely
- * continue without this voter.
+ * The voter promised a higher epoch to another start, which may have failed. ../README.md ("Opening") explains why the
+ * log can safely continue without this voter.
  */
 export class PromisedAway extends OperatingError {
   constructor(epoch: number) {
-    super('EROFS', `it has promised epoch ${epoch} to another process, and will rejoin when the pool is restarted or mounted again`);
+    super(
+      'EROFS',
+      `it has promised epoch ${epoch} to another process, and will rejoin when the pool is restarted or mounted again`,
+    );
   }
 }

@@ -1,7 +1,8 @@
 /**
- * Writes one voter's log files and mark within one epoch. `VoterLink` creates a writer after it has read the voter, and makes one call at a
- * time. Synced entries are never overwritten while they are part of the log, because each write starts at a new block. A failed sync is
- * final: after any error the writer is discarded, and the next writer starts a new file at the mark.
+ * Writes one voter's log files and mark within one epoch. `VoterLink` creates a writer after it has read the voter, and
+ * makes one call at a time. Synced entries are never overwritten while they are part of the log, because each write
+ * starts at a new block. A failed sync is final: after any error the writer is discarded, and the next writer starts a
+ * new file at the mark.
  *
  *   append:     [create a file, sync its name] ─▶ write, sync and list in one call ─▶ the caller checks the list for promises
  *   prepare:    zero-fill and sync the space for the next small appends, so that their syncs change no metadata
@@ -136,7 +137,9 @@ function packRecords(records: readonly LogRecord[]): PackedRecords {
   return packed;
 }
 
-/** On a small disk, files of the usual size would use up the reserve, which a full pool needs to reclaim space (I18). */
+/**
+ * On a small disk, files of the usual size would use up the reserve, which a full pool needs to reclaim space (I18).
+ */
 async function fileBytesMaxOn(disk: WriterOptions['disk']): Promise<number> {
   const { totalBytes } = await disk.capacity();
   return Math.min(LOG_FILE_BYTES_MAX, Math.max(LOG_PREALLOCATE_BYTES, totalBytes * LOG_FILE_DISK_SHARE));
@@ -159,7 +162,10 @@ export class VoterWriter {
   /** The number of consecutive small appends. */
   #smallAppends = 0;
   #written: LogPoint;
-  /** A trimmed file that is kept for reuse. Its blocks were written before, so it needs no allocation, zero-filling or metadata sync. */
+  /**
+   * A trimmed file that is kept for reuse. Its blocks were written before, so it needs no allocation, zero-filling or
+   * metadata sync.
+   */
   #spare: FileId | undefined;
   #mark: DiskFile | undefined;
   #markVersion = 0;
@@ -230,23 +236,28 @@ export class VoterWriter {
     this.#smallAppends = this.#offset - start <= LOG_BLANK_APPEND_BYTES_MAX ? this.#smallAppends + 1 : 0;
     if (startsFile) this.table.addFile(must(this.#header, 'a file was started'));
     // Entries above the mark are being rewritten.
-    if (this.#written.position < this.table.lastPosition)
-      for (const [index, record] of records.entries()) this.table.put(record, start + must(places[index], 'one place a record'));
-    else this.table.append(rows, start);
+    if (this.#written.position < this.table.lastPosition) {
+      for (const [index, record] of records.entries()) {
+        this.table.put(record, start + must(places[index], 'one place a record'));
+      }
+    } else {
+      this.table.append(rows, start);
+    }
     this.#written = last.point;
     return names;
   }
 
   /**
-   * Zero-fills more space ahead if appends are small and little is left. A sync of blocks that were written before changes no file-system
-   * metadata, so it needs one write and one flush instead of two of each. Voters use different thresholds so that a majority stays
-   * available.
+   * Zero-fills more space ahead if appends are small and little is left. A sync of blocks that were written before
+   * changes no file-system metadata, so it needs one write and one flush instead of two of each. Voters use different
+   * thresholds so that a majority stays available.
    * @throws OperatingError as `append` does.
    */
   async prepare(): Promise<void> {
     const file = this.#file;
     const ahead = this.#blank - this.#offset;
-    const low = LOG_BLANK_BYTES * (0.25 + 0.5 * ((this.#options.identity.voter % LOG_BLANK_STAGGER) / LOG_BLANK_STAGGER));
+    const low =
+      LOG_BLANK_BYTES * (0.25 + 0.5 * ((this.#options.identity.voter % LOG_BLANK_STAGGER) / LOG_BLANK_STAGGER));
     if (file === undefined || this.#smallAppends < LOG_BLANK_APPENDS_MIN || ahead > low) return;
     const from = Math.max(this.#blank, this.#offset);
     await this.#allocate(file, from + LOG_BLANK_BYTES);
@@ -260,7 +271,8 @@ export class VoterWriter {
     const id = { epoch, sequence: this.#sequence++ };
     const spare = this.#spare;
     this.#spare = undefined;
-    // A reused file's old entries cannot follow a later entry (I6), and readers ignore the file until its new header is there.
+    // A reused file's old entries cannot follow a later entry (I6), and readers ignore the file until its new header is
+    // there.
     if (spare !== undefined) await disk.rename(voterPath(logName(spare)), voterPath(logName(id)));
     const file = await disk.open(voterPath(logName(id)), { create: spare === undefined, write: true });
     this.#file = file;
@@ -275,7 +287,10 @@ export class VoterWriter {
     await file.write(0, [encodeLogHeader(identity, this.#header)]);
   }
 
-  /** Allocates space, so that a full disk fails before anything is written. On ENOSPC it releases the disk's reserve and retries once. */
+  /**
+   * Allocates space, so that a full disk fails before anything is written. On ENOSPC it releases the disk's reserve and
+   * retries once.
+   */
   async #allocate(file: DiskFile, end: number): Promise<void> {
     if (end <= this.#allocated) return;
     const bytes = Math.ceil((end - this.#allocated) / LOG_PREALLOCATE_BYTES) * LOG_PREALLOCATE_BYTES;
@@ -291,8 +306,8 @@ export class VoterWriter {
   }
 
   /**
-   * Durably creates this writer's mark at the position written so far, which makes this writer's log the voter's current one. Then deletes
-   * obsolete files: earlier marks and promises, and files that are not part of the log.
+   * Durably creates this writer's mark at the position written so far, which makes this writer's log the voter's
+   * current one. Then deletes obsolete files: earlier marks and promises, and files that are not part of the log.
    */
   async createMark(): Promise<void> {
     const { disk, epoch, sequence } = this.#options;
@@ -306,9 +321,17 @@ export class VoterWriter {
     // A newer leader may depend on these files.
     if (names.promises.some((promised) => promised > epoch)) return;
     const kept = new Set(this.table.files.map((file) => logName(file.id)));
-    for (const old of names.marks) if (compareFiles(old, id) < 0) await disk.unlink(voterPath(markName(old)));
-    if (names.promises.includes(epoch)) for (const old of names.promises) if (old < epoch) await disk.unlink(voterPath(promiseName(old)));
-    for (const old of names.logs) if (old.epoch <= epoch && !kept.has(logName(old))) await disk.unlink(voterPath(logName(old)));
+    for (const old of names.marks) {
+      if (compareFiles(old, id) < 0) await disk.unlink(voterPath(markName(old)));
+    }
+    if (names.promises.includes(epoch)) {
+      for (const old of names.promises) {
+        if (old < epoch) await disk.unlink(voterPath(promiseName(old)));
+      }
+    }
+    for (const old of names.logs) {
+      if (old.epoch <= epoch && !kept.has(logName(old))) await disk.unlink(voterPath(logName(old)));
+    }
     await disk.syncDirectory(QUORUM_DIRECTORY);
   }
 
@@ -319,7 +342,10 @@ export class VoterWriter {
     this.table.addFile(must(this.#header, 'just started'));
   }
 
-  /** Continues the log in a new, small file, so that `trim` can drop all earlier ones once the replicas have what is in them. */
+  /**
+   * Continues the log in a new, small file, so that `trim` can drop all earlier ones once the replicas have what is in
+   * them.
+   */
   async startNewFile(): Promise<void> {
     await this.removeSpare();
     this.#smallAppends = 0;
@@ -332,7 +358,10 @@ export class VoterWriter {
     if (spare !== undefined) await this.#options.disk.unlink(voterPath(logName(spare)));
   }
 
-  /** Repairs this epoch's promise and both slots of the mark. The promise is replaced by a rename, so its name is there all the time (I9). */
+  /**
+   * Repairs this epoch's promise and both slots of the mark. The promise is replaced by a rename, so its name is there
+   * all the time (I9).
+   */
   async rewritePromiseAndMark(): Promise<void> {
     const { disk, identity, epoch } = this.#options;
     if ((await disk.list(QUORUM_DIRECTORY)).includes(NEW_PROMISE)) await disk.unlink(voterPath(NEW_PROMISE));
@@ -353,8 +382,13 @@ export class VoterWriter {
     const { identity, epoch, sequence } = this.#options;
     const file = must(this.#mark, 'the mark is open');
     this.#markVersion++;
-const version = this.#markVersion;
-    const mark = { id: { epoch, sequence }, version, first: this.#first ?? { epoch: 0, sequence: 0 }, point: this.#written };
+    const version = this.#markVersion;
+    const mark = {
+      id: { epoch, sequence },
+      version,
+      first: this.#first ?? { epoch: 0, sequence: 0 },
+      point: this.#written,
+    };
     const at = (version % 2) * BLOCK_BYTES;
     const bytes = [encodeMark(identity, mark)];
     await file.writeSynced(at, bytes);
@@ -362,7 +396,10 @@ const version = this.#markVersion;
     this.#markSlots.add(at);
   }
 
-  /** Drops the log files that end at or before `position`. They stay on the disk if a newer leader exists, which may need them (I9). */
+  /**
+   * Drops the log files that end at or before `position`. They stay on the disk if a newer leader exists, which may
+   * need them (I9).
+   */
   async trim(position: number): Promise<void> {
     if (this.#ownFirst === undefined) return;
     const dropped = this.table.dropFiles(position, this.#ownFirst);
@@ -374,9 +411,10 @@ const version = this.#markVersion;
     // A new leader promises before it reads, so it finds either the mark that was just synced or all the files.
     const names = parseNames(await this.#options.disk.list(QUORUM_DIRECTORY));
     if (names.promises.some((promised) => promised > this.#options.epoch)) return;
-    for (const id of dropped)
+    for (const id of dropped) {
       if (this.#spare === undefined) this.#spare = id;
       else await this.#options.disk.unlink(voterPath(logName(id)));
+    }
   }
 
   /** Closes the files. All appended entries are already synced. The next writer deletes any spare file. */

@@ -1,4 +1,7 @@
-/** Tests whether a voter's disk accepts writes again after it was full or read-only. The trial reads nothing and leaves no file. */
+/**
+ * Tests whether a voter's disk accepts writes again after it was full or read-only. The trial reads nothing and leaves
+ * no file.
+ */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, ignoreFailure, type ErrnoName } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
@@ -11,7 +14,10 @@ export const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EDQUOT', 'ER
 
 const TRIAL_FILE = voterPath('trial');
 
-/** Whether the disk has room for the start of a log file. Other faults are ignored here, and show when the voter is brought up. */
+/**
+ * Whether the disk has room for the start of a log file. Other faults are ignored here, and show when the voter is
+ * brought up.
+ */
 export async function acceptsWrites(disk: Disk): Promise<boolean> {
   try {
     await disk.unlink(TRIAL_FILE).catch(ignoreFailure);

@@ -1,6 +1,7 @@
 /**
- * The in-memory table that locates the entries of one voter's log. Each entry takes one 48-byte row, so long logs cost little memory.
- * Positions have no gaps. The reader builds the table, the writer extends it, and trimming drops its oldest rows.
+ * The in-memory table that locates the entries of one voter's log. Each entry takes one 48-byte row, so long logs cost
+ * little memory. Positions have no gaps. The reader builds the table, the writer extends it, and trimming drops its
+ * oldest rows.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../base/assert.js';
@@ -106,7 +107,10 @@ export class EntryTable {
 
   place(position: number): EntryPlace {
     const row = must(this.#row(position), () => `no entry ${position} in the table`);
-    const file = must(this.#files[row.readUInt32LE(FILE_AT) - this.#filesDropped], 'the file of an entry is in the table');
+    const file = must(
+      this.#files[row.readUInt32LE(FILE_AT) - this.#filesDropped],
+      'the file of an entry is in the table',
+    );
     return { file: file.id, bytes: row.readUInt32LE(28), offset: row.readDoubleLE(OFFSET_AT) };
   }
 
@@ -135,14 +139,16 @@ export class EntryTable {
   }
 
   /**
-   * Adds an entry that is stored in the last file. If the table has the same entry already, only its location changes. A different entry at
-   * that position is dropped with all that follow it, which is Raft's rule for conflicts.
+   * Adds an entry that is stored in the last file. If the table has the same entry already, only its location changes.
+   * A different entry at that position is dropped with all that follow it, which is Raft's rule for conflicts.
    */
   put(record: LogRecord, offset: number): void {
     const { position } = record;
     const at = position - this.#base.position - 1;
     assert(at >= 0 && at <= this.#count, () => `entry ${position} leaves a gap after ${this.lastPosition}`);
-    if (at === this.#count || !sameBytes(must(this.pointAt(position), 'it is there').chain, record.chain)) this.#count = at + 1;
+    if (at === this.#count || !sameBytes(must(this.pointAt(position), 'it is there').chain, record.chain)) {
+      this.#count = at + 1;
+    }
     const index = this.#droppedRows + at;
     putRow(this.#pieceFor(index), (index % PIECE_ROWS) * ROW_BYTES, record, this.#lastFile, offset);
   }
@@ -179,12 +185,15 @@ export class EntryTable {
   }
 
   /**
-   * Drops the files that hold no entry after `position`, and returns them, oldest first. It drops nothing unless the log then begins with
-   * `from` or a later file. `from` is the current writer's first file, from which on nothing is torn or written twice.
+   * Drops the files that hold no entry after `position`, and returns them, oldest first. It drops nothing unless the
+   * log then begins with `from` or a later file. `from` is the current writer's first file, from which on nothing is
+   * torn or written twice.
    */
   dropFiles(position: number, from: FileId): FileId[] {
     let drop = 0;
-    for (const [index, file] of this.#files.entries()) if (compareFiles(file.id, from) >= 0 && file.base.position <= position) drop = index;
+    for (const [index, file] of this.#files.entries()) {
+      if (compareFiles(file.id, from) >= 0 && file.base.position <= position) drop = index;
+    }
     if (drop === 0) return [];
     const base = must(this.#files[drop], 'in range').base;
     const dropped = this.#files.splice(0, drop).map((file) => file.id);

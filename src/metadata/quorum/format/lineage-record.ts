@@ -1,6 +1,6 @@
 /**
- * The lineage record of a disk: the leaderships that its pool has had, and the last one that wrote to this disk. This file holds the type,
- * the encoding and the merge, and does no I/O. ../README.md gives the byte layout.
+ * The lineage record of a disk: the leaderships that its pool has had, and the last one that wrote to this disk. This
+ * file holds the type, the encoding and the merge, and does no I/O. ../README.md gives the byte layout.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError, type ByteReader, type ByteWriter } from '../../../base/data/bytes.js';
@@ -37,7 +37,13 @@ export interface LineageRecord {
 }
 
 /** The record of a disk that no leadership with an id has used. */
-export const emptyLineage: LineageRecord = { known: [], followed: undefined, forgottenEpoch: 0, recoveryEpoch: 0, rejected: [] };
+export const emptyLineage: LineageRecord = {
+  known: [],
+  followed: undefined,
+  forgottenEpoch: 0,
+  recoveryEpoch: 0,
+  rejected: [],
+};
 
 export function includesLeadership(list: readonly Leadership[], { epoch, id }: Leadership): boolean {
   return list.some((each) => each.epoch === epoch && each.id === id);
@@ -69,7 +75,9 @@ export interface LineageSlot {
 
 export function encodeLineage(identity: VoterIdentity, { sequence, record }: LineageSlot): Buffer {
   const writer = startStructure(MAGIC, identity).u64(sequence).u32(record.forgottenEpoch).u32(record.recoveryEpoch);
-  for (const list of [record.followed === undefined ? [] : [record.followed], record.known, record.rejected]) putList(writer, list);
+  for (const list of [record.followed === undefined ? [] : [record.followed], record.known, record.rejected]) {
+    putList(writer, list);
+  }
   return sealStructure(writer, LINEAGE_SLOT_BYTES);
 }
 
@@ -81,7 +89,10 @@ export function decodeLineage(bytes: Buffer, identity: VoterIdentity): LineageSl
   const recoveryEpoch = reader.u32();
   const [followed] = takeList(reader, 1);
   const known = takeList(reader, KNOWN_LEADERSHIPS_MAX);
-  return { sequence, record: { known, followed, forgottenEpoch, recoveryEpoch, rejected: takeList(reader, REJECTED_MAX) } };
+  return {
+    sequence,
+    record: { known, followed, forgottenEpoch, recoveryEpoch, rejected: takeList(reader, REJECTED_MAX) },
+  };
 }
 
 function putList(writer: ByteWriter, list: readonly Leadership[]): void {
@@ -91,6 +102,8 @@ function putList(writer: ByteWriter, list: readonly Leadership[]): void {
 
 function takeList(reader: ByteReader, lengthMax: number): Leadership[] {
   const length = reader.u32();
-  if (length > lengthMax) throw new DecodeError(`a list has ${length} leaderships, and at most ${lengthMax} are allowed`);
+  if (length > lengthMax) {
+    throw new DecodeError(`a list has ${length} leaderships, and at most ${lengthMax} are allowed`);
+  }
   return Array.from({ length }, () => ({ epoch: reader.u32(), id: reader.bytes(LEADERSHIP_ID_BYTES).toString('hex') }));
 }

@@ -1,11 +1,13 @@
 /**
- * The encoding of a log entry, which is the same in the journal and in log files. ../README.md gives the layout, and golden files test it.
+ * The encoding of a log entry, which is the same in the journal and in log files. ../README.md gives the layout, and
+ * golden files test it.
  *
- * A record holds its position and the previous entry's chain. Its own chain is a checksum over its header and payload. A record that is
- * stale, misplaced, torn or from another history is therefore never accepted (I6), and two logs with the same chain at a position are
- * identical up to it.
+ * A record holds its position and the previous entry's chain. Its own chain is a checksum over its header and payload.
+ * A record that is stale, misplaced, torn or from another history is therefore never accepted (I6), and two logs with
+ * the same chain at a position are identical up to it.
  *
- * In an encrypted pool every record is sealed, together with its header (I13). One that fails authentication counts as damaged.
+ * In an encrypted pool every record is sealed, together with its header (I13). One that fails authentication counts as
+ * damaged.
  */
 import { Arena } from '../../../base/data/arena.js';
 import { assert, must } from '../../../base/assert.js';
@@ -38,7 +40,10 @@ const plainArena = new Arena();
 /** The entry kinds, indexed by their stored code. */
 const kindNames: readonly (EntryKind | undefined)[] = [undefined, 'data', 'barrier', 'lead'];
 
-/** An encoded entry. Most fields are decoded on demand, because many records live for a second or more and each view is an object. */
+/**
+ * An encoded entry. Most fields are decoded on demand, because many records live for a second or more and each view is
+ * an object.
+ */
 export class LogRecord implements LogEntry {
   /** Header and payload; the payload and the chains are views into it. */
   readonly bytes: Buffer;
@@ -58,7 +63,10 @@ export class LogRecord implements LogEntry {
     return getU32(this.bytes, EPOCH_AT);
   }
 
-  /** For a barrier or lead entry, the position up to which the file data of all entries was synced. It is 0 for a data entry. */
+  /**
+   * For a barrier or lead entry, the position up to which the file data of all entries was synced. It is 0 for a data
+   * entry.
+   */
   get covers(): number {
     return must(readNumber(this.bytes, COVERS_AT), 'it was checked');
   }
@@ -79,8 +87,9 @@ export class LogRecord implements LogEntry {
   /** @throws OperatingError EBADMSG if the record is sealed, and was decoded without a cipher */
   get payload(): Buffer {
     if (this.#plaintext !== undefined) return this.#plaintext;
-    if (this.bytes[SEALED_AT] !== 0)
+    if (this.bytes[SEALED_AT] !== 0) {
       throw new OperatingError('EBADMSG', `log entry ${this.position} is encrypted, but the pool has no key`);
+    }
     return this.bytes.subarray(RECORD_HEADER_BYTES);
   }
 }
@@ -128,8 +137,10 @@ export function recordBytes(payloadBytes: number, cipher: MessageCipher | undefi
 }
 
 /**
- * Decodes the record at the start of `bytes`, or returns undefined if it is not intact. The result is a view into `bytes`.
- * @param cipher makes it accept only authentic, sealed records. Without it, only the header of a sealed record is available.
+ * Decodes the record at the start of `bytes`, or returns undefined if it is not intact. The result is a view into
+ * `bytes`.
+ * @param cipher makes it accept only authentic, sealed records. Without it, only the header of a sealed record is
+ * available.
  */
 export function decodeRecord(bytes: Buffer, cipher?: MessageCipher): LogRecord | undefined {
   const length = recordLength(bytes);
@@ -141,8 +152,13 @@ export function decodeRecord(bytes: Buffer, cipher?: MessageCipher): LogRecord |
   if (kind === undefined || position === undefined || covers === undefined || position === 0) return undefined;
   const sealed = bytes.readUInt8(SEALED_AT);
   if (sealed > 1 || bytes.readUInt16LE(6) !== 0 || epoch === 0 || epoch > EPOCH_MAX) return undefined;
-  if (kind === 'data' ? covers !== 0 : covers >= position || length !== RECORD_HEADER_BYTES + sealed * MESSAGE_OVERHEAD_BYTES)
+  if (
+    kind === 'data'
+      ? covers !== 0
+      : covers >= position || length !== RECORD_HEADER_BYTES + sealed * MESSAGE_OVERHEAD_BYTES
+  ) {
     return undefined;
+  }
   const header = bytes.subarray(0, CHAIN_AT);
   const stored = bytes.subarray(RECORD_HEADER_BYTES, length);
   if (!sameBytes(checksum(header, stored), bytes.subarray(CHAIN_AT, RECORD_HEADER_BYTES))) return undefined;
@@ -165,7 +181,9 @@ export function recordPosition(bytes: Buffer): number | undefined {
 
 /** Whether `record` directly follows `before` in the same history. */
 export function followsPoint(record: LogRecord, before: LogPoint): boolean {
-  return record.position === before.position + 1 && record.epoch >= before.epoch && sameBytes(record.previous, before.chain);
+  return (
+    record.position === before.position + 1 && record.epoch >= before.epoch && sameBytes(record.previous, before.chain)
+  );
 }
 
 function readNumber(bytes: Buffer, at: number): number | undefined {

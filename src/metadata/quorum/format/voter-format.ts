@@ -1,6 +1,7 @@
 /**
- * The file names of a voter's directory, and the encodings of promises, marks and log file headers. It does no I/O. ../README.md gives the
- * layouts, and golden files test them. Every structure names its pool and voter, so files from another voter are rejected.
+ * The file names of a voter's directory, and the encodings of promises, marks and log file headers. It does no I/O.
+ * ../README.md gives the layouts, and golden files test them. Every structure names its pool and voter, so files from
+ * another voter are rejected.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
@@ -26,7 +27,10 @@ export interface VoterIdentity {
   readonly cipher?: MessageCipher | undefined;
 }
 
-/** Identifies a log or mark file. Each writer of each epoch creates its own files. Files are ordered by epoch, then sequence. */
+/**
+ * Identifies a log or mark file. Each writer of each epoch creates its own files. Files are ordered by epoch, then
+ * sequence.
+ */
 export interface FileId {
   readonly epoch: number;
   readonly sequence: number;
@@ -135,7 +139,11 @@ export function decodeLogHeader(bytes: Buffer, identity: VoterIdentity): LogFile
 
 /** Begins a structure with its magic, the version and the identity. */
 export function startStructure(magic: string, identity: VoterIdentity): ByteWriter {
-  return new ByteWriter().bytes(Buffer.from(magic, 'latin1')).u32(VERSION).u32(identity.voter).bytes(poolBytes(identity.poolId));
+  return new ByteWriter()
+    .bytes(Buffer.from(magic, 'latin1'))
+    .u32(VERSION)
+    .u32(identity.voter)
+    .bytes(poolBytes(identity.poolId));
 }
 
 function putPoint(writer: ByteWriter, point: LogPoint): ByteWriter {
@@ -163,8 +171,9 @@ export function openStructure(bytes: Buffer, magic: string, identity: VoterIdent
   if (bytes.length !== length) throw new DecodeError(`${bytes.length} bytes instead of ${length}`);
   const reader = new ByteReader(bytes);
   if (reader.bytes(8).toString('latin1') !== magic) throw new DecodeError(`not ${magic}`);
-  if (!sameBytes(checksum(bytes.subarray(0, length - CHECKSUM_BYTES)), bytes.subarray(length - CHECKSUM_BYTES)))
+  if (!sameBytes(checksum(bytes.subarray(0, length - CHECKSUM_BYTES)), bytes.subarray(length - CHECKSUM_BYTES))) {
     throw new DecodeError('the checksum does not match');
+  }
   const version = reader.u32();
   if (version !== VERSION) throw new DecodeError(`version ${version} is not known`);
   const voter = reader.u32();

@@ -1,12 +1,12 @@
 /**
- * The log's history as the leader sees it: the newest entries in memory (the window), and older ones in the voters' logs. It supplies
- * entries to voters and replicas that are behind. Recovery builds it, and `LeadingLog` then owns it.
+ * The log's history as the leader sees it: the newest entries in memory (the window), and older ones in the voters'
+ * logs. It supplies entries to voters and replicas that are behind. Recovery builds it, and `LeadingLog` then owns it.
  *
- * The window holds the entries that are not replicated yet, and those that slightly slower voters will need. It is bounded because appends
- * wait when it is full.
+ * The window holds the entries that are not replicated yet, and those that slightly slower voters will need. It is
+ * bounded because appends wait when it is full.
  *
- * The history also divides the log into batches for the durable replicas. All replicas use the same batch boundaries, so the net effect of
- * a batch is computed once for all voters.
+ * The history also divides the log into batches for the durable replicas. All replicas use the same batch boundaries,
+ * so the net effect of a batch is computed once for all voters.
  */
 import { assert, must } from '../../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -96,9 +96,14 @@ export class History {
     if (this.#batchEnds.length > BATCHES_MAX) this.#batchesStart = must(this.#batchEnds.shift(), 'there are some');
   }
 
-  /** The end of the batch that holds the entry after `position`. Undefined if that batch is incomplete or no longer remembered. */
+  /**
+   * The end of the batch that holds the entry after `position`. Undefined if that batch is incomplete or no longer
+   * remembered.
+   */
   batchEnd(position: number): number | undefined {
-    return position < this.#batchesStart ? undefined : this.#batchEnds[this.#batchEnds.length - this.batchesBehind(position)];
+    return position < this.#batchesStart
+      ? undefined
+      : this.#batchEnds[this.#batchEnds.length - this.batchesBehind(position)];
   }
 
   /** The end of the last complete batch at or before `position`, or 0 if there is none. */
@@ -119,8 +124,9 @@ export class History {
     if (this.#lastRead !== undefined && this.#lastRead.from <= position) this.#lastRead = undefined;
     const count = Math.min(this.#records.length - this.#start, position - this.#before.position);
     if (count <= 0) return;
-    for (const end = this.#start + count; this.#start < end; this.#start++)
+    for (const end = this.#start + count; this.#start < end; this.#start++) {
       this.#bytes -= must(this.#records[this.#start], 'in range').bytes.length + LOG_ENTRY_MEMORY_BYTES;
+    }
     this.#before = ownPoint(must(this.#records[this.#start - 1], 'the last one').point);
     if (this.#start > 1024 && this.#start * 2 > this.#records.length) {
       this.#records.splice(0, this.#start);
@@ -178,8 +184,9 @@ export class History {
     let at = Math.max(position, 0);
     while (at < this.#before.position) {
       let next = at;
-      for (const { table } of this.#sources.values())
+      for (const { table } of this.#sources.values()) {
         if (table.has(at + 1)) next = Math.max(next, Math.min(table.lastPosition, this.#before.position));
+      }
       if (next === at) return false;
       at = next;
     }
@@ -195,7 +202,7 @@ export class History {
     const there = this.readNow(from, to, bytesMax);
     if (there !== undefined) return there;
     let failure: OperatingError | undefined;
-    for (const [voter, { disk, table }] of [...this.#sources])
+    for (const [voter, { disk, table }] of [...this.#sources]) {
       if (table.has(from)) {
         try {
           return await readRecords(disk, table, from, Math.min(to, this.#before.position), bytesMax);
@@ -207,6 +214,7 @@ export class History {
           if (this.#sources.get(voter)?.table === table) this.#sources.delete(voter);
         }
       }
+    }
     throw new OperatingError('EIO', `no voter's log reaches back to entry ${from}`, { cause: failure });
   }
 
@@ -218,8 +226,14 @@ export class History {
   /** Voters that are in step get the same array, so that the records are packed only once. */
   #fromWindow(from: number, to: number, bytesMax: number): LogRecord[] {
     const cached = this.#lastRead;
-    if (cached?.from === from && cached.bytesMax === bytesMax && cached.last <= to && (cached.full || cached.last === to))
+    if (
+      cached?.from === from &&
+      cached.bytesMax === bytesMax &&
+      cached.last <= to &&
+      (cached.full || cached.last === to)
+    ) {
       return cached.records;
+    }
     const records: LogRecord[] = [];
     let bytes = 0;
     for (let position = from; position <= to; position++) {
@@ -233,6 +247,9 @@ export class History {
   }
 
   #record(position: number): LogRecord {
-    return must(this.#records[this.#start + position - this.#before.position - 1], () => `entry ${position} is not in the window`);
+    return must(
+      this.#records[this.#start + position - this.#before.position - 1],
+      () => `entry ${position} is not in the window`,
+    );
   }
 }

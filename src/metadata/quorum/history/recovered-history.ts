@@ -1,7 +1,8 @@
 /**
- * Chooses the history from what the voters and the journal hold. It takes the most advanced log, by the epoch of its last entry and then by
- * position, and extends it with the journal. After the last barrier, it discards everything from the first entry whose data is missing, so
- * the result is always a prefix (I4). Both writable and read-only recovery use it. It writes nothing to the disks.
+ * Chooses the history from what the voters and the journal hold. It takes the most advanced log, by the epoch of its
+ * last entry and then by position, and extends it with the journal. After the last barrier, it discards everything from
+ * the first entry whose data is missing, so the result is always a prefix (I4). Both writable and read-only recovery
+ * use it. It writes nothing to the disks.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -48,9 +49,19 @@ export async function recoverHistory(
   const carried = fromJournal(options, logEnd);
   for (const record of carried) all.push(record);
   const applied = replicas.filter((point) => all.holds(point)).map((point) => point.position);
-  const covered = Math.max(best.covered(logEnd.position), best.base.position, ...applied, ...carried.map((record) => record.covers));
-  // Verify again what an earlier recovery kept and no barrier covers yet. It may have crashed before it recorded missing shards.
-  const surveyed = Math.max(best.covered(logEnd.position, true), best.base.position, ...carried.map((record) => record.covers));
+  const covered = Math.max(
+    best.covered(logEnd.position),
+    best.base.position,
+    ...applied,
+    ...carried.map((record) => record.covers),
+  );
+  // Verify again what an earlier recovery kept and no barrier covers yet. It may have crashed before it recorded
+  // missing shards.
+  const surveyed = Math.max(
+    best.covered(logEnd.position, true),
+    best.base.position,
+    ...carried.map((record) => record.covers),
+  );
   const end = await verifiedEnd(options, all, Math.min(surveyed, covered), covered);
   if (end === all.head.position) return { history: all, covered, cutEntries: 0, journalEntries: carried.length };
   const cutEntries = await cutBehind(options, all, end);
@@ -99,8 +110,16 @@ function fromJournal(options: QuorumOptions, end: LogPoint): LogRecord[] {
   return carried;
 }
 
-/** Verifies the entries after `surveyed`, and returns the last position to keep. Entries up to `covered` are always kept. */
-async function verifiedEnd(options: QuorumOptions, history: History, surveyed: number, covered: number): Promise<number> {
+/**
+ * Verifies the entries after `surveyed`, and returns the last position to keep. Entries up to `covered` are always
+ * kept.
+ */
+async function verifiedEnd(
+  options: QuorumOptions,
+  history: History,
+  surveyed: number,
+  covered: number,
+): Promise<number> {
   const end = history.head.position;
   for (let position = surveyed; position < end;) {
     const records = await history.read(position + 1, end, LOG_BATCH_BYTES_MAX);

@@ -1,4 +1,6 @@
-/** A voter's durable replica with a lock, so that no entries are applied while it is being copied. `VoterLink` owns it. */
+/**
+ * A voter's durable replica with a lock, so that no entries are applied while it is being copied. `VoterLink` owns it.
+ */
 import { Mutex } from '../../../base/async/mutex.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
@@ -26,11 +28,16 @@ export class ReplicaHolder {
 
   /** Runs `task` under the lock. @throws OperatingError EIO if the replica was closed, or the error from `task`. */
   run<T>(task: () => Promise<T>): Promise<T> {
-    if (this.#closed !== undefined) return Promise.reject(new OperatingError('EIO', 'the replica was closed: its voter is offline'));
+    if (this.#closed !== undefined) {
+      return Promise.reject(new OperatingError('EIO', 'the replica was closed: its voter is offline'));
+    }
     return this.#mutex.enqueue(task);
   }
 
-  /** Replaces this replica with a copy of `source`, holding both locks. The source must be more advanced, which rules out a deadlock. */
+  /**
+   * Replaces this replica with a copy of `source`, holding both locks. The source must be more advanced, which rules
+   * out a deadlock.
+   */
   copyFrom(source: ReplicaHolder): Promise<void> {
     return this.run(() => source.run(() => this.replica.rebuildFrom(source.replica)));
   }
@@ -44,6 +51,8 @@ export class ReplicaHolder {
 /** The replicas that have no known damage and can be continued from the history, most advanced first. */
 export function replicasOn(history: History, holders: readonly ReplicaHolder[]): ReplicaHolder[] {
   const positionOf = ({ point, replica }: ReplicaHolder): number =>
-    replica.damage === undefined && point !== undefined && history.holds(point) && history.reaches(point.position) ? point.position : -1;
+    replica.damage === undefined && point !== undefined && history.holds(point) && history.reaches(point.position)
+      ? point.position
+      : -1;
   return holders.filter((holder) => positionOf(holder) >= 0).sort((a, b) => positionOf(b) - positionOf(a));
 }

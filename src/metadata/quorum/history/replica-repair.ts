@@ -1,6 +1,6 @@
 /**
- * Gives a voter a usable durable replica: when it is brought up, and when a verification found the replica of an online voter damaged.
- * Every copy is verified before it takes a replica's place, so damage is never spread (I6).
+ * Gives a voter a usable durable replica: when it is brought up, and when a verification found the replica of an online
+ * voter damaged. Every copy is verified before it takes a replica's place, so damage is never spread (I6).
  */
 import { OperatingError } from '../../../base/errors.js';
 import type { History } from './history.js';
@@ -19,8 +19,8 @@ export interface RepairSources {
 }
 
 /**
- * Ensures that the holder's replica is on the history and, if possible, at or after position `oldest`. In order of preference, it is
- * rebuilt from another voter's replica, from the logs alone, or from the working replica.
+ * Ensures that the holder's replica is on the history and, if possible, at or after position `oldest`. In order of
+ * preference, it is rebuilt from another voter's replica, from the logs alone, or from the working replica.
  * @throws OperatingError EIO if there is no source.
  */
 export async function makeUsable(holder: ReplicaHolder, oldest: number, sources: RepairSources): Promise<LogPoint> {
@@ -35,14 +35,17 @@ export async function makeUsable(holder: ReplicaHolder, oldest: number, sources:
     await holder.copyFrom(best);
   } else if (!usable(own)) {
     const { point } = working;
-    if (history.reaches(0)) await holder.replica.reset();
-    else if (usable(point)) {
+    if (history.reaches(0)) {
+      await holder.replica.reset();
+    } else if (usable(point)) {
       copying('the working replica', point.position);
       await working.lendCopy(async (copy) => {
         await dataSynced(copy.point.position);
         await holder.run(() => holder.replica.rebuildFrom(copy));
       });
-    } else throw new OperatingError('EIO', 'there is no replica to copy, and the logs are too short to rebuild one');
+    } else {
+      throw new OperatingError('EIO', 'there is no replica to copy, and the logs are too short to rebuild one');
+    }
   }
   const point = holder.point;
   if (!usable(point)) throw new OperatingError('EIO', 'its replica could not be repaired');
@@ -50,7 +53,8 @@ export async function makeUsable(holder: ReplicaHolder, oldest: number, sources:
 }
 
 /**
- * Replaces the replica of an online voter. The old replica receives entries until the copy is ready, so commits wait only for the swap.
+ * Replaces the replica of an online voter. The old replica receives entries until the copy is ready, so commits wait
+ * only for the swap.
  * @param mayInstall rejects if a replica at this point must not be installed
  */
 export async function replaceReplica(

@@ -1,12 +1,16 @@
 /**
- * Group commit: delays a flush briefly when many callers sync concurrently, like PostgreSQL's commit_delay and jbd2's batching. A flush
- * costs the main thread as much as creating a small file, and on fast disks each flush would serve only the one or two callers that arrived
- * during the previous one. So the next flush waits for most of the callers that the last one saw, while the rest keep working. One or two
- * writers never wait, and no caller waits longer than the delay. `LeadingLog` owns it.
+ * Group commit: delays a flush briefly when many callers sync concurrently, like PostgreSQL's commit_delay and jbd2's
+ * batching. A flush costs the main thread as much as creating a small file, and on fast disks each flush would serve
+ * only the one or two callers that arrived during the previous one. So the next flush waits for most of the callers
+ * that the last one saw, while the rest keep working. One or two writers never wait, and no caller waits longer than
+ * the delay. `LeadingLog` owns it.
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 
-/** The share of recent callers to wait for. Groups grow to three times the arrivals during a flush. With 1/2 they would not grow. */
+/**
+ * The share of recent callers to wait for. Groups grow to three times the arrivals during a flush. With 1/2 they would
+ * not grow.
+ */
 const SHARE = 3 / 4;
 
 export class CommitDelay {
@@ -32,7 +36,10 @@ export class CommitDelay {
     this.#served += count;
   }
 
-  /** Starts a delay if it is worthwhile. Called at the end of a flush, with the number of callers that wait for the next. */
+  /**
+   * Starts a delay if it is worthwhile. Called at the end of a flush, with the number of callers that wait for the
+   * next.
+   */
   begin(waiting: number): void {
     const seen = this.#served + waiting;
     if (seen <= 2 || this.#delayMs === 0) return;

@@ -1,13 +1,16 @@
 /**
- * The log while this process is its leader. Recovery creates it and calls `bringUp` and `lead`. It then serves as the `QuorumLog`.
+ * The log while this process is its leader. Recovery creates it and calls `bringUp` and `lead`. It then serves as the
+ * `QuorumLog`.
  *
  *   append ─▶ journal, working replica (committed)
  *   flush:    syncData ─▶ barrier (covers the entries appended before syncData) ─▶ voters write and sync in parallel ─▶ durable
  *
- * One flush runs at a time, and later entries wait for the next. A position is replicated when enough voters have synced it, and durable
- * when a replicated barrier also covers it (I2, I4). The journal keeps the entries that are not replicated.
+ * One flush runs at a time, and later entries wait for the next. A position is replicated when enough voters have
+ * synced it, and durable when a replicated barrier also covers it (I2, I4). The journal keeps the entries that are not
+ * replicated.
  *
- * Without a majority the log is read-only. It keeps the journal and the working replica, and resumes when voters return.
+ * Without a majority the log is read-only. It keeps the journal and the working replica, and resumes when voters
+ * return.
  */
 import { assert } from '../../../base/assert.js';
 import type { Cancel } from '../../../base/async/clock.js';
@@ -25,7 +28,13 @@ import { encodeRecord, recordBytes } from '../format/record.js';
 import { ReplicaFeeder } from '../voters/replica-feeder.js';
 import { replicasOn, type ReplicaHolder } from '../history/replica-holder.js';
 import type { EntryKind, LogPoint, WorkingReplica } from '../api/state-machine.js';
-import { COMMIT_DELAY_MS, FLUSH_ROUNDS_MAX, JOURNAL_HEADROOM_BYTES, LOG_AHEAD_BYTES_MAX, MARK_INTERVAL_MS } from '../limits.js';
+import {
+  COMMIT_DELAY_MS,
+  FLUSH_ROUNDS_MAX,
+  JOURNAL_HEADROOM_BYTES,
+  LOG_AHEAD_BYTES_MAX,
+  MARK_INTERVAL_MS,
+} from '../limits.js';
 import { VoterLink, type PreparedVoter } from '../voters/voter-link.js';
 import { VoterSet } from '../voters/voter-set.js';
 import { Gate, Waiters } from './waiters.js';
@@ -80,7 +89,8 @@ export class LeadingLog implements QuorumLog {
     this.epoch = epoch;
     this.#target = history.head.position;
     const context = this.#context();
-    this.#newLink = (number, learner) => new VoterLink(context, number, learner ? undefined : absent.get(number), learner);
+    this.#newLink = (number, learner) =>
+      new VoterLink(context, number, learner ? undefined : absent.get(number), learner);
     const links = options.voters.map(({ number }) => this.#newLink(number, false));
     this.#voters = new VoterSet(links, options.acknowledgements);
     const moved = (): void => this.#replicasMoved();
@@ -90,7 +100,8 @@ export class LeadingLog implements QuorumLog {
     this.#delay = new CommitDelay(options.clock, options.commitDelayMs ?? COMMIT_DELAY_MS, () => this.#afterFlush());
   }
 
-  // ── Becoming the leader ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Becoming the leader
+  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** The durable replicas that can be copied, most advanced first. */
   replicas(except?: VoterLink): ReplicaHolder[] {
@@ -110,8 +121,8 @@ export class LeadingLog implements QuorumLog {
   }
 
   /**
-   * Appends and replicates the first entry of this epoch, after which the log serves. Recovery has verified and synced the data of all
-   * earlier entries. Resolves with false if the majority is lost first.
+   * Appends and replicates the first entry of this epoch, after which the log serves. Recovery has verified and synced
+   * the data of all earlier entries. Resolves with false if the majority is lost first.
    */
   async lead(): Promise<boolean> {
     const covers = this.#history.head.position;
@@ -135,7 +146,8 @@ export class LeadingLog implements QuorumLog {
     return true;
   }
 
-  // ── QuorumLog ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── QuorumLog
+  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   get writable(): boolean {
     return this.#writable && !this.#closed;
@@ -144,8 +156,9 @@ export class LeadingLog implements QuorumLog {
   get readOnlyReason(): string | undefined {
     if (this.writable) return undefined;
     if (this.#closed) return 'the log is closed';
-    if (this.#fencedBy !== undefined)
+    if (this.#fencedBy !== undefined) {
       return `another process has opened this pool for writing (epoch ${this.#fencedBy}): stop one of the two and mount again`;
+    }
     return this.#voters.shortage;
   }
 
@@ -220,7 +233,9 @@ export class LeadingLog implements QuorumLog {
     if (link.online) return;
     const reason = link.status().reason ?? 'unknown';
     if (!this.#voters.votes(number)) await this.dropLearner(number);
-    throw new OperatingError('EIO', `voter ${number} could not be brought up to date: ${reason}`, { disk: disk.directory });
+    throw new OperatingError('EIO', `voter ${number} could not be brought up to date: ${reason}`, {
+      disk: disk.directory,
+    });
   }
 
   async dropLearner(number: number): Promise<void> {
@@ -262,7 +277,9 @@ export class LeadingLog implements QuorumLog {
       if (this.#durable === before) break;
     }
     if (this.#writable) this.#prompt.askAll();
-    if (this.#writable) await Promise.all(this.#voters.all.map((link) => link.settled().then(() => link.feedReplica())));
+    if (this.#writable) {
+      await Promise.all(this.#voters.all.map((link) => link.settled().then(() => link.feedReplica())));
+    }
     if (this.#writable) await this.#upkeep.cleaner.shortenLogs();
     this.#replicasMoved();
     for (const link of this.#voters.all) link.settleMark();
@@ -284,7 +301,8 @@ export class LeadingLog implements QuorumLog {
     this.#room.open();
   }
 
-  // ── Appending and flushing ───────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Appending and flushing
+  // ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #put(kind: EntryKind, covers: number, payload: Uint8Array): number {
     const record = encodeRecord(this.#history.head, this.epoch, kind, covers, payload, this.#options.cipher);
@@ -297,7 +315,10 @@ export class LeadingLog implements QuorumLog {
   #hasRoom(payloadBytes: number): boolean {
     const journal = this.#journal;
     const bytes = recordBytes(payloadBytes, this.#options.cipher);
-    assert(bytes + this.#headroom <= journal.capacityBytes / 2, () => `an entry of ${payloadBytes} bytes is too large for the journal`);
+    assert(
+      bytes + this.#headroom <= journal.capacityBytes / 2,
+      () => `an entry of ${payloadBytes} bytes is too large for the journal`,
+    );
     if (journal.freeBytes() - this.#headroom < bytes) return false;
     // `syncData` may have to append, and must not wait for a limit that only its own flush can lift.
     return this.#syncing || (this.#history.windowBytes + bytes <= LOG_AHEAD_BYTES_MAX && !this.#feeder.behind);
@@ -352,7 +373,8 @@ export class LeadingLog implements QuorumLog {
     }
     const end = this.#covered;
     this.#target = this.head.position;
-    // A background flush may be large. Voters that followed later would find it evicted, and have to read other voters' logs.
+    // A background flush may be large. Voters that followed later would find it evicted, and have to read other voters'
+    // logs.
     if (this.#waiters.size === 0) this.#prompt.askAll();
     else this.#prompt.flush();
     while (this.#durable < end && this.#writable) await this.#moved.wait();
@@ -369,7 +391,8 @@ export class LeadingLog implements QuorumLog {
   /** Syncs file data, and returns the last position whose data is synced. */
   async #syncData(): Promise<number> {
     this.#syncing = true;
-    // The sync may depend on a caller that already waits for room. Wake it, because the limits are looser during a sync.
+    // The sync may depend on a caller that already waits for room. Wake it, because the limits are looser during a
+    // sync.
     this.#room.open();
     try {
       for (let round = 0; round < FLUSH_ROUNDS_MAX; round++) {
@@ -386,8 +409,11 @@ export class LeadingLog implements QuorumLog {
 
   #afterFlush(): void {
     const wanted = this.#waiters.size > 0 && !this.#delay.holds(this.#waiters.size);
-    if (this.#writable && (wanted || this.#room.wanted || this.#journalHalfFull()) && this.#lastData > this.#durable) this.#startFlush();
-    else this.#arm();
+    if (this.#writable && (wanted || this.#room.wanted || this.#journalHalfFull()) && this.#lastData > this.#durable) {
+      this.#startFlush();
+    } else {
+      this.#arm();
+    }
   }
 
   /** Starts the commit timer. When it fires, it flushes any pending entries, or else updates the marks. */
@@ -395,12 +421,16 @@ export class LeadingLog implements QuorumLog {
     if (this.#cancelTimer !== undefined || this.#closed) return;
     this.#cancelTimer = this.#options.clock.after(this.#options.commitIntervalMs, () => {
       this.#cancelTimer = undefined;
-      if (this.#lastData > this.#durable) this.#startFlush();
-      else for (const link of this.#voters.all) link.settleMark();
+      if (this.#lastData > this.#durable) {
+        this.#startFlush();
+      } else {
+        for (const link of this.#voters.all) link.settleMark();
+      }
     });
   }
 
-  // ── Voters ───────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Voters
+  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #context(): LinkContext<VoterLink> {
     const { poolId, cipher, clock, replicas, log } = this.#options;
@@ -449,12 +479,18 @@ export class LeadingLog implements QuorumLog {
     if (position > this.#replicated) this.#moveTo(position);
     // Keep the entries that slower voters still need, up to a limit. Beyond it they read other voters' logs.
     const { windowBytes } = this.#history;
-    this.#history.evict(windowBytes > LOG_AHEAD_BYTES_MAX / 2 ? this.#replicated : Math.min(this.#replicated, this.#voters.followedTo));
+    this.#history.evict(
+      windowBytes > LOG_AHEAD_BYTES_MAX / 2 ? this.#replicated : Math.min(this.#replicated, this.#voters.followedTo),
+    );
   }
 
   #moveTo(position: number): void {
     this.#replicated = position;
-    for (let barrier = this.#barriers[0]; barrier !== undefined && barrier.position <= position; barrier = this.#barriers[0]) {
+    for (
+      let barrier = this.#barriers[0];
+      barrier !== undefined && barrier.position <= position;
+      barrier = this.#barriers[0]
+    ) {
       this.#durable = barrier.reaches;
       this.#barriers.shift();
     }
@@ -483,7 +519,8 @@ export class LeadingLog implements QuorumLog {
     });
   }
 
-  // ── Durable replicas ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Durable replicas
+  // ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Trims from the logs the entries that the replicas of a majority have applied. */
   #replicasMoved(): void {

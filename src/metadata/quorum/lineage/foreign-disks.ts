@@ -1,14 +1,16 @@
 /**
- * Decides which disks belong to another history of the pool, that is, to a copy that was opened separately. It does no I/O. ../README.md
- * ("Disks from another history") gives the main rules and why they keep I4. These are the special cases:
+ * Decides which disks belong to another history of the pool, that is, to a copy that was opened separately. It does no
+ * I/O. ../README.md ("Disks from another history") gives the main rules and why they keep I4. These are the special
+ * cases:
  *
- * - A majority is counted both in the judged disk's own membership and in the newest membership of the disks that contradict it, because a
- *   copy may have changed its voters. A disk whose record is lost contradicts no other disk.
- * - `ostraka recover` records its epoch. A disk that followed an earlier leadership may return, because it holds shards that the pool
- *   needs, unless it was found to be foreign before. If a majority of the old voters is present at a start and has a history that the
- *   recovered disks do not know, the histories conflict.
- * - Format version 1 wrote no lineage. A voter without one is judged by its log: it is foreign if a majority never promised the epoch of
- *   its last entry, or holds different entries of the same epoch. A non-voting disk of that version cannot be recognised as foreign.
+ * - A majority is counted both in the judged disk's own membership and in the newest membership of the disks that
+ *   contradict it, because a copy may have changed its voters. A disk whose record is lost contradicts no other disk.
+ * - `ostraka recover` records its epoch. A disk that followed an earlier leadership may return, because it holds shards
+ *   that the pool needs, unless it was found to be foreign before. If a majority of the old voters is present at a
+ *   start and has a history that the recovered disks do not know, the histories conflict.
+ * - Format version 1 wrote no lineage. A voter without one is judged by its log: it is foreign if a majority never
+ *   promised the epoch of its last entry, or holds different entries of the same epoch. A non-voting disk of that
+ *   version cannot be recognised as foreign.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -16,7 +18,12 @@ import type { Uuid } from '../../../base/data/ids.js';
 import { compareMemberships, type Membership } from '../../../data/disk/identity/membership.js';
 import { majorityOf } from '../../../data/disk/identity/voters.js';
 import type { EntryTable } from '../format/entry-table.js';
-import { includesLeadership, LEADERSHIP_ID_BYTES, type Leadership, type LineageRecord } from '../format/lineage-record.js';
+import {
+  includesLeadership,
+  LEADERSHIP_ID_BYTES,
+  type Leadership,
+  type LineageRecord,
+} from '../format/lineage-record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import type { VoterImage } from '../files/voter-reader.js';
 
@@ -54,7 +61,7 @@ export function historyEnd({ record, log }: DiskHistory): Leadership | undefined
 function lastOfEpoch(table: EntryTable, epoch: number): LogPoint | undefined {
   if (table.base.epoch > epoch) return undefined;
   let low = table.base.position;
-let high = table.lastPosition;
+  let high = table.lastPosition;
   while (low < high) {
     const middle = Math.ceil((low + high) / 2);
     if (must(table.pointAt(middle), 'it lies within the table').epoch <= epoch) low = middle;
@@ -63,11 +70,14 @@ let high = table.lastPosition;
   return table.pointAt(low);
 }
 
-/** An epoch has one leader. Two logs with entries of one epoch are therefore equal up to the earlier of these, unless two leaders had that epoch. */
+/**
+ * An epoch has one leader. Two logs with entries of one epoch are therefore equal up to the earlier of these, unless
+ * two leaders had that epoch.
+ */
 function forked(a: EntryTable, b: EntryTable): boolean {
   for (let epoch = a.last.epoch; epoch > 0;) {
     const inA = lastOfEpoch(a, epoch);
-const inB = lastOfEpoch(b, epoch);
+    const inB = lastOfEpoch(b, epoch);
     if (inA === undefined || inB === undefined) return false;
     if (inA.epoch === inB.epoch) {
       const [point, other] = inA.position <= inB.position ? [inA, b] : [inB, a];
@@ -80,29 +90,45 @@ const inB = lastOfEpoch(b, epoch);
 
 function isRejected(record: LineageRecord | undefined, disk: DiskHistory): boolean {
   const end = historyEnd(disk);
-  return record !== undefined && end !== undefined && includesLeadership(record.rejected, end) && !includesLeadership(record.known, end);
+  return (
+    record !== undefined &&
+    end !== undefined &&
+    includesLeadership(record.rejected, end) &&
+    !includesLeadership(record.known, end)
+  );
 }
 
 /** Does `witness` prove that it never took part in the end of the history of `disk`? */
 function neverShared({ record, log }: Pick<DiskHistory, 'record' | 'log'>, disk: DiskHistory): boolean {
   if (isRejected(record, disk)) return true;
   const followed = disk.record?.followed;
-  if (followed !== undefined)
-    return record !== undefined && followed.epoch > record.forgottenEpoch && !includesLeadership(record.known, followed);
+  if (followed !== undefined) {
+    return (
+      record !== undefined && followed.epoch > record.forgottenEpoch && !includesLeadership(record.known, followed)
+    );
+  }
   if (disk.log === undefined) return false;
   const { epoch } = disk.log.table.last;
-  if (record?.followed !== undefined) return disk.legacy ? epoch >= record.followed.epoch : epoch > (record.known.at(-1)?.epoch ?? 0);
+  if (record?.followed !== undefined) {
+    return disk.legacy ? epoch >= record.followed.epoch : epoch > (record.known.at(-1)?.epoch ?? 0);
+  }
   return log !== undefined && log.broken === undefined && (log.promised < epoch || forked(log.table, disk.log.table));
 }
 
-/** Did a recovery that `record` knows of replace the history of `disk`? Such a disk may return, because it holds shards that the pool needs. */
+/**
+ * Did a recovery that `record` knows of replace the history of `disk`? Such a disk may return, because it holds shards
+ * that the pool needs.
+ */
 function supersedes(record: LineageRecord | undefined, disk: DiskHistory): boolean {
   const epoch = record?.recoveryEpoch ?? 0;
   const own = disk.record?.recoveryEpoch ?? 0;
   return epoch > own && (historyEnd(disk)?.epoch ?? 0) <= epoch && !isRejected(record, disk);
 }
 
-/** Whether the disk is foreign to an established leadership, whose `record` holds every earlier leadership of its history. */
+/**
+ * Whether the disk is foreign to an established leadership, whose `record` holds every earlier leadership of its
+ * history.
+ */
 export function isForeignTo(record: LineageRecord, disk: DiskHistory): boolean {
   return neverShared({ record, log: undefined }, disk) && !supersedes(record, disk);
 }
@@ -116,8 +142,8 @@ export function formMajority(disks: readonly DiskHistory[], { members }: Members
 function isOutvoted(disk: DiskHistory, all: readonly DiskHistory[]): boolean {
   const against = all.filter((other) => neverShared(other, disk) && !supersedes(other.record, disk));
   if (formMajority(against, disk.membership)) return true;
-  // The copy may have changed its voters, so the others' membership counts too. A recovery changes voters legitimately, and a log alone
-  // does not show whether there was one.
+  // The copy may have changed its voters, so the others' membership counts too. A recovery changes voters legitimately,
+  // and a log alone does not show whether there was one.
   if (disk.record?.followed === undefined) return false;
   const others = against.filter((other) => !supersedes(disk.record, other));
   const [newest] = others.map(({ membership }) => membership).sort((a, b) => compareMemberships(b, a));
@@ -129,7 +155,8 @@ function conflict(a: DiskHistory, b: DiskHistory, all: readonly DiskHistory[]): 
   if (!neverShared(a, b) || !neverShared(b, a)) return false;
   const old = supersedes(a.record, b) ? b : supersedes(b.record, a) ? a : undefined;
   if (old === undefined) return true;
-  // A recovery does not silently replace a history that still has its majority: the recovery may have been made on a copy.
+  // A recovery does not silently replace a history that still has its majority: the recovery may have been made on a
+  // copy.
   const recovered = old === a ? b : a;
   const oldSide = all.filter((each) => neverShared(each, recovered));
   return formMajority(oldSide, old.membership);
@@ -146,6 +173,8 @@ export function judgeDisks(all: readonly DiskHistory[], inUse: readonly DiskHist
   const rest = all.filter((disk) => !foreign.includes(disk));
   const cost = (excluded: readonly DiskHistory[]): number =>
     excluded.reduce((sum, disk) => sum + (inUse.includes(disk) ? all.length : 1), 0);
-  const choices = rest.map((disk) => rest.filter((other) => conflict(disk, other, rest))).filter((excluded) => excluded.length > 0);
+  const choices = rest
+    .map((disk) => rest.filter((other) => conflict(disk, other, rest)))
+    .filter((excluded) => excluded.length > 0);
   return { foreign, conflicting: choices.sort((a, b) => cost(a) - cost(b))[0] ?? [] };
 }

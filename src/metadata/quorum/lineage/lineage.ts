@@ -1,11 +1,13 @@
 /**
- * Keeps disks from another history out of a pool, and records each leadership on the pool's disks so that a later start can do the same.
- * One instance serves one opening of the pool. It is the gate of the disk set, and recovery calls it when this process becomes the leader.
+ * Keeps disks from another history out of a pool, and records each leadership on the pool's disks so that a later start
+ * can do the same. One instance serves one opening of the pool. It is the gate of the disk set, and recovery calls it
+ * when this process becomes the leader.
  *
- *   survey ─▶ the disk set opens (admit, enter) ─▶ begin ─▶ promise, on a majority of the voters ─▶ establish, on every disk
+ *   survey ─▶ the disk set opens (admit, enter) ─▶ begin ─▶ promise, on a majority of the voters ─▶ establish, on every
+ *   disk
  *
- * Until `establish`, each disk is judged against all others that were seen. After that, an arriving disk is judged against the leadership's
- * own record. Nothing is written to a refused disk, not even its lock file.
+ * Until `establish`, each disk is judged against all others that were seen. After that, an arriving disk is judged
+ * against the leadership's own record. Nothing is written to a refused disk, not even its lock file.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
@@ -22,7 +24,13 @@ import { addFeatures, readSuperblock, type SuperblockDirectory } from '../../../
 import type { Superblock } from '../../../data/disk/identity/superblock.js';
 import { formMajority, historyEnd, isForeignTo, judgeDisks, type DiskHistory, type Verdict } from './foreign-disks.js';
 import { LINEAGE_FILE, readLineage, writeLineage, type StoredLineage } from '../files/lineage-file.js';
-import { emptyLineage, LEADERSHIP_ID_BYTES, mergeLineages, type Leadership, type LineageRecord } from '../format/lineage-record.js';
+import {
+  emptyLineage,
+  LEADERSHIP_ID_BYTES,
+  mergeLineages,
+  type Leadership,
+  type LineageRecord,
+} from '../format/lineage-record.js';
 import { samePoint } from '../api/point.js';
 import type { LeadershipRecorder } from '../api/quorum-log.js';
 import type { VoterIdentity } from '../format/voter-format.js';
@@ -41,7 +49,10 @@ function identityOf({ membership, diskNumber }: Superblock): VoterIdentity {
 }
 
 export class Lineage implements DiskGate, LeadershipRecorder {
-  /** The disks seen, by directory. A disk that has left still counts, because its evidence holds while this process has the locks. */
+  /**
+   * The disks seen, by directory. A disk that has left still counts, because its evidence holds while this process has
+   * the locks.
+   */
   readonly #seen = new Map<string, DiskHistory>();
   /** The directories of the disks that were locked. */
   readonly #entered = new Set<string>();
@@ -50,7 +61,9 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   #proposed: Term | undefined;
   #established: Term | undefined;
 
-  /** Reads the disks of a pool at these directories, without locking them. A directory that cannot be read is left out. */
+  /**
+   * Reads the disks of a pool at these directories, without locking them. A directory that cannot be read is left out.
+   */
   async survey(opener: DiskOpener, poolId: Uuid, directories: readonly string[]): Promise<void> {
     await forEachBounded([...new Set(directories)], async (path) => {
       try {
@@ -74,7 +87,9 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   refusal(directory: string): OperatingError | undefined {
     const disk = this.#seen.get(directory);
     if (disk === undefined) return undefined;
-    if (this.#established !== undefined) return isForeignTo(this.#established.record, disk) ? foreignError(directory) : undefined;
+    if (this.#established !== undefined) {
+      return isForeignTo(this.#established.record, disk) ? foreignError(directory) : undefined;
+    }
     const { foreign, conflicting } = this.#judge();
     if (foreign.includes(disk)) return foreignError(directory);
     if (!conflicting.includes(disk)) return undefined;
@@ -84,7 +99,9 @@ export class Lineage implements DiskGate, LeadershipRecorder {
 
   /** Whether disks that were seen later have shown that a disk in use is foreign. */
   get admittedForeign(): boolean {
-    return this.#established === undefined && [...this.#entered].some((directory) => this.refusal(directory) !== undefined);
+    return (
+      this.#established === undefined && [...this.#entered].some((directory) => this.refusal(directory) !== undefined)
+    );
   }
 
   /** Prepares for another disk set, after the last one was closed. */
@@ -93,7 +110,8 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     this.#verdict = undefined;
   }
 
-  // ── DiskGate ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── DiskGate
+  // ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   get contested(): boolean {
     return this.conflict !== undefined;
@@ -117,10 +135,13 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     void this.#recordOnAll();
   }
 
-  // ── LeadershipRecorder ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── LeadershipRecorder
+  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   get conflict(): string | undefined {
-    if (this.#established !== undefined || (this.#judge().conflicting.length === 0 && !this.admittedForeign)) return undefined;
+    if (this.#established !== undefined || (this.#judge().conflicting.length === 0 && !this.admittedForeign)) {
+      return undefined;
+    }
     const refused = [...this.#seen.keys()].sort().filter((directory) => this.refusal(directory) !== undefined);
     return (
       `its disks hold conflicting histories, and no majority of the voters decides between them (${refused.join(', ')} against the others). ` +
@@ -139,7 +160,9 @@ export class Lineage implements DiskGate, LeadershipRecorder {
       known: [leadership],
       forgottenEpoch: complete ? 0 : epoch - 1,
       recoveryEpoch: disks.membership.recovering === true ? epoch - 1 : 0,
-      rejected: [...this.#seen].flatMap(([directory, disk]) => (this.refusal(directory) === undefined ? [] : (historyEnd(disk) ?? []))),
+      rejected: [...this.#seen].flatMap(([directory, disk]) =>
+        this.refusal(directory) === undefined ? [] : (historyEnd(disk) ?? []),
+      ),
     };
     const record = mergeLineages([own, ...intact.flatMap((disk) => disk.record ?? [])], leadership);
     this.#proposed = { leadership, record, followers: new WeakSet() };
@@ -154,9 +177,13 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     await this.#recordOnAll();
   }
 
-  // ── Scrub ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Scrub
+  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Verifies both slots of the record of a disk that is in use, on the media. @throws OperatingError when the disk cannot be reached */
+  /**
+   * Verifies both slots of the record of a disk that is in use, on the media.
+   * @throws OperatingError when the disk cannot be reached
+   */
   async inspect(disk: Disk): Promise<Inspection> {
     const identity = identityOf(await readSuperblock(disk));
     const stored = await dropCache(disk, LINEAGE_FILE)
@@ -171,12 +198,18 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     const damaged = `${2 - stored.intactSlots} of the two slots of ${LINEAGE_FILE} cannot be used`;
     const rewrite = async (): Promise<void> => {
       if (term === undefined) throw new OperatingError('EROFS', 'the pool is read-only');
-      await writeLineage(disk, identity, stored, mergeLineages([stored.current?.record ?? emptyLineage, term.record], term.leadership));
+      await writeLineage(
+        disk,
+        identity,
+        stored,
+        mergeLineages([stored.current?.record ?? emptyLineage, term.record], term.leadership),
+      );
     };
     return { damage: stored.exists && stored.intactSlots < 2 ? damaged : missing, rewrite };
   }
 
-  // ── Reading and writing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Reading and writing
+  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #inUse(): DiskHistory[] {
     return [...this.#entered].flatMap((directory) => this.#seen.get(directory) ?? []);
@@ -186,7 +219,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     const byDirectory = [...this.#seen].sort(([a], [b]) => (a < b ? -1 : 1));
     const all = byDirectory.map(([, disk]) => disk);
     this.#verdict ??= judgeDisks(all, this.#inUse());
-return this.#verdict;
+    return this.#verdict;
   }
 
   #check(directory: string): void {
@@ -200,7 +233,8 @@ return this.#verdict;
     const legacy = !stored.exists && !features.includes('lineage');
     const record = legacy ? emptyLineage : stored.current?.record;
     const votes = membership.members.some(({ id, voter }) => voter && id === diskId);
-    const log = votes && record?.followed === undefined ? await this.#readLog(directory, identityOf(superblock)) : undefined;
+    const log =
+      votes && record?.followed === undefined ? await this.#readLog(directory, identityOf(superblock)) : undefined;
     this.#seen.set(directory.directory, { diskId, membership, record, legacy, log });
     this.#verdict = undefined;
     return stored;
@@ -220,7 +254,8 @@ return this.#verdict;
   async #write(disk: Disk, record: LineageRecord, followed: Leadership | undefined): Promise<void> {
     const superblock = await readSuperblock(disk);
     const stored = await this.#read(disk, superblock);
-    // A disk that was too full for its first record may have entries of this leadership by now. They do not make it foreign.
+    // A disk that was too full for its first record may have entries of this leadership by now. They do not make it
+    // foreign.
     if (stored.exists) this.#check(disk.directory);
     const before = stored.current?.record ?? emptyLineage;
     // The disk keeps what it has promised to others.

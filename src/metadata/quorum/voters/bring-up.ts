@@ -9,7 +9,10 @@ export interface VotersToBringUp {
   readonly quick: ReadonlySet<number>;
 }
 
-/** Resolves once every quick voter is online or has failed, and either a majority is online or no attempt is still running. */
+/**
+ * Resolves once every quick voter is online or has failed, and either a majority is online or no attempt is still
+ * running.
+ */
 export async function bringUpAll(
   links: readonly VoterLink[],
   { disks, prepared, quick }: VotersToBringUp,

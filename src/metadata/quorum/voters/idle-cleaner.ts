@@ -1,6 +1,6 @@
 /**
- * Frees space on the voters once the log has been idle for a while: unused pages of the durable replicas, the spare log file, and large log
- * files. A busy log keeps that space because it will use it again. `LogUpkeep` owns the cleaner.
+ * Frees space on the voters once the log has been idle for a while: unused pages of the durable replicas, the spare log
+ * file, and large log files. A busy log keeps that space because it will use it again. `LogUpkeep` owns the cleaner.
  */
 import type { Cancel } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -37,8 +37,8 @@ export class IdleCleaner {
   }
 
   /**
-   * Starts new log files so that the logs can be trimmed to almost nothing, which leaves little for the next start to read. Called during
-   * close, when the replicas are up to date.
+   * Starts new log files so that the logs can be trimmed to almost nothing, which leaves little for the next start to
+   * read. Called during close, when the replicas are up to date.
    */
   async shortenLogs(): Promise<void> {
     await Promise.all(this.#log.voters.all.map(startSmallFile));
@@ -85,7 +85,10 @@ async function removeSpare(link: VoterLink): Promise<void> {
   if (link.current?.writer.hasSpare === true) await link.withWriter((writer) => writer.removeSpare());
 }
 
-/** Starts a new log file, so that the large one can be trimmed. Without room for it the voter would go offline, so the old one stays then. */
+/**
+ * Starts a new log file, so that the large one can be trimmed. Without room for it the voter would go offline, so the
+ * old one stays then.
+ */
 async function startSmallFile(link: VoterLink): Promise<void> {
   const voter = link.current;
   if (voter === undefined || voter.writer.fileBytes <= IDLE_LOG_BYTES_MAX) return;

@@ -34,12 +34,15 @@ export class LogUpkeep {
   }
 
   /**
-   * Resolves when the file data of all entries up to `position` is synced. Recovery assumes this of every entry in a replica (I2). Without
-   * a majority no barrier can be replicated, and the majority may depend on the very replica that is being copied, so the data is then
-   * synced without a barrier.
+   * Resolves when the file data of all entries up to `position` is synced. Recovery assumes this of every entry in a
+   * replica (I2). Without a majority no barrier can be replicated, and the majority may depend on the very replica that
+   * is being copied, so the data is then synced without a barrier.
    */
   async dataSynced(position: number): Promise<void> {
-    if (this.#log.writable || position <= this.#log.durablePosition) await this.#log.durable(position);
-    else if (!(await this.#options.syncData())) throw new OperatingError('EIO', 'the data of the latest changes could not be synced');
+    if (this.#log.writable || position <= this.#log.durablePosition) {
+      await this.#log.durable(position);
+    } else if (!(await this.#options.syncData())) {
+      throw new OperatingError('EIO', 'the data of the latest changes could not be synced');
+    }
   }
 }

@@ -1,9 +1,10 @@
 /**
- * Decides which voters write a flush at once and which write it slightly later. The fastest voters are asked first, as many as the flush
- * needs. The others follow with one write and one sync for many flushes, which leaves CPU and disk time for the voters that callers wait
- * for. If a fast voter is late, all are asked.
+ * Decides which voters write a flush at once and which write it slightly later. The fastest voters are asked first, as
+ * many as the flush needs. The others follow with one write and one sync for many flushes, which leaves CPU and disk
+ * time for the voters that callers wait for. If a fast voter is late, all are asked.
  *
- * Durability is unaffected: a flush needs the same number of acknowledgements, and the delayed voters merely behave like slow ones.
+ * Durability is unaffected: a flush needs the same number of acknowledgements, and the delayed voters merely behave
+ * like slow ones.
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { UsualDuration } from '../../../base/async/usual-duration.js';

@@ -1,6 +1,7 @@
 /**
- * Decides when durable entries are applied to the durable replicas. It prefers full batches, because a few entries cost as much to apply as
- * thousands, and a row that is created and deleted within a batch is never written. `LeadingLog` owns it.
+ * Decides when durable entries are applied to the durable replicas. It prefers full batches, because a few entries cost
+ * as much to apply as thousands, and a row that is created and deleted within a batch is never written. `LeadingLog`
+ * owns it.
  *
  *   idle ──a full batch is durable──▶ each replica that lacks it is fed to the end of a batch ──all are done──▶ idle
  *     └───the interval passes──▶ each replica is fed as far as possible
@@ -37,12 +38,18 @@ export class ReplicaFeeder {
     this.#options = options;
   }
 
-  /** Whether appends must wait for the replicas of a majority to catch up. Their lag is what a start after a crash must replay. */
+  /**
+   * Whether appends must wait for the replicas of a majority to catch up. Their lag is what a start after a crash must
+   * replay.
+   */
   get behind(): boolean {
     return this.#options.history.batchesBehind(this.#followed) > REPLICA_BATCHES_BEHIND_MAX;
   }
 
-  /** Feeds complete batches now, and the rest after the interval. Called when a voter has synced more entries or changed its state. */
+  /**
+   * Feeds complete batches now, and the rest after the interval. Called when a voter has synced more entries or changed
+   * its state.
+   */
   schedule(): void {
     this.#followed = this.#options.voters.replicasAt();
     this.#feedAll((link) => this.#options.history.lastBatchEnd(link.applicable));
@@ -58,7 +65,9 @@ export class ReplicaFeeder {
   }
 
   #feedAll(endOf: (link: FedVoter) => number): void {
-    for (const link of this.#options.voters.all) if (link.online && !this.#feeding.has(link)) this.#feed(link, endOf(link));
+    for (const link of this.#options.voters.all) {
+      if (link.online && !this.#feeding.has(link)) this.#feed(link, endOf(link));
+    }
   }
 
   #feed(link: FedVoter, end: number): void {

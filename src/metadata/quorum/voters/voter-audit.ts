@@ -1,12 +1,13 @@
 /**
- * Verifies the voters' files and the working replica of a leading log, and repairs the voters' files. Commits continue during the audit,
- * and the voters stay online.
+ * Verifies the voters' files and the working replica of a leading log, and repairs the voters' files. Commits continue
+ * during the audit, and the voters stay online.
  *
- *   durable replicas, one at a time ─▶ working replica ─▶ damaged replicas are replaced ─▶ logs, marks and promises, each repaired at once
+ *   durable replicas, one at a time ─▶ working replica ─▶ damaged replicas are replaced ─▶ logs, marks and promises,
+ *   each repaired at once
  *
- * A damaged replica is replaced by a copy of the working replica if that is intact, and otherwise by a copy of an intact durable one. A
- * damaged log is replaced by starting a new file and feeding the replica until the old files can be trimmed. Nothing is reported as
- * repaired before it has been verified again (I8).
+ * A damaged replica is replaced by a copy of the working replica if that is intact, and otherwise by a copy of an
+ * intact durable one. A damaged log is replaced by starting a new file and feeding the replica until the old files can
+ * be trimmed. Nothing is reported as repaired before it has been verified again (I8).
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -55,14 +56,26 @@ export class VoterAudit {
     const those = (state: Outcome['state']): VoterLink[] => links.filter((link) => replicas.get(link)?.state === state);
     const damaged = those('damaged');
     if (repair && damaged.length > 0) {
-      const failures = await this.#repairing.enqueue(() => this.#replaceReplicas(damaged, working.state === 'verified', those('verified')));
-      for (const [link, found] of replicas)
-        if (found.state === 'damaged')
+      const failures = await this.#repairing.enqueue(() =>
+        this.#replaceReplicas(damaged, working.state === 'verified', those('verified')),
+      );
+      for (const [link, found] of replicas) {
+        if (found.state === 'damaged') {
           replicas.set(link, afterRepair(found, await this.#verify(link, verifyReplica, pause), failures.get(link)));
+        }
+      }
     }
-    const parts: AuditedPart[] = [...replicas].map(([link, outcome]) => ({ part: 'replica', disk: link.number, ...outcome }));
+    const parts: AuditedPart[] = [...replicas].map(([link, outcome]) => ({
+      part: 'replica',
+      disk: link.number,
+      ...outcome,
+    }));
     parts.push({ part: 'working-replica', disk: null, ...working });
-    if (logs) for (const link of links) parts.push({ part: 'log', disk: link.number, ...(await this.#auditLog(link, repair, pause)) });
+    if (logs) {
+      for (const link of links) {
+        parts.push({ part: 'log', disk: link.number, ...(await this.#auditLog(link, repair, pause)) });
+      }
+    }
     return parts;
   }
 
@@ -84,7 +97,9 @@ export class VoterAudit {
   async #verify(link: VoterLink, verify: Verify, pause: AuditOptions['pause']): Promise<Outcome> {
     for (let tries = 1; ; tries++) {
       const voter = await this.#online(link, pause);
-      if (voter === undefined) return { state: 'unverified', message: `its voter is offline: ${link.status().reason ?? 'unknown'}` };
+      if (voter === undefined) {
+        return { state: 'unverified', message: `its voter is offline: ${link.status().reason ?? 'unknown'}` };
+      }
       const outcome = await outcomeOf(() => verify(voter));
       if (link.current?.holder === voter.holder) return outcome;
       if (tries === 2) return { state: 'unverified', message: 'its voter went offline while it was read' };
@@ -121,12 +136,15 @@ export class VoterAudit {
     };
     const attempt = async (copy: () => Promise<void>): Promise<void> => {
       const failure = left().length > 0 ? await failureOf(copy) : undefined;
-      if (failure !== undefined) for (const link of left()) failures.set(link, failure);
+      if (failure !== undefined) {
+        for (const link of left()) failures.set(link, failure);
+      }
     };
-    // A copy is older than the replica that it replaces by the time it is ready, so the voter's log must reach back to it.
+    // A copy is older than the replica that it replaces by the time it is ready, so the voter's log must reach back to
+    // it.
     for (const link of damaged) link.keepsLog = true;
     try {
-      if (fromWorking)
+      if (fromWorking) {
         await attempt(() =>
           working.lendCopy(async (copy) => {
             // A durable replica is never ahead of the last barrier (I4).
@@ -134,16 +152,20 @@ export class VoterAudit {
             await copyFrom(copy);
           }),
         );
-      for (const source of intact)
+      }
+      for (const source of intact) {
         await attempt(async () => {
           await source.feedReplica();
           const holder = source.current?.holder;
           await holder?.run(() => copyFrom(holder.replica));
         });
+      }
     } finally {
       for (const link of damaged) link.keepsLog = false;
     }
-    for (const link of damaged) if (link.current === undefined) failures.set(link, 'the disk has gone offline');
+    for (const link of damaged) {
+      if (link.current === undefined) failures.set(link, 'the disk has gone offline');
+    }
     await this.#log.feedAndTrim();
     return failures;
   }

@@ -1,15 +1,16 @@
 /**
- * One voter of a leading log. The link brings the voter up to date, writes appended entries to it, and applies durable entries to its
- * replica. `LeadingLog` keeps one link per voter for the whole leadership, even while the voter's disk is absent.
+ * One voter of a leading log. The link brings the voter up to date, writes appended entries to it, and applies durable
+ * entries to its replica. `LeadingLog` keeps one link per voter for the whole leadership, even while the voter's disk
+ * is absent.
  *
  *   absent ──setDisk──▶ behind ──bringUp: read, promise, replica, entries, mark──▶ online
  *      ▲                  ▲  ▲                                                       │
  *      │                  │  └────── any error (tried again later) ─────────────────┤
  *      └── disk left ─────┴─ (broken, where it is damaged below its mark) ◀──────────┘
  *
- * A voter is online only when its log holds the history and its own replica and log would suffice for a recovery (I7). A write is
- * acknowledged only if, after its sync, the voter shows no promise of a higher epoch (I9). A new leader promises before it reads, so either
- * it sees the write or this link sees the promise.
+ * A voter is online only when its log holds the history and its own replica and log would suffice for a recovery (I7).
+ * A write is acknowledged only if, after its sync, the voter shows no promise of a higher epoch (I9). A new leader
+ * promises before it reads, so either it sees the write or this link sees the promise.
  */
 import { must } from '../../../base/assert.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
@@ -22,7 +23,13 @@ import type { LogRecord } from '../format/record.js';
 import { ReplicaHolder } from '../history/replica-holder.js';
 import { replaceReplica } from '../history/replica-repair.js';
 import type { ReplicaSource } from '../api/state-machine.js';
-import { highestEpoch, parseNames, QUORUM_DIRECTORY, type VoterIdentity, type VoterNames } from '../format/voter-format.js';
+import {
+  highestEpoch,
+  parseNames,
+  QUORUM_DIRECTORY,
+  type VoterIdentity,
+  type VoterNames,
+} from '../format/voter-format.js';
 import { planVoter } from './voter-plan.js';
 import { PromisedAway, readVoter, surveyVoter, type VoterImage } from '../files/voter-reader.js';
 import { VoterRetry } from './voter-retry.js';
@@ -52,7 +59,10 @@ export class VoterLink {
   #tenure = 0;
   #state: VoterState = 'absent';
   #reason: string | undefined;
-  /** The last failure, so that retries that fail in the same way are logged only once. A read-only disk can fail for a long time. */
+  /**
+   * The last failure, so that retries that fail in the same way are logged only once. A read-only disk can fail for a
+   * long time.
+   */
   #lastFailure: string | undefined;
   #full = false;
   #synced = 0;
@@ -61,7 +71,10 @@ export class VoterLink {
   #pump: Promise<void> | undefined;
   #closing: Promise<unknown> = Promise.resolve();
   #trimTo = 0;
-  /** During a bring-up, the position after which the voter needs entries, and the log's total size when the bring-up began. */
+  /**
+   * During a bring-up, the position after which the voter needs entries, and the log's total size when the bring-up
+   * began.
+   */
   #needs: { position: number; readonly sinceBytes: number } | undefined;
   /** The moving average of its write times. */
   #usualMs = 0;
@@ -104,8 +117,8 @@ export class VoterLink {
 
   get current(): OnlineVoter | undefined {
     const disk = this.#disk;
-const writer = this.#writer;
-const holder = this.#holder;
+    const writer = this.#writer;
+    const holder = this.#holder;
     if (!this.online || disk === undefined || writer === undefined || holder === undefined) return undefined;
     return { disk, writer, holder, identity: this.identity, epoch: this.#context.epoch };
   }
@@ -139,13 +152,18 @@ const holder = this.#holder;
   }
 
   /**
-   * The position after which the other logs must keep entries for this voter. Without them a slow voter would go offline, and a bring-up
-   * would keep restarting. It is undefined once the voter lags so far that it could fill the other disks.
+   * The position after which the other logs must keep entries for this voter. Without them a slow voter would go
+   * offline, and a bring-up would keep restarting. It is undefined once the voter lags so far that it could fill the
+   * other disks.
    */
   get needsAfter(): number | undefined {
     const { history } = this.#context;
-    if (this.online) return history.batchesBehind(this.#synced) * REPLICA_BATCH_BYTES > LOG_KEPT_BYTES_MAX ? undefined : this.#synced;
-    if (this.#needs === undefined || history.pushedBytes - this.#needs.sinceBytes > LOG_KEPT_BYTES_MAX) return undefined;
+    if (this.online) {
+      return history.batchesBehind(this.#synced) * REPLICA_BATCH_BYTES > LOG_KEPT_BYTES_MAX ? undefined : this.#synced;
+    }
+    if (this.#needs === undefined || history.pushedBytes - this.#needs.sinceBytes > LOG_KEPT_BYTES_MAX) {
+      return undefined;
+    }
     return this.#needs.position;
   }
 
@@ -165,9 +183,15 @@ const holder = this.#holder;
     };
   }
 
-  /** Sets the voter's disk, or undefined if it left, and brings the voter up. Resolves when it is online or the attempt has failed. */
+  /**
+   * Sets the voter's disk, or undefined if it left, and brings the voter up. Resolves when it is online or the attempt
+   * has failed.
+   */
   async setDisk(disk: Disk | undefined, prepared?: PreparedVoter): Promise<void> {
-    this.#end(disk === undefined ? 'absent' : 'behind', disk === undefined ? 'its disk is offline' : 'it is catching up');
+    this.#end(
+      disk === undefined ? 'absent' : 'behind',
+      disk === undefined ? 'its disk is offline' : 'it is catching up',
+    );
     this.#disk = disk;
     if (disk === undefined || this.#closed) return;
     const tenure = this.#tenure;
@@ -224,7 +248,10 @@ const holder = this.#holder;
     return point === undefined || point.position < Math.min(end, this.applicable);
   }
 
-  /** Applies the entries up to `end` that are applicable now. They are read from this voter's log, which reaches back to the replica. */
+  /**
+   * Applies the entries up to `end` that are applicable now. They are read from this voter's log, which reaches back to
+   * the replica.
+   */
   async feedReplica(end = Infinity): Promise<void> {
     const tenure = this.#tenure;
     const voter = this.current;
@@ -240,7 +267,8 @@ const holder = this.#holder;
           // The replica is shared between epochs, so it must not change after a new leader has read it (I9).
           await this.#checkFence(disk);
           // Use the same batches as the other voters, so that the net effect of each is computed only once.
-          const stepEnd = this.#context.history.batchEnd(point.position) ?? lastOfFile(writer.table, point.position + 1, last);
+          const stepEnd =
+            this.#context.history.batchEnd(point.position) ?? lastOfFile(writer.table, point.position + 1, last);
           await applySome(holder.replica, disk, writer.table, point, Math.min(stepEnd, last));
         }
       });
@@ -269,12 +297,16 @@ const holder = this.#holder;
     if (voter === undefined) throw new OperatingError('EIO', 'its voter is offline');
     await replaceReplica(voter.holder, source, async ({ position }) => {
       await this.#checkFence(voter.disk);
-      if (position < Math.max(this.#trimTo, voter.writer.table.base.position))
+      if (position < Math.max(this.#trimTo, voter.writer.table.base.position)) {
         throw new OperatingError('EIO', 'its log does not reach back to the copy');
+      }
     });
   }
 
-  /** Runs a task between two writes. Resolves when it has run or the voter is offline; a task that fails takes the voter offline. */
+  /**
+   * Runs a task between two writes. Resolves when it has run or the voter is offline; a task that fails takes the voter
+   * offline.
+   */
   withWriter(run: (writer: VoterWriter) => Promise<void>): Promise<void> {
     if (this.#closed || !this.online) return Promise.resolve();
     return new Promise((done) => {
@@ -298,7 +330,8 @@ const holder = this.#holder;
     await Promise.all([this.#closing, writer?.close(), holder?.close()]);
   }
 
-  // ── Bringing up ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Bringing up
+  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   async #bringUp(disk: Disk, tenure: number, prepared: PreparedVoter | undefined): Promise<void> {
     const { epoch, history, replicas } = this.#context;
@@ -312,7 +345,9 @@ const holder = this.#holder;
     if (image.broken !== undefined && !this.#learner) {
       this.#state = 'broken';
       this.#reason = image.broken;
-      this.#context.log('warn', `voter ${this.number} is broken and will be repaired: ${image.broken}`, { disk: disk.directory });
+      this.#context.log('warn', `voter ${this.number} is broken and will be repaired: ${image.broken}`, {
+        disk: disk.directory,
+      });
     }
     if (!image.names.promises.includes(epoch)) {
       await disk.makeDirectory(QUORUM_DIRECTORY);
@@ -357,13 +392,18 @@ const holder = this.#holder;
     }
   }
 
-  // ── Writing ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Writing
+  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #hasWork(): boolean {
     if (this.#state !== 'online' || this.#writer === undefined) return false;
     if (this.#tasks.length > 0) return true;
     const { written, table, markBehind } = this.#writer;
-    return written.position < this.#context.target() || this.#trimTo > table.base.position || (this.#markWanted && markBehind);
+    return (
+      written.position < this.#context.target() ||
+      this.#trimTo > table.base.position ||
+      (this.#markWanted && markBehind)
+    );
   }
 
   async #write(tenure: number): Promise<void> {
@@ -373,7 +413,8 @@ const holder = this.#holder;
       if (writer.written.position < end) {
         const { history } = this.#context;
         const from = writer.written.position + 1;
-        const records = history.readNow(from, end, LOG_BATCH_BYTES_MAX) ?? (await history.read(from, end, LOG_BATCH_BYTES_MAX));
+        const records =
+          history.readNow(from, end, LOG_BATCH_BYTES_MAX) ?? (await history.read(from, end, LOG_BATCH_BYTES_MAX));
         this.#checkTenure(tenure);
         const names = await this.#append(writer, records);
         this.#checkNames(names);
@@ -426,7 +467,9 @@ const holder = this.#holder;
     this.#checkPromises(names);
   }
 
-  /** Does the same check on the names that were listed after a sync. They rarely change, so the last result is cached. */
+  /**
+   * Does the same check on the names that were listed after a sync. They rarely change, so the last result is cached.
+   */
   #checkNames(names: string): void {
     if (names === this.#seenNames) return;
     this.#checkPromises(parseNames(names.split('/')));
@@ -444,7 +487,8 @@ const holder = this.#holder;
     throw new OperatingError('EROFS', `another process has opened this pool for writing (epoch ${promised})`);
   }
 
-  // ── Going offline ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Going offline
+  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #checkTenure(tenure: number): void {
     if (tenure !== this.#tenure) throw new TenureEnded();
@@ -457,13 +501,18 @@ const holder = this.#holder;
     const disk = this.#disk;
     this.#full = error.code === 'ENOSPC' || error.code === 'EDQUOT';
     this.#end(this.#state === 'broken' ? 'broken' : 'behind', error.message);
-    if (error.message !== this.#lastFailure)
-      this.#context.log('warn', `voter ${this.number} is offline: ${error.message}`, { disk: disk?.directory, code: error.code });
+    if (error.message !== this.#lastFailure) {
+      this.#context.log('warn', `voter ${this.number} is offline: ${error.message}`, {
+        disk: disk?.directory,
+        code: error.code,
+      });
+    }
     this.#lastFailure = error.message;
-    if (disk !== undefined && !this.#closed && !(thrown instanceof PromisedAway))
+    if (disk !== undefined && !this.#closed && !(thrown instanceof PromisedAway)) {
       this.#retry.failed(error, disk, () => {
         if (this.#disk === disk && !this.online) void this.setDisk(disk);
       });
+    }
     this.#context.failed(this, error);
   }
 

@@ -17,9 +17,9 @@ export interface ReadFiles {
 }
 
 /**
- * Continues the voter's log if that agrees with the history and reaches back to its replica. Otherwise it starts a new log at the replica.
- * Entries above the mark are rewritten: they may exist only in the page cache, and after a failed sync in an earlier process they might
- * never reach the disk.
+ * Continues the voter's log if that agrees with the history and reaches back to its replica. Otherwise it starts a new
+ * log at the replica. Entries above the mark are rewritten: they may exist only in the page cache, and after a failed
+ * sync in an earlier process they might never reach the disk.
  * @param need called with a position after which the other voters' logs must keep their entries
  */
 export async function planVoter<Link extends { readonly number: number; readonly identity: VoterIdentity }>(
@@ -53,10 +53,13 @@ export async function planVoter<Link extends { readonly number: number; readonly
     const base = must(table.pointAt(Math.min(synced, common)), 'the log holds what lies at its mark');
     // A log whose mark names no file may have files that were never synced, so it starts again.
     const first = mark?.first;
-    if (first === undefined || first.epoch === 0)
+    if (first === undefined || first.epoch === 0) {
       return new VoterWriter({ ...start, table: new EntryTable(base, context.cipher), base, first: undefined });
+    }
     return new VoterWriter({ ...start, table, base, first });
   }
-  context.log('info', `voter ${link.number} gets a new log that starts at entry ${pointText(replica)}`, { disk: disk.directory });
+  context.log('info', `voter ${link.number} gets a new log that starts at entry ${pointText(replica)}`, {
+    disk: disk.directory,
+  });
   return new VoterWriter({ ...start, table: new EntryTable(replica, context.cipher), base: replica, first: undefined });
 }

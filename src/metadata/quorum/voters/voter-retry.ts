@@ -1,7 +1,8 @@
 /**
- * Schedules the next bring-up of a voter that failed while its disk stayed online. A bring-up reads the voter's whole log, and a disk can
- * be full for days. A full or read-only disk therefore gets a trial write first, which reads nothing, and is brought up once that succeeds.
- * If the bring-up then runs out of space again, retries back off, unless the log has no majority without this voter.
+ * Schedules the next bring-up of a voter that failed while its disk stayed online. A bring-up reads the voter's whole
+ * log, and a disk can be full for days. A full or read-only disk therefore gets a trial write first, which reads
+ * nothing, and is brought up once that succeeds. If the bring-up then runs out of space again, retries back off, unless
+ * the log has no majority without this voter.
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { OperatingError } from '../../../base/errors.js';
@@ -10,7 +11,10 @@ import type { LinkContext } from './link-context.js';
 import { refusals, acceptsWrites } from '../files/write-trial.js';
 import { VOTER_RETRY_MS } from '../limits.js';
 
-/** The longest pause between retries of a voter whose disk passes the trial write but has too little room for a bring-up. */
+/**
+ * The longest pause between retries of a voter whose disk passes the trial write but has too little room for a
+ * bring-up.
+ */
 export const VOTER_RETRY_MS_MAX = 60_000;
 
 export class VoterRetry {

@@ -1,7 +1,7 @@
 /**
- * The voters and learners of a leading log. A learner receives everything that a voter does, but does not count toward a majority.
- * `LeadingLog` asks the set which positions enough voters have reached. The set changes by one voter at a time, in the order that
- * ../change-membership.ts enforces.
+ * The voters and learners of a leading log. A learner receives everything that a voter does, but does not count toward
+ * a majority. `LeadingLog` asks the set which positions enough voters have reached. The set changes by one voter at a
+ * time, in the order that ../change-membership.ts enforces.
  */
 import { assert, must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
@@ -10,7 +10,8 @@ import type { VoterStatus } from '../api/quorum-log.js';
 import type { VoterLink } from './voter-link.js';
 
 /**
- * The highest position that `count` of the links have reached. It runs several times per flush on a few links, so it avoids sorting.
+ * The highest position that `count` of the links have reached. It runs several times per flush on a few links, so it
+ * avoids sorting.
  * @param count at most the number of links
  */
 function reachedBy(links: readonly VoterLink[], count: number, positionOf: (link: VoterLink) => number): number {
@@ -19,7 +20,9 @@ function reachedBy(links: readonly VoterLink[], count: number, positionOf: (link
     const position = positionOf(candidate);
     if (reached !== undefined && position <= reached) continue;
     let there = 0;
-    for (const link of links) if (positionOf(link) >= position) there++;
+    for (const link of links) {
+      if (positionOf(link) >= position) there++;
+    }
     if (there >= count) reached = position;
   }
   return must(reached, 'as many are there');
@@ -79,25 +82,33 @@ export class VoterSet {
   /** Tells the operator which voters are missing for a majority. */
   get shortage(): string {
     const offline = this.status().filter((voter) => voter.state !== 'online' && voter.state !== 'damaged');
-    const why = offline.map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? 'unknown'}`).join('; ');
+    const why = offline
+      .map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? 'unknown'}`)
+      .join('; ');
     const online = this.size - offline.length;
     return `${online} of ${plural(this.size, 'voter')} ${online === 1 ? 'is' : 'are'} online, but ${plural(majorityOf(this.size), 'is', 'are')} needed. Bring back their disks (${why})`;
   }
 
   get #onlineCount(): number {
     let online = 0;
-    for (const link of this.#voters) if (link.online) online++;
+    for (const link of this.#voters) {
+      if (link.online) online++;
+    }
     return online;
   }
 
-  /** How many voters must sync an entry when `online` are available. Offline voters count among the m that may be lost. */
+  /**
+   * How many voters must sync an entry when `online` are available. Offline voters count among the m that may be lost.
+   */
   #needed(online: number): number {
     return Math.min(this.#acknowledgements, Math.max(majorityOf(this.size), online));
   }
 
   /** As many online voters as a flush needs. Idle voters come first, then those with the shortest write times. */
   quickest(): VoterLink[] {
-    const online = this.#voters.filter((link) => link.online).sort((a, b) => Number(a.busy) - Number(b.busy) || a.usualMs - b.usualMs);
+    const online = this.#voters
+      .filter((link) => link.online)
+      .sort((a, b) => Number(a.busy) - Number(b.busy) || a.usualMs - b.usualMs);
     return online.slice(0, this.#needed(online.length));
   }
 
@@ -112,7 +123,9 @@ export class VoterSet {
   /** The position that all online voters and learners have synced. */
   get followedTo(): number {
     let position = Infinity;
-    for (const link of this.#all) if (link.online) position = Math.min(position, link.syncedPosition);
+    for (const link of this.#all) {
+      if (link.online) position = Math.min(position, link.syncedPosition);
+    }
     return position;
   }
 
@@ -121,7 +134,10 @@ export class VoterSet {
     return reachedBy(this.#voters, majorityOf(this.size), replicaPosition);
   }
 
-  /** The logs must keep the entries after this position for lagging voters. While any disk is full, nothing is kept for them. */
+  /**
+   * The logs must keep the entries after this position for lagging voters. While any disk is full, nothing is kept for
+   * them.
+   */
   get neededAfter(): number {
     if (this.#all.some((link) => link.full)) return Infinity;
     return Math.min(...this.#all.map((link) => link.needsAfter ?? Infinity));

@@ -1,4 +1,7 @@
-/** Tests `ostraka alert` on a closed pool: the formats of mail and webhooks, bad input, the report of a crash, and `destroy`. */
+/**
+ * Tests `ostraka alert` on a closed pool: the formats of mail and webhooks, bad input, the report of a crash, and
+ * `destroy`.
+ */
 import t from 'tap';
 import { readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -29,11 +32,18 @@ t.test('bad receivers are refused', async (t) => {
     ],
     command: ['relative', '/bin/a\0b'],
   };
-  for (const type of ['mail', 'webhook', 'command'] as const)
-    for (const target of bad[type]) t.throws(() => checkTarget({ type, target }), { code: 'EINVAL' }, JSON.stringify(target));
+  for (const type of ['mail', 'webhook', 'command'] as const) {
+    for (const target of bad[type]) {
+      t.throws(() => checkTarget({ type, target }), { code: 'EINVAL' }, JSON.stringify(target));
+    }
+  }
   t.match(await alert('add', '--command', '/no/such program'), { stderr: /the command does not exist/ });
   t.match(await alert('add', '--mail', 'root', '--command', '/bin/true'), { stderr: /exactly one/ });
-  t.same(['https://hooks.slack.com/services/x', 'https://ntfy.sh/x', 'https://example.org/'].map(formatFor), ['slack', 'ntfy', 'json']);
+  t.same(['https://hooks.slack.com/services/x', 'https://ntfy.sh/x', 'https://example.org/'].map(formatFor), [
+    'slack',
+    'ntfy',
+    'json',
+  ]);
 });
 
 t.test('each format keeps text as text', async (t) => {
@@ -62,7 +72,10 @@ t.test('each format keeps text as text', async (t) => {
     headers: { title: /: disk 1 offline$/, priority: 'high', authorization: `Basic ${btoa('me:p@ss')}` },
   });
   await post('slack');
-  t.match(hook.requests[1]?.body, /^\{"text":"Ostraka pool photos on .*\\nDisk 1 \(\/mnt\/&lt;!channel&gt; &amp; é\) is offline\."\}$/);
+  t.match(
+    hook.requests[1]?.body,
+    /^\{"text":"Ostraka pool photos on .*\\nDisk 1 \(\/mnt\/&lt;!channel&gt; &amp; é\) is offline\."\}$/,
+  );
   hook.status = 302;
   t.equal(await post('slack'), 'it answered with HTTP status 302');
   t.equal(hook.requests.length, 3, 'a redirection is not followed');
@@ -71,13 +84,19 @@ t.test('each format keeps text as text', async (t) => {
 t.test('receivers are added, tested, listed and removed', async (t) => {
   const hook = await startWebhook(t);
   await writeFile(pool.scratch('url'), `${hook.url}\n`);
-  const outputs = [await alert('add', '--webhook-file', pool.scratch('url')), await alert('add', '--webhook', hook.url)];
+  const outputs = [
+    await alert('add', '--webhook-file', pool.scratch('url')),
+    await alert('add', '--webhook', hook.url),
+  ];
   t.match(outputs, [{ code: 0 }, { stderr: /already receiver 1/ }]);
   t.equal((await stat(join(pool.root, 'config', 'photos.alerts'))).mode & 0o777, 0o600);
   await alert('add', '--mail', 'ops@example.org', '--level', 'critical');
   await alert('add', '--command', await writeScript(pool.scratch('broken'), 'echo no pager >&2; exit 3'));
   outputs.push(await alert('test'));
-  t.match(outputs.at(-1), { stdout: /1 .*delivered\n.*2 .*delivered\n.*3 .*status 3: no pager\n/, stderr: /did not reach 1 receiver/ });
+  t.match(outputs.at(-1), {
+    stdout: /1 .*delivered\n.*2 .*delivered\n.*3 .*status 3: no pager\n/,
+    stderr: /did not reach 1 receiver/,
+  });
   t.match(
     await readFile(mail, 'utf8'),
     /^-i -- ops@example.org\nTo: ops@example.org\nSubject: Ostraka pool photos on \S+: test\n[^]*\n\nThis is a test/,
@@ -90,9 +109,15 @@ t.test('receivers are added, tested, listed and removed', async (t) => {
     pool.ostraka(['alert', 'service-ended', 'photos'], { env: { ...pool.env, ...env } });
   await ended({ SERVICE_RESULT: 'success' });
   await ended({ SERVICE_RESULT: 'signal', EXIT_CODE: 'killed', EXIT_STATUS: 'SEGV' });
-  await until('the crash is delivered', async () => (await receiversOf(pool)).every(({ delivered_at: at }) => at !== null));
+  await until('the crash is delivered', async () =>
+    (await receiversOf(pool)).every(({ delivered_at: at }) => at !== null),
+  );
   await ended({ SERVICE_RESULT: 'exit-code', EXIT_CODE: 'exited', EXIT_STATUS: '1' });
-  t.match(await historyOf(pool), { length: 1, 0: { severity: 'critical', message: /killed by signal SEGV/ } }, 'failed starts add nothing');
+  t.match(
+    await historyOf(pool),
+    { length: 1, 0: { severity: 'critical', message: /killed by signal SEGV/ } },
+    'failed starts add nothing',
+  );
   t.same(kindsOf(hook.events()), ['test', 'daemon-failed']);
   t.match(await readFile(mail, 'utf8'), /^Subject: \[critical\] .*: daemon failed$/m);
 });

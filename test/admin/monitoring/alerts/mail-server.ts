@@ -51,8 +51,13 @@ export async function lacksMailServer(): Promise<string | false> {
 }
 
 /** The server ends with its standard input, and so with this process. */
-export async function startMailServer(t: Teardown, { security, file, keyFile, account }: MailOptions = {}): Promise<MailServer> {
-  const child = spawn(PYTHON, ['-c', PROGRAM, JSON.stringify({ security, file, keyFile, account })], { stdio: ['pipe', 'pipe', 'ignore'] });
+export async function startMailServer(
+  t: Teardown,
+  { security, file, keyFile, account }: MailOptions = {},
+): Promise<MailServer> {
+  const child = spawn(PYTHON, ['-c', PROGRAM, JSON.stringify({ security, file, keyFile, account })], {
+    stdio: ['pipe', 'pipe', 'ignore'],
+  });
   t.teardown(() => void child.kill('SIGKILL'));
   const lines = createInterface({ input: child.stdout });
   const [port] = (await once(lines, 'line')) as string[];

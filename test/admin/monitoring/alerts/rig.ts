@@ -10,7 +10,11 @@ import type { Teardown, TestPool } from '../../../support/pool.js';
 
 export interface Webhook {
   readonly url: string;
-  readonly requests: { readonly headers: IncomingHttpHeaders; readonly body: string; readonly status: number | 'hang' }[];
+  readonly requests: {
+    readonly headers: IncomingHttpHeaders;
+    readonly body: string;
+    readonly status: number | 'hang';
+  }[];
   /** How the next requests are answered. */
   status: number | 'hang';
   /** The events that it has accepted in the JSON format. */
@@ -35,7 +39,8 @@ export async function startWebhook(t: Teardown, status: Webhook['status'] = 200)
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/${SECRET}`,
     requests: [],
     status,
-    events: () => hook.requests.filter((each) => each.status === 200).map(({ body }) => JSON.parse(body) as EventReport),
+    events: () =>
+      hook.requests.filter((each) => each.status === 200).map(({ body }) => JSON.parse(body) as EventReport),
   };
   return hook;
 }
@@ -52,7 +57,9 @@ export async function eventsIn(path: string): Promise<EventReport[]> {
   return lines.map((line) => JSON.parse(line) as EventReport);
 }
 
-/** Returns the kinds of the events. The machine's own file system may be nearly full, so a warning of that is left out. */
+/**
+ * Returns the kinds of the events. The machine's own file system may be nearly full, so a warning of that is left out.
+ */
 export function kindsOf(events: readonly EventReport[]): string[] {
   return events.map(({ kind }) => kind).filter((kind) => kind !== 'space-low');
 }
@@ -61,6 +68,10 @@ export async function historyOf(pool: TestPool): Promise<EventReport[]> {
   return JSON.parse((await pool.ostraka(['events', pool.name, '--json'])).stdout) as EventReport[];
 }
 
-export async function receiversOf(pool: TestPool): Promise<{ pending: number; failures: number; delivered_at: number | null }[]> {
-  return JSON.parse((await pool.ostraka(['alert', 'list', pool.name, '--json'])).stdout) as Awaited<ReturnType<typeof receiversOf>>;
+export async function receiversOf(
+  pool: TestPool,
+): Promise<{ pending: number; failures: number; delivered_at: number | null }[]> {
+  return JSON.parse((await pool.ostraka(['alert', 'list', pool.name, '--json'])).stdout) as Awaited<
+    ReturnType<typeof receiversOf>
+  >;
 }

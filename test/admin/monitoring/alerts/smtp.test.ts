@@ -1,4 +1,7 @@
-/** Sends alerts to a real SMTP server: with and without TLS, with right and wrong accounts, and to a server that stays silent. */
+/**
+ * Sends alerts to a real SMTP server: with and without TLS, with right and wrong accounts, and to a server that stays
+ * silent.
+ */
 import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import t from 'tap';
@@ -20,7 +23,14 @@ const login = { user: account[0], password: account[1] };
 const message = 'Disk /mnt/Bücher is offline.\n.\nTo: <x>';
 
 function sendTo(smtp: Omit<SmtpServer, 'host'>, target = 'ops@example.org', signal = new AbortController().signal) {
-  const receiver = { id: 1, type: 'mail', target, level: 'warning', addedAt: 0, smtp: { host: '127.0.0.1', ...smtp } } as const;
+  const receiver = {
+    id: 1,
+    type: 'mail',
+    target,
+    level: 'warning',
+    addedAt: 0,
+    smtp: { host: '127.0.0.1', ...smtp },
+  } as const;
   const event = {
     id: 1,
     time: 1e9,
@@ -34,18 +44,27 @@ function sendTo(smtp: Omit<SmtpServer, 'host'>, target = 'ops@example.org', sign
   return send(receiver, { name: 'photos', poolId: '0'.repeat(32) }, event, signal);
 }
 
-for (const security of ['tls', 'starttls', 'none'] as const)
+for (const security of ['tls', 'starttls', 'none'] as const) {
   t.test(`a mail arrives with ${security}`, { skip }, async (t) => {
-    const server = await startMailServer(t, { ...trusted, account, security: security === 'none' ? undefined : security });
+    const server = await startMailServer(t, {
+      ...trusted,
+      account,
+      security: security === 'none' ? undefined : security,
+    });
     const smtp = { port: server.port, security };
     t.match(await sendTo({ ...smtp, ...login, password: 'not this' }), /535/);
     t.match(await sendTo(smtp), /530/);
     t.match(await sendTo({ ...smtp, ...login }, 'nobody@example.org'), /550 5\.1\.1 no such user/);
     t.equal(await sendTo({ ...smtp, ...login }), null);
     await until('the mail is read', async () => server.mails.length > 0);
-    const expected = { from: account[0], to: ['ops@example.org'], subject: /^\[warning\] Ostraka pool photos on .*: disk 2 offline$/ };
+    const expected = {
+      from: account[0],
+      to: ['ops@example.org'],
+      subject: /^\[warning\] Ostraka pool photos on .*: disk 2 offline$/,
+    };
     t.match(server.mails, { length: 1, 0: { ...expected, text: /Bücher is\s+offline\.\s+\.\s+To: <x>/ } });
   });
+}
 
 t.test('nothing goes to a server that lacks TLS or a trusted certificate', { skip }, async (t) => {
   for (const [options, reason] of [
@@ -61,7 +80,7 @@ t.test('nothing goes to a server that lacks TLS or a trusted certificate', { ski
 
 t.test('a stopping daemon leaves a server that does not greet', async (t) => {
   const server = createServer();
-const stopping = new AbortController();
+  const stopping = new AbortController();
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const sent = sendTo({ port: (server.address() as AddressInfo).port, security: 'none' }, undefined, stopping.signal);
   await once(server, 'connection').then(([socket]) => void (socket as NodeJS.ReadableStream).resume());
@@ -71,12 +90,29 @@ const stopping = new AbortController();
 });
 
 t.test('the spellings of a server', async (t) => {
-  t.same(parseSmtpServer('smtp.example.org'), { host: 'smtp.example.org', port: 587, security: 'starttls', user: undefined });
-  t.match(parseSmtpServer('me@example.org@Mail.example.org:465'), { host: 'mail.example.org', security: 'tls', user: 'me@example.org' });
-  t.match(parseSmtpServer('smtps://me%40example.org@mail.example.org/'), { port: 465, security: 'tls', user: 'me@example.org' });
+  t.same(parseSmtpServer('smtp.example.org'), {
+    host: 'smtp.example.org',
+    port: 587,
+    security: 'starttls',
+    user: undefined,
+  });
+  t.match(parseSmtpServer('me@example.org@Mail.example.org:465'), {
+    host: 'mail.example.org',
+    security: 'tls',
+    user: 'me@example.org',
+  });
+  t.match(parseSmtpServer('smtps://me%40example.org@mail.example.org/'), {
+    port: 465,
+    security: 'tls',
+    user: 'me@example.org',
+  });
   t.match(parseSmtpServer('[::1]:25'), { host: '::1', port: 25, security: 'none' });
-  t.throws(() => parseSmtpServer('me:secret@mail.example.org'), { message: /^other users could see a password in --smtp$/ });
-  for (const text of ['', 'a b', 'host:0', 'host:99999', 'http://host']) t.throws(() => parseSmtpServer(text), { code: 'EINVAL' }, text);
+  t.throws(() => parseSmtpServer('me:secret@mail.example.org'), {
+    message: /^other users could see a password in --smtp$/,
+  });
+  for (const text of ['', 'a b', 'host:0', 'host:99999', 'http://host']) {
+    t.throws(() => parseSmtpServer(text), { code: 'EINVAL' }, text);
+  }
   const smtp = { host: 'mail.example.org', port: 25, security: 'none', ...login } as const;
   t.throws(() => checkTarget({ type: 'mail', target: 'root', smtp }), { message: /without TLS/ });
 });

@@ -6,7 +6,12 @@ import { systemClock } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
 import type { Appended } from '../../../../src/admin/monitoring/audit/file-writer.js';
 import { deletionsOf } from '../../../../src/admin/monitoring/audit/filter.js';
-import { BATCH_WAIT_MS, LINE_BYTES_MAX, QUEUE_BYTES_MAX, READ_BYTES } from '../../../../src/admin/monitoring/audit/limits.js';
+import {
+  BATCH_WAIT_MS,
+  LINE_BYTES_MAX,
+  QUEUE_BYTES_MAX,
+  READ_BYTES,
+} from '../../../../src/admin/monitoring/audit/limits.js';
 import { LineQueue } from '../../../../src/admin/monitoring/audit/line-queue.js';
 import { lineText } from '../../../../src/admin/monitoring/audit/line.js';
 import { requestLine, requestText } from '../../../../src/admin/monitoring/audit/request-line.js';
@@ -18,7 +23,10 @@ import { callOf } from '../../ask.js';
 const DENIED = { status: 403, error: 'AccessDenied' };
 const connection = new AbortController().signal;
 const administer = (rig: AuditRig): Promise<unknown> =>
-  rig.control.run(callOf({ verb: 'bucket-delete', name: 'old', keepFiles: false }, { uid: 0, user: 'root' }, connection), async () => ({}));
+  rig.control.run(
+    callOf({ verb: 'bucket-delete', name: 'old', keepFiles: false }, { uid: 0, user: 'root' }, connection),
+    async () => ({}),
+  );
 
 t.test('a flood of refused requests rotates only its own files', async (t) => {
   const rig = await AuditRig.open(t);
@@ -35,7 +43,11 @@ t.test('a flood of refused requests rotates only its own files', async (t) => {
     found.filter(({ kind }) => kind !== 'untrusted').map(({ operation }) => operation),
     ['bucket-delete', 'GetObject'],
   );
-  t.equal(ids.join(), Array.from(ids, (_, i) => 6000 - ids.length + i).join(), 'the newest lines are kept, without a gap');
+  t.equal(
+    ids.join(),
+    Array.from(ids, (_, i) => 6000 - ids.length + i).join(),
+    'the newest lines are kept, without a gap',
+  );
   const files = await readAll(rig.folder);
   const bytes = [...files].reduce((sum, [name, text]) => sum + (name.startsWith('untrusted') ? text.length : 0), 0);
   t.ok(bytes > 1.5 * MiB && bytes <= 2 * MiB, `${bytes} bytes are a quarter of the size`);
@@ -67,8 +79,14 @@ t.test('lines are bounded and printable, and no deleted key is left out', async 
   const deletions = keys.map((key) => ({ key, version: undefined, error: undefined }));
   const texts = { bucket: long, key: long, version: long, userAgent: long, method: long, address: long };
   rig.log.record(ended({ ...texts, notes: { identity: ALICE, source: long, refusal: long, deletions } }));
-  const options = { many: Array.from({ length: 50 }, () => long), deep: JSON.parse('['.repeat(1000) + ']'.repeat(1000)) as unknown };
-  await rig.control.run(callOf({ verb: 'job', kind: long, action: 'start', options }, undefined, connection), async () => ({}));
+  const options = {
+    many: Array.from({ length: 50 }, () => long),
+    deep: JSON.parse('['.repeat(1000) + ']'.repeat(1000)) as unknown,
+  };
+  await rig.control.run(
+    callOf({ verb: 'job', kind: long, action: 'start', options }, undefined, connection),
+    async () => ({}),
+  );
   const text = await rig.text();
   t.ok(text.split('\n').every((line) => Buffer.byteLength(line) < LINE_BYTES_MAX));
   t.notMatch(text, /[\x9b\u202e]|\\ud83d/);
@@ -84,7 +102,13 @@ t.test('lines are bounded and printable, and no deleted key is left out', async 
 });
 
 t.test('the fast form of a line equals the general one', async (t) => {
-  const texts = ['plain', 'é😀', '\u2028', '\ud800', ...Array.from({ length: 0xa1 }, (_, code) => `a${String.fromCharCode(code)}b`)];
+  const texts = [
+    'plain',
+    'é😀',
+    '\u2028',
+    '\ud800',
+    ...Array.from({ length: 0xa1 }, (_, code) => `a${String.fromCharCode(code)}b`),
+  ];
   const lines = texts.map((text) => {
     const session = { keyId: text, issuedSeconds: 0, role: { name: text, session: text }, policies: [] };
     const notes = { identity: { ...ALICE, session }, operation: text, source: text, refusal: text };
@@ -158,7 +182,13 @@ t.test('the queue is bounded while the disk hangs', async (t) => {
     return { unwritten: 0, failure: undefined };
   };
   const limits = { budgetBytes: MiB, spareBytes: 0 };
-  const queue = new LineQueue({ kind: 'untrusted', writer: { append }, clock, limits: () => limits, failed: () => t.fail() });
+  const queue = new LineQueue({
+    kind: 'untrusted',
+    writer: { append },
+    clock,
+    limits: () => limits,
+    failed: () => t.fail(),
+  });
   const line = `${'k'.repeat(1000)}\n`;
   queue.add(line);
   queue.add(line);
@@ -183,7 +213,11 @@ t.test('a search merges the kinds by time, and filters', async (t) => {
     { id: 'b', notes: {}, address: '::1', ...DENIED },
     { id: 'c', status: 404, error: 'NoSuchKey', key: 'c' },
     { id: 'd', notes: { identity: { ...ALICE, session }, operation: 'CopyObject', source: 'old/x/y' } },
-    { id: 'e', key: '', notes: { identity: ALICE, deletions: [{ ...refused, key: 'z/1', error: undefined }, refused] } },
+    {
+      id: 'e',
+      key: '',
+      notes: { identity: ALICE, deletions: [{ ...refused, key: 'z/1', error: undefined }, refused] },
+    },
     { id: 'f', complete: false },
   ];
   for (const request of requests) {
@@ -214,12 +248,13 @@ t.test('a search merges the kinds by time, and filters', async (t) => {
     [{ last: 0 }, ''],
     [{ last: 99 }, 'abc*def'],
   ];
-  for (const [options, expected] of cases)
+  for (const [options, expected] of cases) {
     t.equal(
       (await rig.find(options)).map(({ kind, request_id: id }) => (kind === 'admin' ? '*' : id)).join(''),
       expected,
       JSON.stringify(options),
     );
+  }
 });
 
 t.test('a search follows the log across rotations', async (t) => {
@@ -231,7 +266,11 @@ t.test('a search follows the log across rotations', async (t) => {
   };
   await add(5);
   const ids: unknown[] = [];
-  for await (const batch of new AuditSearch(rig.folder, { last: 2, follow: true }, { sleep: () => add(150) }).batches()) {
+  for await (const batch of new AuditSearch(
+    rig.folder,
+    { last: 2, follow: true },
+    { sleep: () => add(150) },
+  ).batches()) {
     ids.push(...batch.map(({ request_id: id }) => id));
     if (ids.length > 600) break;
   }

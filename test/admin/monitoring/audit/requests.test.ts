@@ -78,10 +78,25 @@ t.test('requests that fail, are refused, or are broken off', async (t) => {
   await rig.signed('GET', `/${Bucket}/missing`);
   t.match(await next(), { kind: 'authenticated', result: 'failed', status: 404, error: 'NoSuchKey' });
   await rig.send('PUT', `/${Bucket}/anonymous`, {}, 'x');
-  t.match(await next(), { kind: 'untrusted', result: 'denied', error: 'AccessDenied', user: undefined, key: 'anonymous' });
+  t.match(await next(), {
+    kind: 'untrusted',
+    result: 'denied',
+    error: 'AccessDenied',
+    user: undefined,
+    key: 'anonymous',
+  });
   await rig.send('GET', `/${Bucket}/a`, rig.sign('GET', `/${Bucket}/a`, {}, 'wrong'));
-  t.match(await next(), { result: 'denied', error: 'SignatureDoesNotMatch', claimed_key: KEY.id, access_key: undefined, user: undefined });
-  await rig.send('GET', await getSignedUrl(rig.client, new GetObjectCommand({ Bucket, Key: 'a' }), { signingDate: new Date(1e12) }));
+  t.match(await next(), {
+    result: 'denied',
+    error: 'SignatureDoesNotMatch',
+    claimed_key: KEY.id,
+    access_key: undefined,
+    user: undefined,
+  });
+  await rig.send(
+    'GET',
+    await getSignedUrl(rig.client, new GetObjectCommand({ Bucket, Key: 'a' }), { signingDate: new Date(1e12) }),
+  );
   t.match(await next(), { result: 'denied', claimed_key: KEY.id });
   await rig.send('OPTIONS', `/${Bucket}/a`, { origin: 'https://example.com', 'access-control-request-method': 'GET' });
   t.match(await next(), { kind: 'untrusted', operation: 'Preflight', status: 403 });
@@ -124,5 +139,7 @@ t.test('credentials are not recorded', async (t) => {
     t.match(await next(), { result });
   }
   const signatures = [url, headers.authorization ?? ''].map((text) => /Signature=(\w+)/.exec(text)?.[1] ?? '');
-  for (const secret of [...signatures, KEY.secret, 'TOKEN', 'SSEKEY', 'PASTEDSECRET', 'X-Amz-']) t.notMatch(await audit.text(), secret);
+  for (const secret of [...signatures, KEY.secret, 'TOKEN', 'SSEKEY', 'PASTEDSECRET', 'X-Amz-']) {
+    t.notMatch(await audit.text(), secret);
+  }
 });

@@ -16,7 +16,15 @@ export const ALICE = { user: { name: 'alice' }, keyId: 'ALICEKEY' } as Identity;
 
 /** Returns a successful GetObject of alice, with these changes. */
 export function ended(changes: Partial<EndedRequest> = {}): EndedRequest {
-  const request = { id: '1', address: '192.0.2.7', method: 'GET', bucket: 'photos', key: 'a/b', version: undefined, userAgent: 'test' };
+  const request = {
+    id: '1',
+    address: '192.0.2.7',
+    method: 'GET',
+    bucket: 'photos',
+    key: 'a/b',
+    version: undefined,
+    userAgent: 'test',
+  };
   const outcome = { status: 200, error: undefined, complete: true, bytesIn: 0, bytesOut: 4096, durationMs: 1.2 };
   return { ...request, notes: { identity: ALICE, operation: 'GetObject' }, ...outcome, ...changes };
 }
@@ -30,7 +38,9 @@ export async function allFound(search: AuditSearch): Promise<FoundLine[]> {
 /** Returns the content of each file in a directory. */
 export async function readAll(folder: string): Promise<Map<string, string>> {
   const names = (await readdir(folder)).sort();
-  return new Map(await Promise.all(names.map(async (name) => [name, await readFile(join(folder, name), 'utf8')] as const)));
+  return new Map(
+    await Promise.all(names.map(async (name) => [name, await readFile(join(folder, name), 'utf8')] as const)),
+  );
 }
 
 export class AuditRig {

@@ -16,7 +16,10 @@ t.test('sealed, unsealed, moved and altered lines', async (t) => {
   };
   await record('secret', testCipher('audit'));
   const sealed = await readFile(filePath(folder, 'admin', 1), 'utf8');
-  t.notMatch(sealed + Buffer.from((JSON.parse(sealed) as { sealed: string }).sealed, 'base64').toString(), /secret|root/);
+  t.notMatch(
+    sealed + Buffer.from((JSON.parse(sealed) as { sealed: string }).sealed, 'base64').toString(),
+    /secret|root/,
+  );
   await record('keyless');
   await record('foreign', testCipher('audit', otherKeys));
   await appendFile(filePath(folder, 'admin', 1), `${sealed.slice(0, 60)}AAAA${sealed.slice(64)}`);
@@ -26,7 +29,9 @@ t.test('sealed, unsealed, moved and altered lines', async (t) => {
   for (const options of [{}, { last: 9 }]) {
     const search = new AuditSearch(folder, options, systemClock, testCipher('audit'));
     const found: unknown[] = [];
-    for await (const lines of search.batches()) found.push(...lines.map(({ operation, unauthenticated }) => [operation, unauthenticated]));
+    for await (const lines of search.batches()) {
+      found.push(...lines.map(({ operation, unauthenticated }) => [operation, unauthenticated]));
+    }
     t.same(found, [
       ['secret', undefined],
       ['keyless', true],

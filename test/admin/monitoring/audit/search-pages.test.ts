@@ -22,7 +22,9 @@ const line = (kind: Kind, n: number, user = 'ann', reason = ''): string =>
 
 async function pages(filter: AuditFilter): Promise<AuditPage[]> {
   const all = [await new AuditSearch(folder, filter, systemClock).page()];
-  for (let next = all[0]?.next; next; next = all.at(-1)?.next) all.push(await new AuditSearch(folder, filter, systemClock).page(next));
+  for (let next = all[0]?.next; next; next = all.at(-1)?.next) {
+    all.push(await new AuditSearch(folder, filter, systemClock).page(next));
+  }
   return all;
 }
 
@@ -32,11 +34,12 @@ await t.test('an empty log has one empty page', async (t) => {
 
 await t.test('the pages have every line once, the newest first, across kinds, files and equal times', async (t) => {
   const numbers = Array.from({ length: 900 }, (_, n) => n);
-  for (const [k, kind] of KINDS.entries())
+  for (const [k, kind] of KINDS.entries()) {
     for (const file of [1, 2]) {
       const own = numbers.filter((n) => n % 3 === k && n < 450 === (file === 1));
       await writeFile(filePath(folder, kind, file), own.map((n) => line(kind, n, n === 1 ? 'bob' : 'ann')).join(''));
     }
+  }
   const found = await pages({});
   const times = found.flatMap(({ items }) => items.map(({ time }) => time));
   t.equal(found[0]?.items.length, PAGE_LINES_MAX);
@@ -60,31 +63,40 @@ await t.test('a page reads and returns a bounded number of bytes', async (t) => 
   t.ok(JSON.stringify(await new AuditSearch(folder, {}, systemClock).page()).length < CONTROL_LINE_BYTES_MAX);
 });
 
-await t.test('the merged pages of a cluster have every line once and in order, also if one log begins with an empty page', async (t) => {
-  const places = [{ node: 'slow', partition: 0, at: folder }];
-  const numbers = Array.from({ length: 700 }, (_, n) => n);
-  for (const partition of [1, 2]) {
-    const at = await mkdtemp(join(folder, 'other-'));
-    places.push({ node: 'other', partition, at });
-    const own = numbers.filter((n) => (n % 5 === 0) === (partition === 1));
-    for (const [k, kind] of KINDS.entries())
-      await writeFile(filePath(at, kind, 1), own.flatMap((n) => (n % 3 === k ? line(kind, n, 'eve') : [])).join(''));
-  }
-  await writeFile(filePath(folder, 'authenticated', 2), line('authenticated', 700, 'eve'));
-  const found: ClusterAudit['items'][number][] = [];
-  for (let from: ClusterAudit['next'] | undefined; from !== null;) {
-    const read: Parameters<typeof mergePages>[0][number][] = [];
-    for (const place of places)
-      if (from === undefined || placeKey(place) in from)
-        read.push({ ...place, ...(await new AuditSearch(place.at, { user: 'eve' }, systemClock).resumablePage(from?.[placeKey(place)])) });
-    const page = mergePages(read);
-    found.push(...page.items);
-    from = page.next;
-  }
-  const times = found.map(({ time }) => time);
-  t.same(times, times.toSorted().reverse());
-  t.same(
-    found.map(({ pid }) => Number(pid)).sort((a, b) => a - b),
-    [...numbers, 700],
-  );
-});
+await t.test(
+  'the merged pages of a cluster have every line once and in order, also if one log begins with an empty page',
+  async (t) => {
+    const places = [{ node: 'slow', partition: 0, at: folder }];
+    const numbers = Array.from({ length: 700 }, (_, n) => n);
+    for (const partition of [1, 2]) {
+      const at = await mkdtemp(join(folder, 'other-'));
+      places.push({ node: 'other', partition, at });
+      const own = numbers.filter((n) => (n % 5 === 0) === (partition === 1));
+      for (const [k, kind] of KINDS.entries()) {
+        await writeFile(filePath(at, kind, 1), own.flatMap((n) => (n % 3 === k ? line(kind, n, 'eve') : [])).join(''));
+      }
+    }
+    await writeFile(filePath(folder, 'authenticated', 2), line('authenticated', 700, 'eve'));
+    const found: ClusterAudit['items'][number][] = [];
+    for (let from: ClusterAudit['next'] | undefined; from !== null;) {
+      const read: Parameters<typeof mergePages>[0][number][] = [];
+      for (const place of places) {
+        if (from === undefined || placeKey(place) in from) {
+          read.push({
+            ...place,
+            ...(await new AuditSearch(place.at, { user: 'eve' }, systemClock).resumablePage(from?.[placeKey(place)])),
+          });
+        }
+      }
+      const page = mergePages(read);
+      found.push(...page.items);
+      from = page.next;
+    }
+    const times = found.map(({ time }) => time);
+    t.same(times, times.toSorted().reverse());
+    t.same(
+      found.map(({ pid }) => Number(pid)).sort((a, b) => a - b),
+      [...numbers, 700],
+    );
+  },
+);

@@ -73,14 +73,19 @@ const ata = (...rows: (readonly [number, string, string])[]): object => ({
 
 t.test('the readings of ATA, SCSI and NVMe devices', async (t) => {
   const known = (told: object): object =>
-    Object.fromEntries(Object.entries(readingsOf(parseSmartctl(JSON.stringify(told)))).filter(([, value]) => value !== null));
+    Object.fromEntries(
+      Object.entries(readingsOf(parseSmartctl(JSON.stringify(told)))).filter(([, value]) => value !== null),
+    );
   const packed = ata(
     [5, 'Reallocated_Sector_Ct', '8 (0 3)'],
     [197, 'Current_Pending_Sector', String(2 ** 32 + 2)],
     [198, 'Uncorrectable_Sector_Ct', '0/5012'],
   );
   t.strictSame(known(packed), { reallocated_sectors: 8, pending_sectors: 2, uncorrectable_sectors: 0 });
-  t.strictSame(known(ata([198, 'Host_Reads_GiB', '9000'], [197, 'Not_In_Use', '0'], [5, 'Retired_Block_Count', '0x0010'])), {});
+  t.strictSame(
+    known(ata([198, 'Host_Reads_GiB', '9000'], [197, 'Not_In_Use', '0'], [5, 'Retired_Block_Count', '0x0010'])),
+    {},
+  );
   const log = { read: { total_uncorrected_errors: 3 }, write: { total_uncorrected_errors: 1 } };
   const scsi = { scsi_grown_defect_list: 56, scsi_pending_defects: { count: 0 }, scsi_error_counter_log: log };
   t.strictSame(known({ ...scsi, temperature: { current: 0, drive_trip: 0 } }), {
@@ -93,7 +98,12 @@ t.test('the readings of ATA, SCSI and NVMe devices', async (t) => {
     temperature: { current: 61 },
     smart_status: 7,
   };
-  t.strictSame(known(nvme), { wear_percent: 103, media_errors: 7, temperature_celsius: 61, temperature_limit_celsius: 70 });
+  t.strictSame(known(nvme), {
+    wear_percent: 103,
+    media_errors: 7,
+    temperature_celsius: 61,
+    temperature_limit_celsius: 70,
+  });
 });
 
 t.test('a device that stops answering keeps only its bad readings', async (t) => {
@@ -101,13 +111,31 @@ t.test('a device that stops answering keeps only its bad readings', async (t) =>
   const after = async (told: object): Promise<unknown[]> => {
     await writeScript(join(root, 'smartctl'), `echo '${JSON.stringify(told)}'`);
     const { smart, readings } = (known = await withSmart(known, signal));
-    return [smartState(known), smart, readings?.pending_sectors, readings?.reallocated_sectors, readings?.temperature_celsius];
+    return [
+      smartState(known),
+      smart,
+      readings?.pending_sectors,
+      readings?.reallocated_sectors,
+      readings?.temperature_celsius,
+    ];
   };
   const table = ata([5, 'Reallocated_Sector_Ct', '0'], [197, 'Current_Pending_Sector', '480']);
   const says = (string: string): object => ({ smartctl: { messages: [{ string }], exit_status: 2 } });
-  t.strictSame(await after({ ...table, smart_status: { passed: true }, temperature: { current: 40 } }), ['warning', 'passed', 480, 0, 40]);
+  t.strictSame(await after({ ...table, smart_status: { passed: true }, temperature: { current: 40 } }), [
+    'warning',
+    'passed',
+    480,
+    0,
+    40,
+  ]);
   t.strictSame(await after(says('Device is in STANDBY mode, exit(2)')), ['warning', 'passed', 480, 0, null]);
-  t.strictSame(await after(says('Smartctl open device: /dev/sda failed: Permission denied')), ['warning', null, 480, null, null]);
+  t.strictSame(await after(says('Smartctl open device: /dev/sda failed: Permission denied')), [
+    'warning',
+    null,
+    480,
+    null,
+    null,
+  ]);
 });
 
 t.test('a device that is gone, empty or offline is not present', async (t) => {

@@ -1,7 +1,13 @@
 /** Feeds the tracker with status reports on a clock of its own, and checks which events it records. */
 import t from 'tap';
 import { pendingFor } from '../../../../src/admin/monitoring/alerts/dispatcher.js';
-import type { DiskReport, HealthProblem, JobReport, StatusReport, SmartReadings } from '../../../../src/admin/monitoring/api/status-report.js';
+import type {
+  DiskReport,
+  HealthProblem,
+  JobReport,
+  StatusReport,
+  SmartReadings,
+} from '../../../../src/admin/monitoring/api/status-report.js';
 import { addEvent, emptyState } from '../../../../src/admin/monitoring/events/event-store.js';
 import { EVENTS_MAX } from '../../../../src/admin/monitoring/events/limits.js';
 import { readingsOf } from '../../../../src/admin/monitoring/events/smartctl.js';
@@ -10,12 +16,27 @@ import { sampleCopies } from '../copies.js';
 
 const DAY = 86_400;
 const hardware = { device: '/dev/sda', model: 'Acme 4000', serial: 'S-17', smart: 'passed' } as const;
-const disk = { id: 'aa', number: 1, role: 'data', path: '/mnt/a', state: 'online', present: true, hardware } as DiskReport;
-const problem = (code: HealthProblem['code'], message: string): HealthProblem => ({ code, health: 'degraded', message });
+const disk = {
+  id: 'aa',
+  number: 1,
+  role: 'data',
+  path: '/mnt/a',
+  state: 'online',
+  present: true,
+  hardware,
+} as DiskReport;
+const problem = (code: HealthProblem['code'], message: string): HealthProblem => ({
+  code,
+  health: 'degraded',
+  message,
+});
 const pulled: Partial<StatusReport> = {
   health: 'degraded',
   disks: [{ ...disk, state: 'offline', present: false }],
-  problems: [problem('disks-missing', '1 disk is unavailable.'), problem('disk-offline', 'Disk 1 (/mnt/a) is offline.')],
+  problems: [
+    problem('disks-missing', '1 disk is unavailable.'),
+    problem('disk-offline', 'Disk 1 (/mnt/a) is offline.'),
+  ],
 };
 
 class Watched {
@@ -30,7 +51,15 @@ class Watched {
 
   /** Shows a status once a second, and returns the kinds of the new alerts. */
   show(changes: Partial<StatusReport>, seconds = 10): string[] {
-    const good = { pool: 'photos', health: 'good', work: null, problems: [], disks: [disk], jobs: [], endangered_blobs: 0 };
+    const good = {
+      pool: 'photos',
+      health: 'good',
+      work: null,
+      problems: [],
+      disks: [disk],
+      jobs: [],
+      endangered_blobs: 0,
+    };
     const status = { ...good, usable_bytes: 1000, free_bytes: 500, ...changes } as StatusReport;
     for (let i = 0; i < seconds; i++, this.seconds++) this.#tracker.observe(status, this.damage);
     const alerts = pendingFor(this.state, { id: 1, type: 'mail', target: 'root', level: 'warning', addedAt: 0 });
@@ -46,7 +75,17 @@ class Watched {
   }
 
   job(kind: string, state: JobReport['state'], more: Partial<JobReport> = {}): JobReport[] {
-    return [{ kind, state, started_at: this.seconds, finished_at: this.seconds, result: null, done_bytes: 0, ...more } as JobReport];
+    return [
+      {
+        kind,
+        state,
+        started_at: this.seconds,
+        finished_at: this.seconds,
+        result: null,
+        done_bytes: 0,
+        ...more,
+      } as JobReport,
+    ];
   }
 }
 
@@ -117,7 +156,9 @@ t.test('a scrub is overdue until one finishes', async (t) => {
   pool.seconds += 2 * DAY;
   t.same(pool.show({}), ['scrub-overdue']);
   t.same(pool.show({ jobs: pool.job('scrub', 'running', { finished_at: null }) }), []);
-  t.same(pool.show({ jobs: pool.job('scrub', 'done', { result: { badRecords: 0, missingRecords: 0 } }) }), ['resolved']);
+  t.same(pool.show({ jobs: pool.job('scrub', 'done', { result: { badRecords: 0, missingRecords: 0 } }) }), [
+    'resolved',
+  ]);
 });
 
 t.test('a failing SMART state is reported until the device says otherwise', async (t) => {
@@ -153,7 +194,10 @@ t.test('an overdue or failed backup and a stuck replica give one alert each, and
   const troubled = { backups: [good, late], replicas: [whole, stuck], encrypted: true };
   t.same(pool.show(troubled, 30), [], 'a retry may still succeed');
   t.same(pool.show(troubled, 600), ['backup-overdue', 'backup-failed', 'replica-failed']);
-  t.match(messages(3)[0], 'Backup "cloud" is overdue: its last good copy is 3 h 1 min old, and it should run every 1 h.');
+  t.match(
+    messages(3)[0],
+    'Backup "cloud" is overdue: its last good copy is 3 h 1 min old, and it should run every 1 h.',
+  );
   t.notMatch(messages(3).join(), /secret|lab/, 'an encrypted pool names no file');
   t.same(pool.show({ backups: null, replicas: null }), [], 'a status that cannot tell ends nothing');
   t.same(pool.show({ ...troubled, backups: [good, { ...late, last_failure: null }] }), ['resolved']);
@@ -178,7 +222,15 @@ t.test('a SMART reading is reported when it turns bad, when it doubles, and when
       pool.show({ disks: [{ ...disk, hardware: { ...hardware, readings: { ...readings, [field]: value } } }] }).join(),
     );
   };
-  t.same(alerts('pending_sectors', [0, 8, 15, null, 16, 3, 0]), ['', 'smart-pending', '', '', 'smart-pending', '', 'resolved']);
+  t.same(alerts('pending_sectors', [0, 8, 15, null, 16, 3, 0]), [
+    '',
+    'smart-pending',
+    '',
+    '',
+    'smart-pending',
+    '',
+    'resolved',
+  ]);
   t.same(alerts('temperature_celsius', [54, 55, 52, 56, 49]), ['', 'smart-temperature', '', '', 'resolved']);
   t.same(alerts('wear_percent', [89, 90, 91]), ['', 'smart-wear', '']);
 });

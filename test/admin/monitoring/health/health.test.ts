@@ -7,7 +7,12 @@ import { must } from '../../../../src/base/assert.js';
 import { sharedDeviceWarnings } from '../../../../src/pool/members/devices.js';
 import { scrubDamage, unresolvedFindings } from '../../../../src/admin/monitoring/health/known-damage.js';
 import { probeDisk } from '../../../../src/admin/monitoring/health/probe.js';
-import { deriveHealth, type DiskFacts, type HealthFacts, type OpenPoolFacts } from '../../../../src/admin/monitoring/health/verdict.js';
+import {
+  deriveHealth,
+  type DiskFacts,
+  type HealthFacts,
+  type OpenPoolFacts,
+} from '../../../../src/admin/monitoring/health/verdict.js';
 import type { Pool } from '../../../../src/pool/pool.js';
 import { reportPool } from '../../../../src/admin/monitoring/status/pool-report.js';
 import type { StatusReport } from '../../../../src/admin/monitoring/api/status-report.js';
@@ -55,7 +60,9 @@ const healthy: HealthFacts = {
   open,
 };
 
-const withDisks = (...changed: DiskFacts[]): Partial<HealthFacts> => ({ disks: [...changed, ...healthy.disks.slice(changed.length)] });
+const withDisks = (...changed: DiskFacts[]): Partial<HealthFacts> => ({
+  disks: [...changed, ...healthy.disks.slice(changed.length)],
+});
 const withOpen = (changed: Partial<OpenPoolFacts>): Partial<HealthFacts> => ({ open: { ...open, ...changed } });
 const withVoter = (state: 'broken' | 'behind'): Partial<HealthFacts> => ({
   voters: [{ path: '/d1', state, reason: 'its log is damaged' }, ...voters.slice(1)],
@@ -66,9 +73,16 @@ const cases: readonly (readonly [change: Partial<HealthFacts>, verdict: string, 
   [{}, 'good'],
   [{ open: undefined }, 'unknown'],
   [{ open: undefined, deadMount: '/m' }, 'failing daemon-dead'],
-  [withDisks(disk(1, offline)), 'degraded disks-missing disk-offline', /Disk 1 \(\/d1\) is offline: it is from another history\./],
+  [
+    withDisks(disk(1, offline)),
+    'degraded disks-missing disk-offline',
+    /Disk 1 \(\/d1\) is offline: it is from another history\./,
+  ],
   [withDisks(disk(1, { state: 'failed' })), 'degraded disks-missing disk-failed'],
-  [withDisks(disk(1, offline), disk(2, { state: 'failed' })), 'failing disks-missing no-quorum disk-offline disk-failed'],
+  [
+    withDisks(disk(1, offline), disk(2, { state: 'failed' })),
+    'failing disks-missing no-quorum disk-offline disk-failed',
+  ],
   [withDisks(disk(1, { ...offline, role: 'witness' })), 'degraded disk-offline', /Witness 1/],
   [withDisks(disk(1), disk(2), disk(3), disk(4, offline, { emptied: true })), 'good'],
   [withDisks(disk(1, {}, { readOnly: true })), 'degraded disk-read-only'],
@@ -106,7 +120,15 @@ t.test('the verdict for each fact', async (t) => {
 });
 
 function jobRun(finishedAt: number, result: unknown, message: string | null = null): JobRun {
-  return { outcome: message === null ? 'done' : 'failed', startedAt: finishedAt, finishedAt, doneBytes: 0, doneItems: 0, message, result };
+  return {
+    outcome: message === null ? 'done' : 'failed',
+    startedAt: finishedAt,
+    finishedAt,
+    doneBytes: 0,
+    doneItems: 0,
+    message,
+    result,
+  };
 }
 
 t.test('damage stays known until a job that could see it finds it no more', async (t) => {
@@ -116,7 +138,11 @@ t.test('damage stays known until a job that could see it finds it no more', asyn
   t.equal(unresolvedFindings([check(2, null, 0), check(1, 'frames', 2, 1)], []), 2, 'a quick check reads no record');
   t.equal(unresolvedFindings([check(2, 'frames', 0), check(1, 'frames', 2, 1)], []), 0);
   t.equal(unresolvedFindings([jobRun(2, null, 'it failed'), check(1, 'headers', 1)], []), 1);
-  t.equal(unresolvedFindings([check(1, 'frames', 2, 1)], [jobRun(2, {})]), 1, 'a scrub repairs records, but not the index');
+  t.equal(
+    unresolvedFindings([check(1, 'frames', 2, 1)], [jobRun(2, {})]),
+    1,
+    'a scrub repairs records, but not the index',
+  );
 
   const clean = { skippedDisks: [], badRecords: 0, missingRecords: 0, repairedRecords: 0, damagedRows: 0 };
   const failed = jobRun(1, clean, 'parity is wrong');
@@ -128,7 +154,8 @@ t.test('damage stays known until a job that could see it finds it no more', asyn
   t.match(scrubDamage([jobRun(1, { ...clean, badRecords: 1, inconsistentBlobs: 3 }, 'both')]), /3 blobs/);
 });
 
-const report = (pool: Pool): Promise<StatusReport> => reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
+const report = (pool: Pool): Promise<StatusReport> =>
+  reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
 
 t.test('the result of a check on an unmounted pool counts after the next mount', async (t) => {
   const rig = await PoolRig.create(t, 1);
@@ -157,12 +184,19 @@ t.test('a blob that lacks more shards than the code has parity', async (t) => {
   await rig.close(writer);
   const pool = await rig.open(true);
   const locations: Location[] = [];
-  for await (const { blobs } of surveyBlobs(pool.index, systemClock)) locations.push(...blobs.map(({ location }) => location));
+  for await (const { blobs } of surveyBlobs(pool.index, systemClock)) {
+    locations.push(...blobs.map(({ location }) => location));
+  }
   const location = must(locations[0], 'a blob');
   await recordEndangered(pool.index, new Map([[location.blob, [0, 1]]]));
-  t.match(await report(pool), { health: 'endangered', problems: [{ code: 'blobs-endangered' }] }, 'it can still be read');
-  for (const { disk, segment } of location.shards.slice(0, 2))
+  t.match(
+    await report(pool),
+    { health: 'endangered', problems: [{ code: 'blobs-endangered' }] },
+    'it can still be read',
+  );
+  for (const { disk, segment } of location.shards.slice(0, 2)) {
     await truncate(join(must(pool.diskSet.disk(disk), 'it is online').directory, segmentPath(segment)), 0);
+  }
   await t.rejects(pool.storage.read(location, 0, Buffer.alloc(location.bytes)));
   t.match(await report(pool), { health: 'failing', problems: [{ code: 'blobs-lost' }, { code: 'blobs-endangered' }] });
 });
@@ -198,7 +232,11 @@ t.test('a disk that hangs gets one probe, and does not hold up the report', asyn
   const first = probeDisk(hanging, 1);
   t.same(await first, { outcome: 'late' });
   t.equal(probeDisk(hanging), first);
-  t.match(await report(pool), { health: 'degraded', problems: [{ code: 'disk-unresponsive' }], disks: { 1: { state: 'suspect' } } });
+  t.match(await report(pool), {
+    health: 'degraded',
+    problems: [{ code: 'disk-unresponsive' }],
+    disks: { 1: { state: 'suspect' } },
+  });
   release();
   await until('it answers again', async () => (await report(pool)).health === 'good');
 });
@@ -230,7 +268,10 @@ t.test('partitions, device-mapper, md and btrfs lead to their physical devices',
       { sysfs },
     );
   t.same(await warnings(['sda/sda1', 'dm-0', 'sdd', 'btrfs-unknown']), []);
-  t.match(await warnings(['sda/sda1', 'sdd', 'sda/sda2']), { length: 1, 0: /one device \(sda\) and fail together: \/0, \/2\./ });
+  t.match(await warnings(['sda/sda1', 'sdd', 'sda/sda2']), {
+    length: 1,
+    0: /one device \(sda\) and fail together: \/0, \/2\./,
+  });
   t.match(await warnings(['dm-0', 'sdc/sdc2']), { length: 1, 0: /one device \(sdc\)/ });
   t.match(await warnings(['sda/sda1', 'btrfs-1234']), { length: 1, 0: /one device \(sda\)/ });
   t.match(await warnings(['md0', 'md0']), { length: 1, 0: /one file system/ });

@@ -1,4 +1,7 @@
-/** The cases of the metrics that a real pool cannot produce at will: a status that hangs or fails, SMART, and the passing of time. */
+/**
+ * The cases of the metrics that a real pool cannot produce at will: a status that hangs or fails, SMART, and the
+ * passing of time.
+ */
 import { readFile } from 'node:fs/promises';
 import t from 'tap';
 import { systemClock, type Clock } from '../../../../src/base/async/clock.js';
@@ -40,10 +43,15 @@ function rig(status: () => Promise<StatusReport> = () => Promise.resolve(GOOD)) 
   };
   const advance = (ms: number): void => {
     nowMs += ms;
-    for (const timer of [...timers]) if (timer.dueMs <= nowMs && timers.delete(timer)) timer.action();
+    for (const timer of [...timers]) {
+      if (timer.dueMs <= nowMs && timers.delete(timer)) timer.action();
+    }
   };
   const meters = new S3Meters();
-  const server = { load: { connections: 0, requests: 0, refusals: noRefusals() }, bytesInFlight: { bytesIn: 0, bytesOut: 0 } };
+  const server = {
+    load: { connections: 0, requests: 0, refusals: noRefusals() },
+    bytesInFlight: { bytesIn: 0, bytesOut: 0 },
+  };
   const pool = {
     namespace: { tasks: { all: () => [] } },
     jobs: { all: () => [] },
@@ -60,22 +68,31 @@ function rig(status: () => Promise<StatusReport> = () => Promise.resolve(GOOD)) 
   });
   const get = (durationMs: number, bytesOut = 0, status = 200): void =>
     meters.record({ notes: { operation: 'GetObject' }, status, durationMs, bytesIn: 0, bytesOut } as EndedRequest);
-  const scrape = async (): Promise<Record<string, number>> => Object.fromEntries(seriesOf((await metrics.render()).text));
+  const scrape = async (): Promise<Record<string, number>> =>
+    Object.fromEntries(seriesOf((await metrics.render()).text));
   return { metrics, advance, get, scrape, server, timers };
 }
 
-await t.test('a status that hangs delays a scrape only for a while, is not repeated, and is not reported as good', async (t) => {
-  let calls = 0;
-  const { scrape, advance } = rig(() => (++calls === 1 ? Promise.resolve(GOOD) : new Promise(() => undefined)));
-  t.has(await scrape(), { 'health{health="good"}': 1, status_age_seconds: 0 });
-  for (const round of [1, 2]) {
-    const late = scrape();
-    advance(STATUS_WAIT_MS);
-    const age = (round * STATUS_WAIT_MS) / 1000;
-    t.has(await late, { 'health{health="good"}': 0, 'health{health="unknown"}': 1, status_age_seconds: age, disks_may_fail: 2 });
-  }
-  t.equal(calls, 2);
-});
+await t.test(
+  'a status that hangs delays a scrape only for a while, is not repeated, and is not reported as good',
+  async (t) => {
+    let calls = 0;
+    const { scrape, advance } = rig(() => (++calls === 1 ? Promise.resolve(GOOD) : new Promise(() => undefined)));
+    t.has(await scrape(), { 'health{health="good"}': 1, status_age_seconds: 0 });
+    for (const round of [1, 2]) {
+      const late = scrape();
+      advance(STATUS_WAIT_MS);
+      const age = (round * STATUS_WAIT_MS) / 1000;
+      t.has(await late, {
+        'health{health="good"}': 0,
+        'health{health="unknown"}': 1,
+        status_age_seconds: age,
+        disks_may_fail: 2,
+      });
+    }
+    t.equal(calls, 2);
+  },
+);
 
 await t.test('a status that fails leaves the counters', async (t) => {
   const { scrape } = rig(() => Promise.reject(new OperatingError('EIO', 'the index cannot be read')));
@@ -95,7 +112,8 @@ await t.test('a histogram is cumulative, in seconds', async (t) => {
   for (const ms of [0.001, 1, 1.5]) get(ms);
   get(60_000, 0, 503);
   const series = await scrape();
-  const bucket = (le: string): number | undefined => series[`s3_request_duration_seconds_bucket{operation="GetObject",le="${le}"}`];
+  const bucket = (le: string): number | undefined =>
+    series[`s3_request_duration_seconds_bucket{operation="GetObject",le="${le}"}`];
   t.same(['0.000016', '0.000512', '0.001024', '0.002048', '33.554432', '+Inf'].map(bucket), [1, 1, 2, 3, 3, 4]);
   t.equal(series['s3_request_duration_seconds_sum{operation="GetObject"}']?.toFixed(4), '60.0025');
   t.has(series, { 's3_errors_total{operation="GetObject"}': 1, 's3_responses_total{status="5xx"}': 1 });
@@ -123,7 +141,9 @@ await t.test('the history shows a long transfer as a steady rate, and is bounded
 
 await t.test('backups and replicas have valid, documented metrics that name no directory', async (t) => {
   const { good, late, running, damaged, whole, stuck } = sampleCopies(200_000);
-  const { metrics } = rig(() => Promise.resolve({ ...GOOD, backups: [good, late, running, damaged], replicas: [whole, stuck] }));
+  const { metrics } = rig(() =>
+    Promise.resolve({ ...GOOD, backups: [good, late, running, damaged], replicas: [whole, stuck] }),
+  );
   const { text } = await metrics.render();
   t.has(Object.fromEntries(seriesOf(text)), {
     'backup_last_good_timestamp_seconds{backup="nas"}': 199_400,
@@ -144,7 +164,9 @@ await t.test('backups and replicas have valid, documented metrics that name no d
   t.same(await promtool(['check', 'metrics'], text), { code: 0, output: '' });
   const manual = await readFile(shipped('../reference/metrics.md'), 'utf8');
   t.same(
-    [...text.matchAll(/^# TYPE ostraka_((?:backup|replica)\w+)/gm)].filter(([, name = '']) => !manual.includes(`\`${name}\``)),
+    [...text.matchAll(/^# TYPE ostraka_((?:backup|replica)\w+)/gm)].filter(
+      ([, name = '']) => !manual.includes(`\`${name}\``),
+    ),
     [],
   );
 });

@@ -1,4 +1,6 @@
-/** Runs Debian's Prometheus on loopback with the shipped alert rules, and promtool. A missing program fails the test. */
+/**
+ * Runs Debian's Prometheus on loopback with the shipped alert rules, and promtool. A missing program fails the test.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, writeFile } from 'node:fs/promises';
@@ -11,7 +13,8 @@ import { until, type Teardown } from '../../../support/pool.js';
 const unpacked = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'ostraka/prometheus/usr/bin');
 const env = { ...process.env, PATH: `${process.env.PATH ?? ''}:${unpacked}` };
 
-export const shipped = (name: string): string => fileURLToPath(new URL(`../../../../../docs/monitoring/${name}`, import.meta.url));
+export const shipped = (name: string): string =>
+  fileURLToPath(new URL(`../../../../../docs/monitoring/${name}`, import.meta.url));
 export const RULES = shipped('prometheus-rules.yml');
 
 export async function promtool(args: readonly string[], input = ''): Promise<{ code: unknown; output: string }> {
@@ -26,7 +29,8 @@ export async function promtool(args: readonly string[], input = ''): Promise<{ c
 /** Returns the value of each series of a scrape, by its name and labels without the prefix and the pool. */
 export function seriesOf(text: string): Map<string, number> {
   const lines = text.split('\n').filter((line) => line.startsWith('ostraka_'));
-  const short = (line: string): string => line.slice('ostraka_'.length, line.lastIndexOf(' ')).replace(/\{pool="\w+"\}|,pool="\w+"/, '');
+  const short = (line: string): string =>
+    line.slice('ostraka_'.length, line.lastIndexOf(' ')).replace(/\{pool="\w+"\}|,pool="\w+"/, '');
   return new Map(lines.map((line) => [short(line), Number(line.slice(line.lastIndexOf(' ')))]));
 }
 
@@ -69,7 +73,9 @@ export class Prometheus {
 
   /** @throws Error if Prometheus refuses the expression */
   async query(query: string): Promise<number[]> {
-    const { result } = await this.#get<{ result: { value: [number, string] }[] }>(`query?${new URLSearchParams({ query }).toString()}`);
+    const { result } = await this.#get<{ result: { value: [number, string] }[] }>(
+      `query?${new URLSearchParams({ query }).toString()}`,
+    );
     return result.map(({ value }) => Number(value[1]));
   }
 

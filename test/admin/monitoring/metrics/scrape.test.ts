@@ -12,7 +12,12 @@ const OBJECT_BYTES = 1_000_000;
 /** Only real hardware has a SMART state. pool-metrics.test.ts covers these metrics. */
 const NEEDS_HARDWARE = ['ostraka_disk_smart_failing', 'ostraka_disk_smart_warning'];
 /** Only a pool with a backup has these. pool-metrics.test.ts covers them too. */
-const NEED_BACKUP = ['ostraka_backup_overdue', 'ostraka_backup_failed', 'ostraka_backup_damaged', 'ostraka_backup_at_risk'];
+const NEED_BACKUP = [
+  'ostraka_backup_overdue',
+  'ostraka_backup_failed',
+  'ostraka_backup_damaged',
+  'ostraka_backup_at_risk',
+];
 
 const s3 = await S3Pool.create(t);
 const { pool } = s3;
@@ -78,13 +83,17 @@ await t.test('every expression of the rules and the dashboard works, and uses on
   };
   const charts = panels
     .flatMap(({ targets = [] }) => targets)
-    .map(({ expr }) => expr.replaceAll('$instance', host).replaceAll('$pool', pool.name).replaceAll('$__rate_interval', '5m'));
+    .map(({ expr }) =>
+      expr.replaceAll('$instance', host).replaceAll('$pool', pool.name).replaceAll('$__rate_interval', '5m'),
+    );
   const rules = await prometheus.rules();
   for (const { name, health, query } of rules) {
     t.not(health, 'err', name);
     await prometheus.query(query);
   }
-  const names = new Set([...charts, ...rules.map(({ query }) => query)].flatMap((each) => each.match(/ostraka_\w+/g) ?? []));
+  const names = new Set(
+    [...charts, ...rules.map(({ query }) => query)].flatMap((each) => each.match(/ostraka_\w+/g) ?? []),
+  );
   for (const name of [...NEEDS_HARDWARE, ...NEED_BACKUP]) names.delete(name);
   for (const name of names) t.not((await prometheus.query(`last_over_time(${name}[5m])`)).length, 0, `${name} exists`);
   for (const chart of charts) {
@@ -97,7 +106,8 @@ await t.test('every expression of the rules and the dashboard works, and uses on
 await t.test('a second pulled disk leaves no redundancy', async (t) => {
   const disk = pool.disks[2] ?? '';
   await rename(disk, `${disk}.pulled`);
-  const raised = async (): Promise<boolean> => (await prometheus.query('ALERTS{alertname="OstrakaNoRedundancyLeft"}')).length === 1;
+  const raised = async (): Promise<boolean> =>
+    (await prometheus.query('ALERTS{alertname="OstrakaNoRedundancyLeft"}')).length === 1;
   await until('the alert is raised', raised, 90_000);
   t.equal((await s3.status()).disks_may_fail, 0);
 });

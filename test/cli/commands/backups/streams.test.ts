@@ -14,13 +14,19 @@ import { digests, randomFile } from '../../../support/tree.js';
 t.test('send and receive', { skip: await lacking() }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
   await pool.mount();
-  const socket = must(await ControlClient.connect(poolPaths(foldersOf(pool.env, ownUid()), pool.name).socket), 'the daemon listens');
+  const socket = must(
+    await ControlClient.connect(poolPaths(foldersOf(pool.env, ownUid()), pool.name).socket),
+    'the daemon listens',
+  );
   t.teardown(() => socket.close());
   const sh = (script: string): Promise<RunResult> =>
     shell(
       `set -o pipefail; cd "$ROOT"; send() { "$NODE" "$MAIN" send ${pool.name} "$@"; }; receive() { "$NODE" "$MAIN" receive ${pool.name} "$@"; }; ${script}`,
       [],
-      { env: { ...pool.env, NODE_OPTIONS: '', NODE: process.execPath, MAIN: mainProgram, ROOT: pool.root }, mayFail: true },
+      {
+        env: { ...pool.env, NODE_OPTIONS: '', NODE: process.execPath, MAIN: mainProgram, ROOT: pool.root },
+        mayFail: true,
+      },
     );
   const copy = (): Promise<Map<string, string>> => digests(pool.at('copy'));
   await sh('mkdir mnt/tree mnt/other; echo a > mnt/tree/a');
@@ -31,7 +37,13 @@ t.test('send and receive', { skip: await lacking() }, async (t) => {
 
   const sent = await sh('send two --since one --path tree --json > changes');
   const changes = await readFile(join(pool.root, 'changes'));
-  t.same(JSON.parse(sent.stderr), { pool: pool.name, snapshot: 'two', since: 'one', path: '/tree', sent_bytes: changes.length });
+  t.same(JSON.parse(sent.stderr), {
+    pool: pool.name,
+    snapshot: 'two',
+    since: 'one',
+    path: '/tree',
+    sent_bytes: changes.length,
+  });
   t.match(await sh('receive --into copy < changes'), { code: 4, stderr: /does not have its base/ }, 'out of order');
   const first = await sh('send one --path tree | receive --into copy --json');
   t.match(JSON.parse(first.stdout), { pool: pool.name, into: '/copy', snapshot: String, is_full: true });
@@ -39,7 +51,10 @@ t.test('send and receive', { skip: await lacking() }, async (t) => {
   await writeFile(join(pool.root, 'altered'), Buffer.from(changes).fill('x', 3 * MiB, 3 * MiB + 8));
   t.match(await sh('receive --into copy < altered'), { code: 4, stderr: /damaged or was altered/ });
   t.same(await socket.request({ verb: 'receive-token', into: 'copy' }), { resume: null }, 'nothing of it is kept');
-  t.match(await sh('send two --path other | tee foreign | receive --into copy'), { code: 4, stderr: /is a mirror of \/tree/ });
+  t.match(await sh('send two --path other | tee foreign | receive --into copy'), {
+    code: 4,
+    stderr: /is a mirror of \/tree/,
+  });
 
   const truncate = (): Promise<RunResult> => sh(`head -c ${3.5 * MiB} changes | receive --into copy`);
   await truncate();
@@ -48,7 +63,10 @@ t.test('send and receive', { skip: await lacking() }, async (t) => {
   t.match(truncated, { code: 4, stderr: /is truncated/ });
   t.same(await copy(), one, 'no faulty stream has changed the copy');
   const [, token = ''] = /--resume ([\w-]+)/.exec(truncated.stderr) ?? [];
-  t.match(await sh(`send --resume ${token} | tee rest | receive --into copy`), { code: 0, stdout: /\/copy now has the state of/ });
+  t.match(await sh(`send --resume ${token} | tee rest | receive --into copy`), {
+    code: 0,
+    stdout: /\/copy now has the state of/,
+  });
   t.ok((await readFile(join(pool.root, 'rest'))).length < 2 * MiB, 'only the rest was sent');
   t.same(await copy(), await digests(pool.at('tree')));
 

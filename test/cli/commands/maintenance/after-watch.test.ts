@@ -15,7 +15,9 @@ const storeOf = (partition: number): { number: number; role: string; path: strin
 function leader(partition: number, emptyDisks: number[]): Client {
   const status = { pool: ['c', 'c.1'][partition], cluster: { name: 'c', partitions: 2 }, disks: [storeOf(partition)] };
   const job = { kind: 'drain', state: 'done', result: { emptyDisks } };
-  return { request: ({ verb }: { verb: string }) => Promise.resolve(verb === 'status' ? status : { job }) } as unknown as Client;
+  return {
+    request: ({ verb }: { verb: string }) => Promise.resolve(verb === 'status' ? status : { job }),
+  } as unknown as Client;
 }
 
 function drain(emptyInOther: number[]): Promise<void> {

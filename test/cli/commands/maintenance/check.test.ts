@@ -1,6 +1,6 @@
 /**
- * Tests the output and exit codes of `ostraka check` on mounted and unmounted pools, with damage in the index and on a disk, and with
- * repair.
+ * Tests the output and exit codes of `ostraka check` on mounted and unmounted pools, with damage in the index and on a
+ * disk, and with repair.
  */
 import t from 'tap';
 import { mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises';
@@ -42,7 +42,10 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
   await writeFile(pool.at('photos', 'big'), content);
   await writeFile(pool.at('photos', 'small'), 'small');
   const mounted = await pool.ostraka(['check', pool.name, '--data']);
-  t.match(mounted.stdout, /has no faults\. Checked \d+ rows of the index \(log position \d+\), (1 blob|[2-9] blobs) on the disks/);
+  t.match(
+    mounted.stdout,
+    /has no faults\. Checked \d+ rows of the index \(log position \d+\), (1 blob|[2-9] blobs) on the disks/,
+  );
   const refused = await pool.ostraka(['check', pool.name, '--repair'], { mayFail: true });
   t.equal(refused.code, 4);
   t.match(refused.stderr, /cannot be repaired while it is in use/);
@@ -55,7 +58,10 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
 
   await tamper(pool, async (tx) => {
     const { ino } = decodeDirent(must(await tx.get(direntKey(1, 'photos')), 'photos'));
-    tx.put(inodeKey(ino), encodeInode({ ...decodeInode(ino, must(await tx.get(inodeKey(ino)), 'row')), size: 40, links: 9 }));
+    tx.put(
+      inodeKey(ino),
+      encodeInode({ ...decodeInode(ino, must(await tx.get(inodeKey(ino)), 'row')), size: 40, links: 9 }),
+    );
   });
   await breakRecord(pool, 2);
   const found = await pool.ostraka(['check', pool.name], { mayFail: true });

@@ -11,7 +11,8 @@ const pool = await TestPool.create(t, { disks: 1 });
 const env = { ...pool.env, NODE_OPTIONS: '', M: pool.mountpoint, POOL: pool.name, ROOT: pool.root };
 
 /** Defines `probe`, which prints as whom a set-user-ID program runs, and how many bytes a device node yields. */
-const PROBE = 'probe() { echo "$1: $("$M/id" -u 2>/dev/null || echo noexec) $(head -c 4 "$M/zero" 2>/dev/null | wc -c)"; }';
+const PROBE =
+  'probe() { echo "$1: $("$M/id" -u 2>/dev/null || echo noexec) $(head -c 4 "$M/zero" 2>/dev/null | wc -c)"; }';
 const probe = async (): Promise<string> => (await run('sh', ['-c', `${PROBE}; probe got`], { env })).stdout;
 
 t.test('suid and dev take effect, and relatime is reported', async (t) => {
@@ -56,7 +57,9 @@ t.test('more options through mount(8)', { skip: longOnly }, async (t) => {
     'suid,owner': '0 0',
     'group,dev': '0 4',
   };
-  const script = Object.keys(expected).map((options) => `mount -t ostraka "$POOL" "$M" -o ${options}; probe =${options}; stop`);
+  const script = Object.keys(expected).map(
+    (options) => `mount -t ostraka "$POOL" "$M" -o ${options}; probe =${options}; stop`,
+  );
   t.same(
     (await withHelpers(script.join('\n'))).lines,
     Object.entries(expected).map(([options, result]) => `=${options}: ${result}`),

@@ -1,6 +1,6 @@
 /**
- * Tests which files `ostraka systemd` and `install-helper` write and remove, without running systemd. test/long/operations/systemd.test.ts
- * boots a real one.
+ * Tests which files `ostraka systemd` and `install-helper` write and remove, without running systemd.
+ * test/long/operations/systemd.test.ts boots a real one.
  */
 import t from 'tap';
 import { mkdir, readFile, readdir, stat, symlink, writeFile } from 'node:fs/promises';
@@ -8,7 +8,12 @@ import { join } from 'node:path';
 import { exitCodes } from '../../../../src/cli/shared/exit-codes.js';
 import { fstabEntries, mountsToWaitFor } from '../../../../src/cli/commands/mounting/system.js';
 import { checkScrubCalendar } from '../../../../src/cli/commands/mounting/systemd.js';
-import { fstabLine, mountUnitName, unitsOf, type UnitOptions } from '../../../../src/cli/commands/mounting/service-units.js';
+import {
+  fstabLine,
+  mountUnitName,
+  unitsOf,
+  type UnitOptions,
+} from '../../../../src/cli/commands/mounting/service-units.js';
 import { parseMountOptions } from '../../../../src/pool/config/mount-options.js';
 import { TestPool, exists, mainProgram } from '../../../support/pool.js';
 import { run } from '../../../support/run.js';
@@ -26,7 +31,9 @@ const options: UnitOptions = {
   user: false,
 };
 
-const LATER = 'docker containerd podman podman-restart smbd smb nfs-ganesha nfs-server'.split(' ').map((name) => `${name}.service`);
+const LATER = 'docker containerd podman podman-restart smbd smb nfs-ganesha nfs-server'
+  .split(' ')
+  .map((name) => `${name}.service`);
 
 /** The values of a setting, in order. */
 function values(text: string, key: string): string[] {
@@ -70,7 +77,7 @@ t.test('units', async (t) => {
   t.same(values(scrub, 'ExecStart'), [`${command} scrub photos --watch`]);
   t.same([...values(scrub, 'IOSchedulingClass'), ...values(scrub, 'CPUSchedulingPolicy')], ['idle', 'idle']);
   t.same([...values(timer, 'OnCalendar'), ...values(timer, 'Persistent')], ['weekly', 'true']);
-  for (const { name, text } of units)
+  for (const { name, text } of units) {
     for (const key of [
       'ProtectSystem',
       'PrivateTmp',
@@ -79,15 +86,18 @@ t.test('units', async (t) => {
       'ReadOnlyPaths',
       'ProtectKernelTunables',
       'PrivateMounts',
-    ])
+    ]) {
       t.same(values(text, key), [], `${name}: ${key} would hide the mount`);
+    }
+  }
   const [user = ''] = unitsOf({ ...options, user: true }).map(({ text }) => text);
   t.same(values(user, 'NoNewPrivileges'), [], 'fusermount3 is set-user-id');
   t.same(values(user, 'WantedBy'), ['default.target']);
 });
 
 t.test('the pool starts before its users, unless it may need them', async (t) => {
-  const textOf = (more: Partial<UnitOptions>): string => unitsOf({ ...options, command: ['/bin/true'], ...more })[0]?.text ?? '';
+  const textOf = (more: Partial<UnitOptions>): string =>
+    unitsOf({ ...options, command: ['/bin/true'], ...more })[0]?.text ?? '';
   t.same(values(textOf({}), 'Before'), [LATER.join(' ')]);
   t.notMatch(textOf({ stores: true }), /docker/);
   t.notMatch(textOf({ onNfs: true }), /nfs-server/);
@@ -99,7 +109,9 @@ t.test('the pool starts before its users, unless it may need them', async (t) =>
     'docker.socket': '[Socket]\nListenStream=/run/test.sock\n',
     'docker.service': service('Requires=docker.socket\nAfter=network-online.target docker.socket containerd.service'),
     'containerd.service': service('After=network.target local-fs.target'),
-    'nfs-server.service': service('DefaultDependencies=no\nAfter=local-fs.target network-online.target\nBefore=remote-fs.target'),
+    'nfs-server.service': service(
+      'DefaultDependencies=no\nAfter=local-fs.target network-online.target\nBefore=remote-fs.target',
+    ),
     'all.target': `[Unit]\nWants=multi-user.target remote-fs.target pool.service ${LATER.join(' ')}\n`,
   });
   t.notMatch((await run('systemd-analyze', ['verify', '--man=no', './all.target'], { cwd })).stderr, /cycle/);
@@ -111,14 +123,17 @@ t.test('names and lines', async (t) => {
     ['/.hidden/x', '\\x2ehidden-x.mount'],
     ['//a//b/', 'a-b.mount'],
     ['/', '-.mount'],
-  ] as const)
+  ] as const) {
     t.equal(mountUnitName(path), unit);
+  }
   t.equal(
     fstabLine(options),
     'photos /srv/my\\040photos ostraka ro,noatime,nofail,x-systemd.mount-timeout=10min,x-systemd.after=/mnt/a,x-systemd.after=/mnt/b-c' +
       `${LATER.map((name) => `,x-systemd.before=${name}`).join('')} 0 0`,
   );
-  const fstab = fstabEntries('# comment\nUUID=1 /  ext4 defaults 0 1\n\nLABEL=x\t/mnt/my\\040disk ext4 nofail,noatime 0 2\n');
+  const fstab = fstabEntries(
+    '# comment\nUUID=1 /  ext4 defaults 0 1\n\nLABEL=x\t/mnt/my\\040disk ext4 nofail,noatime 0 2\n',
+  );
   t.same(
     [...fstab],
     [
@@ -127,12 +142,28 @@ t.test('names and lines', async (t) => {
     ],
   );
   const disks = ['/mnt/my disk/pool', '/srv/a', '/data/b'].map((path) => ({ path, links: [] }));
-  t.same(mountsToWaitFor(disks, new Set(['/', '/data', '/data/b']), fstab), ['/mnt/my disk', '/srv/a', '/data', '/data/b']);
-  t.same(mountsToWaitFor([{ path: '/mnt/my disk', links: ['/data/link'] }], new Set(['/data']), fstab), ['/data', '/mnt/my disk']);
+  t.same(mountsToWaitFor(disks, new Set(['/', '/data', '/data/b']), fstab), [
+    '/mnt/my disk',
+    '/srv/a',
+    '/data',
+    '/data/b',
+  ]);
+  t.same(mountsToWaitFor([{ path: '/mnt/my disk', links: ['/data/link'] }], new Set(['/data']), fstab), [
+    '/data',
+    '/mnt/my disk',
+  ]);
 });
 
 t.test('the scrub calendar', async (t) => {
-  const gaps = { 'Sun *-*-1..7 03:00 UTC': 28, hourly: 1, weekly: 7, 'Mon,Thu': 3, monthly: 28, quarterly: 90, annually: 365 };
+  const gaps = {
+    'Sun *-*-1..7 03:00 UTC': 28,
+    hourly: 1,
+    weekly: 7,
+    'Mon,Thu': 3,
+    monthly: 28,
+    quarterly: 90,
+    annually: 365,
+  };
   for (const [event, days] of Object.entries(gaps)) t.equal(await checkScrubCalendar(event), days, event);
   const [, scrub = ''] = unitsOf({ ...options, scrubDays: 7 }).map(({ text }) => text);
   t.match(values(scrub, 'ExecStart')[0], / scrub photos --watch --within 7d$/, 'the scrub must end before the next');
@@ -158,24 +189,42 @@ t.test('install and uninstall', async (t) => {
   const pool = await TestPool.create(t);
   const units = join(pool.root, 'units');
   const service = `ostraka@${pool.name}.service`;
-  const printed = (await pool.ostraka(['systemd', 'install', pool.name, pool.mountpoint, '--print', '--unit-dir', units])).stdout;
+  const printed = (
+    await pool.ostraka(['systemd', 'install', pool.name, pool.mountpoint, '--print', '--unit-dir', units])
+  ).stdout;
   t.notOk(await exists(units), '--print writes nothing');
   await pool.ostraka(['systemd', 'install', pool.name, pool.mountpoint, '--unit-dir', units]);
-  t.same((await readdir(units)).sort(), [`ostraka-scrub@${pool.name}.service`, `ostraka-scrub@${pool.name}.timer`, service]);
+  t.same((await readdir(units)).sort(), [
+    `ostraka-scrub@${pool.name}.service`,
+    `ostraka-scrub@${pool.name}.timer`,
+    service,
+  ]);
   const text = await readFile(join(units, service), 'utf8');
   t.ok(printed.includes(text.trimEnd()), 'what --print shows is what is written');
-  t.same(values(text, 'ExecStart'), [`${process.execPath} ${mainProgram} mount ${pool.name} ${pool.mountpoint} --foreground`]);
-  t.ok(values(text, 'Environment').includes(`OSTRAKA_CONFIG_DIR=${join(pool.root, 'config')}`), 'the service finds the pool');
+  t.same(values(text, 'ExecStart'), [
+    `${process.execPath} ${mainProgram} mount ${pool.name} ${pool.mountpoint} --foreground`,
+  ]);
+  t.ok(
+    values(text, 'Environment').includes(`OSTRAKA_CONFIG_DIR=${join(pool.root, 'config')}`),
+    'the service finds the pool',
+  );
   t.same(values(text, 'Wants').length, 6);
   await pool.ostraka(['systemd', 'uninstall', pool.name, '--unit-dir', units]);
   t.same(await readdir(units), []);
 
-  const fails = async (args: readonly string[]): Promise<number | null> => (await pool.ostraka(args, { mayFail: true })).code;
+  const fails = async (args: readonly string[]): Promise<number | null> =>
+    (await pool.ostraka(args, { mayFail: true })).code;
   t.equal(await fails(['systemd', 'uninstall', pool.name, '--unit-dir', units]), exitCodes.missing.code);
   t.equal(await fails(['systemd', 'install', 'other', pool.mountpoint, '--unit-dir', units]), exitCodes.missing.code);
   t.equal(await fails(['systemd', 'install', pool.name, '/no/such', '--unit-dir', units]), exitCodes.missing.code);
-  t.equal(await fails(['systemd', 'install', pool.name, pool.mountpoint, '--print', '--scrub', 'a\nb']), exitCodes.usage.code);
-  t.equal(await fails(['systemd', 'install', pool.name, pool.mountpoint, '--print', '-o', 'sync']), exitCodes.usage.code);
+  t.equal(
+    await fails(['systemd', 'install', pool.name, pool.mountpoint, '--print', '--scrub', 'a\nb']),
+    exitCodes.usage.code,
+  );
+  t.equal(
+    await fails(['systemd', 'install', pool.name, pool.mountpoint, '--print', '-o', 'sync']),
+    exitCodes.usage.code,
+  );
   t.same(await readdir(units), []);
 });
 
@@ -196,7 +245,8 @@ t.test('helpers of mount(8)', { skip: longOnly }, async (t) => {
   t.same(await readdir(folder), ['mount.ostraka'], 'what is not ours stays');
 
   // As mount(8) calls them.
-  const helper = (...args: string[]): Promise<{ code: number | null; stderr: string }> => pool.ostraka(args, { mayFail: true });
+  const helper = (...args: string[]): Promise<{ code: number | null; stderr: string }> =>
+    pool.ostraka(args, { mayFail: true });
   await mkdir(join(pool.root, pool.name));
   const fstab = 'rw,user=me,x-systemd.automount,_netdev,nofail,noatime';
   t.equal((await helper('mount-helper', pool.name, pool.mountpoint, '-fv', '-o', fstab)).code, 0);
@@ -217,10 +267,15 @@ t.test('helpers of mount(8)', { skip: longOnly }, async (t) => {
   t.equal(mounted.code, 0, mounted.stderr);
   t.equal((await pool.status()).state, 'mounted');
   await writeFile(pool.at('file'), 'content');
-  t.equal((await helper('mount-helper', pool.name, pool.mountpoint, '-o', 'rw,allow_other,max_read=1048576,remount,ro')).code, 0);
+  t.equal(
+    (await helper('mount-helper', pool.name, pool.mountpoint, '-o', 'rw,allow_other,max_read=1048576,remount,ro')).code,
+    0,
+  );
   await t.rejects(writeFile(pool.at('file'), 'no'), { code: 'EROFS' });
   t.equal((await helper('mount-helper', pool.name, pool.mountpoint, '-o', 'remount,rw')).code, 0);
-  const mount = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').find((line) => line.includes(` ${pool.mountpoint} `));
+  const mount = (await readFile('/proc/self/mountinfo', 'utf8'))
+    .split('\n')
+    .find((line) => line.includes(` ${pool.mountpoint} `));
   t.match(mount, / rw,nosuid,nodev/, 'no set-id programs, no devices, as before');
   await writeFile(pool.at('file'), 'other');
   const unmounted = await helper('unmount-helper', pool.mountpoint, '-n');

@@ -10,7 +10,11 @@ import { lacking } from '../../../support/place.js';
 import { TestPool, until } from '../../../support/pool.js';
 
 t.test('init and disk add', { skip: await lacking() }, async (t) => {
-  const pool = await TestPool.create(t, { raw: true, disks: 5, loopBytes: [100, 150, 400, 500, 300].map((each) => each * MiB) });
+  const pool = await TestPool.create(t, {
+    raw: true,
+    disks: 5,
+    loopBytes: [100, 150, 400, 500, 300].map((each) => each * MiB),
+  });
   const [a = '', b = '', c = '', d = '', added = ''] = pool.disks;
   const state = async (paths: string[]): Promise<unknown> => [
     await readdir(pool.root),
@@ -29,13 +33,36 @@ t.test('init and disk add', { skip: await lacking() }, async (t) => {
       codes.find((each) => each.chosen),
       'one is chosen',
     );
-    await until('df agrees', async () => (await statfs(pool.mountpoint)).blocks === Math.floor(chosen.usable_bytes / 4096));
+    await until(
+      'df agrees',
+      async () => (await statfs(pool.mountpoint)).blocks === Math.floor(chosen.usable_bytes / 4096),
+    );
     t.has(await pool.status(), { usable_bytes: chosen.usable_bytes, unusable_bytes: chosen.unusable_bytes });
     return codes;
   };
-  const init = ['init', pool.name, '--code', '2+1', '--disk', a, b, c, d, '--zone', `${c}=z`, `${d}=z`, '--group', `${a}=ssd`, `${b}=ssd`];
+  const init = [
+    'init',
+    pool.name,
+    '--code',
+    '2+1',
+    '--disk',
+    a,
+    b,
+    c,
+    d,
+    '--zone',
+    `${c}=z`,
+    `${d}=z`,
+    '--group',
+    `${a}=ssd`,
+    `${b}=ssd`,
+  ];
   const codes = await predictAndRun(init, pool.disks);
-  t.equal(codes.map(({ code, group }) => code + (group ?? '')).join(), '1+1,2+1,1+2,2+2,1+1ssd', 'the zone rules out 3+1');
+  t.equal(
+    codes.map(({ code, group }) => code + (group ?? '')).join(),
+    '1+1,2+1,1+2,2+2,1+1ssd',
+    'the zone rules out 3+1',
+  );
   t.match((await pool.ostraka(['status', pool.name])).stdout, /cannot be used.*Add disks/);
   const add = ['disk', 'add', pool.name, added];
   t.equal((await predictAndRun(add, [added]))[1]?.usable_bytes_before, codes[1]?.usable_bytes);
@@ -52,7 +79,7 @@ t.test('space is unusable only if no class can fill it', async (t) => {
   }));
   const forecast = new Forecast(disks);
   const wide = { k: 2, m: 2, group: '' };
-const mirror = { k: 1, m: 1, group: 'big' };
+  const mirror = { k: 1, m: 1, group: 'big' };
   const unusableTiB = (...layouts: (typeof wide)[]): number => Math.round(forecast.unusableBytes(layouts) / 1024 / GiB);
   t.same([unusableTiB(wide), unusableTiB(wide, mirror), unusableTiB(mirror)], [11, 1, 3]);
   t.match(forecast.warnings([wide]), [/of \/6, because code 2\+2 .* Code 1\+2 would hold/]);
@@ -60,7 +87,9 @@ const mirror = { k: 1, m: 1, group: 'big' };
   t.same(forecast.warnings([{ ...mirror, group: '' }]), []);
   t.same(forecast.sensible('').map(formatCode), ['1+1', '2+1', '3+1', '1+2', '2+2']);
   t.same(
-    new Forecast(disks.map((each) => ({ ...each, directory: 's3://bucket/a?endpoint=http://127.0.0.1:1' }))).warnings([wide]),
+    new Forecast(disks.map((each) => ({ ...each, directory: 's3://bucket/a?endpoint=http://127.0.0.1:1' }))).warnings([
+      wide,
+    ]),
     [],
     'stores without a size',
   );

@@ -45,10 +45,21 @@ t.test('other numbers of disks', { skip: longOnly }, async (t) => {
   t.match(two.stdout, /code 1\+1, 3 voters/);
   t.ok(await exists(place.at('state/witness/two/ostraka.superblock')));
   const [witness = ''] = await place.folders('w');
-  const four = await place.ostraka(['init', 'four', ...disks(await place.folders('c1', 'c2', 'c3', 'c4')), '--witness', witness]);
+  const four = await place.ostraka([
+    'init',
+    'four',
+    ...disks(await place.folders('c1', 'c2', 'c3', 'c4')),
+    '--witness',
+    witness,
+  ]);
   t.match(four.stdout, /code 2\+2, 5 voters/);
   t.notOk(await exists(place.at('state/witness/four')), 'a witness that is given is enough');
-  const zoned = [...disks(await place.folders('e1', 'e2', 'e3')), '--zone', `${place.at('e1')}=shelf`, `${place.at('e2')}=shelf`];
+  const zoned = [
+    ...disks(await place.folders('e1', 'e2', 'e3')),
+    '--zone',
+    `${place.at('e1')}=shelf`,
+    `${place.at('e2')}=shelf`,
+  ];
   t.match((await place.ostraka(['init', 'zoned', ...zoned, '--code', '1+1'])).stdout, /code 1\+1, 3 voters/);
   t.match(JSON.parse((await place.ostraka(['status', 'zoned', '--json'])).stdout), {
     disks: [{ zone: 'shelf' }, { zone: 'shelf' }, { zone: null }],
@@ -60,7 +71,9 @@ t.test('a relative path is taken from the current directory', { skip: longOnly }
   await place.folders('d1');
   const made = await place.ostraka(['init', 'rel', '--disk', './d1/../d1']);
   t.equal(made.code, 0, made.stderr);
-  t.match(JSON.parse(await readFile(place.at('config/rel.json'), 'utf8')), { members: [{ directory: place.at('d1') }] });
+  t.match(JSON.parse(await readFile(place.at('config/rel.json'), 'utf8')), {
+    members: [{ directory: place.at('d1') }],
+  });
 });
 
 t.test('refusals', async (t) => {
@@ -88,8 +101,16 @@ t.test('refusals', async (t) => {
   await refused(all(place.at('other')), busy.code, /other is already disk 1 of pool "old"/);
   await refused(all(place.at('link')), usage.code, /given twice: .*\/d1 and .*\/link/);
   await refused(all(place.at('none')), missing.code, /none does not exist/);
-  await refused(['new', ...disks(paths.slice(0, 3)), '--code', '4+2'], usage.code, /code 4\+2 needs 6 disks, and 3 are given/);
-  await refused(['new', ...disks(paths), '--zone', ...paths.map((path) => `${path}=a`)], usage.code, /zones leave room for 2 of the 6/);
+  await refused(
+    ['new', ...disks(paths.slice(0, 3)), '--code', '4+2'],
+    usage.code,
+    /code 4\+2 needs 6 disks, and 3 are given/,
+  );
+  await refused(
+    ['new', ...disks(paths), '--zone', ...paths.map((path) => `${path}=a`)],
+    usage.code,
+    /zones leave room for 2 of the 6/,
+  );
   await refused(['old', ...disks(paths)], busy.code, /"old" already exists/);
   if (!longOnly) {
     await refused(all(first), usage.code, /given twice/, /d1/);
@@ -102,18 +123,26 @@ t.test('refusals', async (t) => {
     await refused(['../new', ...disks(paths)], usage.code, /is not a valid pool name/);
     await refused(['new'], usage.code, /--disk/);
     await refused(['new', ...disks(paths), '--cod', '4+2'], usage.code, /unknown option '--cod'/);
-    await refused(['two', ...disks([first, second]), '--witness', place.at('fresh'), place.at('full')], usage.code, /too many/);
+    await refused(
+      ['two', ...disks([first, second]), '--witness', place.at('fresh'), place.at('full')],
+      usage.code,
+      /too many/,
+    );
   }
   t.equal((await readFile(place.at('used/thesis.txt'), 'utf8')).toString(), 'precious');
 });
 
-t.test('a directory that cannot be written to', { skip: process.geteuid?.() === 0 && 'root may write everywhere' }, async (t) => {
-  const place = await Place.create(t);
-  const [path = ''] = await place.folders('d1');
-  await chmod(path, 0o555);
-  const result = await place.ostraka(['init', 'new', '--disk', path]);
-  t.equal(result.code, exitCodes.permission.code);
-});
+t.test(
+  'a directory that cannot be written to',
+  { skip: process.geteuid?.() === 0 && 'root may write everywhere' },
+  async (t) => {
+    const place = await Place.create(t);
+    const [path = ''] = await place.folders('d1');
+    await chmod(path, 0o555);
+    const result = await place.ostraka(['init', 'new', '--disk', path]);
+    t.equal(result.code, exitCodes.permission.code);
+  },
+);
 
 t.test('no place for the witness that it makes by itself', { skip: longOnly }, async (t) => {
   const place = await Place.create(t);
@@ -144,8 +173,11 @@ t.test('two at one time do not get one name', { skip: longOnly }, async (t) => {
   const made = await Promise.all(halves.map((paths) => place.ostraka(['init', 'photos', ...disks(paths)])));
   t.same(made.map(({ code }) => code).sort(), [0, exitCodes.refused.code]);
   t.match(made.map(({ stderr }) => stderr).join(''), /a pool named "photos" already exists/);
-  for (const [i, paths] of halves.entries())
-    for (const path of paths) t.equal((await readdir(path)).length > 0, made[i]?.code === 0, 'the other one left nothing');
+  for (const [i, paths] of halves.entries()) {
+    for (const path of paths) {
+      t.equal((await readdir(path)).length > 0, made[i]?.code === 0, 'the other one left nothing');
+    }
+  }
   t.same(await readdir(place.at('config')), ['photos.json']);
 });
 
@@ -162,70 +194,82 @@ t.test('half way: what was made is taken back', async (t) => {
   t.equal((await place.ostraka(['init', 'new', ...disks(paths)])).code, 0, 'and it works once that is put right');
 });
 
-t.test('cut off at any moment: init takes over what is provably unfinished, and nothing else', { skip: longOnly }, async (t) => {
-  const place = await Place.create(t);
-  const paths = await place.folders(...six);
-  const mark = (path: string): string => join(path, 'ostraka.unfinished');
-  const marked = async (): Promise<number> => (await Promise.all(paths.map((path) => exists(mark(path))))).filter(Boolean).length;
-  const cutOffMs = [];
-  // However slow the machine is, one gets through in the end.
-  for (let delayMs = 250; delayMs < 120_000; delayMs += Math.max(150, delayMs >> 3)) {
-    const child = spawn(process.execPath, [mainProgram, 'init', 'new', ...disks(paths)], { env: place.env, stdio: 'ignore' });
-    const ended = once(child, 'exit');
-    const cut = setTimeout(() => child.kill('SIGKILL'), delayMs);
-    await ended;
-    clearTimeout(cut);
-    if ((await place.ostraka(['list'])).stdout.includes('new')) break;
-    const before = await marked();
-    if (before > 0) cutOffMs.push(delayMs);
-    const imported = await place.ostraka(['import', ...disks(paths)]);
-    if (imported.code === 0) {
-      // The cut came after the pool was made, and before it was known here. What marks are left its first mount clears.
-      for (const path of paths) await rm(mark(path), { force: true });
-      break;
+t.test(
+  'cut off at any moment: init takes over what is provably unfinished, and nothing else',
+  { skip: longOnly },
+  async (t) => {
+    const place = await Place.create(t);
+    const paths = await place.folders(...six);
+    const mark = (path: string): string => join(path, 'ostraka.unfinished');
+    const marked = async (): Promise<number> =>
+      (await Promise.all(paths.map((path) => exists(mark(path))))).filter(Boolean).length;
+    const cutOffMs = [];
+    // However slow the machine is, one gets through in the end.
+    for (let delayMs = 250; delayMs < 120_000; delayMs += Math.max(150, delayMs >> 3)) {
+      const child = spawn(process.execPath, [mainProgram, 'init', 'new', ...disks(paths)], {
+        env: place.env,
+        stdio: 'ignore',
+      });
+      const ended = once(child, 'exit');
+      const cut = setTimeout(() => child.kill('SIGKILL'), delayMs);
+      await ended;
+      clearTimeout(cut);
+      if ((await place.ostraka(['list'])).stdout.includes('new')) break;
+      const before = await marked();
+      if (before > 0) cutOffMs.push(delayMs);
+      const imported = await place.ostraka(['import', ...disks(paths)]);
+      if (imported.code === 0) {
+        // The cut came after the pool was made, and before it was known here. What marks are left its first mount
+        // clears.
+        for (const path of paths) await rm(mark(path), { force: true });
+        break;
+      }
+      t.match(imported.stderr, /was interrupted|ENOENT|not a disk of a pool/, 'it is no pool');
     }
-    t.match(imported.stderr, /was interrupted|ENOENT|not a disk of a pool/, 'it is no pool');
-  }
-  t.comment(`cut off after ${cutOffMs.join(', ')} ms`);
-  t.equal(await marked(), 0, 'the one that got through has finished');
-  t.equal((await place.ostraka(['status', 'new'])).code, 0);
-  const again = await place.ostraka(['init', 'other', ...disks(paths)]);
-  t.equal(again.code, exitCodes.refused.code);
+    t.comment(`cut off after ${cutOffMs.join(', ')} ms`);
+    t.equal(await marked(), 0, 'the one that got through has finished');
+    t.equal((await place.ostraka(['status', 'new'])).code, 0);
+    const again = await place.ostraka(['init', 'other', ...disks(paths)]);
+    t.equal(again.code, exitCodes.refused.code);
 
-  // As a disk that was cleared last would look after a cut, and after the others were used.
-  await writeFile(mark(paths[5] ?? ''), '');
-  const before = await place.content();
-  t.match((await place.ostraka(['init', 'other', ...disks(paths.slice(5))])).stderr, /is already disk 6 of pool "new"/);
-  t.same(await place.content(), before, 'one marked disk of a finished pool is left alone');
-  await rename(paths[0] ?? '', place.at('elsewhere'));
-  t.match(
-    (await place.ostraka(['init', 'other', ...disks(paths.slice(5))])).stderr,
-    /is already disk 6 of pool "new"/,
-    'also while another is away',
-  );
-  await rename(place.at('elsewhere'), paths[0] ?? '');
+    // As a disk that was cleared last would look after a cut, and after the others were used.
+    await writeFile(mark(paths[5] ?? ''), '');
+    const before = await place.content();
+    t.match(
+      (await place.ostraka(['init', 'other', ...disks(paths.slice(5))])).stderr,
+      /is already disk 6 of pool "new"/,
+    );
+    t.same(await place.content(), before, 'one marked disk of a finished pool is left alone');
+    await rename(paths[0] ?? '', place.at('elsewhere'));
+    t.match(
+      (await place.ostraka(['init', 'other', ...disks(paths.slice(5))])).stderr,
+      /is already disk 6 of pool "new"/,
+      'also while another is away',
+    );
+    await rename(place.at('elsewhere'), paths[0] ?? '');
 
-  // Half of them marked, as a cut between the first and the last leaves them.
-  for (const path of paths.slice(3)) await writeFile(mark(path), '');
-  await rm(place.at('config', 'new.json'));
-  const half = await place.ostraka(['init', 'new', ...disks(paths)]);
-  t.equal(half.code, exitCodes.refused.code);
-  t.match(half.stderr, /is already disk 1 of pool "new"[^]*ostraka import/);
-  t.equal((await place.ostraka(['import', ...disks(paths)])).code, 0, 'import takes it over');
+    // Half of them marked, as a cut between the first and the last leaves them.
+    for (const path of paths.slice(3)) await writeFile(mark(path), '');
+    await rm(place.at('config', 'new.json'));
+    const half = await place.ostraka(['init', 'new', ...disks(paths)]);
+    t.equal(half.code, exitCodes.refused.code);
+    t.match(half.stderr, /is already disk 1 of pool "new"[^]*ostraka import/);
+    t.equal((await place.ostraka(['import', ...disks(paths)])).code, 0, 'import takes it over');
 
-  // All of them marked, as a cut before the first was cleared leaves them; one has no superblock yet.
-  for (const path of paths) await writeFile(mark(path), '');
-  await rm(join(paths[4] ?? '', 'ostraka.superblock'));
-  await rm(join(paths[4] ?? '', 'quorum'), { recursive: true });
-  // As on a slow disk, where making takes long enough for its reserve.
-  const reserve = join(paths[4] ?? '', 'ostraka.reserve');
-  await writeFile(reserve, 'of old');
-  await rm(place.at('config', 'new.json'));
-  const over = await place.ostraka(['init', 'other', ...disks(paths)]);
-  t.equal(over.code, 0, over.stderr);
-  t.match(over.stdout + over.stderr, /remains of an interrupted "ostraka init"/);
-  t.equal(await marked(), 0);
-  // On a slow machine this init has made another one.
-  const kept = await stat(reserve).catch(() => undefined);
-  t.not(kept?.size, 'of old'.length, 'nothing of it is left');
-});
+    // All of them marked, as a cut before the first was cleared leaves them; one has no superblock yet.
+    for (const path of paths) await writeFile(mark(path), '');
+    await rm(join(paths[4] ?? '', 'ostraka.superblock'));
+    await rm(join(paths[4] ?? '', 'quorum'), { recursive: true });
+    // As on a slow disk, where making takes long enough for its reserve.
+    const reserve = join(paths[4] ?? '', 'ostraka.reserve');
+    await writeFile(reserve, 'of old');
+    await rm(place.at('config', 'new.json'));
+    const over = await place.ostraka(['init', 'other', ...disks(paths)]);
+    t.equal(over.code, 0, over.stderr);
+    t.match(over.stdout + over.stderr, /remains of an interrupted "ostraka init"/);
+    t.equal(await marked(), 0);
+    // On a slow machine this init has made another one.
+    const kept = await stat(reserve).catch(() => undefined);
+    t.not(kept?.size, 'of old'.length, 'nothing of it is left');
+  },
+);

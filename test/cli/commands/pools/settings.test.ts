@@ -18,7 +18,11 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
 
   const definition = place.at('config/photos.json');
   await writeFile(definition, `\uFEFF${(await readFile(definition, 'utf8')).replaceAll('\n', '\r\n')}`);
-  t.match(await settings('durability=default', 'durability'), { code: 0, stdout: /^interval\n$/ }, 'a definition with a BOM and CRLF');
+  t.match(
+    await settings('durability=default', 'durability'),
+    { code: 0, stdout: /^interval\n$/ },
+    'a definition with a BOM and CRLF',
+  );
 
   for (const path of paths.slice(1)) await rename(path, `${path}.away`);
   t.match(await settings('snapshot-keep=3'), {
@@ -33,10 +37,17 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
   const stale = await readFile(definition, 'utf8');
   await settings('upload-memory=32M');
   await writeFile(definition, stale);
-  t.match(await settings('upload-memory'), { stdout: /^32MiB\n$/, stderr: /upload-memory is 32MiB, as stored on the disks.*had 64MiB/ });
+  t.match(await settings('upload-memory'), {
+    stdout: /^32MiB\n$/,
+    stderr: /upload-memory is 32MiB, as stored on the disks.*had 64MiB/,
+  });
 
   await importAgain();
-  t.match(JSON.parse((await settings('--json')).stdout), { durability: 'interval', 'upload-memory': '32MiB', 'snapshot-keep': '3' });
+  t.match(JSON.parse((await settings('--json')).stdout), {
+    durability: 'interval',
+    'upload-memory': '32MiB',
+    'snapshot-keep': '3',
+  });
   t.same(JSON.parse((await settings('index-backup-interval=2h', 'snapshot-interval', '--json')).stdout), {
     'index-backup-interval': '2h',
     'snapshot-interval': '2h',

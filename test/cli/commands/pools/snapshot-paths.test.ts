@@ -35,13 +35,16 @@ t.test('the path to restore', async (t) => {
     t.equal((await sourceNames(text, mount, 's')).join('/'), names, `${text} in ${cwd}`);
   }
   process.chdir(top);
-  for (const text of ['', '../a', '.ostraka/snapshots/other/a', '.ostraka/stats'])
+  for (const text of ['', '../a', '.ostraka/snapshots/other/a', '.ostraka/stats']) {
     await t.rejects(sourceNames(text, mount, 's'), { code: 'EINVAL' }, text);
+  }
 });
 
 t.test('the target', async (t) => {
   t.same(await targetNames(`${mount}/etc/old`, mount), ['etc', 'old']);
   t.same(await targetNames('etc/old', undefined), ['etc', 'old']);
   t.same(await targetNames('/restored-files/old', mount), ['restored-files', 'old']);
-  for (const text of ['/etc/old', `${mount}/.ostraka/snapshots/s/a`]) await t.rejects(targetNames(text, mount), { code: 'EINVAL' }, text);
+  for (const text of ['/etc/old', `${mount}/.ostraka/snapshots/s/a`]) {
+    await t.rejects(targetNames(text, mount), { code: 'EINVAL' }, text);
+  }
 });

@@ -1,4 +1,7 @@
-/** A partition whose log is in a further etcd: where its keys go, its fence, rollbacks of either etcd, and the check of the accounts. */
+/**
+ * A partition whose log is in a further etcd: where its keys go, its fence, rollbacks of either etcd, and the check of
+ * the accounts.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
@@ -22,7 +25,8 @@ import { intercepted, storeAddress, TestPartition } from '../../../support/clust
 import type { Teardown } from '../../../support/pool.js';
 
 const skip = lacksEtcd();
-const [first, second] = skip === false ? await Promise.all([TestEtcd.start(t), TestEtcd.start(t)]) : ([] as never as [TestEtcd, TestEtcd]);
+const [first, second] =
+  skip === false ? await Promise.all([TestEtcd.start(t), TestEtcd.start(t)]) : ([] as never as [TestEtcd, TestEtcd]);
 const value = Buffer.from('1');
 const EVERYTHING = { delete: 'a', end: 'z' };
 
@@ -30,7 +34,8 @@ async function clusterOfTwo(t: Teardown) {
   const zero = await TestPartition.create(t, first);
   const { kv, name, stores, log } = zero;
   await createConfig(kv, { name, partitions: 1, leaseSeconds: 60, encrypted: false }, systemRandom);
-  const set = (more = {}) => setLogEtcd(kv, { name: 'second', endpoints: second.settings.endpoints, lost: false, ...more });
+  const set = (more = {}) =>
+    setLogEtcd(kv, { name: 'second', endpoints: second.settings.endpoints, lost: false, ...more });
   const add = (partition: number, logEtcd?: string) =>
     addPartition({ kv, partition, logEtcd, clusterKeys: undefined, connect: stores.connect });
   await set();
@@ -46,11 +51,19 @@ async function clusterOfTwo(t: Teardown) {
   };
   const lead = async (through = kv) => {
     await kv.transact([], [{ delete: leaderKey(1) }]);
-    return open((await kv.transact([], [{ put: leaderKey(1), value: encodeRecord({ node: 'a', pid: null }) }])).revision, through);
+    return open(
+      (await kv.transact([], [{ put: leaderKey(1), value: encodeRecord({ node: 'a', pid: null }) }])).revision,
+      through,
+    );
   };
   const recovery = { name, log, connect: stores.connect, progress: () => undefined, unlock: async () => undefined };
   const plan = async () =>
-    planClusterRecovery({ ...recovery, kv: await first.connect(name), folders: zero.folders('new'), disks: [storeAddress('disk-1')] });
+    planClusterRecovery({
+      ...recovery,
+      kv: await first.connect(name),
+      folders: zero.folders('new'),
+      disks: [storeAddress('disk-1')],
+    });
   return { kv, own: await second.connect(name), set, add, open, lead, plan };
 }
 
@@ -66,7 +79,10 @@ t.test('only the log goes there', { skip }, async (t) => {
     [0, 1, 2].map((each) => partitionsSharing(registry, each)),
     [2, 1, 2],
   );
-  t.match(await readClusterReport(kv), { etcd: [{}, { label: 'second', online: true }], partitions: [{}, { log_etcd: 'second' }, {}] });
+  t.match(await readClusterReport(kv), {
+    etcd: [{}, { label: 'second', online: true }],
+    partitions: [{}, { log_etcd: 'second' }, {}],
+  });
   await t.rejects(kv.transact([], [{ get: 'buckets/a' }, { get: headKey(1) }]), /not in the same etcd/);
   await t.rejects(set({ endpoints: first.settings.endpoints }), /belong to the first etcd/);
   await t.rejects(removeLogEtcd(kv, 'second'), /holds the log of partition 1/);
@@ -78,8 +94,8 @@ t.test('only the log goes there', { skip }, async (t) => {
 t.test('a replaced leader can neither write nor confirm a read', { skip }, async (t) => {
   const { kv, own, open, lead } = await clusterOfTwo(t);
   const reader = await lead();
-const logger = await lead();
-const mapper = await lead();
+  const logger = await lead();
+  const mapper = await lead();
   let asked = 0;
   const last = await lead(intercepted(kv, () => void asked++));
   await t.rejects(reader.confirm(), { code: 'ESTALE' });
@@ -91,8 +107,11 @@ const mapper = await lead();
   await last.confirm();
   await last.transact([{ put: 'partitions/1/x', value }]);
   t.equal(asked, 0, 'the first etcd has no part in a request');
-  for (const succeeded of [true, false])
-    t.match(await last.transact([{ put: 'buckets/a', value }], [{ key: 'buckets/a', createRevision: 0 }]), { succeeded });
+  for (const succeeded of [true, false]) {
+    t.match(await last.transact([{ put: 'buckets/a', value }], [{ key: 'buckets/a', createRevision: 0 }]), {
+      succeeded,
+    });
+  }
 
   let next: typeof last | undefined;
   const pausesAfterConfirming = async (): Promise<void> => {
@@ -103,7 +122,7 @@ const mapper = await lead();
   await t.resolves(must(next, 'it has begun').confirm());
 });
 
-for (const finder of ['leader', 'successor'])
+for (const finder of ['leader', 'successor']) {
   t.test(`the ${finder} notices a first etcd that has lost only a change of the bucket map`, { skip }, async (t) => {
     const { kv, lead } = await clusterOfTwo(t);
     const leadership = await lead();
@@ -114,8 +133,9 @@ for (const finder of ['leader', 'successor'])
     t.match(await readRegistry(kv), { rollback: { partition: 1 } });
     t.equal((await readRegistry(kv)).leaders.size, 0);
   });
+}
 
-for (const fault of ['older', 'empty'])
+for (const fault of ['older', 'empty']) {
   t.test(`a further etcd that is ${fault} halts the cluster`, { skip }, async (t) => {
     const { kv, own, set, plan } = await clusterOfTwo(t);
     const { poolId, point } = must(await findHead(kv, 1), 'it was created');
@@ -129,6 +149,7 @@ for (const fault of ['older', 'empty'])
     await t.rejects(readCheckedLog({ kv, partition: 1, poolId, seen }), /rolled back/);
     t.match(await readRegistry(kv), { rollback: { partition: 1 } });
   });
+}
 
 t.test('after the loss of the first etcd, a recovery puts each log back where it was', { skip }, async (t) => {
   const { kv, own, set, lead, plan } = await clusterOfTwo(t);
@@ -144,20 +165,24 @@ t.test('after the loss of the first etcd, a recovery puts each log back where it
   await t.resolves(lead());
 });
 
-t.test('the accounts are checked in the first etcd only after a notice, or when that could not be given', { skip }, async (t) => {
-  const { kv } = await clusterOfTwo(t);
-  let nowMs = 0;
-let reads = 0;
-  const clock = { monotonicMs: () => nowMs, sleep: async (ms: number) => void (nowMs += ms) };
-  const reader = new AccountNotices(kv, 1, clock);
-  const check = (): Promise<number> => reader.revision(async () => ++reads);
-  t.same([await check(), await check()], [1, 1]);
-  await new AccountNotices(kv, 0, clock).send();
-  t.same([await check(), await check(), nowMs], [2, 2, 0]);
-  const down = await second.connect('closed');
-  down.close();
-  const cutOff = { logEtcds: { all: async () => [{ partitions: [1], kv: down }] } } as unknown as KeyValueStore;
-  await new AccountNotices(cutOff, 0, clock).send();
-  t.ok(nowMs > ACCOUNTS_TRUST_MS);
-  t.equal(await check(), 3);
-});
+t.test(
+  'the accounts are checked in the first etcd only after a notice, or when that could not be given',
+  { skip },
+  async (t) => {
+    const { kv } = await clusterOfTwo(t);
+    let nowMs = 0;
+    let reads = 0;
+    const clock = { monotonicMs: () => nowMs, sleep: async (ms: number) => void (nowMs += ms) };
+    const reader = new AccountNotices(kv, 1, clock);
+    const check = (): Promise<number> => reader.revision(async () => ++reads);
+    t.same([await check(), await check()], [1, 1]);
+    await new AccountNotices(kv, 0, clock).send();
+    t.same([await check(), await check(), nowMs], [2, 2, 0]);
+    const down = await second.connect('closed');
+    down.close();
+    const cutOff = { logEtcds: { all: async () => [{ partitions: [1], kv: down }] } } as unknown as KeyValueStore;
+    await new AccountNotices(cutOff, 0, clock).send();
+    t.ok(nowMs > ACCOUNTS_TRUST_MS);
+    t.equal(await check(), 3);
+  },
+);

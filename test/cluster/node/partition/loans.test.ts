@@ -14,7 +14,8 @@ import { runJob, TestPartition } from '../../../support/cluster/partition.js';
 import { LenderStores } from '../../../../src/cluster/node/partition/lender-stores.js';
 import { refuse } from '../../../../src/base/errors.js';
 
-const statusOf = (pool: Pool): ReturnType<typeof reportPool> => reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
+const statusOf = (pool: Pool): ReturnType<typeof reportPool> =>
+  reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
 
 t.test('borrowed data is read, checked, reported as lost and given up', { skip: lacksEtcd() }, async (t) => {
   const etcd = await TestEtcd.start(t);
@@ -31,7 +32,10 @@ t.test('borrowed data is read, checked, reported as lost and given up', { skip: 
   t.teardown(() => stores.close());
   const calls: string[] = [];
   connectLoans(
-    pools.map((pool) => ({ namespace: pool.namespace, peers: { stores, proveLoss: (location) => proveLoss(pool, location) } })),
+    pools.map((pool) => ({
+      namespace: pool.namespace,
+      peers: { stores, proveLoss: (location) => proveLoss(pool, location) },
+    })),
     (deliver, call) => {
       calls.push(call.name);
       return deliver();
@@ -54,7 +58,9 @@ t.test('borrowed data is read, checked, reported as lost and given up', { skip: 
   calls.length = 0;
   t.ok(data.equals(await readFile(borrower, 'f')));
   t.same(calls, [], "the read does not need the lender's leader");
-  t.match(await ask(borrower, { verb: 'where', ino, from: 0 }), { blobs: [{ lender: 0, class: 'SMALL', code: '2+1' }] });
+  t.match(await ask(borrower, { verb: 'where', ino, from: 0 }), {
+    blobs: [{ lender: 0, class: 'SMALL', code: '2+1' }],
+  });
   for (const pool of pools) t.match(await runJob(pool, 'check', { depth: 'frames', repair: false }), { total: 0 });
 
   await lender.storage.free(location);

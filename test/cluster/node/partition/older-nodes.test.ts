@@ -27,7 +27,8 @@ t.test('a stopped node counts with the release that it last ran', { skip }, asyn
     await session.close();
   };
   const pool = await partition.lead('a');
-  const gain = (feature: 'outbox' | 'replicas'): Promise<void> => pool.namespace.objects.changes.first(feature, async () => undefined);
+  const gain = (feature: 'outbox' | 'replicas'): Promise<void> =>
+    pool.namespace.objects.changes.first(feature, async () => undefined);
   await putObject(pool, 'key', Buffer.from('Release 0.2.0 knows S3.'));
   await t.rejects(gain('outbox'), { code: 'EBUSY', message: /"outbox": h1 \(stopped\)/ });
   await t.rejects(pool.secrets.seal('secret'), /"sealed-secrets": h1/);
@@ -48,7 +49,9 @@ t.test('after the loss of etcd, older nodes have a day to join again', { skip },
   await (await partition.lead('a')).close();
   await kv.transact([], [{ delete: 'a', end: 'z' }]);
   const options = { name, kv, log, connect: stores.connect, progress: () => undefined, unlock: async () => undefined };
-  await recoverCluster(await planClusterRecovery({ ...options, folders: partition.folders('a'), disks: [storeAddress('disk-3')] }));
+  await recoverCluster(
+    await planClusterRecovery({ ...options, folders: partition.folders('a'), disks: [storeAddress('disk-3')] }),
+  );
   const { secrets, namespace } = await partition.lead('a');
   const seals = async (): Promise<boolean> => (await secrets.sealer())('secret') !== 'secret';
   t.notOk(await seals());
@@ -58,6 +61,10 @@ t.test('after the loss of etcd, older nodes have a day to join again', { skip },
     namespace.objects.changes.first('lost-data', async () => undefined),
     'the operator need not wait',
   );
-  await changeConfig((operations) => kv.transact([], operations), { nodesLostSeconds: systemClock.now().seconds - 86_400 }, []);
+  await changeConfig(
+    (operations) => kv.transact([], operations),
+    { nodesLostSeconds: systemClock.now().seconds - 86_400 },
+    [],
+  );
   t.ok(await seals());
 });

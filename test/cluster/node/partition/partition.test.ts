@@ -15,7 +15,15 @@ import { readPartition } from '../../../../src/cluster/node/partition/read-parti
 import type { Pool } from '../../../../src/pool/pool.js';
 import { reportPool } from '../../../../src/admin/monitoring/status/pool-report.js';
 import { lacksEtcd, TestEtcd } from '../../../support/cluster/etcd.js';
-import { getObject, intercepted, putObject, runJob, storeAddress, TestPartition, until } from '../../../support/cluster/partition.js';
+import {
+  getObject,
+  intercepted,
+  putObject,
+  runJob,
+  storeAddress,
+  TestPartition,
+  until,
+} from '../../../support/cluster/partition.js';
 import { longOnly } from '../../../support/tier.js';
 
 const skip = lacksEtcd();
@@ -24,7 +32,8 @@ const etcd = skip === false ? await TestEtcd.start(t) : (undefined as never);
 const large = randomBytes(300_000);
 
 const checkpoint = (pool: Pool): Promise<void> => must(pool.log.external, 'the log is on etcd').checkpoint();
-const status = (pool: Pool): ReturnType<typeof reportPool> => reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
+const status = (pool: Pool): ReturnType<typeof reportPool> =>
+  reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
 
 async function putDurably(pool: Pool, key: string, content: Uint8Array): Promise<void> {
   await putObject(pool, key, content);
@@ -48,7 +57,9 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
 
   pause.until = new Promise((resolve) => (resume = resolve));
   const { objects } = old.namespace;
-  const deleted = objects.delete(must(objects.buckets.get('photos'), 'it exists'), 'secret-name').then(() => old.index.durable());
+  const deleted = objects
+    .delete(must(objects.buckets.get('photos'), 'it exists'), 'secret-name')
+    .then(() => old.index.durable());
   const refused = t.rejects(deleted, { code: 'EROFS' });
   partition.logged.length = 0;
   const next = await partition.lead('b');
@@ -58,8 +69,16 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
   await refused;
   await old.close().catch(String);
   t.ok((await getObject(next, 'secret-name'))?.equals(large));
-  t.match(await status(next), { health: 'good', disks_may_fail: 1, problems: { length: 0 }, voters: [{ state: 'online' }] });
-  t.match(await runJob<CheckResult>(next, 'check', { depth: 'frames' }), { total: 0, metadata: { damaged: 0, unverified: 0 } });
+  t.match(await status(next), {
+    health: 'good',
+    disks_may_fail: 1,
+    problems: { length: 0 },
+    voters: [{ state: 'online' }],
+  });
+  t.match(await runJob<CheckResult>(next, 'check', { depth: 'frames' }), {
+    total: 0,
+    metadata: { damaged: 0, unverified: 0 },
+  });
 
   const inEtcd = (await partition.kv.transact([], [{ get: 'a', end: 'z' }])).values.flat().map(({ value }) => value);
   const inStores = [...partition.stores.all.values()].flatMap(({ objects }) => [...objects.values()]);
@@ -68,19 +87,30 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
   await next.close();
 
   const again = await partition.lead('a');
-  t.notMatch(partition.logged.join(), /restored/, 'the deletion that was never durable has not reached the old replica');
+  t.notMatch(
+    partition.logged.join(),
+    /restored/,
+    'the deletion that was never durable has not reached the old replica',
+  );
   t.ok((await getObject(again, 'secret-name'))?.equals(large));
 });
 
 t.test('an empty node joins from a checkpoint, with a store missing', long, async (t) => {
-  const partition = await TestPartition.create(t, etcd, { logBytesMax: () => 200_000, zones: ['a', 'a', 'b', 'b', 'c', 'c'] });
+  const partition = await TestPartition.create(t, etcd, {
+    logBytesMax: () => 200_000,
+    zones: ['a', 'a', 'b', 'b', 'c', 'c'],
+  });
   const pool = await partition.lead('a');
   for (let number = 0; number < 100; number++) await putObject(pool, `key-${number}`, randomBytes(3000));
   await pool.close();
   const { trimmed, runs } = await partition.checkpoint();
   t.ok((trimmed?.point.position ?? 0) > 1, 'the log was trimmed');
   t.same((await partition.kv.transact([], [{ get: batchKey(0, 1) }])).values, [[]]);
-  t.same(runs.at(-1)?.stores, [partition.store(1).address, partition.store(3).address], 'the copies are in different zones');
+  t.same(
+    runs.at(-1)?.stores,
+    [partition.store(1).address, partition.store(3).address],
+    'the copies are in different zones',
+  );
   const never = new Promise(() => undefined);
   partition.store(1).fault = () => never;
   const follower = await partition.follow('b');
@@ -99,8 +129,10 @@ t.test('an empty node joins from a checkpoint, with a store missing', long, asyn
 t.test('a full log refuses changes while checkpoints fail, and resumes', long, async (t) => {
   const partition = await TestPartition.create(t, etcd, { logBytesMax: () => 300_000 });
   const pool = await partition.lead('a');
-  for (const number of [1, 2, 3])
-    partition.store(number).fault = ({ kind, key }) => (kind === 'create' && key.startsWith('checkpoints/') ? 'ENOSPC' : undefined);
+  for (const number of [1, 2, 3]) {
+    partition.store(number).fault = ({ kind, key }) =>
+      kind === 'create' && key.startsWith('checkpoints/') ? 'ENOSPC' : undefined;
+  }
   const fill = async (): Promise<void> => {
     for (let number = 0; number < 1000; number++) await putObject(pool, `key-${number}`, randomBytes(3000));
   };
@@ -152,7 +184,9 @@ t.test('check finds damage in a checkpoint and in the log, and scrub repairs it'
   await until('a follower gets past both', () => follower.caughtUp);
   await runJob(pool, 'snapshot');
   t.match(await runJob(pool, 'scrub'), { metadata: { repaired: 2, damaged: 0 } });
-  t.match(await runJob(pool, 'check'), { metadata: { damaged: 0, unverified: 0, verified: { replica: 2, log: 1, backup: 2 } } });
+  t.match(await runJob(pool, 'check'), {
+    metadata: { damaged: 0, unverified: 0, verified: { replica: 2, log: 1, backup: 2 } },
+  });
 });
 
 t.test('stores are added, drained and removed, and the witness stays', long, async (t) => {
@@ -170,7 +204,12 @@ t.test('stores are added, drained and removed, and the witness stays', long, asy
     partition.store(number).fault = () => 'ENXIO';
   }
   const { membership } = await readPartition(partition.kv, partition.name, 0);
-  t.same(membership.members.map(({ number, voter }) => `${number}${voter ? ' votes' : ''}`).sort(), ['3', '4 votes', '5', '6']);
+  t.same(membership.members.map(({ number, voter }) => `${number}${voter ? ' votes' : ''}`).sort(), [
+    '3',
+    '4 votes',
+    '5',
+    '6',
+  ]);
   await pool.close();
   const next = await partition.lead('b');
   t.ok((await getObject(next, 'key'))?.equals(large), 'a node with an outdated definition finds the new stores');
@@ -181,7 +220,16 @@ t.test('a creation can be repeated, and never takes the stores of a cluster', { 
   const partition = await TestPartition.create(t, etcd);
   const { kv, name, stores } = partition;
   const disks = [1, 2, 3].map((number) => ({ address: storeAddress(`disk-${number}`) }));
-  const options = { kv, name, partition: 0, partitions: 1, leaseSeconds: 6, code: { k: 2, m: 1 }, disks, connect: stores.connect };
+  const options = {
+    kv,
+    name,
+    partition: 0,
+    partitions: 1,
+    leaseSeconds: 6,
+    code: { k: 2, m: 1 },
+    disks,
+    connect: stores.connect,
+  };
   const objects = (): string[] => [...stores.all.values()].flatMap((store) => store.keys());
   const before = objects();
   await t.rejects(createPartition({ ...options, kv: await etcd.connect('other'), name: 'other' }), { code: 'EEXIST' });
@@ -197,15 +245,26 @@ t.test('a creation can be repeated, and never takes the stores of a cluster', { 
 
 t.test('secrets are sealed once no node runs an earlier release, and any leader opens them', long, async (t) => {
   const partition = await TestPartition.create(t, etcd);
-  const put = (key: string, record: object): Promise<unknown> => partition.kv.transact([], [{ put: key, value: encodeRecord(record) }]);
+  const put = (key: string, record: object): Promise<unknown> =>
+    partition.kv.transact([], [{ put: key, value: encodeRecord(record) }]);
   const node = { pid: 1, version: '0.2.0', endpoint: null, upToDate: [] };
-  await put(CONFIG_KEY, { version: 1, name: partition.name, partitions: 1, leaseSeconds: 6, encrypted: false, secret: '0'.repeat(64) });
+  await put(CONFIG_KEY, {
+    version: 1,
+    name: partition.name,
+    partitions: 1,
+    leaseSeconds: 6,
+    encrypted: false,
+    secret: '0'.repeat(64),
+  });
   await put(`${ALIVE_PREFIX}other`, node);
   const first = await partition.lead('a');
   const { accounts } = first.namespace.objects;
   const secret = 'the-secret-of-the-cluster';
   const isPlain = async ({ index }: Pool): Promise<unknown> => (await index.get(accessKeyKey('KEY')))?.includes(secret);
-  await accounts.addKey({ name: 'ann', uid: 1, gid: 1, policies: [], groups: [], disabled: false }, { id: 'KEY', secret });
+  await accounts.addKey(
+    { name: 'ann', uid: 1, gid: 1, policies: [], groups: [], disabled: false },
+    { id: 'KEY', secret },
+  );
   await t.rejects(first.secrets.seal('new'), { code: 'EBUSY' });
   await t.rejects(
     accounts.edit((edit) => edit.addKey({ id: 'NARROW', secret, user: 'ann', policy: '{}' })),

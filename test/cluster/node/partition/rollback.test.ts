@@ -8,13 +8,24 @@ import { createConfig } from '../../../../src/cluster/registry/changes.js';
 import { NodeSession } from '../../../../src/cluster/registry/node-session.js';
 import { readRegistry } from '../../../../src/cluster/registry/registry.js';
 import type { CheckResult } from '../../../../src/pool/jobs/check-job.js';
-import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../../src/cluster/node/partition/recover-cluster.js';
+import {
+  planClusterRecovery,
+  recoverCluster,
+  type PartitionPlan,
+} from '../../../../src/cluster/node/partition/recover-cluster.js';
 import { deletePartitionReplica, hasPartitionReplica } from '../../../../src/cluster/node/partition/follow.js';
 import { poolPaths } from '../../../../src/pool/config/folders.js';
 import { saveReplica } from '../../../../src/cluster/node/partition/save-replica.js';
 import { discardUnknown } from '../../../../src/engine/durability/recover/restore.js';
 import { lacksEtcd, TestEtcd } from '../../../support/cluster/etcd.js';
-import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../../support/cluster/partition.js';
+import {
+  getObject,
+  putObject,
+  runJob,
+  storeAddress,
+  TestPartition,
+  until,
+} from '../../../support/cluster/partition.js';
 import type { Teardown } from '../../../support/pool.js';
 import { longOnly } from '../../../support/tier.js';
 
@@ -27,11 +38,16 @@ const ROLLED_BACK = { code: 'ESTALE', message: /etcd was rolled back/ };
 const contents = ({ stores }: TestPartition): string[][] => [...stores.all.values()].map((store) => store.keys());
 
 function refuseCheckpoints(partition: TestPartition, refuses: boolean): void {
-  for (const store of partition.stores.all.values())
-    store.fault = ({ kind, key }) => (refuses && kind === 'create' && key.startsWith('checkpoints/') ? 'EIO' : undefined);
+  for (const store of partition.stores.all.values()) {
+    store.fault = ({ kind, key }) =>
+      refuses && kind === 'create' && key.startsWith('checkpoints/') ? 'EIO' : undefined;
+  }
 }
 
-/** Node a writes `old` before a snapshot and `new` after it, and then etcd is restored. No checkpoint holds either object. */
+/**
+ * Node a writes `old` before a snapshot and `new` after it, and then etcd is restored. No checkpoint holds either
+ * object.
+ */
 async function rolledBack(t: Teardown, { encrypted = false, changesLeader = false } = {}): Promise<TestPartition> {
   const partition = await TestPartition.create(t, etcd, { encrypted });
   await createConfig(partition.kv, { name: partition.name, partitions: 1, leaseSeconds: 6, encrypted }, systemRandom);
@@ -65,7 +81,11 @@ t.test('a new node finds the rollback in the stores, and recovers what another n
   const session = await NodeSession.begin(partition.kv, systemClock, 'b', 60);
   t.equal(await session.campaign(0), undefined, 'no leader is elected');
   await session.close();
-  t.match(await plan(partition, 'b'), [{ source: { kind: 'etcd', missed: { epoch: 2 } } }], 'the plan tells what it lacks');
+  t.match(
+    await plan(partition, 'b'),
+    [{ source: { kind: 'etcd', missed: { epoch: 2 } } }],
+    'the plan tells what it lacks',
+  );
 
   for (const number of [2, 3]) partition.store(number).fault = ({ kind }) => (kind === 'create' ? 'ENOSPC' : undefined);
   const tooFew = { code: 'ENOSPC', message: /must be in 2 stores, and is in 1/ };
@@ -93,15 +113,18 @@ t.test('a full store that refuses its high-water mark still deletes', { skip }, 
   await putObject(pool, 'large', large);
   await pool.index.durable();
   const store = partition.store(1);
-  const usedBytes = (): number => store.keys('segments/').reduce((sum, key) => sum + (store.objects.get(key)?.length ?? 0), 0);
+  const usedBytes = (): number =>
+    store.keys('segments/').reduce((sum, key) => sum + (store.objects.get(key)?.length ?? 0), 0);
   t.ok(usedBytes() > large.length / 2);
   store.fault = ({ kind }) => (kind === 'create' ? 'ENOSPC' : undefined);
   const marks = store.keys('high-water/');
-const calls = store.calls.length;
+  const calls = store.calls.length;
   const { objects } = pool.namespace;
   await objects.delete(must(objects.buckets.get('photos'), 'the bucket'), 'large');
   await until('the space is free', () => usedBytes() < large.length / 2);
-  const deletion = store.calls.findIndex(({ kind, key }, at) => at >= calls && kind === 'delete' && key.startsWith('segments/'));
+  const deletion = store.calls.findIndex(
+    ({ kind, key }, at) => at >= calls && kind === 'delete' && key.startsWith('segments/'),
+  );
   t.ok(store.calls.slice(calls, deletion).some(({ kind, key }) => kind === 'create' && key.startsWith('high-water/')));
   t.same(store.keys('high-water/'), marks, 'the mark was tried first, and refused');
 });

@@ -1,4 +1,7 @@
-/** Tests that the reports on a whole cluster name all that the registry shows to be wrong (I8). Its leader is always healthy. */
+/**
+ * Tests that the reports on a whole cluster name all that the registry shows to be wrong (I8). Its leader is always
+ * healthy.
+ */
 import { Duplex } from 'node:stream';
 import t from 'tap';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
@@ -27,7 +30,11 @@ t.test('a missing leader, a lagging replica and a full node are named', { skip: 
   await createConfig(kv, { name: 'big', partitions: 1, leaseSeconds: 300, encrypted: false }, systemRandom);
   const view = await watchCluster(kv, systemClock);
   t.teardown(() => view.close());
-  const whole = new WholeClusterService({ kv, view, peers: { view, clock: systemClock, attempt: healthyLeader } } as never);
+  const whole = new WholeClusterService({
+    kv,
+    view,
+    peers: { view, clock: systemClock, attempt: healthyLeader },
+  } as never);
   t.match((await whole.receivers()).missing.map(missingText), [/^Partition 0 .* no leader/]);
 
   const join = async (name: string, port: number): Promise<NodeSession> => {
@@ -42,7 +49,7 @@ t.test('a missing leader, a lagging replica and a full node are named', { skip: 
     return [report.health, ...clusterProblems(report)];
   };
   const a = await join('a', 1);
-const b = await join('b', 2);
+  const b = await join('b', 2);
   await a.publish(0, (await a.campaign(0)) as number, 77);
   t.same(await status(), ['good']);
   await b.announce({ ...ALIVE, upToDate: [] });

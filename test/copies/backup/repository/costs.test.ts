@@ -31,13 +31,19 @@ import {
 t.test('a restore of a part fetches only that part, and a run sends only the change', async (t) => {
   const backup = await TestBackup.create();
   const large = noise(1, 4 * MiB);
-const changes = [top()];
+  const changes = [top()];
   const small = (id: number): Buffer => large.subarray(id, id + KiB);
   for (let directory = 1000; directory <= 20_000; directory += 1000) {
     changes.push(node(directory, `d${directory}`, 'directory'));
-    for (let id = directory + 1; id <= directory + 100; id++) changes.push(...file(id, `f${id}`, noise(id, KiB), directory));
+    for (let id = directory + 1; id <= directory + 100; id++) {
+      changes.push(...file(id, `f${id}`, noise(id, KiB), directory));
+    }
   }
-  const point = await save(await backup.open(), 'one', undefined, [...changes, ...file(2, 'large', large), ...file(3, 'small', small(3))]);
+  const point = await save(await backup.open(), 'one', undefined, [
+    ...changes,
+    ...file(2, 'large', large),
+    ...file(3, 'small', small(3)),
+  ]);
   t.equal(backup.bucket.keys('packs/').length, 3, 'two thousand files share their objects');
 
   const fetch = async (...path: string[]) => {
@@ -45,7 +51,7 @@ const changes = [top()];
     return { files: await restored(store, point, path), bytes: store.traffic.fetchedBytes };
   };
   const single = await fetch('d7000', 'f7050');
-const subtree = await fetch('d7000');
+  const subtree = await fetch('d7000');
   t.strictSame(single.files, { f7050: digestOf(noise(7050, KiB)) });
   t.ok(single.bytes < 160 * KiB, `one file takes ${single.bytes} bytes`);
   t.equal(Object.keys(subtree.files).length, 100);
@@ -54,7 +60,7 @@ const subtree = await fetch('d7000');
   await t.rejects(fetch('small', 'x'), { code: 'ENOTDIR' });
 
   const store = await backup.open();
-const patch = noise(2, 4 * KiB);
+  const patch = noise(2, 4 * KiB);
   const keep = (offset: number, end: number): Change => ({ kind: 'keep', offset, bytes: end - offset });
   const next = await save(store, 'two', 'one', [
     locateTop(),
@@ -72,7 +78,7 @@ t.test('an expiry frees space, and uploads only what is left of sparse packs', a
   const backup = await TestBackup.create();
   const store = await backup.open();
   const kept = noise(1, MiB);
-const rest = noise(2, 20 * KiB);
+  const rest = noise(2, 20 * KiB);
   const points = [
     await save(store, 'one', undefined, [top(), ...file(2, 'kept', kept), ...file(3, 'little', noise(3, 40 * KiB))]),
     await save(store, 'two', 'one', [locateTop(), ...file(4, 'much', noise(4, MiB)), ...file(5, 'rest', rest)]),
@@ -84,7 +90,11 @@ const rest = noise(2, 20 * KiB);
   t.equal(removedPoints, 3);
   t.ok(freedBytes > 2 * MiB && backup.bucket.bytes() < 1.15 * MiB);
   t.ok(expiring.traffic.sentBytes < 24 * KiB, `it sends ${expiring.traffic.sentBytes} bytes`);
-  t.strictSame(await restoredAll(store), { four: { kept: digestOf(kept), rest: digestOf(rest) } }, 'a reader with old indexes follows');
+  t.strictSame(
+    await restoredAll(store),
+    { four: { kept: digestOf(kept), rest: digestOf(rest) } },
+    'a reader with old indexes follows',
+  );
   backup.bucket.requests.length = 0;
   await expiring.expire([]);
   t.notMatch(backup.bucket.requests.join(), 'packs/', 'a run without garbage does not sweep');
@@ -94,7 +104,7 @@ t.test('a sweep in several passes keeps the same', async (t) => {
   const { backup, one } = await twoPoints();
   await pump(await backup.open(), SENDERS.three);
   const other = backup.copy();
-const { options, bucket, key } = backup;
+  const { options, bucket, key } = backup;
   await (await other.open()).expire([one], { isThorough: true });
   const parts = new RepositoryDependencies(
     await Objects.open(bucket.client(), options),
@@ -127,8 +137,10 @@ t.test('a transfer that was killed continues within a large file', async (t) => 
 t.test('a long transfer spreads its packs over several prefixes', async (t) => {
   const backup = await TestBackup.create();
   const store = await backup.open();
-const content = noise(1, 4 * PACK_BYTES);
-  const point = await pump(store, senderOf(transferOf('one'), [top(), ...file(2, 'large', content)]), { prefixPacks: 1 });
+  const content = noise(1, 4 * PACK_BYTES);
+  const point = await pump(store, senderOf(transferOf('one'), [top(), ...file(2, 'large', content)]), {
+    prefixPacks: 1,
+  });
   await store.expire([], { isThorough: true });
   t.ok(new Set(backup.bucket.keys('packs/').map((key) => key.split('/')[1])).size > 1);
   t.strictSame(await restored(store, point), { large: digestOf(content) });

@@ -57,7 +57,13 @@ const CASES: readonly [what: string, harm: Harm, problem: RegExp, damaged: reado
   ['a rotten frame that both need', wreck(shared, 0.7), /cannot be read/, both, false],
   ['a rotten index', wreck(dataTwo, 0), /cannot be read/, second, true],
   ['a rotten tree', wreck(treeTwo), /was altered/, second, true],
-  ['a pack that is cut short', replace(dataTwo, start.bucket.get(dataTwo)?.subarray(0, 40_000)), /cannot be read/, second, true],
+  [
+    'a pack that is cut short',
+    replace(dataTwo, start.bucket.get(dataTwo)?.subarray(0, 40_000)),
+    /cannot be read/,
+    second,
+    true,
+  ],
   ['an empty pack', replace(dataTwo, Buffer.alloc(0)), /cannot be read/, second, true],
   ['a missing pack', replace(shared), /is missing/, both, true],
   ['a missing tree', replace(treeOne), /is missing/, first, true],
@@ -81,7 +87,7 @@ const CASES: readonly [what: string, harm: Harm, problem: RegExp, damaged: reado
   ],
 ];
 
-for (const [what, harm, problem, damaged, isQuick] of CASES)
+for (const [what, harm, problem, damaged, isQuick] of CASES) {
   void t.test(`a check finds ${what}`, async (t) => {
     const backup = start.copy();
     harm(backup.bucket);
@@ -101,39 +107,56 @@ for (const [what, harm, problem, damaged, isQuick] of CASES)
       t.equal(isDeepStrictEqual(found, files), !damaged.includes(point.number));
     }
   });
+}
 
-t.test('one flipped bit anywhere, or the loss of any object without file data, costs nothing and is repaired', async (t) => {
-  let count = 0;
-  for (const key of start.bucket.keys()) {
-    const bytes = start.bucket.bytes(key);
-    const offsets =
-      key === shared
-        ? [0, 20, 60, 70_000, ...[30, 10, -10].map((more) => (start.bucket.get(key)?.indexOf('OSPARITY') ?? 0) + more), -100, -2]
-        : [bytes >> 2];
-    const harms: Harm[] = offsets.map((offset) => (bucket) => bucket.rot(key, offset));
-    if (key === shared) harms.push((bucket) => bucket.alter(key, (all) => all.subarray(0, -2000)));
-    else if (key !== dataTwo) harms.push((bucket) => bucket.set(key, undefined));
-    for (const harm of harms) {
-      const backup = start.copy();
-const what = `${key}, case ${count++}`;
-      harm(backup.bucket);
-      assert.deepEqual(await restoredAll(await backup.open()), { one: FILES.one, two: FILES.two }, what);
-      for (const wanted of [1, 0]) {
-        const { problems, damagedPoints, repaired } = await (await backup.open()).check();
-        assert.deepEqual([problems, damagedPoints, repaired], [[], [], wanted], what);
+t.test(
+  'one flipped bit anywhere, or the loss of any object without file data, costs nothing and is repaired',
+  async (t) => {
+    let count = 0;
+    for (const key of start.bucket.keys()) {
+      const bytes = start.bucket.bytes(key);
+      const offsets =
+        key === shared
+          ? [
+              0,
+              20,
+              60,
+              70_000,
+              ...[30, 10, -10].map((more) => (start.bucket.get(key)?.indexOf('OSPARITY') ?? 0) + more),
+              -100,
+              -2,
+            ]
+          : [bytes >> 2];
+      const harms: Harm[] = offsets.map((offset) => (bucket) => bucket.rot(key, offset));
+      if (key === shared) harms.push((bucket) => bucket.alter(key, (all) => all.subarray(0, -2000)));
+      else if (key !== dataTwo) harms.push((bucket) => bucket.set(key, undefined));
+      for (const harm of harms) {
+        const backup = start.copy();
+        const what = `${key}, case ${count++}`;
+        harm(backup.bucket);
+        assert.deepEqual(await restoredAll(await backup.open()), { one: FILES.one, two: FILES.two }, what);
+        for (const wanted of [1, 0]) {
+          const { problems, damagedPoints, repaired } = await (await backup.open()).check();
+          assert.deepEqual([problems, damagedPoints, repaired], [[], [], wanted], what);
+        }
+        assert.equal(backup.bucket.keys().length, start.bucket.keys().length, what);
       }
-      assert.equal(backup.bucket.keys().length, start.bucket.keys().length, what);
     }
-  }
-  t.ok(count > 30);
-});
+    t.ok(count > 30);
+  },
+);
 
 t.test('two headers that are damaged in different places open the store, also with a key in groups', async (t) => {
   const { bucket, options } = await TestBackup.create(new MemoryBucket(), new Secret('abcdEFGH1234'));
   const connect = async () => bucket.client();
-const intact = bucket.get(HEADER);
-  for (const [at, key] of bucket.keys().entries()) for (const offset of [40, 200, -20]) bucket.rot(key, offset + 10 * at);
-  const key = await unlockRepository(must(await readRepositoryHeader(options, connect), 'a header'), new Secret('abcd EFGH\n1234'));
+  const intact = bucket.get(HEADER);
+  for (const [at, key] of bucket.keys().entries()) {
+    for (const offset of [40, 200, -20]) bucket.rot(key, offset + 10 * at);
+  }
+  const key = await unlockRepository(
+    must(await readRepositoryHeader(options, connect), 'a header'),
+    new Secret('abcd EFGH\n1234'),
+  );
   t.match(await (await openRepository(options, key, connect)).check(), { repaired: 2 });
   t.same(
     bucket.keys().map((each) => bucket.get(each)),

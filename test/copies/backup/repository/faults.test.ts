@@ -40,7 +40,10 @@ async function assertRestorable(backup: TestBackup, what: string): Promise<strin
 }
 
 /** The random parts of a store change the size of its trees by a few bytes. */
-const shapeOf = ({ bucket }: TestBackup): unknown => [bucket.keys('packs/').length, Math.round(bucket.bytes('packs/') / 10_000)];
+const shapeOf = ({ bucket }: TestBackup): unknown => [
+  bucket.keys('packs/').length,
+  Math.round(bucket.bytes('packs/') / 10_000),
+];
 
 /** Returns a store that fails at a request. Half a request has its effect. */
 type Fault = (backup: TestBackup, request: number) => Promise<Repository>;
@@ -56,32 +59,39 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   },
 };
 
-for (const isVersioned of byTier([false], [false, true]))
-  for (const [name, fault] of Object.entries(FAULTS).slice(0, byTier(1, 2)))
-    void t.test(`${name} at any request loses and strands nothing${isVersioned ? ', with versions' : ''}`, async (t) => {
-      const { backup: start } = await twoPoints(new MemoryBucket({ isVersioned, hasLock: false }));
-      const clean = start.copy();
-      await run(await clean.open());
-      const { requests } = clean.bucket;
-      t.match(requests.join('\n'), /^PUT packs.*-00000001$/m, 'the run rewrites a pack');
-      const places = requests.flatMap((request, at) => (WRITE.test(request) ? byTier([at + 0.5], [at, at + 0.5]) : byTier([], [at])));
-      for (const at of places) {
-        const backup = start.copy();
-const what = `request ${at}, ${requests[Math.floor(at)] ?? ''}`;
-        await fault(backup, at)
-          .then(run)
-          .catch((thrown: unknown) => assert.equal(asOperatingError(thrown).code, 'ENOTCONN', what));
-        backup.bucket.onRequest = backup.bucket.onAnswer = () => undefined;
-        assert.ok((await assertRestorable(backup, what)).includes('two'), what);
-        await run(await backup.open());
-        assert.deepEqual(await assertRestorable(backup, what), ['two', 'three'], what);
-        assert.deepEqual((await (await backup.open()).check()).problems, [], what);
-        assert.deepEqual(shapeOf(backup), shapeOf(clean), what);
-        await save(await backup.open(), 'other', undefined, [top()]);
-        assert.equal(backup.bucket.keys('log/').length, 2 * 3, `${what}: only the points have records`);
-      }
-      t.ok(places.length > 10);
-    });
+for (const isVersioned of byTier([false], [false, true])) {
+  for (const [name, fault] of Object.entries(FAULTS).slice(0, byTier(1, 2))) {
+    void t.test(
+      `${name} at any request loses and strands nothing${isVersioned ? ', with versions' : ''}`,
+      async (t) => {
+        const { backup: start } = await twoPoints(new MemoryBucket({ isVersioned, hasLock: false }));
+        const clean = start.copy();
+        await run(await clean.open());
+        const { requests } = clean.bucket;
+        t.match(requests.join('\n'), /^PUT packs.*-00000001$/m, 'the run rewrites a pack');
+        const places = requests.flatMap((request, at) =>
+          WRITE.test(request) ? byTier([at + 0.5], [at, at + 0.5]) : byTier([], [at]),
+        );
+        for (const at of places) {
+          const backup = start.copy();
+          const what = `request ${at}, ${requests[Math.floor(at)] ?? ''}`;
+          await fault(backup, at)
+            .then(run)
+            .catch((thrown: unknown) => assert.equal(asOperatingError(thrown).code, 'ENOTCONN', what));
+          backup.bucket.onRequest = backup.bucket.onAnswer = () => undefined;
+          assert.ok((await assertRestorable(backup, what)).includes('two'), what);
+          await run(await backup.open());
+          assert.deepEqual(await assertRestorable(backup, what), ['two', 'three'], what);
+          assert.deepEqual((await (await backup.open()).check()).problems, [], what);
+          assert.deepEqual(shapeOf(backup), shapeOf(clean), what);
+          await save(await backup.open(), 'other', undefined, [top()]);
+          assert.equal(backup.bucket.keys('log/').length, 2 * 3, `${what}: only the points have records`);
+        }
+        t.ok(places.length > 10);
+      },
+    );
+  }
+}
 
 const RIVALS: Readonly<Record<string, (store: Repository) => Promise<unknown>>> = {
   'the same backup on a new leader': run,
@@ -91,7 +101,7 @@ const RIVALS: Readonly<Record<string, (store: Repository) => Promise<unknown>>> 
   },
 };
 
-for (const [name, rival] of Object.entries(RIVALS).slice(0, byTier(1, 2)))
+for (const [name, rival] of Object.entries(RIVALS).slice(0, byTier(1, 2))) {
   void t.test(`${name} overtakes a writer that stands still at any request`, async (t) => {
     const { backup: start } = await twoPoints();
     const clean = start.copy();
@@ -100,11 +110,14 @@ for (const [name, rival] of Object.entries(RIVALS).slice(0, byTier(1, 2)))
     for (const [at, request] of clean.bucket.requests.entries()) {
       if (!byTier(WRITE, /./).test(request)) continue;
       const backup = start.copy();
-const what = `request ${at}, ${request}`;
+      const what = `request ${at}, ${request}`;
       let count = 0;
       backup.bucket.onRequest = async () => {
-        if (count++ === at)
-          await rival(await backup.open()).catch((thrown: unknown) => assert.equal(asOperatingError(thrown).code, 'EBUSY'));
+        if (count++ === at) {
+          await rival(await backup.open()).catch((thrown: unknown) =>
+            assert.equal(asOperatingError(thrown).code, 'EBUSY'),
+          );
+        }
       };
       outcomes.add(
         await backup
@@ -117,7 +130,11 @@ const what = `request ${at}, ${request}`;
       );
       await assertRestorable(backup, what);
       await run(await backup.open());
-      assert.deepEqual((await assertRestorable(backup, what)).filter((each) => each !== 'other').sort(), ['three', 'two'], what);
+      assert.deepEqual(
+        (await assertRestorable(backup, what)).filter((each) => each !== 'other').sort(),
+        ['three', 'two'],
+        what,
+      );
       assert.deepEqual((await (await backup.open()).check()).problems, [], what);
     }
     // A run takes EALREADY as a success.
@@ -125,6 +142,7 @@ const what = `request ${at}, ${request}`;
     t.ok(outcomes.delete('EBUSY'));
     t.same([...outcomes], []);
   });
+}
 
 t.test('a manifest that arrives after its transfer was repeated is no point', async (t) => {
   const { backup } = await twoPoints();
@@ -151,7 +169,11 @@ t.test('a store that returns to an earlier state', async (t) => {
   backup.bucket.onAnswer = (request) => {
     if (request.startsWith('PUT packs')) backup.bucket.set(request.slice(4), undefined);
   };
-  await t.rejects(pump(await backup.open(), SENDERS.two), { code: 'EIO', message: /has accepted a pack/ }, 'lost packs give no point');
+  await t.rejects(
+    pump(await backup.open(), SENDERS.two),
+    { code: 'EIO', message: /has accepted a pack/ },
+    'lost packs give no point',
+  );
   backup.bucket.onAnswer = () => undefined;
   await pump(await backup.open(), SENDERS.two);
   t.same(await assertRestorable(backup, 'afterwards'), ['one', 'two']);
@@ -163,10 +185,17 @@ t.test('a listing that lacks a record', async (t) => {
   const before = bucket.keys();
   const hide = (number: number) => bucket.hidden.add(recordKey(number)).add(`${recordKey(number)}.2`);
   hide(one.number);
-  await t.rejects((await backup.open()).expire([], { isThorough: true }), { code: 'EIO', message: /its listing lacks/ });
+  await t.rejects((await backup.open()).expire([], { isThorough: true }), {
+    code: 'EIO',
+    message: /its listing lacks/,
+  });
   t.same(bucket.keys(), before, 'the sweep deletes nothing');
   hide(two.number + 2);
-  await t.rejects(pump(await backup.open(), SENDERS.three), { code: 'EIO' }, 'a point that cannot be listed is no success');
+  await t.rejects(
+    pump(await backup.open(), SENDERS.three),
+    { code: 'EIO' },
+    'a point that cannot be listed is no success',
+  );
 });
 
 t.test('a full store gets room from an expiry', async (t) => {

@@ -30,22 +30,29 @@ const store = await openRepository(
 const points = await store.points();
 
 /** Sets the lost ranges aside, because a tree that has them cannot be read. */
-async function receive(pool: Pool, transfer: Transfer, batches: AsyncIterable<readonly Change[]>, lost: Change[]): Promise<void> {
+async function receive(
+  pool: Pool,
+  transfer: Transfer,
+  batches: AsyncIterable<readonly Change[]>,
+  lost: Change[],
+): Promise<void> {
   const rest: Change[] = [];
-  for await (const changes of batches) for (const change of changes) (change.kind === 'lost' ? lost : rest).push(change);
+  for await (const changes of batches) {
+    for (const change of changes) (change.kind === 'lost' ? lost : rest).push(change);
+  }
   await receiveStream(pool, encodeStream(transfer, rest), []);
 }
 
 t.test('the first two points equal the streams of format 1', async (t) => {
   const received = await openPool(t);
-const lost = { sent: [] as Change[], restored: [] as Change[] };
+  const lost = { sent: [] as Change[], restored: [] as Change[] };
   for (const [at, name] of ['whole', 'incremental'].entries()) {
     const point = must(points[at], name);
-const pool = await openPool(t);
+    const pool = await openPool(t);
     const pieces = [await golden(`stream-1-${name}.bin`)].values();
     const reader = new StreamReader({ next: async () => pieces.next() });
     const { transfer } = await reader.header();
-const sender = await store.outgoing(point);
+    const sender = await store.outgoing(point);
     await receive(received, transfer, reader.changes(), lost.sent);
     await receive(pool, sender.transfer, sender.changes(), lost.restored);
     t.strictSame(await describeTree(pool.namespace, []), await describeTree(received.namespace, []));

@@ -1,6 +1,6 @@
 /**
- * Backs up random histories of the mount and of S3, with clients that die at random requests, and with expiry. Every point must restore
- * equal in every attribute, and nothing may be left once all points have expired.
+ * Backs up random histories of the mount and of S3, with clients that die at random requests, and with expiry. Every
+ * point must restore equal in every attribute, and nothing may be left once all points have expired.
  */
 import assert from 'node:assert/strict';
 import t from 'tap';
@@ -26,13 +26,18 @@ import { MemoryBucket } from './memory-bucket.js';
 import { TestBackup } from './support.js';
 
 /** Repeats the work with clients that die, until it returns true. */
-async function persist(backup: TestBackup, random: Random, work: (store: Repository) => Promise<boolean>): Promise<void> {
-  for (let attempt = 1; ; attempt++)
+async function persist(
+  backup: TestBackup,
+  random: Random,
+  work: (store: Repository) => Promise<boolean>,
+): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
     try {
       if (await work(await backup.open({}, random.below(40 * attempt) / 2))) return;
     } catch (thrown) {
       if (!isErrno(thrown, 'ENOTCONN')) throw thrown;
     }
+  }
 }
 
 async function backUp(backup: TestBackup, random: Random, sender: Outgoing): Promise<void> {
@@ -55,7 +60,7 @@ async function backUp(backup: TestBackup, random: Random, sender: Outgoing): Pro
 /** Restores into a new pool, with an interruption. */
 async function restore(test: Test, store: Repository, random: Random, point: Point, path: readonly string[] = []) {
   const pool = await openPool(test);
-const sender = await store.outgoing(point, path);
+  const sender = await store.outgoing(point, path);
   const all = await changesOf(sender);
   const options = { pool: TARGET, path: ['copy'], transfer: sender.transfer, from: 'any', promote: true } as const;
   const first = await pool.namespace.mirrors.incoming(options);
@@ -77,13 +82,19 @@ async function history(test: Test, seed: number): Promise<number> {
   const states = new Map<string, { whole: Record<string, unknown>; part: Record<string, unknown> }>();
   for (let round = 1; round <= byTier(4, 7); round++) {
     await changes.run(round === 1 ? 120 : random.below(120));
-    states.set(`s${round}`, { whole: await describeTree(source.namespace, []), part: await describeTree(source.namespace, TOP) });
+    states.set(`s${round}`, {
+      whole: await describeTree(source.namespace, []),
+      part: await describeTree(source.namespace, TOP),
+    });
     await source.namespace.snapshots.create(`s${round}`);
     const points = await (await backup.open()).points();
-    const base = random.below(8) === 0 ? undefined : random.below(4) === 0 ? points[random.below(points.length)] : points.at(-1);
+    const base =
+      random.below(8) === 0 ? undefined : random.below(4) === 0 ? points[random.below(points.length)] : points.at(-1);
     await backUp(backup, random, await outgoing(source, `s${round}`, base?.state.name));
     const removed = points.filter(() => random.below(3) === 0);
-    await persist(backup, random, (store) => store.expire(removed, { isThorough: random.below(2) === 0 }).then(() => true));
+    await persist(backup, random, (store) =>
+      store.expire(removed, { isThorough: random.below(2) === 0 }).then(() => true),
+    );
     for (const { state } of removed) states.delete(state.name);
   }
   const store = await backup.open();
@@ -97,7 +108,9 @@ async function history(test: Test, seed: number): Promise<number> {
     const { name } = point.state;
     const { whole, part } = must(states.get(name), name);
     assertSameTree(await restore(test, store, random, point), whole, name);
-    if (point === points.at(-1)) assertSameTree(await restore(test, store, random, point, TOP), part, `a part of ${name}`);
+    if (point === points.at(-1)) {
+      assertSameTree(await restore(test, store, random, point, TOP), part, `a part of ${name}`);
+    }
     assert.equal((await store.accounts(point))?.toString(), name);
   }
   await store.expire(points);
@@ -107,7 +120,8 @@ async function history(test: Test, seed: number): Promise<number> {
 }
 
 const [first = 1, last = byTier(1, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
-for (let seed = first; seed <= last; seed++)
+for (let seed = first; seed <= last; seed++) {
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'points were restored');
   });
+}

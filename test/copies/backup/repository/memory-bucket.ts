@@ -1,4 +1,7 @@
-/** A bucket in memory. It can be full, keep versions and retain them, and a client can die at any request, before or after its effect. */
+/**
+ * A bucket in memory. It can be full, keep versions and retain them, and a client can die at any request, before or
+ * after its effect.
+ */
 import { must } from '../../../../src/base/assert.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import type { Protection, VersionedClient } from '../../../../src/data/disk/s3/versioned-client.js';
@@ -30,13 +33,14 @@ export class MemoryBucket {
 
   copy(): MemoryBucket {
     const copy = new MemoryBucket(this.protection);
-    for (const [key, versions] of this.objects)
+    for (const [key, versions] of this.objects) {
       copy.objects.set(
         key,
         versions.map((version) => ({ ...version })),
       );
+    }
     copy.nowSeconds = this.nowSeconds;
-copy.#versions = this.#versions;
+    copy.#versions = this.#versions;
     return copy;
   }
 
@@ -44,7 +48,7 @@ copy.#versions = this.#versions;
   rot(key: string, offset = -1): void {
     const version = must(this.objects.get(key)?.[0], key);
     const content = Buffer.from(version.content ?? '');
-version.content = content;
+    version.content = content;
     const at = offset < 0 ? content.length + offset : offset;
     content.writeUInt8(content.readUInt8(at) ^ 1, at);
   }
@@ -75,17 +79,20 @@ version.content = content;
     const { isVersioned, retention } = this.protection;
     const retainedUntilSeconds = content === undefined ? 0 : this.nowSeconds + (retention?.seconds ?? -1);
     const older = isVersioned ? (this.objects.get(key) ?? []) : [];
-    if (content === undefined && !isVersioned) this.objects.delete(key);
-    else {
-this.#versions++;
-this.objects.set(key, [...older, { id: String(this.#versions), content, retainedUntilSeconds }]);
-}
+    if (content === undefined && !isVersioned) {
+      this.objects.delete(key);
+    } else {
+      this.#versions++;
+      this.objects.set(key, [...older, { id: String(this.#versions), content, retainedUntilSeconds }]);
+    }
   }
 
   /** Deletes the versions of a key that are not retained. Returns false if one is left. */
   purge(key: string, id?: string): boolean {
     const isMeant = (version: Version): boolean => id === undefined || version.id === id;
-    const left = (this.objects.get(key) ?? []).filter((version) => !isMeant(version) || version.retainedUntilSeconds > this.nowSeconds);
+    const left = (this.objects.get(key) ?? []).filter(
+      (version) => !isMeant(version) || version.retainedUntilSeconds > this.nowSeconds,
+    );
     if (left.length === 0) this.objects.delete(key);
     else this.objects.set(key, left);
     return !left.some(isMeant);
@@ -118,8 +125,9 @@ this.objects.set(key, [...older, { id: String(this.#versions), content, retained
         await options?.pace?.(content.length);
         await request(`PUT ${key}`, () => {
           if (this.get(key) !== undefined) throw new OperatingError('EEXIST', 'the key is taken');
-          if (this.capacityBytes < Infinity && this.bytes() + content.length > this.capacityBytes)
+          if (this.capacityBytes < Infinity && this.bytes() + content.length > this.capacityBytes) {
             throw new OperatingError('ENOSPC', 'the store is full');
+          }
           this.set(key, content);
         });
       },
@@ -127,7 +135,8 @@ this.objects.set(key, [...older, { id: String(this.#versions), content, retained
         request(
           `GET ${key}`,
           () => {
-            const content = version === undefined ? this.get(key) : this.objects.get(key)?.find(({ id }) => id === version)?.content;
+            const content =
+              version === undefined ? this.get(key) : this.objects.get(key)?.find(({ id }) => id === version)?.content;
             if (content === undefined) throw new OperatingError('ENOENT', 'no such object');
             return Buffer.from(content.subarray(offset, offset + bytes));
           },
@@ -136,10 +145,14 @@ this.objects.set(key, [...older, { id: String(this.#versions), content, retained
       delete: (keys) => request(`DELETE ${keys.join()}`, () => keys.forEach((key) => this.set(key, undefined))),
       list: ({ prefix, token = '' }) =>
         request(`LIST ${prefix}`, () => {
-          const keys = this.keys(prefix).filter((key) => key > token && !this.hidden.has(key) && this.get(key) !== undefined);
-          const objects = keys
-            .slice(0, this.pageKeys)
-            .map((key) => ({ key, bytes: this.get(key)?.length ?? 0, modifiedMs: Number(this.objects.get(key)?.at(-1)?.id) }));
+          const keys = this.keys(prefix).filter(
+            (key) => key > token && !this.hidden.has(key) && this.get(key) !== undefined,
+          );
+          const objects = keys.slice(0, this.pageKeys).map((key) => ({
+            key,
+            bytes: this.get(key)?.length ?? 0,
+            modifiedMs: Number(this.objects.get(key)?.at(-1)?.id),
+          }));
           return { objects, prefixes: [], next: keys.length > this.pageKeys ? objects.at(-1)?.key : undefined };
         }),
       versions: {
@@ -147,7 +160,8 @@ this.objects.set(key, [...older, { id: String(this.#versions), content, retained
         list: (prefix, from) =>
           request(`LIST ${prefix}`, () => {
             const all = versionsOf(prefix).filter(
-              ({ key, version }) => !from || key > from.key || (key === from.key && Number(version) < Number(from.version)),
+              ({ key, version }) =>
+                !from || key > from.key || (key === from.key && Number(version) < Number(from.version)),
             );
             const versions = all.slice(0, this.pageKeys);
             return { versions, next: all.length > this.pageKeys ? versions.at(-1) : undefined };
@@ -159,7 +173,9 @@ this.objects.set(key, [...older, { id: String(this.#versions), content, retained
         retain: (key, id, _, untilSeconds) =>
           request(`RETAIN ${key}`, () => {
             const version = this.objects.get(key)?.find((each) => each.id === id);
-            if (version !== undefined) version.retainedUntilSeconds = Math.max(version.retainedUntilSeconds, untilSeconds);
+            if (version !== undefined) {
+              version.retainedUntilSeconds = Math.max(version.retainedUntilSeconds, untilSeconds);
+            }
           }),
       },
     };

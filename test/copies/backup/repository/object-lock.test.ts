@@ -24,7 +24,9 @@ t.test('a point survives the loss of all that is not retained for as long as its
     harmed.bucket.nowSeconds += 7 * DAY_SECONDS - 1;
     for (const key of harmed.bucket.keys()) {
       harmed.bucket.purge(key);
-      if (harmed.bucket.objects.has(key)) for (const content of [Buffer.from('other'), undefined]) harmed.bucket.set(key, content);
+      if (harmed.bucket.objects.has(key)) {
+        for (const content of [Buffer.from('other'), undefined]) harmed.bucket.set(key, content);
+      }
     }
     assert.deepEqual(await restoredAll(await harmed.open()), { [base]: FILES.two });
   }
@@ -37,7 +39,10 @@ t.test('a retained point stays listed, and expires later', async (t) => {
   const store = await backup.open();
   t.match(await store.expire([one]), { removedPoints: 0, retainedPoints: 1 });
   // The clock of this machine is ahead, so the store is the one that refuses.
-  const clock = { ...backup.options.clock, now: () => ({ seconds: backup.bucket.nowSeconds + 8 * DAY_SECONDS, nanoseconds: 0 }) };
+  const clock = {
+    ...backup.options.clock,
+    now: () => ({ seconds: backup.bucket.nowSeconds + 8 * DAY_SECONDS, nanoseconds: 0 }),
+  };
   t.match(await (await backup.open({ clock })).expire([one]), { removedPoints: 0, retainedPoints: 1 });
   t.strictSame(await restoredAll(await backup.open()), { one: FILES.one, two: FILES.two });
   backup.bucket.nowSeconds += 8 * DAY_SECONDS;

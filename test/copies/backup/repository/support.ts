@@ -8,8 +8,20 @@ import { uuid } from '../../../../src/base/data/schemas.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import type { Transfer, TreeState } from '../../../../src/metadata/index/schema/mirror-rows.js';
 import type { Outgoing } from '../../../../src/engine/namespace/api/mirrors.js';
-import { type Change, isContent, type NodeAttributes, type Position, Resumption } from '../../../../src/engine/namespace/api/tree-changes.js';
-import type { Repository, IncomingOptions, Point, RepositoryKey, RepositoryOptions } from '../../../../src/copies/backup/repository/api.js';
+import {
+  type Change,
+  isContent,
+  type NodeAttributes,
+  type Position,
+  Resumption,
+} from '../../../../src/engine/namespace/api/tree-changes.js';
+import type {
+  Repository,
+  IncomingOptions,
+  Point,
+  RepositoryKey,
+  RepositoryOptions,
+} from '../../../../src/copies/backup/repository/api.js';
 import { newRepositoryKey } from '../../../../src/copies/backup/repository/keys.js';
 import { createRepository, openRepository } from '../../../../src/copies/backup/repository/open-repository.js';
 import { MemoryBucket } from './memory-bucket.js';
@@ -20,7 +32,9 @@ const EMPTY = Buffer.alloc(0);
 
 /** Returns bytes that do not compress. */
 export function noise(seed: number, bytes: number): Buffer {
-  return createCipheriv('aes-256-ctr', createHash('sha256').update(String(seed)).digest(), Buffer.alloc(16)).update(Buffer.alloc(bytes));
+  return createCipheriv('aes-256-ctr', createHash('sha256').update(String(seed)).digest(), Buffer.alloc(16)).update(
+    Buffer.alloc(bytes),
+  );
 }
 
 /** It is random, and so needs no Argon2id. */
@@ -60,7 +74,12 @@ const idOf = (text: string): TreeState['id'] => parse(uuid, createHash('md5').up
 const stateOf = (name: string): TreeState => ({ id: idOf(name), name, createdSeconds: TIME.seconds });
 
 export function transferOf(target: string, base?: string, pool = 'pool'): Transfer {
-  return { source: idOf(pool), path: '/top', target: stateOf(target), ...(base !== undefined && { base: stateOf(base) }) };
+  return {
+    source: idOf(pool),
+    path: '/top',
+    target: stateOf(target),
+    ...(base !== undefined && { base: stateOf(base) }),
+  };
 }
 
 function attributesOf(mode: number, size = 0): NodeAttributes {
@@ -107,22 +126,26 @@ export function senderOf(transfer: Transfer, all: Iterable<Change>): Pick<Outgoi
   async function* changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
     let batch: Change[] = [];
-let bytes = 0;
+    let bytes = 0;
     for (const change of all) {
       if (isContent(change) ? change.offset < resumption.contentOffset : !resumption.needs(change)) continue;
       batch.push(change);
       bytes += change.kind === 'data' ? change.bytes : 256;
-if (bytes < MiB) continue;
+      if (bytes < MiB) continue;
       yield batch;
       batch = [];
-bytes = 0;
+      bytes = 0;
     }
     yield batch;
   }
   return { transfer, changes };
 }
 
-export async function pump(store: Repository, sender: Pick<Outgoing, 'transfer' | 'changes'>, options?: IncomingOptions): Promise<Point> {
+export async function pump(
+  store: Repository,
+  sender: Pick<Outgoing, 'transfer' | 'changes'>,
+  options?: IncomingOptions,
+): Promise<Point> {
   const incoming = await store.incoming(sender.transfer, options);
   try {
     for await (const changes of sender.changes(incoming.position)) await incoming.add(changes);
@@ -132,27 +155,40 @@ export async function pump(store: Repository, sender: Pick<Outgoing, 'transfer' 
   }
 }
 
-export function save(store: Repository, target: string, base: string | undefined, changes: Iterable<Change>): Promise<Point> {
+export function save(
+  store: Repository,
+  target: string,
+  base: string | undefined,
+  changes: Iterable<Change>,
+): Promise<Point> {
   return pump(store, senderOf(transferOf(target, base), changes));
 }
 
 export const digestOf = (content: Buffer): string => createHash('md5').update(content).digest('hex');
 
 /** Returns the digest of each file of a point by its path. */
-export async function restored(store: Repository, point: Point, path?: readonly string[]): Promise<Record<string, string>> {
+export async function restored(
+  store: Repository,
+  point: Point,
+  path?: readonly string[],
+): Promise<Record<string, string>> {
   const paths = new Map<number, string>();
-const files = new Map<string, Buffer>();
+  const files = new Map<string, Buffer>();
   let content = EMPTY;
-  for await (const changes of (await store.outgoing(point, path)).changes())
-    for (const change of changes)
-      if (change.kind === 'data') change.data.copy(content, change.offset);
-      else if (change.kind === 'lost') content.fill('lost', change.offset, change.offset + change.bytes);
-      else if (change.kind === 'node') {
+  for await (const changes of (await store.outgoing(point, path)).changes()) {
+    for (const change of changes) {
+      if (change.kind === 'data') {
+        change.data.copy(content, change.offset);
+      } else if (change.kind === 'lost') {
+        content.fill('lost', change.offset, change.offset + change.bytes);
+      } else if (change.kind === 'node') {
         const { id, place, attributes } = change;
         const at = place.kind === 'name' ? `${paths.get(place.parent) ?? '?'}/${place.name}` : '';
         if (attributes.mode >> 12 === 4) paths.set(id, at);
         else files.set(at.slice(1), (content = Buffer.alloc(attributes.size)));
       }
+    }
+  }
   return Object.fromEntries([...files].map(([name, bytes]) => [name, digestOf(bytes)]));
 }
 
@@ -167,8 +203,8 @@ export async function restoredAll(store: Repository): Promise<Record<string, Fil
 }
 
 /**
- * A history of three states. "one" has a large and a small file in one pack. "two" replaces the large one, so that the expiry of "one"
- * rewrites that pack. "three" adds a file.
+ * A history of three states. "one" has a large and a small file in one pack. "two" replaces the large one, so that the
+ * expiry of "one" rewrites that pack. "three" adds a file.
  */
 export const CONTENT = { a: noise(1, 100 * KiB), b: noise(2, 10 * KiB), c: noise(3, 40 * KiB), d: noise(4, 5 * KiB) };
 const a = digestOf(CONTENT.a);
@@ -183,7 +219,9 @@ export const SENDERS = {
 };
 
 /** Returns a store with the points "one" and "two", and the key of the pack that holds "a" and "b". */
-export async function twoPoints(bucket = new MemoryBucket()): Promise<{ backup: TestBackup; one: Point; two: Point; shared: string }> {
+export async function twoPoints(
+  bucket = new MemoryBucket(),
+): Promise<{ backup: TestBackup; one: Point; two: Point; shared: string }> {
   const backup = await TestBackup.create(bucket);
   const store = await backup.open();
   const one = await pump(store, SENDERS.one);

@@ -1,6 +1,7 @@
 /**
- * Runs a private sshd on the loopback address, with temporary keys. Its sessions find the built `ostraka` on their PATH, and use the
- * folders of the receiving pool. Senders reach it as the host `TestSshd.HOST` through an `ssh` of their own, so nothing in ~/.ssh is used.
+ * Runs a private sshd on the loopback address, with temporary keys. Its sessions find the built `ostraka` on their
+ * PATH, and use the folders of the receiving pool. Senders reach it as the host `TestSshd.HOST` through an `ssh` of
+ * their own, so nothing in ~/.ssh is used.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -21,7 +22,8 @@ const sshdProgram = [join(cache, 'usr/sbin/sshd'), '/usr/sbin/sshd'].find((path)
 
 /** The reason to skip a test, or false. */
 export const lacksSshd: string | false =
-  (sshdProgram === undefined || !existsSync('/usr/bin/ssh')) && 'there is no sshd or no ssh: run "sh native/setup.sh long"';
+  (sshdProgram === undefined || !existsSync('/usr/bin/ssh')) &&
+  'there is no sshd or no ssh: run "sh native/setup.sh long"';
 
 export interface SshdOptions {
   /** The default is 127.0.0.1. */
@@ -38,13 +40,22 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-/** sshd wants to know the user whom the package would have added. Without that user, it gets a user database of its own. */
+/**
+ * sshd wants to know the user whom the package would have added. Without that user, it gets a user database of its own.
+ */
 async function withSshdUser(folder: string): Promise<string[]> {
   await mkdir('/run/sshd', { recursive: true, mode: 0o755 });
   const users = await readFile('/etc/passwd', 'utf8');
   if (/^sshd:/m.test(users)) return [];
   await writeFile(join(folder, 'passwd'), `${users}sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin\n`);
-  return ['unshare', '--mount', 'sh', '-c', `${detachOtherMounts()}; mount --bind "$0" /etc/passwd && exec "$@"`, join(folder, 'passwd')];
+  return [
+    'unshare',
+    '--mount',
+    'sh',
+    '-c',
+    `${detachOtherMounts()}; mount --bind "$0" /etc/passwd && exec "$@"`,
+    join(folder, 'passwd'),
+  ];
 }
 
 export class TestSshd {
@@ -65,14 +76,21 @@ export class TestSshd {
     leaveNothing(folder);
     const sshd = new TestSshd(folder, await freePort());
     const at = (...names: string[]): string => join(folder, ...names);
-    const write = (path: string, ...lines: string[]): Promise<void> => writeFile(path, `${lines.join('\n')}\n`, { mode: 0o700 });
+    const write = (path: string, ...lines: string[]): Promise<void> =>
+      writeFile(path, `${lines.join('\n')}\n`, { mode: 0o700 });
     for (const name of ['client', 'server']) await mkdir(at(name));
     for (const name of ['host', 'user']) await run('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', at(name)]);
     await write(at('known_hosts'), `* ${await readFile(at('host.pub'), 'utf8')}`);
     await write(
       at('ssh_config'),
-      `HostName ${address}`, `Port ${sshd.port}`, `IdentityFile ${at('user')}`, 'IdentitiesOnly yes', 'IdentityAgent none',
-      `UserKnownHostsFile ${at('known_hosts')}`, 'GlobalKnownHostsFile /dev/null', 'UpdateHostKeys no',
+      `HostName ${address}`,
+      `Port ${sshd.port}`,
+      `IdentityFile ${at('user')}`,
+      'IdentitiesOnly yes',
+      'IdentityAgent none',
+      `UserKnownHostsFile ${at('known_hosts')}`,
+      'GlobalKnownHostsFile /dev/null',
+      'UpdateHostKeys no',
     );
     await write(at('client', 'ssh'), '#!/bin/sh', `exec /usr/bin/ssh -F ${shellWord(at('ssh_config'))} "$@"`);
     // A session must see the disks as the test has mounted them.
@@ -81,11 +99,20 @@ export class TestSshd {
       '#!/bin/sh',
       `exec nsenter --mount --target ${process.pid} ${shellWord(process.execPath)} ${shellWord(mainProgram)} "$@"`,
     );
-    const variables = Object.entries(receiver).flatMap(([name, value]) => (/^OSTRAKA_\w+_DIR$/.test(name) ? [`${name}=${value}`] : []));
+    const variables = Object.entries(receiver).flatMap(([name, value]) =>
+      /^OSTRAKA_\w+_DIR$/.test(name) ? [`${name}=${value}`] : [],
+    );
     await write(
       at('sshd_config'),
-      `ListenAddress ${address}:${sshd.port}`, `HostKey ${at('host')}`, `AuthorizedKeysFile ${at('authorized_keys')}`, 'PidFile none',
-      'StrictModes no', 'UsePAM no', 'AuthenticationMethods publickey', 'PermitUserRC no', 'DisableForwarding yes',
+      `ListenAddress ${address}:${sshd.port}`,
+      `HostKey ${at('host')}`,
+      `AuthorizedKeysFile ${at('authorized_keys')}`,
+      'PidFile none',
+      'StrictModes no',
+      'UsePAM no',
+      'AuthenticationMethods publickey',
+      'PermitUserRC no',
+      'DisableForwarding yes',
       // With another HOME, the shell reads no start-up file of the user.
       `SetEnv ${[...variables, `HOME=${folder}`, `PATH=${at('server')}:/usr/bin:/bin:/usr/sbin:/sbin`].map((each) => `"${each}"`).join(' ')}`,
     );
@@ -99,7 +126,10 @@ export class TestSshd {
       '-f',
       at('sshd_config'),
     ];
-    const child = spawn(program, words, { env: { PATH: process.env.PATH, OSTRAKA_SSHD: folder }, stdio: ['ignore', 'ignore', 'pipe'] });
+    const child = spawn(program, words, {
+      env: { PATH: process.env.PATH, OSTRAKA_SSHD: folder },
+      stdio: ['ignore', 'ignore', 'pipe'],
+    });
     let log = '';
     child.stderr.setEncoding('utf8').on('data', (text: string) => (log = (log + text).slice(-4000)));
     t.teardown(async () => {
@@ -108,14 +138,22 @@ export class TestSshd {
       await sshd.killSessions();
       await rm(folder, { recursive: true, force: true });
     });
-    await until('sshd listens', async () => log.includes('Server listening') || Promise.reject(new Error(log)), 30_000, 20);
+    await until(
+      'sshd listens',
+      async () => log.includes('Server listening') || Promise.reject(new Error(log)),
+      30_000,
+      20,
+    );
     return sshd;
   }
 
   /** Accepts the user's key, and restricts it to `forcedCommand` if one is given. */
   async authorise(forcedCommand?: string): Promise<void> {
     const restriction = forcedCommand === undefined ? '' : `restrict,command="${forcedCommand}" `;
-    await writeFile(join(this.folder, 'authorized_keys'), restriction + (await readFile(join(this.folder, 'user.pub'), 'utf8')));
+    await writeFile(
+      join(this.folder, 'authorized_keys'),
+      restriction + (await readFile(join(this.folder, 'user.pub'), 'utf8')),
+    );
   }
 
   /** Puts the test's `ssh` on the PATH of a sender. Call it before the sender's daemon starts. */

@@ -40,18 +40,30 @@ t.test('a pool receives them', async (t) => {
   t.equal(String(await namespace.readlink(await inoAt(namespace, ['link']))), 'docs/report');
   t.equal(await codeOf(async () => contentOf(namespace, await inoAt(namespace, ['lost']))), 'EIO');
   const bucket = must(namespace.objects.buckets.get('photos'), 'the bucket');
-  const { versions } = await namespace.objects.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 10 });
+  const { versions } = await namespace.objects.versions.list(bucket, {
+    prefix: '',
+    delimiter: '',
+    after: '',
+    limit: 10,
+  });
   t.same(
     versions.map(({ key }) => key),
     ['a.txt', 'a.txt', 'b.txt', 'b.txt'],
   );
   const oldest = await namespace.objects.head(bucket, 'a.txt', versions[1]?.version);
-  t.match(oldest, { size: 5, etag: '8b04d5e3775d298e78455efc5ca404d5', checksum: { algorithm: 'CRC32', value: 'knHuVw==' } });
+  t.match(oldest, {
+    size: 5,
+    etag: '8b04d5e3775d298e78455efc5ca404d5',
+    checksum: { algorithm: 'CRC32', value: 'knHuVw==' },
+  });
   const old = await namespace.snapshots.tree(must(namespace.snapshots.get('one'), 'the snapshot')).lookup(1, 'gone');
   t.equal(old?.size, 1);
   await checkRows(pool.index);
 });
 
 t.test('a later format is refused', async (t) => {
-  t.equal(await codeOf(async () => receiveStream(await openPool(t), Buffer.from(whole).fill(3, 15, 16), [])), 'ENOTSUP');
+  t.equal(
+    await codeOf(async () => receiveStream(await openPool(t), Buffer.from(whole).fill(3, 15, 16), [])),
+    'ENOTSUP',
+  );
 });

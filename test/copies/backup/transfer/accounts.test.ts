@@ -7,7 +7,8 @@ import { exportAccounts, importAccounts } from '../../../../src/copies/backup/tr
 import { codeOf, openPool, type Test } from '../../../engine/namespace/fixture.js';
 
 const SOURCE = newUuid(systemRandom);
-const policy = (Effect: string): string => JSON.stringify({ Version: '2012-10-17', Statement: { Effect, Action: '*', Resource: '*' } });
+const policy = (Effect: string): string =>
+  JSON.stringify({ Version: '2012-10-17', Statement: { Effect, Action: '*', Resource: '*' } });
 const user = (name: string, more: Partial<User> = {}): User => ({
   name,
   uid: 7,
@@ -30,9 +31,9 @@ function populate(edit: AccountEdit): void {
 
 async function open(test: Test) {
   const from = await openPool(test);
-const to = await openPool(test);
+  const to = await openPool(test);
   const sender = from.namespace.objects.accounts;
-const accounts = to.namespace.objects.accounts;
+  const accounts = to.namespace.objects.accounts;
   await sender.edit(populate);
   const carry = (bytes = exportAccounts(sender), source = SOURCE): Promise<string[]> =>
     importAccounts({ accounts, index: to.index }, source, bytes);
@@ -69,7 +70,9 @@ void t.test("the receiver's own accounts stay, and nothing gains access through 
     edit.addKey({ id: 'ANN', secret: 'its own', user: 'bob' });
   });
   const notes = (await carry()).join('\n');
-  for (const named of ['policy "rule"', 'group "staff"', 'user "ann"', 'user "bob"', 'key "ANN"', 'role "ci"']) test.match(notes, named);
+  for (const named of ['policy "rule"', 'group "staff"', 'user "ann"', 'user "bob"', 'key "ANN"', 'role "ci"']) {
+    test.match(notes, named);
+  }
   test.equal(accounts.policy('rule')?.document, policy('Allow'));
   test.same(accounts.user('ann'), user('ann', { disabled: true }));
   test.same(
@@ -82,7 +85,10 @@ void t.test("the receiver's own accounts stay, and nothing gains access through 
 void t.test('an import keeps local edits, what local users depend on, and what another pool sent', async (test) => {
   const { sender, accounts, carry } = await open(test);
   await carry();
-  await accounts.edit((edit) => [edit.putUser(user('bob', { disabled: true })), edit.putUser(user('eve', { groups: ['staff'] }))]);
+  await accounts.edit((edit) => [
+    edit.putUser(user('bob', { disabled: true })),
+    edit.putUser(user('eve', { groups: ['staff'] })),
+  ]);
   await sender.edit((edit) => [edit.putPolicy({ name: 'rule', document: policy('Allow') }), edit.deleteKey('BOB')]);
   const before = exportAccounts(accounts);
   await carry(undefined, newUuid(systemRandom));
@@ -95,8 +101,15 @@ void t.test('an import keeps local edits, what local users depend on, and what a
 void t.test('invalid input changes nothing, and a reserved name becomes a note', async (test) => {
   const { sender, accounts, carry } = await open(test);
   const good = exportAccounts(sender).toString();
-  for (const bad of ['', '[]', good.slice(0, -9), good.replace('"uid":7', '"uid":-1'), good.replace('"name":"bob"', '"name":"ann"')])
+  for (const bad of [
+    '',
+    '[]',
+    good.slice(0, -9),
+    good.replace('"uid":7', '"uid":-1'),
+    good.replace('"name":"bob"', '"name":"ann"'),
+  ]) {
     test.equal(await codeOf(() => carry(Buffer.from(bad))), 'EBADMSG');
+  }
   test.equal(await codeOf(() => carry(Buffer.from(good.replace('"version":1', '"version":3')))), 'ENOTSUP');
   test.equal(accounts.revision, 0);
   await accounts.edit((edit) => edit.deleteUser(edit.putUser(user('bob')).name));

@@ -29,7 +29,11 @@ async function contents(t: Test, disk: Disk): Promise<void> {
   t.equal(await file.size(), 0);
   t.same(await file.read(0, 10), Buffer.alloc(0), 'an empty file reads as nothing');
   await file.write(0, [Buffer.from('hello '), Buffer.alloc(0), Buffer.from('world')]);
-  t.equal(String(await file.read(0, 100)), 'hello world', 'buffers are written one after the other, a read ends at the end');
+  t.equal(
+    String(await file.read(0, 100)),
+    'hello world',
+    'buffers are written one after the other, a read ends at the end',
+  );
   t.equal(String(await file.read(6, 3)), 'wor');
   t.same(await file.read(11, 5), Buffer.alloc(0), 'nothing behind the end');
   await file.write(5000, [Buffer.from('far')]);
@@ -140,7 +144,11 @@ async function space(t: Test, disk: Disk): Promise<void> {
 }
 
 /** Adds the suite's tests to `t`, each on a disk of its own. It leaves out those that `except` names. */
-export function diskConformance(t: Test, make: () => Promise<ConformanceSubject>, except: readonly string[] = []): void {
+export function diskConformance(
+  t: Test,
+  make: () => Promise<ConformanceSubject>,
+  except: readonly string[] = [],
+): void {
   const each = (name: string, run: (t: Test, subject: ConformanceSubject) => Promise<void>): void => {
     if (except.includes(name)) return;
     void t.test(name, async (t) => {

@@ -1,10 +1,19 @@
-/** Defines the conformance suite for the digests and comparisons of every `StripeIo`. The expected values come from the reference codec. */
+/**
+ * Defines the conformance suite for the digests and comparisons of every `StripeIo`. The expected values come from the
+ * reference codec.
+ */
 import type { Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { FRAME_BYTES } from '../../../../src/base/limits.js';
 import { crc32c, encodeShard } from '../../../support/simulated/reference-codec.js';
-import { frameSeed, type ShardFailure, type ShardRecord, type StripeGeometry, type StripeIo } from '../../../../src/data/disk/device/stripe.js';
+import {
+  frameSeed,
+  type ShardFailure,
+  type ShardRecord,
+  type StripeGeometry,
+  type StripeIo,
+} from '../../../../src/data/disk/device/stripe.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
 
 interface Stored {
@@ -15,7 +24,8 @@ interface Stored {
 }
 
 const ELSEWHERE = 1024 * 1024;
-const codesOf = (failures: readonly ShardFailure[]): string[] => failures.map(({ shard, error }) => `${shard} ${error.code}`).sort();
+const codesOf = (failures: readonly ShardFailure[]): string[] =>
+  failures.map(({ shard, error }) => `${shard} ${error.code}`).sort();
 
 function shardsOf({ geometry: { k, m, shardBytes }, data }: Stored): Uint8Array[] {
   const padded = Buffer.concat([data], k * shardBytes);
@@ -27,22 +37,34 @@ function digestsOf(stored: Stored): number[] {
   return shardsOf(stored).map((bytes, shard) => {
     const table = Buffer.alloc(4 * Math.ceil(bytes.length / FRAME_BYTES));
     const { seed } = must(stored.records[shard], 'a record of each shard');
-    for (let frame = 0; 4 * frame < table.length; frame++)
-      table.writeUInt32LE(crc32c(bytes.subarray(frame * FRAME_BYTES, (frame + 1) * FRAME_BYTES), frameSeed(seed, frame)), 4 * frame);
+    for (let frame = 0; 4 * frame < table.length; frame++) {
+      table.writeUInt32LE(
+        crc32c(bytes.subarray(frame * FRAME_BYTES, (frame + 1) * FRAME_BYTES), frameSeed(seed, frame)),
+        4 * frame,
+      );
+    }
     return crc32c(table);
   });
 }
 
 /** Writes other bytes into a shard's record, with valid checksums. */
 async function forge({ io, geometry, records }: Stored, shard: number, bytes: Uint8Array): Promise<void> {
-  await io.store({ k: 1, m: 0, shardBytes: geometry.shardBytes }, bytes, [{ ...must(records[shard], 'a record'), shard: 0 }]);
+  await io.store({ k: 1, m: 0, shardBytes: geometry.shardBytes }, bytes, [
+    { ...must(records[shard], 'a record'), shard: 0 },
+  ]);
 }
 
 export async function storeYieldsDigests(t: Test, stored: Stored): Promise<void> {
   const { io, geometry, data, records } = stored;
   const seeds = records.map(({ seed }) => seed);
   const refused = records.map((record) => ({ ...record, digest: record.shard % 2 === 0 ? undefined : 1 }));
-  const cases = { all: records, none: [], 'no parity': records.slice(0, geometry.k), 'the last': records.slice(-1), 'some fail': refused };
+  const cases = {
+    all: records,
+    none: [],
+    'no parity': records.slice(0, geometry.k),
+    'the last': records.slice(-1),
+    'some fail': refused,
+  };
   for (const [name, written] of Object.entries(cases)) {
     let digests: readonly number[] = [];
     await io.store(geometry, data, written, undefined, false, { seeds, computed: (computed) => (digests = computed) });
@@ -72,7 +94,11 @@ export async function digestsAreCompared(t: Test, stored: Stored): Promise<void>
 
   const target = { ...must(records[1], 'a record'), offset: ELSEWHERE };
   const sources = (all: readonly ShardRecord[]): ShardRecord[] => all.filter(({ shard }) => shard !== 1);
-  t.same(codesOf((await io.remake(geometry, sources(stored.records), [target])).targets), ['1 EILSEQ'], 'made from the wrong shard');
+  t.same(
+    codesOf((await io.remake(geometry, sources(stored.records), [target])).targets),
+    ['1 EILSEQ'],
+    'made from the wrong shard',
+  );
   t.same(codesOf(await io.store(geometry, Buffer.alloc(data.length), [target])), ['1 EILSEQ'], 'made from other data');
   t.equal((await target.file.read(ELSEWHERE, RECORD_HEADER_BYTES)).length, 0, 'neither was written');
   const remade = await io.remake(geometry, sources(records), [target]);

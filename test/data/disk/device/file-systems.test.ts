@@ -1,5 +1,6 @@
 /**
- * Tests on several file systems that freed ranges become free space and that overwriting takes no new space. btrfs must be asked for both.
+ * Tests on several file systems that freed ranges become free space and that overwriting takes no new space. btrfs must
+ * be asked for both.
  */
 import t from 'tap';
 import { Buffer } from 'node:buffer';
@@ -16,7 +17,7 @@ import { run } from '../../../support/run.js';
 
 const FILE_BYTES = 32 * MiB;
 
-for (const fileSystem of ['ext4', 'btrfs'] as const)
+for (const fileSystem of ['ext4', 'btrfs'] as const) {
   t.test(fileSystem, async (t) => {
     const pool = await TestPool.create(t, { disks: 1, loopBytes: 256 * MiB, fileSystem, raw: true });
     const [path = ''] = pool.disks;
@@ -58,6 +59,7 @@ for (const fileSystem of ['ext4', 'btrfs'] as const)
     }
     await file.close();
   });
+}
 
 t.test('a file system that cannot free part of a file', async (t) => {
   const machine = new SimulatedMachine(seededRandom(1));
@@ -69,8 +71,12 @@ t.test('a file system that cannot free part of a file', async (t) => {
   t.same(await disk.list(''), []);
   const good = { directory: '/good', freesParts: true, inMemory: false };
   t.same(fileSystemWarnings([good]), []);
-  t.match(fileSystemWarnings([good, { ...good, directory: '/ntfs', freesParts: false }, { ...good, directory: '/shm', inMemory: true }]), [
-    /in memory[^]*: \/shm\./,
-    /file system of \/ntfs cannot free part of a file/,
-  ]);
+  t.match(
+    fileSystemWarnings([
+      good,
+      { ...good, directory: '/ntfs', freesParts: false },
+      { ...good, directory: '/shm', inMemory: true },
+    ]),
+    [/in memory[^]*: \/shm\./, /file system of \/ntfs cannot free part of a file/],
+  );
 });

@@ -1,11 +1,21 @@
 /**
- * Runs the disk conformance suite on the real disk, and tests what only a real disk meets: other processes, links, moved directories and
- * hung calls.
+ * Runs the disk conformance suite on the real disk, and tests what only a real disk meets: other processes, links,
+ * moved directories and hung calls.
  */
 import t from 'tap';
 import type { Test } from 'tap';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Uuid } from '../../../../src/base/data/ids.js';
@@ -59,7 +69,10 @@ void t.test('directories that are none', async (t) => {
     }),
     { message: 'no superblock' },
   );
-  t.notOk((await (await opened(t, path)).list('')).includes(LOCK_FILE), 'nothing is written to what is no disk of ours');
+  t.notOk(
+    (await (await opened(t, path)).list('')).includes(LOCK_FILE),
+    'nothing is written to what is no disk of ours',
+  );
 });
 
 void t.test('I9: the lock names the process that has it', async (t) => {
@@ -72,7 +85,10 @@ void t.test('I9: the lock names the process that has it', async (t) => {
     try { await directory.lock(); console.log('locked'); } catch (error) { console.log(error.code, error.message, error.hint); }
     await directory.close();`;
   const tryLock = (): string =>
-    execFileSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8', env: { ...process.env, NODE_OPTIONS: '' } });
+    execFileSync(process.execPath, ['--input-type=module', '-e', program], {
+      encoding: 'utf8',
+      env: { ...process.env, NODE_OPTIONS: '' },
+    });
   t.match(tryLock(), new RegExp(`^EBUSY .*process ${process.pid} .*unmount`, 's'));
   const { title } = process;
   process.title = 'ostraka recover p';
@@ -85,11 +101,14 @@ void t.test('I9: the lock names the process that has it', async (t) => {
 void t.test('the directory that was opened, not what its path leads to', async (t) => {
   const path = directoryOf(t);
   const here = join(path, 'here');
-const away = join(path, 'away');
+  const away = join(path, 'away');
   mkdirSync(here);
   const directory = await opened(t, here);
   await directory.identityStillAt(here);
-  t.equal(await directory.externalPath('replica/db').catch((error: unknown) => (error as { code: string }).code), 'ENOENT');
+  t.equal(
+    await directory.externalPath('replica/db').catch((error: unknown) => (error as { code: string }).code),
+    'ENOENT',
+  );
   await directory.makeDirectory('replica');
   t.equal(await directory.externalPath('replica/db'), join(here, 'replica/db'));
   renameSync(here, away);
@@ -115,8 +134,9 @@ void t.test('a probe sees another disk under the same path', async (t) => {
 void t.test('no way out of the directory', async (t) => {
   const path = directoryOf(t);
   const directory = await opened(t, path);
-  for (const bad of ['/etc/passwd', '../x', 'a/../../x', 'a//b', './a', 'a/', '', 'nul\0l', 'x'.repeat(5000)])
+  for (const bad of ['/etc/passwd', '../x', 'a/../../x', 'a//b', './a', 'a/', '', 'nul\0l', 'x'.repeat(5000)]) {
     await t.rejects(directory.open(bad), TypeError, JSON.stringify(bad.slice(0, 20)));
+  }
   symlinkSync('/etc', join(path, 'link'));
   symlinkSync('/etc/passwd', join(path, 'passwd'));
   await t.rejects(directory.open('passwd'), { code: 'ELOOP' });
@@ -143,14 +163,14 @@ void t.test('large reads and writes arrive complete', async (t) => {
 void t.test('a disk that hangs is left behind, the others go on', { timeout: 60_000 }, async (t) => {
   const path = directoryOf(t);
   const slow = join(path, 'slow');
-const good = join(path, 'good');
+  const good = join(path, 'good');
   mkdirSync(slow);
   mkdirSync(good);
   const fifo = join(path, 'fifo');
   spawnSync('mkfifo', [fifo]);
   const io = nativeIo();
   const stalled = await opened(t, slow, 300);
-const fine = await opened(t, good);
+  const fine = await opened(t, good);
   await stalled.lock();
   const file = await stalled.open('file', { create: true, write: true });
   const hung = stalled.call('hang', undefined, undefined, (native, disk) => native.hangForTest(disk, fifo));

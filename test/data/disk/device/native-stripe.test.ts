@@ -1,8 +1,20 @@
-/** Runs the stripe conformance suite on real directories, and tests cases that need a real file system or a hung disk. */
+/**
+ * Runs the stripe conformance suite on real directories, and tests cases that need a real file system or a hung disk.
+ */
 import t from 'tap';
 import type { Test } from 'tap';
 import { spawnSync } from 'node:child_process';
-import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, readSync, rmSync, truncateSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  readSync,
+  rmSync,
+  truncateSync,
+  writeSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { seededRandom } from '../../../../src/base/async/clock.js';
@@ -47,12 +59,15 @@ async function subject(count: number, stallMs = 30_000): Promise<StripeSubject &
     },
     hold: async (file) => {
       if (!(file instanceof NativeFile)) throw new Error('native files');
-      // One for each thread: the writer's open waits for its reader. Of two readers of one, that which comes late would wait for ever.
+      // One for each thread: the writer's open waits for its reader. Of two readers of one, that which comes late would
+      // wait for ever.
       const held = (['hangForTest', 'hangFetchesForTest'] as const).map((hang) => {
         fifos++;
-const fifo = join(root, `fifo${fifos}`);
+        const fifo = join(root, `fifo${fifos}`);
         spawnSync('mkfifo', [fifo]);
-        file.directory.call('hang', undefined, undefined, (native, disk) => native[hang](disk, fifo)).catch(() => undefined);
+        file.directory
+          .call('hang', undefined, undefined, (native, disk) => native[hang](disk, fifo))
+          .catch(() => undefined);
         return fifo;
       });
       return () => {
@@ -70,7 +85,13 @@ type Subject = Awaited<ReturnType<typeof subject>>;
 
 function recordsOf(files: readonly DiskFile[], seed: number, offset = 4096): ShardRecord[] {
   const random = seededRandom(seed);
-  return files.map((file, shard) => ({ shard, file, offset, prefix: random.bytes(RECORD_PREFIX_BYTES), seed: random.below(2 ** 32) }));
+  return files.map((file, shard) => ({
+    shard,
+    file,
+    offset,
+    prefix: random.bytes(RECORD_PREFIX_BYTES),
+    seed: random.below(2 ** 32),
+  }));
 }
 
 function each(name: string, count: number, run: (t: Test, subject: Subject) => Promise<void>, stallMs?: number): void {
@@ -110,53 +131,60 @@ each('the bytes of a record are those of the format', 3, async (t, { io, files }
     const content = all[i] ?? Buffer.alloc(0);
     const header = Buffer.alloc(RECORD_HEADER_BYTES);
     header.set(record.prefix);
-    for (const frame of [0, 1])
+    for (const frame of [0, 1]) {
       header.writeUInt32LE(
         crc32c(content.subarray(frame * FRAME_BYTES, (frame + 1) * FRAME_BYTES), frameSeed(record.seed, frame)),
         256 + 4 * frame,
       );
+    }
     header.writeUInt32LE(crc32c(header.subarray(0, 4092), 0), 4092);
     t.ok(bytes.subarray(0, RECORD_HEADER_BYTES).equals(header), `header of shard ${i}`);
     t.ok(bytes.subarray(RECORD_HEADER_BYTES).equals(content), `frames of shard ${i}`);
   }
 });
 
-each('8 MiB blobs: random ranges with every disk, with two missing, and with one broken', 6, async (t, { io, files, damage, disks }) => {
-  const geometry = { k: 4, m: 2, shardBytes: 2 * MiB };
-  const records = recordsOf(files, 3, 8192);
-  const data = Buffer.alloc(8 * MiB - 99);
-  const random = seededRandom(4);
-  for (let at = 0; at < data.length; at += 4) data.writeUInt32LE(random.below(2 ** 32), Math.min(at, data.length - 4));
-  t.same(await io.store(geometry, data, records), []);
-  const ranges = async (given: readonly ShardRecord[], what: string): Promise<void> => {
-    const wrong = await Promise.all(
-      Array.from({ length: 12 }, async (_, round) => {
-        const offset = random.below(data.length);
-        const out = Buffer.alloc(round === 0 ? data.length : 1 + random.below(data.length - offset));
-        await io.fetch(geometry, given, round === 0 ? 0 : offset, out);
-        return out.equals(data.subarray(round === 0 ? 0 : offset, (round === 0 ? 0 : offset) + out.length)) ? 0 : 1;
-      }),
+each(
+  '8 MiB blobs: random ranges with every disk, with two missing, and with one broken',
+  6,
+  async (t, { io, files, damage, disks }) => {
+    const geometry = { k: 4, m: 2, shardBytes: 2 * MiB };
+    const records = recordsOf(files, 3, 8192);
+    const data = Buffer.alloc(8 * MiB - 99);
+    const random = seededRandom(4);
+    for (let at = 0; at < data.length; at += 4) {
+      data.writeUInt32LE(random.below(2 ** 32), Math.min(at, data.length - 4));
+    }
+    t.same(await io.store(geometry, data, records), []);
+    const ranges = async (given: readonly ShardRecord[], what: string): Promise<void> => {
+      const wrong = await Promise.all(
+        Array.from({ length: 12 }, async (_, round) => {
+          const offset = random.below(data.length);
+          const out = Buffer.alloc(round === 0 ? data.length : 1 + random.below(data.length - offset));
+          await io.fetch(geometry, given, round === 0 ? 0 : offset, out);
+          return out.equals(data.subarray(round === 0 ? 0 : offset, (round === 0 ? 0 : offset) + out.length)) ? 0 : 1;
+        }),
+      );
+      t.same(
+        wrong.filter((is) => is > 0),
+        [],
+        what,
+      );
+    };
+    await ranges(records, 'all there');
+    await ranges(records.slice(2), 'two data shards missing');
+    await ranges(
+      records.filter(({ shard }) => shard !== 1 && shard !== 5),
+      'one data and one parity shard missing',
     );
-    t.same(
-      wrong.filter((is) => is > 0),
-      [],
-      what,
+    const broken = records[2];
+    if (broken) await damage(broken.file, broken.offset + RECORD_HEADER_BYTES + MiB);
+    await ranges(
+      records.filter(({ shard }) => shard !== 0),
+      'one missing, one damaged',
     );
-  };
-  await ranges(records, 'all there');
-  await ranges(records.slice(2), 'two data shards missing');
-  await ranges(
-    records.filter(({ shard }) => shard !== 1 && shard !== 5),
-    'one data and one parity shard missing',
-  );
-  const broken = records[2];
-  if (broken) await damage(broken.file, broken.offset + RECORD_HEADER_BYTES + MiB);
-  await ranges(
-    records.filter(({ shard }) => shard !== 0),
-    'one missing, one damaged',
-  );
-  t.ok((disks[2]?.health.checksumErrors ?? 0) > 0);
-});
+    t.ok((disks[2]?.health.checksumErrors ?? 0) > 0);
+  },
+);
 
 each('records that are cut off, of another blob, or without a file', 3, async (t, { io, files, disks }) => {
   const geometry = { k: 2, m: 1, shardBytes: 4 * FRAME_BYTES };
@@ -169,9 +197,13 @@ each('records that are cut off, of another blob, or without a file', 3, async (t
   const [zero, one, two] = records;
   const wrongPlace = others[0];
   if (!zero || !one || !two || !wrongPlace) throw new Error('three records');
-  t.match(await io.fetch(geometry, [{ ...zero, offset: wrongPlace.offset }, one, two], 0, out), [{ shard: 0, error: { code: 'EBADMSG' } }]);
+  t.match(await io.fetch(geometry, [{ ...zero, offset: wrongPlace.offset }, one, two], 0, out), [
+    { shard: 0, error: { code: 'EBADMSG' } },
+  ]);
   t.ok(out.equals(data));
-  t.match(await io.verify(geometry, [{ ...zero, prefix: wrongPlace.prefix }]), [{ shard: 0, error: { code: 'EBADMSG' } }]);
+  t.match(await io.verify(geometry, [{ ...zero, prefix: wrongPlace.prefix }]), [
+    { shard: 0, error: { code: 'EBADMSG' } },
+  ]);
 
   truncateSync(join(disks[1]?.directory ?? '', 'segment'), 4096 + RECORD_HEADER_BYTES + 3 * FRAME_BYTES);
   out.fill(0);
@@ -179,40 +211,53 @@ each('records that are cut off, of another blob, or without a file', 3, async (t
     { shard: 1, error: { code: 'ENODATA', disk: disks[1]?.directory, path: 'segment' } },
   ]);
   t.ok(out.equals(data), 'a record that is cut off is a missing one');
-  t.same(await io.fetch(geometry, records, geometry.shardBytes, out.subarray(0, FRAME_BYTES)), [], 'what is there of it is good');
+  t.same(
+    await io.fetch(geometry, records, geometry.shardBytes, out.subarray(0, FRAME_BYTES)),
+    [],
+    'what is there of it is good',
+  );
   t.match(await io.fetch(geometry, others, 0, out), [{ shard: 1, error: { code: 'ENODATA' } }]);
   t.ok(out.equals(otherData));
 
   await disks[2]?.close();
-  await t.rejects(io.fetch(geometry, records, 0, out), { code: 'EIO', message: /2 good shards.*shard 2.*was closed.*|shard 1/ });
+  await t.rejects(io.fetch(geometry, records, 0, out), {
+    code: 'EIO',
+    message: /2 good shards.*shard 2.*was closed.*|shard 1/,
+  });
   const failures = await io.store(geometry, data, recordsOf(files, 7, 1 << 20));
   t.match(failures, [{ shard: 2, error: { code: 'EBADF', disk: disks[2]?.directory } }]);
 });
 
-each('short tails: ISA-L hands columns under 64 bytes to functions that crash within node', 6, async (t, { io, files }) => {
-  const geometry = { k: 4, m: 2, shardBytes: 4096 };
-  const random = seededRandom(12);
-  let offset = 0;
-  for (const bytes of [1, 5, 63, 64, 65, 4097, 3 * 4096 + 1, 4 * 4096 - 1]) {
-    offset += 8192;
-const records = recordsOf(files, 11, offset);
-    const data = Buffer.from(random.bytes(bytes));
-    t.same(await io.store(geometry, data, records), []);
-    const out = Buffer.alloc(bytes);
-    t.same(await io.fetch(geometry, records.slice(2), 0, out), []);
-    t.ok(out.equals(data), `${bytes} bytes`);
-    const last = Buffer.alloc(1);
-    t.same(await io.fetch(geometry, records.slice(2), bytes - 1, last), []);
-    t.equal(last[0], data[bytes - 1]);
-  }
-});
+each(
+  'short tails: ISA-L hands columns under 64 bytes to functions that crash within node',
+  6,
+  async (t, { io, files }) => {
+    const geometry = { k: 4, m: 2, shardBytes: 4096 };
+    const random = seededRandom(12);
+    let offset = 0;
+    for (const bytes of [1, 5, 63, 64, 65, 4097, 3 * 4096 + 1, 4 * 4096 - 1]) {
+      offset += 8192;
+      const records = recordsOf(files, 11, offset);
+      const data = Buffer.from(random.bytes(bytes));
+      t.same(await io.store(geometry, data, records), []);
+      const out = Buffer.alloc(bytes);
+      t.same(await io.fetch(geometry, records.slice(2), 0, out), []);
+      t.ok(out.equals(data), `${bytes} bytes`);
+      const last = Buffer.alloc(1);
+      t.same(await io.fetch(geometry, records.slice(2), bytes - 1, last), []);
+      t.equal(last[0], data[bytes - 1]);
+    }
+  },
+);
 
 each('a file without write access fails its shard alone', 2, async (t, { io, files, disks }) => {
   const geometry = { k: 1, m: 1, shardBytes: 4096 };
   const readOnly = await disks[1]?.open('segment');
   const [first] = files;
   if (!first || !readOnly) throw new Error('two files');
-  t.match(await io.store(geometry, Buffer.alloc(10, 1), recordsOf([first, readOnly], 8)), [{ shard: 1, error: { code: 'EBADF' } }]);
+  t.match(await io.store(geometry, Buffer.alloc(10, 1), recordsOf([first, readOnly], 8)), [
+    { shard: 1, error: { code: 'EBADF' } },
+  ]);
   t.equal(disks[1]?.health.writeErrors, 1);
   t.equal(disks[0]?.health.writeErrors, 0);
 });
@@ -285,7 +330,11 @@ each('arguments that cannot be are refused before anything starts', 2, async (t,
     ['text for bytes', () => io.store(1, 1, 4096, good, prefix, 'x' as unknown as Uint8Array, 0, false, row())],
   ];
   for (const [what, attempt] of attempts) t.throws(attempt, TypeError, what);
-  t.same(await new NativeStripeIo().fetch(geometry, recordsOf(files, 1), 5, new Uint8Array(0)), [], 'nothing of something is fine');
+  t.same(
+    await new NativeStripeIo().fetch(geometry, recordsOf(files, 1), 5, new Uint8Array(0)),
+    [],
+    'nothing of something is fine',
+  );
   await t.rejects(new NativeStripeIo().fetch(geometry, [], 0, new Uint8Array(1)), { code: 'EIO' });
   t.same(disks[0]?.health.readErrors, 0);
 });

@@ -1,5 +1,6 @@
 /**
- * Tests the reserve for a full disk. It is allocated while there is ample space, released when there is none, and allocated again later.
+ * Tests the reserve for a full disk. It is allocated while there is ample space, released when there is none, and
+ * allocated again later.
  */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
@@ -50,15 +51,18 @@ void t.test('taken, released, and taken again', async (t) => {
   await next.check();
 });
 
-void t.test('none where the file system allocates nothing in advance: what is not taken does not count as free', async (t) => {
-  const machine = new SimulatedMachine(seededRandom(1));
-  const medium = machine.addDisk('/d', { capacityBytes: 256 * MiB });
-  medium.wholeFiles = true;
-  const reserve = new ReserveFile(machine.open('/d'), () => {
-    t.fail('nothing was taken');
-  });
-  await reserve.check();
-  await reserve.check();
-  t.equal(reserve.heldBytes, 0);
-  t.notOk(medium.has('ostraka.reserve'));
-});
+void t.test(
+  'none where the file system allocates nothing in advance: what is not taken does not count as free',
+  async (t) => {
+    const machine = new SimulatedMachine(seededRandom(1));
+    const medium = machine.addDisk('/d', { capacityBytes: 256 * MiB });
+    medium.wholeFiles = true;
+    const reserve = new ReserveFile(machine.open('/d'), () => {
+      t.fail('nothing was taken');
+    });
+    await reserve.check();
+    await reserve.check();
+    t.equal(reserve.heldBytes, 0);
+    t.notOk(medium.has('ostraka.reserve'));
+  },
+);

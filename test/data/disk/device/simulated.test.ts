@@ -87,32 +87,35 @@ void t.test('the death of the daemon keeps what the kernel has', async (t) => {
   t.equal(String(await (await machine.open('/d').open('a')).read(0, 4)), 'kept');
 });
 
-void t.test('torn writes: over many seeds every mixture of old and new sectors is seen, and nothing else', async (t) => {
-  const seen = new Set<string>();
-  for (let seed = 0; seed < 400; seed++) {
-    const machine = machineWith('/d', seed);
-    const file = await machine.open('/d').open('a', { create: true, write: true });
-    await file.write(0, [Buffer.alloc(3 * SECTOR_BYTES, 'o')]);
-    await file.sync();
-    await machine.open('/d', false).syncDirectory('');
-    await file.write(0, [Buffer.alloc(3 * SECTOR_BYTES, 'n')]);
-    machine.crash({ power: true });
-    const after = await (await machine.open('/d').open('a')).read(0, 4 * SECTOR_BYTES);
-    t.equal(after.length, 3 * SECTOR_BYTES);
-    let pattern = '';
-    for (let sector = 0; sector < 3; sector++) {
-      const bytes = after.subarray(sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES);
-      const first = String.fromCharCode(bytes[0] ?? 0);
-      t.ok(
-        bytes.every((byte) => byte === bytes[0]),
-        'a sector is whole',
-      );
-      pattern += first;
+void t.test(
+  'torn writes: over many seeds every mixture of old and new sectors is seen, and nothing else',
+  async (t) => {
+    const seen = new Set<string>();
+    for (let seed = 0; seed < 400; seed++) {
+      const machine = machineWith('/d', seed);
+      const file = await machine.open('/d').open('a', { create: true, write: true });
+      await file.write(0, [Buffer.alloc(3 * SECTOR_BYTES, 'o')]);
+      await file.sync();
+      await machine.open('/d', false).syncDirectory('');
+      await file.write(0, [Buffer.alloc(3 * SECTOR_BYTES, 'n')]);
+      machine.crash({ power: true });
+      const after = await (await machine.open('/d').open('a')).read(0, 4 * SECTOR_BYTES);
+      t.equal(after.length, 3 * SECTOR_BYTES);
+      let pattern = '';
+      for (let sector = 0; sector < 3; sector++) {
+        const bytes = after.subarray(sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES);
+        const first = String.fromCharCode(bytes[0] ?? 0);
+        t.ok(
+          bytes.every((byte) => byte === bytes[0]),
+          'a sector is whole',
+        );
+        pattern += first;
+      }
+      seen.add(pattern);
     }
-    seen.add(pattern);
-  }
-  t.same([...seen].sort(), ['nnn', 'nno', 'non', 'noo', 'onn', 'ono', 'oon', 'ooo']);
-});
+    t.same([...seen].sort(), ['nnn', 'nno', 'non', 'noo', 'onn', 'ono', 'oon', 'ooo']);
+  },
+);
 
 void t.test('calls in flight at a crash took effect or not, and fail', async (t) => {
   const lengths = new Set<number>();
@@ -143,7 +146,9 @@ void t.test('the scheduler chooses the order in which calls complete', async (t)
     waiting.push({ operation, run });
   };
   const order: string[] = [];
-  const calls = ['first', 'second', 'third'].map((text) => file.write(0, [Buffer.from(text)]).then(() => order.push(text)));
+  const calls = ['first', 'second', 'third'].map((text) =>
+    file.write(0, [Buffer.from(text)]).then(() => order.push(text)),
+  );
   t.same(
     waiting.map(({ operation }) => operation),
     [1, 2, 3].map(() => ({ disk: '/d', kind: 'write', path: 'a' })),
@@ -260,7 +265,12 @@ void t.test('a file system that turns read-only is read, and changes nothing', a
   const file = await disk.open('a', { create: true, write: true });
   await file.write(0, [Buffer.from('x')]);
   machine.medium('/d').readOnly = true;
-  const refused = [file.write(0, [Buffer.from('y')]), disk.open('a', { write: true }), disk.makeDirectory('b'), disk.unlink('a')];
+  const refused = [
+    file.write(0, [Buffer.from('y')]),
+    disk.open('a', { write: true }),
+    disk.makeDirectory('b'),
+    disk.unlink('a'),
+  ];
   t.same(await Promise.all(refused.map(code)), ['EROFS', 'EROFS', 'EROFS', 'EROFS']);
   t.equal((await (await disk.open('a')).read(0, 1)).toString(), 'x');
   machine.medium('/d').readOnly = false;

@@ -1,6 +1,6 @@
 /**
- * Defines the conformance suite for every `StripeIo`. stripe.test.ts runs it on simulated disks and native-stripe.test.ts on real ones.
- * `damage` flips a bit of a file without going through the disk.
+ * Defines the conformance suite for every `StripeIo`. stripe.test.ts runs it on simulated disks and
+ * native-stripe.test.ts on real ones. `damage` flips a bit of a file without going through the disk.
  */
 import type { Test } from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
@@ -40,7 +40,8 @@ async function store(t: Test, subject: StripeSubject, geometry: StripeGeometry, 
   return { ...subject, geometry, data, records };
 }
 
-const shardsOf = (failures: readonly { shard: number }[]): number[] => failures.map(({ shard }) => shard).sort((a, b) => a - b);
+const shardsOf = (failures: readonly { shard: number }[]): number[] =>
+  failures.map(({ shard }) => shard).sort((a, b) => a - b);
 
 async function roundTrip(t: Test, { io, geometry, data, records }: Stored): Promise<void> {
   const whole = Buffer.alloc(data.length);
@@ -105,20 +106,26 @@ async function misplaced(t: Test, { io, geometry, data, records }: Stored): Prom
   const failures = await io.fetch(geometry, wrong, 0, out);
   t.same(shardsOf(failures), [0, 1], 'another seed, another identity');
   t.ok(out.equals(data));
-  t.same(shardsOf(await io.fetch(geometry, [{ ...zero, offset: 1 << 24 }, ...records.slice(1)], 0, out)), [0], 'nothing there');
+  t.same(
+    shardsOf(await io.fetch(geometry, [{ ...zero, offset: 1 << 24 }, ...records.slice(1)], 0, out)),
+    [0],
+    'nothing there',
+  );
 }
 
 /** Records made of others are as a store writes them. */
 async function remakes(t: Test, { io, geometry, data, records, damage }: Stored): Promise<void> {
   const elsewhere = records.map((record) => ({ ...record, offset: record.offset + (1 << 20) }));
-  const only = (all: readonly ShardRecord[], ...shards: number[]): ShardRecord[] => all.filter(({ shard }) => shards.includes(shard));
-  const recordOf = ({ file, offset }: ShardRecord): Promise<Buffer> => file.read(offset, RECORD_HEADER_BYTES + geometry.shardBytes);
+  const only = (all: readonly ShardRecord[], ...shards: number[]): ShardRecord[] =>
+    all.filter(({ shard }) => shards.includes(shard));
+  const recordOf = ({ file, offset }: ShardRecord): Promise<Buffer> =>
+    file.read(offset, RECORD_HEADER_BYTES + geometry.shardBytes);
   for (const lost of [[0], [5], [1, 4], [2, 3]]) {
     const rest = records.filter(({ shard }) => !lost.includes(shard));
     t.same(await io.remake(geometry, rest, only(elsewhere, ...lost)), { sources: [], targets: [], enough: true });
     for (const shard of lost) {
       const made = elsewhere[shard];
-const stored = records[shard];
+      const stored = records[shard];
       if (!made || !stored) throw new Error('a record');
       t.ok((await recordOf(made)).equals(await recordOf(stored)), `shard ${shard}, byte for byte`);
     }
@@ -141,7 +148,11 @@ const stored = records[shard];
   // A copy of one record, parity too.
   const alone = { k: 1, m: 0, shardBytes: geometry.shardBytes };
   const as = (record: ShardRecord, offset: number): ShardRecord[] => [{ ...record, shard: 0, offset }];
-  t.same(await io.remake(alone, as(five, five.offset), as(five, five.offset + (4 << 20))), { sources: [], targets: [], enough: true });
+  t.same(await io.remake(alone, as(five, five.offset), as(five, five.offset + (4 << 20))), {
+    sources: [],
+    targets: [],
+    enough: true,
+  });
   t.ok((await recordOf({ ...five, offset: five.offset + (4 << 20) })).equals(await recordOf(five)));
 }
 
@@ -158,7 +169,9 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   const hedging = (hedge: () => void): (() => void) => {
     const probes = records
       .filter((record) => !held.has(record))
-      .map((record) => io.fetch({ k: 1, m: 0, shardBytes: geometry.shardBytes }, [{ ...record, shard: 0 }], 0, Buffer.alloc(4096)));
+      .map((record) =>
+        io.fetch({ k: 1, m: 0, shardBytes: geometry.shardBytes }, [{ ...record, shard: 0 }], 0, Buffer.alloc(4096)),
+      );
     hedged.push(Promise.all(probes).then(hedge));
     return () => endings.push('ended');
   };
@@ -202,11 +215,16 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   await Promise.all(hedged);
 }
 
-/** A read that has given up two busy disks, and then depends on one that hangs, asks the first two again. Only local disks do this. */
+/**
+ * A read that has given up two busy disks, and then depends on one that hangs, asks the first two again. Only local
+ * disks do this.
+ */
 export async function asksAgain(t: Test, subject: StripeSubject): Promise<void> {
   const shardBytes = 64 * FRAME_BYTES;
   const { io, geometry, data, records, hold } = await store(t, subject, { k: 4, m: 2, shardBytes }, 4 * shardBytes - 5);
-  const releases = await Promise.all(records.filter(({ shard }) => [0, 1, 4].includes(shard)).map(({ file }) => hold(file)));
+  const releases = await Promise.all(
+    records.filter(({ shard }) => [0, 1, 4].includes(shard)).map(({ file }) => hold(file)),
+  );
   const out = Buffer.alloc(data.length);
   const fetching = io.fetch(geometry, records, 0, out, (hedge) => {
     const timer = setInterval(hedge, 50);
@@ -219,7 +237,10 @@ export async function asksAgain(t: Test, subject: StripeSubject): Promise<void> 
   for (const release of releases) release();
 }
 
-/** A store can stop waiting for a disk. The other disks' records must be intact, and that disk's late write must do no harm. */
+/**
+ * A store can stop waiting for a disk. The other disks' records must be intact, and that disk's late write must do no
+ * harm.
+ */
 async function givesUp(t: Test, { io, geometry, data, records, hold }: Stored): Promise<void> {
   const [slow, ...others] = records;
   if (!slow) throw new Error('a record');
@@ -257,7 +278,12 @@ async function givesUp(t: Test, { io, geometry, data, records, hold }: Stored): 
 
 /** Adds the suite's tests to `t`. `make` gives `count` files on new disks. */
 export function stripeConformance(t: Test, make: (count: number) => Promise<StripeSubject>): void {
-  const each = (name: string, geometry: StripeGeometry, bytes: number, run: (t: Test, stored: Stored) => Promise<void>): void => {
+  const each = (
+    name: string,
+    geometry: StripeGeometry,
+    bytes: number,
+    run: (t: Test, stored: Stored) => Promise<void>,
+  ): void => {
     void t.test(`${name}, ${geometry.k}+${geometry.m} × ${geometry.shardBytes}`, async (t) => {
       const subject = await make(geometry.k + geometry.m);
       try {

@@ -11,7 +11,8 @@ void t.test('known values', async (t) => {
   t.equal(~crc32c(Buffer.from('123456789'), 0xffffffff) >>> 0, 0xe3069283, 'the check value of CRC-32C');
   const ab = Buffer.from('chained');
   t.equal(crc32c(ab.subarray(3), crc32c(ab.subarray(0, 3), 5)), crc32c(ab, 5));
-  // One byte a shard: parity row i of a Cauchy matrix is 1/(i^0), 1/(i^1)…; 1/2 and 1/3 in this field are 0x8e and 0xf4.
+  // One byte a shard: parity row i of a Cauchy matrix is 1/(i^0), 1/(i^1)…; 1/2 and 1/3 in this field are 0x8e and
+  // 0xf4.
   t.same(encodeShard([Buffer.from([1]), Buffer.from([0])], 2), Uint8Array.of(0x8e));
   t.same(encodeShard([Buffer.from([0]), Buffer.from([1])], 2), Uint8Array.of(0xf4));
 });

@@ -1,4 +1,6 @@
-/** Tests membership changes and disk states on simulated disks. test/metadata/quorum covers the log's part in a change. */
+/**
+ * Tests membership changes and disk states on simulated disks. test/metadata/quorum covers the log's part in a change.
+ */
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
 import type { DiskOpener } from '../../../../src/data/disk/identity/disk-opener.js';
@@ -18,14 +20,23 @@ const lets = (): Promise<void> => Promise.resolve();
 void t.test('members change: a disk joins, another one goes', async (t) => {
   const { machine, set, clock, changes, membership } = await openPool(t);
   const joining = machine.addDisk('/d4');
-  const fourth = { number: 4, id: joining.id, role: 'data', state: 'active', voter: false, zone: undefined, directory: '/d4' } as const;
+  const fourth = {
+    number: 4,
+    id: joining.id,
+    role: 'data',
+    state: 'active',
+    voter: false,
+    zone: undefined,
+    directory: '/d4',
+  } as const;
   const added = await set.changeMembership({ ...membership, epoch: 3, members: [...membership.members, fourth] }, lets);
   t.match(added, { epoch: 3, version: 3 }, 'the stamp, then the change');
   t.same(changes, ['4 in']);
   t.equal(states(set), '++++');
   t.equal(set.members()[3]?.returned, true);
-  for (const directory of [...directories, '/d4'])
+  for (const directory of [...directories, '/d4']) {
     t.same((await readSuperblock(machine.open(directory, false))).membership, added, `${directory} knows it`);
+  }
   // One that is away misses it, and gets it when it is back.
   const away = machine.unmount('/d3');
   await clock.advance(1000);
@@ -43,27 +54,38 @@ void t.test('members change: a disk joins, another one goes', async (t) => {
   t.match(failures, [{ directory: '/d4', error: { code: 'ESTALE', message: /is no longer a disk of pool "photos"/ } }]);
 });
 
-void t.test('a disk that joins is opened once, also where that takes longer than until the next look at all disks', async (t) => {
-  const { machine, membership } = await newPool();
-  const opener = simulatedOpener(machine);
-  const clock = new ManualClock();
-  let opened = 0;
-  const slow: DiskOpener = {
-    ...opener,
-    openDisk: async (path, identify, forReading) => {
-      if (path === '/d4' && opened++ === 0) await clock.advance(1000);
-      return opener.openDisk(path, identify, forReading);
-    },
-  };
-  const set = await openWatchedDiskSet({ opener: slow, clock, membership, log: () => undefined });
-  t.teardown(() => set.close());
-  const { id } = machine.addDisk('/d4');
-  const fourth = { number: 4, id, role: 'data', state: 'active', voter: false, zone: undefined, directory: '/d4' } as const;
-  await set.changeMembership({ ...membership, epoch: 3, members: [...membership.members, fourth] }, lets);
-  t.equal(states(set), '++++');
-  t.equal(set.members()[3]?.reason, undefined);
-  t.equal(opened, 1);
-});
+void t.test(
+  'a disk that joins is opened once, also where that takes longer than until the next look at all disks',
+  async (t) => {
+    const { machine, membership } = await newPool();
+    const opener = simulatedOpener(machine);
+    const clock = new ManualClock();
+    let opened = 0;
+    const slow: DiskOpener = {
+      ...opener,
+      openDisk: async (path, identify, forReading) => {
+        if (path === '/d4' && opened++ === 0) await clock.advance(1000);
+        return opener.openDisk(path, identify, forReading);
+      },
+    };
+    const set = await openWatchedDiskSet({ opener: slow, clock, membership, log: () => undefined });
+    t.teardown(() => set.close());
+    const { id } = machine.addDisk('/d4');
+    const fourth = {
+      number: 4,
+      id,
+      role: 'data',
+      state: 'active',
+      voter: false,
+      zone: undefined,
+      directory: '/d4',
+    } as const;
+    await set.changeMembership({ ...membership, epoch: 3, members: [...membership.members, fourth] }, lets);
+    t.equal(states(set), '++++');
+    t.equal(set.members()[3]?.reason, undefined);
+    t.equal(opened, 1);
+  },
+);
 
 void t.test('a change of members that no majority learns of is refused, and the next one is newer', async (t) => {
   const { machine, set, membership } = await openPool(t);
@@ -74,7 +96,9 @@ void t.test('a change of members that no majority learns of is refused, and the 
   t.notOk(await set.membershipStands(), 'though a disk has a newer one');
   for (const directory of ['/d1', '/d2']) machine.medium(directory).clearFaults();
   const fenced = await failure(
-    set.changeMembership({ ...membership, epoch: 2, members }, () => Promise.reject(new OperatingError('EROFS', 'another one leads'))),
+    set.changeMembership({ ...membership, epoch: 2, members }, () =>
+      Promise.reject(new OperatingError('EROFS', 'another one leads')),
+    ),
   );
   t.match(fenced, { code: 'EROFS', message: 'another one leads' });
   const changed = await set.changeMembership({ ...membership, epoch: 2, members }, lets);
@@ -83,16 +107,19 @@ void t.test('a change of members that no majority learns of is refused, and the 
   t.same((await readSuperblock(machine.open('/d3', false))).membership, changed);
 });
 
-void t.test('a change that is refused while it is written leaves nothing that the next start would believe', async (t) => {
-  const { machine, set, membership } = await openPool(t);
-  // With the stamp of the epoch.
-  const { members } = await set.changeMembership({ ...membership, epoch: 2 }, lets);
-  for (const directory of ['/d2', '/d3']) machine.medium(directory).failNext('rename', 'EIO', 1, SUPERBLOCK_FILE);
-  const next = { ...membership, epoch: 2, members: members.filter(({ number }) => number !== 3) };
-  t.equal((await failure(set.changeMembership(next, lets))).code, 'EROFS');
-  await set.close();
-  t.same((await readSuperblock(machine.open('/d1', false))).membership.members, members);
-});
+void t.test(
+  'a change that is refused while it is written leaves nothing that the next start would believe',
+  async (t) => {
+    const { machine, set, membership } = await openPool(t);
+    // With the stamp of the epoch.
+    const { members } = await set.changeMembership({ ...membership, epoch: 2 }, lets);
+    for (const directory of ['/d2', '/d3']) machine.medium(directory).failNext('rename', 'EIO', 1, SUPERBLOCK_FILE);
+    const next = { ...membership, epoch: 2, members: members.filter(({ number }) => number !== 3) };
+    t.equal((await failure(set.changeMembership(next, lets))).code, 'EROFS');
+    await set.close();
+    t.same((await readSuperblock(machine.open('/d1', false))).membership.members, members);
+  },
+);
 
 void t.test('directories that cannot join change nothing; what a cut-off attempt left can be used', async (t) => {
   const { machine, set, membership } = await openPool(t);

@@ -14,7 +14,14 @@ import {
   readSuperblock,
   updateSuperblock,
 } from '../../../../src/data/disk/identity/superblock-file.js';
-import { SLOT_BYTES, SUPERBLOCK_FILE, decodeSlot, encodeSlot, slotLength, type Superblock } from '../../../../src/data/disk/identity/superblock.js';
+import {
+  SLOT_BYTES,
+  SUPERBLOCK_FILE,
+  decodeSlot,
+  encodeSlot,
+  slotLength,
+  type Superblock,
+} from '../../../../src/data/disk/identity/superblock.js';
 import { failure } from '../failure.js';
 
 const uuid = (digit: string): Uuid => digit.repeat(32) as Uuid;
@@ -30,8 +37,24 @@ function example(): Superblock {
     lastNumber: 6,
     members: [
       { number: 1, id: uuid('1'), role: 'data', state: 'draining', voter: true, zone: 'left', directory: '/mnt/disk1' },
-      { number: 2, id: uuid('2'), role: 'data', state: 'active', voter: true, zone: undefined, directory: '/mnt/Größe 2' },
-      { number: 5, id: uuid('5'), role: 'witness', state: 'active', voter: true, zone: undefined, directory: '/var/lib/witness' },
+      {
+        number: 2,
+        id: uuid('2'),
+        role: 'data',
+        state: 'active',
+        voter: true,
+        zone: undefined,
+        directory: '/mnt/Größe 2',
+      },
+      {
+        number: 5,
+        id: uuid('5'),
+        role: 'witness',
+        state: 'active',
+        voter: true,
+        zone: undefined,
+        directory: '/var/lib/witness',
+      },
     ],
   };
   return {
@@ -116,7 +139,9 @@ void t.test('a full pool fits', async (t) => {
   t.equal(slotLength(bytes), bytes.length);
   t.match(decodeSlot(bytes), { state: 'good' });
   const larger = members.map((member) => ({ ...member, directory: '/' + 'x'.repeat(4000) }));
-  t.throws(() => encodeSlot({ ...superblock, membership: { ...superblock.membership, members: larger } }, 1), { code: 'E2BIG' });
+  t.throws(() => encodeSlot({ ...superblock, membership: { ...superblock.membership, members: larger } }, 1), {
+    code: 'E2BIG',
+  });
 });
 
 void t.test('fuzz: every flipped bit and every cut is noticed, random bytes never pass', async (t) => {
@@ -200,33 +225,40 @@ void t.test('a disk is created, read and updated', async (t) => {
   t.same((await readSuperblock(machine.open('/d'))).membership, next, 'it is durable');
 });
 
-void t.test('one damaged copy is as good as none, two are an error that names the file, and nothing is written over', async (t) => {
-  for (const slot of [0, 1]) {
-    const machine = disks();
-    await createSuperblock(machine.open('/d', false), example());
-    await scribble(machine, slot * SLOT_BYTES + 100, Buffer.from('damage'));
-    t.same(await readSuperblock(machine.open('/d', false)), example());
-    await scribble(machine, (1 - slot) * SLOT_BYTES, Buffer.alloc(300));
-    const before = machine
-      .medium('/d')
-      .file(SUPERBLOCK_FILE)
-      .read(0, 2 * SLOT_BYTES);
-    for (const work of [readSuperblock, checkUnused, (d: Parameters<typeof checkUnused>[0]) => createSuperblock(d, example())]) {
-      const error = await failure(work(machine.open('/d', false)));
-      t.equal(error.code, 'EBADMSG');
-      t.match(error.message, `/d/${SUPERBLOCK_FILE}`);
-      t.ok(error.hint);
-    }
-    t.same(
-      machine
+void t.test(
+  'one damaged copy is as good as none, two are an error that names the file, and nothing is written over',
+  async (t) => {
+    for (const slot of [0, 1]) {
+      const machine = disks();
+      await createSuperblock(machine.open('/d', false), example());
+      await scribble(machine, slot * SLOT_BYTES + 100, Buffer.from('damage'));
+      t.same(await readSuperblock(machine.open('/d', false)), example());
+      await scribble(machine, (1 - slot) * SLOT_BYTES, Buffer.alloc(300));
+      const before = machine
         .medium('/d')
         .file(SUPERBLOCK_FILE)
-        .read(0, 2 * SLOT_BYTES),
-      before,
-    );
-    t.same(machine.medium('/d').paths(), [SUPERBLOCK_FILE]);
-  }
-});
+        .read(0, 2 * SLOT_BYTES);
+      for (const work of [
+        readSuperblock,
+        checkUnused,
+        (d: Parameters<typeof checkUnused>[0]) => createSuperblock(d, example()),
+      ]) {
+        const error = await failure(work(machine.open('/d', false)));
+        t.equal(error.code, 'EBADMSG');
+        t.match(error.message, `/d/${SUPERBLOCK_FILE}`);
+        t.ok(error.hint);
+      }
+      t.same(
+        machine
+          .medium('/d')
+          .file(SUPERBLOCK_FILE)
+          .read(0, 2 * SLOT_BYTES),
+        before,
+      );
+      t.same(machine.medium('/d').paths(), [SUPERBLOCK_FILE]);
+    }
+  },
+);
 
 void t.test('a superblock of a newer version is an error of its own', async (t) => {
   const { checksum } = await import('../../../../src/base/native/checksums.js');
@@ -251,7 +283,9 @@ void t.test('directories that cannot become disks', async (t) => {
   t.same(await disk.list(''), ['holiday.jpg']);
   await disk.unlink('holiday.jpg');
   await createSuperblock(disk, example());
-  const taken = await failure(createSuperblock(disk, { ...example(), membership: { ...example().membership, poolName: 'other' } }));
+  const taken = await failure(
+    createSuperblock(disk, { ...example(), membership: { ...example().membership, poolName: 'other' } }),
+  );
   t.equal(taken.code, 'EEXIST');
   t.match(taken.message, 'pool "photos"');
   t.same(await readSuperblock(disk), example());

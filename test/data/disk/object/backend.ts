@@ -22,16 +22,23 @@ export async function storeBackend(disks: number, local = 0): Promise<StoreBacke
   const root = await mkdtemp(join(tmpdir(), 'ostraka-stores-'));
   const stores = new MemoryStores();
   const directories: string[] = [];
-  for (let disk = 1; disk <= disks; disk++)
-    if (disk > disks - local) directories.push(await mkdtemp(join(root, 'disk')));
-    else directories.push(Object.assign(stores.at(`s3://memory/disk${disk}`), { pageEntries: 3, conditional: false }).address);
+  for (let disk = 1; disk <= disks; disk++) {
+    if (disk > disks - local) {
+      directories.push(await mkdtemp(join(root, 'disk')));
+    } else {
+      directories.push(
+        Object.assign(stores.at(`s3://memory/disk${disk}`), { pageEntries: 3, conditional: false }).address,
+      );
+    }
+  }
   const opener = combinedOpener(nativeOpener(systemClock), objectOpener(stores.connect));
   return {
     stores,
     store: (disk) => must(stores.all.get(directories[disk - 1] ?? ''), 'a store'),
     stripeIo: new MixedStripeIo(new NativeStripeIo()),
     directories,
-    open: (directory) => opener.openDisk(directory, async () => newUuid(seededRandom(directories.indexOf(directory) + 1)), false),
+    open: (directory) =>
+      opener.openDisk(directory, async () => newUuid(seededRandom(directories.indexOf(directory) + 1)), false),
     cleanUp: () => rm(root, { recursive: true, force: true }),
   };
 }

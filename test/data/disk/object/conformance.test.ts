@@ -79,6 +79,8 @@ for (const [name, share] of [
     t.end();
   });
   void t.test(`blobs on ${name}`, (t) => {
-    storageSuite(t, async (shape) => new Rig(await storeBackend(shape.disks, Math.floor(shape.disks * share)), shape).start());
+    storageSuite(t, async (shape) =>
+      new Rig(await storeBackend(shape.disks, Math.floor(shape.disks * share)), shape).start(),
+    );
   });
 }

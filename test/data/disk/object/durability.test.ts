@@ -17,7 +17,11 @@ import { storeBackend, type StoreBackend } from './backend.js';
 type StoreRig = DurabilityRig<StoreBackend>;
 
 /** Time goes fifty times as fast, so that a scrub hardly pauses. */
-const hasty = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() * 50, sleep: (ms: number) => systemClock.sleep(ms / 50) };
+const hasty = {
+  ...systemClock,
+  monotonicMs: () => systemClock.monotonicMs() * 50,
+  sleep: (ms: number) => systemClock.sleep(ms / 50),
+};
 
 async function rigOf(t: Test, disks: number, local: number): Promise<StoreRig> {
   const backend = await storeBackend(disks, local);
@@ -52,7 +56,9 @@ async function checkWhole(t: Test, rig: StoreRig): Promise<void> {
   t.equal(await countEndangered(rig.index, systemClock), 0);
   t.equal((await rig.shardsByDisk()).get(0), undefined, 'no shard is missing');
   t.same(await rig.differing(), []);
-  for (const store of rig.pool.backend.stores.all.values()) t.same([...store.rewritten], [], 'I1: no key had two contents');
+  for (const store of rig.pool.backend.stores.all.values()) {
+    t.same([...store.rewritten], [], 'I1: no key had two contents');
+  }
 }
 
 /** Runs a scrub that leaves the repairs to a later heal, and returns the number of shards that it reported. */

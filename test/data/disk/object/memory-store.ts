@@ -1,9 +1,14 @@
 /**
- * An object store in memory. Its faults are those that a user of `ObjectClient` must survive: a call fails, hangs, takes effect without an
- * answer, or takes effect long after it has failed or succeeded, in any order.
+ * An object store in memory. Its faults are those that a user of `ObjectClient` must survive: a call fails, hangs,
+ * takes effect without an answer, or takes effect long after it has failed or succeeded, in any order.
  */
 import { OperatingError, type ErrnoName } from '../../../../src/base/errors.js';
-import type { ListedObject, ListedPage, ListOptions, ObjectClient } from '../../../../src/data/disk/object/object-client.js';
+import type {
+  ListedObject,
+  ListedPage,
+  ListOptions,
+  ObjectClient,
+} from '../../../../src/data/disk/object/object-client.js';
 
 export interface StoreCall {
   readonly kind: 'create' | 'read' | 'delete' | 'list';
@@ -76,12 +81,13 @@ export class MemoryStore {
   deliverLate(): void {
     const late = this.#late.reverse();
     this.#late = [];
-    for (const effect of late)
+    for (const effect of late) {
       try {
         effect();
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
       }
+    }
   }
 
   async #call<T>(call: StoreCall, effect: () => T): Promise<T> {
@@ -106,7 +112,9 @@ export class MemoryStore {
       const slash = delimited ? key.indexOf('/', prefix.length) : -1;
       const name = slash < 0 ? key : key.slice(0, slash + 1);
       if (key <= after || (last !== undefined && name <= last)) continue;
-      if (objects.length + prefixes.length === Math.min(limit, this.pageEntries)) return { objects, prefixes, next: last };
+      if (objects.length + prefixes.length === Math.min(limit, this.pageEntries)) {
+        return { objects, prefixes, next: last };
+      }
       if (slash < 0) objects.push({ key, bytes: this.objects.get(key)?.length ?? 0 });
       else prefixes.push(name);
       last = name;

@@ -16,7 +16,12 @@ import { clearMarks } from '../../../../src/data/disk/identity/unfinished.js';
 import { STORE_PART_BYTES, STORE_PROBE_INTERVAL_MS } from '../../../../src/data/disk/limits.js';
 import { objectOpener, openObjectDirectory } from '../../../../src/data/disk/object/object-opener.js';
 import { openWatchedDiskSet } from '../../../../src/data/disk/watched-disk-set.js';
-import { BackupWriter, backupName, expireBackups, readBackup } from '../../../../src/engine/durability/recover/index-backups.js';
+import {
+  BackupWriter,
+  backupName,
+  expireBackups,
+  readBackup,
+} from '../../../../src/engine/durability/recover/index-backups.js';
 import { ManualClock } from '../manual-clock.js';
 import { MemoryStore, type StoreFault } from './memory-store.js';
 
@@ -36,7 +41,9 @@ async function writeFile(disk: Disk, path: string, content: Uint8Array): Promise
 }
 
 async function initialise(store: MemoryStore): Promise<Membership> {
-  const members = [{ number: 1, id, role: 'data', state: 'active', voter: true, zone: undefined, directory: store.address }] as const;
+  const members = [
+    { number: 1, id, role: 'data', state: 'active', voter: true, zone: undefined, directory: store.address },
+  ] as const;
   const membership = { epoch: 0, version: 1, poolId: id, poolName: 'photos', k: 1, m: 0, lastNumber: 1, members };
   await initialiseDisks({ opener: openerOf(store), membership, settings: {}, created: '2026-01-01T00:00:00Z' });
   await clearMarks(openerOf(store), membership);
@@ -78,7 +85,9 @@ void t.test('a large file is written in parts, and what an interrupted or delete
   const store = new MemoryStore();
   const dying = await openDisk(t, store);
   await dying.makeDirectory('snapshots');
-  await (await dying.open('snapshots/half.new', { create: true, write: true })).write(0, [Buffer.alloc(STORE_PART_BYTES, 1)]);
+  await (
+    await dying.open('snapshots/half.new', { create: true, write: true })
+  ).write(0, [Buffer.alloc(STORE_PART_BYTES, 1)]);
   await dying.close();
   t.equal(store.keys('ostraka.parts/').length, 1);
 
@@ -91,14 +100,24 @@ void t.test('a large file is written in parts, and what an interrupted or delete
     yield* pieces;
     partsSeen.push(store.keys('ostraka.parts/').length);
   }
-  await new BackupWriter().write({ disks: [disk], copies: 1, name, pieces: source(), onFailure: (_, error) => t.fail(error.message) });
+  await new BackupWriter().write({
+    disks: [disk],
+    copies: 1,
+    name,
+    pieces: source(),
+    onFailure: (_, error) => t.fail(error.message),
+  });
   t.same(partsSeen, [2], 'full parts leave the memory at once');
   const read: Buffer[] = [];
   for await (const each of readBackup(await openDisk(t, store), name)) read.push(each);
   t.ok(Buffer.concat(read).equals(Buffer.concat(pieces)));
 
   store.objects.delete(must(store.keys('ostraka.parts/')[1], 'a part'));
-  await t.rejects(readWhole(disk, `snapshots/${name}`, 9 * MiB), { code: 'ENODATA' }, 'a lost part does not read as zeros');
+  await t.rejects(
+    readWhole(disk, `snapshots/${name}`, 9 * MiB),
+    { code: 'ENODATA' },
+    'a lost part does not read as zeros',
+  );
   await expireBackups(disk, 0, 2000);
   await tryWriting(disk);
   await disk.probe();
@@ -143,7 +162,13 @@ void t.test('probes are rare, and notice another writer (I9), an outage and an e
   const store = new MemoryStore();
   const membership = await initialise(store);
   const clock = new ManualClock();
-  const set = await openWatchedDiskSet({ opener: openerOf(store, clock), clock, membership, searchDirectories: [], log: () => undefined });
+  const set = await openWatchedDiskSet({
+    opener: openerOf(store, clock),
+    clock,
+    membership,
+    searchDirectories: [],
+    log: () => undefined,
+  });
   t.teardown(() => set.close());
   store.calls.length = 0;
   for (let ms = 0; ms < 2 * STORE_PROBE_INTERVAL_MS; ms += 1000) await clock.advance(1000);

@@ -1,4 +1,6 @@
-/** Tests that a blob whose shards are damaged in different frames is rebuilt, on stores and on real directories (I19). */
+/**
+ * Tests that a blob whose shards are damaged in different frames is rebuilt, on stores and on real directories (I19).
+ */
 import t from 'tap';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -15,7 +17,7 @@ for (const [name, local] of [
   ['stores', 0],
   ['stores and a directory', 1],
   ['directories', 3],
-] as const)
+] as const) {
   t.test(name, async (t) => {
     const backend = await storeBackend(shape.disks, local);
     const rig = await new Rig(backend, shape).start();
@@ -44,3 +46,4 @@ for (const [name, local] of [
     t.ok((await rig.get(rebuilt.location)).equals(data));
     await rig.stop();
   });
+}

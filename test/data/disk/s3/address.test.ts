@@ -3,7 +3,12 @@ import t from 'tap';
 import { asOperatingError } from '../../../../src/base/errors.js';
 import { describeZoneLoss, planVoters } from '../../../../src/pool/config/code.js';
 import { parseStoreDisks } from '../../../../src/pool/members/store-disks.js';
-import { normaliseStoreAddress, parseStoreAddress, storesOverlap, subAddress } from '../../../../src/data/disk/s3/address.js';
+import {
+  normaliseStoreAddress,
+  parseStoreAddress,
+  storesOverlap,
+  subAddress,
+} from '../../../../src/data/disk/s3/address.js';
 
 const at = (place: string, host = 'a'): string => `s3://${place}?endpoint=http://${host}.invalid`;
 
@@ -11,10 +16,17 @@ t.test('an address has one normal form', async (t) => {
   for (const [given = '', normal = ''] of [
     ['S3://bucket/a/b//?endpoint=HTTPS://Host.invalid:443/', 's3://bucket/a/b?endpoint=https://host.invalid'],
     ['s3://bucket/?size=2048GiB&region=eu-west-1', 's3://bucket?region=eu-west-1&size=2T'],
-    ['s3://bucket/p?profile=a+b&endpoint=http%3A%2F%2F[::1]:9000/s3/', 's3://bucket/p?endpoint=http://[::1]:9000/s3&profile=a+b'],
-    ['s3://bucket?style=virtual&ca=/a b/./ü%26.pem&region=r', 's3://bucket?region=r&ca=/a%20b/%C3%BC%26.pem&style=virtual'],
-  ])
+    [
+      's3://bucket/p?profile=a+b&endpoint=http%3A%2F%2F[::1]:9000/s3/',
+      's3://bucket/p?endpoint=http://[::1]:9000/s3&profile=a+b',
+    ],
+    [
+      's3://bucket?style=virtual&ca=/a b/./ü%26.pem&region=r',
+      's3://bucket?region=r&ca=/a%20b/%C3%BC%26.pem&style=virtual',
+    ],
+  ]) {
     t.same([normaliseStoreAddress(given), normaliseStoreAddress(normal)], [normal, normal]);
+  }
 });
 
 t.test('a wrong address is refused with its cause, and a secret in it is not repeated', async (t) => {
@@ -73,7 +85,8 @@ t.test('the zones that may be lost are counted for the worst placement', async (
 });
 
 t.test('stores get no vote, and witnesses may take their places', async (t) => {
-  const plan = (witnesses: number, stores: number[]): unknown => planVoters({ k: 2, m: 1 }, [...'abc'], witnesses, stores);
+  const plan = (witnesses: number, stores: number[]): unknown =>
+    planVoters({ k: 2, m: 1 }, [...'abc'], witnesses, stores);
   t.same(plan(0, [0, 1, 2]), { data: [], ownWitness: true, tolerated: 0 });
   t.same(plan(3, [0, 1, 2]), { data: [], ownWitness: false, tolerated: 1 });
   t.same(plan(0, [1]), { data: [0, 2], ownWitness: true, tolerated: 1 });

@@ -13,7 +13,7 @@ t.test('dangers are certain, and hidden settings are unknown', async (t) => {
   const none = { isVersioned: false, rules: undefined, lock: undefined, tiering: undefined, sample: undefined };
   const rule = (fields: Partial<LifecycleRule>) => ({ rules: [{ Status: 'Enabled' as const, ...fields }] });
   const Expiration = { Days: 30 };
-const noncurrent = rule({ NoncurrentVersionExpiration: { NoncurrentDays: 1 } });
+  const noncurrent = rule({ NoncurrentVersionExpiration: { NoncurrentDays: 1 } });
   const lock = { ObjectLockEnabled: 'Enabled', Rule: { DefaultRetention: { Days: 1 } } } as const;
   const cases: [Partial<BucketSettings>, ...certain: boolean[]][] = [
     [{}],
@@ -35,24 +35,28 @@ const noncurrent = rule({ NoncurrentVersionExpiration: { NoncurrentDays: 1 } });
     [{ lock, isVersioned: 'unknown' }, true],
     [{ lock: { ObjectLockEnabled: 'Enabled' } }, false],
   ];
-  for (const [settings, ...certain] of cases)
+  for (const [settings, ...certain] of cases) {
     t.same(
       risksOf({ ...none, ...settings }, 'nas/').map(({ isCertain }) => isCertain),
       certain,
       JSON.stringify(settings),
     );
+  }
 });
 
 t.test("a store's refusals and listings", async (t) => {
   let status = 403;
-let code = 'AccessDenied';
+  let code = 'AccessDenied';
   const entry = (key: string, more: string): string =>
     `<Contents><Key>${key}</Key><LastModified>1970-01-01T00:00:05Z</LastModified><StorageClass>GLACIER</StorageClass>${more}</Contents>`;
   const server = createServer(({ url = '', headers }, response) => {
     const restored = '<RestoreStatus><RestoreExpiryDate>2100-01-01T00:00:00Z</RestoreExpiryDate></RestoreStatus>';
     const entries = entry('a', '') + entry('b', 'x-amz-optional-object-attributes' in headers ? restored : '');
-    if (url.includes('list-type')) response.end(`<ListBucketResult><IsTruncated>false</IsTruncated>${entries}</ListBucketResult>`);
-    else response.writeHead(status).end(`<Error><Code>${code}</Code></Error>`);
+    if (url.includes('list-type')) {
+      response.end(`<ListBucketResult><IsTruncated>false</IsTruncated>${entries}</ListBucketResult>`);
+    } else {
+      response.writeHead(status).end(`<Error><Code>${code}</Code></Error>`);
+    }
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const address = `s3://bucket?endpoint=http://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -63,7 +67,7 @@ let code = 'AccessDenied';
     [/lifecycle/, /Object Lock/].map((message) => ({ isCertain: false, message })),
   );
   status = 501;
-code = 'NotImplemented';
+  code = 'NotImplemented';
   t.same(await client.risks?.(), []);
   t.match((await client.list({ prefix: '' })).objects, [{ modifiedMs: 5000, isArchived: true }, { isArchived: false }]);
 });

@@ -13,7 +13,7 @@ export async function checkClient(t: Test, store: TestStore): Promise<void> {
   });
   for (const bytes of [0, 1000, 1_500_000]) {
     const key = `size/${bytes}`;
-const data = randomBytes(bytes);
+    const data = randomBytes(bytes);
     await client.create(key, [data.subarray(0, 100), Buffer.alloc(0), data.subarray(100)]);
     await client.create(key, [data]);
     await t.rejects(client.create(key, [randomBytes(bytes || 1)]), { code: 'EEXIST' }, 'other content is refused');
@@ -24,9 +24,10 @@ const data = randomBytes(bytes);
       [990, 100_000],
       [bytes, 5],
       [bytes + 9, 5],
-    ])
+    ]) {
       // prettier-ignore
       t.ok(data.subarray(offset, offset + count).equals(await client.read(key, { offset, bytes: count })), `${count} at ${offset}`);
+    }
   }
   await t.rejects(client.read('missing'), { code: 'ENOENT' });
 

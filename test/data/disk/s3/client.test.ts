@@ -1,4 +1,6 @@
-/** Tests the S3 client against an Ostraka pool, directly and through a proxy that throttles, hangs and delivers late. */
+/**
+ * Tests the S3 client against an Ostraka pool, directly and through a proxy that throttles, hangs and delivers late.
+ */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { systemRandom } from '../../../../src/base/async/clock.js';
@@ -68,7 +70,10 @@ await t.test('a read survives a hang before and within the answer, and a cut', a
   proxy.next(hang, half(false), half(true));
   t.ok(data.equals(await hasty.read('a')));
   proxy.next(() => ({ status: 200, body: data }));
-  t.ok(data.subarray(99_000, 199_000).equals(await client.read('a', { offset: 99_000, bytes: 100_000 })), 'the range was ignored');
+  t.ok(
+    data.subarray(99_000, 199_000).equals(await client.read('a', { offset: 99_000, bytes: 100_000 })),
+    'the range was ignored',
+  );
 });
 
 await t.test('a call ends when the store never answers or always throttles', async (t) => {
@@ -82,7 +87,10 @@ await t.test('a call ends when the store never answers or always throttles', asy
 await t.test('a store that resets only writes is not called unreachable', async (t) => {
   proxy.next();
   proxy.always = ({ method, forward, response }) => (method === 'PUT' ? void response.destroy() : forward());
-  await t.rejects(client.create('reset', [Buffer.from('x')]), { code: 'ENOTCONN', message: /during a write, although it answers reads/ });
+  await t.rejects(client.create('reset', [Buffer.from('x')]), {
+    code: 'ENOTCONN',
+    message: /during a write, although it answers reads/,
+  });
   proxy.always = ({ forward }) => forward();
 });
 
@@ -130,7 +138,8 @@ await t.test('a refused header is left out, and only that one', async (t) => {
     const own = await connect();
     await own.create(`before/${refused}`, [data]);
     let last: Exchange['headers'] = {};
-    proxy.always = ({ headers, forward }) => (refused in (last = headers) ? s3Error(status, 'InvalidArgument') : forward());
+    proxy.always = ({ headers, forward }) =>
+      refused in (last = headers) ? s3Error(status, 'InvalidArgument') : forward();
     await own.create(`first/${refused}`, [data]);
     proxy.next();
     await own.create(`second/${refused}`, [data]);
@@ -158,14 +167,23 @@ await t.test('the trial of a store names what is unsuitable, and leaves nothing'
   const rule = (prefix: string, action: string): string =>
     `<Rule><ID>r</ID><Status>Enabled</Status><Filter><Prefix>${prefix}</Prefix></Filter>${action}</Rule>`;
   const expiry = '<Expiration><Days>9</Days></Expiration>';
-const noncurrent = '<NoncurrentVersionExpiration/>';
+  const noncurrent = '<NoncurrentVersionExpiration/>';
   t.same(await trial(setting({ versioning, lifecycle: rule('other/', expiry) + rule('', noncurrent) })), []);
   const cases: [RegExp, Fault][] = [
     [/has versioning/, setting({ versioning })],
-    [/Object Lock/, setting({ versioning, 'object-lock': '<Rule><DefaultRetention><Days>1</Days></DefaultRetention></Rule>' })],
+    [
+      /Object Lock/,
+      setting({ versioning, 'object-lock': '<Rule><DefaultRetention><Days>1</Days></DefaultRetention></Rule>' }),
+    ],
     [/lifecycle rule "r"/, setting({ lifecycle: rule('faults/segments', expiry) })],
-    [/writing \d+ bytes.*of this size/, ({ headers }) => (Number(headers['content-length']) > 1e6 ? { status: 413 } : undefined)],
-    [/listing new objects/, ({ url }) => (url.includes('list-type') ? { status: 200, body: EMPTY_LISTING } : undefined)],
+    [
+      /writing \d+ bytes.*of this size/,
+      ({ headers }) => (Number(headers['content-length']) > 1e6 ? { status: 413 } : undefined),
+    ],
+    [
+      /listing new objects/,
+      ({ url }) => (url.includes('list-type') ? { status: 200, body: EMPTY_LISTING } : undefined),
+    ],
   ];
   for (const [message, fault] of cases) await t.rejects(trial(fault), { message });
   t.equal((await store.objects('faults/ostraka.parts/')).size, 0);
@@ -184,5 +202,8 @@ await t.test('connections are bounded, and an abort or a close ends the calls', 
   controller.abort();
   await first;
   own.close();
-  t.same(new Set((await others).map((each) => each.status === 'rejected' && (each.reason as { code: string }).code)), new Set(['EBADF']));
+  t.same(
+    new Set((await others).map((each) => each.status === 'rejected' && (each.reason as { code: string }).code)),
+    new Set(['EBADF']),
+  );
 });

@@ -1,10 +1,15 @@
-/** The SDK's default chain ends at a metadata service, so only an operator's request may select it. No credentials are resolved here. */
+/**
+ * The SDK's default chain ends at a metadata service, so only an operator's request may select it. No credentials are
+ * resolved here.
+ */
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { credentialsFor } from '../../../../src/data/disk/s3/credentials.js';
 
 function sourceWith(variables: Record<string, string>, profile?: string): string {
-  for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) Reflect.deleteProperty(process.env, name);
+  for (const name of Object.keys(process.env)) {
+    if (name.startsWith('AWS_')) Reflect.deleteProperty(process.env, name);
+  }
   Object.assign(process.env, variables);
   const credentials = credentialsFor('s3://bucket', profile, 'us-east-1', systemClock);
   return credentials === undefined ? 'default chain' : typeof credentials === 'function' ? 'files' : 'environment';

@@ -1,6 +1,14 @@
-/** An HTTP proxy on the loopback address that stands before a store, and lets a test decide the fate of each request. */
+/**
+ * An HTTP proxy on the loopback address that stands before a store, and lets a test decide the fate of each request.
+ */
 import { once } from 'node:events';
-import { createServer, request as send, type IncomingHttpHeaders, type IncomingMessage, type ServerResponse } from 'node:http';
+import {
+  createServer,
+  request as send,
+  type IncomingHttpHeaders,
+  type IncomingMessage,
+  type ServerResponse,
+} from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import type { Teardown } from '../../../support/pool.js';

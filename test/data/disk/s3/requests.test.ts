@@ -1,4 +1,7 @@
-/** Tests the time-outs of a store's requests on a manual clock: what still moves is waited for, and what is dead is noticed. */
+/**
+ * Tests the time-outs of a store's requests on a manual clock: what still moves is waited for, and what is dead is
+ * noticed.
+ */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { asOperatingError } from '../../../../src/base/errors.js';
@@ -22,13 +25,25 @@ class Rig {
 
   constructor(test: { teardown(close: () => void): void }, timeoutMs = TIMEOUT_MS) {
     const ping = (signal: AbortSignal): Promise<void> =>
-      this.answersPings ? this.clock.sleep(50) : new Promise((_, reject) => signal.addEventListener('abort', () => reject(new Error())));
-    this.requests = new Requests({ address: 's3://a', clock: this.clock, random: seededRandom(1), timeoutMs: () => timeoutMs, ping });
+      this.answersPings
+        ? this.clock.sleep(50)
+        : new Promise((_, reject) => signal.addEventListener('abort', () => reject(new Error())));
+    this.requests = new Requests({
+      address: 's3://a',
+      clock: this.clock,
+      random: seededRandom(1),
+      timeoutMs: () => timeoutMs,
+      ping,
+    });
     test.teardown(() => this.requests.close());
   }
 
   /** Starts a call whose attempts take `ms`, unless `attempt` says otherwise. */
-  call(ms: number, transfer?: Transfer, attempt?: (attempt: Attempt, count: number) => Promise<void> | undefined): Call {
+  call(
+    ms: number,
+    transfer?: Transfer,
+    attempt?: (attempt: Attempt, count: number) => Promise<void> | undefined,
+  ): Call {
     const call: Call = { attempts: 0, outcome: undefined };
     this.requests
       .run((each) => attempt?.(each, call.attempts++) ?? this.clock.sleep(ms), transfer)
@@ -41,7 +56,8 @@ class Rig {
 }
 
 const counted = (): undefined => undefined;
-const failure = (transience: Transience): Promise<never> => Promise.reject(new StoreError('EIO', transience, { disk: '', transience }));
+const failure = (transience: Transience): Promise<never> =>
+  Promise.reject(new StoreError('EIO', transience, { disk: '', transience }));
 
 await t.test('uploads that share a slow link are not repeated, and a listing does not wait for them', async (t) => {
   const rig = new Rig(t);
@@ -100,7 +116,9 @@ await t.test('the time-out follows the latency of a distant store', async (t) =>
 
 await t.test('a long upload is repeated after a failure, and throttling is borne longer than an outage', async (t) => {
   const rig = new Rig(t);
-  const long = rig.call(10, SHARD, (_, count) => (count === 0 ? rig.clock.sleep(20_000).then(() => failure('failed')) : undefined));
+  const long = rig.call(10, SHARD, (_, count) =>
+    count === 0 ? rig.clock.sleep(20_000).then(() => failure('failed')) : undefined,
+  );
   const [throttled, unavailable] = (['throttled', 'unavailable'] as const).map((kind) =>
     rig.call(10, undefined, () => (rig.clock.monotonicMs() < 20_000 ? failure(kind) : undefined)),
   );

@@ -15,7 +15,9 @@ import type { NewKeyReport } from '../../../../src/admin/accounts/reports.js';
 export const BUCKET = 'shards';
 
 // Only the file of these stores may supply credentials, here and in the commands that the test starts.
-for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) Reflect.deleteProperty(process.env, name);
+for (const name of Object.keys(process.env)) {
+  if (name.startsWith('AWS_')) Reflect.deleteProperty(process.env, name);
+}
 const keys = await mkdtemp(join(tmpdir(), 'ostraka-aws-'));
 leaveNothing(keys);
 export const credentialsFile = join(keys, 'credentials');
@@ -89,7 +91,10 @@ export class TestStore {
     await mkdir(join(folder, 'disk'));
     await (options.kind === 'minio' ? store.#createMinio() : store.#createOstraka());
     const { accessKeyId, secretAccessKey } = store.credentials;
-    await appendFile(credentialsFile, `[${store.profile}]\naws_access_key_id=${accessKeyId}\naws_secret_access_key=${secretAccessKey}\n`);
+    await appendFile(
+      credentialsFile,
+      `[${store.profile}]\naws_access_key_id=${accessKeyId}\naws_secret_access_key=${secretAccessKey}\n`,
+    );
     return store;
   }
 
@@ -118,8 +123,9 @@ export class TestStore {
   objects(prefix = ''): Promise<Map<string, number>> {
     return this.withClient(async (client) => {
       const found = new Map<string, number>();
-      for await (const { Contents = [] } of paginateListObjectsV2({ client }, { Bucket: BUCKET, Prefix: prefix }))
+      for await (const { Contents = [] } of paginateListObjectsV2({ client }, { Bucket: BUCKET, Prefix: prefix })) {
         for (const { Key = '', Size = 0 } of Contents) found.set(Key, Size);
+      }
       return found;
     });
   }
@@ -130,13 +136,21 @@ export class TestStore {
       await this.#ostraka('serve', 'store');
       return;
     }
-    const [command = '', ...rest] = [...(this.options.prefix ?? []), s3Program('minio'), 'server', join(this.folder, 'disk')];
+    const [command = '', ...rest] = [
+      ...(this.options.prefix ?? []),
+      s3Program('minio'),
+      'server',
+      join(this.folder, 'disk'),
+    ];
     const env = {
       PATH: process.env.PATH,
       HOME: this.folder,
       MINIO_ROOT_USER: this.credentials.accessKeyId,
       MINIO_ROOT_PASSWORD: this.credentials.secretAccessKey,
-      MINIO_UPDATE: 'off', MINIO_BROWSER: 'off', MINIO_CALLHOME_ENABLE: 'off', MINIO_CI_CD: '1',
+      MINIO_UPDATE: 'off',
+      MINIO_BROWSER: 'off',
+      MINIO_CALLHOME_ENABLE: 'off',
+      MINIO_CI_CD: '1',
     };
     spawn(command, [...rest, '--address', this.listen, '--quiet'], { env, stdio: 'ignore' }).unref();
     await until('MinIO serves', async () => (await fetch(`${this.endpoint}/minio/health/cluster`)).ok, 120_000);

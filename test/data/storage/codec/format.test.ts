@@ -1,4 +1,6 @@
-/** Decodes the golden blobs with the product, and with a second decoder that follows src/data/storage/codec/README.md. */
+/**
+ * Decodes the golden blobs with the product, and with a second decoder that follows src/data/storage/codec/README.md.
+ */
 import { createDecipheriv, hkdfSync } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -20,7 +22,9 @@ interface Golden {
   readonly stored: string;
 }
 
-const golden = JSON.parse(await readFile(join(packageRoot, 'test', 'golden', 'storage-encoded.json'), 'utf8')) as Record<string, Golden>;
+const golden = JSON.parse(
+  await readFile(join(packageRoot, 'test', 'golden', 'storage-encoded.json'), 'utf8'),
+) as Record<string, Golden>;
 
 function decrypt(key: Buffer, nonce: Buffer, sealed: Buffer, context = Buffer.alloc(0)): Buffer {
   const decipher = createDecipheriv('aes-256-gcm', key, nonce).setAAD(context).setAuthTag(sealed.subarray(-16));
@@ -38,7 +42,7 @@ function chunksByTheBook({ blob, codec }: Location, stored: Buffer): Buffer[] {
     ? decrypt(key, trailer.subarray(16, 28), trailer.subarray(28), Buffer.concat([id, Buffer.of(codec)]))
     : trailer;
   const contentBytes = description.readUInt32LE(0);
-const chunkBytes = 2 ** description.readUInt8(4);
+  const chunkBytes = 2 ** description.readUInt8(4);
   const chunks: Buffer[] = [];
   for (let index = 0, at = 0; index * chunkBytes < contentBytes; index++) {
     const compressed = (codec & 1) === 0 ? 0 : description.readUInt16LE(5 + 2 * index);
@@ -53,7 +57,7 @@ const chunkBytes = 2 ** description.readUInt8(4);
 
 t.same(Object.keys(golden), ['compressed', 'encrypted', 'compressed and encrypted']);
 
-for (const [name, example] of Object.entries(golden))
+for (const [name, example] of Object.entries(golden)) {
   void t.test(`the golden ${name} blob`, async (t) => {
     const location = decodeLocation(Buffer.from(example.location, 'hex'));
     const stored = Buffer.from(example.stored, 'base64');
@@ -70,8 +74,9 @@ for (const [name, example] of Object.entries(golden))
     t.same(encodeTrailer(layout, key, seededRandom(1)), stored.subarray(layout.trailerAt));
 
     const chunks = chunksByTheBook(location, stored);
-    if (name === 'encrypted') t.ok(Buffer.concat(chunks).equals(content));
-    else {
+    if (name === 'encrypted') {
+      t.ok(Buffer.concat(chunks).equals(content));
+    } else {
       t.same(
         chunks.map((chunk) => chunk.toString('hex', 0, 4)),
         ['28b52ffd', '28b52ffd', content.toString('hex', 65_536)],
@@ -79,3 +84,4 @@ for (const [name, example] of Object.entries(golden))
       );
     }
   });
+}

@@ -1,4 +1,7 @@
-/** Stores compressed and encrypted blobs and reads them back, on simulated disks without threads and on real disks with them. */
+/**
+ * Stores compressed and encrypted blobs and reads them back, on simulated disks without threads and on real disks with
+ * them.
+ */
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -25,8 +28,8 @@ async function firstBytes(rig: Rig, { shards }: Location): Promise<Buffer> {
 for (const [disks, make] of [
   ['simulated', simulatedRig],
   ['real', nativeRig],
-] as const)
-  for (const [mode, options] of Object.entries(modes))
+] as const) {
+  for (const [mode, options] of Object.entries(modes)) {
     void t.test(`${mode} blobs come back from ${disks} disks, also without two of them`, async (t) => {
       const rig = await make({ ...shape, options });
       t.teardown(() => rig.stop().then(() => rig.cleanUp()));
@@ -45,14 +48,19 @@ for (const [disks, make] of [
           t.equal(contentBytesOf(location), data.length);
           for (let n = 0; n < 12; n++) {
             const offset = n === 0 ? 0 : rig.random.below(data.length);
-            const bytes = n === 0 ? data.length : 1 + rig.random.below(Math.min(data.length - offset, n % 2 ? 4 * KiB : 200 * KiB));
-            if (!(await rig.get(location, offset, bytes)).equals(data.subarray(offset, offset + bytes))) wrong.push(`${offset}+${bytes}`);
+            const bytes =
+              n === 0 ? data.length : 1 + rig.random.below(Math.min(data.length - offset, n % 2 ? 4 * KiB : 200 * KiB));
+            if (!(await rig.get(location, offset, bytes)).equals(data.subarray(offset, offset + bytes))) {
+              wrong.push(`${offset}+${bytes}`);
+            }
           }
         }
         t.same(wrong, []);
       }
       t.same(rig.damage, []);
     });
+  }
+}
 
 void t.test('a full encrypted blob fits the records of a 1+1 code', async (t) => {
   const rig = await nativeRig({ disks: 3, k: 1, m: 1, options: modes['compressed and encrypted'] });
@@ -63,7 +71,9 @@ void t.test('a full encrypted blob fits the records of a 1+1 code', async (t) =>
   t.ok(location.bytes > data.length && location.bytes < data.length * 1.003);
   const { disk } = must(location.shards[1], 'shard');
   const found: string[] = [];
-  for await (const record of rig.storage.scanRecords(disk)) if (record.kind === 'record') found.push(record.state);
+  for await (const record of rig.storage.scanRecords(disk)) {
+    if (record.kind === 'record') found.push(record.state);
+  }
   t.same(found, ['good']);
   rig.diskSet.takeOut(must(location.shards[0], 'shard').disk);
   const healed = await rig.storage.rebuild(location, [0]);
@@ -81,15 +91,26 @@ void t.test('data is compressed only if that saves space, and after the feature 
     t.same([location.codec, location.bytes, location.encoding, asked], [0, data.length, undefined, 0]);
   }
   const repeated = Buffer.alloc(256 * KiB, rig.content(3001));
-  t.ok((await rig.put(repeated)).bytes < 32 * KiB, 'repeated random bytes are compressed, although a sample of them looks random');
+  t.ok(
+    (await rig.put(repeated)).bytes < 32 * KiB,
+    'repeated random bytes are compressed, although a sample of them looks random',
+  );
   const late = Buffer.concat([rig.content(96 * KiB), text(160 * KiB)]);
   t.ok((await rig.put(late)).bytes < 150 * KiB, 'so is text that follows random bytes');
   t.equal(asked, 2);
   allowed = false;
-  t.equal((await rig.put(text(200 * KiB))).codec, 0, 'the blob is stored all the same if the feature cannot be recorded');
+  t.equal(
+    (await rig.put(text(200 * KiB))).codec,
+    0,
+    'the blob is stored all the same if the feature cannot be recorded',
+  );
   allowed = true;
   const profile = { storageClass: 1, k: 2, m: 1, compressionLevel: 0 };
-  t.equal((await rig.storage.store(text(200 * KiB), false, profile)).location.codec, 0, 'a profile overrides the setting');
+  t.equal(
+    (await rig.storage.store(text(200 * KiB), false, profile)).location.codec,
+    0,
+    'a profile overrides the setting',
+  );
 });
 
 void t.test('two pools with the same ids, epochs and master key use different keys', async (t) => {
@@ -100,14 +121,18 @@ void t.test('two pools with the same ids, epochs and master key use different ke
     return { rig, location, stored: await firstBytes(rig, location) };
   };
   const one = await store();
-const other = await store();
+  const other = await store();
   t.same([one.rig.poolId, one.location.blob], [other.rig.poolId, other.location.blob]);
   t.notSame(one.location.encoding, other.location.encoding);
   // The content is zeros, so the stored bytes are the key stream.
   t.notOk(one.stored.includes(other.stored.subarray(0, 16)));
   t.notOk(one.stored.includes(Buffer.alloc(8)));
   const confused = { ...one.location, encoding: must(other.location.encoding, 'encoding') };
-  t.equal(await codeOf(one.rig.get(confused)), 'EIO', 'a blob is read only with the parameters that it was stored with');
+  t.equal(
+    await codeOf(one.rig.get(confused)),
+    'EIO',
+    'a blob is read only with the parameters that it was stored with',
+  );
 });
 
 void t.test('an encrypted pool reads no plain blob, and an unencrypted pool no encrypted one', async (t) => {
@@ -143,7 +168,8 @@ void t.test('invalid parameters give EIO', async (t) => {
   const rig = await simulatedRig({ ...shape, options: level });
   const location = await rig.put(text(100 * KiB));
   const { contentBytes, parameters } = must(location.encoding, 'encoding');
-  const changed = (at: number, value: number): Uint8Array => parameters.map((byte, index) => (index === at ? value : byte));
+  const changed = (at: number, value: number): Uint8Array =>
+    parameters.map((byte, index) => (index === at ? value : byte));
   for (const encoding of [
     { contentBytes, parameters: parameters.subarray(0, -1) },
     { contentBytes, parameters: changed(0, 30) },
@@ -151,7 +177,8 @@ void t.test('invalid parameters give EIO', async (t) => {
     { contentBytes, parameters: changed(2, 1) },
     { contentBytes: 2 ** 40, parameters },
     { contentBytes: contentBytes - 1, parameters },
-  ])
+  ]) {
     t.equal(await codeOf(rig.get({ ...location, encoding }, 0, contentBytes - 1)), 'EIO');
+  }
   t.equal(await codeOf(rig.get({ ...location, codec: 4 })), 'EIO');
 });

@@ -1,4 +1,7 @@
-/** Alters and swaps stored bytes, with checksums that match. The result must be an error or a repair, never wrong content (I13). */
+/**
+ * Alters and swaps stored bytes, with checksums that match. The result must be an error or a repair, never wrong
+ * content (I13).
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { Location } from '../../../../src/base/data/location.js';
@@ -51,7 +54,9 @@ async function overwrite(rig: Rig, location: Location, bytes: Uint8Array, shards
   for (const shard of shards) {
     const { disk, segment } = must(location.shards[shard], 'shard');
     const file = await must(rig.diskSet.disk(disk), 'disk').open(segmentPath(segment), { write: true });
-    await rig.backend.stripeIo.store(geometryOf(location), bytes, [shardRecord(rig.poolId, withoutDigests(location), shard, file)]);
+    await rig.backend.stripeIo.store(geometryOf(location), bytes, [
+      shardRecord(rig.poolId, withoutDigests(location), shard, file),
+    ]);
     await file.close();
   }
 }
@@ -64,17 +69,24 @@ void t.test('the forgery passes all checksums, so an unencrypted pool returns wr
 });
 
 void t.test('any one or two altered shards are bypassed, identified and replaced', async (t) => {
-  const all = [0, 1, 2, 3, 4, 5].flatMap((one, _, shards) => [[one], ...shards.slice(one + 1).map((other) => [one, other])]);
-  for (const options of [{ keys }, { keys, ...level }])
+  const all = [0, 1, 2, 3, 4, 5].flatMap((one, _, shards) => [
+    [one],
+    ...shards.slice(one + 1).map((other) => [one, other]),
+  ]);
+  for (const options of [{ keys }, { keys, ...level }]) {
     for (const shards of byTier([[3], [0, 1], [1, 4]], all)) {
       const { rig, data, location, alter, reported } = await stored(options);
       for (const shard of shards) alter(shard);
       t.ok((await rig.get(location)).equals(data), `shards ${shards.join()}`);
-      t.ok(shards.every((shard) => shard >= 4 || reported().includes(shard)) && reported().every((shard) => shards.includes(shard)));
+      t.ok(
+        shards.every((shard) => shard >= 4 || reported().includes(shard)) &&
+          reported().every((shard) => shards.includes(shard)),
+      );
       t.same(await rig.storage.alteredShards(location), shards);
       const healed = await rig.storage.rebuild(location, shards);
       t.same([healed.missing, await rig.storage.alteredShards(healed.location)], [[], []]);
     }
+  }
 });
 
 void t.test('a small read bypasses an altered shard', async (t) => {
@@ -116,22 +128,34 @@ void t.test('too many altered shards give EIO, and heal does not pretend to repa
   t.ok((await rig.get(location)).equals(data), 'one more shard is enough');
 });
 
-void t.test('swapped chunks and the chunks of another blob are refused, whatever the checksums and the parity', async (t) => {
-  const { rig, data, location } = await stored();
-  const own = await storedBytesOf(rig, location);
-  const other = await storedBytesOf(rig, await rig.put(data));
-  const chunkBytes = new Layout(location).offsetOf(1);
-  const swapped = Buffer.concat([own.subarray(chunkBytes, 2 * chunkBytes), own.subarray(0, chunkBytes), own.subarray(2 * chunkBytes)]);
-  for (const bytes of [swapped, other])
-    for (const known of [location, withoutDigests(location)]) {
-      await overwrite(rig, location, bytes);
-      t.equal(await codeOf(rig.get(known, 0, 4096)), 'EIO');
-      await overwrite(rig, location, own, [1, 2, 3, 4, 5]);
-      t.ok((await rig.get(known)).equals(data), 'in one shard, they are bypassed');
+void t.test(
+  'swapped chunks and the chunks of another blob are refused, whatever the checksums and the parity',
+  async (t) => {
+    const { rig, data, location } = await stored();
+    const own = await storedBytesOf(rig, location);
+    const other = await storedBytesOf(rig, await rig.put(data));
+    const chunkBytes = new Layout(location).offsetOf(1);
+    const swapped = Buffer.concat([
+      own.subarray(chunkBytes, 2 * chunkBytes),
+      own.subarray(0, chunkBytes),
+      own.subarray(2 * chunkBytes),
+    ]);
+    for (const bytes of [swapped, other]) {
+      for (const known of [location, withoutDigests(location)]) {
+        await overwrite(rig, location, bytes);
+        t.equal(await codeOf(rig.get(known, 0, 4096)), 'EIO');
+        await overwrite(rig, location, own, [1, 2, 3, 4, 5]);
+        t.ok((await rig.get(known)).equals(data), 'in one shard, they are bypassed');
+      }
     }
-  await overwrite(rig, location, other);
-  t.equal(await codeOf(rig.storage.withEncoding(withoutDigests(location))), 'EIO', "the other blob's trailer is refused too");
-});
+    await overwrite(rig, location, other);
+    t.equal(
+      await codeOf(rig.storage.withEncoding(withoutDigests(location))),
+      'EIO',
+      "the other blob's trailer is refused too",
+    );
+  },
+);
 
 void t.test('an altered trailer is found, and is not believed', async (t) => {
   const { rig, location, alter } = await stored({ keys, ...level });
@@ -142,7 +166,8 @@ void t.test('an altered trailer is found, and is not believed', async (t) => {
   t.same(await rig.storage.alteredShards(location), [shard]);
   const lost = withoutDigests(location);
   t.same(
-    (await rig.storage.withEncoding({ ...lost, encoding: { contentBytes: 1, parameters: new Uint8Array(0) } })).encoding,
+    (await rig.storage.withEncoding({ ...lost, encoding: { contentBytes: 1, parameters: new Uint8Array(0) } }))
+      .encoding,
     location.encoding,
   );
 });

@@ -1,4 +1,7 @@
-/** Tests that a store which is slow with a write stays online, and is bypassed only if it is much slower than the others. */
+/**
+ * Tests that a store which is slow with a write stays online, and is bypassed only if it is much slower than the
+ * others.
+ */
 import t from 'tap';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { LateDisks } from '../../../../src/data/storage/disks/late-disks.js';
@@ -17,7 +20,11 @@ async function write(durationsMs: readonly number[], { remote = true, spare = fa
     tooLate: note('offline'),
     bypassed: note('bypassed'),
   });
-  const asked = durationsMs.map((ms, index) => ({ disk: index + 1, object: { remote } as Disk, done: clock.sleep(ms) }));
+  const asked = durationsMs.map((ms, index) => ({
+    disk: index + 1,
+    object: { remote } as Disk,
+    done: clock.sleep(ms),
+  }));
   const ended = disks.all(asked, { spare: () => spare, lateAfterMs: () => 250 });
   await clock.advance(Math.max(...durationsMs));
   await ended;

@@ -4,7 +4,14 @@ import { must } from '../../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
 import { shardBytesThatFit } from '../../../../src/data/storage/disks/capacity.js';
-import { choosePlaces, rotate, shardsThatFit, zoneKey, zoneLimit, type Candidate } from '../../../../src/data/storage/disks/placement.js';
+import {
+  choosePlaces,
+  rotate,
+  shardsThatFit,
+  zoneKey,
+  zoneLimit,
+  type Candidate,
+} from '../../../../src/data/storage/disks/placement.js';
 import { reserveBytes } from '../../../../src/data/storage/limits.js';
 import { codeOf, simulatedRig } from '../rig.js';
 
@@ -63,8 +70,11 @@ void t.test('disks are chosen in proportion to their free space', (t) => {
   const candidates = free.map((freeBytes, index) => ({ disk: index + 1, zone: undefined, freeBytes }));
   const counts = free.map(() => 0);
   const rounds = 20_000;
-  for (let n = 0; n < rounds; n++)
-    for (const disk of choosePlaces(candidates, 3, 1, [], random)) counts[disk - 1] = must(counts[disk - 1], 'disk') + 1;
+  for (let n = 0; n < rounds; n++) {
+    for (const disk of choosePlaces(candidates, 3, 1, [], random)) {
+      counts[disk - 1] = must(counts[disk - 1], 'disk') + 1;
+    }
+  }
   // 800 of 2000 for 3 shards would be 1.2: it is in each blob, the other two shards are spread over the rest.
   const expected = free.map((bytes) => (bytes === 800 ? 1 : (2 * bytes) / 1200));
   counts.forEach((count, index) => {
@@ -79,7 +89,9 @@ void t.test('disks of different sizes fill together', (t) => {
   const sizes = [1000, 1000, 1000, 2000, 2000, 3000];
   const free = [...sizes];
   for (let blob = 0; ; blob++) {
-    const candidates = free.flatMap((freeBytes, index) => (freeBytes >= 1 ? [{ disk: index + 1, zone: undefined, freeBytes }] : []));
+    const candidates = free.flatMap((freeBytes, index) =>
+      freeBytes >= 1 ? [{ disk: index + 1, zone: undefined, freeBytes }] : [],
+    );
     const chosen = choosePlaces(candidates, 3, 1, [], random);
     if (chosen.length < 3) {
       // The predicted capacity must be close to what was stored.
@@ -95,8 +107,11 @@ void t.test('disks of different sizes fill together', (t) => {
 
 void t.test('all disks take data and parity in turn', (t) => {
   const seen = new Map<string, number>();
-  for (let blob = 0; blob < 60; blob++)
-    rotate([5, 3, 1, 2, 6, 4], blob).forEach((disk, shard) => seen.set(`${disk}/${shard}`, (seen.get(`${disk}/${shard}`) ?? 0) + 1));
+  for (let blob = 0; blob < 60; blob++) {
+    rotate([5, 3, 1, 2, 6, 4], blob).forEach((disk, shard) =>
+      seen.set(`${disk}/${shard}`, (seen.get(`${disk}/${shard}`) ?? 0) + 1),
+    );
+  }
   t.equal(seen.size, 36);
   t.ok([...seen.values()].every((count) => count === 10));
   t.end();
@@ -121,7 +136,9 @@ void t.test('capacity: what fits, against placing it', (t) => {
     const shards = 1 + random.below(count);
     const disks = sizes.map((bytes, index) => ({ disk: index + 1, zone: undefined, bytes }));
     const fit = shardBytesThatFit(disks, shards, 1);
-    if (Math.floor(fit + 1e-6) !== greedy(sizes, shards)) t.fail(`${sizes.join()} with ${shards}: ${fit}, greedy ${greedy(sizes, shards)}`);
+    if (Math.floor(fit + 1e-6) !== greedy(sizes, shards)) {
+      t.fail(`${sizes.join()} with ${shards}: ${fit}, greedy ${greedy(sizes, shards)}`);
+    }
   }
   const two = [1, 2, 3, 4].map((disk) => ({ disk, zone: disk < 4 ? 'a' : 'b', bytes: 100 }));
   t.equal(Math.round(shardBytesThatFit(two, 2, 1)), 100, 'one shard in each zone: the small zone decides');
@@ -142,7 +159,8 @@ void t.test('capacity of a pool, and writing until it is full', async (t) => {
   const rig = await simulatedRig({ disks: 7, k: 4, m: 2, capacityBytes: sizes });
   const before = await rig.storage.capacity();
   t.equal(before.rawTotalBytes, 192 * MiB);
-  // T of each shard: 6 × 21 + T = 6 × T, so 25.2 MiB, of which the headers take a little; the large disk cannot be used up.
+  // T of each shard: 6 × 21 + T = 6 × T, so 25.2 MiB, of which the headers take a little; the large disk cannot be used
+  // up.
   t.ok(Math.abs(before.usableBytes - 4 * 25.2 * MiB) < MiB, `${before.usableBytes / MiB} MiB usable`);
   t.ok(before.usableFreeBytes <= before.usableBytes);
   const data = Buffer.alloc(MiB, 'x');
@@ -163,11 +181,12 @@ void t.test('capacity of a pool, and writing until it is full', async (t) => {
   await rig.clock.advance(2000);
   const full = await rig.storage.capacity();
   t.ok(full.usableFreeBytes < 8 * MiB, `${full.usableFreeBytes / MiB} MiB left`);
-  for (const { shards } of rig.locations.values())
+  for (const { shards } of rig.locations.values()) {
     t.ok(
       shards.every(({ disk }) => disk !== 0),
       'no shard was left out for lack of room',
     );
+  }
   t.equal(await codeOf(rig.storage.store(data)), 'ENOSPC');
   for (const location of rig.locations.values()) await rig.storage.free(location);
   await rig.clock.advance(2000);
@@ -188,18 +207,23 @@ void t.test('directories that share a file system share its space', async (t) =>
   t.ok(Math.abs(shared.usableBytes * 6 - alone.usableBytes) < MiB);
 });
 
-void t.test('space that is freed on the data disks refills their reserve, and helps the index only if they vote', async (t) => {
-  const rig = await simulatedRig({ disks: 6, k: 2, m: 1, capacityBytes: 64 * MiB });
-  t.equal((await rig.storage.capacity()).rawOverdrawnBytes, undefined);
-  for (const { disk } of rig.diskSet.members()) must(disk, 'in').capacity = async () => ({ totalBytes: 64 * MiB, freeBytes: 2 * MiB });
-  const { rawOverdrawnBytes = 0 } = await rig.storage.capacity(true);
-  t.ok(rawOverdrawnBytes >= 6 * (reserveBytes(64 * MiB) - 2 * MiB), `${rawOverdrawnBytes} bytes`);
-  t.equal(await rig.storage.indexRoomBytes(6 * MiB), 0);
-  t.equal(await rig.storage.indexRoomBytes(60 * MiB), 8 * MiB, 'each voter keeps a margin of 4 MiB');
-  const { membership } = rig.diskSet;
-  const members = membership.members.map((member) =>
-    member.number > 3 ? { ...member, voter: false } : { ...member, role: 'witness' as const },
-  );
-  rig.diskSet.membership = { ...membership, members };
-  t.equal(await rig.storage.indexRoomBytes(60 * MiB), 0);
-});
+void t.test(
+  'space that is freed on the data disks refills their reserve, and helps the index only if they vote',
+  async (t) => {
+    const rig = await simulatedRig({ disks: 6, k: 2, m: 1, capacityBytes: 64 * MiB });
+    t.equal((await rig.storage.capacity()).rawOverdrawnBytes, undefined);
+    for (const { disk } of rig.diskSet.members()) {
+      must(disk, 'in').capacity = async () => ({ totalBytes: 64 * MiB, freeBytes: 2 * MiB });
+    }
+    const { rawOverdrawnBytes = 0 } = await rig.storage.capacity(true);
+    t.ok(rawOverdrawnBytes >= 6 * (reserveBytes(64 * MiB) - 2 * MiB), `${rawOverdrawnBytes} bytes`);
+    t.equal(await rig.storage.indexRoomBytes(6 * MiB), 0);
+    t.equal(await rig.storage.indexRoomBytes(60 * MiB), 8 * MiB, 'each voter keeps a margin of 4 MiB');
+    const { membership } = rig.diskSet;
+    const members = membership.members.map((member) =>
+      member.number > 3 ? { ...member, voter: false } : { ...member, role: 'witness' as const },
+    );
+    rig.diskSet.membership = { ...membership, members };
+    t.equal(await rig.storage.indexRoomBytes(60 * MiB), 0);
+  },
+);

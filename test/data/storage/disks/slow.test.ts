@@ -1,6 +1,6 @@
 /**
- * Tests that a slow disk does not slow the pool. Reads work around it and then skip it, new shards go elsewhere, and it is used again once
- * it answers in time.
+ * Tests that a slow disk does not slow the pool. Reads work around it and then skip it, new shards go elsewhere, and it
+ * is used again once it answers in time.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -48,12 +48,13 @@ void t.test('a disk that hangs costs a moment, a few times; then nothing, until 
   const { rig, blobs } = await filled();
   stall(rig, 3);
   const times: number[] = [];
-  for (let round = 0; round < 3; round++)
+  for (let round = 0; round < 3; round++) {
     for (const [location, data] of blobs) {
       const { value, ms } = await timed(rig, rig.get(location));
       t.ok(value.equals(data));
       if (shardOn(location, 3) >= 0 && shardOn(location, 3) < 4) times.push(ms);
     }
+  }
   t.ok(times.length > 12);
   t.ok(
     times.slice(0, 3).every((ms) => ms >= 30 && ms < 100),
@@ -84,7 +85,9 @@ void t.test('a disk that hangs costs a moment, a few times; then nothing, until 
     t.equal(ms, 0);
   }
   const used = new Set<number>();
-  for (let n = 0; n < 12; n++) for (const { disk } of (await rig.put(rig.content(20_000))).shards) used.add(disk);
+  for (let n = 0; n < 12; n++) {
+    for (const { disk } of (await rig.put(rig.content(20_000))).shards) used.add(disk);
+  }
   t.ok(used.has(3), 'and takes new shards');
   await rig.stop();
 });
@@ -192,48 +195,55 @@ void t.test('a write goes around a disk that hangs where there is another one', 
   await rig.stop();
 });
 
-void t.test('where every disk is needed, one that hangs is waited for until a timeout, and then taken offline', async (t) => {
-  const rig = await simulatedRig({ disks: 6, k: 4, m: 2, seed: 6 });
-  await rig.put(rig.content(60_000));
-  await rig.syncAll();
-  stall(rig, 2);
-  const first = await timed(rig, rig.put(rig.content(60_000)), 50);
-  t.ok(first.ms > 9_000 && first.ms < 13_000, `after ${first.ms} ms`);
-  t.equal(shardOn(first.value, 2), -1);
-  t.same(rig.diskSet.failures, ['2 ETIMEDOUT']);
-  t.ok(rig.declaredOut.includes(2), 'declared offline before the blob was without its shard');
-  for (let n = 0; n < 3; n++) t.equal((await timed(rig, rig.put(rig.content(60_000)))).ms, 0);
-  t.equal((await timed(rig, rig.syncAll())).ms, 0);
-  release(rig, 2);
-  await rig.stop();
-});
-
-void t.test('a sync that hangs is waited for so long; then what it was to make durable is written elsewhere', async (t) => {
-  for (const disks of [6, 7]) {
-    const rig = await simulatedRig({ disks, k: 4, m: 2, seed: 7 });
-    const data: [Location, Uint8Array][] = [];
-    for (let n = 0; n < 6; n++) {
-      const content = rig.content(50_000);
-      data.push([await rig.put(content), content]);
-    }
+void t.test(
+  'where every disk is needed, one that hangs is waited for until a timeout, and then taken offline',
+  async (t) => {
+    const rig = await simulatedRig({ disks: 6, k: 4, m: 2, seed: 6 });
+    await rig.put(rig.content(60_000));
+    await rig.syncAll();
     stall(rig, 2);
-    const { ms } = await timed(rig, rig.syncAll(), 50);
-    t.ok(disks === 6 ? ms > 9_000 && ms < 14_000 : ms > 2_000 && ms < 4_000, `after ${ms} ms`);
+    const first = await timed(rig, rig.put(rig.content(60_000)), 50);
+    t.ok(first.ms > 9_000 && first.ms < 13_000, `after ${first.ms} ms`);
+    t.equal(shardOn(first.value, 2), -1);
     t.same(rig.diskSet.failures, ['2 ETIMEDOUT']);
-    for (const [{ blob }, content] of data) {
-      const now = must(rig.locations.get(blob), 'the index has it');
-      t.equal(shardOn(now, 2), -1, 'nothing points to the disk whose sync never came');
-      if (disks === 7)
-        t.notOk(
-          now.shards.some(({ disk }) => disk === 0),
-          'it is whole',
-        );
-      t.ok((await rig.get(now)).equals(Buffer.from(content)));
-    }
+    t.ok(rig.declaredOut.includes(2), 'declared offline before the blob was without its shard');
+    for (let n = 0; n < 3; n++) t.equal((await timed(rig, rig.put(rig.content(60_000)))).ms, 0);
+    t.equal((await timed(rig, rig.syncAll())).ms, 0);
     release(rig, 2);
     await rig.stop();
-  }
-});
+  },
+);
+
+void t.test(
+  'a sync that hangs is waited for so long; then what it was to make durable is written elsewhere',
+  async (t) => {
+    for (const disks of [6, 7]) {
+      const rig = await simulatedRig({ disks, k: 4, m: 2, seed: 7 });
+      const data: [Location, Uint8Array][] = [];
+      for (let n = 0; n < 6; n++) {
+        const content = rig.content(50_000);
+        data.push([await rig.put(content), content]);
+      }
+      stall(rig, 2);
+      const { ms } = await timed(rig, rig.syncAll(), 50);
+      t.ok(disks === 6 ? ms > 9_000 && ms < 14_000 : ms > 2_000 && ms < 4_000, `after ${ms} ms`);
+      t.same(rig.diskSet.failures, ['2 ETIMEDOUT']);
+      for (const [{ blob }, content] of data) {
+        const now = must(rig.locations.get(blob), 'the index has it');
+        t.equal(shardOn(now, 2), -1, 'nothing points to the disk whose sync never came');
+        if (disks === 7) {
+          t.notOk(
+            now.shards.some(({ disk }) => disk === 0),
+            'it is whole',
+          );
+        }
+        t.ok((await rig.get(now)).equals(Buffer.from(content)));
+      }
+      release(rig, 2);
+      await rig.stop();
+    }
+  },
+);
 
 void t.test('no disk is taken offline where new data would have no redundancy left', async (t) => {
   const rig = await simulatedRig({ disks: 3, k: 2, m: 1, seed: 8 });
@@ -289,8 +299,11 @@ async function streamFor(othersMs: number, slowMs: number): Promise<number[]> {
   return rig.declaredOut;
 }
 
-void t.test('a long file waits for the disks themselves: one that is merely slower than the others stays in', async (t) => {
-  t.same(await streamFor(0, 800), [], 'within a second');
-  t.same(await streamFor(600, 2000), [], 'all are slow');
-  t.same(await streamFor(100, 5000), [3], 'but not one that holds up all others');
-});
+void t.test(
+  'a long file waits for the disks themselves: one that is merely slower than the others stays in',
+  async (t) => {
+    t.same(await streamFor(0, 800), [], 'within a second');
+    t.same(await streamFor(600, 2000), [], 'all are slow');
+    t.same(await streamFor(100, 5000), [3], 'but not one that holds up all others');
+  },
+);

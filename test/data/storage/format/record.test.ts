@@ -1,6 +1,6 @@
 /**
- * Tests records, segment headers and locations with golden bytes, with a reader written only from the format's documentation, and with
- * invalid input.
+ * Tests records, segment headers and locations with golden bytes, with a reader written only from the format's
+ * documentation, and with invalid input.
  */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -21,8 +21,20 @@ import { SimulatedStripeIo } from '../../../support/simulated/stripe.js';
 import type { StripeIo } from '../../../../src/data/disk/device/stripe.js';
 import { encodeFreed, freedBytesAt } from '../../../../src/data/storage/format/freed-record.js';
 import { decodeLocation, encodeLocation } from '../../../../src/data/storage/format/location-codec.js';
-import { decodeHeader, encodePrefix, geometryOf, headerCrc, recordBytesOf, recordSeed } from '../../../../src/data/storage/format/record.js';
-import { decodeSegmentHeader, encodeSegmentHeader, parseSegmentName, segmentPath } from '../../../../src/data/storage/format/segment-format.js';
+import {
+  decodeHeader,
+  encodePrefix,
+  geometryOf,
+  headerCrc,
+  recordBytesOf,
+  recordSeed,
+} from '../../../../src/data/storage/format/record.js';
+import {
+  decodeSegmentHeader,
+  encodeSegmentHeader,
+  parseSegmentName,
+  segmentPath,
+} from '../../../../src/data/storage/format/segment-format.js';
 
 const pool = '00112233445566778899aabbccddeeff' as Uuid;
 
@@ -42,7 +54,9 @@ const location: Location = {
 
 function content(): Buffer {
   const data = Buffer.alloc(location.bytes);
-  for (const at of [0, 16_380, 20_470, 36_870, 39_900]) for (let i = 0; i < 90; i++) data.writeUInt8((at + 7 * i) & 0xff, at + i);
+  for (const at of [0, 16_380, 20_470, 36_870, 39_900]) {
+    for (let i = 0; i < 90; i++) data.writeUInt8((at + 7 * i) & 0xff, at + i);
+  }
   return data;
 }
 
@@ -74,7 +88,9 @@ function simulatedDisk(): Disk {
 }
 
 async function makeRecords(disk = simulatedDisk(), stripeIo: StripeIo = new SimulatedStripeIo()): Promise<Buffer[]> {
-  const files = await Promise.all(location.shards.map((_, shard) => disk.open(`shard${shard}`, { create: true, write: true })));
+  const files = await Promise.all(
+    location.shards.map((_, shard) => disk.open(`shard${shard}`, { create: true, write: true })),
+  );
   const records = files.map((file, shard) => ({
     shard,
     file,
@@ -88,7 +104,9 @@ async function makeRecords(disk = simulatedDisk(), stripeIo: StripeIo = new Simu
 
 void t.test('whole records, byte by byte', async (t) => {
   const records = await makeRecords();
-  for (const [shard, record] of records.entries()) t.equal(dump(record), await golden(`record-shard${shard}.txt`), `shard ${shard}`);
+  for (const [shard, record] of records.entries()) {
+    t.equal(dump(record), await golden(`record-shard${shard}.txt`), `shard ${shard}`);
+  }
 });
 
 void t.test('native I/O writes the same bytes', async (t) => {
@@ -96,7 +114,9 @@ void t.test('native I/O writes the same bytes', async (t) => {
   t.teardown(() => rm(directory, { recursive: true, force: true }));
   const disk = await openNativeDisk(directory, async () => pool);
   const records = await makeRecords(disk, new NativeStripeIo());
-  for (const [shard, record] of records.entries()) t.equal(dump(record), await golden(`record-shard${shard}.txt`), `shard ${shard}`);
+  for (const [shard, record] of records.entries()) {
+    t.equal(dump(record), await golden(`record-shard${shard}.txt`), `shard ${shard}`);
+  }
   await disk.close();
 });
 
@@ -128,12 +148,13 @@ function readByThePage(record: Buffer): { fields: Record<string, number | string
   seed = mix(seed, record.readUInt8(13));
   const shardBytes = record.readUInt32LE(72);
   const shard = record.subarray(4096, 4096 + shardBytes);
-  for (let frame = 0; frame * 16_384 < shardBytes; frame++)
+  for (let frame = 0; frame * 16_384 < shardBytes; frame++) {
     t.equal(
       crc(shard.subarray(frame * 16_384, (frame + 1) * 16_384), frameSeed(seed, frame)),
       record.readUInt32LE(256 + 4 * frame),
       'CRC of a frame',
     );
+  }
   const fields = {
     version: record.readUInt16LE(8),
     codec: record.readUInt8(10),
@@ -181,7 +202,10 @@ void t.test('a reader written from the page reads the golden records', async (t)
     });
     shards.push(shard);
   }
-  t.ok(Buffer.concat(shards.slice(0, 2)).subarray(0, location.bytes).equals(expected), 'data shards one after the other are the content');
+  t.ok(
+    Buffer.concat(shards.slice(0, 2)).subarray(0, location.bytes).equals(expected),
+    'data shards one after the other are the content',
+  );
 });
 
 void t.test('headers decode to what was encoded, and to nothing when any bit differs', async (t) => {
@@ -246,11 +270,12 @@ void t.test('impossible headers with a right checksum', async (t) => {
     ['shard of another length', (h) => h.writeUInt32LE(24_576, 72)],
     ['other seed', (h) => h.writeUInt32LE(1, 76)],
   ];
-  for (const [what, change] of changes)
+  for (const [what, change] of changes) {
     t.ok(
       throwsDecodeError(() => decodeHeader(sealed(change))),
       what,
     );
+  }
 });
 
 void t.test('the header checksum is the one of stripe I/O', (t) => {
@@ -266,9 +291,11 @@ void t.test('the header checksum is the one of stripe I/O', (t) => {
 void t.test('seeds differ by pool, blob and shard', (t) => {
   const seeds = new Set<number>();
   const other = 'ffeeddccbbaa99887766554433221100' as Uuid;
-  for (const id of [pool, other])
-    for (const blob of [makeBlobId(1, 0), makeBlobId(1, 1), makeBlobId(2, 0)])
+  for (const id of [pool, other]) {
+    for (const blob of [makeBlobId(1, 0), makeBlobId(1, 1), makeBlobId(2, 0)]) {
       for (let shard = 0; shard < 32; shard++) seeds.add(recordSeed(id, blob, shard));
+    }
+  }
   t.equal(seeds.size, 2 * 3 * 32);
   t.end();
 });
@@ -291,8 +318,20 @@ void t.test('segment names and headers', async (t) => {
   const segment = makeSegmentId(77, 1234);
   t.equal(segmentPath(segment), 'segments/77-1234.seg');
   t.equal(parseSegmentName('77-1234.seg'), segment);
-  for (const name of ['0-1.seg', '01-1.seg', '1-01.seg', '1-1048576.seg', '1048576-1.seg', '1-1.seg~', '-1.seg', '1.seg', 'lost+found', ''])
+  for (const name of [
+    '0-1.seg',
+    '01-1.seg',
+    '1-01.seg',
+    '1-1048576.seg',
+    '1048576-1.seg',
+    '1-1.seg~',
+    '-1.seg',
+    '1.seg',
+    'lost+found',
+    '',
+  ]) {
     t.equal(parseSegmentName(name), undefined, name);
+  }
   const block = encodeSegmentHeader({ pool, disk: 300, segment });
   t.equal(dump(block), await golden('storage-segment.txt'));
   t.same(decodeSegmentHeader(block), { pool, disk: 300, segment });
@@ -308,7 +347,10 @@ void t.test('locations', async (t) => {
     ...location,
     shards: location.shards.map((place, i) => (i === 1 ? { disk: 0, segment: 0, offset: 0 } : place)),
   };
-  const expected = JSON.parse(await golden('storage-locations.json')) as Record<'whole' | 'missing' | 'digests' | 'inconsistent', string>;
+  const expected = JSON.parse(await golden('storage-locations.json')) as Record<
+    'whole' | 'missing' | 'digests' | 'inconsistent',
+    string
+  >;
   t.equal(encodeLocation(location).toString('hex'), expected.whole);
   t.equal(encodeLocation(missing).toString('hex'), expected.missing);
   t.same(decodeLocation(Buffer.from(expected.whole, 'hex')), location);
@@ -344,7 +386,12 @@ void t.test('locations', async (t) => {
     };
     t.same(decodeLocation(encodeLocation(made)), made);
   }
-  const typical = { ...location, k: 4, m: 2, shards: Array.from({ length: 6 }, () => must(location.shards[0], 'shard')) };
+  const typical = {
+    ...location,
+    k: 4,
+    m: 2,
+    shards: Array.from({ length: 6 }, () => must(location.shards[0], 'shard')),
+  };
   t.ok(encodeLocation(typical).length <= 56, `${encodeLocation(typical).length} bytes`);
 });
 
@@ -354,7 +401,9 @@ void t.test('fuzz: decoders of locations and headers throw DecodeError and nothi
   let decoded = 0;
   for (let n = 0; n < 20_000; n++) {
     const bytes =
-      n % 3 === 0 ? Buffer.from(random.bytes(random.below(60))) : Buffer.from(whole.subarray(0, random.below(whole.length + 1)));
+      n % 3 === 0
+        ? Buffer.from(random.bytes(random.below(60)))
+        : Buffer.from(whole.subarray(0, random.below(whole.length + 1)));
     for (let flips = random.below(4); flips > 0 && bytes.length > 0; flips--) {
       const at = random.below(bytes.length);
       bytes.writeUInt8(random.below(256), at);

@@ -1,6 +1,6 @@
 /**
- * Damages records with bit flips, lost and misdirected writes, stale records and torn tails. No wrong byte may be returned, and the damage
- * must be reported and counted on the right disk (I6, I8).
+ * Damages records with bit flips, lost and misdirected writes, stale records and torn tails. No wrong byte may be
+ * returned, and the damage must be reported and counted on the right disk (I6, I8).
  */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -26,7 +26,24 @@ void t.test('a flip anywhere in a record: right bytes, the right disk, one repor
   const location = await rig.put(data);
   const bytes = recordBytesOf(location.bytes, 4);
   const table = 256 + 4;
-  const places = [0, 9, 40, 79, 200, 255, 256, table, 2000, 4091, 4092, 4095, 4096, 4096 + FRAME_BYTES - 1, 4096 + FRAME_BYTES, bytes - 1];
+  const places = [
+    0,
+    9,
+    40,
+    79,
+    200,
+    255,
+    256,
+    table,
+    2000,
+    4091,
+    4092,
+    4095,
+    4096,
+    4096 + FRAME_BYTES - 1,
+    4096 + FRAME_BYTES,
+    bytes - 1,
+  ];
   for (let n = 0; n < 60; n++) places.push(rig.random.below(bytes));
   for (const at of places) {
     const shard = rig.random.below(4);
@@ -56,7 +73,9 @@ void t.test('m damaged shards read right, m+1 give EIO and name the disks', asyn
     const location = await rig.put(data);
     const shards = [0, 1, 2, 3, 4, 5].sort(() => rig.random.below(3) - 1).slice(0, 3);
     // In the header, so that no part of the record is of use.
-    for (const shard of shards.slice(0, 2)) flip(rig, location, shard, rig.random.below(RECORD_HEADER_BYTES), rig.random.below(8));
+    for (const shard of shards.slice(0, 2)) {
+      flip(rig, location, shard, rig.random.below(RECORD_HEADER_BYTES), rig.random.below(8));
+    }
     t.ok((await rig.get(location)).equals(data));
     t.ok(await rig.storage.verify(location));
     flip(rig, location, must(shards[2], 'three'), rig.random.below(RECORD_HEADER_BYTES), rig.random.below(8));
@@ -66,7 +85,9 @@ void t.test('m damaged shards read right, m+1 give EIO and name the disks', asyn
     if (code === 'resolved') {
       t.notOk(dataLost, 'only parity is bad');
       t.ok(out.equals(data));
-    } else t.equal(code, 'EIO');
+    } else {
+      t.equal(code, 'EIO');
+    }
     t.equal(await rig.storage.verify(location), false);
     t.same(
       [...new Set(rig.damage.map(({ disk }) => disk))].sort(),
@@ -84,7 +105,9 @@ void t.test('lost and misdirected writes', async (t) => {
     const victims = [1 + rig.random.below(3), 4 + rig.random.below(3)];
     rig.backend.medium(must(victims[0], 'two')).loseNextWrite('segments/');
     // Far enough to lie where the next record will be, or back over the last one.
-    rig.backend.medium(must(victims[1], 'two')).misdirectNextWrite(rig.random.below(2) === 0 ? 12_288 : -12_288, 'segments/');
+    rig.backend
+      .medium(must(victims[1], 'two'))
+      .misdirectNextWrite(rig.random.below(2) === 0 ? 12_288 : -12_288, 'segments/');
     const data = rig.content(30_000);
     const second = await rig.put(data);
     const third = await rig.put(rig.content(30_000));
@@ -163,7 +186,9 @@ void t.test('a disk that goes away during a read', async (t) => {
     const at = rig.random.below(12);
     const gone = [1 + rig.random.below(3), 4 + rig.random.below(3)];
     rig.backend.machine.schedule = (operation, run) => {
-      if (operation.kind === 'read' && calls++ === at) for (const disk of gone) rig.diskSet.takeOut(disk);
+      if (operation.kind === 'read' && calls++ === at) {
+        for (const disk of gone) rig.diskSet.takeOut(disk);
+      }
       queueMicrotask(run);
     };
     t.ok((await rig.get(location)).equals(data), `seed ${seed}`);
@@ -177,11 +202,12 @@ void t.test('more disks than m that go and come back during a read: once more wi
   const location = await rig.put(data);
   const returning: Promise<void>[] = [];
   rig.backend.machine.schedule = (operation, run) => {
-    if (operation.kind === 'read' && returning.length === 0)
+    if (operation.kind === 'read' && returning.length === 0) {
       for (const disk of [1, 2, 3]) {
         rig.diskSet.takeOut(disk);
         returning.push(rig.diskSet.bringBack(disk));
       }
+    }
     setImmediate(run);
   };
   t.ok((await rig.get(location)).equals(data));
@@ -192,16 +218,19 @@ void t.test('more disks than m that go and come back during a read: once more wi
 /** All of what a scan finds. */
 async function scanAll(rig: Rig): Promise<string[]> {
   const seen: string[] = [];
-  for await (const { blob, shard, disk, segment, offset } of rig.storage.scan()) seen.push([blob, shard, disk, segment, offset].join());
+  for await (const { blob, shard, disk, segment, offset } of rig.storage.scan()) {
+    seen.push([blob, shard, disk, segment, offset].join());
+  }
   return seen.sort();
 }
 
 function recordsOf(locations: Iterable<Location>): string[] {
   const all: string[] = [];
-  for (const { blob, shards } of locations)
+  for (const { blob, shards } of locations) {
     shards.forEach(({ disk, segment, offset }, shard) => {
       if (disk !== 0) all.push([blob, shard, disk, segment, offset].join());
     });
+  }
   return all.sort();
 }
 
@@ -219,11 +248,17 @@ async function tornHistory(t: Test, seed: number): Promise<void> {
   rig.backend.powerCut();
   await rig.start();
   const seen = new Set(await scanAll(rig));
-  for (const record of recordsOf(durable.values())) if (!seen.has(record)) t.fail(`seed ${seed}: ${record} was not found`);
+  for (const record of recordsOf(durable.values())) {
+    if (!seen.has(record)) t.fail(`seed ${seed}: ${record} was not found`);
+  }
   // A scan may also find freed records that the power cut restored, and unsynced ones that reached the disk.
   const possible = new Set([...recordsOf(rig.locations.values()), ...recordsOf(freed)]);
-  for (const record of seen) if (!possible.has(record)) t.fail(`seed ${seed}: ${record} was never written`);
-  for await (const found of rig.storage.scan()) if (!durable.has(found.blob)) await rig.storage.freeRecord(found);
+  for (const record of seen) {
+    if (!possible.has(record)) t.fail(`seed ${seed}: ${record} was never written`);
+  }
+  for await (const found of rig.storage.scan()) {
+    if (!durable.has(found.blob)) await rig.storage.freeRecord(found);
+  }
   t.same(await scanAll(rig), recordsOf(durable.values()), 'exactly the live ones are left');
   for (const location of durable.values()) t.equal(await codeOf(rig.get(location)), 'resolved');
   await rig.stop();
@@ -261,11 +296,20 @@ void t.test('a scan crosses damage, leaves what is foreign, and takes no record 
   const source = rig.backend.medium(elsewhere.disk).file(segmentPath(elsewhere.segment));
   copied.write(0, source.read(0, source.size));
   await rig.start();
-  const expected = recordsOf(locations).filter((record) => record !== [first?.blob, 0, one.disk, one.segment, one.offset].join());
+  const expected = recordsOf(locations).filter(
+    (record) => record !== [first?.blob, 0, one.disk, one.segment, one.offset].join(),
+  );
   t.same(await scanAll(rig), expected);
   t.ok(rig.backend.medium(one.disk).has('segments/1-77.seg'), 'left alone');
   // What is freed must be what was found.
-  const wrong = { blob: must(second, 'blob').blob, shard: 3, disk: one.disk, segment: one.segment, offset: one.offset, bytes };
+  const wrong = {
+    blob: must(second, 'blob').blob,
+    shard: 3,
+    disk: one.disk,
+    segment: one.segment,
+    offset: one.offset,
+    bytes,
+  };
   await rig.storage.freeRecord(wrong);
   await rig.storage.freeRecord({ ...wrong, offset: onSameDisk(third) });
   t.same(await scanAll(rig), expected, 'nothing else went');

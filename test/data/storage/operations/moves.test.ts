@@ -1,6 +1,6 @@
 /**
- * Tests shards that are rewritten elsewhere after a failed sync, while the index refuses the new location or the blob is committed, freed
- * or abandoned.
+ * Tests shards that are rewritten elsewhere after a failed sync, while the index refuses the new location or the blob
+ * is committed, freed or abandoned.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -36,7 +36,9 @@ void t.test('more syncs fail while the index refuses the news of an earlier one:
   const rig = await simulatedRig({ ...shape, disks: 8 });
   const failSyncs = async (count: number): Promise<Location> => {
     const location = await rig.put(rig.content(20_000));
-    for (const { disk } of location.shards.slice(0, count)) rig.backend.medium(disk).failNext('sync', 'EIO', 1, 'segments/');
+    for (const { disk } of location.shards.slice(0, count)) {
+      rig.backend.medium(disk).failNext('sync', 'EIO', 1, 'segments/');
+    }
     t.equal(await codeOf(rig.storage.sync()), 'EROFS');
     return location;
   };
@@ -62,7 +64,11 @@ void t.test('a blob that is being committed while it is moved', async (t) => {
   t.equal(await rig.storage.sync(), false);
   const current = rig.storage.current(location);
   t.not(current.shards[3]?.disk, location.shards[3]?.disk);
-  t.equal(rig.storage.current(current), current, 'what says so already is not called another location, and freed twice');
+  t.equal(
+    rig.storage.current(current),
+    current,
+    'what says so already is not called another location, and freed twice',
+  );
   t.same(
     replacedShards(location, current).shards.map(({ disk }) => disk),
     [0, 0, 0, location.shards[3]?.disk, 0, 0],
@@ -92,7 +98,9 @@ void t.test('a blob that is freed while it is moved leaves nothing behind', asyn
   await rig.start();
   const blobs = new Set<BlobId>();
   // The disk that was offline keeps its records until a scan finds them.
-  for await (const { blob, disk } of rig.storage.scan()) if (disk !== failing) blobs.add(blob);
+  for await (const { blob, disk } of rig.storage.scan()) {
+    if (disk !== failing) blobs.add(blob);
+  }
   t.same([...blobs], [other.blob]);
 });
 

@@ -5,7 +5,11 @@ import { KiB, MiB, READ_ALONE_BYTES_MAX } from '../../../../src/base/limits.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { placeOf } from '../../../../src/data/storage/disks/pool.js';
-import { PREFETCH_EXCUSE_MS, PREFETCH_INTERVAL_MS, PREFETCH_REGIONS_MIN } from '../../../../src/data/storage/operations/prefetcher.js';
+import {
+  PREFETCH_EXCUSE_MS,
+  PREFETCH_INTERVAL_MS,
+  PREFETCH_REGIONS_MIN,
+} from '../../../../src/data/storage/operations/prefetcher.js';
 import { recordBytesOf } from '../../../../src/data/storage/format/record.js';
 import { READ_HEDGE_MS_MIN } from '../../../../src/data/storage/limits.js';
 import { settle } from '../../disk/manual-clock.js';
@@ -44,7 +48,9 @@ async function begin(outcome = (): Promise<void> => Promise.resolve()) {
   const read = async (location: Location, shard: number, regions: number, first = 0): Promise<void> => {
     for (let region = first; region < first + regions; region++) {
       const at = shard * SHARD_BYTES + region * REGION_BYTES;
-      if (!(await rig.get(location, at, 4 * KiB)).equals(data.subarray(at, at + 4 * KiB))) throw new Error(`wrong content at ${at}`);
+      if (!(await rig.get(location, at, 4 * KiB)).equals(data.subarray(at, at + 4 * KiB))) {
+        throw new Error(`wrong content at ${at}`);
+      }
     }
     await settle();
   };
@@ -107,17 +113,21 @@ t.test('a disk gets one at a time, and one that fails harms no reader', async (t
   t.same(rig.diskSet.failures, []);
 });
 
-for (const bytes of [4 * KiB, READ_ALONE_BYTES_MAX + 4 * KiB])
-  t.test(`a disk that fetches is waited for, but one that hangs in it is gone around: a read of ${bytes} bytes`, async (t) => {
-    const { rig, backend, data, put, read } = await begin(() => new Promise(() => undefined));
-    const location = await put();
-    await read(location, 0, PREFETCH_REGIONS_MIN);
-    backend.medium(placeOf(location, 0).disk).stalledPath = '';
-    let answered = false;
-    const reading = rig.get(location, 20 * REGION_BYTES, bytes).finally(() => (answered = true));
-    await settle();
-    await rig.clock.advance(PREFETCH_EXCUSE_MS - 1);
-    t.notOk(answered);
-    await rig.clock.advance(2 * READ_HEDGE_MS_MIN);
-    t.ok((await reading).equals(data.subarray(20 * REGION_BYTES, 20 * REGION_BYTES + bytes)), 'by the other disks');
-  });
+for (const bytes of [4 * KiB, READ_ALONE_BYTES_MAX + 4 * KiB]) {
+  t.test(
+    `a disk that fetches is waited for, but one that hangs in it is gone around: a read of ${bytes} bytes`,
+    async (t) => {
+      const { rig, backend, data, put, read } = await begin(() => new Promise(() => undefined));
+      const location = await put();
+      await read(location, 0, PREFETCH_REGIONS_MIN);
+      backend.medium(placeOf(location, 0).disk).stalledPath = '';
+      let answered = false;
+      const reading = rig.get(location, 20 * REGION_BYTES, bytes).finally(() => (answered = true));
+      await settle();
+      await rig.clock.advance(PREFETCH_EXCUSE_MS - 1);
+      t.notOk(answered);
+      await rig.clock.advance(2 * READ_HEDGE_MS_MIN);
+      t.ok((await reading).equals(data.subarray(20 * REGION_BYTES, 20 * REGION_BYTES + bytes)), 'by the other disks');
+    },
+  );
+}

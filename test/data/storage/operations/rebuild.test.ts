@@ -1,4 +1,7 @@
-/** Tests rebuilding and moving shards. Lost shards are reconstructed, intact ones are copied, and corrupt ones are kept for inspection. */
+/**
+ * Tests rebuilding and moving shards. Lost shards are reconstructed, intact ones are copied, and corrupt ones are kept
+ * for inspection.
+ */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { DiskNumber } from '../../../../src/base/data/ids.js';
@@ -36,37 +39,41 @@ for (const [name, make] of [
   ['simulated', simulatedRig],
   ['native', nativeRig],
 ] as const) {
-  void t.test(`${name}: good shards move to other disks, data and parity, and both places hold until one is freed`, (t) =>
-    within(t, make, async (rig) => {
-      const data = rig.content(4 * FRAME_BYTES * 2 + 5000);
-      const old = await rig.put(data);
-      let now = old;
-      for (let shard = 0; shard < 6; shard++) {
-        const from = must(now.shards[shard], 'shard').disk;
-        const moved = await rig.storage.rebuild(now, [shard], { avoid: new Set([from]) });
-        t.same(moved.missing, []);
-        t.not(moved.location.shards[shard]?.disk, from, 'elsewhere');
-        t.equal(new Set(disksOf(moved.location)).size, 6);
-        t.same(
-          moved.location.shards.filter((place, other) => other !== shard && place !== now.shards[other]),
-          [],
-          'nothing else moved',
-        );
-        now = moved.location;
-      }
-      t.same(await rig.storage.inspect(now, 'frames'), []);
-      t.same(await rig.storage.inspect(old, 'frames'), [], 'the old places are still good');
-      await rig.storage.free(old);
-      t.ok((await rig.get(now)).equals(data));
-      // From parity alone as far as that goes.
-      for (const disk of disksOf(now).slice(0, 2)) rig.diskSet.takeOut(disk);
-      t.ok((await rig.get(now)).equals(data));
-      for (const { member } of rig.diskSet.members()) await rig.diskSet.bringBack(member.number);
-      const compacted = await rig.storage.rebuild(now, [0, 1, 2, 3, 4, 5]);
-      t.same(compacted.missing, []);
-      for (let shard = 0; shard < 6; shard++) t.notSame(compacted.location.shards[shard], now.shards[shard], 'all of them elsewhere');
-      t.ok((await rig.get(compacted.location)).equals(data));
-    }),
+  void t.test(
+    `${name}: good shards move to other disks, data and parity, and both places hold until one is freed`,
+    (t) =>
+      within(t, make, async (rig) => {
+        const data = rig.content(4 * FRAME_BYTES * 2 + 5000);
+        const old = await rig.put(data);
+        let now = old;
+        for (let shard = 0; shard < 6; shard++) {
+          const from = must(now.shards[shard], 'shard').disk;
+          const moved = await rig.storage.rebuild(now, [shard], { avoid: new Set([from]) });
+          t.same(moved.missing, []);
+          t.not(moved.location.shards[shard]?.disk, from, 'elsewhere');
+          t.equal(new Set(disksOf(moved.location)).size, 6);
+          t.same(
+            moved.location.shards.filter((place, other) => other !== shard && place !== now.shards[other]),
+            [],
+            'nothing else moved',
+          );
+          now = moved.location;
+        }
+        t.same(await rig.storage.inspect(now, 'frames'), []);
+        t.same(await rig.storage.inspect(old, 'frames'), [], 'the old places are still good');
+        await rig.storage.free(old);
+        t.ok((await rig.get(now)).equals(data));
+        // From parity alone as far as that goes.
+        for (const disk of disksOf(now).slice(0, 2)) rig.diskSet.takeOut(disk);
+        t.ok((await rig.get(now)).equals(data));
+        for (const { member } of rig.diskSet.members()) await rig.diskSet.bringBack(member.number);
+        const compacted = await rig.storage.rebuild(now, [0, 1, 2, 3, 4, 5]);
+        t.same(compacted.missing, []);
+        for (let shard = 0; shard < 6; shard++) {
+          t.notSame(compacted.location.shards[shard], now.shards[shard], 'all of them elsewhere');
+        }
+        t.ok((await rig.get(compacted.location)).equals(data));
+      }),
   );
 
   void t.test(`${name}: a corrupt record is set aside before it is rebuilt`, (t) =>
@@ -84,7 +91,10 @@ for (const [name, make] of [
       const healed = await rig.storage.rebuild(location, [1]);
       t.same(healed.missing, []);
       t.notSame(healed.location.shards[1], location.shards[1]);
-      await rig.storage.free({ ...location, shards: location.shards.map((place, shard) => (shard === 1 ? place : { ...place, disk: 0 })) });
+      await rig.storage.free({
+        ...location,
+        shards: location.shards.map((place, shard) => (shard === 1 ? place : { ...place, disk: 0 })),
+      });
       t.ok((await rig.get(healed.location)).equals(data));
       const [kept, ...more] = await object.list('damaged');
       t.same(more, []);
@@ -172,7 +182,10 @@ void t.test('a move that finds no place leaves everything as it was', (t) =>
       // If another shard is lost too, that one is rebuilt and this one stays.
       rig.diskSet.takeOut(must(location.shards[1], 'shard').disk);
       await rig.diskSet.bringBack(must(location.shards[1], 'shard').disk);
-      const lost = { ...location, shards: location.shards.map((place, shard) => (shard === 1 ? { ...place, disk: 0 } : place)) };
+      const lost = {
+        ...location,
+        shards: location.shards.map((place, shard) => (shard === 1 ? { ...place, disk: 0 } : place)),
+      };
       const rebuilt = await rig.storage.rebuild(lost, [0, 1], { avoid: new Set([disk]) });
       t.same(rebuilt.missing, []);
       t.same(rebuilt.location.shards[0], location.shards[0]);

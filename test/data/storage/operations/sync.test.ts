@@ -1,6 +1,6 @@
 /**
- * Tests that data which `sync` reported as durable survives a power cut together with the loss of m disks, after any failed syncs and
- * vanished disks (I2, I4, I7). The simulated disks choose which unsynced data survives.
+ * Tests that data which `sync` reported as durable survives a power cut together with the loss of m disks, after any
+ * failed syncs and vanished disks (I2, I4, I7). The simulated disks choose which unsynced data survives.
  */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -39,7 +39,7 @@ void t.test('unsynced records do not survive, synced ones do, names of their fil
   t.equal(await codeOf(rig.get(second)), 'EIO');
 });
 
-for (const path of ['segments/', ''])
+for (const path of ['segments/', '']) {
   void t.test(
     `a sync that finds no space for ${path === '' ? 'names' : 'records'} while its segment grows takes no disk offline`,
     async (t) => {
@@ -54,9 +54,12 @@ for (const path of ['segments/', ''])
         file.preallocate = async (offset, bytes) => {
           const done = await preallocate(offset, bytes);
           grown++;
-if (grown !== 2) return done;
-          if (path === '') disk.syncDirectory = () => Promise.reject(new OperatingError('ENOSPC', 'no space for names'));
-          else rig.backend.medium(1).failNext('sync', 'ENOSPC', 1, path);
+          if (grown !== 2) return done;
+          if (path === '') {
+            disk.syncDirectory = () => Promise.reject(new OperatingError('ENOSPC', 'no space for names'));
+          } else {
+            rig.backend.medium(1).failNext('sync', 'ENOSPC', 1, path);
+          }
           syncs.push(rig.storage.sync());
           await settle();
           Reflect.deleteProperty(disk, 'syncDirectory');
@@ -70,11 +73,13 @@ if (grown !== 2) return done;
       t.same(await Promise.all(syncs), [false], 'shards were moved: ask again');
       await rig.syncAll();
       t.same(rig.diskSet.failures, []);
-      for (const [at, location] of locations.entries())
+      for (const [at, location] of locations.entries()) {
         t.ok((await rig.get(rig.storage.current(location))).equals(must(contents[at], 'content')));
+      }
       await rig.stop();
     },
   );
+}
 
 void t.test('a failed sync: its records are rewritten before the next one says yes', async (t) => {
   const rig = await simulatedRig({ ...shape, disks: 7 });
@@ -99,40 +104,46 @@ void t.test('a failed sync: a blob whose shards are damaged in different frames 
   const rig = await simulatedRig({ disks: 5, k: 2, m: 2 });
   const data = rig.content(8 * FRAME_BYTES);
   const location = await rig.put(data);
-  for (const [shard, { disk, segment, offset }] of location.shards.slice(0, 3).entries())
-    rig.backend.medium(disk).damageSectors(segmentPath(segment), offset + RECORD_HEADER_BYTES + shard * FRAME_BYTES, 512);
+  for (const [shard, { disk, segment, offset }] of location.shards.slice(0, 3).entries()) {
+    rig.backend
+      .medium(disk)
+      .damageSectors(segmentPath(segment), offset + RECORD_HEADER_BYTES + shard * FRAME_BYTES, 512);
+  }
   rig.backend.medium(must(location.shards[3], 'parity').disk).failNext('sync', 'EIO', 1, 'segments/');
   await rig.syncAll();
   t.equal(rig.moved.length, 1);
   t.ok((await rig.get(rig.storage.current(location))).equals(data));
 });
 
-void t.test('a failed sync without another disk: the shard is missing, after the disk was declared offline', async (t) => {
-  const rig = await simulatedRig(shape);
-  const data = rig.content(90_000);
-  const old = await rig.put(data);
-  const events: string[] = [];
-  rig.onDiskOut = async (disk) => {
-    await rig.clock.yield();
-    events.push(`out ${disk}`);
-    t.equal(rig.moved.length, 0, 'before the move is told');
-  };
-  const failing = must(old.shards[0], 'shard').disk;
-  rig.backend.medium(failing).failNext('sync', 'EIO', 1, 'segments/');
-  t.equal(await rig.storage.sync(), false);
-  t.same(events, [`out ${failing}`]);
-  t.same(rig.moved[0]?.now.missing, [0]);
-  t.equal(rig.locations.get(old.blob)?.shards[0]?.disk, 0);
-  t.equal(await rig.storage.sync(), true);
-  // Back again: healed, and the poisoned file is not used for it.
-  await rig.diskSet.bringBack(failing);
-  const healed = await rig.storage.rebuild(must(rig.locations.get(old.blob), 'known'), [0]);
-  t.same(healed.missing, []);
-  t.not(healed.location.shards[0]?.segment, old.shards[0]?.segment, 'another segment');
-  t.equal(await rig.storage.sync(), true);
-  await powerCut(rig, nothing);
-  t.ok((await rig.get(healed.location)).equals(data));
-});
+void t.test(
+  'a failed sync without another disk: the shard is missing, after the disk was declared offline',
+  async (t) => {
+    const rig = await simulatedRig(shape);
+    const data = rig.content(90_000);
+    const old = await rig.put(data);
+    const events: string[] = [];
+    rig.onDiskOut = async (disk) => {
+      await rig.clock.yield();
+      events.push(`out ${disk}`);
+      t.equal(rig.moved.length, 0, 'before the move is told');
+    };
+    const failing = must(old.shards[0], 'shard').disk;
+    rig.backend.medium(failing).failNext('sync', 'EIO', 1, 'segments/');
+    t.equal(await rig.storage.sync(), false);
+    t.same(events, [`out ${failing}`]);
+    t.same(rig.moved[0]?.now.missing, [0]);
+    t.equal(rig.locations.get(old.blob)?.shards[0]?.disk, 0);
+    t.equal(await rig.storage.sync(), true);
+    // Back again: healed, and the poisoned file is not used for it.
+    await rig.diskSet.bringBack(failing);
+    const healed = await rig.storage.rebuild(must(rig.locations.get(old.blob), 'known'), [0]);
+    t.same(healed.missing, []);
+    t.not(healed.location.shards[0]?.segment, old.shards[0]?.segment, 'another segment');
+    t.equal(await rig.storage.sync(), true);
+    await powerCut(rig, nothing);
+    t.ok((await rig.get(healed.location)).equals(data));
+  },
+);
 
 void t.test('a failed sync of the directory counts like one of the file', async (t) => {
   const rig = await simulatedRig(shape);
@@ -152,7 +163,9 @@ void t.test('a segment that somebody deleted while it is written: nothing goes d
   const old = await rig.put(data);
   const { disk, segment } = must(old.shards[0], 'shard');
   const medium = rig.backend.medium(disk);
-  for (const path of medium.paths()) if (path.startsWith('segments/')) medium.unlink(path);
+  for (const path of medium.paths()) {
+    if (path.startsWith('segments/')) medium.unlink(path);
+  }
   t.equal(await rig.storage.sync(), false, 'it is no place for what was written');
   t.equal(rig.filesGone, 1, 'somebody shall count what went with the file');
   const now = must(rig.locations.get(old.blob), 'known');
@@ -163,7 +176,11 @@ void t.test('a segment that somebody deleted while it is written: nothing goes d
     [now.shards[0]?.segment].filter(() => now.shards[0]?.disk === disk),
   );
   const lost = first.shards.findIndex((place) => place.disk === disk);
-  t.same(await rig.storage.inspect(first, 'headers'), lost < 0 ? [] : [{ shard: lost, code: 'ENODATA' }], 'what was durable is missed');
+  t.same(
+    await rig.storage.inspect(first, 'headers'),
+    lost < 0 ? [] : [{ shard: lost, code: 'ENODATA' }],
+    'what was durable is missed',
+  );
   await powerCut(rig, nothing);
   t.ok((await rig.get(now)).equals(data));
 });
@@ -225,8 +242,9 @@ void t.test('a sync without space, and no other disk: the same disk takes the sh
 void t.test('syncs without space, and none elsewhere: that is known until there is some', async (t) => {
   const rig = await simulatedRig(shape);
   const { shards } = await rig.put(rig.content(90_000));
-  for (const { disk } of shards)
+  for (const { disk } of shards) {
     for (const call of ['sync', 'write'] as const) rig.backend.medium(disk).failNext(call, 'ENOSPC', 1, 'segments/');
+  }
   t.equal(await codeOf(rig.storage.sync()), 'EIO');
   t.match(rig.storage.syncFailure?.message, /only 0 shards of a blob could be written/);
   t.equal(rig.storage.syncBlocked, false, 'nothing is lost');
@@ -250,13 +268,16 @@ void t.test('syncs that overlap: each covers what was written before it was aske
   for (const blob of blobs) t.equal(await codeOf(rig.get(blob)), 'resolved');
 });
 
-void t.test('a caller during a round that moves shards must ask again, because the index records the move later', async (t) => {
-  const rig = await simulatedRig({ ...shape, disks: 7 });
-  const { shards } = await rig.put(rig.content(90_000));
-  rig.backend.medium(must(shards[1], 'shard').disk).failNext('sync', 'EIO', 1, 'segments/');
-  t.same(await Promise.all([rig.storage.sync(), rig.storage.sync()]), [false, false]);
-  t.equal(await rig.storage.sync(), true);
-});
+void t.test(
+  'a caller during a round that moves shards must ask again, because the index records the move later',
+  async (t) => {
+    const rig = await simulatedRig({ ...shape, disks: 7 });
+    const { shards } = await rig.put(rig.content(90_000));
+    rig.backend.medium(must(shards[1], 'shard').disk).failNext('sync', 'EIO', 1, 'segments/');
+    t.same(await Promise.all([rig.storage.sync(), rig.storage.sync()]), [false, false]);
+    t.equal(await rig.storage.sync(), true);
+  },
+);
 
 interface Model {
   readonly data: Map<BlobId, Uint8Array>;
@@ -349,7 +370,14 @@ async function history(t: Test, rig: Simulated, model: Model, steps: number): Pr
 }
 
 /** Right, or EIO; and right if enough shards must be there. */
-async function check(t: Test, rig: Simulated, location: Location, data: Uint8Array, when: string, mustRead = false): Promise<void> {
+async function check(
+  t: Test,
+  rig: Simulated,
+  location: Location,
+  data: Uint8Array,
+  when: string,
+  mustRead = false,
+): Promise<void> {
   try {
     const got = await rig.get(location);
     if (!got.equals(data)) t.fail(`wrong bytes of blob ${location.blob} ${when}`);
@@ -379,8 +407,9 @@ void t.test('random histories, power cuts, and m disks lost with them', async (t
       rig.backend.powerCut();
       await repairMedia(rig);
       await rig.start();
-      for (const location of durable.values())
+      for (const location of durable.values()) {
         await check(t, rig, location, must(model.data.get(location.blob), 'stored'), 'after a cut', true);
+      }
       await checkShards(t, rig, durable.values());
       const lost = [1 + rig.random.below(rig.shape.disks), 1 + rig.random.below(rig.shape.disks)];
       for (const disk of lost) rig.diskSet.takeOut(disk);
@@ -430,7 +459,7 @@ async function concurrentLife(rig: Simulated, model: Model): Promise<void> {
     }
   };
   const storing = async (): Promise<void> => {
-    while (!cut)
+    while (!cut) {
       await step(async () => {
         const data = rig.content(1 + rig.random.below(6000));
         const { location } = await rig.storage.store(data);
@@ -440,6 +469,7 @@ async function concurrentLife(rig: Simulated, model: Model): Promise<void> {
         model.data.set(location.blob, data);
         rig.locations.set(location.blob, rig.storage.current(location));
       });
+    }
   };
   const syncing = async (): Promise<void> => {
     for (let n = 0; n < 10; n++) {

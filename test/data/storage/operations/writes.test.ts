@@ -1,4 +1,7 @@
-/** Tests where shards go when disks fail, fill up or leave during a write (I2), and that space is freed only when no read uses it (I5). */
+/**
+ * Tests where shards go when disks fail, fill up or leave during a write (I2), and that space is freed only when no
+ * read uses it (I5).
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { OperatingError } from '../../../../src/base/errors.js';
@@ -109,11 +112,12 @@ void t.test('a full disk is passed over when others can take its shard, and refu
       if (code !== 'resolved') t.equal(code, 'ENOSPC');
     }
     if (disks === 6) t.ok(failures > 10);
-    for (const { shards } of rig.locations.values())
+    for (const { shards } of rig.locations.values()) {
       t.ok(
         shards.every(({ disk }) => disk !== 0),
         'never degraded',
       );
+    }
     t.same(rig.declaredOut, []);
     t.same(rig.diskSet.failures, [], 'full is not failing');
     t.ok(rig.diskSet.count(full, 'write') > 0, 'but counted');
@@ -138,7 +142,9 @@ void t.test('a directory of segments that somebody removed', async (t) => {
   const medium = rig.backend.medium(2);
   for (const path of medium.paths()) medium.unlink(path);
   medium.wipe();
-  for (let n = 0; n < 8; n++) t.same((await rig.storage.store(rig.content(200_000))).missing, [], 'goes on in a new one');
+  for (let n = 0; n < 8; n++) {
+    t.same((await rig.storage.store(rig.content(200_000))).missing, [], 'goes on in a new one');
+  }
   t.ok(medium.paths().length > 0);
   t.equal(await rig.storage.sync(), false, 'what still went into the old one is rewritten');
   t.equal(await rig.storage.sync(), true);
@@ -155,10 +161,15 @@ void t.test('zones: no more than m shards in one, also when disks are offline', 
     t.same(zoneCounts(shards.map(({ disk }) => disk)), [2, 2, 2]);
   }
   for (const disk of [7, 8, 9]) rig.diskSet.takeOut(disk);
-  for (const [location, code] of [...rig.locations.values()].map((each) => [each, 'resolved'] as const))
+  for (const [location, code] of [...rig.locations.values()].map((each) => [each, 'resolved'] as const)) {
     t.equal(await codeOf(rig.get(location)), code);
+  }
   const degraded = await rig.storage.store(rig.content(5000));
-  t.same(zoneCounts(degraded.location.shards.map(({ disk }) => disk)), [2, 2, 0], 'missing rather than beyond the limit');
+  t.same(
+    zoneCounts(degraded.location.shards.map(({ disk }) => disk)),
+    [2, 2, 0],
+    'missing rather than beyond the limit',
+  );
   for (const disk of [7, 8, 9]) await rig.diskSet.bringBack(disk);
   const healed = await rig.storage.rebuild(degraded.location, degraded.missing);
   t.same(zoneCounts(healed.location.shards.map(({ disk }) => disk)), [2, 2, 2]);
@@ -174,7 +185,7 @@ void t.test('a bounded number of stores at a time, first come first served', asy
     store: async (geometry, data, ...rest) => {
       order.push(data.length);
       running++;
-most = Math.max(most, running);
+      most = Math.max(most, running);
       const failures = await inner.store(geometry, data, ...rest);
       running--;
       return failures;

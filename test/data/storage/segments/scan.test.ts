@@ -1,4 +1,7 @@
-/** Tests the disk scans for scrub. They must see every record, distinguish damage from freed space, and continue past bad sectors. */
+/**
+ * Tests the disk scans for scrub. They must see every record, distinguish damage from freed space, and continue past
+ * bad sectors.
+ */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { makeSegmentId } from '../../../../src/base/data/ids.js';
@@ -7,7 +10,12 @@ import type { Location } from '../../../../src/base/data/location.js';
 import { encodeFreed } from '../../../../src/data/storage/format/freed-record.js';
 import { segmentIdentity } from '../../../../src/data/storage/format/record.js';
 import { segmentPath } from '../../../../src/data/storage/format/segment-format.js';
-import type { RecordCursor, ScannedRecord, ScannedShard, ScannedStray } from '../../../../src/data/storage/api/storage.js';
+import type {
+  RecordCursor,
+  ScannedRecord,
+  ScannedShard,
+  ScannedStray,
+} from '../../../../src/data/storage/api/storage.js';
 import { codeOf, nativeRig, simulatedRig, type PoolShape, type Rig, type SimulatedBackend } from '../rig.js';
 
 const shape = { disks: 6, k: 4, m: 2 };
@@ -21,7 +29,8 @@ async function scan(rig: Rig, disk: number, after?: RecordCursor, frames = true)
 
 const records = (found: readonly ScannedRecord[]): ScannedShard[] => found.filter((each) => each.kind === 'record');
 const strays = (found: readonly ScannedRecord[]): ScannedStray[] => found.filter((each) => each.kind === 'stray');
-const nameOf = ({ blob, shard, disk, segment, offset }: ScannedShard): string => [blob, shard, disk, segment, offset].join('/');
+const nameOf = ({ blob, shard, disk, segment, offset }: ScannedShard): string =>
+  [blob, shard, disk, segment, offset].join('/');
 
 /** Returns every record that the index places on a disk, in disk order. */
 function expected(locations: readonly Location[], disk: number): string[] {
@@ -55,7 +64,7 @@ async function filled(make: (shape: PoolShape) => Promise<Rig>, t: Test): Promis
 for (const [name, make] of [
   ['simulated', simulatedRig],
   ['native', nativeRig],
-] as const)
+] as const) {
   void t.test(`${name}: a scan sees every record once, in order, and goes on from any cursor`, async (t) => {
     const rig = await filled(make, t);
     for (let disk = 1; disk <= 6; disk++) {
@@ -71,14 +80,16 @@ for (const [name, make] of [
         segments.map(({ index }) => index),
         segments.map((_, index) => index),
       );
-      for (const [index, { cursor }] of all.entries())
+      for (const [index, { cursor }] of all.entries()) {
         t.same(records(await scan(rig, disk, cursor)).map(nameOf), all.slice(index + 1).map(nameOf), 'behind a cursor');
+      }
       const last = must(found.at(-1), 'something is there').cursor;
       t.same(await scan(rig, disk, last), [], 'behind the end');
     }
     t.same(rig.damage, [], 'scans report to their callers');
     await rig.stop();
   });
+}
 
 void t.test('every kind of damage is told: frames, headers, sectors, the header of a segment', async (t) => {
   const rig = (await filled(simulatedRig, t)) as Simulated;
@@ -109,7 +120,11 @@ void t.test('every kind of damage is told: frames, headers, sectors, the header 
   t.match(stray[0], { segment: frame.segment, offset: 0, bytes: 4096, code: 'EBADMSG' }, 'the header of the segment');
   const within = ({ segment, offset, bytes }: ScannedShard, code: string): boolean =>
     stray.some(
-      (each) => each.code === code && each.segment === segment && each.offset < offset + bytes && each.offset + each.bytes > offset,
+      (each) =>
+        each.code === code &&
+        each.segment === segment &&
+        each.offset < offset + bytes &&
+        each.offset + each.bytes > offset,
     );
   t.ok(within(header, 'EBADMSG'), 'a record without its header');
   t.ok(within(lost, 'EIO'), 'a header that cannot be read');
@@ -120,7 +135,9 @@ void t.test('every kind of damage is told: frames, headers, sectors, the header 
     [lost, 'EIO'],
   ] as const) {
     const location = must(rig.locations.get(record.blob), 'known');
-    for (const depth of ['headers', 'frames'] as const) t.same(await rig.storage.inspect(location, depth), [{ shard: record.shard, code }]);
+    for (const depth of ['headers', 'frames'] as const) {
+      t.same(await rig.storage.inspect(location, depth), [{ shard: record.shard, code }]);
+    }
   }
   const frames = must(rig.locations.get(frame.blob), 'known');
   t.same(await rig.storage.inspect(frames, 'headers'), [], 'its header is whole');
@@ -172,7 +189,7 @@ void t.test('what is stored and freed while a scan runs is no damage', async (t)
     }
   };
   const churning = Promise.all([churn(), churn()]);
-  for (let n = 0; n < 3; n++)
+  for (let n = 0; n < 3; n++) {
     for (let disk = 1; disk <= 6; disk++) {
       const found = await scan(rig, disk);
       t.same(
@@ -180,6 +197,7 @@ void t.test('what is stored and freed while a scan runs is no damage', async (t)
         [],
       );
     }
+  }
   busy = false;
   await churning;
   await rig.stop();
@@ -212,30 +230,34 @@ void t.test('damaged records are set aside, and the oldest go', async (t) => {
   }
 });
 
-void t.test('segments of earlier lives that are emptied later go, also where no search for stranded records ran', async (t) => {
-  for (const make of [simulatedRig, nativeRig]) {
-    const rig = await filled(make, t);
-    await rig.syncAll();
-    await rig.stop();
-    await rig.start();
-    const disk = must(rig.diskSet.disk(1), 'in');
-    const before = (await disk.list('segments')).length;
-    t.ok(before >= 4);
-    t.same(rig.storage.segments(1), [], 'nothing is known of them yet');
-    const locations = [...rig.locations.values()];
-    const kept = must(locations.pop(), 'a blob');
-    for (const location of locations) await rig.storage.free(location);
-    for (let round = 0; round < 20; round++) await rig.storage.survey(1, 2);
-    const left = (await disk.list('segments')).length;
-    t.ok(left <= 1, `${left} of ${before} are left`);
-    const [segment] = rig.storage.segments(1);
-    if (kept.shards.some((place) => place.disk === 1))
-      t.match(segment, { liveRecords: 1, segment: kept.shards.find((place) => place.disk === 1)?.segment });
-    const all = await rig.get(kept);
-    t.equal(all.length, kept.bytes);
-    await rig.stop();
-  }
-});
+void t.test(
+  'segments of earlier lives that are emptied later go, also where no search for stranded records ran',
+  async (t) => {
+    for (const make of [simulatedRig, nativeRig]) {
+      const rig = await filled(make, t);
+      await rig.syncAll();
+      await rig.stop();
+      await rig.start();
+      const disk = must(rig.diskSet.disk(1), 'in');
+      const before = (await disk.list('segments')).length;
+      t.ok(before >= 4);
+      t.same(rig.storage.segments(1), [], 'nothing is known of them yet');
+      const locations = [...rig.locations.values()];
+      const kept = must(locations.pop(), 'a blob');
+      for (const location of locations) await rig.storage.free(location);
+      for (let round = 0; round < 20; round++) await rig.storage.survey(1, 2);
+      const left = (await disk.list('segments')).length;
+      t.ok(left <= 1, `${left} of ${before} are left`);
+      const [segment] = rig.storage.segments(1);
+      if (kept.shards.some((place) => place.disk === 1)) {
+        t.match(segment, { liveRecords: 1, segment: kept.shards.find((place) => place.disk === 1)?.segment });
+      }
+      const all = await rig.get(kept);
+      t.equal(all.length, kept.bytes);
+      await rig.stop();
+    }
+  },
+);
 
 void t.test('many records are read at once, also where some are marked as freed', async (t) => {
   for (const make of [simulatedRig, nativeRig]) {

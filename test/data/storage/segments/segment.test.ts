@@ -18,7 +18,12 @@ void t.test('late ones of an epoch take more, so that its numbers last', async (
   const lengths: number[] = [];
   for (const counter of [0, SEGMENT_COUNTERS / 8 - 1, SEGMENT_COUNTERS / 8, SEGMENT_COUNTERS - 1]) {
     const header = { pool, disk: 1, segment: makeSegmentId(1, counter) };
-    const segment = await Segment.create(disk, header, { tally: { unsyncedBytes: 0 }, bytesMax: 1 * MiB }, () => undefined);
+    const segment = await Segment.create(
+      disk,
+      header,
+      { tally: { unsyncedBytes: 0 }, bytesMax: 1 * MiB },
+      () => undefined,
+    );
     while (!segment.full) {
       await segment.extend(1 * MiB, 64 * MiB);
       must(segment.take(1 * MiB), 'there is space');

@@ -10,7 +10,15 @@ const user = { name: 'main', uid: 1, gid: 2, policies: ['admin', 'deny'], groups
 const group = { name: 'staff', policies: ['read-only', 'other'] };
 const trust = { trustedUsers: ['main'], trustedGroups: ['staff'] };
 const role = { name: 'reader', id: 'ID', policies: ['third'], ...trust, sessionSecondsMax: 900, createdSeconds: 1 };
-const key = { id: 'KEY', secret: 's', user: 'main', createdSeconds: 1, disabled: false, expiresSeconds: undefined, tokenSecret: 't' };
+const key = {
+  id: 'KEY',
+  secret: 's',
+  user: 'main',
+  createdSeconds: 1,
+  disabled: false,
+  expiresSeconds: undefined,
+  tokenSecret: 't',
+};
 
 /** Writes consistent accounts, and then removes one row or replaces its value. */
 function without(lost: Buffer, value?: Buffer): (tx: Transaction) => Promise<void> {
@@ -19,16 +27,23 @@ function without(lost: Buffer, value?: Buffer): (tx: Transaction) => Promise<voi
     tx.put(rows.groupKey(group.name), rows.encodeGroup(group));
     tx.put(rows.roleKey(role.name), rows.encodeRole(role));
     tx.put(rows.accessKeyKey(key.id), rows.encodeAccessKey(key));
-    for (const name of ['deny', 'other', 'third']) tx.put(rows.policyKey(name), rows.encodePolicy({ name, document: '{}' }));
+    for (const name of ['deny', 'other', 'third']) {
+      tx.put(rows.policyKey(name), rows.encodePolicy({ name, document: '{}' }));
+    }
     if (value === undefined) tx.delete(lost);
     else tx.put(lost, value);
   };
 }
 
 const damaged = (lost: Buffer): Case['break'] => without(lost, Buffer.from([9]));
-const rowAt = async (index: IndexStore, at: Buffer): Promise<Row> => ({ key: at, value: must(await index.get(at), 'the row exists') });
-const userIn = async (index: IndexStore): Promise<rows.UserRow> => rows.decodeUser(await rowAt(index, rows.userKey('main')));
-const roleIn = async (index: IndexStore): Promise<rows.RoleRow> => rows.decodeRole(await rowAt(index, rows.roleKey('reader')));
+const rowAt = async (index: IndexStore, at: Buffer): Promise<Row> => ({
+  key: at,
+  value: must(await index.get(at), 'the row exists'),
+});
+const userIn = async (index: IndexStore): Promise<rows.UserRow> =>
+  rows.decodeUser(await rowAt(index, rows.userKey('main')));
+const roleIn = async (index: IndexStore): Promise<rows.RoleRow> =>
+  rows.decodeRole(await rowAt(index, rows.roleKey('reader')));
 
 export const accountCases: readonly Case[] = [
   ...Object.entries({ user: 'deny', group: 'other', role: 'third' }).map(([kind, policy]): Case => ({
@@ -53,7 +68,10 @@ export const accountCases: readonly Case[] = [
     break: without(rows.userKey('main')),
     also: ['key-stray'],
     then: async (index) => {
-      t.same([await index.get(rows.accessKeyKey('KEY')), await roleIn(index)], [undefined, { ...role, trustedUsers: [] }]);
+      t.same(
+        [await index.get(rows.accessKeyKey('KEY')), await roleIn(index)],
+        [undefined, { ...role, trustedUsers: [] }],
+      );
     },
   },
   {
@@ -79,7 +97,11 @@ export const accountCases: readonly Case[] = [
     name: 'a damaged trust policy keeps refusing everyone',
     break: damaged(trustPolicyKey('reader')),
     then: async (index) => {
-      t.same(decodeTrustPolicy(await rowAt(index, trustPolicyKey('reader'))), { name: 'reader', roleId: '', document: '' });
+      t.same(decodeTrustPolicy(await rowAt(index, trustPolicyKey('reader'))), {
+        name: 'reader',
+        roleId: '',
+        document: '',
+      });
     },
   },
   { code: 'row-damaged', name: 'a damaged group that has no members', break: damaged(rows.groupKey('unused')) },

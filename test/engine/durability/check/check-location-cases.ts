@@ -2,7 +2,11 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { IndexStore } from '../../../../src/metadata/index/api/index-store.js';
-import { decodeEndangered, encodeEndangered, encodeLocationRow } from '../../../../src/metadata/index/schema/blob-rows.js';
+import {
+  decodeEndangered,
+  encodeEndangered,
+  encodeLocationRow,
+} from '../../../../src/metadata/index/schema/blob-rows.js';
 import * as tables from '../../../../src/metadata/index/schema/tables.js';
 import { encodeLocation, MISSING } from '../../../../src/data/storage/format/location-codec.js';
 import { blob, locationOf, sound, type Case } from './check-pool.js';

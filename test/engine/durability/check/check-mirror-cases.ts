@@ -54,7 +54,12 @@ export const mirrorCases: readonly Case[] = [
     stays: true,
     then: isThere(tables.inodeKey(inos.big), true),
   },
-  { code: 'spool-stray', name: 'a spool without a receipt', break: makeSpool, then: isThere(tables.inodeKey(inos.big), false) },
+  {
+    code: 'spool-stray',
+    name: 'a spool without a receipt',
+    break: makeSpool,
+    then: isThere(tables.inodeKey(inos.big), false),
+  },
   {
     code: 'binding-stray',
     name: 'bindings without a changing mirror',
@@ -67,7 +72,10 @@ export const mirrorCases: readonly Case[] = [
     code: 'received-stray',
     name: 'a received state without its snapshot',
     break: async (tx) => {
-      tx.put(rows.receivedKey(inos.folder, 3), rows.encodeReceived({ directory: inos.folder, snapshot: 3, state: STATE }));
+      tx.put(
+        rows.receivedKey(inos.folder, 3),
+        rows.encodeReceived({ directory: inos.folder, snapshot: 3, state: STATE }),
+      );
     },
   },
   {

@@ -10,12 +10,29 @@ const time = { seconds: 1, nanoseconds: 0 };
 const UPLOAD = inos.small;
 
 function putBucket(tx: Transaction, name: string, directory: number): void {
-  const row = { name, directory, owner: 'main', createdSeconds: 1, madeDirectory: false, files: undefined, settings: new Map() };
+  const row = {
+    name,
+    directory,
+    owner: 'main',
+    createdSeconds: 1,
+    madeDirectory: false,
+    files: undefined,
+    settings: new Map(),
+  };
   tx.put(buckets.bucketKey(name), buckets.encodeBucket(row));
 }
 
 function putUpload(tx: Transaction, bucket: number): void {
-  const row = { bucket, key: 'k', id: UPLOAD, initiator: '', created: time, checksumAlgorithm: '', checksumType: '', metadata: new Map() };
+  const row = {
+    bucket,
+    key: 'k',
+    id: UPLOAD,
+    initiator: '',
+    created: time,
+    checksumAlgorithm: '',
+    checksumType: '',
+    metadata: new Map(),
+  };
   tx.put(objects.uploadKey(bucket, 'k', UPLOAD), objects.encodeUpload(row));
 }
 
@@ -36,7 +53,11 @@ const damaged = {
 };
 
 export const objectCases: readonly Case[] = [
-  { code: 'bucket-stray', name: 'a bucket whose directory is a file', break: async (tx) => putBucket(tx, 'photos', inos.big) },
+  {
+    code: 'bucket-stray',
+    name: 'a bucket whose directory is a file',
+    break: async (tx) => putBucket(tx, 'photos', inos.big),
+  },
   {
     code: 'bucket-stray',
     name: 'two buckets with one directory',
@@ -67,7 +88,12 @@ export const objectCases: readonly Case[] = [
     break: async (tx) => tx.put(objects.objectKey(inos.big), objects.encodeObject({ checksum: undefined, upload: 0 })),
   },
   { code: 'upload-stray', name: 'an upload without a bucket', break: async (tx) => putUpload(tx, inos.folder) },
-  { code: 'upload-stray', name: 'a part without an upload', break: async (tx) => putPart(tx, inos.big), also: ['links'] },
+  {
+    code: 'upload-stray',
+    name: 'a part without an upload',
+    break: async (tx) => putPart(tx, inos.big),
+    also: ['links'],
+  },
   {
     code: 'upload-part',
     name: 'a part without an inode',

@@ -17,5 +17,11 @@ export const parityCases: readonly Case[] = [
     verdict: { kind: 'inconsistent', complete: true },
     stays: true,
   },
-  { code: 'parity-unchecked', name: 'shards that cannot be compared', break: nothing, verdict: { kind: 'unreadable' }, stays: true },
+  {
+    code: 'parity-unchecked',
+    name: 'shards that cannot be compared',
+    break: nothing,
+    verdict: { kind: 'unreadable' },
+    stays: true,
+  },
 ];

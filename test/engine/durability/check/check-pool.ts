@@ -1,4 +1,7 @@
-/** Builds a small, healthy pool with some of everything for the tests of the check, and provides helpers that damage single rows. */
+/**
+ * Builds a small, healthy pool with some of everything for the tests of the check, and provides helpers that damage
+ * single rows.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { FindingCode } from '../../../../src/engine/durability/check/finding.js';
@@ -107,7 +110,11 @@ export async function extentOf(tx: Transaction, ino: number): Promise<{ key: Buf
   return must((await tx.scan(tables.extentRange(ino, generation, 0, undefined, 1)))[0], 'an extent');
 }
 
-export async function direntOf(tx: Transaction, parent: number, name: string): Promise<ReturnType<typeof decodeDirent>> {
+export async function direntOf(
+  tx: Transaction,
+  parent: number,
+  name: string,
+): Promise<ReturnType<typeof decodeDirent>> {
   return decodeDirent(must(await tx.get(tables.direntKey(parent, name)), name));
 }
 

@@ -25,7 +25,10 @@ export const quotaCases: readonly Case[] = [
     code: 'quota-parent',
     name: 'a quota that counts in one that it is not below',
     break: async (tx) => {
-      tx.put(tables.quotaKey(inos.within), encodeQuota({ ...(await quotaOf(tx)), parent: 0, usedInodes: 2, usedBytes: 600 }));
+      tx.put(
+        tables.quotaKey(inos.within),
+        encodeQuota({ ...(await quotaOf(tx)), parent: 0, usedInodes: 2, usedBytes: 600 }),
+      );
       for (const ino of [inos.within, inos.counted]) await putInode(ino, { quota: inos.within })(tx);
     },
     also: ['quota-count'],

@@ -8,7 +8,14 @@ import * as versions from '../../../../src/metadata/index/schema/version-rows.js
 import { direntOf, inos, pathless, putInode, small, type Break, type Case } from './check-pool.js';
 
 /** The ids are numbers that the pool's counter has already given out. */
-const older = { bucket: inos.folder, key: 'inner/small', version: 0, order: inos.small, ino: inos.small, deleted: undefined };
+const older = {
+  bucket: inos.folder,
+  key: 'inner/small',
+  version: 0,
+  order: inos.small,
+  ino: inos.small,
+  deleted: undefined,
+};
 const marker = { ...older, version: inos.twice, order: inos.twice, ino: 0, deleted: { seconds: 1, nanoseconds: 0 } };
 const olderKey = versions.versionKey(older.bucket, older.key, 0);
 const markerKey = versions.versionKey(marker.bucket, marker.key, marker.version);
@@ -19,7 +26,14 @@ const DAMAGE = Buffer.from([99]);
 const deletedThen =
   (damage: (tx: Transaction) => unknown): Break =>
   async (tx) => {
-    const bucket = { name: 'photos', directory: inos.folder, owner: '', createdSeconds: 1, madeDirectory: false, files: undefined };
+    const bucket = {
+      name: 'photos',
+      directory: inos.folder,
+      owner: '',
+      createdSeconds: 1,
+      madeDirectory: false,
+      files: undefined,
+    };
     tx.put(bucketKey('photos'), encodeBucket({ ...bucket, settings: new Map(), versioning: 'enabled' }));
     tx.delete(orderKey(inos.inner, (await direntOf(tx, inos.inner, 'small')).cookie));
     tx.delete(direntKey(inos.inner, 'small'));
@@ -55,7 +69,12 @@ export const versionCases: readonly Case[] = [
   kept('version-latest', 'a lost delete marker', (tx) => tx.delete(markerKey)),
   kept('row-damaged', 'a version row', (tx) => tx.put(olderKey, DAMAGE)),
   kept('row-damaged', 'a link row', (tx) => tx.put(linkKey, DAMAGE)),
-  { code: 'version-stray', name: 'versions without a bucket', break: deletedThen((tx) => tx.delete(bucketKey('photos'))), then: isFound },
+  {
+    code: 'version-stray',
+    name: 'versions without a bucket',
+    break: deletedThen((tx) => tx.delete(bucketKey('photos'))),
+    then: isFound,
+  },
   {
     code: 'version-dangling',
     name: 'a version that points to another file',

@@ -1,6 +1,6 @@
 /**
- * Breaks each rule of the check in a copy of a healthy pool. The check must report that fault and only its consequences. The repair must
- * fix it or report that it cannot, and must leave other files' names and bytes unchanged.
+ * Breaks each rule of the check in a copy of a healthy pool. The check must report that fault and only its
+ * consequences. The repair must fix it or report that it cannot, and must leave other files' names and bytes unchanged.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -8,7 +8,12 @@ import { systemClock } from '../../../../src/base/async/clock.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import { check, repair } from '../../../../src/engine/durability/check/check.js';
 import { RULES, type FindingCode } from '../../../../src/engine/durability/check/finding.js';
-import { decodeEndangered, encodeEndangered, encodeLocationRow, encodeReferences } from '../../../../src/metadata/index/schema/blob-rows.js';
+import {
+  decodeEndangered,
+  encodeEndangered,
+  encodeLocationRow,
+  encodeReferences,
+} from '../../../../src/metadata/index/schema/blob-rows.js';
 import { encodeDirent } from '../../../../src/metadata/index/schema/dirent-row.js';
 import { decodeExtent, encodeExtent } from '../../../../src/metadata/index/schema/extent-row.js';
 import { decodeInode } from '../../../../src/metadata/index/schema/inode-row.js';
@@ -17,7 +22,20 @@ import { decodeCounters, encodeCounters, encodeNumber } from '../../../../src/me
 import { MetadataStore } from '../../../../src/engine/namespace/transactions/metadata-store.js';
 import { encodeLocation, MISSING } from '../../../../src/data/storage/format/location-codec.js';
 import type { ParityVerdict, ShardDamage } from '../../../../src/data/storage/api/storage.js';
-import { big, blob, direntOf, extentOf, inodeOf, inos, locationOf, pathless, putInode, small, sound, type Case } from './check-pool.js';
+import {
+  big,
+  blob,
+  direntOf,
+  extentOf,
+  inodeOf,
+  inos,
+  locationOf,
+  pathless,
+  putInode,
+  small,
+  sound,
+  type Case,
+} from './check-pool.js';
 import { accountCases } from './check-account-cases.js';
 import { locationCases } from './check-location-cases.js';
 import { objectCases } from './check-object-cases.js';
@@ -276,7 +294,12 @@ const cases: readonly Case[] = [
       tx.put(tables.extentKey(inos.small, 900, 0), value);
     },
   },
-  { code: 'allocated', name: 'wrong allocated bytes', break: putInode(inos.small, { allocatedBytes: 5 }), also: ['counters'] },
+  {
+    code: 'allocated',
+    name: 'wrong allocated bytes',
+    break: putInode(inos.small, { allocatedBytes: 5 }),
+    also: ['counters'],
+  },
   {
     code: 'blob-missing',
     name: 'a blob that nothing is known of',
@@ -425,7 +448,8 @@ const disks = new Set(Array.from({ length: 100 }, (_, index) => index + 1));
 const records = (damage: readonly ShardDamage[], verdict?: ParityVerdict) => ({
   depth: verdict ? ('frames' as const) : ('headers' as const),
   storage: {
-    compareParity: async (location: Location) => (location.blob === blob && verdict ? verdict : sound.storage.compareParity(location)),
+    compareParity: async (location: Location) =>
+      location.blob === blob && verdict ? verdict : sound.storage.compareParity(location),
     inspect: async (location: { blob: number }) => (location.blob === blob ? [...damage] : []),
     isReadable: () => sound.storage.isReadable(),
     scanRecords: (disk: number) => sound.storage.scanRecords(disk),
@@ -446,7 +470,7 @@ t.test('a pool that was never mounted has nothing to find', async (t) => {
   t.same((await check({ index: indexAfter([]).index, clock: systemClock })).findings, []);
 });
 
-for (const each of cases)
+for (const each of cases) {
   t.test(`${each.code}: ${each.name}`, async (t) => {
     const { index } = indexAfter(sound.entries);
     await index.transact((tx) => each.break(tx));
@@ -475,6 +499,7 @@ for (const each of cases)
     t.ok(told.length >= mended.repaired.length);
     await each.then?.(index);
   });
+}
 
 t.test('every rule has a case', async (t) => {
   // snapshots.test.ts makes the same demand for the rules of snapshots.
@@ -487,14 +512,26 @@ t.test('every rule has a case', async (t) => {
 
 t.test('what was repaired is read as before', async (t) => {
   const { index, log } = indexAfter(sound.entries);
-  const doing = cases.filter(({ code }) => ['no-name', 'links', 'order-missing', 'counters', 'directory-size'].includes(code));
+  const doing = cases.filter(({ code }) =>
+    ['no-name', 'links', 'order-missing', 'counters', 'directory-size'].includes(code),
+  );
   for (const each of doing) await index.transact((tx) => each.break(tx));
   const metadataStore = new MetadataStore(index, sound.storage, () => undefined, systemClock);
   await metadataStore.load();
   const { after } = await repair({ index, clock: systemClock, disks, metadataStore });
   t.same(after.findings, []);
-  const { namespace } = await openPool(t, { entries: [...sound.entries, ...log.entries], storage: sound.storage.copy(), epoch: 2 });
+  const { namespace } = await openPool(t, {
+    entries: [...sound.entries, ...log.entries],
+    storage: sound.storage.copy(),
+    epoch: 2,
+  });
   const lost = must(await namespace.lookup(ROOT, 'lost+found', root), 'the name is there').ino;
-  t.same(await contentOf(namespace, must(await namespace.lookup(lost, `#${inos.big}`, root), 'the name is there').ino), big);
-  t.same(await contentOf(namespace, must(await namespace.lookup(inos.inner, 'small', root), 'the name is there').ino), small);
+  t.same(
+    await contentOf(namespace, must(await namespace.lookup(lost, `#${inos.big}`, root), 'the name is there').ino),
+    big,
+  );
+  t.same(
+    await contentOf(namespace, must(await namespace.lookup(inos.inner, 'small', root), 'the name is there').ino),
+    small,
+  );
 });

@@ -36,7 +36,9 @@ async function poolWith(options: PoolShape['options']) {
     const disks = new Set([1, 2, 3, 4, 5, 6]);
     const reading = { index, view: index, pause: async () => undefined };
     await checkRecords({ ...reading, storage: rig.storage, disks, depth: 'frames', findings, failedDisks: new Set() });
-    for (const { apply } of findings.all) if (apply) await metadataStore.change(apply);
+    for (const { apply } of findings.all) {
+      if (apply) await metadataStore.change(apply);
+    }
     return findings.all;
   };
   return { rig, location, index, metadataStore, repair };
@@ -56,7 +58,8 @@ void t.test('a lost location is rebuilt with its encoding', async (t) => {
 
 void t.test('a rebuilt location has lost its class, so the data is searched for conversion', async (t) => {
   const { index, metadataStore, repair } = await poolWith(level);
-  const walks = async (): Promise<unknown> => (await index.scan(tableRange(TABLES.classWalk, 9))).map((row) => decodeClassWalk(row).kind);
+  const walks = async (): Promise<unknown> =>
+    (await index.scan(tableRange(TABLES.classWalk, 9))).map((row) => decodeClassWalk(row).kind);
   await repair(Buffer.of(99));
   t.same(await walks(), [], 'a pool without classes gains no such row');
   metadataStore.classes.set(1, { number: 1, name: 'COLD', k: 4, m: 2, compressionLevel: 3, group: '', firstBlob: 0 });

@@ -1,4 +1,7 @@
-/** Damages and removes each kind of row that snapshots keep. The check must notice, and its repair must keep what they show. */
+/**
+ * Damages and removes each kind of row that snapshots keep. The check must notice, and its repair must keep what they
+ * show.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
@@ -8,7 +11,18 @@ import { RULES } from '../../../../src/engine/durability/check/finding.js';
 import { tableRange, TABLES } from '../../../../src/metadata/index/schema/tables.js';
 import { MetadataStore } from '../../../../src/engine/namespace/transactions/metadata-store.js';
 import { checkRows } from '../../namespace/check.js';
-import { collect, damageRow, O_RDWR, openPool, pattern, ROOT, root, writeFile, type Pool, type Test } from '../../namespace/fixture.js';
+import {
+  collect,
+  damageRow,
+  O_RDWR,
+  openPool,
+  pattern,
+  ROOT,
+  root,
+  writeFile,
+  type Pool,
+  type Test,
+} from '../../namespace/fixture.js';
 import { readLive, readSnapshot } from '../../history/snapshots/trees.js';
 
 async function poolWithSnapshot(test: Test) {
@@ -34,8 +48,8 @@ const damage = ({ index }: Pool, table: keyof typeof TABLES) => damageRow(index,
 
 const seenCodes = new Set<string>();
 
-for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as const)
-  for (const harm of [damage, removeRow])
+for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as const) {
+  for (const harm of [damage, removeRow]) {
     void t.test(`${harm.name}: ${table}`, async (test) => {
       const { pool, before } = await poolWithSnapshot(test);
       await harm(pool, table);
@@ -56,6 +70,8 @@ for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as co
       await checkRows(next.index);
       test.equal(next.namespace.snapshots.savedBytes, 0);
     });
+  }
+}
 
 void t.test(
   'a damaged saved inode is reported, and blocks neither its file, nor a restore of the others, nor the deletion',
@@ -86,7 +102,10 @@ void t.test('an entry whose inode was not saved is reported', async (test) => {
     'the saved inode',
   );
   await pool.index.transact((tx) => tx.delete(key));
-  test.same((await check({ index: pool.index, clock: systemClock })).counts, { 'snapshot-entry': 1, 'snapshot-change': 1 });
+  test.same((await check({ index: pool.index, clock: systemClock })).counts, {
+    'snapshot-entry': 1,
+    'snapshot-change': 1,
+  });
   seenCodes.add('snapshot-entry');
 });
 
@@ -97,11 +116,21 @@ void t.test('every rule of snapshots has a case', async (test) => {
   );
 });
 
-void t.test('damaged data is named by its path in the snapshot, and in the live tree only if that still has it', async (test) => {
-  const { pool } = await poolWithSnapshot(test);
-  const paths: string[] = [];
-  for (const blob of [...pool.storage.blobs.keys()].slice(0, 5))
-    paths.push((await pathsOfBlobs(pool.index, systemClock, new Set([blob]), 9)).join());
-  const saved = '.ostraka/snapshots/one';
-  test.same(paths.sort(), [`${saved}/changed`, `${saved}/changed,changed`, `${saved}/removed`, `${saved}/removed`, 'changed']);
-});
+void t.test(
+  'damaged data is named by its path in the snapshot, and in the live tree only if that still has it',
+  async (test) => {
+    const { pool } = await poolWithSnapshot(test);
+    const paths: string[] = [];
+    for (const blob of [...pool.storage.blobs.keys()].slice(0, 5)) {
+      paths.push((await pathsOfBlobs(pool.index, systemClock, new Set([blob]), 9)).join());
+    }
+    const saved = '.ostraka/snapshots/one';
+    test.same(paths.sort(), [
+      `${saved}/changed`,
+      `${saved}/changed,changed`,
+      `${saved}/removed`,
+      `${saved}/removed`,
+      'changed',
+    ]);
+  },
+);

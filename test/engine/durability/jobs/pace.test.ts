@@ -66,7 +66,10 @@ interface User {
 const LIGHT: User = { requestMs: 20, pauseMs: 100 };
 const HEAVY: User = { requestMs: 10, pauseMs: 1 };
 
-/** Runs a job with steps of 10 ms beside a user, and returns the share of the time that it works once the load has settled. */
+/**
+ * Runs a job with steps of 10 ms beside a user, and returns the share of the time that it works once the load has
+ * settled.
+ */
 async function shareBeside(user: User, options: JobOptions = {}): Promise<number> {
   const clock = new ManualClock();
   const usage = new Activity(clock);
@@ -101,7 +104,10 @@ t.test('a job takes the time that the users leave', async (test) => {
   test.ok(some > 0.3 && some < 0.8, `a user who waits for half of the time leaves it ${some}`);
   const least = await shareBeside(HEAVY);
   test.ok(least > 0.04 && least < 0.06, `a user who never pauses leaves it its least share: ${least}`);
-  test.ok((await shareBeside({ requestMs: 0, pauseMs: 1 })) < 0.06, 'so does one whose requests are short and follow each other');
+  test.ok(
+    (await shareBeside({ requestMs: 0, pauseMs: 1 })) < 0.06,
+    'so does one whose requests are short and follow each other',
+  );
 });
 
 t.test('the priority', async (test) => {

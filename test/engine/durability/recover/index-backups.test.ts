@@ -1,6 +1,6 @@
 /**
- * Tests that an index backup reaches the required number of disks, that each copy is complete or absent after any failure or crash, and
- * that old backups are deleted.
+ * Tests that an index backup reaches the required number of disks, that each copy is complete or absent after any
+ * failure or crash, and that old backups are deleted.
  */
 import t, { type Test } from 'tap';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
@@ -48,7 +48,9 @@ async function disks(test: Test, count: number): Promise<Disk[]> {
   });
   for (let i = 0; i < count; i++) {
     await mkdir(join(root, String(i)));
-    made.push(await openNativeDisk(join(root, String(i)), async () => newUuid(seededRandom(i)), { clock: systemClock }));
+    made.push(
+      await openNativeDisk(join(root, String(i)), async () => newUuid(seededRandom(i)), { clock: systemClock }),
+    );
   }
   return made;
 }
@@ -60,7 +62,9 @@ t.test('names', async (t) => {
     seconds,
     position: 1234,
   });
-  for (const name of ['INDEX-20260102T030405Z-1234.ostraka.new', 'INDEX-2026-1.ostraka', 'x']) t.equal(parseBackupName(name), undefined);
+  for (const name of ['INDEX-20260102T030405Z-1234.ostraka.new', 'INDEX-2026-1.ostraka', 'x']) {
+    t.equal(parseBackupName(name), undefined);
+  }
 });
 
 t.test('on so many disks, and read again', async (t) => {
@@ -84,15 +88,24 @@ t.test('two at one time', async (t) => {
   async function* slowly(): AsyncGenerator<Buffer> {
     for await (const piece of pieces(50_000)) {
       yield piece;
-      second ??= writer.write({ disks: all, copies: 2, name: backupName(seconds + 1, 8), pieces: pieces(50_000), onFailure });
-await second;
+      second ??= writer.write({
+        disks: all,
+        copies: 2,
+        name: backupName(seconds + 1, 8),
+        pieces: pieces(50_000),
+        onFailure,
+      });
+      await second;
     }
   }
   t.same(await writer.write({ disks: all, copies: 2, name, pieces: slowly(), onFailure }), all);
   t.same(await second, all);
   // The same second, and nothing was written in between: they have one name.
   const both = { disks: all, copies: 2, name, onFailure };
-  await Promise.all([writer.write({ ...both, pieces: pieces(50_000) }), writer.write({ ...both, pieces: pieces(50_000) })]);
+  await Promise.all([
+    writer.write({ ...both, pieces: pieces(50_000) }),
+    writer.write({ ...both, pieces: pieces(50_000) }),
+  ]);
   t.same(failures, []);
   for (const disk of all) {
     t.equal((await disk.list(BACKUP_DIRECTORY)).length, 2, 'nothing else is left');
@@ -118,7 +131,9 @@ t.test('a disk that fails on the way is left out; what it has is no index backup
   let renamed = 0;
   const failing = new Proxy(bad, {
     get(target, property) {
-      if (property === 'rename') return () => (renamed++, Promise.reject(Object.assign(new Error('no more'), { code: 'EIO' })));
+      if (property === 'rename') {
+        return () => (renamed++, Promise.reject(Object.assign(new Error('no more'), { code: 'EIO' })));
+      }
       const value: unknown = Reflect.get(target, property, target);
       return typeof value === 'function' ? (value.bind(target) as unknown) : value;
     },
@@ -130,7 +145,9 @@ t.test('a disk that fails on the way is left out; what it has is no index backup
   t.same(written, [good]);
   t.same([renamed, failures], [1, ['EIO']]);
   t.same(await listBackups(bad, seconds), []);
-  await t.rejects(writer.write({ disks: [failing], copies: 1, name, pieces: pieces(5000), onFailure }), { code: 'EIO' });
+  await t.rejects(writer.write({ disks: [failing], copies: 1, name, pieces: pieces(5000), onFailure }), {
+    code: 'EIO',
+  });
 });
 
 t.test('only the newest stay', async (t) => {
@@ -140,7 +157,8 @@ t.test('only the newest stay', async (t) => {
     const name = backupName(seconds + day * 86_400, position);
     await writer.write({ disks: [disk], copies: 1, name, pieces: pieces(1000), onFailure: () => undefined });
   };
-  const left = async (day: number): Promise<number[]> => (await listBackups(disk, seconds + day * 86_400)).map(({ position }) => position);
+  const left = async (day: number): Promise<number[]> =>
+    (await listBackups(disk, seconds + day * 86_400)).map(({ position }) => position);
   for (let day = 0; day < 5; day++) await take(day, day);
   t.equal(await expireBackups(disk, 2, seconds + 4 * 86_400), 3);
   t.same(await left(4), [4, 3]);

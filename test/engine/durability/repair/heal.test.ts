@@ -1,6 +1,6 @@
 /**
- * Tests that heal rebuilds only missing shards, starts with the most endangered blobs, and finishes only when a count finds every blob
- * intact.
+ * Tests that heal rebuilds only missing shards, starts with the most endangered blobs, and finishes only when a count
+ * finds every blob intact.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -52,13 +52,25 @@ t.test('a disk that returns gets what it missed, and nothing else moves', async 
   test.ok(endangered >= 3);
 
   const out = await unfinished(rig.heal().run(new TestContext()));
-  test.match(out.result, { whole: false, endangeredBlobs: endangered, outBlobs: before.size, healedBlobs: 0, unreadableBlobs: 0 });
+  test.match(out.result, {
+    whole: false,
+    endangeredBlobs: endangered,
+    outBlobs: before.size,
+    healedBlobs: 0,
+    unreadableBlobs: 0,
+  });
   test.match(out.message, /reconnect or replace the missing disks/);
 
   await rig.disks.bringBack(2);
   const context = new TestContext();
   const result = await rig.heal().run(context);
-  test.match(result, { whole: true, blobs: before.size + endangered, healedBlobs: endangered, endangeredBlobs: 0, outBlobs: 0 });
+  test.match(result, {
+    whole: true,
+    blobs: before.size + endangered,
+    healedBlobs: endangered,
+    endangeredBlobs: 0,
+    outBlobs: 0,
+  });
   test.equal(context.progress.doneItems, endangered);
   test.equal(context.progress.totalItems, endangered);
   test.equal(context.progress.doneBytes, context.progress.totalBytes);
@@ -110,30 +122,41 @@ t.test('a disk that failed for good: the count finds its blobs, and they are reb
   test.same(await rig.differing(), []);
 });
 
-t.test('files that were deleted behind the pool’s back: the count misses them, also those that are still open', async (test) => {
-  const rig = await DurabilityRig.create(test, shape);
-  await rig.writeMany('f', 12);
-  await rig.storage.sync();
-  const before = await rig.locations();
-  test.match(await rig.heal().run(new TestContext()), { whole: true, healedBlobs: 0 });
-  const deleted: string[] = [];
-  for (const disk of [2, 5]) {
-    const medium = rig.pool.backend.medium(disk);
-    for (const path of medium.paths().filter((name) => name.startsWith('segments/'))) {
-      medium.unlink(path);
-      deleted.push(`${path} is missing from disk ${disk}, wholly or in part; heal will try to rebuild the shards that it held`);
+t.test(
+  'files that were deleted behind the pool’s back: the count misses them, also those that are still open',
+  async (test) => {
+    const rig = await DurabilityRig.create(test, shape);
+    await rig.writeMany('f', 12);
+    await rig.storage.sync();
+    const before = await rig.locations();
+    test.match(await rig.heal().run(new TestContext()), { whole: true, healedBlobs: 0 });
+    const deleted: string[] = [];
+    for (const disk of [2, 5]) {
+      const medium = rig.pool.backend.medium(disk);
+      for (const path of medium.paths().filter((name) => name.startsWith('segments/'))) {
+        medium.unlink(path);
+        deleted.push(
+          `${path} is missing from disk ${disk}, wholly or in part; heal will try to rebuild the shards that it held`,
+        );
+      }
     }
-  }
-  test.equal(await countEndangered(rig.index, systemClock), 0, 'no row says so yet');
-  const context = new TestContext();
-  test.match(await rig.heal().run(context), { whole: true, blobs: before.size, healedBlobs: before.size });
-  test.same(rig.warnings.filter((text) => text.startsWith('segments/')).sort(), deleted.sort(), 'one warning for each file');
-  for (const location of (await rig.locations()).values()) test.same(await rig.storage.inspect(location, 'frames'), []);
-  // Any two others may be lost now.
-  for (const disk of [1, 4]) rig.disks.takeOut(disk);
-  test.same(await rig.differing(), []);
-  await checkRows(rig.index);
-});
+    test.equal(await countEndangered(rig.index, systemClock), 0, 'no row says so yet');
+    const context = new TestContext();
+    test.match(await rig.heal().run(context), { whole: true, blobs: before.size, healedBlobs: before.size });
+    test.same(
+      rig.warnings.filter((text) => text.startsWith('segments/')).sort(),
+      deleted.sort(),
+      'one warning for each file',
+    );
+    for (const location of (await rig.locations()).values()) {
+      test.same(await rig.storage.inspect(location, 'frames'), []);
+    }
+    // Any two others may be lost now.
+    for (const disk of [1, 4]) rig.disks.takeOut(disk);
+    test.same(await rig.differing(), []);
+    await checkRows(rig.index);
+  },
+);
 
 t.test('a bad shard is rebuilt in its own place’s stead while another disk is offline', async (test) => {
   const rig = await DurabilityRig.create(test, shape);
@@ -209,8 +232,9 @@ t.test('shards that share a disk are parted', async (test) => {
   const old = must([...(await rig.locations()).values()][0], 'a blob');
   const avoid = new Set(old.shards.map(({ disk }) => disk));
   // This happens, for example, when two syncs fail at once and both shards must move.
-  for (const now of await Promise.all([0, 1].map((shard) => rig.storage.rebuild(old, [shard], { avoid }))))
+  for (const now of await Promise.all([0, 1].map((shard) => rig.storage.rebuild(old, [shard], { avoid })))) {
     await locations.swap(old, now.location);
+  }
   test.equal((await rig.shardsByDisk()).size, 2);
   test.equal(await countEndangered(rig.index, systemClock), 1);
   // Earlier versions did not write it down: the count sees it.

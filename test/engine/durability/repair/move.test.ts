@@ -1,6 +1,6 @@
 /**
- * Tests that drain empties disks and rebalance evens them out, that neither loses data or redundancy, and that both resume after an
- * interruption.
+ * Tests that drain empties disks and rebalance evens them out, that neither loses data or redundancy, and that both
+ * resume after an interruption.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -24,7 +24,12 @@ const shape = { disks: 7, k: 4, m: 2 };
 
 /** Runs a job while the collector does its work, as in a daemon. */
 async function beside<T>(rig: DurabilityRig, run: Promise<T>): Promise<T> {
-  const collector = new Collector({ namespace: rig.namespace, storage: rig.storage, clock: systemClock, log: () => undefined });
+  const collector = new Collector({
+    namespace: rig.namespace,
+    storage: rig.storage,
+    clock: systemClock,
+    log: () => undefined,
+  });
   collector.start();
   let ended = false;
   // Every commit interval: what the collector finds has to become durable.
@@ -143,7 +148,7 @@ t.test('a drain that is taken back once it was measured has not failed', async (
   const context = new TestContext();
   context.checkpoint = async () => {
     context.checkpoints++;
-if (context.checkpoints === 2) rig.setState(3, 'active');
+    if (context.checkpoints === 2) rig.setState(3, 'active');
   };
   test.match(await new Drain(rig.options).run(context), { emptyDisks: [], movedShards: 0, leftShards: 0 });
 });
@@ -256,19 +261,22 @@ async function moveInVain(rig: DurabilityRig, location: Location): Promise<void>
   await new Rebuilder({ ...rig.options, namespace: { metadataStore, pins, moved } }).rebuild(location, [0]);
 }
 
-t.test('a disk that took a shard leaves before the blob’s row names it: what replaces the shard is not freed', async (test) => {
-  const rig = await DurabilityRig.create(test, { disks: 5, k: 2, m: 1 });
-  await rig.write('f', 100 * KiB);
-  await rig.pool.syncAll();
-  const location = must([...(await rig.locations()).values()][0], 'a blob');
-  await moveInVain(rig, location);
-  await rig.index.durable();
-  await rig.collect();
-  const now = must((await rig.locations()).get(location.blob), 'it stays');
-  test.same(await rig.storage.inspect(now, 'frames'), []);
-  test.equal(await rig.countRecords(), 3, 'and nothing is left that no row names');
-  test.same(await rig.differing(), []);
-});
+t.test(
+  'a disk that took a shard leaves before the blob’s row names it: what replaces the shard is not freed',
+  async (test) => {
+    const rig = await DurabilityRig.create(test, { disks: 5, k: 2, m: 1 });
+    await rig.write('f', 100 * KiB);
+    await rig.pool.syncAll();
+    const location = must([...(await rig.locations()).values()][0], 'a blob');
+    await moveInVain(rig, location);
+    await rig.index.durable();
+    await rig.collect();
+    const now = must((await rig.locations()).get(location.blob), 'it stays');
+    test.same(await rig.storage.inspect(now, 'frames'), []);
+    test.equal(await rig.countRecords(), 3, 'and nothing is left that no row names');
+    test.same(await rig.differing(), []);
+  },
+);
 
 t.test('the same while the blob has no row yet', async (test) => {
   const rig = await DurabilityRig.create(test, { disks: 5, k: 2, m: 1 });
@@ -306,11 +314,16 @@ t.test('a disk that joined gets its part of what was there before, by its size',
   const result = await beside(rig, new Rebalance(rig.options).run(context));
   test.equal(result.even, true);
   const levels = result.levels.map(({ after }) => after);
-  test.ok(Math.max(...levels) - Math.min(...levels) <= 0.05, `levels ${levels.map((level) => level.toFixed(3)).join(' ')}`);
+  test.ok(
+    Math.max(...levels) - Math.min(...levels) <= 0.05,
+    `levels ${levels.map((level) => level.toFixed(3)).join(' ')}`,
+  );
   const before = result.levels.map((level) => level.before);
   test.ok(Math.max(...before) - Math.min(...before) > 0.2);
   test.ok(((await rig.shardsByDisk()).get(7) ?? 0) > 40);
-  const spread = [...(await rig.locations()).values()].map(({ shards }) => new Set(shards.map(({ disk }) => disk)).size);
+  const spread = [...(await rig.locations()).values()].map(
+    ({ shards }) => new Set(shards.map(({ disk }) => disk)).size,
+  );
   test.ok(spread.every((disks) => disks === 6));
   test.equal(await countEndangered(rig.index, systemClock), 0);
   test.same(await rig.differing(), []);
@@ -324,7 +337,10 @@ t.test('zones are kept, and an end comes where they leave no choice', async (tes
   await rig.writeMany('f', 30);
   await rig.join(9);
   const { membership } = rig.disks;
-  rig.disks.membership = { ...membership, members: membership.members.map((each) => (each.number === 9 ? { ...each, zone: 'c' } : each)) };
+  rig.disks.membership = {
+    ...membership,
+    members: membership.members.map((each) => (each.number === 9 ? { ...each, zone: 'c' } : each)),
+  };
   await beside(rig, new Rebalance(rig.options).run(new TestContext()));
   for (const { shards } of (await rig.locations()).values()) {
     const counts = new Map<string, number>();

@@ -1,4 +1,7 @@
-/** Tests that repair works frame by frame, as reads do: a blob is lost only if one frame is good in fewer than k shards (I19). */
+/**
+ * Tests that repair works frame by frame, as reads do: a blob is lost only if one frame is good in fewer than k shards
+ * (I19).
+ */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
@@ -54,7 +57,9 @@ async function verdicts({ rig, location }: Scene): Promise<object> {
 }
 
 async function isIntact(rig: DurabilityRig): Promise<boolean> {
-  for (const location of (await rig.locations()).values()) if ((await rig.storage.inspect(location, 'frames')).length > 0) return false;
+  for (const location of (await rig.locations()).values()) {
+    if ((await rig.storage.inspect(location, 'frames')).length > 0) return false;
+  }
   return (await rig.differing()).length === 0;
 }
 

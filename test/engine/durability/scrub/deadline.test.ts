@@ -1,4 +1,6 @@
-/** Tests that a scheduled scrub speeds up as needed to end within its interval, and that it is reported if it cannot. */
+/**
+ * Tests that a scheduled scrub speeds up as needed to end within its interval, and that it is reported if it cannot.
+ */
 import t from 'tap';
 import { DAY_SECONDS, KiB } from '../../../../src/base/limits.js';
 import type { JobOptions } from '../../../../src/engine/durability/jobs/job.js';

@@ -1,4 +1,7 @@
-/** Shards with valid checksums and wrong content: digests expose them, and in blobs without digests a comparison of parity with data does. */
+/**
+ * Shards with valid checksums and wrong content: digests expose them, and in blobs without digests a comparison of
+ * parity with data does.
+ */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
@@ -33,8 +36,9 @@ class OneBlob {
     { m = 2, digests = false, content }: { m?: number; digests?: boolean; content?: Buffer } = {},
   ): Promise<OneBlob> {
     const rig = await DurabilityRig.create(test, { disks: 4 + m + 1, k: 4, m });
-    if (content === undefined) await rig.write('file', 80 * KiB);
-    else {
+    if (content === undefined) {
+      await rig.write('file', 80 * KiB);
+    } else {
       await writeFile(rig.namespace, ROOT, 'file', content);
       rig.files.set('file', content);
     }
@@ -63,7 +67,12 @@ class OneBlob {
 
   forge(shard: number, content: 'zeros' | 'noise' | Uint8Array, location = this.written): void {
     const bytes = shardBytesOf(this.written.bytes, 4);
-    const shardBytes = content === 'zeros' ? new Uint8Array(bytes) : content === 'noise' ? seededRandom(shard + 1).bytes(bytes) : content;
+    const shardBytes =
+      content === 'zeros'
+        ? new Uint8Array(bytes)
+        : content === 'noise'
+          ? seededRandom(shard + 1).bytes(bytes)
+          : content;
     forgeRecord(...this.#record(shard, location), shardBytes);
   }
 
@@ -94,7 +103,11 @@ class OneBlob {
     let healing = false;
     const scrub = new Scrub({
       ...rig.options,
-      clock: { ...systemClock, monotonicMs: () => systemClock.monotonicMs() * 50, sleep: (ms) => systemClock.sleep(ms / 50) },
+      clock: {
+        ...systemClock,
+        monotonicMs: () => systemClock.monotonicMs() * 50,
+        sleep: (ms) => systemClock.sleep(ms / 50),
+      },
       disks: rig.disks,
       pathsOfBlobs: (blobs, most) => pathsOfBlobs(rig.index, systemClock, blobs, most),
       repair: async (blob, shard) => {
@@ -104,7 +117,7 @@ class OneBlob {
       isRepairing: () => {
         if (wanted) {
           wanted = false;
-healing = true;
+          healing = true;
           void this.heal().then(() => (healing = false));
         }
         return healing;
@@ -189,7 +202,11 @@ t.test('heal keeps the location if a rebuilt shard does not match its digest', a
   const pool = await OneBlob.create(test, { digests: true });
   const { stripeIo } = pool.rig.pool.backend;
   stripeIo.remake = async (geometry, _sources, targets) => {
-    return { enough: true, sources: [], targets: await new SimulatedStripeIo().store(geometry, new Uint8Array(1), targets) };
+    return {
+      enough: true,
+      sources: [],
+      targets: await new SimulatedStripeIo().store(geometry, new Uint8Array(1), targets),
+    };
   };
   pool.lose(5);
   test.match(await pool.heal(), /shard 5 of blob \d+ was computed again and does not match its digest/);
@@ -218,8 +235,13 @@ t.test('recovery adopts a moved record, and none of another history', async (tes
 });
 
 t.test('a sound blob gains digests in a scrub, and is not compared again', async (test) => {
-  const contents = [undefined, Buffer.alloc(80 * KiB), Buffer.alloc(80 * KiB, 0xff), Buffer.alloc(80 * KiB, '0123456789abcdef')];
-  for (const m of [0, 1, 2, 3])
+  const contents = [
+    undefined,
+    Buffer.alloc(80 * KiB),
+    Buffer.alloc(80 * KiB, 0xff),
+    Buffer.alloc(80 * KiB, '0123456789abcdef'),
+  ];
+  for (const m of [0, 1, 2, 3]) {
     for (const content of contents) {
       const pool = await OneBlob.create(test, { m, ...(content && { content }) });
       test.same(await pool.findings('frames'), []);
@@ -227,25 +249,40 @@ t.test('a sound blob gains digests in a scrub, and is not compared again', async
       await pool.expectIntact(test);
       test.match(await pool.scrub(), { failure: /^$/, comparedBlobs: 0 });
     }
+  }
 });
 
 const repairable: Readonly<Record<string, { m?: number; wrong: number; damage: (pool: OneBlob) => void }>> = {
   'the second parity shard is zeros': { wrong: 1, damage: (pool) => pool.forge(5, 'zeros') },
   ...Object.fromEntries(
-    [0, 1, 2, 3, 4, 5].map((shard) => [`shard ${shard} is noise`, { wrong: 1, damage: (pool: OneBlob) => pool.forge(shard, 'noise') }]),
+    [0, 1, 2, 3, 4, 5].map((shard) => [
+      `shard ${shard} is noise`,
+      { wrong: 1, damage: (pool: OneBlob) => pool.forge(shard, 'noise') },
+    ]),
   ),
-  'two of three parity shards are zeros': { m: 3, wrong: 2, damage: (pool) => [5, 6].forEach((shard) => pool.forge(shard, 'zeros')) },
+  'two of three parity shards are zeros': {
+    m: 3,
+    wrong: 2,
+    damage: (pool) => [5, 6].forEach((shard) => pool.forge(shard, 'zeros')),
+  },
   'the third parity shard is a copy of the second': { m: 3, wrong: 1, damage: (pool) => pool.forge(6, pool.read(5)) },
 };
 
-for (const [name, { m = 2, wrong, damage }] of Object.entries(repairable))
+for (const [name, { m = 2, wrong, damage }] of Object.entries(repairable)) {
   t.test(`scrub repairs a blob without digests: ${name}`, async (test) => {
     const pool = await OneBlob.create(test, { m });
     damage(pool);
     test.same(await pool.findings('frames'), ['parity']);
-    test.match(await pool.scrub(), { failure: /^$/, wrongShards: wrong, badRecords: wrong, repairedRecords: wrong, inconsistentBlobs: 0 });
+    test.match(await pool.scrub(), {
+      failure: /^$/,
+      wrongShards: wrong,
+      badRecords: wrong,
+      repairedRecords: wrong,
+      inconsistentBlobs: 0,
+    });
     await pool.expectIntact(test);
   });
+}
 
 const unrepairable: Readonly<Record<string, { m?: number; damage: (pool: OneBlob) => void }>> = {
   'there is only one parity shard': { m: 1, damage: (pool) => pool.forge(4, 'noise') },
@@ -273,17 +310,18 @@ const unrepairable: Readonly<Record<string, { m?: number; damage: (pool: OneBlob
   },
 };
 
-for (const [name, { m = 2, damage }] of Object.entries(unrepairable))
+for (const [name, { m = 2, damage }] of Object.entries(unrepairable)) {
   t.test(`scrub names the file and rewrites nothing: ${name}`, async (test) => {
     const pool = await OneBlob.create(test, { m });
     damage(pool);
     test.same(await pool.findings('frames'), ['blob-inconsistent']);
-    for (const run of ['first', 'second'])
+    for (const run of ['first', 'second']) {
       test.match(
         await pool.scrub(),
         { failure: /^the parity of 1 blob disagrees[^;]*$/, inconsistentBlobs: 1, inconsistentFiles: ['file'] },
         run,
       );
+    }
     test.match(await pool.heal(), /^the parity of 1 blob disagrees[^;]*$/);
     test.equal(await pool.rig.heal().canHelp(true), false);
     test.same(await pool.findings('headers'), ['blob-inconsistent']);
@@ -293,6 +331,7 @@ for (const [name, { m = 2, damage }] of Object.entries(unrepairable))
     await pool.rig.collect();
     test.match(await pool.scrub(), { failure: /^$/, inconsistentBlobs: 0 }, 'until the file is deleted');
   });
+}
 
 t.test(
   'an inconsistent blob is read only for salvage, from its data shards, and stays inconsistent through moves and losses',
@@ -301,7 +340,10 @@ t.test(
     const { rig } = pool;
     for (const shard of [4, 5]) pool.forge(shard, 'noise');
     await pool.scrub();
-    await test.rejects(rig.storage.read(await pool.location(), 0, Buffer.alloc(100)), { code: 'EIO', message: /may hold wrong data/ });
+    await test.rejects(rig.storage.read(await pool.location(), 0, Buffer.alloc(100)), {
+      code: 'EIO',
+      message: /may hold wrong data/,
+    });
     rig.pool.salvage = true;
     test.same(await rig.differing(), []);
     rig.disks.takeOut(pool.diskOf(0));
@@ -318,7 +360,7 @@ t.test(
 );
 
 t.test('a read of a blob without digests never reconstructs from zeroed parity', async (test) => {
-  for (const zeroed of [false, true])
+  for (const zeroed of [false, true]) {
     for (const out of [[0], [0, 1], [0, 4]]) {
       const pool = await OneBlob.create(test);
       const first = pool.read(0);
@@ -329,6 +371,7 @@ t.test('a read of a blob without digests never reconstructs from zeroed parity',
       if (zeroed && out.length === 2) await test.rejects(reading, { code: 'EIO', message: /disagrees with its data/ });
       else test.ok(await reading.then(() => read.equals(first)), `without shards ${out.join(' and ')}`);
     }
+  }
 });
 
 t.test('an inconsistent blob is repaired once a right record is back', async (test) => {

@@ -1,6 +1,6 @@
 /**
- * Tests that scrub finds exactly the damaged records on all disks, passes them to heal, resumes where it stopped and never deletes
- * anything.
+ * Tests that scrub finds exactly the damaged records on all disks, passes them to heal, resumes where it stopped and
+ * never deletes anything.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -86,7 +86,15 @@ t.test('nothing is wrong with a sound pool', async (test) => {
   const context = new TestContext();
   const { scrub, repairs } = scrubOf(rig);
   const result = await scrub.run(context);
-  test.match(result, { disks: 6, records: 120, badRecords: 0, missingRecords: 0, unreferencedRecords: 0, strayBytes: 0, skippedDisks: [] });
+  test.match(result, {
+    disks: 6,
+    records: 120,
+    badRecords: 0,
+    missingRecords: 0,
+    unreferencedRecords: 0,
+    strayBytes: 0,
+    skippedDisks: [],
+  });
   test.ok(result.segments >= 6);
   test.same(repairs, []);
   test.equal(context.progress.doneBytes, context.progress.totalBytes, 'progress ends at the whole');
@@ -99,7 +107,7 @@ t.test('frames and headers that rotted on two disks are found, each one, and hea
   const locations = [...(await rig.locations()).values()];
   const damaged: string[] = [];
   let headers = 0;
-  for (const [index, location] of locations.entries())
+  for (const [index, location] of locations.entries()) {
     for (const disk of [2, 5]) {
       if ((index + disk) % 3 === 0) continue;
       const shard = location.shards.findIndex((place) => place.disk === disk);
@@ -108,13 +116,22 @@ t.test('frames and headers that rotted on two disks are found, each one, and hea
       if (inHeader) headers++;
       damaged.push(flip(rig, location, shard, inHeader ? 20 : 4 * KiB + 777));
     }
+  }
   test.ok(damaged.length > 40 && headers > 5);
   const { scrub, repairs } = scrubOf(rig);
   const result = await scrub.run(new TestContext());
   test.same([...repairs].sort(), [...damaged].sort(), 'exactly those');
-  test.match(result, { badRecords: damaged.length - headers, missingRecords: headers, repairedRecords: damaged.length });
+  test.match(result, {
+    badRecords: damaged.length - headers,
+    missingRecords: headers,
+    repairedRecords: damaged.length,
+  });
   test.ok(result.strayBytes >= headers * 4 * KiB);
-  test.equal(rig.disks.count(2, 'checksum') > 0 && rig.disks.count(5, 'checksum') > 0, true, 'the errors stand with their disks');
+  test.equal(
+    rig.disks.count(2, 'checksum') > 0 && rig.disks.count(5, 'checksum') > 0,
+    true,
+    'the errors stand with their disks',
+  );
   test.equal(rig.disks.count(1), 0);
   test.equal(await countEndangered(rig.index, systemClock), 0);
   await rig.collect();
@@ -133,7 +150,9 @@ t.test('a segment that vanished: every row that names it is found', async (test)
     locations[0]?.shards.find(({ disk }) => disk === 4),
     'a place',
   );
-  const lost = locations.filter(({ shards }) => shards.some(({ disk, segment }) => disk === 4 && segment === place.segment)).length;
+  const lost = locations.filter(({ shards }) =>
+    shards.some(({ disk, segment }) => disk === 4 && segment === place.segment),
+  ).length;
   const disk = must(rig.disks.disk(4), 'the disk');
   await disk.unlink(segmentPath(place.segment));
   // Open handles on the disk would otherwise keep working.
@@ -220,7 +239,8 @@ t.test('a scrub that is ended goes on where it was, and finds the same', async (
   while (result === undefined) {
     const made = scrubOf(rig);
     const context = new TestContext(cursor);
-    // Twice in the midst of the scan; then later than four disks need to look at what was seen before the restart, a step for each that is saved at its end.
+    // Twice in the midst of the scan; then later than four disks need to look at what was seen before the restart, a
+    // step for each that is saved at its end.
     context.endAt = runs < 2 ? 60 : 200;
     try {
       result = await made.scrub.run(context);
@@ -231,7 +251,7 @@ t.test('a scrub that is ended goes on where it was, and finds the same', async (
     records.push(context.progress.doneItems);
     repairs.push(...made.repairs);
     runs++;
-test.ok(runs < 20);
+    test.ok(runs < 20);
   }
   test.ok(runs >= 3, `${runs} runs`);
   test.same([...new Set(repairs)].sort(), [...damaged].sort());
@@ -282,7 +302,9 @@ t.test('the set of seen blobs is exact, and bounded', (test) => {
   const epoch = 2 ** 32;
   for (let blob = 0; blob < 3000; blob += 3) seen.add(3 * epoch + blob);
   const wrong: number[] = [];
-  for (let blob = 0; blob < 3000; blob++) if (seen.has(3 * epoch + blob) !== (blob % 3 === 0)) wrong.push(blob);
+  for (let blob = 0; blob < 3000; blob++) {
+    if (seen.has(3 * epoch + blob) !== (blob % 3 === 0)) wrong.push(blob);
+  }
   test.same(wrong, []);
   seen.add(9 * epoch);
   test.notOk(seen.has(9 * epoch), 'what does not fit is not remembered');

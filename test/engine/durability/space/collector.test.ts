@@ -15,7 +15,18 @@ import { FakeDisks, TestContext, unused } from '../job-context.js';
 import { DurabilityRig } from '../rig.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 import { checkRows } from '../../namespace/check.js';
-import { contentOf, O_RDWR, openPool, pattern, root, ROOT, rowsByTable, writeFile, type Pool, type Test } from '../../namespace/fixture.js';
+import {
+  contentOf,
+  O_RDWR,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  rowsByTable,
+  writeFile,
+  type Pool,
+  type Test,
+} from '../../namespace/fixture.js';
 import { MemoryStorage } from '../../namespace/memory-storage.js';
 
 const quiet = { clock: systemClock, log: () => undefined };
@@ -31,7 +42,9 @@ const healOf = ({ namespace, storage }: Pool, disks = new FakeDisks()): Heal =>
 async function scattered(pool: Pool, name: string, pieces: number): Promise<number> {
   const { attributes, handle } = await pool.namespace.create(ROOT, name, 0o644, O_RDWR, root);
   const { ino } = attributes;
-  for (let piece = 0; piece < pieces; piece++) await pool.namespace.write(ino, handle, piece * 100, pattern(60, piece), root);
+  for (let piece = 0; piece < pieces; piece++) {
+    await pool.namespace.write(ino, handle, piece * 100, pattern(60, piece), root);
+  }
   await pool.namespace.flush(ino, handle);
   await pool.namespace.release(ino, handle);
   return ino;
@@ -116,26 +129,29 @@ t.test('space that cannot be freed now is tried again', async (test) => {
   test.match(collector.status(), { waitingBlobs: 0, freedBlobs: 2, failure: undefined });
 });
 
-t.test('more refusals than are remembered stop a round; the rows stay, and all go when the disk allows', async (test) => {
-  const pool = await openPool(test);
-  const clock = new ManualClock();
-  const collector = new Collector({ ...pool, clock, log: () => undefined, waitingMax: 3 });
-  for (let file = 0; file < 6; file++) await writeFile(pool.namespace, ROOT, `f${file}`, pattern(50_000, file));
-  for (let file = 0; file < 6; file++) await pool.namespace.unlink(ROOT, `f${file}`, root);
-  await pool.index.durable();
-  const { storage } = pool;
-  const free = storage.free.bind(storage);
-  storage.free = async () => {
-    throw new OperatingError('ENOSPC', 'not now');
-  };
-  await test.rejects(collector.collect(), { code: 'ENOSPC' });
-  test.equal((await rowsByTable(pool.index)).get('f')?.length, 6);
-  test.equal(collector.status().waitingBlobs, 3);
-  storage.free = free;
-  await clock.advance(2000);
-  await collector.collect();
-  test.equal(storage.blobs.size, 0);
-});
+t.test(
+  'more refusals than are remembered stop a round; the rows stay, and all go when the disk allows',
+  async (test) => {
+    const pool = await openPool(test);
+    const clock = new ManualClock();
+    const collector = new Collector({ ...pool, clock, log: () => undefined, waitingMax: 3 });
+    for (let file = 0; file < 6; file++) await writeFile(pool.namespace, ROOT, `f${file}`, pattern(50_000, file));
+    for (let file = 0; file < 6; file++) await pool.namespace.unlink(ROOT, `f${file}`, root);
+    await pool.index.durable();
+    const { storage } = pool;
+    const free = storage.free.bind(storage);
+    storage.free = async () => {
+      throw new OperatingError('ENOSPC', 'not now');
+    };
+    await test.rejects(collector.collect(), { code: 'ENOSPC' });
+    test.equal((await rowsByTable(pool.index)).get('f')?.length, 6);
+    test.equal(collector.status().waitingBlobs, 3);
+    storage.free = free;
+    await clock.advance(2000);
+    await collector.collect();
+    test.equal(storage.blobs.size, 0);
+  },
+);
 
 t.test('a writer that finds no room gets the space of what was deleted', async (test) => {
   const storage = new MemoryStorage();
@@ -251,7 +267,9 @@ t.test('I10 fails closed: an index that cannot answer frees nothing', async (tes
   broken.get = async () => {
     throw new OperatingError('EIO', 'damaged');
   };
-  await test.rejects(freeStranded({ ...pool, index: broken, ...quiet, diskSet: noDisks, stopped: () => false }), { code: 'EIO' });
+  await test.rejects(freeStranded({ ...pool, index: broken, ...quiet, diskSet: noDisks, stopped: () => false }), {
+    code: 'EIO',
+  });
   test.same([...pool.storage.blobs.keys()], blobs);
 });
 
@@ -334,39 +352,42 @@ t.test('I10: a deleted blob that moved more than once leaves nothing where it wa
   test.equal(await rig.countRecords(), 0);
 });
 
-t.test('a blob that moves before its row is committed is committed where it is, and leaves nothing where it was', async (test) => {
-  const storage = new MemoryStorage();
-  const pool = await openPool(test, { storage });
-  const { namespace, index } = pool;
-  const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
-  let letGo = (): void => undefined;
-  // Holding the lock blocks all commits.
-  const turn = namespace.metadataStore.exclusively(() => new Promise<void>((resolve) => (letGo = resolve)));
-  await namespace.write(attributes.ino, handle, 0, pattern(30_000, 1), root);
-  const flushed = namespace.flush(attributes.ino, handle);
-  while (storage.blobs.size === 0) await systemClock.yield();
-  await systemClock.yield();
-  const blob = must([...storage.blobs.keys()][0], 'a blob');
-  const old = must(namespace.metadataStore.locations.expected(blob), 'on its way').location;
-  const between = await storage.rebuild(old, [5]);
-  test.equal(await namespace.moved(old, between), true);
-  const moved = await storage.rebuild(between.location, [2, 5]);
-  test.equal(await namespace.moved(between.location, moved), true);
-  letGo();
-  await turn;
-  await flushed;
-  test.same((await namespace.metadataStore.locations.find(blob))?.shards, moved.location.shards);
-  await namespace.release(attributes.ino, handle);
-  await checkRows(index);
-  await index.durable();
-  await collectorOf(pool).collect();
-  test.same(
-    [...must(storage.blobs.get(blob), 'it is used').places.values()].map(({ place }) => place),
-    moved.location.shards.toSorted((a, b) => a.offset - b.offset),
-  );
-  const unknown = { ...moved, location: { ...moved.location, blob: 12345 } };
-  test.equal(await namespace.moved({ ...old, blob: 12345 }, unknown), false, 'a blob that nothing refers to');
-});
+t.test(
+  'a blob that moves before its row is committed is committed where it is, and leaves nothing where it was',
+  async (test) => {
+    const storage = new MemoryStorage();
+    const pool = await openPool(test, { storage });
+    const { namespace, index } = pool;
+    const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
+    let letGo = (): void => undefined;
+    // Holding the lock blocks all commits.
+    const turn = namespace.metadataStore.exclusively(() => new Promise<void>((resolve) => (letGo = resolve)));
+    await namespace.write(attributes.ino, handle, 0, pattern(30_000, 1), root);
+    const flushed = namespace.flush(attributes.ino, handle);
+    while (storage.blobs.size === 0) await systemClock.yield();
+    await systemClock.yield();
+    const blob = must([...storage.blobs.keys()][0], 'a blob');
+    const old = must(namespace.metadataStore.locations.expected(blob), 'on its way').location;
+    const between = await storage.rebuild(old, [5]);
+    test.equal(await namespace.moved(old, between), true);
+    const moved = await storage.rebuild(between.location, [2, 5]);
+    test.equal(await namespace.moved(between.location, moved), true);
+    letGo();
+    await turn;
+    await flushed;
+    test.same((await namespace.metadataStore.locations.find(blob))?.shards, moved.location.shards);
+    await namespace.release(attributes.ino, handle);
+    await checkRows(index);
+    await index.durable();
+    await collectorOf(pool).collect();
+    test.same(
+      [...must(storage.blobs.get(blob), 'it is used').places.values()].map(({ place }) => place),
+      moved.location.shards.toSorted((a, b) => a.offset - b.offset),
+    );
+    const unknown = { ...moved, location: { ...moved.location, blob: 12345 } };
+    test.equal(await namespace.moved({ ...old, blob: 12345 }, unknown), false, 'a blob that nothing refers to');
+  },
+);
 
 t.test('a blob that goes while it moves: its new places are searched for', async (test) => {
   const { namespace, storage } = await openPool(test);

@@ -1,4 +1,7 @@
-/** Tests that compaction frees the space of many deleted small files, keeps the remaining files intact and touches nothing else. */
+/**
+ * Tests that compaction frees the space of many deleted small files, keeps the remaining files intact and touches
+ * nothing else.
+ */
 import t from 'tap';
 import { assert, must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
@@ -15,12 +18,14 @@ import { DurabilityRig } from '../rig.js';
 
 const shape = { disks: 6, k: 4, m: 2, segmentBytesMax: 1 * MiB };
 
-const usedBytes = (rig: DurabilityRig): number[] => [1, 2, 3, 4, 5, 6].map((disk) => rig.pool.backend.medium(disk).usedBytes());
+const usedBytes = (rig: DurabilityRig): number[] =>
+  [1, 2, 3, 4, 5, 6].map((disk) => rig.pool.backend.medium(disk).usedBytes());
 
 async function segmentCounts(rig: DurabilityRig): Promise<number[]> {
   const counts: number[] = [];
-  for (const { disk } of rig.disks.members())
+  for (const { disk } of rig.disks.members()) {
     counts.push(((await disk?.list('segments')) ?? []).filter((name) => parseSegmentName(name) !== undefined).length);
+  }
   return counts;
 }
 
@@ -52,7 +57,9 @@ t.test('many files, most of them deleted: space and files come back', async (tes
   await rig.writeMany('f', 260);
   await givenBack(rig);
   const full = usedBytes(rig);
-  for (const name of [...rig.files.keys()]) if (name.startsWith('f') && !/0$/.test(name) && name !== 'first0') await rig.remove(name);
+  for (const name of [...rig.files.keys()]) {
+    if (name.startsWith('f') && !/0$/.test(name) && name !== 'first0') await rig.remove(name);
+  }
   await givenBack(rig);
   const punched = usedBytes(rig);
   const many = await segmentCounts(rig);
@@ -71,39 +78,56 @@ t.test('many files, most of them deleted: space and files come back', async (tes
     const base = must(before[disk], 'used');
     const grown = must(full[disk], 'used') - base;
     // A tenth is live; what is allocated ahead for the current segment comes on top.
-    test.ok(must(after[disk], 'used') - base < grown / 4 + MiB, `disk ${disk + 1}: ${after[disk]} after ${full[disk]}, ${punched[disk]}`);
+    test.ok(
+      must(after[disk], 'used') - base < grown / 4 + MiB,
+      `disk ${disk + 1}: ${after[disk]} after ${full[disk]}, ${punched[disk]}`,
+    );
   }
   test.same(await rig.differing(), []);
   for (const disk of [2, 5]) rig.disks.takeOut(disk);
   test.same(await rig.differing(), [], 'whole, not just readable');
 });
 
-t.test('disks that can free only whole files: what was deleted right before a stop comes back in the next life', async (test) => {
-  const rig = await DurabilityRig.create(test, { disks: 3, k: 2, m: 1, segmentBytesMax: 64 * MiB, capacityBytes: 1024 * MiB });
-  for (const disk of [1, 2, 3]) rig.pool.backend.medium(disk).wholeFiles = true;
-  for (let file = 0; file < 10; file++) await rig.write(`f${file}`, 4 * MiB);
-  await givenBack(rig);
-  for (let file = 1; file < 10; file++) await rig.remove(`f${file}`);
-  await givenBack(rig);
-  await rig.restart();
-  test.equal(await compactAll(rig), 0, 'nobody has looked yet');
-  await rig.heal().run(new TestContext());
-  test.ok((await compactAll(rig)) > 0);
-  const used = [1, 2, 3].map((disk) => rig.pool.backend.medium(disk).usedBytes());
-  test.ok(
-    used.every((bytes) => bytes < 8 * MiB),
-    `${used.join()} bytes for 4 MiB`,
-  );
-  test.same(await rig.differing(), []);
-});
+t.test(
+  'disks that can free only whole files: what was deleted right before a stop comes back in the next life',
+  async (test) => {
+    const rig = await DurabilityRig.create(test, {
+      disks: 3,
+      k: 2,
+      m: 1,
+      segmentBytesMax: 64 * MiB,
+      capacityBytes: 1024 * MiB,
+    });
+    for (const disk of [1, 2, 3]) rig.pool.backend.medium(disk).wholeFiles = true;
+    for (let file = 0; file < 10; file++) await rig.write(`f${file}`, 4 * MiB);
+    await givenBack(rig);
+    for (let file = 1; file < 10; file++) await rig.remove(`f${file}`);
+    await givenBack(rig);
+    await rig.restart();
+    test.equal(await compactAll(rig), 0, 'nobody has looked yet');
+    await rig.heal().run(new TestContext());
+    test.ok((await compactAll(rig)) > 0);
+    const used = [1, 2, 3].map((disk) => rig.pool.backend.medium(disk).usedBytes());
+    test.ok(
+      used.every((bytes) => bytes < 8 * MiB),
+      `${used.join()} bytes for 4 MiB`,
+    );
+    test.same(await rig.differing(), []);
+  },
+);
 
-/** Returns a pool without hole punching in which a tenth of the files is left, and whose first file cannot be moved until it is mended. */
+/**
+ * Returns a pool without hole punching in which a tenth of the files is left, and whose first file cannot be moved
+ * until it is mended.
+ */
 async function withStuckSegment(test: Test): Promise<{ rig: DurabilityRig; mend: () => void }> {
   const rig = await DurabilityRig.create(test, { disks: 3, k: 2, m: 1, segmentBytesMax: 2 * MiB });
   for (const disk of [1, 2, 3]) rig.pool.backend.medium(disk).wholeFiles = true;
   for (let file = 0; file < 40; file++) await rig.write(`f${file}`, 400 * KiB);
   await givenBack(rig);
-  for (let file = 0; file < 40; file++) if (file % 10 !== 0) await rig.remove(`f${file}`);
+  for (let file = 0; file < 40; file++) {
+    if (file % 10 !== 0) await rig.remove(`f${file}`);
+  }
   await givenBack(rig);
   const [stuck] = (await rig.locations()).keys();
   const rebuild = rig.storage.rebuild.bind(rig.storage);
@@ -121,7 +145,9 @@ t.test('a blob that cannot be moved does not hold up the other segments', async 
   const { rig } = await withStuckSegment(test);
   const before = await rig.locations();
   await test.rejects(new Compactor(rig.options).compact(), /too few good shards/);
-  const moved = [...(await rig.locations()).values()].filter((now) => !samePlaces(now, must(before.get(now.blob), 'the blob')));
+  const moved = [...(await rig.locations()).values()].filter(
+    (now) => !samePlaces(now, must(before.get(now.blob), 'the blob')),
+  );
   test.ok(moved.length >= 2, `${moved.length} blobs have moved`);
 });
 
@@ -129,7 +155,12 @@ t.test('compact reports the segments that it has freed, and fails while one is l
   const { rig, mend } = await withStuckSegment(test);
   rig.namespace.space.reclaimer = () => givenBack(rig).then(() => true);
   const compactor = new Compactor(rig.options);
-  const compact = new Compact({ namespace: rig.namespace, clock: systemClock, compactor, renewal: { failure: undefined } });
+  const compact = new Compact({
+    namespace: rig.namespace,
+    clock: systemClock,
+    compactor,
+    renewal: { failure: undefined },
+  });
   const failure = await compact.run(new TestContext()).catch((thrown: unknown) => thrown);
   assert(failure instanceof JobUnfinished, 'the job is unfinished');
   test.match(failure.message, /could not be reclaimed: a segment could not be compacted: too few good shards/);
@@ -143,7 +174,9 @@ t.test('compact reports the segments that it has freed, and fails while one is l
 t.test('a record stays on its disk, so that the disks stay equally full', async (test) => {
   const rig = await DurabilityRig.create(test, { disks: 6, k: 2, m: 1, segmentBytesMax: 1 * MiB });
   await rig.writeMany('f', 260);
-  for (const name of [...rig.files.keys()]) if (!name.endsWith('0')) await rig.remove(name);
+  for (const name of [...rig.files.keys()]) {
+    if (!name.endsWith('0')) await rig.remove(name);
+  }
   await givenBack(rig);
   const disksOfShards = async (): Promise<number[]> =>
     [...(await rig.locations()).values()].flatMap(({ shards }) => shards.map(({ disk }) => disk));
@@ -166,7 +199,12 @@ t.test('records that no row names stay where they are', async (test) => {
 });
 
 t.test('which segments are worth it', async (test) => {
-  const use = (segment: number, bytes: number, liveBytes: number, liveRecords = 3): Parameters<typeof worthEmptying>[0][number] => ({
+  const use = (
+    segment: number,
+    bytes: number,
+    liveBytes: number,
+    liveRecords = 3,
+  ): Parameters<typeof worthEmptying>[0][number] => ({
     disk: 1,
     segment,
     bytes,

@@ -7,7 +7,10 @@ import { encodeSetting, keepUnknownKey, lastSearchKey } from '../../../../src/me
 
 const rows = new Map<string, Buffer>();
 const put = (key: Buffer, value: Buffer): unknown => rows.set(key.toString('hex'), value);
-const index = { get: (key: Buffer) => rows.get(key.toString('hex')), transact: (body: (tx: object) => void) => body({ put }) };
+const index = {
+  get: (key: Buffer) => rows.get(key.toString('hex')),
+  transact: (body: (tx: object) => void) => body({ put }),
+};
 let seconds = 1e9;
 const clock = { now: () => ({ seconds, nanoseconds: 0 }), monotonicMs: () => seconds * 1000 };
 const unfreedSegments = new Set<number>();
@@ -16,7 +19,9 @@ const lead = (epoch: number): SearchScope =>
 
 /** The epochs 1 to 4 have four segments each. */
 async function searched(scope: SearchScope, completes = true): Promise<string> {
-  const names = new Map([1, 2, 3, 4].flatMap((epoch) => [0, 1, 2, 3].map((at) => [makeSegmentId(epoch, at), `${epoch}-${at}`] as const)));
+  const names = new Map(
+    [1, 2, 3, 4].flatMap((epoch) => [0, 1, 2, 3].map((at) => [makeSegmentId(epoch, at), `${epoch}-${at}`] as const)),
+  );
   let chosen = 'all';
   await scope.run(async (filter) => {
     chosen =

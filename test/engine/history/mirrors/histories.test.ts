@@ -1,6 +1,6 @@
 /**
- * Sends random histories of the mount and of S3 to another pool, with interruptions and crashes. The mirror must equal the source in every
- * attribute, its snapshots must keep each state, and its changes after a promotion must go back.
+ * Sends random histories of the mount and of S3 to another pool, with interruptions and crashes. The mirror must equal
+ * the source in every attribute, its snapshots must keep each state, and its changes after a promotion must go back.
  */
 import assert from 'node:assert/strict';
 import t from 'tap';
@@ -47,7 +47,7 @@ class Receiving {
     this.#entries = [...this.#entries, ...entries.slice(0, kept + this.random.below(entries.length - kept + 1))];
     await checkRows(indexAfter(this.#entries).index);
     this.#epoch++;
-this.pool = await openPool(this.test, { storage, entries: this.#entries, epoch: this.#epoch });
+    this.pool = await openPool(this.test, { storage, entries: this.#entries, epoch: this.#epoch });
     await this.pool.namespace.idle();
   }
 
@@ -108,27 +108,39 @@ async function history(test: Test, seed: number): Promise<number> {
 
   const { namespace } = target.pool;
   const top = await inoAt(source.namespace, path);
-const copy = await inoAt(namespace, INTO);
-  for (const { snapshot, state } of (await namespace.mirrors.states(TARGET, INTO)).filter(({ isReceived }) => isReceived)) {
+  const copy = await inoAt(namespace, INTO);
+  for (const { snapshot, state } of (await namespace.mirrors.states(TARGET, INTO)).filter(
+    ({ isReceived }) => isReceived,
+  )) {
     const sent = await readTree(snapshots.tree(must(snapshots.get(state.name), state.name)), top);
     assertSameTree(comparable(await readTree(namespace.snapshots.tree(snapshot), copy)), comparable(sent));
   }
 
-  // The source has changed since its last snapshot, so the way back needs force. A lock from that time rightly forbids that.
+  // The source has changed since its last snapshot, so the way back needs force. A lock from that time rightly forbids
+  // that.
   await namespace.mirrors.promote(INTO);
   await (await RandomHistory.open(target.pool, random, INTO)).run(80);
   const expected = await describeTree(namespace, INTO);
   await namespace.snapshots.create('back');
   const present = await describeTree(source.namespace, path);
-  const refusal = await receiveStream(source, await streamOf(await outgoing(target.pool, 'back', last, INTO, TARGET)), path, {
-    pool: SOURCE,
-    force: true,
-  }).then(
+  const refusal = await receiveStream(
+    source,
+    await streamOf(await outgoing(target.pool, 'back', last, INTO, TARGET)),
+    path,
+    {
+      pool: SOURCE,
+      force: true,
+    },
+  ).then(
     () => undefined,
     (error: Error) => error.message,
   );
   if (refusal !== undefined) assert.match(refusal, /would remove or unlock/);
-  assertSameTree(await describeTree(source.namespace, path), refusal === undefined ? expected : present, 'the way back');
+  assertSameTree(
+    await describeTree(source.namespace, path),
+    refusal === undefined ? expected : present,
+    'the way back',
+  );
 
   for (const pool of [source, target.pool]) {
     for (const { name } of pool.namespace.snapshots.all()) {
@@ -148,7 +160,8 @@ const copy = await inoAt(namespace, INTO);
 }
 
 const [first = 1, lastSeed = byTier(2, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
-for (let seed = first; seed <= lastSeed; seed++)
+for (let seed = first; seed <= lastSeed; seed++) {
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'data was sent');
   });
+}

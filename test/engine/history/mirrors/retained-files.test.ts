@@ -12,14 +12,14 @@ const retention = { mode: 'compliance', untilMs: Date.now() + 1e9 } as const;
 
 t.test('a whole copy keeps a retained file, and cannot remove, alter or unlock it', async (t) => {
   const source = await openPool(t);
-const target = await openPool(t);
+  const target = await openPool(t);
   const { namespace } = source;
   const tax = await writeFile(namespace, ROOT, 'tax', pattern(200_000, 1));
   await namespace.locker.set(tax, { parent: ROOT, name: 'tax' }, { retention });
   for (const name of ['one', 'two']) await namespace.snapshots.create(name);
   await receiveStream(target, await streamOf(await outgoing(source, 'one')), INTO);
   const sender = await outgoing(source, 'two');
-const before = await describeTree(target.namespace, INTO);
+  const before = await describeTree(target.namespace, INTO);
   const changes = await changesOf(sender);
   const last = must(
     changes.findLast((change) => change.kind === 'data'),
@@ -42,7 +42,11 @@ const before = await describeTree(target.namespace, INTO);
     lost: changes.with(-1, { ...last, kind: 'lost' }),
   };
   for (const [what, attempt] of Object.entries(attempts)) {
-    await t.rejects(receiveStream(target, encodeStream(sender.transfer, attempt), INTO, { force: true }), /compliance mode/, what);
+    await t.rejects(
+      receiveStream(target, encodeStream(sender.transfer, attempt), INTO, { force: true }),
+      /compliance mode/,
+      what,
+    );
     assertSameTree(await describeTree(target.namespace, INTO), before);
   }
   await receiveStream(target, encodeStream(sender.transfer, changes), INTO, { force: true });
@@ -52,12 +56,18 @@ const before = await describeTree(target.namespace, INTO);
 
 t.test('a retained object may have become an older version', async (t) => {
   const source = await openPool(t);
-const target = await openPool(t);
+  const target = await openPool(t);
   const { objects, snapshots } = source.namespace;
   const versioning = { state: 'enabled', objectLock: true } as const;
-  const rig = new BucketRig(source, objects, await objects.buckets.create({ name: 'vault', owner: 'main', creator: owner, versioning }));
+  const rig = new BucketRig(
+    source,
+    objects,
+    await objects.buckets.create({ name: 'vault', owner: 'main', creator: owner, versioning }),
+  );
   for (const name of ['one', 'two', 'three']) {
-    for (const key of ['a/b', `odd//${'key.'.repeat(80)}`]) await rig.put(key, name, { lock: { retention, legalHold: false } });
+    for (const key of ['a/b', `odd//${'key.'.repeat(80)}`]) {
+      await rig.put(key, name, { lock: { retention, legalHold: false } });
+    }
     await snapshots.create(name);
     await receiveStream(target, await streamOf(await outgoing(source, name)), INTO, { force: true });
     assertSameTree(await describeTree(target.namespace, INTO), await describeTree(source.namespace, []));

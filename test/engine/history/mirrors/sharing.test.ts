@@ -11,22 +11,50 @@ import { SentRanges } from '../../../../src/engine/history/mirrors/sent-ranges.j
 import { noise, TestBackup } from '../../../copies/backup/repository/support.js';
 import { checkRows } from '../../namespace/check.js';
 import { BLOB, blobOf, dedup, mkdir } from '../../rewriting/dedup/fixture.js';
-import { contentOf, O_RDWR, openPool, type Pool, ROOT, root, rowsByTable, type Test, writeFile } from '../../namespace/fixture.js';
-import { assertSameTree, changesOf, dataBytesOf, describeTree, encodeStream, inoAt, outgoing, receiveStream, TARGET } from './support.js';
+import {
+  contentOf,
+  O_RDWR,
+  openPool,
+  type Pool,
+  ROOT,
+  root,
+  rowsByTable,
+  type Test,
+  writeFile,
+} from '../../namespace/fixture.js';
+import {
+  assertSameTree,
+  changesOf,
+  dataBytesOf,
+  describeTree,
+  encodeStream,
+  inoAt,
+  outgoing,
+  receiveStream,
+  TARGET,
+} from './support.js';
 
 const INTO = ['copy'];
 const SIZE = 3 * BLOB;
 
-async function copyRange({ namespace }: Pool, source: number, from: number, target: number, to: number, bytes: number): Promise<void> {
+async function copyRange(
+  { namespace }: Pool,
+  source: number,
+  from: number,
+  target: number,
+  to: number,
+  bytes: number,
+): Promise<void> {
   const a = await namespace.open(source, O_RDWR, root);
-const b = await namespace.open(target, O_RDWR, root);
-  for (let at = 0; at < bytes;)
+  const b = await namespace.open(target, O_RDWR, root);
+  for (let at = 0; at < bytes;) {
     at += await namespace.copyRange(
       { ino: source, handle: a, offset: from + at },
       { ino: target, handle: b, offset: to + at },
       bytes - at,
       root,
     );
+  }
   await namespace.flush(target, b);
   await namespace.release(source, a);
   await namespace.release(target, b);
@@ -50,8 +78,16 @@ async function storedBytes({ index, namespace }: Pool): Promise<number> {
   return [...sizes.values()].reduce((sum, bytes) => sum + bytes, 0);
 }
 
-/** Returns the result, and the bytes of data that have travelled. @param every interrupts the transfer after this many changes */
-async function move<T>(sender: Outgoing, open: () => Promise<Incoming<T>>, every = Infinity, shares = true): Promise<[T, number]> {
+/**
+ * Returns the result, and the bytes of data that have travelled.
+ * @param every interrupts the transfer after this many changes
+ */
+async function move<T>(
+  sender: Outgoing,
+  open: () => Promise<Incoming<T>>,
+  every = Infinity,
+  shares = true,
+): Promise<[T, number]> {
   for (let bytes = 0; ;) {
     const incoming = await open();
     try {
@@ -73,17 +109,20 @@ async function receive({ namespace }: Pool, sender: Outgoing, every?: number, sh
 const assertCopy = async (target: Pool, source: Pool): Promise<void> =>
   assertSameTree(await describeTree(target.namespace, INTO), await describeTree(source.namespace, []));
 
-/** `copy` sends the next state to a mirror and to a store, restores it from there, and returns the bytes of the three transfers. */
+/**
+ * `copy` sends the next state to a mirror and to a store, restores it from there, and returns the bytes of the three
+ * transfers.
+ */
 async function openCopies(test: Test, every?: number) {
   const source = await openPool(test);
-const mirror = await openPool(test);
-const store = await (await TestBackup.create()).open();
+  const mirror = await openPool(test);
+  const store = await (await TestBackup.create()).open();
   let states = 0;
   const copy = async (compare = assertCopy) => {
     states++;
-await source.namespace.snapshots.create(`s${states}`);
+    await source.namespace.snapshots.create(`s${states}`);
     const sender = await outgoing(source, `s${states}`, `s${states - 1}`);
-const restored = await openPool(test);
+    const restored = await openPool(test);
     const [point, uploaded] = await move(sender, () => store.incoming(sender.transfer), every);
     const download = await store.outgoing(point);
     const bytes = [await receive(mirror, sender, every), uploaded, await receive(restored, download, every)];
@@ -93,7 +132,7 @@ const restored = await openPool(test);
   return { source, copy };
 }
 
-for (const every of [Infinity, 2])
+for (const every of [Infinity, 2]) {
   t.test(`shared data travels and is stored once, with an interruption every ${every} changes`, async (t) => {
     const { source, copy } = await openCopies(t, every);
     const first = await writeFile(source.namespace, await mkdir(source, 'dir'), 'first', noise(1, SIZE));
@@ -105,6 +144,7 @@ for (const every of [Infinity, 2])
     await dedup(source);
     t.match(await copy(), { bytes: [0, 0, SIZE], stored: [SIZE, SIZE] }, 'if an old file has it');
   });
+}
 
 t.test('random copies of ranges arrive exactly', async (t) => {
   for (let seed = 1; seed <= 2; seed++) {
@@ -114,13 +154,26 @@ t.test('random copies of ranges arrive exactly', async (t) => {
     const any = (): number => must(files[random.below(files.length)], 'a file');
     for (let step = 1; step <= 32; step++) {
       const choice = random.below(8);
-const from = any();
-const to = any();
-      if (choice === 0) files.push(await writeFile(source.namespace, ROOT, `${random.below(9)}-${step}`, noise(step % 3, SIZE)));
-      else if (choice === 1) files.push(await clone(source, from, `${random.below(9)}-${step}`));
-      else if (choice === 2) await source.namespace.link(from, ROOT, `link-${step}`, root);
-      else if (choice === 3) await dedup(source);
-      else await copyRange(source, from, random.below(BLOB), to, (from === to ? 2 * BLOB : 0) + random.below(SIZE), 1 + random.below(BLOB));
+      const from = any();
+      const to = any();
+      if (choice === 0) {
+        files.push(await writeFile(source.namespace, ROOT, `${random.below(9)}-${step}`, noise(step % 3, SIZE)));
+      } else if (choice === 1) {
+        files.push(await clone(source, from, `${random.below(9)}-${step}`));
+      } else if (choice === 2) {
+        await source.namespace.link(from, ROOT, `link-${step}`, root);
+      } else if (choice === 3) {
+        await dedup(source);
+      } else {
+        await copyRange(
+          source,
+          from,
+          random.below(BLOB),
+          to,
+          (from === to ? 2 * BLOB : 0) + random.below(SIZE),
+          1 + random.below(BLOB),
+        );
+      }
       if (step % 8 === 0) await copy();
     }
   }
@@ -151,30 +204,41 @@ t.test('a shared range that cannot be read is lost in every file, and each is na
   const first = await writeFile(source.namespace, ROOT, 'first', noise(1, SIZE));
   await clone(source, first, 'second');
   const assertLost = async ({ namespace }: Pool): Promise<void> => {
-    for (const name of ['first', 'second']) await t.rejects(contentOf(namespace, await inoAt(namespace, [...INTO, name])), { code: 'EIO' });
+    for (const name of ['first', 'second']) {
+      await t.rejects(contentOf(namespace, await inoAt(namespace, [...INTO, name])), { code: 'EIO' });
+    }
   };
   await source.namespace.snapshots.create('intact');
   const intact = await outgoing(source, 'intact');
-const target = await openPool(t);
-  const changes = (await changesOf(intact, START, true)).map((each): Change => (each.kind === 'data' ? { ...each, kind: 'lost' } : each));
+  const target = await openPool(t);
+  const changes = (await changesOf(intact, START, true)).map((each): Change =>
+    each.kind === 'data' ? { ...each, kind: 'lost' } : each,
+  );
   await receiveStream(target, encodeStream(intact.transfer, changes), INTO);
   await assertLost(target);
 
   const blob = await blobOf(source, first);
-const read = source.storage.read.bind(source.storage);
-  source.storage.read = async (location, ...rest) => (location.blob === blob ? refuse('EIO', 'damaged') : read(location, ...rest));
+  const read = source.storage.read.bind(source.storage);
+  source.storage.read = async (location, ...rest) =>
+    location.blob === blob ? refuse('EIO', 'damaged') : read(location, ...rest);
   const { sender } = await copy(assertLost);
   t.same(new Set(sender.missing?.files.map(({ path }) => path.join())), new Set(['first', 'second']));
 });
 
 t.test('a share reaches only what the transfer has brought, and counts in a quota', async (t) => {
   const source = await openPool(t);
-const target = await openPool(t);
+  const target = await openPool(t);
   const second = await clone(source, await writeFile(source.namespace, ROOT, 'first', noise(1, SIZE)), 'second');
   await source.namespace.snapshots.create('one');
   const sender = await outgoing(source, 'one');
   const changes = await changesOf(sender, START, true);
-  for (const wrong of [{ node: 99 }, { node: ROOT }, { node: second }, { from: SIZE }, { inBase: { path: ['first'] } }]) {
+  for (const wrong of [
+    { node: 99 },
+    { node: ROOT },
+    { node: second },
+    { from: SIZE },
+    { inBase: { path: ['first'] } },
+  ]) {
     const altered = changes.map((each) => (each.kind === 'share' ? { ...each, ...wrong } : each));
     await t.rejects(receiveStream(target, encodeStream(sender.transfer, altered), INTO), { code: 'EBADMSG' });
   }
@@ -187,11 +251,16 @@ t.test('the tables are bounded', async (t) => {
   const ranges = new SentRanges<number>(300);
   const isKept = (blob: number, bytes: number): boolean =>
     [1, 2].some((node) => ranges.divide(blob, 0, node, { offset: 0, bytes })[0]?.source !== undefined);
-  const kept = (first: number, bytes: number): number => Array.from({ length: 200 }).filter((_, at) => isKept(first + at, bytes)).length;
+  const kept = (first: number, bytes: number): number =>
+    Array.from({ length: 200 }).filter((_, at) => isKept(first + at, bytes)).length;
   t.same([kept(0, 512), kept(200, 1 << 20)], [51, 49], 'small ranges leave room for large ones');
   const chunks = new ChunkTable(3);
   chunks.add(7, 100, 150, 4096);
-  t.same([chunks.take(7), chunks.take(7), chunks.take(7)], [150, 150, undefined], 'a blob gains only so many references');
+  t.same(
+    [chunks.take(7), chunks.take(7), chunks.take(7)],
+    [150, 150, undefined],
+    'a blob gains only so many references',
+  );
   chunks.add(7, 9000, 9000, 4096);
   t.equal(chunks.take(7), 9000);
 });

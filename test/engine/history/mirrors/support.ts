@@ -23,8 +23,8 @@ export async function inoAt({ metadataStore }: PoolNamespace, path: readonly str
 }
 
 /**
- * Leaves out only what depends on the pool. Each inode number becomes the file's first path, which shows its hard links. The count of links
- * would include names outside the tree.
+ * Leaves out only what depends on the pool. Each inode number becomes the file's first path, which shows its hard
+ * links. The count of links would include names outside the tree.
  */
 export function comparable(tree: Tree): Record<string, unknown> {
   const firstPaths = new Map<number, string>();
@@ -40,7 +40,10 @@ export function comparable(tree: Tree): Record<string, unknown> {
 }
 
 /** Returns a live tree as the mount shows it, with its locks, and its buckets as S3 shows them. */
-export async function describeTree(namespace: PoolNamespace, path: readonly string[]): Promise<Record<string, unknown>> {
+export async function describeTree(
+  namespace: PoolNamespace,
+  path: readonly string[],
+): Promise<Record<string, unknown>> {
   const { objects, metadataStore } = namespace;
   const tree = await readLive(namespace, await inoAt(namespace, path));
   const found = comparable(tree);
@@ -68,9 +71,14 @@ export async function describeTree(namespace: PoolNamespace, path: readonly stri
 }
 
 /** Reports only the first difference. */
-export function assertSameTree(found: Record<string, unknown>, wanted: Record<string, unknown> = {}, what = 'the tree'): void {
-  for (const key of new Set([...Object.keys(wanted), ...Object.keys(found)]))
+export function assertSameTree(
+  found: Record<string, unknown>,
+  wanted: Record<string, unknown> = {},
+  what = 'the tree',
+): void {
+  for (const key of new Set([...Object.keys(wanted), ...Object.keys(found)])) {
     assert.deepEqual({ [`${what}: ${key}`]: found[key] }, { [`${what}: ${key}`]: wanted[key] });
+  }
 }
 
 export function outgoing(
@@ -100,7 +108,8 @@ export function encodeStream(transfer: Transfer, changes: readonly Change[], fro
   return Buffer.concat([...writer.header({ transfer, from }), ...writer.changes(changes), ...writer.end()]);
 }
 
-export const streamOf = async (sender: Outgoing): Promise<Buffer> => encodeStream(sender.transfer, await changesOf(sender));
+export const streamOf = async (sender: Outgoing): Promise<Buffer> =>
+  encodeStream(sender.transfer, await changesOf(sender));
 
 export async function receiveStream(
   { namespace }: Pool,

@@ -50,7 +50,7 @@ async function overwrite({ namespace }: Pool, ino: number, offset: number, data:
 /** Returns two pools. The target has the snapshot "one" of the source. */
 async function replicated(test: Test) {
   const source = await openPool(test);
-const target = await openPool(test);
+  const target = await openPool(test);
   const { namespace } = source;
   const dir = (await namespace.mkdir(ROOT, 'dir', 0o755, root)).ino;
   const big = await writeFile(namespace, dir, 'big', pattern(600_000, 1));
@@ -60,7 +60,8 @@ const target = await openPool(test);
   };
   const first = await next('one');
   await receiveStream(target, first, INTO);
-  const isEqual = async () => assertSameTree(await describeTree(target.namespace, INTO), await describeTree(namespace, []));
+  const isEqual = async () =>
+    assertSameTree(await describeTree(target.namespace, INTO), await describeTree(namespace, []));
   return { source, target, namespace, dir, big, next, first, isEqual };
 }
 
@@ -76,10 +77,11 @@ t.test('a sender reuses its buffers only for a caller that copies the data', asy
   await writeFile(source.namespace, ROOT, 'large', content);
   await source.namespace.snapshots.create('one');
   const sender = await outgoing(source, 'one');
-  const dataOf = (changes: readonly Change[]): Buffer[] => changes.flatMap((change) => (change.kind === 'data' ? [change.data] : []));
+  const dataOf = (changes: readonly Change[]): Buffer[] =>
+    changes.flatMap((change) => (change.kind === 'data' ? [change.data] : []));
   t.ok(Buffer.concat(dataOf(await changesOf(sender))).equals(content), 'what a caller keeps stays intact');
   const copies: Buffer[] = [];
-const buffers = new Set<ArrayBufferLike>();
+  const buffers = new Set<ArrayBufferLike>();
   for await (const changes of sender.changes(undefined, true)) {
     // The sender reads ahead meanwhile.
     await systemClock.yield();
@@ -138,29 +140,35 @@ t.test('an open file keeps its content, and the copy refuses changes until it is
   t.equal(await codeOf(() => namespace.mirrors.promote(INTO)), 'EINVAL');
 });
 
-t.test('a transfer that does not follow the present state is refused with its cause, and changes nothing', async (t) => {
-  const { source, target, namespace, next, first } = await replicated(t);
-  await writeFile(namespace, ROOT, 'a', Buffer.from('a'));
-  const second = await next('two', 'one');
-  await writeFile(namespace, ROOT, 'b', Buffer.from('b'));
-  const third = await next('three', 'two');
-  const foreign = await streamOf(await outgoing(source, 'three', undefined, [], TARGET));
-  const commits = target.log.entries.length;
-  t.match(
-    await refusalOf(receiveStream(target, third, INTO)),
-    /^ESTALE: the stream is out of order: it continues from "two".* is at "one"/,
-  );
-  t.match(await refusalOf(receiveStream(target, first, INTO)), /^EALREADY/);
-  t.match(await refusalOf(receiveStream(target, foreign, INTO)), /^EXDEV: \/copy is a mirror of \/ in the pool 0101/);
-  t.match(await refusalOf(receiveStream(target, second, ['other'])), /^ESTALE: the stream is incremental/);
-  t.match(await refusalOf(receiveStream(target, first, [...INTO, 'dir', 'inner'])), /^EROFS: .* lies inside a mirror/);
-  t.match(await refusalOf(receiveStream(target, first, [], { force: true })), /^EBUSY: \/ contains a mirror/);
-  t.equal(target.log.entries.length, commits);
-  t.match(await refusalOf(receiveStream(source, first, ['dir'])), /^ENOTEMPTY/);
-  t.match(await refusalOf(receiveStream(source, first, ['a'])), /^ENOTDIR/);
-  await receiveStream(target, second, INTO);
-  t.match(await refusalOf(receiveStream(target, first, INTO)), /^ESTALE: the stream is out of order: it holds "one"/);
-});
+t.test(
+  'a transfer that does not follow the present state is refused with its cause, and changes nothing',
+  async (t) => {
+    const { source, target, namespace, next, first } = await replicated(t);
+    await writeFile(namespace, ROOT, 'a', Buffer.from('a'));
+    const second = await next('two', 'one');
+    await writeFile(namespace, ROOT, 'b', Buffer.from('b'));
+    const third = await next('three', 'two');
+    const foreign = await streamOf(await outgoing(source, 'three', undefined, [], TARGET));
+    const commits = target.log.entries.length;
+    t.match(
+      await refusalOf(receiveStream(target, third, INTO)),
+      /^ESTALE: the stream is out of order: it continues from "two".* is at "one"/,
+    );
+    t.match(await refusalOf(receiveStream(target, first, INTO)), /^EALREADY/);
+    t.match(await refusalOf(receiveStream(target, foreign, INTO)), /^EXDEV: \/copy is a mirror of \/ in the pool 0101/);
+    t.match(await refusalOf(receiveStream(target, second, ['other'])), /^ESTALE: the stream is incremental/);
+    t.match(
+      await refusalOf(receiveStream(target, first, [...INTO, 'dir', 'inner'])),
+      /^EROFS: .* lies inside a mirror/,
+    );
+    t.match(await refusalOf(receiveStream(target, first, [], { force: true })), /^EBUSY: \/ contains a mirror/);
+    t.equal(target.log.entries.length, commits);
+    t.match(await refusalOf(receiveStream(source, first, ['dir'])), /^ENOTEMPTY/);
+    t.match(await refusalOf(receiveStream(source, first, ['a'])), /^ENOTDIR/);
+    await receiveStream(target, second, INTO);
+    t.match(await refusalOf(receiveStream(target, first, INTO)), /^ESTALE: the stream is out of order: it holds "one"/);
+  },
+);
 
 t.test('a truncated first stream shows nothing, and its space can be freed', async (t) => {
   const { target, first } = await replicated(t);
@@ -182,7 +190,8 @@ t.test('changes go back to a directory that is unchanged, and need force otherwi
   await target.namespace.snapshots.create('back');
   const sender = await outgoing(target, 'back', 'one', INTO, TARGET);
   t.equal(dataBytesOf(await changesOf(sender)), 5);
-  const receive = async (options: object) => refusalOf(receiveStream(source, await streamOf(sender), [], { pool: SOURCE, ...options }));
+  const receive = async (options: object) =>
+    refusalOf(receiveStream(source, await streamOf(sender), [], { pool: SOURCE, ...options }));
   t.match(await receive({}), /^EROFS: \/ is an ordinary directory/);
   const stray = await writeFile(namespace, ROOT, 'stray', Buffer.from('x'));
   t.match(await receive({ adopt: true }), /^ESTALE: \/ has changed since the snapshot "one"/);
@@ -212,7 +221,11 @@ t.test('a directory that becomes a mirror loses no write that was still in memor
   t.match(notes, [/hides the control directory/]);
   await namespace.release(big, handle);
   await namespace.mirrors.promote([]);
-  await namespace.snapshots.restore(must(namespace.snapshots.get('before-receive'), 'a snapshot'), ['dir', 'big'], ['kept']);
+  await namespace.snapshots.restore(
+    must(namespace.snapshots.get('before-receive'), 'a snapshot'),
+    ['dir', 'big'],
+    ['kept'],
+  );
   t.equal((await contentOf(namespace, await inoAt(namespace, ['kept']))).toString('latin1', 0, 7), 'newest!');
 });
 
@@ -249,7 +262,10 @@ t.test('no stream removes or unlocks a file that is retained in compliance mode'
       { kind: 'locate', id: dir, place: { kind: 'name', parent: ROOT, name: 'dir' } },
       ...attempt,
     ];
-    t.match(await refusalOf(receiveStream(target, encodeStream(sender.transfer, changes), INTO)), /^EPERM: .* compliance mode/);
+    t.match(
+      await refusalOf(receiveStream(target, encodeStream(sender.transfer, changes), INTO)),
+      /^EPERM: .* compliance mode/,
+    );
     assertSameTree(await describeTree(target.namespace, INTO), before);
   }
   await receiveStream(target, await streamOf(sender), INTO);
@@ -265,7 +281,12 @@ t.test('a full pool or quota ends a transfer, which continues once there is room
   await namespace.snapshots.create('two');
   const sender = await outgoing(source, 'two', 'one');
   const attempt = async (): Promise<[string, number]> => {
-    const incoming = await target.namespace.mirrors.incoming({ pool: TARGET, path: INTO, transfer: sender.transfer, from: 'any' });
+    const incoming = await target.namespace.mirrors.incoming({
+      pool: TARGET,
+      path: INTO,
+      transfer: sender.transfer,
+      from: 'any',
+    });
     const changes = await changesOf(sender, incoming.position);
     const code = await codeOf(() => incoming.add(changes).then(() => incoming.finish()));
     await incoming.close();
@@ -286,30 +307,37 @@ t.test('a full pool or quota ends a transfer, which continues once there is room
   t.ok(last === 'none' && rest < left, `${last} with ${rest} bytes left`);
   await isEqual();
   await collect(target);
-  t.same([...target.storage.blobs.keys()].sort(), [...(await checkRows(target.index)).blobs].sort(), 'no blob is stranded');
+  t.same(
+    [...target.storage.blobs.keys()].sort(),
+    [...(await checkRows(target.index)).blobs].sort(),
+    'no blob is stranded',
+  );
 });
 
-t.test('a snapshot waits for a mirror that changes, and a paused application continues in the next daemon', async (t) => {
-  const { source, target, namespace, isEqual } = await replicated(t);
-  for (let at = 0; at < 1500; at++) await namespace.symlink(ROOT, `link-${at}`, Buffer.from('x'), root);
-  await namespace.snapshots.create('two');
-  const sender = await outgoing(source, 'two', 'one');
-  const { mirrors, snapshots, metadataStore } = target.namespace;
-  const incoming = await mirrors.incoming({ pool: TARGET, path: INTO, transfer: sender.transfer, from: 'any' });
-  t.equal(await codeOf(() => mirrors.promote(INTO)), 'EBUSY');
-  await incoming.add(await changesOf(sender));
-  const finished = codeOf(() => incoming.finish());
-  while ((metadataStore.mirrors.changing?.receipt?.cursor?.record ?? 0) === 0) await systemClock.yield();
-  await mirrors.pause();
-  t.equal(await finished, 'ECANCELED');
-  await incoming.close();
-  t.equal(await codeOf(() => snapshots.delete('one')), 'EBUSY');
-  t.equal(await codeOf(() => snapshots.create('mixed')), 'ECANCELED');
-  mirrors.resume();
-  const taken = await snapshots.create('after');
-  t.equal((await snapshots.tree(taken).getattr(await inoAt(target.namespace, INTO))).size, 1501);
-  await isEqual();
-});
+t.test(
+  'a snapshot waits for a mirror that changes, and a paused application continues in the next daemon',
+  async (t) => {
+    const { source, target, namespace, isEqual } = await replicated(t);
+    for (let at = 0; at < 1500; at++) await namespace.symlink(ROOT, `link-${at}`, Buffer.from('x'), root);
+    await namespace.snapshots.create('two');
+    const sender = await outgoing(source, 'two', 'one');
+    const { mirrors, snapshots, metadataStore } = target.namespace;
+    const incoming = await mirrors.incoming({ pool: TARGET, path: INTO, transfer: sender.transfer, from: 'any' });
+    t.equal(await codeOf(() => mirrors.promote(INTO)), 'EBUSY');
+    await incoming.add(await changesOf(sender));
+    const finished = codeOf(() => incoming.finish());
+    while ((metadataStore.mirrors.changing?.receipt?.cursor?.record ?? 0) === 0) await systemClock.yield();
+    await mirrors.pause();
+    t.equal(await finished, 'ECANCELED');
+    await incoming.close();
+    t.equal(await codeOf(() => snapshots.delete('one')), 'EBUSY');
+    t.equal(await codeOf(() => snapshots.create('mixed')), 'ECANCELED');
+    mirrors.resume();
+    const taken = await snapshots.create('after');
+    t.equal((await snapshots.tree(taken).getattr(await inoAt(target.namespace, INTO))).size, 1501);
+    await isEqual();
+  },
+);
 
 t.test('a bucket whose name is taken gets another, and one that would be nested is refused', async (t) => {
   const { source, namespace, dir, next } = await replicated(t);

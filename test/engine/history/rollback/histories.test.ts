@@ -7,7 +7,17 @@ import { isDirectory } from '../../../../src/engine/namespace/api/modes.js';
 import { lateIndex } from '../../../metadata/index/late-index.js';
 import { byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
-import { codeOf, collect, indexAfter, openPool, pattern, ROOT, type Pool, type PoolSettings, type Test } from '../../namespace/fixture.js';
+import {
+  codeOf,
+  collect,
+  indexAfter,
+  openPool,
+  pattern,
+  ROOT,
+  type Pool,
+  type PoolSettings,
+  type Test,
+} from '../../namespace/fixture.js';
 import { md5, owner } from '../../objects/fixture.js';
 import { RandomHistory } from '../mirrors/random-history.js';
 import { RandomChanges } from '../snapshots/random-changes.js';
@@ -21,7 +31,9 @@ async function changeObjects({ namespace }: Pool, random: Random): Promise<unkno
   const name = pick(['one', 'two']);
   const directory = (await namespace.metadataStore.dirent(ROOT, pick(['a', 'b', 'c'])))?.ino;
   const bucket = objects.buckets.get(name);
-  if (bucket === undefined) return objects.buckets.create({ name, owner: 'main', creator: owner, ...(directory && { directory }) });
+  if (bucket === undefined) {
+    return objects.buckets.create({ name, owner: 'main', creator: owner, ...(directory && { directory }) });
+  }
   const key = pick(['a', 'b', 'c', 'a/', 'a/b', 'a/c/d', 'b/a', 'd//e']);
   const put = async (): Promise<void> => {
     const data = pattern(key.endsWith('/') ? 0 : random.below(3000), random.below(1e9));
@@ -62,7 +74,9 @@ function part(tree: Tree, path: string, isInside: boolean): unknown[] {
     );
 }
 
-/** Keys leave `.s3-keys` a second after their paths are free, which would make the states depend on the machine's speed. */
+/**
+ * Keys leave `.s3-keys` a second after their paths are free, which would make the states depend on the machine's speed.
+ */
 async function openStill(test: Test, settings: PoolSettings): Promise<Pool> {
   const pool = await openPool(test, settings);
   pool.namespace.metadataStore.onNameRemoved = () => undefined;
@@ -90,14 +104,15 @@ async function history(test: Test, seed: number): Promise<number> {
   };
   let rollbacks = 0;
   for (let round = 0; round < 6; round++) {
-    for (let left = 10 + random.below(70); left > 0; left--)
+    for (let left = 10 + random.below(70); left > 0; left--) {
       if (usesObjects && random.below(2) === 0) assert.notEqual(await codeOf(() => changeObjects(pool, random)), 'EIO');
       else await changes.step();
+    }
     await settle();
     if (random.below(4) === 0) await namespace.packer.packAll();
     await collect(pool);
     const before = await stateOf(pool);
-const names = [...expected.keys()];
+    const names = [...expected.keys()];
     const name = names[random.below(names.length || 1)];
     if (name === undefined || random.below(4) === 0) {
       expected.set((await namespace.snapshots.create(`s${round}`)).name, before);
@@ -114,19 +129,24 @@ const names = [...expected.keys()];
   }
   for (const name of usesObjects ? [] : expected.keys()) {
     const saved = await readSnapshot(namespace, name);
-const before = await readLive(namespace);
+    const before = await readLive(namespace);
     const path = ['a', 'b', 'c', 'd', 'e'].find((each) =>
       [saved, before].every((tree) => isDirectory(tree.get(`/${each}`)?.attributes.mode ?? 0)),
     );
     if (path === undefined) continue;
     assert.deepEqual((await rollBack(pool, name, path)).failures, []);
     const after = await readLive(namespace);
-    assert.deepEqual([part(after, path, true), part(after, path, false)], [part(saved, path, true), part(before, path, false)]);
+    assert.deepEqual(
+      [part(after, path, true), part(after, path, false)],
+      [part(saved, path, true), part(before, path, false)],
+    );
   }
   return rollbacks;
 }
 
-/** These histories also have locks, uploads in parts and trees that change places. Only a lock may keep a path as it is. */
+/**
+ * These histories also have locks, uploads in parts and trees that change places. Only a lock may keep a path as it is.
+ */
 async function lockedHistory(test: Test, seed: number): Promise<void> {
   const pool = await openStill(test, {});
   const changes = await RandomHistory.open(pool, seededRandom(seed));
@@ -135,15 +155,20 @@ async function lockedHistory(test: Test, seed: number): Promise<void> {
   const expected = await stateOf(pool);
   await changes.run(60);
   const { failures, omissions } = await rollBack(pool, 's');
-  for (const failure of failures)
-    assert.match(failure, /retained|legal hold|immutable|append-only|cannot be removed|locked|"\w+" (keeps|is not empty|has older|exists)/);
+  for (const failure of failures) {
+    assert.match(
+      failure,
+      /retained|legal hold|immutable|append-only|cannot be removed|locked|"\w+" (keeps|is not empty|has older|exists)/,
+    );
+  }
   if (failures.length + omissions.length === 0) assert.deepEqual(await stateOf(pool), expected);
   assert.deepEqual((await rollBack(pool, 's')).failures, failures, 'a second rollback finds the same paths');
 }
 
 t.setTimeout(900_000);
-for (let seed = 1; seed <= byTier(3, 40); seed++)
+for (let seed = 1; seed <= byTier(3, 40); seed++) {
   void t.test(`history ${seed}`, async (test) => {
     await lockedHistory(test, seed);
     test.ok((await history(test, seed)) > 0, 'there were rollbacks');
   });
+}

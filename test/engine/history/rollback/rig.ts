@@ -20,14 +20,18 @@ export async function rollBack(
   options: Partial<RollbackOptions> = {},
 ): Promise<Outcome> {
   const failures: string[] = [];
-const omissions: string[] = [];
+  const omissions: string[] = [];
   const present = `present-${namespace.snapshots.all().length}`;
-  const progress = await namespace.rollbacks.run(must(namespace.snapshots.get(name), name), path === '' ? [] : path.split('/'), {
-    presentName: present,
-    onFailure: (at, reason) => failures.push(`/${at.join('/')}: ${reason}`),
-    onOmission: ({ path: at, reason }) => omissions.push(`/${at.join('/')}: ${reason}`),
-    ...options,
-  });
+  const progress = await namespace.rollbacks.run(
+    must(namespace.snapshots.get(name), name),
+    path === '' ? [] : path.split('/'),
+    {
+      presentName: present,
+      onFailure: (at, reason) => failures.push(`/${at.join('/')}: ${reason}`),
+      onOmission: ({ path: at, reason }) => omissions.push(`/${at.join('/')}: ${reason}`),
+      ...options,
+    },
+  );
   await namespace.idle();
   await checkRows(index);
   return { ...progress, present, failures, omissions };
@@ -49,7 +53,12 @@ export async function stateOf({ namespace }: Pool): Promise<unknown[]> {
     for (const listed of versions) {
       const version = bucket.versioning === undefined ? undefined : listed.version;
       const reader = listed.isMarker ? undefined : must(await objects.open(bucket, listed.key, version), listed.key);
-      found.push({ ...ageless(listed), ...ageless(reader?.info), version, content: reader && md5(await contentOfReader(reader)) });
+      found.push({
+        ...ageless(listed),
+        ...ageless(reader?.info),
+        version,
+        content: reader && md5(await contentOfReader(reader)),
+      });
       await reader?.close();
     }
   }

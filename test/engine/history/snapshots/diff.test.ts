@@ -1,4 +1,7 @@
-/** Tests that applying the lines of a diff in order gives the later tree, whatever was renamed, swapped, linked or replaced. */
+/**
+ * Tests that applying the lines of a diff in order gives the later tree, whatever was renamed, swapped, linked or
+ * replaced.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, systemClock, type Random } from '../../../../src/base/async/clock.js';
@@ -24,14 +27,27 @@ async function changeName(namespace: PoolNamespace, random: Random): Promise<voi
     }
   };
   const { parent, name, ino, isDir } = await place();
-const other = await place();
+  const other = await place();
   const mkdir = () => namespace.mkdir(parent, name, 0o755, root);
-  const rename = (exchange: boolean) => () => namespace.rename(parent, name, other.parent, other.name, { ...PLAIN, exchange });
+  const rename = (exchange: boolean) => () =>
+    namespace.rename(parent, name, other.parent, other.name, { ...PLAIN, exchange });
   const remove = () => (isDir ? namespace.rmdir(parent, name) : namespace.unlink(parent, name));
   const choices: (() => unknown)[] =
     ino === undefined
-      ? [mkdir, mkdir, () => namespace.mknod(parent, name, 0o644, 0, root), () => namespace.link(other.ino ?? 0, parent, name)]
-      : [rename(false), rename(false), rename(true), remove, remove, () => namespace.setattr(ino, { uid: random.below(1e6) }, root)];
+      ? [
+          mkdir,
+          mkdir,
+          () => namespace.mknod(parent, name, 0o644, 0, root),
+          () => namespace.link(other.ino ?? 0, parent, name),
+        ]
+      : [
+          rename(false),
+          rename(false),
+          rename(true),
+          remove,
+          remove,
+          () => namespace.setattr(ino, { uid: random.below(1e6) }, root),
+        ];
   await codeOf(must(choices[random.below(choices.length)], 'a choice'));
 }
 
@@ -58,7 +74,9 @@ void t.test('random changes', async (test) => {
 void t.test('a rotation, a rename over a file and a changed file with two names', async (test) => {
   const { namespace } = await openPool(test);
   const inos = [];
-  for (const name of ['log', 'log.1', 'log.2', 'x']) inos.push(await writeFile(namespace, ROOT, name, Buffer.from(name)));
+  for (const name of ['log', 'log.1', 'log.2', 'x']) {
+    inos.push(await writeFile(namespace, ROOT, name, Buffer.from(name)));
+  }
   const linked = must(inos.at(-1), 'x');
   await namespace.link(linked, ROOT, 'y', root);
   const snapshot = await namespace.snapshots.create('one');

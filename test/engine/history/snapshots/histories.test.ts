@@ -1,4 +1,7 @@
-/** Takes and deletes snapshots amid random changes, packing and crashes, and compares each with the tree of its moment (I12). */
+/**
+ * Takes and deletes snapshots amid random changes, packing and crashes, and compares each with the tree of its moment
+ * (I12).
+ */
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -22,7 +25,9 @@ async function history(test: Test, seed: number): Promise<number> {
   const expected = new Map<string, Tree>();
   let compared = 0;
   const compareAll = async (of: PoolNamespace): Promise<void> => {
-    for (const { name } of of.snapshots.all()) assert.deepEqual(await readSnapshot(of, name), expected.get(name), `snapshot ${name}`);
+    for (const { name } of of.snapshots.all()) {
+      assert.deepEqual(await readSnapshot(of, name), expected.get(name), `snapshot ${name}`);
+    }
     compared += of.snapshots.all().length;
   };
   const anyName = () => snapshots.all()[random.below(snapshots.all().length || 1)]?.name;
@@ -30,24 +35,37 @@ async function history(test: Test, seed: number): Promise<number> {
   for (let step = 1; step <= 400; step++) {
     await changes.step();
     const event = random.below(60);
-const name = anyName();
+    const name = anyName();
     if (event < 4) {
       await changes.flush();
       const { id } = await snapshots.create(`s${step}`);
       const seen = await readTree(snapshots.tree(must(snapshots.all().at(-1), String(id))));
       // A file that is open for writing reports no holes.
       const tree = await readLive(namespace);
-      for (const [path, file] of tree)
-        if (namespace.openForWriting(file.attributes.ino)) tree.set(path, { ...file, layout: seen.get(path)?.layout ?? [] });
+      for (const [path, file] of tree) {
+        if (namespace.openForWriting(file.attributes.ino)) {
+          tree.set(path, { ...file, layout: seen.get(path)?.layout ?? [] });
+        }
+      }
       expected.set(`s${step}`, tree);
-    } else if (event < 7 && name !== undefined) await snapshots.delete(name);
-    else if (event === 7) await namespace.packer.packAll();
-    else if (event === 8 && step % 4 === 0) await namespace.packer.repackAll();
-    else if (event === 9) await collect(pool);
+    } else if (event < 7 && name !== undefined) {
+      await snapshots.delete(name);
+    } else if (event === 7) {
+      await namespace.packer.packAll();
+    } else if (event === 8 && step % 4 === 0) {
+      await namespace.packer.repackAll();
+    } else if (event === 9) {
+      await collect(pool);
+    }
     if (step % 50 !== 0) continue;
     await compareAll(namespace);
     // The log so far is what a crash would leave, perhaps in the middle of a deletion or a truncation.
-    const crashed = await openPool(test, { ...settings, storage: pool.storage.copy(), entries: [...pool.log.entries], epoch: 2 });
+    const crashed = await openPool(test, {
+      ...settings,
+      storage: pool.storage.copy(),
+      entries: [...pool.log.entries],
+      epoch: 2,
+    });
     await checkRows(indexAfter(pool.log.entries).index);
     await crashed.namespace.snapshots.released();
     await collect(crashed);
@@ -57,13 +75,15 @@ const name = anyName();
   await changes.close();
   const names = snapshots.all().map(({ name }) => name);
   const live = await readLive(namespace);
-  for (const [at, from] of names.entries())
-    for (const to of [...names.slice(at, at + 3), undefined])
+  for (const [at, from] of names.entries()) {
+    for (const to of [...names.slice(at, at + 3), undefined]) {
       await checkDiff(
         snapshots.diff(must(snapshots.get(from), from), snapshots.get(to ?? '')),
         must(expected.get(from), from),
         expected.get(to ?? '') ?? live,
       );
+    }
+  }
   for (const name of names.slice(0, 2)) {
     await snapshots.restore(must(snapshots.get(name), name), [], [name], { oldPermissions: true });
     const copy = await readLive(namespace, must(await namespace.lookup(ROOT, name), name).ino);
@@ -86,7 +106,8 @@ const name = anyName();
   return compared;
 }
 
-for (let seed = 1; seed <= byTier(2, 20); seed++)
+for (let seed = 1; seed <= byTier(2, 20); seed++) {
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'snapshots were compared');
   });
+}

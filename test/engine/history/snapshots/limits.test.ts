@@ -5,7 +5,17 @@ import { CHANGE_STEP_ROWS } from '../../../../src/base/limits.js';
 import { unsavedIn } from '../../../../src/engine/namespace/content/saved-ranges.js';
 import { SavedState } from '../../../../src/engine/history/snapshots/saved-state.js';
 import { checkRows } from '../../namespace/check.js';
-import { codeOf, collect, contentOf, O_RDWR, openPool, pattern, ROOT, root, writeFile } from '../../namespace/fixture.js';
+import {
+  codeOf,
+  collect,
+  contentOf,
+  O_RDWR,
+  openPool,
+  pattern,
+  ROOT,
+  root,
+  writeFile,
+} from '../../namespace/fixture.js';
 import { BucketRig } from '../../objects/fixture.js';
 import { bytesOf, readLive, readSnapshot } from './trees.js';
 
@@ -63,7 +73,10 @@ void t.test("a restore into the root does not hide the mount's own directory", a
   const { namespace } = await openPool(test);
   const { ino: folder } = await namespace.mkdir(ROOT, 'folder', 0o755, root);
   await namespace.mkdir(folder, '.ostraka', 0o755, root);
-  test.match(await namespace.snapshots.restore(await namespace.snapshots.create('one'), ['folder'], []), { files: 0, failed: 1 });
+  test.match(await namespace.snapshots.restore(await namespace.snapshots.create('one'), ['folder'], []), {
+    files: 0,
+    failed: 1,
+  });
   test.equal(await namespace.metadataStore.dirent(ROOT, '.ostraka'), undefined);
 });
 
@@ -73,8 +86,13 @@ void t.test('a restore sees what the kernel has not written back yet', async (te
   const ino = await writeFile(namespace, ROOT, 'file', data);
   const snapshot = await namespace.snapshots.create('one');
   const handle = await namespace.open(ino, O_RDWR, root);
-  test.match(await namespace.snapshots.restore(snapshot, [], []), { unchanged: 1 }, 'an open file that is unchanged stays');
-  namespace.objects.changes.flushKernel = async (file) => void (await namespace.write(file, handle, 0, pattern(10, 2), root));
+  test.match(
+    await namespace.snapshots.restore(snapshot, [], []),
+    { unchanged: 1 },
+    'an open file that is unchanged stays',
+  );
+  namespace.objects.changes.flushKernel = async (file) =>
+    void (await namespace.write(file, handle, 0, pattern(10, 2), root));
   test.match(await namespace.snapshots.restore(snapshot, [], []), { files: 1 });
   await namespace.release(ino, handle);
   test.same(await contentOf(namespace, must(await namespace.lookup(ROOT, 'file'), 'it is restored').ino), data);
@@ -84,8 +102,15 @@ void t.test('S3 removes a key whose directories have large extended attributes',
   const rig = await BucketRig.open(test);
   const { namespace } = rig.pool;
   await rig.put(`${'d/'.repeat(20)}key`);
-  for (let depth = 1; depth <= 20; depth++)
-    await namespace.setxattr(await rig.existing('d/'.repeat(depth).slice(0, -1)), 'user.a', pattern(64 * KiB, depth), 0, root);
+  for (let depth = 1; depth <= 20; depth++) {
+    await namespace.setxattr(
+      await rig.existing('d/'.repeat(depth).slice(0, -1)),
+      'user.a',
+      pattern(64 * KiB, depth),
+      0,
+      root,
+    );
+  }
   await namespace.snapshots.create('one');
   const before = await readLive(namespace);
   await rig.store.delete(rig.bucket, `${'d/'.repeat(20)}key`, {});
@@ -107,7 +132,10 @@ void t.test('a read through the saved ranges of many snapshots yields', async (t
   }
   await namespace.release(ino, handle);
   let yields = 0;
-  await new SavedState(index, oldest.id, { yield: async () => void yields++ }).extents({ ino, generation: 0 }, { start: 0, end: 100 });
+  await new SavedState(index, oldest.id, { yield: async () => void yields++ }).extents(
+    { ino, generation: 0 },
+    { start: 0, end: 100 },
+  );
   test.equal(yields, 2);
 });
 
@@ -116,20 +144,29 @@ void t.test('the gaps between the ranges of snapshots that are being deleted are
   const { namespace, index } = pool;
   const { metadataStore, snapshots } = namespace;
   const count = 4;
-const ranges = 100;
+  const ranges = 100;
   const data = pattern(2 * count * ranges, 1);
   const ino = await writeFile(namespace, ROOT, 'file', data);
   const oldest = await snapshots.create('oldest');
   const handle = await namespace.open(ino, O_RDWR, root);
   for (let at = 0; at < count; at++) {
     await snapshots.create(`${at}`);
-    for (let range = 0; range < ranges; range++) await namespace.write(ino, handle, 2 * (range * count + at), Buffer.of(0), root);
+    for (let range = 0; range < ranges; range++) {
+      await namespace.write(ino, handle, 2 * (range * count + at), Buffer.of(0), root);
+    }
     await namespace.flush(ino, handle);
   }
   // This marks them without starting their release.
-  for (const snapshot of snapshots.all().slice(1)) metadataStore.snapshots.set(snapshot.id, { ...snapshot, deleted: true });
+  for (const snapshot of snapshots.all().slice(1)) {
+    metadataStore.snapshots.set(snapshot.id, { ...snapshot, deleted: true });
+  }
   await namespace.release(ino, handle);
-  const { spans } = await unsavedIn(index, metadataStore.snapshots, { ino, generation: 0 }, { start: 0, end: data.length });
+  const { spans } = await unsavedIn(
+    index,
+    metadataStore.snapshots,
+    { ino, generation: 0 },
+    { start: 0, end: data.length },
+  );
   test.equal(spans.length, CHANGE_STEP_ROWS);
   await namespace.unlink(ROOT, 'file', root);
   await collect(pool);

@@ -3,7 +3,18 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { type Clock, systemClock } from '../../../../src/base/async/clock.js';
 import type { Attributes } from '../../../../src/engine/namespace/api/namespace.js';
-import { codeOf, O_RDONLY, O_RDWR, openPool, pattern, readAll, ROOT, root, type Test, writeFile } from '../../namespace/fixture.js';
+import {
+  codeOf,
+  O_RDONLY,
+  O_RDWR,
+  openPool,
+  pattern,
+  readAll,
+  ROOT,
+  root,
+  type Test,
+  writeFile,
+} from '../../namespace/fixture.js';
 import { BucketRig, reasonOf } from '../../objects/fixture.js';
 import { asReceiver, receiptOf, setMirror } from '../../namespace/mirror-rows.js';
 import { readLive, type Tree } from './trees.js';
@@ -22,7 +33,7 @@ async function changing(test: Test) {
   const top = (await namespace.mkdir(ROOT, 'top', 0o755, root)).ino;
   const inner = (await namespace.mkdir(top, 'inner', 0o755, root)).ino;
   const replaced = await writeFile(namespace, inner, 'replaced', one);
-const opened = await writeFile(namespace, top, 'opened', one);
+  const opened = await writeFile(namespace, top, 'opened', one);
   const kept = await writeFile(namespace, top, 'kept', two);
   await namespace.setxattr(replaced, 'user.a', Buffer.from('1'), 0, root);
   await namespace.symlink(top, 'link', Buffer.from('kept'), root);
@@ -63,7 +74,8 @@ t.test('the mount shows the old state until the flip, and may not cache it', asy
   await setMirror(namespace, top);
   t.same(await readLive(namespace, top), next);
   const told: unknown[] = [];
-  namespace.objects.changes.onOutdated = async ({ inodes }) => void told.push(...inodes.filter(({ ino }) => ino === top || ino === kept));
+  namespace.objects.changes.onOutdated = async ({ inodes }) =>
+    void told.push(...inodes.filter(({ ino }) => ino === top || ino === kept));
   await namespace.oldState.outdate(before);
   t.same(told, [
     { ino: top, isDirectory: true },
@@ -118,7 +130,11 @@ t.test('S3 waits for the flip, and gives up after a while', async (t) => {
   const { namespace } = rig.pool;
   for (const key of ['top/key', 'beside/key']) await rig.put(key, 'old');
   const top = must(await rig.ino('top'), 'the directory');
-  await setMirror(namespace, top, receiptOf({ phase: 'applying', before: (await namespace.snapshots.create('before')).id }));
+  await setMirror(
+    namespace,
+    top,
+    receiptOf({ phase: 'applying', before: (await namespace.snapshots.create('before')).id }),
+  );
   await asReceiver(namespace, async () => void (await rig.put('top/key', 'new')));
   const listing = { prefix: 'top/', delimiter: '/', after: '', limit: 10 };
   const reads = [

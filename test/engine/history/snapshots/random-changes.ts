@@ -1,4 +1,7 @@
-/** Changes a pool at random through the `Namespace` interface, with every kind of operation that a snapshot has to save something for. */
+/**
+ * Changes a pool at random through the `Namespace` interface, with every kind of operation that a snapshot has to save
+ * something for.
+ */
 import type { Random } from '../../../../src/base/async/clock.js';
 import { S_IFDIR, S_IFREG } from '../../../../src/engine/namespace/api/modes.js';
 import type { Ino } from '../../../../src/engine/namespace/api/namespace.js';
@@ -56,7 +59,15 @@ export class RandomChanges {
     ];
     const forTaken = [
       () => (type === S_IFDIR ? namespace.rmdir(parent, name, root) : namespace.unlink(parent, name, root)),
-      () => namespace.rename(parent, name, other.parent, other.name, { noReplace: false, exchange: random.below(4) === 0 }, root),
+      () =>
+        namespace.rename(
+          parent,
+          name,
+          other.parent,
+          other.name,
+          { noReplace: false, exchange: random.below(4) === 0 },
+          root,
+        ),
       () => namespace.setattr(ino, { mode: random.below(0o777), uid: random.below(3) }, root),
       () => namespace.setxattr(ino, attribute, pattern(random.below(50), random.below(100)), 0, root),
       () => namespace.removexattr(ino, attribute, root),
@@ -67,7 +78,9 @@ export class RandomChanges {
   async #changeFile(): Promise<void> {
     const { namespace, random } = this;
     const { ino, type } = await this.#place();
-    if (type === S_IFREG) this.#open.push({ ino, handle: await namespace.open(ino, O_RDWR | (random.below(8) === 0 ? O_TRUNC : 0), root) });
+    if (type === S_IFREG) {
+      this.#open.push({ ino, handle: await namespace.open(ino, O_RDWR | (random.below(8) === 0 ? O_TRUNC : 0), root) });
+    }
     if (this.#open.length === 0) return;
     const file = this.#pick(this.#open);
     for (let left = random.below(3); left >= 0; left--) await this.#changeContent(file);
@@ -87,12 +100,25 @@ export class RandomChanges {
       write,
       () => namespace.write(ino, handle, size, this.#data(), root),
       () => namespace.setattr(ino, { size: offset }, root, handle),
-      () => namespace.allocate(ino, handle, offset, this.#data().length, { keepSize: true, punch: true, zero: false }, root),
-      () => source.ino === ino || namespace.copyRange({ ...source, offset: random.below(3000) }, { ino, handle, offset }, 80_000, root),
+      () =>
+        namespace.allocate(
+          ino,
+          handle,
+          offset,
+          this.#data().length,
+          { keepSize: true, punch: true, zero: false },
+          root,
+        ),
+      () =>
+        source.ino === ino ||
+        namespace.copyRange({ ...source, offset: random.below(3000) }, { ino, handle, offset }, 80_000, root),
       // Scattered writes give a file more extents and saved ranges than one step handles.
       async () => {
-        if (random.below(4) === 0)
-          for (let at = 0; at < 300; at++) await namespace.write(ino, handle, 7 * at + (offset % 7), Buffer.of(at), root);
+        if (random.below(4) === 0) {
+          for (let at = 0; at < 300; at++) {
+            await namespace.write(ino, handle, 7 * at + (offset % 7), Buffer.of(at), root);
+          }
+        }
       },
     ])();
   }

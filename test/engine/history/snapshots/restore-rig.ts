@@ -6,22 +6,30 @@ import type { Pool } from '../../namespace/fixture.js';
 
 const namesOf = (path: string): string[] => path.split('/').filter((name) => name !== '');
 
-/** Restores from the snapshot "s". `omissions` has the kind and the path of each, and `reasons` the texts of omissions and failures. */
+/**
+ * Restores from the snapshot "s". `omissions` has the kind and the path of each, and `reasons` the texts of omissions
+ * and failures.
+ */
 export async function restore(
   { namespace, index }: Pool,
   path: string,
   { to = path, ...options }: RestoreOptions & { readonly to?: string } = {},
 ): Promise<RestoreProgress & { omissions: string[]; reasons: string }> {
   const omissions: string[] = [];
-const reasons: string[] = [];
-  const progress = await namespace.snapshots.restore(must(namespace.snapshots.get('s'), 'the snapshot'), namesOf(path), namesOf(to), {
-    onOmission: ({ kind, path: at, reason }) => {
-      omissions.push(`${kind} /${at.join('/')}`);
-      reasons.push(reason);
+  const reasons: string[] = [];
+  const progress = await namespace.snapshots.restore(
+    must(namespace.snapshots.get('s'), 'the snapshot'),
+    namesOf(path),
+    namesOf(to),
+    {
+      onOmission: ({ kind, path: at, reason }) => {
+        omissions.push(`${kind} /${at.join('/')}`);
+        reasons.push(reason);
+      },
+      onFailure: (_, reason) => reasons.push(reason),
+      ...options,
     },
-    onFailure: (_, reason) => reasons.push(reason),
-    ...options,
-  });
+  );
   await namespace.idle();
   await checkRows(index);
   return { ...progress, omissions, reasons: reasons.join('\n') };

@@ -14,12 +14,17 @@ const OWNING_GROUP = 0x04;
 const GROUP = 0x08;
 const MASK = 0x10;
 const OTHER = 0x20;
-const aclOf = (...entries: number[][]): Acl => entries.map(([tag = 0, permissions = 0, id = 0]) => ({ tag, permissions, id }));
+const aclOf = (...entries: number[][]): Acl =>
+  entries.map(([tag = 0, permissions = 0, id = 0]) => ({ tag, permissions, id }));
 const withUser = (permissions: number): Buffer =>
   encodeAcl(aclOf([OWNER, 7], [USER, permissions, 7], [OWNING_GROUP, 5], [MASK, 7], [OTHER, 0]));
 
 /** Makes /home/file, both of user 5. */
-async function home(test: Test, folderMode: number, fileMode: number): Promise<Pool & { folder: number; file: number }> {
+async function home(
+  test: Test,
+  folderMode: number,
+  fileMode: number,
+): Promise<Pool & { folder: number; file: number }> {
   const pool = await openPool(test);
   const { namespace } = pool;
   const { ino: folder } = await namespace.mkdir(ROOT, 'home', folderMode, root);
@@ -38,19 +43,25 @@ async function accessAt(pool: Pool, ...paths: string[]): Promise<string> {
   return found.join(' ');
 }
 
-void t.test('a tightened mode, a new owner and a removed set-id bit stay, unless the old permissions are asked for', async (test) => {
-  const pool = await home(test, 0o777, 0o4755);
-  const { namespace, folder, file } = pool;
-  await namespace.snapshots.create('s');
-  await namespace.setattr(folder, { mode: 0o1750, uid: 6 }, root);
-  await namespace.setattr(file, { mode: 0o770 }, root);
-  const { omissions, reasons } = await restore(pool, '/');
-  test.equal(await accessAt(pool, 'home', 'home/file'), '6:1750 5:750');
-  test.same(omissions, ['permissions /home', 'permissions /home/file']);
-  test.match(reasons, /the owner is 6:5 instead of 5:5 and the mode is 1750 instead of 777.*\nthe mode is 750 instead of 4755/);
-  test.same((await restore(pool, '/', { oldPermissions: true })).omissions, []);
-  test.equal(await accessAt(pool, 'home', 'home/file'), '5:777 5:4755');
-});
+void t.test(
+  'a tightened mode, a new owner and a removed set-id bit stay, unless the old permissions are asked for',
+  async (test) => {
+    const pool = await home(test, 0o777, 0o4755);
+    const { namespace, folder, file } = pool;
+    await namespace.snapshots.create('s');
+    await namespace.setattr(folder, { mode: 0o1750, uid: 6 }, root);
+    await namespace.setattr(file, { mode: 0o770 }, root);
+    const { omissions, reasons } = await restore(pool, '/');
+    test.equal(await accessAt(pool, 'home', 'home/file'), '6:1750 5:750');
+    test.same(omissions, ['permissions /home', 'permissions /home/file']);
+    test.match(
+      reasons,
+      /the owner is 6:5 instead of 5:5 and the mode is 1750 instead of 777.*\nthe mode is 750 instead of 4755/,
+    );
+    test.same((await restore(pool, '/', { oldPermissions: true })).omissions, []);
+    test.equal(await accessAt(pool, 'home', 'home/file'), '5:777 5:4755');
+  },
+);
 
 void t.test('permissions that were widened since go back', async (test) => {
   const pool = await home(test, 0o700, 0o600);
@@ -58,7 +69,11 @@ void t.test('permissions that were widened since go back', async (test) => {
   await namespace.snapshots.create('s');
   await namespace.setattr(folder, { mode: 0o777 }, root);
   await namespace.unlink(folder, 'file');
-  await namespace.setattr(await writeFile(namespace, folder, 'file', Buffer.from('bait')), { mode: 0o666, uid: 9 }, root);
+  await namespace.setattr(
+    await writeFile(namespace, folder, 'file', Buffer.from('bait')),
+    { mode: 0o666, uid: 9 },
+    root,
+  );
   test.same((await restore(pool, '/')).omissions, []);
   test.equal(await accessAt(pool, 'home', 'home/file'), '5:700 5:600');
 });
@@ -73,7 +88,10 @@ void t.test('a reduced ACL, a removed default ACL and removed capabilities stay 
   await namespace.removexattr(folder, DEFAULT_ACL, root);
   await namespace.setxattr(file, ACCESS_ACL, withUser(4), 0, root);
   await namespace.removexattr(file, 'security.capability', root);
-  test.match((await restore(pool, '/')).reasons, /default ACL is not restored.*\nthe ACL is reduced and the capabilities are left out/);
+  test.match(
+    (await restore(pool, '/')).reasons,
+    /default ACL is not restored.*\nthe ACL is reduced and the capabilities are left out/,
+  );
   const restored = await inoAt(pool, 'home/file');
   test.not(restored, file);
   test.same([await namespace.listxattr(folder), await namespace.listxattr(restored)], [[], [ACCESS_ACL]]);
@@ -109,7 +127,8 @@ void t.test('an S3 ACL comes back only if the object still has it', async (test)
   await store.delete(bucket, 'deleted');
   await rig.put('same', 'new', { metadata });
   await store.updateMetadata(bucket, 'tightened', new Map([[ACL_ENTRY, undefined]]));
-  const acls = () => Promise.all(keys.map(async (key) => must(await store.head(bucket, key), key).metadata.get(ACL_ENTRY)));
+  const acls = () =>
+    Promise.all(keys.map(async (key) => must(await store.head(bucket, key), key).metadata.get(ACL_ENTRY)));
   test.same((await restore(pool, '/')).omissions, ['s3-acl /photos/deleted', 's3-acl /photos/tightened']);
   test.same(await acls(), [undefined, 'public', undefined]);
   await restore(pool, '/', { oldPermissions: true });
@@ -117,9 +136,10 @@ void t.test('an S3 ACL comes back only if the object still has it', async (test)
 });
 
 function randomAcl(random: Random): Acl {
-  const named = (tag: number): number[][] => [1, 2].flatMap((id) => (random.below(3) === 0 ? [[tag, random.below(8), id]] : []));
+  const named = (tag: number): number[][] =>
+    [1, 2].flatMap((id) => (random.below(3) === 0 ? [[tag, random.below(8), id]] : []));
   const users = named(USER);
-const groups = named(GROUP);
+  const groups = named(GROUP);
   const mask = users.length + groups.length > 0 ? [[MASK, random.below(8)]] : [];
   return aclOf([OWNER, 7], ...users, [OWNING_GROUP, random.below(8)], ...groups, ...mask, [OTHER, random.below(8)]);
 }
@@ -128,9 +148,13 @@ const groups = named(GROUP);
 function permissionsOf(acl: Acl, gid: number, user: number, groups: readonly number[]): number {
   const mask = acl.find(({ tag }) => tag === MASK)?.permissions ?? 7;
   const own = acl.filter(({ tag, id }) => tag === USER && id === user);
-  const ofGroups = acl.filter(({ tag, id }) => (tag === GROUP && groups.includes(id)) || (tag === OWNING_GROUP && groups.includes(gid)));
+  const ofGroups = acl.filter(
+    ({ tag, id }) => (tag === GROUP && groups.includes(id)) || (tag === OWNING_GROUP && groups.includes(gid)),
+  );
   const matching = own.length > 0 ? own : ofGroups;
-  return matching.length === 0 ? must(acl.at(-1), 'others').permissions : matching.reduce((all, each) => all | each.permissions, 0) & mask;
+  return matching.length === 0
+    ? must(acl.at(-1), 'others').permissions
+    : matching.reduce((all, each) => all | each.permissions, 0) & mask;
 }
 
 void t.test('a reduced ACL grants no user more than either of its sources', async (test) => {
@@ -148,7 +172,9 @@ void t.test('a reduced ACL grants no user more than either of its sources', asyn
           1 + (who >> 3),
           [1, 2, 3].filter((group) => (who >> (group - 1)) & 1),
         );
-      if (of(reduced, wanted.gid) & ~(of(wanted.acl, wanted.gid) & of(limit.acl, limit.gid))) widened.push({ wanted, limit, who });
+      if (of(reduced, wanted.gid) & ~(of(wanted.acl, wanted.gid) & of(limit.acl, limit.gid))) {
+        widened.push({ wanted, limit, who });
+      }
       if (of(aclWithin(wanted, wanted), wanted.gid) !== of(wanted.acl, wanted.gid)) widened.push({ wanted, who });
     }
   }

@@ -51,12 +51,17 @@ async function remove(pool: Pool, name: string): Promise<void> {
 
 async function lines(differences: AsyncIterable<Difference>): Promise<string[]> {
   const found: string[] = [];
-  for await (const { change, path, from } of differences) found.push(`${change} ${from ? `${from.join('/')} ` : ''}${path.join('/')}`);
+  for await (const { change, path, from } of differences) {
+    found.push(`${change} ${from ? `${from.join('/')} ` : ''}${path.join('/')}`);
+  }
   return found.sort();
 }
 
 const inlineBytes = async ({ index }: Pool): Promise<number> =>
-  ((await rowsByTable(index)).get('e') ?? []).reduce((sum, { value }) => sum + (value.length > 100 ? value.length : 0), 0);
+  ((await rowsByTable(index)).get('e') ?? []).reduce(
+    (sum, { value }) => sum + (value.length > 100 ? value.length : 0),
+    0,
+  );
 
 void t.test('taking a snapshot and a diff do not depend on what the pool holds', async (test) => {
   const { namespace, working } = await openPool(test);
@@ -78,7 +83,13 @@ void t.test('taking a snapshot and a diff do not depend on what the pool holds',
     return opened;
   };
   scanned.rows = 0;
-  const wanted = ['changed moved/3', 'changed moved/999', 'removed folder/1', 'renamed folder moved', 'renamed folder/2 two'];
+  const wanted = [
+    'changed moved/3',
+    'changed moved/999',
+    'removed folder/1',
+    'renamed folder moved',
+    'renamed folder/2 two',
+  ];
   test.same(await lines(namespace.snapshots.diff(snapshot, undefined)), wanted);
   test.ok(scanned.rows > 0 && scanned.rows < 100, `${scanned.rows} rows were scanned`);
 });
@@ -96,7 +107,11 @@ void t.test('a diff finds the names of inodes of format version 1', async (test)
   const { mtime } = await namespace.getattr(ino);
   await write(pool, ino, [[0, pattern(10, 2)]]);
   await namespace.setattr(ino, { mtime }, root);
-  test.same(await lines(namespace.snapshots.diff(snapshot, undefined)), ['changed folder/file'], 'although size and time are the same');
+  test.same(
+    await lines(namespace.snapshots.diff(snapshot, undefined)),
+    ['changed folder/file'],
+    'although size and time are the same',
+  );
 });
 
 void t.test('megabytes of inline data and attributes are saved in steps, and packed', async (test) => {
@@ -153,31 +168,38 @@ void t.test('packing and appending save no data', async (test) => {
   test.same(await readSnapshot(namespace, 'one'), before);
 });
 
-void t.test('a reader that has cached extents follows a repack, and fails once the snapshot is deleted', async (test) => {
-  const pool = await openPool(test);
-  const { namespace } = pool;
-  const content = pattern(2000, 1);
-  // A smaller pack would take no more space than the file alone.
-  const others = Array.from({ length: 24 }, (_, number) => `other ${number}`);
-  const ino = await writeFile(namespace, ROOT, 'file', content);
-  for (const name of others) await writeFile(namespace, ROOT, name, pattern(2000, 2));
-  await namespace.packer.packAll();
-  for (const name of others) await namespace.unlink(ROOT, name, root);
-  const tree = namespace.snapshots.tree(await namespace.snapshots.create('one'));
-  test.same(await partOf(tree, ino, 100, 50), content.subarray(100, 150));
-  await write(pool, ino, [[0, pattern(300, 3)]]);
-  test.ok((await namespace.packer.repackAll()).sparsePacks > 0);
-  await collect(pool);
-  test.same(await partOf(tree, ino, 200, 1000), content.subarray(200, 1200));
-  await namespace.snapshots.delete('one');
-  test.same([await codeOf(() => tree.getattr(ino)), await codeOf(() => tree.read(ino, 200, 10))], ['ESTALE', 'ESTALE']);
-});
+void t.test(
+  'a reader that has cached extents follows a repack, and fails once the snapshot is deleted',
+  async (test) => {
+    const pool = await openPool(test);
+    const { namespace } = pool;
+    const content = pattern(2000, 1);
+    // A smaller pack would take no more space than the file alone.
+    const others = Array.from({ length: 24 }, (_, number) => `other ${number}`);
+    const ino = await writeFile(namespace, ROOT, 'file', content);
+    for (const name of others) await writeFile(namespace, ROOT, name, pattern(2000, 2));
+    await namespace.packer.packAll();
+    for (const name of others) await namespace.unlink(ROOT, name, root);
+    const tree = namespace.snapshots.tree(await namespace.snapshots.create('one'));
+    test.same(await partOf(tree, ino, 100, 50), content.subarray(100, 150));
+    await write(pool, ino, [[0, pattern(300, 3)]]);
+    test.ok((await namespace.packer.repackAll()).sparsePacks > 0);
+    await collect(pool);
+    test.same(await partOf(tree, ino, 200, 1000), content.subarray(200, 1200));
+    await namespace.snapshots.delete('one');
+    test.same(
+      [await codeOf(() => tree.getattr(ino)), await codeOf(() => tree.read(ino, 200, 10))],
+      ['ESTALE', 'ESTALE'],
+    );
+  },
+);
 
 void t.test('random reads of a fragmented file with holes return the bytes of the snapshot', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
   const ino = await writeFile(namespace, ROOT, 'file', Buffer.alloc(0));
-  const pieces = (step: number): [number, Buffer][] => Array.from({ length: 80 }, (_, at) => [step * at, pattern(20, step + at)]);
+  const pieces = (step: number): [number, Buffer][] =>
+    Array.from({ length: 80 }, (_, at) => [step * at, pattern(20, step + at)]);
   await write(pool, ino, pieces(30));
   const content = await contentOf(namespace, ino);
   const tree = namespace.snapshots.tree(await namespace.snapshots.create('one'));
@@ -278,8 +300,9 @@ void t.test('names, holds and slots', async (test) => {
   const clock = { ...systemClock, now: () => ({ seconds: systemClock.now().seconds + aheadSeconds, nanoseconds: 0 }) };
   const pool = await openPool(test, { clock });
   const { snapshots } = pool.namespace;
-  for (const name of ['', '.', '..', 'a/b', '-x', 'a\nb', ' a', 'é'.repeat(128)])
+  for (const name of ['', '.', '..', 'a/b', '-x', 'a\nb', ' a', 'é'.repeat(128)]) {
     test.equal(await codeOf(() => snapshots.create(name)), 'EINVAL');
+  }
   const snapshot = await snapshots.create('before the upgrade');
   test.equal(await codeOf(() => snapshots.create(snapshot.name)), 'EEXIST');
   const until = clock.now().seconds + 3600;
@@ -297,7 +320,9 @@ void t.test('a restore replaces what differs, keeps what is new, and reports wha
   const pool = await openPool(test);
   const { namespace } = pool;
   const inos: Record<string, number> = {};
-  for (const name of ['same', 'changed', 'blocked']) inos[name] = await writeFile(namespace, ROOT, name, pattern(5000, name.length));
+  for (const name of ['same', 'changed', 'blocked']) {
+    inos[name] = await writeFile(namespace, ROOT, name, pattern(5000, name.length));
+  }
   await namespace.link(must(inos.same, 'same'), ROOT, 'link', root);
   const snapshot = await namespace.snapshots.create('one');
   const before = await readLive(namespace);
@@ -307,7 +332,9 @@ void t.test('a restore replaces what differs, keeps what is new, and reports wha
   await writeFile(namespace, ROOT, 'new', pattern(10, 0));
 
   const failed: string[] = [];
-  const result = await namespace.snapshots.restore(snapshot, [], [], { onFailure: (path) => failed.push(path.join('/')) });
+  const result = await namespace.snapshots.restore(snapshot, [], [], {
+    onFailure: (path) => failed.push(path.join('/')),
+  });
   test.same(result, { files: 1, bytes: 5000, unchanged: 1, failed: 1, versions: 0, omitted: 0 });
   test.same(failed, ['blocked']);
   const after = await readLive(namespace);
@@ -320,38 +347,48 @@ void t.test('a restore replaces what differs, keeps what is new, and reports wha
   await checkRows(pool.index);
 });
 
-void t.test('when the index cannot grow, a file that a snapshot shows stays until the snapshot is deleted', async (test) => {
-  const pool = await openPool(test);
-  const { namespace, storage } = pool;
-  const ino = await writeFile(namespace, ROOT, 'file', pattern(100_000, 1));
-  await namespace.snapshots.create('one');
-  storage.indexRoom = 0;
-  await namespace.space.refresh(true);
-  test.equal(await codeOf(() => namespace.unlink(ROOT, 'file', root)), 'ENOSPC');
-  test.equal(await codeOf(() => namespace.setattr(ino, { mode: 0o600 }, root)), 'ENOSPC');
-  await remove(pool, 'one');
-  await namespace.unlink(ROOT, 'file', root);
-  await collect(pool);
-  test.equal(storage.usedBytes, 0);
-});
+void t.test(
+  'when the index cannot grow, a file that a snapshot shows stays until the snapshot is deleted',
+  async (test) => {
+    const pool = await openPool(test);
+    const { namespace, storage } = pool;
+    const ino = await writeFile(namespace, ROOT, 'file', pattern(100_000, 1));
+    await namespace.snapshots.create('one');
+    storage.indexRoom = 0;
+    await namespace.space.refresh(true);
+    test.equal(await codeOf(() => namespace.unlink(ROOT, 'file', root)), 'ENOSPC');
+    test.equal(await codeOf(() => namespace.setattr(ino, { mode: 0o600 }, root)), 'ENOSPC');
+    await remove(pool, 'one');
+    await namespace.unlink(ROOT, 'file', root);
+    await collect(pool);
+    test.equal(storage.usedBytes, 0);
+  },
+);
 
-void t.test('a restore into a versioned bucket keeps the version that it replaces, and leaves locked files alone', async (test) => {
-  const rig = await BucketRig.open(test);
-  const { namespace } = rig.pool;
-  const lock = { retention: undefined, legalHold: true };
-  await rig.put('key', 'first');
-  await rig.put('locked', 'first');
-  await namespace.link(await rig.existing('key'), rig.bucket.directory, 'link', root);
-  const snapshot = await namespace.snapshots.create('one');
-  await namespace.unlink(rig.bucket.directory, 'link', root);
-  await rig.store.buckets.setVersioning(rig.bucket, { state: 'enabled', objectLock: true });
-  await rig.put('key', 'second');
-  await rig.put('locked', 'second', { lock });
-  test.match(await namespace.snapshots.restore(snapshot, [], []), { files: 2, failed: 1 });
-  test.same((await Promise.all(['key', 'link', 'locked'].map((key) => rig.get(key)))).map(String), ['first', 'first', 'second']);
-  test.equal((await rowsByTable(rig.pool.index)).get('V')?.length, 3);
-  await checkRows(rig.pool.index);
-});
+void t.test(
+  'a restore into a versioned bucket keeps the version that it replaces, and leaves locked files alone',
+  async (test) => {
+    const rig = await BucketRig.open(test);
+    const { namespace } = rig.pool;
+    const lock = { retention: undefined, legalHold: true };
+    await rig.put('key', 'first');
+    await rig.put('locked', 'first');
+    await namespace.link(await rig.existing('key'), rig.bucket.directory, 'link', root);
+    const snapshot = await namespace.snapshots.create('one');
+    await namespace.unlink(rig.bucket.directory, 'link', root);
+    await rig.store.buckets.setVersioning(rig.bucket, { state: 'enabled', objectLock: true });
+    await rig.put('key', 'second');
+    await rig.put('locked', 'second', { lock });
+    test.match(await namespace.snapshots.restore(snapshot, [], []), { files: 2, failed: 1 });
+    test.same((await Promise.all(['key', 'link', 'locked'].map((key) => rig.get(key)))).map(String), [
+      'first',
+      'first',
+      'second',
+    ]);
+    test.equal((await rowsByTable(rig.pool.index)).get('V')?.length, 3);
+    await checkRows(rig.pool.index);
+  },
+);
 
 void t.test('a file with many saved ranges changes while they move to the older snapshot', async (test) => {
   const pool = await openPool(test);

@@ -52,7 +52,8 @@ export async function bytesOf(tree: SnapshotTree, ino: Ino): Promise<Buffer> {
 
 async function layoutOf(tree: SnapshotTree, { ino, size }: Attributes): Promise<number[]> {
   const layout: number[] = [];
-  const next = async () => layout.push(await tree.seek(ino, layout.at(-1) ?? 0, layout.length % 2 === 0 ? 'data' : 'hole'));
+  const next = async () =>
+    layout.push(await tree.seek(ino, layout.at(-1) ?? 0, layout.length % 2 === 0 ? 'data' : 'hole'));
   while ((layout.at(-1) ?? 0) < size && (await codeOf(next)) === 'none');
   return layout;
 }
@@ -67,7 +68,12 @@ async function readInto(found: Tree, tree: SnapshotTree, attributes: Attributes,
   // Short pages make each listing resume several times.
   for (let listed = isDirectory(mode) ? -1 : 0; listed < entries.length;) {
     listed = entries.length;
-    await tree.readdir(ino, entries.at(-1)?.nextOffset ?? 0, true, (entry) => entries.length < listed + 5 && entries.push(entry) > 0);
+    await tree.readdir(
+      ino,
+      entries.at(-1)?.nextOffset ?? 0,
+      true,
+      (entry) => entries.length < listed + 5 && entries.push(entry) > 0,
+    );
   }
   const names = entries.slice(2).map(({ name }) => name);
   const other = fileType(mode) === S_IFLNK ? (await tree.readlink(ino)).toString() : names.join(' ');
@@ -87,14 +93,22 @@ export const readLive = (namespace: PoolNamespace, top = ROOT): Promise<Tree> =>
 export const readSnapshot = ({ snapshots }: PoolNamespace, name: string): Promise<Tree> =>
   readTree(snapshots.tree(must(snapshots.get(name), name)));
 
-/** Leaves out what a restored copy cannot keep. Each inode number becomes the file's first path, which shows its hard links. */
+/**
+ * Leaves out what a restored copy cannot keep. Each inode number becomes the file's first path, which shows its hard
+ * links.
+ */
 export function asCopied(tree: Tree): unknown[] {
   const firstPaths = new Map<Ino, string>();
   return [...tree]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([path, { attributes, content, ...file }]) => {
       const { ino } = attributes;
-      const kept = { ...attributes, ino: 0, ctime: 0, btime: isDirectory(attributes.mode) ? attributes.btime : undefined };
+      const kept = {
+        ...attributes,
+        ino: 0,
+        ctime: 0,
+        btime: isDirectory(attributes.mode) ? attributes.btime : undefined,
+      };
       if (!firstPaths.has(ino)) firstPaths.set(ino, path);
       return { path, same: firstPaths.get(ino), ...kept, ...file, content: isDirectory(kept.mode) ? '' : content };
     });

@@ -1,14 +1,35 @@
-/** Tests that space is freed despite unrelated damage and temporary refusals, and when a range is cut from the middle of a file (I10). */
+/**
+ * Tests that space is freed despite unrelated damage and temporary refusals, and when a range is cut from the middle of
+ * a file (I10).
+ */
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { Collector } from '../../../../src/engine/durability/space/collector.js';
-import { blobKey, extentRange, parseBlobKey, tableRange, TABLES } from '../../../../src/metadata/index/schema/tables.js';
+import {
+  blobKey,
+  extentRange,
+  parseBlobKey,
+  tableRange,
+  TABLES,
+} from '../../../../src/metadata/index/schema/tables.js';
 import { must } from '../../../../src/base/assert.js';
 import type { Row } from '../../../../src/metadata/index/api/index-store.js';
 import { extentOfRow } from '../../../../src/engine/namespace/content/content.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 import { checkRows } from '../check.js';
-import { collect, contentOf, damageRow, O_RDWR, openPool, pattern, ROOT, root, type Pool, until, writeFile } from '../fixture.js';
+import {
+  collect,
+  contentOf,
+  damageRow,
+  O_RDWR,
+  openPool,
+  pattern,
+  ROOT,
+  root,
+  type Pool,
+  until,
+  writeFile,
+} from '../fixture.js';
 
 const BLOB = 64 * 1024;
 
@@ -24,7 +45,9 @@ async function freeRows({ index }: Pool): Promise<number> {
 async function scattered({ namespace }: Pool, name: string): Promise<number> {
   const ino = await writeFile(namespace, ROOT, name, pattern(BLOB, 1));
   const handle = await namespace.open(ino, O_RDWR, root);
-  for (let piece = 1; piece < 600; piece++) await namespace.write(ino, handle, (1 << 20) + piece * 8192, pattern(10, piece), root);
+  for (let piece = 1; piece < 600; piece++) {
+    await namespace.write(ino, handle, (1 << 20) + piece * 8192, pattern(10, piece), root);
+  }
   await namespace.flush(ino, handle);
   await namespace.release(ino, handle);
   return ino;
@@ -49,32 +72,35 @@ t.test('a deleted file whose location is damaged keeps the space of no others', 
   test.match(collector.status(), { waitingBlobs: 1, failure: { code: 'EIO' } }, 'and it is said');
 });
 
-t.test('a large file of which a blob is lost, or an extent damaged, can be deleted, and keeps the space of no others', async (test) => {
-  const pool = await openPool(test);
-  const { namespace, index, storage } = pool;
-  await scattered(pool, 'lost');
-  const lost = await firstBlob(pool);
-  await index.transact((tx) => {
-    tx.delete(blobKey(lost));
-  });
-  namespace.metadataStore.locations.forget(lost);
-  const ino = await scattered(pool, 'damaged');
-  const { generation } = must(await namespace.metadataStore.inode(ino), 'it is there');
-  const [extent] = await index.scan(extentRange(ino, generation, 2 << 20, undefined, 1));
-  await index.transact((tx) => {
-    tx.put(must(extent, 'an extent').key, Buffer.from([99]));
-  });
-  await writeFile(namespace, ROOT, 'other', pattern(10 * BLOB, 2));
-  for (const name of ['lost', 'damaged', 'other']) await namespace.unlink(ROOT, name, root);
-  await index.durable();
-  const collector = new Collector({ namespace, storage, clock: systemClock, log: () => undefined });
-  for (let round = 0; round < 2; round++) {
+t.test(
+  'a large file of which a blob is lost, or an extent damaged, can be deleted, and keeps the space of no others',
+  async (test) => {
+    const pool = await openPool(test);
+    const { namespace, index, storage } = pool;
+    await scattered(pool, 'lost');
+    const lost = await firstBlob(pool);
+    await index.transact((tx) => {
+      tx.delete(blobKey(lost));
+    });
+    namespace.metadataStore.locations.forget(lost);
+    const ino = await scattered(pool, 'damaged');
+    const { generation } = must(await namespace.metadataStore.inode(ino), 'it is there');
+    const [extent] = await index.scan(extentRange(ino, generation, 2 << 20, undefined, 1));
+    await index.transact((tx) => {
+      tx.put(must(extent, 'an extent').key, Buffer.from([99]));
+    });
+    await writeFile(namespace, ROOT, 'other', pattern(10 * BLOB, 2));
+    for (const name of ['lost', 'damaged', 'other']) await namespace.unlink(ROOT, name, root);
     await index.durable();
-    await collector.collect();
-  }
-  test.ok(storage.usedBytes <= 2 * BLOB, 'the lost one, and what the damaged file held');
-  test.match(collector.status(), { contents: 1, waitingBlobs: 1 });
-});
+    const collector = new Collector({ namespace, storage, clock: systemClock, log: () => undefined });
+    for (let round = 0; round < 2; round++) {
+      await index.durable();
+      await collector.collect();
+    }
+    test.ok(storage.usedBytes <= 2 * BLOB, 'the lost one, and what the damaged file held');
+    test.match(collector.status(), { contents: 1, waitingBlobs: 1 });
+  },
+);
 
 t.test('small files are packed although one of them is damaged', async (test) => {
   const pool = await openPool(test);
@@ -92,7 +118,9 @@ t.test('small files are packed although one of them is damaged', async (test) =>
   await namespace.packer.packAll();
   test.match(pool.logged.join(), new RegExp(`skipped inode ${damaged} because`));
   test.ok(storage.usedBytes > 50 * 1500, 'most are in packs');
-  for (const [file, ino] of others.entries()) test.ok((await contentOf(namespace, ino)).equals(pattern(1500, file + 1)));
+  for (const [file, ino] of others.entries()) {
+    test.ok((await contentOf(namespace, ino)).equals(pattern(1500, file + 1)));
+  }
 });
 
 t.test('small pieces of a large file are packed once one of them is no longer damaged', async (test) => {
@@ -151,8 +179,9 @@ t.test('holes in the middle of many blobs are freed automatically', async (test)
   await clock.advance(310_000);
   await collect(pool);
   const handle = await namespace.open(ino, O_RDWR, root);
-  for (let blob = 0; blob < blobs; blob++)
+  for (let blob = 0; blob < blobs; blob++) {
     await namespace.allocate(ino, handle, blob * BLOB, BLOB - 4096, { keepSize: true, punch: true, zero: false }, root);
+  }
   await namespace.release(ino, handle);
   await clock.advance(310_000);
   await collect(pool);

@@ -27,7 +27,7 @@ t.test('a file is truncated and gets a short content', async (test) => {
 for (const [who, caller, size] of [
   ['O_TRUNC is undone', root, old.length],
   ['a truncation by another program stands', { ...root, pid: root.pid + 1 }, 0],
-] as const)
+] as const) {
   t.test(`${who} when the next write is refused`, async (test) => {
     const { namespace, ino, handle } = await openOnFullPool(test);
     await namespace.setattr(ino, { size: 0 }, caller);
@@ -35,3 +35,4 @@ for (const [who, caller, size] of [
     await namespace.release(ino, handle);
     test.ok((await contentOf(namespace, ino)).equals(old.subarray(0, size)));
   });
+}

@@ -1,4 +1,7 @@
-/** Tests writing and reading files: round trips of all sizes and orders, what close and rename make visible, and write-back errors. */
+/**
+ * Tests writing and reading files: round trips of all sizes and orders, what close and rename make visible, and
+ * write-back errors.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock, type Time } from '../../../../src/base/async/clock.js';
@@ -32,7 +35,9 @@ t.test('files of many sizes read back, before and after the commit', async (test
     const data = pattern(bytes, seed);
     const { attributes, handle } = await namespace.create(ROOT, `f${bytes}`, 0o644, O_RDWR, root);
     const { ino } = attributes;
-    for (let at = 0; at < bytes; at += 30_000) await namespace.write(ino, handle, at, data.subarray(at, at + 30_000), root);
+    for (let at = 0; at < bytes; at += 30_000) {
+      await namespace.write(ino, handle, at, data.subarray(at, at + 30_000), root);
+    }
     test.ok((await readAll(namespace, ino, handle, 0, bytes + 10)).equals(data), `${bytes} bytes while dirty`);
     await namespace.flush(ino, handle);
     test.ok((await readAll(namespace, ino, handle, 0, bytes + 10)).equals(data), `${bytes} bytes after flush`);
@@ -136,7 +141,11 @@ t.test('a failed store poisons: told to each handle, the last version stands', a
   storage.failStores = { count: 1, code: 'EIO' };
   await namespace.write(ino, one, 0, pattern(200_000, 2), root);
   test.equal(await codeOf(() => namespace.flush(ino, one)), 'EIO');
-  test.equal(await codeOf(() => namespace.flush(ino, one)), 'EIO', 'the first one may have been that of a child that ended');
+  test.equal(
+    await codeOf(() => namespace.flush(ino, one)),
+    'EIO',
+    'the first one may have been that of a child that ended',
+  );
   test.equal(await codeOf(() => namespace.fsync(ino, one, false)), 'EIO', 'no close takes it from the caller of fsync');
   test.equal(await codeOf(() => namespace.fsync(ino, one, false)), 'none', 'once');
   test.equal(await codeOf(() => namespace.flush(ino, one)), 'none');
@@ -155,34 +164,47 @@ t.test('a failed store poisons: told to each handle, the last version stands', a
   test.equal(namespace.status().dirtyBytes, 0);
 });
 
-t.test('a program that keeps writing gets the error from write, and also from the next close and from fsync', async (test) => {
-  for (const code of ['EIO', 'ENOSPC'] as const) {
-    const { namespace, storage } = await openPool(test);
-    const ino = await writeFile(namespace, ROOT, 'f', pattern(200_000, 1));
-    const handle = await namespace.open(ino, O_RDWR, root);
-    const reader = await namespace.open(ino, O_RDONLY, root);
-    storage.failStores = { count: 1, code };
-    await namespace.write(ino, handle, 0, pattern(100_000, 2), root);
-    await namespace.syncAll();
-    test.equal((await namespace.getattr(ino, reader)).fleeting, true, 'a reader gets them, and the kernel asks again before a write');
-    test.equal(await codeOf(() => namespace.getattr(ino, handle)), code, 'as the kernel asks before a write');
-    test.equal((await namespace.getattr(ino, handle)).fleeting, false, 'the next write is taken');
-    await namespace.write(ino, handle, 100_000, pattern(10, 3), root);
-    test.equal(await codeOf(() => namespace.flush(ino, handle)), code);
-    test.equal(await codeOf(() => namespace.flush(ino, handle)), 'none', 'not by every program that a script starts from now on');
-    test.equal(await codeOf(() => namespace.fsync(ino, handle)), code, 'what was written before is lost');
-    test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
-    await namespace.release(ino, handle);
-    await namespace.release(ino, reader);
-  }
-});
+t.test(
+  'a program that keeps writing gets the error from write, and also from the next close and from fsync',
+  async (test) => {
+    for (const code of ['EIO', 'ENOSPC'] as const) {
+      const { namespace, storage } = await openPool(test);
+      const ino = await writeFile(namespace, ROOT, 'f', pattern(200_000, 1));
+      const handle = await namespace.open(ino, O_RDWR, root);
+      const reader = await namespace.open(ino, O_RDONLY, root);
+      storage.failStores = { count: 1, code };
+      await namespace.write(ino, handle, 0, pattern(100_000, 2), root);
+      await namespace.syncAll();
+      test.equal(
+        (await namespace.getattr(ino, reader)).fleeting,
+        true,
+        'a reader gets them, and the kernel asks again before a write',
+      );
+      test.equal(await codeOf(() => namespace.getattr(ino, handle)), code, 'as the kernel asks before a write');
+      test.equal((await namespace.getattr(ino, handle)).fleeting, false, 'the next write is taken');
+      await namespace.write(ino, handle, 100_000, pattern(10, 3), root);
+      test.equal(await codeOf(() => namespace.flush(ino, handle)), code);
+      test.equal(
+        await codeOf(() => namespace.flush(ino, handle)),
+        'none',
+        'not by every program that a script starts from now on',
+      );
+      test.equal(await codeOf(() => namespace.fsync(ino, handle)), code, 'what was written before is lost');
+      test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
+      await namespace.release(ino, handle);
+      await namespace.release(ino, reader);
+    }
+  },
+);
 
 t.test('a poisoned write-back leaves nothing in the index but what the collector takes', async (test) => {
   const { namespace, storage, index } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
   storage.failStores = { count: 0, code: 'ENOSPC' };
-  for (let window = 0; window < 4; window++) await namespace.write(ino, handle, window * 65_536, pattern(65_536, window), root);
+  for (let window = 0; window < 4; window++) {
+    await namespace.write(ino, handle, window * 65_536, pattern(65_536, window), root);
+  }
   await new Promise((resolve) => setTimeout(resolve, 20));
   storage.failStores = { count: 1, code: 'ENOSPC' };
   await namespace.write(ino, handle, 4 * 65_536, pattern(65_536, 4), root);
@@ -332,15 +354,20 @@ t.test('attributes that are there already are not written again', async (test) =
     { mtime, ctime },
     { mtime, ctime, atime },
     { mode: 0o4755, ctime },
-  ])
+  ]) {
     test.equal(await written(change), 0, JSON.stringify(change));
+  }
   test.equal(await written({ uid: 5, ctime }), 1, 'set-id bits go with an owner that is set');
   test.match(await namespace.getattr(ino), { mode: 0o100755, uid: 5, gid: 6, ctime });
   test.equal(await written({ uid: 5, gid: 6, ctime }), 0);
   const tick = { seconds: later.seconds, nanoseconds: 5 };
   for (const change of [{ mode: 0o755 }, { uid: 5 }, { gid: 6 }, { mtime }]) {
     tick.nanoseconds++;
-test.equal(await written({ ...change, ctime: { ...tick, nanoseconds: tick.nanoseconds } }), 1, 'its change time is another one');
+    test.equal(
+      await written({ ...change, ctime: { ...tick, nanoseconds: tick.nanoseconds } }),
+      1,
+      'its change time is another one',
+    );
     test.equal((await namespace.getattr(ino)).ctime.nanoseconds, tick.nanoseconds);
   }
   test.equal(await written({ mode: 0o700, ctime: tick }), 1);
@@ -357,7 +384,7 @@ t.test('times that are told stay, whatever our own clock has dated what is being
     const { mtime, ctime } = await namespace.getattr(ino);
     return [mtime, ctime];
   };
-  for (const end of ['flush', 'release'] as const)
+  for (const end of ['flush', 'release'] as const) {
     for (let steps = 0; steps < 12; steps++) {
       const { attributes, handle } = await namespace.create(ROOT, `${end}${steps}`, 0o644, O_RDWR, root);
       const { ino } = attributes;
@@ -373,6 +400,7 @@ t.test('times that are told stay, whatever our own clock has dated what is being
         `a truncate, and ${steps} steps later a ${end}`,
       );
     }
+  }
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
   await namespace.setattr(ino, { mtime: told(1), ctime: told(1) }, root);
@@ -422,29 +450,32 @@ t.test('a commit with more pieces than one transaction takes', async (test) => {
   test.ok(log.entries.every(({ payload }) => payload.length < 1 << 20));
 });
 
-t.test('a write across two pieces as long as they get fits into a transaction, with what is left of them', async (test) => {
-  const storage = new MemoryStorage(8 << 20, COMMIT_INLINE_BYTES_MAX);
-  const { namespace } = await openPool(test, { storage, settings: { writeBackBytesMax: 64 << 20 } });
-  const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
-  const { ino } = attributes;
-  const bytes = COMMIT_INLINE_BYTES_MAX - 1;
-  const far = 1 << 20;
-  const model = Buffer.alloc(far + 2 * bytes);
-  const put = async (at: number, data: Buffer): Promise<void> => {
-    data.copy(model, at);
-    await namespace.write(ino, handle, at, data, root);
-  };
-  for (const at of [far, far + bytes]) {
-    await put(at, pattern(bytes, at));
+t.test(
+  'a write across two pieces as long as they get fits into a transaction, with what is left of them',
+  async (test) => {
+    const storage = new MemoryStorage(8 << 20, COMMIT_INLINE_BYTES_MAX);
+    const { namespace } = await openPool(test, { storage, settings: { writeBackBytesMax: 64 << 20 } });
+    const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
+    const { ino } = attributes;
+    const bytes = COMMIT_INLINE_BYTES_MAX - 1;
+    const far = 1 << 20;
+    const model = Buffer.alloc(far + 2 * bytes);
+    const put = async (at: number, data: Buffer): Promise<void> => {
+      data.copy(model, at);
+      await namespace.write(ino, handle, at, data, root);
+    };
+    for (const at of [far, far + bytes]) {
+      await put(at, pattern(bytes, at));
+      test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
+    }
+    await put(0, pattern(Math.min(bytes, CHANGE_STEP_BYTES) - 4000, 1));
+    await put(far + bytes - 1000, pattern(2000, 2));
     test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
-  }
-  await put(0, pattern(Math.min(bytes, CHANGE_STEP_BYTES) - 4000, 1));
-  await put(far + bytes - 1000, pattern(2000, 2));
-  test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
-  await namespace.release(ino, handle);
-  test.equal(storage.blobs.size, 0, 'all of it rides along');
-  test.ok((await contentOf(namespace, ino)).equals(model));
-});
+    await namespace.release(ino, handle);
+    test.equal(storage.blobs.size, 0, 'all of it rides along');
+    test.ok((await contentOf(namespace, ino)).equals(model));
+  },
+);
 
 t.test('a writer that waits for room gets it from a scratch file that is closed meanwhile', async (test) => {
   const storage = new MemoryStorage(1 << 20);
@@ -455,11 +486,16 @@ t.test('a writer that waits for room gets it from a scratch file that is closed 
   storage.capacityBytes = 100_000;
   await namespace.space.refresh(true);
   const pending = pattern(9_000, 1);
-  for (let at = 0; at < 80_000; at += 9_000) await namespace.write(scratch.attributes.ino, scratch.handle, at, pending, root);
+  for (let at = 0; at < 80_000; at += 9_000) {
+    await namespace.write(scratch.attributes.ino, scratch.handle, at, pending, root);
+  }
   namespace.space.reclaimer = async () => {
     namespace.space.reclaimer = async () => false;
     await namespace.release(scratch.attributes.ino, scratch.handle);
     return false;
   };
-  test.equal(await codeOf(() => namespace.write(file.attributes.ino, file.handle, 0, pattern(50_000, 2), root)), 'none');
+  test.equal(
+    await codeOf(() => namespace.write(file.attributes.ino, file.handle, 0, pattern(50_000, 2), root)),
+    'none',
+  );
 });

@@ -1,4 +1,7 @@
-/** Simulates a takeover: the memory in which a namespace leaves its state, and the next namespace that serves the same mount. */
+/**
+ * Simulates a takeover: the memory in which a namespace leaves its state, and the next namespace that serves the same
+ * mount.
+ */
 import { COLUMNS, SlotTable } from '../../../../src/base/data/slot-table.js';
 import type { TakenOverFile } from '../../../../src/engine/namespace/files/files.js';
 import type { Handle, Ino } from '../../../../src/engine/namespace/api/namespace.js';
@@ -15,7 +18,13 @@ const earlier = new WeakMap<Pool, readonly LogEntry[]>();
  * Returns what the next process finds if this one ends now.
  * @param written the record of what this process wrote; without it, the kernel is not asked for those pages
  */
-export async function next(t: Test, pool: Pool, unsaved: SlotTable, files: readonly TakenOverFile[], written?: SlotTable): Promise<Pool> {
+export async function next(
+  t: Test,
+  pool: Pool,
+  unsaved: SlotTable,
+  files: readonly TakenOverFile[],
+  written?: SlotTable,
+): Promise<Pool> {
   const inherited = {
     files,
     lastHandle: Math.max(0, ...files.map(({ handle }) => handle)),
@@ -24,9 +33,21 @@ export async function next(t: Test, pool: Pool, unsaved: SlotTable, files: reado
   };
   const entries = [...(earlier.get(pool) ?? []), ...pool.log.entries];
   const epoch = pool.storage.epoch + 1;
-  const after = await openPool(t, { storage: pool.storage.copy(), entries, epoch, unsaved, ...(written && { written }), inherited });
+  const after = await openPool(t, {
+    storage: pool.storage.copy(),
+    entries,
+    epoch,
+    unsaved,
+    ...(written && { written }),
+    inherited,
+  });
   earlier.set(after, entries);
   return after;
 }
 
-export const opened = (ino: Ino, handle: Handle, writes = true): TakenOverFile => ({ ino, handle, writes, linkable: false });
+export const opened = (ino: Ino, handle: Handle, writes = true): TakenOverFile => ({
+  ino,
+  handle,
+  writes,
+  linkable: false,
+});

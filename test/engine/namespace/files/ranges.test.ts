@@ -1,6 +1,6 @@
 /**
- * Compares holes, zeroed ranges, shared copies and unnamed files with a plain buffer, in random order and with or without commits in
- * between.
+ * Compares holes, zeroed ranges, shared copies and unnamed files with a plain buffer, in random order and with or
+ * without commits in between.
  */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
@@ -41,7 +41,9 @@ async function makePair(namespace: Namespace, name: string): Promise<Pair> {
 }
 
 function resized(model: Buffer, size: number): Buffer {
-  return size <= model.length ? Buffer.from(model.subarray(0, size)) : Buffer.concat([model, Buffer.alloc(size - model.length)]);
+  return size <= model.length
+    ? Buffer.from(model.subarray(0, size))
+    : Buffer.concat([model, Buffer.alloc(size - model.length)]);
 }
 
 /** One random step on one of two files. */
@@ -129,8 +131,14 @@ t.test('a copy shares blobs, and outlives its source', async (test) => {
   const target = await makePair(namespace, 'target');
   const at = 5000;
   let copied = 0;
-  for (let n = -1; n !== 0; copied += n)
-    n = await namespace.copyRange({ ino, handle: source, offset: copied }, { ...target, offset: at + copied }, data.length - copied, root);
+  for (let n = -1; n !== 0; copied += n) {
+    n = await namespace.copyRange(
+      { ino, handle: source, offset: copied },
+      { ...target, offset: at + copied },
+      data.length - copied,
+      root,
+    );
+  }
   test.equal(copied, data.length);
   test.equal(await blobs(), before, 'no blob was stored');
   await namespace.release(ino, source);
@@ -207,7 +215,11 @@ t.test('a file without a name', async (test) => {
   test.equal(await codeOf(() => namespace.open(lost.attributes.ino, O_RDWR, root)), 'ESTALE');
   const second = await namespace.open(given.attributes.ino, O_RDWR, root);
   await namespace.unlink(ROOT, 'now', root);
-  test.equal(await codeOf(() => namespace.link(given.attributes.ino, ROOT, 'again', root)), 'ENOENT', 'what lost its name gets no other');
+  test.equal(
+    await codeOf(() => namespace.link(given.attributes.ino, ROOT, 'again', root)),
+    'ENOENT',
+    'what lost its name gets no other',
+  );
   await namespace.release(given.attributes.ino, second);
   test.equal(await codeOf(() => namespace.link(lost.attributes.ino, ROOT, 'late', root)), 'ENOENT');
   test.same(
@@ -216,42 +228,47 @@ t.test('a file without a name', async (test) => {
   );
 });
 
-t.test('SEEK_DATA and SEEK_HOLE in a file of many pieces: each looks at a few, and passes over all that touch', async (test) => {
-  const { namespace, working } = await openPool(test);
-  const pieces = 300;
-  const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
-  const { ino } = attributes;
-  const write = async (at: number): Promise<void> => {
-    await namespace.write(ino, handle, at, pattern(10, at), root);
-    await namespace.flush(ino, handle);
-  };
-  for (let piece = 0; piece < pieces; piece++) await write(piece * 100);
-  // Touching, each from a commit of its own.
-  const touching = pieces * 100;
-  for (let piece = 0; piece < pieces; piece++) await write(touching + piece * 10);
-  const end = touching + pieces * 10;
-  await namespace.release(ino, handle);
-  const reader = await namespace.open(ino, O_RDONLY, root);
-  const scanned = countScanned(working);
-  for (let piece = 0, at = 0; piece < pieces; piece++) {
-    at = await namespace.seek(ino, reader, at, 'data');
-    test.equal(at, piece * 100);
-    at = await namespace.seek(ino, reader, at, 'hole');
-    test.equal(at, piece * 100 + 10);
-  }
-  test.ok(scanned.rows <= 2 * pieces * 6, `${scanned.rows} rows for ${2 * pieces} calls`);
-  scanned.rows = 0;
-  test.equal(await namespace.seek(ino, reader, touching, 'hole'), end);
-  test.ok(scanned.rows >= pieces && scanned.rows < pieces + 30, `${scanned.rows} rows for ${pieces} that touch`);
-  await namespace.release(ino, reader);
-});
+t.test(
+  'SEEK_DATA and SEEK_HOLE in a file of many pieces: each looks at a few, and passes over all that touch',
+  async (test) => {
+    const { namespace, working } = await openPool(test);
+    const pieces = 300;
+    const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
+    const { ino } = attributes;
+    const write = async (at: number): Promise<void> => {
+      await namespace.write(ino, handle, at, pattern(10, at), root);
+      await namespace.flush(ino, handle);
+    };
+    for (let piece = 0; piece < pieces; piece++) await write(piece * 100);
+    // Touching, each from a commit of its own.
+    const touching = pieces * 100;
+    for (let piece = 0; piece < pieces; piece++) await write(touching + piece * 10);
+    const end = touching + pieces * 10;
+    await namespace.release(ino, handle);
+    const reader = await namespace.open(ino, O_RDONLY, root);
+    const scanned = countScanned(working);
+    for (let piece = 0, at = 0; piece < pieces; piece++) {
+      at = await namespace.seek(ino, reader, at, 'data');
+      test.equal(at, piece * 100);
+      at = await namespace.seek(ino, reader, at, 'hole');
+      test.equal(at, piece * 100 + 10);
+    }
+    test.ok(scanned.rows <= 2 * pieces * 6, `${scanned.rows} rows for ${2 * pieces} calls`);
+    scanned.rows = 0;
+    test.equal(await namespace.seek(ino, reader, touching, 'hole'), end);
+    test.ok(scanned.rows >= pieces && scanned.rows < pieces + 30, `${scanned.rows} rows for ${pieces} that touch`);
+    await namespace.release(ino, reader);
+  },
+);
 
 t.test('an operation of many steps yields between them', async (test) => {
   const { namespace } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
   const pieces = 10 * CHANGE_STEP_ROWS;
-  for (let piece = 0; piece < pieces; piece++) await namespace.write(ino, handle, piece * 100, pattern(10, piece), root);
+  for (let piece = 0; piece < pieces; piece++) {
+    await namespace.write(ino, handle, piece * 100, pattern(10, piece), root);
+  }
   // Four times as many extents in a step as are cut in one.
   const written = await turnsDuring(() => namespace.flush(ino, handle));
   test.ok(written >= 2, `${written} yields for a commit`);
@@ -260,8 +277,9 @@ t.test('an operation of many steps yields between them', async (test) => {
   test.ok(cut >= 8, `${cut} yields for a cut`);
   const content = await contentOf(namespace, ino);
   test.equal(content.length, pieces * 10);
-  for (let piece = 0; piece < pieces / 10; piece++)
+  for (let piece = 0; piece < pieces / 10; piece++) {
     test.ok(content.subarray(piece * 100, piece * 100 + 10).equals(pattern(10, piece)), `piece ${piece} is there`);
+  }
 });
 
 t.test('durability=close: a hole is durable when close returns', async (t) => {
@@ -270,11 +288,12 @@ t.test('durability=close: a hole is durable when close returns', async (t) => {
   const handle = await namespace.open(ino, O_RDWR, root);
   const append = log.append.bind(log);
   let appends = 0;
-  // Another caller's flush finishes between this operation's two transactions, the one for the times and the one for the hole.
+  // Another caller's flush finishes between this operation's two transactions, the one for the times and the one for
+  // the hole.
   log.append = (payload) => {
     const position = append(payload);
     appends++;
-if (appends === 1) log.flush();
+    if (appends === 1) log.flush();
     return position;
   };
   await namespace.allocate(ino, handle, 0, 8192, { keepSize: true, punch: true, zero: false }, root);

@@ -1,6 +1,6 @@
 /**
- * Tests the takeover of a mount by a new namespace (I4). Open files must keep working, and data lost with the old namespace must never be
- * reported as saved.
+ * Tests the takeover of a mount by a new namespace (I4). Open files must keep working, and data lost with the old
+ * namespace must never be reported as saved.
  */
 import t from 'tap';
 import { seededRandom, systemClock, type Random } from '../../../../src/base/async/clock.js';
@@ -65,8 +65,8 @@ t.test('what is open goes on', async (t) => {
   const named = await writeFile(namespace, ROOT, 'named', pattern(5000, 1));
   const gone = await writeFile(namespace, ROOT, 'gone', pattern(5000, 2));
   const reader = await namespace.open(named, O_RDONLY, root);
-const first = await namespace.open(gone, O_RDWR, root);
-const second = await namespace.open(gone, O_RDONLY, root);
+  const first = await namespace.open(gone, O_RDWR, root);
+  const second = await namespace.open(gone, O_RDONLY, root);
   await namespace.unlink(ROOT, 'gone');
   const files = [opened(named, reader, false), opened(gone, first), opened(gone, second, false), opened(4711, 9)];
   // This stands for a process's working directory.
@@ -103,7 +103,10 @@ t.test('what was not saved is reported to its writer, and no reader gets somethi
   const writer = await namespace.open(ino, O_RDWR, root);
   const reader = await namespace.open(ino, O_RDONLY, root);
   await namespace.write(ino, writer, 1000, pattern(1000, 2), root);
-  const { namespace: after, invalidated } = await next(t, pool, unsaved, [opened(ino, writer), opened(ino, reader, false)]);
+  const { namespace: after, invalidated } = await next(t, pool, unsaved, [
+    opened(ino, writer),
+    opened(ino, reader, false),
+  ]);
   for (const round of [1, 2]) {
     t.equal(await codeOf(() => after.read(ino, writer, 0, 10)), 'EIO', `read, ${round}`);
     t.equal(await codeOf(() => after.fsync(ino, writer)), 'EIO', `fsync, ${round}`);
@@ -122,28 +125,35 @@ t.test('what was not saved is reported to its writer, and no reader gets somethi
   t.same(unsavedIn(unsaved), []);
 });
 
-t.test('a log that went on after a loss, without a handle that only has it open for writing, goes on in the next process', async (t) => {
-  let laterMs = 0;
-  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
-  const unsaved = newTable();
-  const pool = await openPool(t, { unsaved, clock });
-  const { namespace, storage } = pool;
-  const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
-  const writer = await namespace.open(ino, O_RDWR, root);
-const idle = await namespace.open(ino, O_RDWR, root);
-  storage.failStores = { count: 1, code: 'EIO' };
-  await namespace.write(ino, writer, 1000, pattern(30_000, 2), root);
-  t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'EIO');
-  laterMs = 40_000;
-  await namespace.write(ino, writer, 31_000, pattern(10, 3), root);
-  t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'none');
-  const { namespace: after } = await next(t, pool, unsaved, [opened(ino, writer), opened(ino, idle)]);
-  t.same(await readAll(after, ino, writer, 31_000, 10), pattern(10, 3), 'all that it has written since is there');
-  t.equal(await codeOf(() => after.fsync(ino, writer)), 'EIO', 'it is no longer known which handles reported the loss');
-  await after.write(ino, writer, 31_010, pattern(10, 4), root);
-  t.equal(await codeOf(() => after.fsync(ino, writer)), 'none');
-  t.equal(await codeOf(() => after.fsync(ino, idle)), 'EIO');
-});
+t.test(
+  'a log that went on after a loss, without a handle that only has it open for writing, goes on in the next process',
+  async (t) => {
+    let laterMs = 0;
+    const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
+    const unsaved = newTable();
+    const pool = await openPool(t, { unsaved, clock });
+    const { namespace, storage } = pool;
+    const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
+    const writer = await namespace.open(ino, O_RDWR, root);
+    const idle = await namespace.open(ino, O_RDWR, root);
+    storage.failStores = { count: 1, code: 'EIO' };
+    await namespace.write(ino, writer, 1000, pattern(30_000, 2), root);
+    t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'EIO');
+    laterMs = 40_000;
+    await namespace.write(ino, writer, 31_000, pattern(10, 3), root);
+    t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'none');
+    const { namespace: after } = await next(t, pool, unsaved, [opened(ino, writer), opened(ino, idle)]);
+    t.same(await readAll(after, ino, writer, 31_000, 10), pattern(10, 3), 'all that it has written since is there');
+    t.equal(
+      await codeOf(() => after.fsync(ino, writer)),
+      'EIO',
+      'it is no longer known which handles reported the loss',
+    );
+    await after.write(ino, writer, 31_010, pattern(10, 4), root);
+    t.equal(await codeOf(() => after.fsync(ino, writer)), 'none');
+    t.equal(await codeOf(() => after.fsync(ino, idle)), 'EIO');
+  },
+);
 
 t.test('a writer that got an error and continued can still continue', async (t) => {
   const unsaved = newTable();
@@ -165,7 +175,7 @@ t.test('a writer that got an error and continued can still continue', async (t) 
 
 t.test('fsync says that data is lost, even if the error was already reported, from the next process too', async (t) => {
   const unsaved = newTable();
-const written = newTable();
+  const written = newTable();
   const pool = await openPool(t, { unsaved, written });
   const { namespace, storage } = pool;
   const ino = await writeFile(namespace, ROOT, 'f', pattern(100_000, 1));
@@ -184,7 +194,7 @@ const written = newTable();
 
 t.test('a write that is refused while another one is being committed', async (t) => {
   const unsaved = newTable();
-const written = newTable();
+  const written = newTable();
   const { namespace, storage } = await openPool(t, { unsaved, written });
   const ino = await writeFile(namespace, ROOT, 'f', pattern(1000, 1));
   const handle = await namespace.open(ino, O_RDWR, root);
@@ -226,13 +236,24 @@ async function history(t: Test, random: Random, unsaved: SlotTable, written?: Sl
     if (random.below(12) === 0) storage.failStores = { count: 1, code: 'EIO' };
     const kind = random.below(8);
     const offset = random.below(40_000);
-    if (kind < 4) await codeOf(() => namespace.write(ino, handle, offset, pattern(1 + random.below(20_000), step), root));
-    else if (kind === 4) await codeOf(() => namespace.setattr(ino, { size: offset }, root));
-    else if (kind === 5)
+    if (kind < 4) {
+      await codeOf(() => namespace.write(ino, handle, offset, pattern(1 + random.below(20_000), step), root));
+    } else if (kind === 4) {
+      await codeOf(() => namespace.setattr(ino, { size: offset }, root));
+    } else if (kind === 5) {
       await codeOf(() =>
-        namespace.allocate(ino, handle, offset, 5000, { keepSize: random.below(2) === 0, punch: false, zero: false }, root),
+        namespace.allocate(
+          ino,
+          handle,
+          offset,
+          5000,
+          { keepSize: random.below(2) === 0, punch: false, zero: false },
+          root,
+        ),
       );
-    else await codeOf(() => (kind === 6 ? namespace.flush(ino, handle) : namespace.fsync(ino, handle)));
+    } else {
+      await codeOf(() => (kind === 6 ? namespace.flush(ino, handle) : namespace.fsync(ino, handle)));
+    }
   }
   const seen = new Map<Ino, Buffer>();
   for (const { ino, handle } of files) seen.set(ino, await readAll(namespace, ino, handle, 0, 100_000));
@@ -252,21 +273,26 @@ t.test(`nothing is lost in silence, ${SEEDS} histories`, async (t) => {
       if (saved.equals(seen.get(ino) ?? saved)) continue;
       lost++;
       if (!noted.has(ino)) t.fail(`seed ${seed}: ${name} is another one, and nobody knows`);
-      if ((await codeOf(() => after.fsync(ino, handle))) !== 'EIO') t.fail(`seed ${seed}: the writer of ${name} gets no error`);
+      if ((await codeOf(() => after.fsync(ino, handle))) !== 'EIO') {
+        t.fail(`seed ${seed}: the writer of ${name} gets no error`);
+      }
     }
     for (const { ino, handle } of files) await codeOf(() => after.release(ino, handle));
   }
   t.ok(lost > SEEDS / 4, `${lost} files were cut off in the middle`);
 });
 
-/** Processes end one after the other, also while they write again what the last one had not saved; now and then the kernel has not kept a page. */
+/**
+ * Processes end one after the other, also while they write again what the last one had not saved; now and then the
+ * kernel has not kept a page.
+ */
 t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) => {
   let whole = 0;
   let told = 0;
   for (let seed = 1; seed <= SEEDS; seed++) {
     const random = seededRandom(seed);
     const unsaved = newTable();
-const written = newTable();
+    const written = newTable();
     const { pool, files, seen } = await history(t, random, unsaved, written);
     let noted = new Set<Ino>();
     const restored = new Set<Ino>();
@@ -296,7 +322,10 @@ const written = newTable();
         t.ok((await contentOf(after.namespace, ino)).equals(now), `seed ${seed}: ${name} is saved`);
       } else {
         told++;
-        t.ok(noted.has(ino) && code === 'EIO', `seed ${seed}: ${name} is another one, and its writer gets an error (${code})`);
+        t.ok(
+          noted.has(ino) && code === 'EIO',
+          `seed ${seed}: ${name} is another one, and its writer gets an error (${code})`,
+        );
       }
     }
     for (const { ino, handle } of files) await codeOf(() => after.namespace.release(ino, handle));
@@ -348,7 +377,7 @@ t.test(`what is noted, or finds no place, goes with what it is about, ${SEEDS} h
 
 t.test('what is written again keeps the time that somebody gave it', async (t) => {
   const unsaved = newTable();
-const written = newTable();
+  const written = newTable();
   const first = await openPool(t, { unsaved, written });
   const { attributes, handle } = await first.namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -375,7 +404,7 @@ const written = newTable();
 t.test('a restore that comes to nothing leaves the last committed version', async (t) => {
   for (const slowMs of [0, 100]) {
     const unsaved = newTable();
-const written = newTable();
+    const written = newTable();
     const first = await openPool(t, { unsaved, written });
     const old = pattern(50_000, 1);
     const ino = await writeFile(first.namespace, ROOT, 'f', old);
@@ -410,39 +439,50 @@ const written = newTable();
   }
 });
 
-for (const inFlight of [false, true])
-  t.test(`a file is cut, and grows sparsely, ${inFlight ? 'while' : 'before'} what was written is committed`, async (t) => {
-    const unsaved = newTable();
-const written = newTable();
-    const pool = await openPool(t, { unsaved, written });
-    const { namespace, storage } = pool;
-    const ino = await writeFile(namespace, ROOT, 'f', pattern(1000, 1));
-    const handle = await namespace.open(ino, O_RDWR, root);
-    await namespace.write(ino, handle, 0, pattern(30_000, 2), root);
-    storage.hold();
-    const committed = inFlight ? namespace.flush(ino, handle) : undefined;
-    await namespace.setattr(ino, { size: 20 }, root);
-    await namespace.write(ino, handle, 40_960, pattern(10, 3), root);
-    const seen = await readAll(namespace, ino, handle, 0, 100_000);
-    // The process ends here.
-    const inherited = {
-      files: [opened(ino, handle)],
-      lastHandle: handle,
-      unsaved: unsavedIn(unsaved, written),
-      ghosts: [],
-    };
-    const after = await openPool(t, { storage: storage.copy(), entries: [...pool.log.entries], epoch: 2, unsaved, written, inherited });
-    // What the kernel has: the page that was cut, and the last one; nothing of the hole.
-    const cached = async function* (_: number, start: number, end: number): AsyncGenerator<Buffer> {
-      for (let at = start; at < end; at = (Math.floor(at / 4096) + 1) * 4096) {
-        const page = Math.floor(at / 4096);
-        if (page !== 0 && page !== 10) return;
-        yield seen.subarray(at, Math.min((page + 1) * 4096, end));
-      }
-    };
-    t.same(await after.namespace.takeover.restore(cached), [ino], 'it is restored');
-    t.equal(await codeOf(() => after.namespace.fsync(ino, handle)), 'none');
-    t.ok((await readAll(after.namespace, ino, handle, 0, 100_000).catch(() => Buffer.alloc(0))).equals(seen));
-    storage.letGo();
-    await codeOf(() => committed);
-  });
+for (const inFlight of [false, true]) {
+  t.test(
+    `a file is cut, and grows sparsely, ${inFlight ? 'while' : 'before'} what was written is committed`,
+    async (t) => {
+      const unsaved = newTable();
+      const written = newTable();
+      const pool = await openPool(t, { unsaved, written });
+      const { namespace, storage } = pool;
+      const ino = await writeFile(namespace, ROOT, 'f', pattern(1000, 1));
+      const handle = await namespace.open(ino, O_RDWR, root);
+      await namespace.write(ino, handle, 0, pattern(30_000, 2), root);
+      storage.hold();
+      const committed = inFlight ? namespace.flush(ino, handle) : undefined;
+      await namespace.setattr(ino, { size: 20 }, root);
+      await namespace.write(ino, handle, 40_960, pattern(10, 3), root);
+      const seen = await readAll(namespace, ino, handle, 0, 100_000);
+      // The process ends here.
+      const inherited = {
+        files: [opened(ino, handle)],
+        lastHandle: handle,
+        unsaved: unsavedIn(unsaved, written),
+        ghosts: [],
+      };
+      const after = await openPool(t, {
+        storage: storage.copy(),
+        entries: [...pool.log.entries],
+        epoch: 2,
+        unsaved,
+        written,
+        inherited,
+      });
+      // What the kernel has: the page that was cut, and the last one; nothing of the hole.
+      const cached = async function* (_: number, start: number, end: number): AsyncGenerator<Buffer> {
+        for (let at = start; at < end; at = (Math.floor(at / 4096) + 1) * 4096) {
+          const page = Math.floor(at / 4096);
+          if (page !== 0 && page !== 10) return;
+          yield seen.subarray(at, Math.min((page + 1) * 4096, end));
+        }
+      };
+      t.same(await after.namespace.takeover.restore(cached), [ino], 'it is restored');
+      t.equal(await codeOf(() => after.namespace.fsync(ino, handle)), 'none');
+      t.ok((await readAll(after.namespace, ino, handle, 0, 100_000).catch(() => Buffer.alloc(0))).equals(seen));
+      storage.letGo();
+      await codeOf(() => committed);
+    },
+  );
+}

@@ -4,7 +4,11 @@ import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { WRITE_BACK_BYTES_MAX } from '../../../../src/pool/config/limits.js';
 import { Budget } from '../../../../src/engine/namespace/inodes/budget.js';
-import { BUDGET_LEAVING_BYTES_MAX, BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../../../../src/engine/namespace/limits.js';
+import {
+  BUDGET_LEAVING_BYTES_MAX,
+  BUDGET_SMALL_BYTES_MAX,
+  BUDGET_SMALL_OVERDRAFT_BYTES_MAX,
+} from '../../../../src/engine/namespace/limits.js';
 import { contentOf, O_WRONLY, openPool, pattern, root, ROOT } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 
@@ -86,11 +90,12 @@ t.test('two windows that fill up at the same time are stored whole', async (t) =
     await setImmediate();
   };
   // As write-back comes in: something of the next window before the last of this one.
-  for (let pair = 0; pair < content.length; pair += 16 * MiB)
+  for (let pair = 0; pair < content.length; pair += 16 * MiB) {
     for (let at = pair; at < pair + 8 * MiB; at += MiB) {
       await write(at);
       await write(at + 8 * MiB);
     }
+  }
   await namespace.flush(attributes.ino, handle);
   await namespace.release(attributes.ino, handle);
   t.same(

@@ -1,4 +1,7 @@
-/** Compares the table of the kernel's lookup counts with a map, and checks that it holds three million inodes in a small heap. */
+/**
+ * Compares the table of the kernel's lookup counts with a map, and checks that it holds three million inodes in a small
+ * heap.
+ */
 import t from 'tap';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
@@ -22,12 +25,16 @@ t.test('counts as a map does', async (t) => {
     if (counts.add(ino, more) !== expected) t.fail(`step ${step}: inode ${ino}`);
     model.set(ino, expected);
   }
-  for (const ino of inodes) if (counts.has(ino) !== (model.get(ino) ?? 0) > 0) t.fail(`inode ${ino}`);
+  for (const ino of inodes) {
+    if (counts.has(ino) !== (model.get(ino) ?? 0) > 0) t.fail(`inode ${ino}`);
+  }
   t.ok(
     [...model.values()].some((count) => count > 255),
     'some have many',
   );
-  for (const [ino, count] of model) if (counts.add(ino, -count) !== 0 || counts.has(ino)) t.fail(`inode ${ino} is forgotten`);
+  for (const [ino, count] of model) {
+    if (counts.add(ino, -count) !== 0 || counts.has(ino)) t.fail(`inode ${ino} is forgotten`);
+  }
   t.equal(counts.add(5, 1), 1, 'and once more');
   t.notOk(counts.has(6));
 });
@@ -41,6 +48,11 @@ t.test('the kernel may know three million inodes in a heap that a map of them wo
     let left = 0;
     for (let ino = 1; ino <= 3_000_000; ino++) left += counts.add(ino, -1);
     process.stdout.write(String(left));`;
-  const { stdout } = await promisify(execFile)(process.execPath, ['--max-old-space-size=48', '--input-type=module', '--eval', program]);
+  const { stdout } = await promisify(execFile)(process.execPath, [
+    '--max-old-space-size=48',
+    '--input-type=module',
+    '--eval',
+    program,
+  ]);
   t.equal(stdout, '0');
 });

@@ -1,8 +1,16 @@
-/** The records of unsaved files keep the numbers of the released format, because daemons of different versions exchange them. */
+/**
+ * The records of unsaved files keep the numbers of the released format, because daemons of different versions exchange
+ * them.
+ */
 import t from 'tap';
 import { NO_PLACE, SlotTable } from '../../../../src/base/data/slot-table.js';
 import { must } from '../../../../src/base/assert.js';
-import { putRecord, setState, unsavedIn, type UnsavedRecord } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
+import {
+  putRecord,
+  setState,
+  unsavedIn,
+  type UnsavedRecord,
+} from '../../../../src/engine/namespace/inodes/unsaved-records.js';
 
 const RELEASED: readonly [UnsavedRecord, number[]][] = [
   [{ ino: 7, state: 'dirty', cutOffset: Infinity, end: 100, known: true }, [7, 0, -101]],
@@ -11,7 +19,7 @@ const RELEASED: readonly [UnsavedRecord, number[]][] = [
   [{ ino: 7, state: 'fsync-error', cutOffset: Infinity, end: 1, known: false }, [-7.5, 0, 1]],
 ];
 
-for (const [record, numbers] of RELEASED)
+for (const [record, numbers] of RELEASED) {
   t.test(`a record in the state ${record.state}`, async (t) => {
     const words = new Float64Array(3);
     putRecord(new SlotTable(words, true), NO_PLACE, record);
@@ -27,6 +35,7 @@ for (const [record, numbers] of RELEASED)
       },
     ]);
   });
+}
 
 t.test('a change of state keeps the rest of the record', async (t) => {
   const words = Float64Array.of(7, 21, -31);

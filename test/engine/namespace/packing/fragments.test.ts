@@ -1,6 +1,6 @@
 /**
- * Tests background defragmentation. A file's content must not change under any concurrent operation (I3, I5), and the old space must be
- * freed.
+ * Tests background defragmentation. A file's content must not change under any concurrent operation (I3, I5), and the
+ * old space must be freed.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -8,10 +8,20 @@ import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../../src/base/limits.js';
 import type { IndexStore } from '../../../../src/metadata/index/api/index-store.js';
 import { encodeExtent, type Extent } from '../../../../src/metadata/index/schema/extent-row.js';
-import { extentKey, extentRange, packableKey, tableRange, TABLES } from '../../../../src/metadata/index/schema/tables.js';
+import {
+  extentKey,
+  extentRange,
+  packableKey,
+  tableRange,
+  TABLES,
+} from '../../../../src/metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../../src/metadata/index/schema/work-rows.js';
 import { extentOfRow } from '../../../../src/engine/namespace/content/content.js';
-import { FRAGMENTS_MIN, PACK_EXTENTS_MAX, SMALL_EXTENTS_PER_FILE_MAX } from '../../../../src/engine/namespace/limits.js';
+import {
+  FRAGMENTS_MIN,
+  PACK_EXTENTS_MAX,
+  SMALL_EXTENTS_PER_FILE_MAX,
+} from '../../../../src/engine/namespace/limits.js';
 import { SmallExtents } from '../../../../src/engine/namespace/packing/small-extents.js';
 import { over } from '../../../simulation/world/override.js';
 import { checkRows } from '../check.js';
@@ -34,7 +44,9 @@ import { MemoryStorage } from '../memory-storage.js';
 
 const WINDOW = 64 * 1024;
 const WINDOWS = 4;
-/** A page is so small that it stays inline when written alone, and two steps of a transaction see only part of a window. */
+/**
+ * A page is so small that it stays inline when written alone, and two steps of a transaction see only part of a window.
+ */
 const PAGE = 128;
 const NOTHING = { sparsePacks: 0, windows: 0, windowBytes: 0 };
 
@@ -44,7 +56,11 @@ interface File {
 }
 
 /** Writes a part of a file and commits it. */
-async function overwrite({ namespace }: Pool, { ino, shadow }: File, parts: readonly { at: number; data: Buffer }[]): Promise<void> {
+async function overwrite(
+  { namespace }: Pool,
+  { ino, shadow }: File,
+  parts: readonly { at: number; data: Buffer }[],
+): Promise<void> {
   const handle = await namespace.open(ino, O_RDWR, root);
   for (const { at, data } of parts) {
     data.copy(shadow, at);
@@ -55,7 +71,11 @@ async function overwrite({ namespace }: Pool, { ino, shadow }: File, parts: read
 }
 
 /** Creates a file of several windows in which many pages were overwritten in random order. */
-async function fragmented(test: Test, settings: Parameters<typeof openPool>[1] = {}, rounds = 30): Promise<{ pool: Pool; file: File }> {
+async function fragmented(
+  test: Test,
+  settings: Parameters<typeof openPool>[1] = {},
+  rounds = 30,
+): Promise<{ pool: Pool; file: File }> {
   const pool = await openPool(test, settings);
   const shadow = pattern(WINDOWS * WINDOW, 1);
   const file = { ino: await writeFile(pool.namespace, ROOT, 'f', shadow), shadow };
@@ -76,7 +96,7 @@ async function scattered({ namespace, index }: Pool, name: string, pieces: numbe
   const ino = await writeFile(namespace, ROOT, name, Buffer.alloc(0));
   await namespace.setattr(ino, { size: pieces * 1024 }, root);
   const { generation } = (await namespace.metadataStore.inode(ino)) ?? { generation: 0 };
-  for (let from = 0; from < pieces; from += 1024)
+  for (let from = 0; from < pieces; from += 1024) {
     await index.transact((tx) => {
       for (let piece = from; piece < Math.min(pieces, from + 1024); piece++) {
         const extent: Extent = { kind: 'inline', offset: piece * 1024, bytes, data: Buffer.alloc(bytes, piece + 1) };
@@ -84,6 +104,7 @@ async function scattered({ namespace, index }: Pool, name: string, pieces: numbe
       }
       tx.put(packableKey(ino), encodeNumber(0));
     });
+  }
   return ino;
 }
 
@@ -109,7 +130,10 @@ t.test('a file whose pages were rewritten is defragmented, and takes only its ow
   const { pool, file } = await fragmented(test);
   test.ok((await extentsOf(pool, file.ino)).length > 1000);
   const repacked = await pool.namespace.packer.repackAll();
-  test.same({ windows: repacked.windows, windowBytes: repacked.windowBytes }, { windows: WINDOWS, windowBytes: WINDOWS * WINDOW });
+  test.same(
+    { windows: repacked.windows, windowBytes: repacked.windowBytes },
+    { windows: WINDOWS, windowBytes: WINDOWS * WINDOW },
+  );
   test.same(await extentsOf(pool, file.ino), new Array<number>(WINDOWS).fill(WINDOW), 'one extent for each window');
   await collect(pool);
   test.equal(pool.storage.usedBytes, WINDOWS * WINDOW);
@@ -126,7 +150,11 @@ t.test('what is appended in small pieces is one piece in each pack', async (test
   for (let n = 0; n < 200; n++) await overwrite(pool, file, [{ at: n * 1024, data: pattern(1024, n) }]);
   test.equal((await extentsOf(pool, file.ino)).length, 200);
   await pool.namespace.packer.packAll();
-  test.same(await extentsOf(pool, file.ino), [WINDOW, WINDOW, WINDOW, 200 * 1024 - 3 * WINDOW], 'as many as fit into a blob, and the rest');
+  test.same(
+    await extentsOf(pool, file.ino),
+    [WINDOW, WINDOW, WINDOW, 200 * 1024 - 3 * WINDOW],
+    'as many as fit into a blob, and the rest',
+  );
   test.ok((await contentOf(pool.namespace, file.ino)).equals(file.shadow));
   await checkRows(pool.index);
   await collect(pool);
@@ -155,12 +183,13 @@ t.test('small pieces of a large file are packed, however many, and those that co
     return rows.filter((row) => extentOfRow(row).kind === 'inline').length;
   };
   const write = async (from: number, count: number): Promise<void> => {
-    for (let n = from; n < from + count; n += 5)
+    for (let n = from; n < from + count; n += 5) {
       await overwrite(
         pool,
         file,
         [0, 1, 2, 3, 4].map((m) => ({ at: (((n + m) * 7) % 3000) * 2048 + 512, data: pattern(700, n + m) })),
       );
+    }
   };
   await write(0, 1000);
   test.equal(await inline(), 1000);
@@ -183,7 +212,8 @@ t.test('pieces in a part of many packs, and holes between them', async (test) =>
   const pool = await openPool(test);
   const shadow = Buffer.alloc(WINDOW);
   const file = { ino: await writeFile(pool.namespace, ROOT, 'f', Buffer.alloc(0)), shadow };
-  // Write two ranges with holes before, between and after them, in pieces that the packer mixes with those of other files.
+  // Write two ranges with holes before, between and after them, in pieces that the packer mixes with those of other
+  // files.
   const places = [...Array(30).keys()].flatMap((n) => [4096 + n * 600, 40_000 + n * 600]);
   for (const [n, at] of places.entries()) {
     await overwrite(pool, file, [{ at, data: pattern(600, n) }]);
@@ -203,16 +233,19 @@ t.test('what is shared with a copy, what is in few pieces and what is spread thi
   const { namespace, storage } = pool;
   const source = await namespace.open(file.ino, O_RDWR, root);
   const copy = await namespace.create(ROOT, 'copy', 0o644, O_RDWR, root);
-  for (let offset = 0; offset < WINDOWS * WINDOW;)
+  for (let offset = 0; offset < WINDOWS * WINDOW;) {
     offset += await namespace.copyRange(
       { ino: file.ino, handle: source, offset },
       { ino: copy.attributes.ino, handle: copy.handle, offset },
       WINDOWS * WINDOW - offset,
       root,
     );
+  }
   await namespace.fsync(copy.attributes.ino, copy.handle, false);
   const few = { ino: await writeFile(namespace, ROOT, 'few', pattern(WINDOW, 7)), shadow: pattern(WINDOW, 7) };
-  for (let n = 0; n < FRAGMENTS_MIN / 2 - 1; n++) await overwrite(pool, few, [{ at: 8192 * n + 4096, data: pattern(PAGE, n) }]);
+  for (let n = 0; n < FRAGMENTS_MIN / 2 - 1; n++) {
+    await overwrite(pool, few, [{ at: 8192 * n + 4096, data: pattern(PAGE, n) }]);
+  }
   const thin = { ino: await writeFile(namespace, ROOT, 'thin', Buffer.alloc(0)), shadow: Buffer.alloc(WINDOW) };
   await overwrite(
     pool,
@@ -234,7 +267,7 @@ t.test('nothing is left of a window when the packer reaches it', async (test) =>
         // The first ones count what there is.
         const rows = await index.scan(range);
         scans++;
-if (scans === 1) await act();
+        if (scans === 1) await act();
         // An endless scan would block the event loop.
         if (scans > 1000) throw new Error('it looks for ever');
         return rows;
@@ -266,39 +299,42 @@ t.test('a file that is deleted in steps is not put together meanwhile', async (t
   test.equal(pool.storage.usedBytes, 0);
 });
 
-t.test('a pool without room for both is left as it is, and a pass goes on where the one before had done enough', async (test) => {
-  const storage = new MemoryStorage();
-  const { pool, file } = await fragmented(test, { storage }, 10);
-  const { namespace } = pool;
-  const windowsWithRoom = async (windows: number): Promise<number> => {
-    storage.capacityBytes = storage.usedBytes + windows * WINDOW;
-    await namespace.space.refresh(true);
-    return (await namespace.packer.repackAll()).windows;
-  };
-  const { stores } = storage;
-  test.equal(await windowsWithRoom(3), 0, 'a quarter of it is not one');
-  test.equal(storage.stores, stores);
-  test.equal(await windowsWithRoom(6), 1);
-  test.equal((await extentsOf(pool, file.ino))[0], WINDOW);
-  // It is written to all the time.
-  await overwrite(
-    pool,
-    file,
-    [...Array(30).keys()].map((n) => ({ at: n * 1024, data: pattern(PAGE, n) })),
-  );
-  for (let n = 1; n < WINDOWS; n++) test.equal(await windowsWithRoom(6), 1);
-  const extents = await extentsOf(pool, file.ino);
-  test.same(
-    extents.slice(-WINDOWS),
-    [WINDOW - 29 * 1024 - PAGE, ...new Array<number>(WINDOWS - 1).fill(WINDOW)],
-    'the others were processed',
-  );
-  test.equal(await windowsWithRoom(6), 1);
-  test.same(await extentsOf(pool, file.ino), new Array<number>(WINDOWS).fill(WINDOW));
-  test.equal(await windowsWithRoom(6), 0);
-  test.ok((await contentOf(namespace, file.ino)).equals(file.shadow));
-  await checkRows(pool.index);
-});
+t.test(
+  'a pool without room for both is left as it is, and a pass goes on where the one before had done enough',
+  async (test) => {
+    const storage = new MemoryStorage();
+    const { pool, file } = await fragmented(test, { storage }, 10);
+    const { namespace } = pool;
+    const windowsWithRoom = async (windows: number): Promise<number> => {
+      storage.capacityBytes = storage.usedBytes + windows * WINDOW;
+      await namespace.space.refresh(true);
+      return (await namespace.packer.repackAll()).windows;
+    };
+    const { stores } = storage;
+    test.equal(await windowsWithRoom(3), 0, 'a quarter of it is not one');
+    test.equal(storage.stores, stores);
+    test.equal(await windowsWithRoom(6), 1);
+    test.equal((await extentsOf(pool, file.ino))[0], WINDOW);
+    // It is written to all the time.
+    await overwrite(
+      pool,
+      file,
+      [...Array(30).keys()].map((n) => ({ at: n * 1024, data: pattern(PAGE, n) })),
+    );
+    for (let n = 1; n < WINDOWS; n++) test.equal(await windowsWithRoom(6), 1);
+    const extents = await extentsOf(pool, file.ino);
+    test.same(
+      extents.slice(-WINDOWS),
+      [WINDOW - 29 * 1024 - PAGE, ...new Array<number>(WINDOWS - 1).fill(WINDOW)],
+      'the others were processed',
+    );
+    test.equal(await windowsWithRoom(6), 1);
+    test.same(await extentsOf(pool, file.ino), new Array<number>(WINDOWS).fill(WINDOW));
+    test.equal(await windowsWithRoom(6), 0);
+    test.ok((await contentOf(namespace, file.ino)).equals(file.shadow));
+    await checkRows(pool.index);
+  },
+);
 
 t.test('writes between any two steps stay', async (test) => {
   let fired = 0;
@@ -309,7 +345,7 @@ t.test('writes between any two steps stay', async (test) => {
     const clock = over(systemClock, {
       yield: async () => {
         left--;
-if (left === 0) await act();
+        if (left === 0) await act();
         await systemClock.yield();
       },
     });
@@ -396,7 +432,7 @@ t.test('what is known of a file is forgotten while it is looked through: all of 
         scan: (range) => {
           // As a copy into it does, and small extents of many other files.
           scans++;
-if (scans === after) pool.namespace.packer.noteCopied(ino, 0);
+          if (scans === after) pool.namespace.packer.noteCopied(ino, 0);
           return index.scan(range);
         },
       });

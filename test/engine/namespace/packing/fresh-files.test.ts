@@ -1,14 +1,27 @@
 /** Tests that new small files are packed from memory, and that a concurrent change takes precedence (I3). */
 import t from 'tap';
 import { checkRows } from '../check.js';
-import { contentOf, O_WRONLY, openPool, pattern, root, ROOT, rowsByTable, until, writeFile, type Pool } from '../fixture.js';
+import {
+  contentOf,
+  O_WRONLY,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  rowsByTable,
+  until,
+  writeFile,
+  type Pool,
+} from '../fixture.js';
 
 const BYTES = 3000;
 
 /** Enough files for some packs. */
 async function many(pool: Pool, files: number): Promise<number[]> {
   const inos: number[] = [];
-  for (let file = 0; file < files; file++) inos.push(await writeFile(pool.namespace, ROOT, `f${file}`, pattern(BYTES, file)));
+  for (let file = 0; file < files; file++) {
+    inos.push(await writeFile(pool.namespace, ROOT, `f${file}`, pattern(BYTES, file)));
+  }
   return inos;
 }
 
@@ -23,7 +36,9 @@ t.test('they leave the index while more are written, unread', async (test) => {
   await pool.namespace.idle();
   test.ok((await inlineBytes(pool)) < pool.storage.blobBytesMax + BYTES, 'less than a blob is left');
   test.ok(((await rowsByTable(pool.index)).get('k') ?? []).length < 50, 'packed files left the queue');
-  for (const [file, ino] of inos.entries()) test.ok((await contentOf(pool.namespace, ino)).equals(pattern(BYTES, file)), `f${file}`);
+  for (const [file, ino] of inos.entries()) {
+    test.ok((await contentOf(pool.namespace, ino)).equals(pattern(BYTES, file)), `f${file}`);
+  }
   await pool.namespace.packer.packAll();
   test.equal(await inlineBytes(pool), 0, 'all are packed');
   test.same((await rowsByTable(pool.index)).get('k') ?? [], [], 'the queue is empty');
@@ -82,6 +97,8 @@ t.test('after a crash the queue has those that memory had', async (test) => {
   test.ok((await inlineBytes(pool)) >= 10 * BYTES);
   await pool.namespace.packer.packAll();
   test.equal(await inlineBytes(pool), 0);
-  for (const [file, ino] of inos.entries()) test.ok((await contentOf(pool.namespace, ino)).equals(pattern(BYTES, file)));
+  for (const [file, ino] of inos.entries()) {
+    test.ok((await contentOf(pool.namespace, ino)).equals(pattern(BYTES, file)));
+  }
   await checkRows(pool.index);
 });

@@ -4,7 +4,19 @@ import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
 import { KiB } from '../../../../src/base/limits.js';
 import { Collector } from '../../../../src/engine/durability/space/collector.js';
 import { checkRows } from '../check.js';
-import { codeOf, contentOf, countScanned, O_RDWR, openPool, pattern, root, ROOT, writeFile, type Pool, type Test } from '../fixture.js';
+import {
+  codeOf,
+  contentOf,
+  countScanned,
+  O_RDWR,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+  type Test,
+} from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 
 const BLOB = 256 * KiB;
@@ -22,7 +34,13 @@ async function poolOf(test: Test, blobs: number): Promise<Pool> {
 }
 
 /** Overwrites pieces of a file at random. */
-async function overwrite({ namespace }: Pool, ino: number, content: Buffer, pieces: number, flushEvery: number): Promise<void> {
+async function overwrite(
+  { namespace }: Pool,
+  ino: number,
+  content: Buffer,
+  pieces: number,
+  flushEvery: number,
+): Promise<void> {
   const random = seededRandom(1);
   const handle = await namespace.open(ino, O_RDWR, root);
   for (let count = 1; count <= pieces; count++) {
@@ -39,20 +57,34 @@ async function overwrite({ namespace }: Pool, ino: number, content: Buffer, piec
 async function punched({ namespace }: Pool, name: string, pieces: readonly number[]): Promise<void> {
   const ino = await writeFile(namespace, ROOT, name, pattern(pieces.length * BLOB, 1));
   const handle = await namespace.open(ino, O_RDWR, root);
-  for (const [blob, count] of pieces.entries())
-    if (count > 0) await namespace.allocate(ino, handle, blob * BLOB, count * PIECE, { keepSize: true, punch: true, zero: false }, root);
+  for (const [blob, count] of pieces.entries()) {
+    if (count > 0) {
+      await namespace.allocate(
+        ino,
+        handle,
+        blob * BLOB,
+        count * PIECE,
+        { keepSize: true, punch: true, zero: false },
+        root,
+      );
+    }
+  }
   await namespace.release(ino, handle);
 }
 
-for (const flushEvery of [8, Infinity])
-  t.test(`an image that takes 85 % of a pool is overwritten, ${flushEvery < Infinity ? 'with' : 'without'} flushes`, async (t) => {
-    const pool = await poolOf(t, 20);
-    const content = pattern(17 * BLOB, 1);
-    const ino = await writeFile(pool.namespace, ROOT, 'image', content);
-    await overwrite(pool, ino, content, 400, flushEvery);
-    t.ok((await contentOf(pool.namespace, ino)).equals(content));
-    await checkRows(pool.index);
-  });
+for (const flushEvery of [8, Infinity]) {
+  t.test(
+    `an image that takes 85 % of a pool is overwritten, ${flushEvery < Infinity ? 'with' : 'without'} flushes`,
+    async (t) => {
+      const pool = await poolOf(t, 20);
+      const content = pattern(17 * BLOB, 1);
+      const ino = await writeFile(pool.namespace, ROOT, 'image', content);
+      await overwrite(pool, ino, content, 400, flushEvery);
+      t.ok((await contentOf(pool.namespace, ino)).equals(content));
+      await checkRows(pool.index);
+    },
+  );
+}
 
 t.test('a blob is emptied although a write splits one of its extents during the copy', async (t) => {
   const pool = await poolOf(t, 10);
@@ -141,23 +173,26 @@ t.test('with disks offline, blobs are repacked only for a write that needs their
   await checkRows(pool.index);
 });
 
-t.test('df counts the blobs that are kept for an index backup only if their release gives the index room', async (t) => {
-  const pool = await poolOf(t, 10);
-  const { namespace, storage } = pool;
-  await punched(pool, 'holes', [8]);
-  const { view } = await namespace.kept.viewForBackup();
-  view.close();
-  await namespace.repacker.repackAll(async () => undefined);
-  const { keptDiskBytes } = await namespace.space.totalsOf();
-  t.ok(keptDiskBytes > BLOB, 'the old blob is kept');
-  const freeBytesWith = async (indexRoom: number): Promise<number> => {
-    storage.indexRoom = indexRoom;
-    await namespace.space.refresh(true);
-    return (await namespace.space.capacity()).availableBytes;
-  };
-  t.ok((await freeBytesWith(-keptDiskBytes / 2)) > 9 * BLOB);
-  t.equal(await freeBytesWith(-keptDiskBytes), 0);
-});
+t.test(
+  'df counts the blobs that are kept for an index backup only if their release gives the index room',
+  async (t) => {
+    const pool = await poolOf(t, 10);
+    const { namespace, storage } = pool;
+    await punched(pool, 'holes', [8]);
+    const { view } = await namespace.kept.viewForBackup();
+    view.close();
+    await namespace.repacker.repackAll(async () => undefined);
+    const { keptDiskBytes } = await namespace.space.totalsOf();
+    t.ok(keptDiskBytes > BLOB, 'the old blob is kept');
+    const freeBytesWith = async (indexRoom: number): Promise<number> => {
+      storage.indexRoom = indexRoom;
+      await namespace.space.refresh(true);
+      return (await namespace.space.capacity()).availableBytes;
+    };
+    t.ok((await freeBytesWith(-keptDiskBytes / 2)) > 9 * BLOB);
+    t.equal(await freeBytesWith(-keptDiskBytes), 0);
+  },
+);
 
 t.test('df does not count the reclaimable space that must first refill the reserve', async (t) => {
   const pool = await poolOf(t, 10);

@@ -1,4 +1,7 @@
-/** Tests that mostly deleted packs are repacked and their space freed, and that no file changes under any concurrent operation (I3, I5). */
+/**
+ * Tests that mostly deleted packs are repacked and their space freed, and that no file changes under any concurrent
+ * operation (I3, I5).
+ */
 import t from 'tap';
 import { parseBlobKey, tableRange, TABLES } from '../../../../src/metadata/index/schema/tables.js';
 import { checkRows } from '../check.js';
@@ -24,17 +27,22 @@ async function filled(pool: Pool, files: number, keep: (file: number) => boolean
   const { namespace } = pool;
   const kept = new Map<number, number>();
   const all: number[] = [];
-  for (let file = 0; file < files; file++) all.push(await writeFile(namespace, ROOT, `f${file}`, pattern(1500 + file, file)));
+  for (let file = 0; file < files; file++) {
+    all.push(await writeFile(namespace, ROOT, `f${file}`, pattern(1500 + file, file)));
+  }
   await namespace.packer.packAll();
-  for (const [file, ino] of all.entries())
+  for (const [file, ino] of all.entries()) {
     if (keep(file)) kept.set(file, ino);
     else await namespace.unlink(ROOT, `f${file}`, root);
+  }
   return kept;
 }
 
 async function same(pool: Pool, kept: ReadonlyMap<number, number>): Promise<number[]> {
   const wrong: number[] = [];
-  for (const [file, ino] of kept) if (!(await contentOf(pool.namespace, ino)).equals(pattern(1500 + file, file))) wrong.push(file);
+  for (const [file, ino] of kept) {
+    if (!(await contentOf(pool.namespace, ino)).equals(pattern(1500 + file, file))) wrong.push(file);
+  }
   return wrong;
 }
 
@@ -87,7 +95,9 @@ t.test('files that change, go or are read while their pack is repacked', async (
   kept.delete(100);
   await collect(pool);
   test.same(await same(pool, kept), []);
-  test.ok((await contentOf(namespace, changed)).equals(Buffer.concat([pattern(100, 1), pattern(1550, 50).subarray(100)])));
+  test.ok(
+    (await contentOf(namespace, changed)).equals(Buffer.concat([pattern(100, 1), pattern(1550, 50).subarray(100)])),
+  );
   await checkRows(pool.index);
 });
 
@@ -104,26 +114,32 @@ t.test('a pack that cannot be read stays, and the others are packed', async (tes
   await checkRows(pool.index);
 });
 
-t.test('a pack of which nobody can tell how many refer to it stays, and the space of those behind it comes back', async (test) => {
-  const pool = await openPool(test);
-  const { index, namespace, storage } = pool;
-  const kept = await filled(pool, 400, (file) => file % 10 === 3);
-  await collect(pool);
-  const { key, mend } = await damageRow(index, tableRange(TABLES.references, 1));
-  const { sparsePacks } = await namespace.packer.repackAll();
-  test.ok(sparsePacks >= 9, `${sparsePacks} packs`);
-  test.match(pool.logged.join(), new RegExp(`skipped blob ${parseBlobKey(key)} because a row of the index is damaged`));
-  await collect(pool);
-  test.same(await same(pool, kept), []);
-  await mend();
-  test.match(await namespace.packer.repackAll(), { sparsePacks: 1 }, 'once the row is repaired it is processed');
-  await collect(pool);
-  test.equal(
-    storage.usedBytes,
-    [...kept.keys()].reduce((sum, file) => sum + 1500 + file, 0),
-  );
-  await checkRows(index);
-});
+t.test(
+  'a pack of which nobody can tell how many refer to it stays, and the space of those behind it comes back',
+  async (test) => {
+    const pool = await openPool(test);
+    const { index, namespace, storage } = pool;
+    const kept = await filled(pool, 400, (file) => file % 10 === 3);
+    await collect(pool);
+    const { key, mend } = await damageRow(index, tableRange(TABLES.references, 1));
+    const { sparsePacks } = await namespace.packer.repackAll();
+    test.ok(sparsePacks >= 9, `${sparsePacks} packs`);
+    test.match(
+      pool.logged.join(),
+      new RegExp(`skipped blob ${parseBlobKey(key)} because a row of the index is damaged`),
+    );
+    await collect(pool);
+    test.same(await same(pool, kept), []);
+    await mend();
+    test.match(await namespace.packer.repackAll(), { sparsePacks: 1 }, 'once the row is repaired it is processed');
+    await collect(pool);
+    test.equal(
+      storage.usedBytes,
+      [...kept.keys()].reduce((sum, file) => sum + 1500 + file, 0),
+    );
+    await checkRows(index);
+  },
+);
 
 t.test('what is left of packs all over one file is found by one pass over it', async (test) => {
   const pages = 4096;

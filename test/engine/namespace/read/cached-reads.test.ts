@@ -1,13 +1,24 @@
 /**
- * Tests that content is offered without a read only if it is the entire committed file, is in memory, and cannot conflict with the kernel's
- * cache.
+ * Tests that content is offered without a read only if it is the entire committed file, is in memory, and cannot
+ * conflict with the kernel's cache.
  */
 import t from 'tap';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { extentKey } from '../../../../src/metadata/index/schema/tables.js';
 import { READ_GRANULE_BYTES } from '../../../../src/engine/namespace/limits.js';
 import { over } from '../../../simulation/world/override.js';
-import { codeOf, contentOf, O_RDONLY, O_RDWR, openPool, pattern, root, ROOT, writeFile, type Pool } from '../fixture.js';
+import {
+  codeOf,
+  contentOf,
+  O_RDONLY,
+  O_RDWR,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+} from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 
 const BYTES_MAX = 32 * KiB;

@@ -36,18 +36,27 @@ function counting(index: IndexStore, scans: Scans): IndexStore {
 }
 
 /** A file whose blocks each are an extent, but for every third, which is a hole. */
-async function fragmented(test: Test): Promise<{ pool: Pool; scans: Scans; ino: number; handle: number; shadow: Buffer }> {
+async function fragmented(
+  test: Test,
+): Promise<{ pool: Pool; scans: Scans; ino: number; handle: number; shadow: Buffer }> {
   const scans = { count: 0, rows: 0 };
   const pool = await openPool(test, { wrap: (index) => counting(index, scans) });
   const { namespace } = pool;
   const shadow = Buffer.alloc(BLOCKS * BLOCK);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
-  for (const turn of [0, 1])
+  for (const turn of [0, 1]) {
     for (let block = turn; block < BLOCKS; block += 3) {
       pattern(BLOCK, block).copy(shadow, block * BLOCK);
-      await namespace.write(attributes.ino, handle, block * BLOCK, shadow.subarray(block * BLOCK, (block + 1) * BLOCK), root);
+      await namespace.write(
+        attributes.ino,
+        handle,
+        block * BLOCK,
+        shadow.subarray(block * BLOCK, (block + 1) * BLOCK),
+        root,
+      );
       if (block % 300 === turn) await namespace.fsync(attributes.ino, handle, false);
     }
+  }
   await namespace.setattr(attributes.ino, { size: shadow.length }, root, handle);
   await namespace.fsync(attributes.ino, handle, false);
   return { pool, scans, ino: attributes.ino, handle, shadow };
@@ -61,7 +70,10 @@ t.test('one that jumps about asks for what it reads', async (test) => {
   const reads = 200;
   for (let n = 0; n < reads; n++) {
     const at = random.below(BLOCKS) * BLOCK;
-    test.ok((await readAll(pool.namespace, ino, handle, at, BLOCK)).equals(shadow.subarray(at, at + BLOCK)), `block at ${at}`);
+    test.ok(
+      (await readAll(pool.namespace, ino, handle, at, BLOCK)).equals(shadow.subarray(at, at + BLOCK)),
+      `block at ${at}`,
+    );
   }
   // In such a small file, some random reads are close enough together to look sequential.
   test.ok(scans.rows <= reads * 10, `${scans.rows} rows for ${reads} reads`);
@@ -71,8 +83,11 @@ t.test('one that jumps about asks for what it reads', async (test) => {
 t.test('one that reads on asks once in many reads', async (test) => {
   const { pool, scans, ino, handle, shadow } = await fragmented(test);
   Object.assign(scans, { count: 0, rows: 0 });
-  for (let at = 0; at < shadow.length; at += BLOCK)
-    if (!(await readAll(pool.namespace, ino, handle, at, BLOCK)).equals(shadow.subarray(at, at + BLOCK))) test.fail(`block at ${at}`);
+  for (let at = 0; at < shadow.length; at += BLOCK) {
+    if (!(await readAll(pool.namespace, ino, handle, at, BLOCK)).equals(shadow.subarray(at, at + BLOCK))) {
+      test.fail(`block at ${at}`);
+    }
+  }
   test.ok(scans.count <= BLOCKS / 20, `${scans.count} scans for ${BLOCKS} reads`);
 });
 
@@ -119,8 +134,14 @@ t.test('one that jumps about in a file of large extents soon asks no more', asyn
   await namespace.fsync(ino, handle, false);
   // The same blob again and again, and a hole as long before each.
   const extents = 300;
-  for (let n = 1; n < extents; n++)
-    await namespace.copyRange({ ino, handle, offset: 0 }, { ino, handle, offset: 2 * n * large.length }, large.length, root);
+  for (let n = 1; n < extents; n++) {
+    await namespace.copyRange(
+      { ino, handle, offset: 0 },
+      { ino, handle, offset: 2 * n * large.length },
+      large.length,
+      root,
+    );
+  }
   await namespace.fsync(ino, handle, false);
   const random = seededRandom(5);
   const jump = async (reads: number): Promise<void> => {
@@ -128,7 +149,9 @@ t.test('one that jumps about in a file of large extents soon asks no more', asyn
       const at = random.below(2 * extents * large.length - BLOCK);
       const got = await readAll(namespace, ino, handle, at, BLOCK);
       const expected = Buffer.alloc(BLOCK, 0);
-      for (let i = 0; i < BLOCK; i++) if (Math.floor((at + i) / large.length) % 2 === 0) expected[i] = large[(at + i) % large.length] ?? 0;
+      for (let i = 0; i < BLOCK; i++) {
+        if (Math.floor((at + i) / large.length) % 2 === 0) expected[i] = large[(at + i) % large.length] ?? 0;
+      }
       if (!got.equals(expected)) test.fail(`at ${at}`);
     }
   };
@@ -152,14 +175,19 @@ t.test('the hole in front of many extents is asked for once', async (test) => {
   const { namespace } = await openPool(test, { wrap: (index) => counting(index, scans) });
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
-  for (let block = 1000; block < 1400; block += 2) await namespace.write(ino, handle, block * BLOCK, pattern(BLOCK, block), root);
+  for (let block = 1000; block < 1400; block += 2) {
+    await namespace.write(ino, handle, block * BLOCK, pattern(BLOCK, block), root);
+  }
   await namespace.fsync(ino, handle, false);
   // It jumps about, so that it is not taken to want what follows.
   for (const block of [1200, 500]) await readAll(namespace, ino, handle, block * BLOCK, BLOCK);
   Object.assign(scans, { count: 0, rows: 0 });
   const random = seededRandom(6);
-  for (let n = 0; n < 50; n++)
-    if (!(await readAll(namespace, ino, handle, random.below(500) * BLOCK, BLOCK)).equals(Buffer.alloc(BLOCK))) test.fail('not a hole');
+  for (let n = 0; n < 50; n++) {
+    if (!(await readAll(namespace, ino, handle, random.below(500) * BLOCK, BLOCK)).equals(Buffer.alloc(BLOCK))) {
+      test.fail('not a hole');
+    }
+  }
   test.equal(scans.count, 0);
   test.ok((await readAll(namespace, ino, handle, 1200 * BLOCK, BLOCK)).equals(pattern(BLOCK, 1200)));
 });
@@ -183,9 +211,13 @@ t.test('what is known of files is bounded, however it grew', async (test) => {
   const read = async (n: number): Promise<number> => {
     const { ino, handle } = must(files[n], 'made');
     scans.count = 0;
-    for (let block = 0; block < blocks; block++)
-      if (!(await readAll(namespace, ino, handle, 2 * block * BLOCK, small)).equals(pattern(small, n * blocks + block)))
+    for (let block = 0; block < blocks; block++) {
+      if (
+        !(await readAll(namespace, ino, handle, 2 * block * BLOCK, small)).equals(pattern(small, n * blocks + block))
+      ) {
         test.fail(`block ${block} of file ${n}`);
+      }
+    }
     return scans.count;
   };
   for (let n = 0; n < 8; n++) test.not(await read(n), 0);

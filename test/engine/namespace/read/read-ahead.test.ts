@@ -5,11 +5,26 @@ import { must } from '../../../../src/base/assert.js';
 import { MiB } from '../../../../src/base/limits.js';
 import { BufferPool } from '../../../../src/base/data/buffers.js';
 import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../../../../src/pool/config/limits.js';
-import { READ_AHEAD_IN_FLIGHT_MAX, READ_CACHE_REST_MS, READ_FINISHED_UNITS_MAX } from '../../../../src/engine/namespace/limits.js';
+import {
+  READ_AHEAD_IN_FLIGHT_MAX,
+  READ_CACHE_REST_MS,
+  READ_FINISHED_UNITS_MAX,
+} from '../../../../src/engine/namespace/limits.js';
 import { ReadCache, type CachedRange } from '../../../../src/engine/namespace/read/read-cache.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 import { over } from '../../../simulation/world/override.js';
-import { countScanned, openPool, O_RDONLY, pattern, readAll, root, ROOT, writeFile, type Pool, type Test } from '../fixture.js';
+import {
+  countScanned,
+  openPool,
+  O_RDONLY,
+  pattern,
+  readAll,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+  type Test,
+} from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 
 const FILE_BYTES = 40 * MiB;
@@ -28,7 +43,11 @@ interface Reader {
 }
 
 /** A pool with blobs of the usual size, whose storage notes what is read of it, and so many files. */
-async function open(test: Test, files: number, bytes = FILE_BYTES): Promise<{ pool: Pool; readers: Reader[]; reads: Read[] }> {
+async function open(
+  test: Test,
+  files: number,
+  bytes = FILE_BYTES,
+): Promise<{ pool: Pool; readers: Reader[]; reads: Read[] }> {
   const reads: Read[] = [];
   const inner = new MemoryStorage(8 * MiB, 128 * 1024);
   const storage = over<MemoryStorage>(inner, {
@@ -112,21 +131,26 @@ t.test('one reader: everything is read once, in whole blobs, before it is asked 
 t.test('files of little more than a request are one read each', async (t) => {
   const bytes = 1.5 * MiB;
   const { pool, readers, reads } = await open(t, 6, bytes);
-  for (const reader of readers) while (reader.at < bytes) t.ok(await step(pool, reader, MiB / 2));
+  for (const reader of readers) {
+    while (reader.at < bytes) t.ok(await step(pool, reader, MiB / 2));
+  }
   t.same(reads, Array(6).fill({ offset: 0, bytes }));
   await close(pool, readers);
 });
 
 // As on a mount that is not root's, where the kernel reads 128 KiB ahead.
-for (const bytes of [128 * 1024, 64 * 1024])
+for (const bytes of [128 * 1024, 64 * 1024]) {
   t.test(`what was fetched ahead stays for a reader that reaches it in steps of ${bytes} bytes`, async (t) => {
     const { pool, readers, reads } = await open(t, 1);
     let right = true;
-    for (const reader of readers) while (reader.at < FILE_BYTES) right = (await step(pool, reader, bytes)) && right;
+    for (const reader of readers) {
+      while (reader.at < FILE_BYTES) right = (await step(pool, reader, bytes)) && right;
+    }
     t.ok(right, 'every byte');
     t.equal(bytesOf(reads), FILE_BYTES, 'no byte twice');
     await close(pool, readers);
   });
+}
 
 t.test('pages that the kernel asks for late neither end the reading ahead nor are read again', async (t) => {
   const { pool, readers, reads } = await open(t, 1);
@@ -155,7 +179,9 @@ t.test('a reader that goes back for good is followed', async (t) => {
 t.test('two alternating readers do not make the disks read more', async (t) => {
   const { pool, readers, reads } = await open(t, 2);
   let right = true;
-  while (readers.some(({ at }) => at < FILE_BYTES)) for (const reader of readers) right = (await step(pool, reader)) && right;
+  while (readers.some(({ at }) => at < FILE_BYTES)) {
+    for (const reader of readers) right = (await step(pool, reader)) && right;
+  }
   t.ok(right, 'every byte');
   t.equal(bytesOf(reads), 2 * FILE_BYTES, 'no byte twice');
   await close(pool, readers);
@@ -165,7 +191,9 @@ t.test('a reader that gave up does not keep others from reading ahead for ever',
   const { pool, readers, reads } = await open(t, 4);
   const last = readers.pop();
   if (last === undefined) throw new Error('there are four');
-  for (const reader of readers) while (reader.at < 5 * MiB) t.ok(await step(pool, reader));
+  for (const reader of readers) {
+    while (reader.at < 5 * MiB) t.ok(await step(pool, reader));
+  }
   let right = true;
   while (last.at < FILE_BYTES) right = (await step(pool, last, 128 * 1024)) && right;
   t.ok(right, 'every byte');
@@ -175,7 +203,7 @@ t.test('a reader that gave up does not keep others from reading ahead for ever',
 
 t.test('eight readers of busy disks get runs of blobs, and the disks only a few reads at a time', async (t) => {
   const blobBytes = MiB / 2;
-const blobs = 32;
+  const blobs = 32;
   const inner = new MemoryStorage(blobBytes);
   const asked: number[] = [];
   const waiting: (() => void)[] = [];
@@ -186,7 +214,10 @@ const blobs = 32;
       return inner.read(location, offset, out);
     },
   });
-  const pool = await openPool(t, { storage, settings: { writeBackBytesMax: 8 * MiB, readCacheBytesMax: 96 * blobBytes } });
+  const pool = await openPool(t, {
+    storage,
+    settings: { writeBackBytesMax: 8 * MiB, readCacheBytesMax: 96 * blobBytes },
+  });
   const readers: Reader[] = [];
   for (let n = 0; n < 8; n++) {
     const content = pattern(blobs * blobBytes, n + 1);
@@ -194,11 +225,14 @@ const blobs = 32;
     readers.push({ ino, handle: await pool.namespace.open(ino, O_RDONLY, root), content, at: 0 });
   }
   const reading = { right: true, left: readers.length };
-  for (const reader of readers)
+  for (const reader of readers) {
     void (async () => {
-      while (reader.at < reader.content.length) if (!(await step(pool, reader, blobBytes / 8))) reading.right = false;
+      while (reader.at < reader.content.length) {
+        if (!(await step(pool, reader, blobBytes / 8))) reading.right = false;
+      }
       reading.left--;
     })();
+  }
   let mostInFlight = 0;
   // The disks end one read in the time in which a reader could use two blobs.
   while (reading.left > 0) {

@@ -1,6 +1,6 @@
 /**
- * Tests the cache of the names in new directories. It must never report an existing name as absent, and creating a file must need no index
- * lookup.
+ * Tests the cache of the names in new directories. It must never report an existing name as absent, and creating a file
+ * must need no index lookup.
  */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
@@ -10,7 +10,8 @@ import { over } from '../../../simulation/world/override.js';
 import { openPool, root, ROOT, writeFile } from '../fixture.js';
 
 const random = seededRandom(7);
-const name = (): string => Array.from({ length: 1 + random.below(255) }, () => String.fromCharCode(1 + random.below(255))).join('');
+const name = (): string =>
+  Array.from({ length: 1 + random.below(255) }, () => String.fromCharCode(1 + random.below(255))).join('');
 
 t.test('what was added is never lacking', async (test) => {
   const known = new KnownNames();
@@ -41,7 +42,10 @@ t.test('what is given up is not lacking', async (test) => {
     known.made(directory);
     known.add(1, `n${directory}`);
   }
-  test.ok(known.lacks(1, 'x') && !known.lacks(1, 'first') && !known.lacks(1, 'n2'), 'one that is used stays, with all its names');
+  test.ok(
+    known.lacks(1, 'x') && !known.lacks(1, 'first') && !known.lacks(1, 'n2'),
+    'one that is used stays, with all its names',
+  );
   for (let directory = 40; directory < 200; directory++) known.made(directory);
   test.notOk(known.lacks(1, 'x'), 'too many directories since');
   test.ok(known.lacks(199, 'x'));
@@ -86,7 +90,9 @@ t.test('files in a new directory', async (test) => {
   }
   test.equal(reads.count, 0);
   const wrong = [];
-  for (const [text, ino] of made) if ((await namespace.lookup(dir, text, root))?.ino !== ino) wrong.push(text);
+  for (const [text, ino] of made) {
+    if ((await namespace.lookup(dir, text, root))?.ino !== ino) wrong.push(text);
+  }
   test.same(wrong, [], 'all are found again');
   test.ok(reads.count > 1000, 'those that no cache has, in the index');
 });

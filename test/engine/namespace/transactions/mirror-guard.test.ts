@@ -5,7 +5,20 @@ import { systemClock } from '../../../../src/base/async/clock.js';
 import { check } from '../../../../src/engine/durability/check/check.js';
 import { toMs } from '../../../../src/engine/namespace/api/locks.js';
 import { clearRange } from '../../../../src/engine/namespace/content/content.js';
-import { codeOf, collect, O_RDONLY, O_RDWR, O_TRUNC, openPool, pattern, readAll, ROOT, root, type Test, writeFile } from '../fixture.js';
+import {
+  codeOf,
+  collect,
+  O_RDONLY,
+  O_RDWR,
+  O_TRUNC,
+  openPool,
+  pattern,
+  readAll,
+  ROOT,
+  root,
+  type Test,
+  writeFile,
+} from '../fixture.js';
 import { BucketRig, owner } from '../../objects/fixture.js';
 import { setMirror } from '../mirror-rows.js';
 import { readLive } from '../../history/snapshots/trees.js';
@@ -18,14 +31,15 @@ const data = pattern(150_000, 1);
 async function withMirror(test: Test) {
   const pool = await openPool(test);
   const { namespace } = pool;
-  const mkdir = async (parent: number, name: string): Promise<number> => (await namespace.mkdir(parent, name, 0o755, root)).ino;
+  const mkdir = async (parent: number, name: string): Promise<number> =>
+    (await namespace.mkdir(parent, name, 0o755, root)).ino;
   const above = await mkdir(ROOT, 'above');
-const outside = await mkdir(ROOT, 'outside');
+  const outside = await mkdir(ROOT, 'outside');
   const top = await mkdir(above, 'top');
   const inner = await mkdir(top, 'inner');
   await mkdir(inner, 'empty');
   const file = await writeFile(namespace, inner, 'file', data);
-const shared = await writeFile(namespace, top, 'shared', pattern(3000, 2));
+  const shared = await writeFile(namespace, top, 'shared', pattern(3000, 2));
   await writeFile(namespace, top, 'small', pattern(3000, 3));
   const other = await writeFile(namespace, outside, 'other', data);
   await namespace.link(shared, outside, 'shared', root);
@@ -64,11 +78,14 @@ t.test('every change in a mirror fails with EROFS until it is promoted', async (
     setxattr: () => namespace.setxattr(file, 'user.a', Buffer.from('2'), 0, root),
     removexattr: () => namespace.removexattr(file, 'user.a', root),
     'extents alone': () =>
-      namespace.metadataStore.change(async (change) => clearRange(change, must(await change.inode(file), 'the file'), 0, 10)),
+      namespace.metadataStore.change(async (change) =>
+        clearRange(change, must(await change.inode(file), 'the file'), 0, 10),
+      ),
     restore: () => namespace.snapshots.restore(snapshot, ['outside'], ['above', 'top', 'a', 'b']),
     'upload by path': () => namespace.paths.draft(['above', 'top', 'a', 'b'], 10, true),
     'removal by path': () => namespace.paths.remove(['above'], above, 100),
-    'new bucket': () => namespace.objects.buckets.create({ name: 'new', owner: 'main', creator: owner, directory: inner }),
+    'new bucket': () =>
+      namespace.objects.buckets.create({ name: 'new', owner: 'main', creator: owner, directory: inner }),
     'a writer from before': async () => {
       await namespace.write(file, writer, 0, Buffer.from('x'), root);
       await namespace.fsync(file, writer);
@@ -96,7 +113,11 @@ t.test('the rest of the pool, and the work that changes no file, go on', async (
   await namespace.rename(ROOT, 'above', outside, 'moved', PLAIN);
   await writeFile(namespace, above, 'new', data);
   await namespace.rename(outside, 'shared', ROOT, 'renamed', PLAIN);
-  t.equal(await codeOf(() => namespace.open(shared, O_RDWR, root)), 'EROFS', 'the renamed name does not make the file writable');
+  t.equal(
+    await codeOf(() => namespace.open(shared, O_RDWR, root)),
+    'EROFS',
+    'the renamed name does not make the file writable',
+  );
   await namespace.unlink(ROOT, 'renamed');
   await namespace.setattr(shared, { mtime: (await namespace.getattr(shared)).mtime, ctime: systemClock.now() }, root);
   await namespace.setQuota(top, { bytesMax: 1 << 20 });
@@ -106,7 +127,9 @@ t.test('the rest of the pool, and the work that changes no file, go on', async (
   t.equal((await namespace.placement(shared, 0)).inlineBytes, 0, 'small data is packed');
   await namespace.rename(outside, 'moved', ROOT, 'above', PLAIN);
   const failures: string[] = [];
-  await namespace.snapshots.restore(snapshot, ['above'], ['above'], { onFailure: (path) => failures.push(path.join('/')) });
+  await namespace.snapshots.restore(snapshot, ['above'], ['above'], {
+    onFailure: (path) => failures.push(path.join('/')),
+  });
   t.same(failures, ['above/top'], 'a restore passes the mirror');
   const lock = { retention: { mode: 'governance', untilMs: toMs(systemClock.now()) + 60_000 } } as const;
   const step = await namespace.locker.continueTree((await namespace.locker.set(above, undefined, lock)).cursor, lock);

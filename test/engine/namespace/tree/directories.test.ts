@@ -95,10 +95,22 @@ t.test('an inode that is gone, and that the kernel still knows', async (test) =>
   await namespace.setxattr(ino, 'user.kept', Buffer.from('v'), 0, root);
   await namespace.unlink(ROOT, 'a', root);
   const times = { mtime: { seconds: 5, nanoseconds: 0 }, ctime: { seconds: 5, nanoseconds: 0 } };
-  test.equal((await namespace.setattr(ino, times, root)).links, 0, 'the kernel sends the times of a file that was unlinked');
+  test.equal(
+    (await namespace.setattr(ino, times, root)).links,
+    0,
+    'the kernel sends the times of a file that was unlinked',
+  );
   await namespace.setattr(ino, { mode: 0o600, uid: 7 }, root);
-  test.match(await namespace.getattr(ino), { mode: 0o100600, uid: 7, links: 0 }, 'a caller that looked it up before can still change it');
-  test.equal(await codeOf(() => namespace.getxattr(ino, 'user.kept')), 'ESTALE', 'and looks again for what is not there any more');
+  test.match(
+    await namespace.getattr(ino),
+    { mode: 0o100600, uid: 7, links: 0 },
+    'a caller that looked it up before can still change it',
+  );
+  test.equal(
+    await codeOf(() => namespace.getxattr(ino, 'user.kept')),
+    'ESTALE',
+    'and looks again for what is not there any more',
+  );
   test.equal(await codeOf(() => namespace.listxattr(ino)), 'ESTALE');
   test.equal(await codeOf(() => namespace.open(ino, O_RDONLY, root)), 'ESTALE');
   namespace.forget(ino, 1);
@@ -146,8 +158,9 @@ t.test('as many entries in one listing as there is room for, with their attribut
   test.equal((await namespace.getattr(must(inos[597], 'made'))).links, 0);
   test.equal(await codeOf(() => namespace.getattr(must(inos[598], 'made'))), 'ESTALE');
   const left = names.filter((name) => name !== 'entry-597' && name !== 'entry-598');
-  for (const plus of [false, true])
+  for (const plus of [false, true]) {
     test.same(await list(namespace, ROOT, plus), ['.', '..', ...left], plus ? 'with attributes' : 'without');
+  }
 });
 
 t.test('ten thousand entries, listed while they are deleted', async (test) => {
@@ -203,36 +216,49 @@ t.test('entries that are renamed as they are listed come once', async (test) => 
 t.test('a place behind every entry, wherever a program has put it', async (test) => {
   const { namespace } = await openPool(test);
   await namespace.mknod(ROOT, 'f', 0o100644, 0, root);
-  for (const offset of [2 ** 40, Number.MAX_SAFE_INTEGER - 1, Number.MAX_SAFE_INTEGER])
+  for (const offset of [2 ** 40, Number.MAX_SAFE_INTEGER - 1, Number.MAX_SAFE_INTEGER]) {
     await namespace.readdir(ROOT, offset, true, ({ name }) => test.fail(`${name} is not there`));
+  }
   test.end();
 });
 
-for (const late of [false, true])
-  t.test(`an inode that cannot be read hides no other one${late ? ', however late the index answers' : ''}`, async (test) => {
-    const before = await openPool(test);
-    const ino = await writeFile(before.namespace, ROOT, 'a', Buffer.from('1'));
-    await writeFile(before.namespace, ROOT, 'b', Buffer.from('2'));
-    await before.index.transact((tx) => {
-      tx.put(inodeKey(ino), Buffer.from([99]));
-    });
-    const { namespace } = await openPool(test, { entries: before.log.entries, epoch: 2, ...(late && { wrap: lateIndex }) });
-    for (const plus of [false, true]) test.same(await list(namespace, ROOT, plus), ['.', '..', 'a', 'b']);
-    await test.rejects(async () => namespace.lookup(ROOT, 'a', root), DecodeError);
-  });
+for (const late of [false, true]) {
+  t.test(
+    `an inode that cannot be read hides no other one${late ? ', however late the index answers' : ''}`,
+    async (test) => {
+      const before = await openPool(test);
+      const ino = await writeFile(before.namespace, ROOT, 'a', Buffer.from('1'));
+      await writeFile(before.namespace, ROOT, 'b', Buffer.from('2'));
+      await before.index.transact((tx) => {
+        tx.put(inodeKey(ino), Buffer.from([99]));
+      });
+      const { namespace } = await openPool(test, {
+        entries: before.log.entries,
+        epoch: 2,
+        ...(late && { wrap: lateIndex }),
+      });
+      for (const plus of [false, true]) test.same(await list(namespace, ROOT, plus), ['.', '..', 'a', 'b']);
+      await test.rejects(async () => namespace.lookup(ROOT, 'a', root), DecodeError);
+    },
+  );
+}
 
 t.test('a rename says which directories have another parent', async (test) => {
   const { namespace } = await openPool(test);
   const a = await namespace.mkdir(ROOT, 'a', 0o755, root);
-const b = await namespace.mkdir(ROOT, 'b', 0o755, root);
+  const b = await namespace.mkdir(ROOT, 'b', 0o755, root);
   const inA = await namespace.mkdir(a.ino, 'x', 0o755, root);
-const inB = await namespace.mkdir(b.ino, 'x', 0o755, root);
+  const inB = await namespace.mkdir(b.ino, 'x', 0o755, root);
   await writeFile(namespace, a.ino, 'file', Buffer.from('1'));
   const exchange = { noReplace: false, exchange: true };
   test.same(await namespace.rename(ROOT, 'b', ROOT, 'c', none, root), [], 'it is where it was');
   test.same(await namespace.rename(a.ino, 'x', a.ino, 'x', none, root), [], 'nothing happens');
   test.same(await namespace.rename(a.ino, 'x', b.ino, 'x', exchange, root), [inA.ino, inB.ino]);
-  test.same(await namespace.rename(a.ino, 'file', b.ino, 'x', exchange, root), [inA.ino], 'and a file goes the other way');
+  test.same(
+    await namespace.rename(a.ino, 'file', b.ino, 'x', exchange, root),
+    [inA.ino],
+    'and a file goes the other way',
+  );
   test.same(await namespace.rename(a.ino, 'x', ROOT, 'y', none, root), [inB.ino]);
   test.same(await namespace.rename(b.ino, 'x', ROOT, 'z', none, root), [], 'a file knows no parent');
 });
@@ -258,8 +284,14 @@ t.test('exchange and no-replace', async (test) => {
   test.equal(must(await namespace.lookup(ROOT, 'file', root), 'the name is there').ino, below.ino);
   test.equal(must(await namespace.lookup(below.ino, '..', root), 'the name is there').ino, ROOT);
   await checkRows(index);
-  test.equal(await codeOf(() => namespace.rename(ROOT, 'file', ROOT, 'dir', { noReplace: true, exchange: false }, root)), 'EEXIST');
-  test.equal(await codeOf(() => namespace.rename(ROOT, 'file', ROOT, 'x', { noReplace: false, exchange: true }, root)), 'ENOENT');
+  test.equal(
+    await codeOf(() => namespace.rename(ROOT, 'file', ROOT, 'dir', { noReplace: true, exchange: false }, root)),
+    'EEXIST',
+  );
+  test.equal(
+    await codeOf(() => namespace.rename(ROOT, 'file', ROOT, 'x', { noReplace: false, exchange: true }, root)),
+    'ENOENT',
+  );
 });
 
 t.test('attributes: modes, owners, times', async (test) => {
@@ -311,7 +343,11 @@ t.test('extended attributes', async (test) => {
   test.equal(await codeOf(() => namespace.setxattr(ino, 'user.a', Buffer.alloc(65_537), 0, root)), 'E2BIG');
   test.equal(await codeOf(() => namespace.setxattr(ino, 'system.nfs4_acl', Buffer.alloc(4), 0, root)), 'ENOTSUP');
   const version = Buffer.from([2, 0, 0, 0]);
-  test.equal(await codeOf(() => namespace.setxattr(ino, 'system.posix_acl_access', version, 0, root)), 'EINVAL', 'an ACL without entries');
+  test.equal(
+    await codeOf(() => namespace.setxattr(ino, 'system.posix_acl_access', version, 0, root)),
+    'EINVAL',
+    'an ACL without entries',
+  );
   test.ok((await namespace.getxattr(ino, 'user.a'))?.equals(Buffer.alloc(65_536, 3)));
   test.equal(await namespace.getxattr(ino, 'user.b'), undefined);
   test.equal((await namespace.getxattr(ino, 'user.empty'))?.length, 0);
@@ -326,7 +362,12 @@ t.test('extended attributes', async (test) => {
 t.test('a read-only pool refuses every change', async (test) => {
   const first = await openPool(test);
   const ino = await writeFile(first.namespace, ROOT, 'f', Buffer.from('content'));
-  const { namespace, log } = await openPool(test, { storage: first.storage, entries: first.log.entries, readOnly: true, epoch: 2 });
+  const { namespace, log } = await openPool(test, {
+    storage: first.storage,
+    entries: first.log.entries,
+    readOnly: true,
+    epoch: 2,
+  });
   const { length } = log.entries;
   test.equal((await contentOf(namespace, ino)).toString(), 'content');
   const changes: (() => unknown)[] = [
@@ -383,5 +424,8 @@ t.test('a new pool that is opened read-only shows an empty root directory', asyn
   const { namespace } = await openPool(t, { readOnly: true });
   const names: string[] = [];
   await namespace.readdir(ROOT, 0, true, ({ name }) => names.push(name) > 0);
-  t.same([(await namespace.getattr(ROOT)).mode, names, await namespace.lookup(ROOT, 'a')], [0o040755, ['.', '..'], undefined]);
+  t.same(
+    [(await namespace.getattr(ROOT)).mode, names, await namespace.lookup(ROOT, 'a')],
+    [0o040755, ['.', '..'], undefined],
+  );
 });

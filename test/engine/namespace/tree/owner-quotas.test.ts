@@ -1,4 +1,7 @@
-/** Tests the quotas of uids, gids and S3 users: what counts, what is refused, and that the totals are right after any change or crash. */
+/**
+ * Tests the quotas of uids, gids and S3 users: what counts, what is refused, and that the totals are right after any
+ * change or crash.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
@@ -40,7 +43,13 @@ async function file({ namespace }: Pool, name: string, bytes: number, caller: Ca
   return attributes.ino;
 }
 
-async function putPart({ store, bucket }: BucketRig, upload: Upload, number: number, bytes: number, owner: Owner): Promise<Part> {
+async function putPart(
+  { store, bucket }: BucketRig,
+  upload: Upload,
+  number: number,
+  bytes: number,
+  owner: Owner,
+): Promise<Part> {
   const data = pattern(bytes, number);
   const draft = await store.draft(bucket, upload.key, bytes, undefined, { upload: upload.id, number }, owner);
   try {
@@ -68,7 +77,10 @@ t.test('files count for their owner and group, once for all links, until they ar
   await file(pool, 'of-root', 9000, root);
   t.equal(await codeOf(() => namespace.setattr(old, { uid: 7 }, root)), 'EDQUOT');
   await namespace.setattr(second, { uid: 7 }, root);
-  t.strictSame([used(pool, 'uid:1000'), used(pool, 'uid:7'), used(pool, 'gid:100')].flat(), [1, 3000, 1, 2000, 2, 5000]);
+  t.strictSame(
+    [used(pool, 'uid:1000'), used(pool, 'uid:7'), used(pool, 'gid:100')].flat(),
+    [1, 3000, 1, 2000, 2, 5000],
+  );
   await limit(pool, 'uid:1000', { bytesMax: 0, inodesMax: 0 });
   const handle = await namespace.open(old, O_WRONLY, ann);
   await namespace.write(old, handle, 0, pattern(3000, 3), ann);
@@ -78,7 +90,10 @@ t.test('files count for their owner and group, once for all links, until they ar
   await namespace.release(old, handle);
   await namespace.idle();
   t.strictSame(used(pool, 'uid:1000'), [0, 0]);
-  t.strictSame([await namespace.ownerQuotas.clear('uid:1000'), await namespace.ownerQuotas.clear('uid:1000')], [true, false]);
+  t.strictSame(
+    [await namespace.ownerQuotas.clear('uid:1000'), await namespace.ownerQuotas.clear('uid:1000')],
+    [true, false],
+  );
   await file(pool, 'free', 9000);
   await checkRows(pool.index);
 });
@@ -88,9 +103,9 @@ t.test('a write fails at once if unwritten data takes the room, and at close if 
   const { namespace } = pool;
   await limit(pool, 'gid:100', { bytesMax: 5000 });
   const a = await file(pool, 'a', 0);
-const b = await file(pool, 'b', 0);
+  const b = await file(pool, 'b', 0);
   const first = await namespace.open(a, O_WRONLY, ann);
-const second = await namespace.open(b, O_WRONLY, ann);
+  const second = await namespace.open(b, O_WRONLY, ann);
   await namespace.write(a, first, 0, pattern(4000, 1), ann);
   t.equal(await codeOf(() => namespace.write(b, second, 0, pattern(1001, 1), ann)), 'EDQUOT');
   await namespace.flush(a, first);
@@ -107,7 +122,7 @@ t.test('the count is right under concurrent changes, and continues after a crash
   const pool = await openPool(t);
   const { namespace } = pool;
   const random = seededRandom(5);
-const inos = new Array<Ino>();
+  const inos = new Array<Ino>();
   for (let at = 0; at < 800; at++) inos.push(await file(pool, `f${at}`, at % 5, at % 2 === 0 ? ann : root));
   const first = pool.log.entries.length;
   const { rows } = namespace.metadataStore.ownerQuotas;
@@ -115,8 +130,9 @@ const inos = new Array<Ino>();
   let during = 0;
   for (let round = 0; round < 12; round++, await systemClock.yield()) {
     if ([...rows.values()].some(isCounting)) during++;
-    for (const at of [round, 400 + round, 799 - round])
+    for (const at of [round, 400 + round, 799 - round]) {
       await namespace.setattr(must(inos[at], 'it exists'), { uid: 1000 * random.below(2), size: 0 }, root);
+    }
     await namespace.unlink(ROOT, `f${100 + 50 * round}`);
     await file(pool, `new${round}`, 7);
   }
@@ -147,7 +163,10 @@ t.test('an S3 user is charged for what the user writes, whoever shares the uid',
   await limit(pool, 'uid:0', { bytesMax: 0 });
   t.strictSame([await put(rig, 'd/a', 200_000, ann), await put(rig, 'b', 200_000, bob)], ['none', 'none']);
   t.strictSame([used(pool, 'user:ann'), used(pool, 'user:bob')].flat(), [2, 200_000, 1, 200_000]);
-  await t.rejects(store.draft(bucket, 'b', 100_001, undefined, undefined, ann), /quota of user "ann" allows 300000 bytes/);
+  await t.rejects(
+    store.draft(bucket, 'b', 100_001, undefined, undefined, ann),
+    /quota of user "ann" allows 300000 bytes/,
+  );
   t.strictSame([await put(rig, 'b', 100_001, ann), await put(rig, 'd/a', 300_000, ann)], ['EDQUOT', 'none']);
   t.strictSame([await put(rig, 'e/', 0, ann), await put(rig, 'f/', 0, ann)], ['none', 'EDQUOT']);
   await t.rejects(store.draft(bucket, 'g', 0, undefined, undefined, ann), /allows 3 inodes/);
@@ -190,7 +209,8 @@ t.test('older versions and parts count, and an object takes the place of its par
   const parts = [await putPart(rig, upload, 1, 20_000, ann), await putPart(rig, upload, 2, 10_000, ann)];
   t.strictSame([used(pool, 'user:ann'), used(pool, 'uid:1000')].flat(), [2, 50_000, 3, 50_000]);
   t.equal(await codeOf(() => putPart(rig, upload, 3, 1, ann)), 'EDQUOT');
-  const complete = (owner: Owner): Promise<string> => codeOf(() => store.uploads.complete(bucket, upload, parts, { owner, etag: 'e-2' }));
+  const complete = (owner: Owner): Promise<string> =>
+    codeOf(() => store.uploads.complete(bucket, upload, parts, { owner, etag: 'e-2' }));
   await limit(pool, 'user:bob', { bytesMax: 29_999 });
   t.strictSame([await complete(bob), await complete(ann)], ['EDQUOT', 'none']);
   await store.delete(bucket, 'key');
@@ -217,7 +237,7 @@ t.test('a snapshot does not count, and a restored file counts for its writer if 
 
 t.test('the usage of other partitions counts, and stays while they do not answer', async (t) => {
   const here = await openPool(t);
-const there = await openPool(t);
+  const there = await openPool(t);
   for (const pool of [here, there]) await limit(pool, 'uid:1000', { bytesMax: 5000 });
   await file(there, 'a', 4000);
   const rounds: (() => void)[] = [];

@@ -16,7 +16,7 @@ t.test('a write is refused early also while what fills the quota waits for room 
   const { namespace, log } = pool;
   const dir = await limited(pool, ROOT, 'dir', 1000);
   const first = await namespace.create(dir, 'a', 0o644, O_RDWR, root);
-const second = await namespace.create(dir, 'b', 0o644, O_RDWR, root);
+  const second = await namespace.create(dir, 'b', 0o644, O_RDWR, root);
   const write = ({ attributes, handle }: typeof first, bytes: number): Promise<string> =>
     codeOf(() => namespace.write(attributes.ino, handle, 0, pattern(bytes, 1), root));
   test.equal(await write(first, 900), 'none');
@@ -31,16 +31,19 @@ const second = await namespace.create(dir, 'b', 0o644, O_RDWR, root);
   test.equal(namespace.metadataStore.quotas.get(dir)?.usedBytes, 1000);
 });
 
-t.test('a quota that is moved while a file of it is written takes nothing from the one that it was in', async (test) => {
-  const pool = await openPool(test);
-  const { namespace } = pool;
-  const outer = await limited(pool, ROOT, 'outer', 100_000);
-  const inner = await limited(pool, outer, 'inner', 100_000);
-  const { attributes, handle } = await namespace.create(inner, 'f', 0o644, O_RDWR, root);
-  await namespace.write(attributes.ino, handle, 0, pattern(60_000, 1), root);
-  await namespace.rename(outer, 'inner', ROOT, 'inner', { noReplace: false, exchange: false }, root);
-  await namespace.flush(attributes.ino, handle);
-  await namespace.release(attributes.ino, handle);
-  test.equal(namespace.metadataStore.quotas.room(outer).bytes, 100_000);
-  test.equal(namespace.metadataStore.quotas.room(inner).bytes, 40_000);
-});
+t.test(
+  'a quota that is moved while a file of it is written takes nothing from the one that it was in',
+  async (test) => {
+    const pool = await openPool(test);
+    const { namespace } = pool;
+    const outer = await limited(pool, ROOT, 'outer', 100_000);
+    const inner = await limited(pool, outer, 'inner', 100_000);
+    const { attributes, handle } = await namespace.create(inner, 'f', 0o644, O_RDWR, root);
+    await namespace.write(attributes.ino, handle, 0, pattern(60_000, 1), root);
+    await namespace.rename(outer, 'inner', ROOT, 'inner', { noReplace: false, exchange: false }, root);
+    await namespace.flush(attributes.ino, handle);
+    await namespace.release(attributes.ino, handle);
+    test.equal(namespace.metadataStore.quotas.room(outer).bytes, 100_000);
+    test.equal(namespace.metadataStore.quotas.room(inner).bytes, 40_000);
+  },
+);

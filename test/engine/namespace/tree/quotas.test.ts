@@ -1,6 +1,6 @@
 /**
- * Tests directory quotas: what counts, what is refused, how usage follows a move, and that the totals are right after any operation or
- * crash.
+ * Tests directory quotas: what counts, what is refused, how usage follows a move, and that the totals are right after
+ * any operation or crash.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -35,7 +35,12 @@ function used({ namespace }: Pool, quota: Ino): [number, number] | undefined {
   return row === undefined ? undefined : [row.usedInodes, row.usedBytes];
 }
 
-async function set(pool: Pool, ino: Ino, inodesMax: number | null = null, bytesMax: number | null = null): Promise<void> {
+async function set(
+  pool: Pool,
+  ino: Ino,
+  inodesMax: number | null = null,
+  bytesMax: number | null = null,
+): Promise<void> {
   await pool.namespace.quotas.set(ino, { inodesMax, bytesMax });
   await pool.namespace.quotas.settled();
 }
@@ -76,7 +81,12 @@ t.test('everything below a directory counts, as it comes, changes and goes', asy
   await namespace.setattr(file, { size: 10_000 }, root);
   await namespace.flush(file, handle);
   test.same(used(pool, dir), [4, 6000]);
-  const copied = await namespace.copyRange({ ino: file, handle, offset: 4000 }, { ino: file, handle, offset: 30_000 }, 6000, root);
+  const copied = await namespace.copyRange(
+    { ino: file, handle, offset: 4000 },
+    { ino: file, handle, offset: 30_000 },
+    6000,
+    root,
+  );
   test.equal(copied, 6000);
   test.same(used(pool, dir), [4, 12_000], 'a copy that shares blobs counts in full');
 
@@ -128,7 +138,11 @@ t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file
   const file = await writeFile(namespace, dir, 'file', pattern(90_000, 1));
   const handle = await namespace.open(file, O_RDWR, root);
   await namespace.write(file, handle, 90_000, pattern(8000, 2), root);
-  test.equal(await codeOf(() => namespace.write(file, handle, 98_000, pattern(3000, 3), root)), 'EDQUOT', 'with what is not committed yet');
+  test.equal(
+    await codeOf(() => namespace.write(file, handle, 98_000, pattern(3000, 3), root)),
+    'EDQUOT',
+    'with what is not committed yet',
+  );
   test.equal(await codeOf(() => namespace.flush(file, handle)), 'EDQUOT', 'reported by close');
   test.equal(await codeOf(() => namespace.fsync(file, handle)), 'EDQUOT', 'and by fsync');
   test.ok((await contentOf(namespace, file)).equals(pattern(90_000, 1)), 'the last committed version stands');
@@ -139,12 +153,16 @@ t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file
   await namespace.flush(file, handle);
   test.same(used(pool, dir), [2, 100_000], 'to the last byte; what is overwritten needs no room');
   test.equal(
-    await codeOf(() => namespace.allocate(file, handle, 100_000, 1, { keepSize: false, punch: false, zero: false }, root)),
+    await codeOf(() =>
+      namespace.allocate(file, handle, 100_000, 1, { keepSize: false, punch: false, zero: false }, root),
+    ),
     'EDQUOT',
   );
   await namespace.setattr(file, { size: 1_000_000 }, root);
   test.equal(
-    await codeOf(() => namespace.copyRange({ ino: file, handle, offset: 0 }, { ino: file, handle, offset: 200_000 }, 5000, root)),
+    await codeOf(() =>
+      namespace.copyRange({ ino: file, handle, offset: 0 }, { ino: file, handle, offset: 200_000 }, 5000, root),
+    ),
     'EDQUOT',
     'copies that share blobs',
   );
@@ -237,7 +255,11 @@ t.test('quotas within quotas: all of them count, each limits', async (test) => {
   );
   await namespace.unlink(inner, 'old', root);
   await writeFile(namespace, outer, 'x', pattern(5000, 4));
-  test.equal(await codeOf(() => namespace.rename(ROOT, 'inner', outer, 'inner', plain, root)), 'EDQUOT', 'only where it fits');
+  test.equal(
+    await codeOf(() => namespace.rename(ROOT, 'inner', outer, 'inner', plain, root)),
+    'EDQUOT',
+    'only where it fits',
+  );
   await checkRows(pool.index);
 
   await namespace.quotas.clear(ROOT);
@@ -251,7 +273,7 @@ t.test('renames and links between quotas', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
   const a = await mkdir(pool, ROOT, 'a');
-const b = await mkdir(pool, ROOT, 'b');
+  const b = await mkdir(pool, ROOT, 'b');
   await set(pool, a, 1000, 100_000);
   await set(pool, b, 1000, 100_000);
   const file = await writeFile(namespace, a, 'file', pattern(3000, 1));
@@ -290,7 +312,11 @@ const b = await mkdir(pool, ROOT, 'b');
     'and changes places',
   );
   for (let i = 10; i < 300; i++) await namespace.mknod(deep, `f${i}`, 0o644, 0, root);
-  test.equal(await codeOf(() => namespace.rename(b, 'file', ROOT, 'tree', plain, root)), 'EXDEV', 'a large one has to be copied');
+  test.equal(
+    await codeOf(() => namespace.rename(b, 'file', ROOT, 'tree', plain, root)),
+    'EXDEV',
+    'a large one has to be copied',
+  );
   test.same(
     [used(pool, a), used(pool, b)],
     [
@@ -332,9 +358,9 @@ t.test('a file with a name in another quota is renamed where it is', async (test
   const pool = await openPool(test);
   const { namespace } = pool;
   const a = await mkdir(pool, ROOT, 'a');
-const b = await mkdir(pool, ROOT, 'b');
+  const b = await mkdir(pool, ROOT, 'b');
   const inA = await mkdir(pool, a, 'deep');
-const ino = await writeFile(namespace, a, 'f', pattern(100, 1));
+  const ino = await writeFile(namespace, a, 'f', pattern(100, 1));
   await namespace.link(ino, b, 'f', root);
   await set(pool, b, 10);
   test.same(used(pool, b), [2, 100], 'it counts there');
@@ -349,7 +375,7 @@ t.test('a file whose name below a quota went counts there until the one that it 
   const pool = await openPool(test);
   const { namespace } = pool;
   const a = await mkdir(pool, ROOT, 'a');
-const b = await mkdir(pool, ROOT, 'b');
+  const b = await mkdir(pool, ROOT, 'b');
   await namespace.link(await writeFile(namespace, a, 'f', pattern(100, 1)), b, 'f', root);
   await set(pool, b, 10);
   await namespace.unlink(b, 'f', root);
@@ -373,7 +399,7 @@ t.test('a tree that is there is counted while it is used; a crash at any point g
   const random = seededRandom(7);
   for (let i = 0; namespace.metadataStore.quotas.get(dir)?.state === 'counting'; i++) {
     const from = folders[random.below(folders.length)] ?? dir;
-const to = folders[random.below(folders.length)] ?? dir;
+    const to = folders[random.below(folders.length)] ?? dir;
     await writeFile(namespace, from, `new${i}`, pattern(10, i));
     await codeOf(() => namespace.rename(from, `new${i}`, to, `moved${i}`, plain, root));
     await codeOf(() => namespace.rename(from, `n${i}`, ROOT, `out${i}`, plain, root));
@@ -417,7 +443,12 @@ t.test('set again while it is being cleared, and cleared while it is being count
   await namespace.quotas.clear(dir);
   await namespace.quotas.set(dir, { bytesMax: 700 });
   await namespace.quotas.settled();
-  test.match(namespace.metadataStore.quotas.get(dir), { state: 'active', usedInodes: 601, bytesMax: 700, inodesMax: undefined });
+  test.match(namespace.metadataStore.quotas.get(dir), {
+    state: 'active',
+    usedInodes: 601,
+    bytesMax: 700,
+    inodesMax: undefined,
+  });
   test.equal(await codeOf(() => namespace.quotas.set(ROOT + 1000, {})), 'ENOENT');
   const file = must(await namespace.lookup(dir, 'n1', root), 'the name is there').ino;
   test.equal(await codeOf(() => namespace.quotas.set(file, {})), 'ENOTDIR');

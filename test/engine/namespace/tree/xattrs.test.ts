@@ -7,12 +7,15 @@ import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../../.
 import { checkRows } from '../check.js';
 import { codeOf, countScanned, openPool, pattern, root, ROOT, rowsByTable, writeFile, type Pool } from '../fixture.js';
 
-const named = (number: number, letters = 0): string => `user.${'n'.repeat(letters)}${number.toString().padStart(5, '0')}`;
+const named = (number: number, letters = 0): string =>
+  `user.${'n'.repeat(letters)}${number.toString().padStart(5, '0')}`;
 
 /** Sets attributes until there is no room; how many there are then. */
 async function fill({ namespace }: Pool, ino: number, valueBytes: number, letters: number): Promise<number> {
   for (let number = 0; ; number++) {
-    const code = await codeOf(() => namespace.setxattr(ino, named(number, letters), pattern(valueBytes, number), 0, root));
+    const code = await codeOf(() =>
+      namespace.setxattr(ino, named(number, letters), pattern(valueBytes, number), 0, root),
+    );
     if (code === 'ENOSPC') return number;
     if (code !== 'none') throw new Error(`attribute ${number}: ${code}`);
   }
@@ -27,7 +30,7 @@ for (const { kind, valueBytes, letters, most } of [
   },
   { kind: 'many', valueBytes: 1, letters: 0, most: XATTRS_BYTES_MAX / XATTR_ROW_BYTES },
   { kind: 'long names', valueBytes: 1, letters: 240, most: XATTR_LIST_BYTES_MAX / (240 + 11) },
-])
+]) {
   t.test(`${kind}: as many as may be, whichever process counts them`, async (test) => {
     const pool = await openPool(test);
     const { namespace, index, log, storage } = pool;
@@ -37,11 +40,18 @@ for (const { kind, valueBytes, letters, most } of [
     const names = Array.from({ length: count }, (_, number) => named(number, letters));
     test.same(await namespace.listxattr(ino), names);
     await namespace.setxattr(ino, named(3, letters), pattern(valueBytes, 77), 0, root);
-    test.ok((await namespace.getxattr(ino, named(3, letters)))?.equals(pattern(valueBytes, 77)), 'one of them may change');
+    test.ok(
+      (await namespace.getxattr(ino, named(3, letters)))?.equals(pattern(valueBytes, 77)),
+      'one of them may change',
+    );
     await namespace.removexattr(ino, named(5, letters), root);
     await namespace.setxattr(ino, named(5, letters), pattern(valueBytes, 78), 0, root);
     const another = named(count, letters);
-    test.equal(await codeOf(() => namespace.setxattr(ino, another, pattern(valueBytes, 1), 0, root)), 'ENOSPC', 'one for another');
+    test.equal(
+      await codeOf(() => namespace.setxattr(ino, another, pattern(valueBytes, 1), 0, root)),
+      'ENOSPC',
+      'one for another',
+    );
     const later = await openPool(test, { entries: log.entries, storage, epoch: 2 });
     test.equal(
       await codeOf(() => later.namespace.setxattr(ino, another, pattern(valueBytes, 1), 0, root)),
@@ -53,6 +63,7 @@ for (const { kind, valueBytes, letters, most } of [
     await namespace.unlink(ROOT, 'f', root);
     test.equal((await rowsByTable(index)).get('x'), undefined, 'all go with the file');
   });
+}
 
 t.test('a file that got more than that from an earlier version keeps them', async (test) => {
   const pool = await openPool(test);
@@ -98,7 +109,10 @@ t.test('ACLs have room beside as many others as may be, and one that is not ther
     acls,
   );
   const bytes = names.reduce((sum, name) => sum + name.length + 1, 0);
-  test.ok(bytes <= XATTR_LIST_BYTES_MAX && bytes > XATTR_LIST_BYTES_MAX - named(0).length - 1, `names of ${bytes} bytes`);
+  test.ok(
+    bytes <= XATTR_LIST_BYTES_MAX && bytes > XATTR_LIST_BYTES_MAX - named(0).length - 1,
+    `names of ${bytes} bytes`,
+  );
   await checkRows(index);
 });
 
@@ -106,10 +120,14 @@ t.test('a new one has none of the others read', async (test) => {
   const pool = await openPool(test);
   const ino = await writeFile(pool.namespace, ROOT, 'f', Buffer.from('x'));
   const scanned = countScanned(pool.working);
-  for (let number = 0; number < 100; number++) await pool.namespace.setxattr(ino, named(number), pattern(10, number), 0, root);
+  for (let number = 0; number < 100; number++) {
+    await pool.namespace.setxattr(ino, named(number), pattern(10, number), 0, root);
+  }
   test.equal(scanned.rows, 0);
   await pool.namespace.removexattr(ino, named(7), root);
   scanned.rows = 0;
-  for (let number = 100; number < 200; number++) await pool.namespace.setxattr(ino, named(number), pattern(10, number), 0, root);
+  for (let number = 100; number < 200; number++) {
+    await pool.namespace.setxattr(ino, named(number), pattern(10, number), 0, root);
+  }
   test.equal(scanned.rows, 99, 'counted once after one went');
 });

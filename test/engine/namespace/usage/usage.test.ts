@@ -1,4 +1,7 @@
-/** Tests that the pool knows what its space is used for, and learns it again after a program has changed the index without telling. */
+/**
+ * Tests that the pool knows what its space is used for, and learns it again after a program has changed the index
+ * without telling.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
@@ -9,7 +12,18 @@ import { decodeUsage, usageSurveyKey } from '../../../../src/metadata/index/sche
 import { encodeSetting } from '../../../../src/metadata/index/schema/pool-rows.js';
 import { owner, putObject } from '../../../simulation/clients/object-writes.js';
 import { checkRows } from '../check.js';
-import { collect, contentOf, damageRow, O_RDWR, openPool, pattern, root, ROOT, writeFile, type Pool } from '../fixture.js';
+import {
+  collect,
+  contentOf,
+  damageRow,
+  O_RDWR,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+} from '../fixture.js';
 
 const BLOB = 64 * KiB;
 const NO_LOCK = { retention: undefined, legalHold: false };
@@ -53,7 +67,11 @@ t.test('data that a copy shares is unused only when both have dropped it', async
   const second = await copy(pool, first, 'second');
   t.same(await useOf(pool), { live: 64, history: 0, unused: 0 });
   await punch(pool, first, 0, 48 * KiB);
-  t.equal((await pool.namespace.space.totalsOf()).sparseDiskBytes, 0, 'nothing is promised before the blob is measured');
+  t.equal(
+    (await pool.namespace.space.totalsOf()).sparseDiskBytes,
+    0,
+    'nothing is promised before the blob is measured',
+  );
   t.same(await useOf(pool), { live: 64, history: 0, unused: 0 });
   await punch(pool, second, 0, 40 * KiB);
   t.same(await useOf(pool), { live: 24, history: 0, unused: 40 });
@@ -75,7 +93,12 @@ t.test('what a snapshot keeps is history until the snapshot is deleted', async (
 t.test('an older version is history, and live again when it becomes the current one', async (t) => {
   const pool = await openPool(t);
   const { objects } = pool.namespace;
-  const bucket = await objects.buckets.create({ name: 'bucket', owner: 'ann', creator: owner, versioning: { state: 'enabled' } });
+  const bucket = await objects.buckets.create({
+    name: 'bucket',
+    owner: 'ann',
+    creator: owner,
+    versioning: { state: 'enabled' },
+  });
   await putObject(objects, bucket, 'key', pattern(BLOB, 1), NO_LOCK);
   const { version } = await putObject(objects, bucket, 'key', pattern(32 * KiB, 2), NO_LOCK);
   t.same(await useOf(pool), { live: 32, history: 64, unused: 0 });
@@ -84,7 +107,9 @@ t.test('an older version is history, and live again when it becomes the current 
 });
 
 /** Returns a pool with three blobs, of which one is whole, one is partly unused, and one is gone. */
-async function used(test: Parameters<typeof openPool>[0]): Promise<{ pool: Pool; before: Map<number, { key: Buffer; value: Buffer }[]> }> {
+async function used(
+  test: Parameters<typeof openPool>[0],
+): Promise<{ pool: Pool; before: Map<number, { key: Buffer; value: Buffer }[]> }> {
   const pool = await openPool(test);
   const ino = await writeFile(pool.namespace, ROOT, 'f', pattern(3 * BLOB, 1));
   const before = new Map<number, { key: Buffer; value: Buffer }[]>();
@@ -96,22 +121,26 @@ async function used(test: Parameters<typeof openPool>[0]): Promise<{ pool: Pool;
 
 const AFTER = { live: 80, history: 0, unused: 48 };
 
-for (const keepsOldRows of [false, true])
-  t.test(`the rows are rebuilt after a release that ${keepsOldRows ? 'has left them as they were' : 'never had them'}`, async (t) => {
-    const { pool, before } = await used(t);
-    await pool.namespace.close();
-    await pool.index.transact(async (tx) => {
-      for (const table of HINTS) {
-        for (const { key } of await tx.scan(tableRange(table, 1000))) tx.delete(key);
-        for (const { key, value } of keepsOldRows ? must(before.get(table), 'it was read') : []) tx.put(key, value);
-      }
-      if (keepsOldRows) tx.put(usageSurveyKey(), encodeSetting(JSON.stringify({ epoch: 1, next: null })));
-      else tx.delete(usageSurveyKey());
-    });
-    const next = await openPool(t, { entries: pool.log.entries, storage: pool.storage, epoch: 3, previousEpoch: 2 });
-    t.notOk(await next.namespace.meter.isCurrent());
-    t.same(await useOf(next), AFTER);
-  });
+for (const keepsOldRows of [false, true]) {
+  t.test(
+    `the rows are rebuilt after a release that ${keepsOldRows ? 'has left them as they were' : 'never had them'}`,
+    async (t) => {
+      const { pool, before } = await used(t);
+      await pool.namespace.close();
+      await pool.index.transact(async (tx) => {
+        for (const table of HINTS) {
+          for (const { key } of await tx.scan(tableRange(table, 1000))) tx.delete(key);
+          for (const { key, value } of keepsOldRows ? must(before.get(table), 'it was read') : []) tx.put(key, value);
+        }
+        if (keepsOldRows) tx.put(usageSurveyKey(), encodeSetting(JSON.stringify({ epoch: 1, next: null })));
+        else tx.delete(usageSurveyKey());
+      });
+      const next = await openPool(t, { entries: pool.log.entries, storage: pool.storage, epoch: 3, previousEpoch: 2 });
+      t.notOk(await next.namespace.meter.isCurrent());
+      t.same(await useOf(next), AFTER);
+    },
+  );
+}
 
 t.test('a start after a daemon that has kept the rows compares nothing', async (t) => {
   const { pool } = await used(t);
@@ -120,7 +149,7 @@ t.test('a start after a daemon that has kept the rows compares nothing', async (
   t.ok(await next.namespace.meter.isCurrent());
 });
 
-for (const name of ['backReference', 'blobUsage', 'sparseBlob', 'spaceTotals'] as const)
+for (const name of ['backReference', 'blobUsage', 'sparseBlob', 'spaceTotals'] as const) {
   t.test(`check finds and repairs a damaged row of the table ${name}`, async (t) => {
     const { pool } = await used(t);
     await damageRow(pool.index, tableRange(TABLES[name], 1));
@@ -132,3 +161,4 @@ for (const name of ['backReference', 'blobUsage', 'sparseBlob', 'spaceTotals'] a
     t.ok((await next.namespace.space.totalsOf()).sparseDiskBytes > 0);
     t.match(await next.namespace.packer.repackAll(), { sparsePacks: 1 });
   });
+}

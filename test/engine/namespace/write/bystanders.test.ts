@@ -3,7 +3,7 @@ import t from 'tap';
 import { codeOf, O_RDONLY, O_RDWR, openPool, pattern, root, ROOT, writeFile } from '../fixture.js';
 import { newTable, next, opened } from '../files/next-process.js';
 
-for (const saves of ['fsync', 'flush'] as const)
+for (const saves of ['fsync', 'flush'] as const) {
   t.test(`a log that somebody follows, after the pool was full: ${saves}`, async (t) => {
     const tables = [newTable(), newTable()] as const;
     const pool = await openPool(t, { unsaved: tables[0], written: tables[1] });
@@ -23,12 +23,19 @@ for (const saves of ['fsync', 'flush'] as const)
     await namespace.write(ino, second, 0, pattern(500, 3), root);
     t.equal(await codeOf(() => namespace.fsync(ino, second)), 'none');
 
-    const { namespace: after } = await next(t, pool, tables[0], [opened(ino, follower, false), opened(ino, second)], tables[1]);
+    const { namespace: after } = await next(
+      t,
+      pool,
+      tables[0],
+      [opened(ino, follower, false), opened(ino, second)],
+      tables[1],
+    );
     t.equal(await codeOf(() => after.read(ino, second, 0, 10)), 'none', 'all that it wrote is there');
     t.equal(await codeOf(() => after.flush(ino, second)), 'none', 'a child of it ends');
     t.equal(await codeOf(() => after.fsync(ino, second)), 'none');
     t.equal(await codeOf(() => after.fsync(ino, second)), 'none', 'again');
   });
+}
 
 t.test('an idle writer that came after the loss', async (t) => {
   const tables = [newTable(), newTable()] as const;

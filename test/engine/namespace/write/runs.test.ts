@@ -1,4 +1,7 @@
-/** Tests the order and the size of the blobs of files that are written side by side, and that no held window is lost or waits for ever. */
+/**
+ * Tests the order and the size of the blobs of files that are written side by side, and that no held window is lost or
+ * waits for ever.
+ */
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { KiB } from '../../../../src/base/limits.js';
@@ -12,7 +15,11 @@ const STEP = WINDOW / 8;
 
 async function writers(test: Test, count: number, windows: number, budgetWindows: number, clock?: ManualClock) {
   const storage = new MemoryStorage(WINDOW);
-  const pool = await openPool(test, { storage, ...(clock && { clock }), settings: { writeBackBytesMax: budgetWindows * WINDOW } });
+  const pool = await openPool(test, {
+    storage,
+    ...(clock && { clock }),
+    settings: { writeBackBytesMax: budgetWindows * WINDOW },
+  });
   const { namespace } = pool;
   const files: { ino: number; handle: number; content: Buffer; at: number }[] = [];
   for (let n = 0; n < count; n++) {
@@ -21,12 +28,13 @@ async function writers(test: Test, count: number, windows: number, budgetWindows
   }
   /** The files take turns, in steps much smaller than a window. */
   const writeUpTo = async (end: number): Promise<void> => {
-    while (files.some(({ at }) => at < end))
+    while (files.some(({ at }) => at < end)) {
       for (const file of files) {
         await namespace.write(file.ino, file.handle, file.at, file.content.subarray(file.at, file.at + STEP), root);
         file.at += STEP;
         await setImmediate();
       }
+    }
   };
   const flush = async (): Promise<void> => {
     for (const { ino, handle } of files) await namespace.flush(ino, handle);
@@ -62,7 +70,9 @@ t.test('held windows are read back, and a commit stores them', async (t) => {
   const { namespace, storage, files, writeUpTo, flush, intact } = await writers(t, 2, 2, 64);
   await writeUpTo(2 * WINDOW);
   t.equal(storage.blobs.size, 2, 'those of the second file are held');
-  for (const { ino, handle, content } of files) t.ok((await readAll(namespace, ino, handle, 0, 2 * WINDOW)).equals(content));
+  for (const { ino, handle, content } of files) {
+    t.ok((await readAll(namespace, ino, handle, 0, 2 * WINDOW)).equals(content));
+  }
   await flush();
   t.equal(storage.blobs.size, 4);
   t.same(await intact(), [true, true]);
@@ -90,7 +100,13 @@ t.test('the rest of a window that a commit has cut is stored as soon as it is co
   );
   for (const { ino, handle, content } of files) {
     t.ok((await readAll(namespace, ino, handle, 0, 2 * WINDOW)).equals(content), 'before the commit');
-    await namespace.write(ino, handle, 3 * STEP, content.fill(7, 3 * STEP, 3 * STEP + 100).subarray(3 * STEP, 3 * STEP + 100), root);
+    await namespace.write(
+      ino,
+      handle,
+      3 * STEP,
+      content.fill(7, 3 * STEP, 3 * STEP + 100).subarray(3 * STEP, 3 * STEP + 100),
+      root,
+    );
   }
   await flush();
   t.same(await intact(), [true]);
@@ -101,7 +117,9 @@ t.test('a failed store of a held window fails its file alone, and strands nothin
   await writeUpTo(3 * WINDOW);
   storage.failStores = { count: 1, code: 'EIO' };
   const flushed = [];
-  for (const { ino, handle } of files) flushed.push(await (async () => namespace.flush(ino, handle))().then(() => 'ok', String));
+  for (const { ino, handle } of files) {
+    flushed.push(await (async () => namespace.flush(ino, handle))().then(() => 'ok', String));
+  }
   t.match(flushed, ['ok', /Error/]);
   t.same(await intact(), [true, false]);
   await collect(pool);

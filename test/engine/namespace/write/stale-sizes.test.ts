@@ -1,11 +1,23 @@
 /**
- * Tests stale sizes. After a write-back that changed a file's size is lost, the kernel keeps that size and sends later writes at offsets
- * based on it. The result must never be a file that no program wrote, such as zeros in place of the lost data or a new end on an old
- * beginning.
+ * Tests stale sizes. After a write-back that changed a file's size is lost, the kernel keeps that size and sends later
+ * writes at offsets based on it. The result must never be a file that no program wrote, such as zeros in place of the
+ * lost data or a new end on an old beginning.
  */
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
-import { codeOf, contentOf, O_RDWR, O_TRUNC, openPool, pattern, root, ROOT, writeFile, type Pool, type PoolSettings } from '../fixture.js';
+import {
+  codeOf,
+  contentOf,
+  O_RDWR,
+  O_TRUNC,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+  type PoolSettings,
+} from '../fixture.js';
 
 const OLD = pattern(10_000, 1);
 const LOST_END = 30_000;
@@ -47,7 +59,11 @@ t.test('a writer that filled the pool is not told of a broken disk', async (test
   await namespace.write(ino, handle, 0, pattern(LOST_END, 1), root);
   test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'ENOSPC');
   await namespace.write(ino, handle, LOST_END, pattern(100, 2), root);
-  test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'ENOSPC', 'what is written behind that is refused for the same reason');
+  test.equal(
+    await codeOf(() => namespace.fsync(ino, handle)),
+    'ENOSPC',
+    'what is written behind that is refused for the same reason',
+  );
 });
 
 t.test('by another handle, a longer length, or a copied range: the same', async (test) => {
@@ -81,7 +97,11 @@ t.test('a program that keeps writing long after the error, such as a logger, lea
   test.ok((await contentOf(namespace, ino)).equals(OLD));
   test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'EIO', 'the other one has it open as well');
   test.equal(await append(handle), 'none');
-  test.ok((await contentOf(namespace, ino)).equals(Buffer.concat([OLD, Buffer.alloc(LOST_END - OLD.length), Buffer.from('line')])));
+  test.ok(
+    (await contentOf(namespace, ino)).equals(
+      Buffer.concat([OLD, Buffer.alloc(LOST_END - OLD.length), Buffer.from('line')]),
+    ),
+  );
   await namespace.release(ino, handle);
 });
 
@@ -104,7 +124,7 @@ t.test('a program that only has a log open for writing does not block it, and ge
   const { namespace, storage } = await openPool(test, { clock });
   const ino = await writeFile(namespace, ROOT, 'log', OLD);
   const writer = await namespace.open(ino, O_RDWR, root);
-const idle = await namespace.open(ino, O_RDWR, root);
+  const idle = await namespace.open(ino, O_RDWR, root);
   const append = async (at: number, line: string): Promise<string> => {
     await namespace.write(ino, writer, at, Buffer.from(line), root);
     return codeOf(() => namespace.fsync(ino, writer));
@@ -120,7 +140,11 @@ const idle = await namespace.open(ino, O_RDWR, root);
   test.equal(await append(LOST_END, 'he may have written it before he could be told'), 'EIO');
   laterMs = 80_000;
   test.equal(await append(LOST_END, 'line'), 'none');
-  test.ok((await contentOf(namespace, ino)).equals(Buffer.concat([OLD, Buffer.alloc(LOST_END - OLD.length), Buffer.from('line')])));
+  test.ok(
+    (await contentOf(namespace, ino)).equals(
+      Buffer.concat([OLD, Buffer.alloc(LOST_END - OLD.length), Buffer.from('line')]),
+    ),
+  );
   for (const handle of [idle, late]) {
     test.equal(await codeOf(() => namespace.getattr(ino, handle)), 'EIO', 'as before a write');
     test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'EIO');
@@ -141,7 +165,9 @@ t.test('what is lost is written again, in any order: it is the file', async (tes
   await namespace.write(ino, handle, 50_000, Buffer.from('sparse'), root);
   await namespace.fsync(ino, handle, false);
   test.ok(
-    (await contentOf(namespace, ino)).equals(Buffer.concat([all, Buffer.alloc(50_000 - all.length), Buffer.from('sparse')])),
+    (await contentOf(namespace, ino)).equals(
+      Buffer.concat([all, Buffer.alloc(50_000 - all.length), Buffer.from('sparse')]),
+    ),
     'a hole that a program leaves by itself is its own matter',
   );
   await namespace.release(ino, handle);
@@ -173,7 +199,9 @@ t.test('cut to what is there, or forgotten by the kernel: as any other file', as
     await namespace.flush(ino, next);
     await namespace.release(ino, next);
     test.ok(
-      (await contentOf(namespace, ino)).equals(Buffer.concat([OLD.subarray(0, size), Buffer.alloc(40_000 - size), Buffer.from('far')])),
+      (await contentOf(namespace, ino)).equals(
+        Buffer.concat([OLD.subarray(0, size), Buffer.alloc(40_000 - size), Buffer.from('far')]),
+      ),
       way,
     );
   }
@@ -269,7 +297,8 @@ t.test('no majority for a moment, while a content is replaced: the old one stand
   const { namespace, log } = await openPool(test);
   const ino = await writeFile(namespace, ROOT, 'f', OLD);
   const handle = await namespace.open(ino, O_RDWR | O_TRUNC, root);
-  const write = (at: number): Promise<string> => codeOf(() => namespace.write(ino, handle, at, pattern(2000, at), root));
+  const write = (at: number): Promise<string> =>
+    codeOf(() => namespace.write(ino, handle, at, pattern(2000, at), root));
   test.equal(await write(0), 'none');
   log.writable = false;
   test.equal(await write(2000), 'EROFS');
@@ -311,6 +340,8 @@ t.test('a length that is refused while it is committed: the kernel keeps the one
     const kept = Buffer.concat([OLD, written]);
     const expected = Buffer.concat([kept, Buffer.alloc(30_000 - kept.length), Buffer.from('behind')]);
     test.ok((await contentOf(namespace, ino)).equals(expected));
-    for (const open of [handle, next]) if (open !== undefined) await namespace.release(ino, open);
+    for (const open of [handle, next]) {
+      if (open !== undefined) await namespace.release(ino, open);
+    }
   }
 });

@@ -1,4 +1,7 @@
-/** Tests locks in memory (I12): what they refuse, what they still allow, and that the table of locked entries stays right. */
+/**
+ * Tests locks in memory (I12): what they refuse, what they still allow, and that the table of locked entries stays
+ * right.
+ */
 import t from 'tap';
 import { seededRandom, systemClock, type Clock } from '../../../../src/base/async/clock.js';
 import { check } from '../../../../src/engine/durability/check/check.js';
@@ -39,7 +42,11 @@ const inDays = (days: number, mode: 'governance' | 'compliance' = 'governance'):
   retention: { mode, untilMs: toMs(systemClock.now()) + days * DAY_MS },
 });
 
-async function lockTree({ namespace }: Pool, ino: Ino, lock: LockChange): Promise<{ changed: number; refused: number }> {
+async function lockTree(
+  { namespace }: Pool,
+  ino: Ino,
+  lock: LockChange,
+): Promise<{ changed: number; refused: number }> {
   let step = await namespace.locker.set(ino, undefined, lock);
   let { changed, refused } = step;
   while (step.cursor.length > 0) {
@@ -54,15 +61,20 @@ const findings = async ({ index }: Pool): Promise<string[]> =>
   (await check({ index, clock: systemClock })).findings.map(({ code }) => code);
 
 /** Makes /a/b/file, /a/b/other and a clock that a test can advance. */
-async function tree(test: Test): Promise<Pool & { a: Ino; b: Ino; file: Ino; other: Ino; advance: (days: number) => void }> {
+async function tree(
+  test: Test,
+): Promise<Pool & { a: Ino; b: Ino; file: Ino; other: Ino; advance: (days: number) => void }> {
   let aheadSeconds = 0;
-  const clock: Clock = { ...systemClock, now: () => ({ ...systemClock.now(), seconds: systemClock.now().seconds + aheadSeconds }) };
+  const clock: Clock = {
+    ...systemClock,
+    now: () => ({ ...systemClock.now(), seconds: systemClock.now().seconds + aheadSeconds }),
+  };
   const pool = await openPool(test, { clock });
   const { namespace } = pool;
   const a = (await namespace.mkdir(ROOT, 'a', 0o755, root)).ino;
   const b = (await namespace.mkdir(a, 'b', 0o755, root)).ino;
   const file = await writeFile(namespace, b, 'file', data);
-const other = await writeFile(namespace, b, 'other', data);
+  const other = await writeFile(namespace, b, 'other', data);
   await namespace.setxattr(file, 'user.old', Buffer.from('1'), 0, root);
   return { ...pool, a, b, file, other, advance: (days) => (aheadSeconds += days * 86_400) };
 }
@@ -75,12 +87,12 @@ const LOCKS = {
   append: { appendOnly: true },
 };
 
-for (const [kind, lock] of Object.entries(LOCKS))
+for (const [kind, lock] of Object.entries(LOCKS)) {
   t.test(`${kind}: every change fails, also through an earlier handle, until the lock ends`, async (t) => {
     const pool = await tree(t);
     const { namespace, a, b, file, other } = pool;
     const handle = await namespace.open(file, O_RDWR, root);
-const source = await namespace.open(other, O_RDONLY, root);
+    const source = await namespace.open(other, O_RDONLY, root);
     await namespace.locker.set(file, undefined, lock);
     const before = await namespace.getattr(file);
     const changes: Record<string, () => unknown> = {
@@ -90,7 +102,8 @@ const source = await namespace.open(other, O_RDONLY, root);
       write: () => namespace.write(file, handle, 0, Buffer.from('x'), root),
       truncate: () => namespace.setattr(file, { size: 9000 }, root, handle),
       punch: () => namespace.allocate(file, handle, 0, 10, { keepSize: true, punch: true, zero: false }, root),
-      copy: () => namespace.copyRange({ ino: other, handle: source, offset: 1 }, { ino: file, handle, offset: 0 }, 10, root),
+      copy: () =>
+        namespace.copyRange({ ino: other, handle: source, offset: 1 }, { ino: file, handle, offset: 0 }, 10, root),
       chmod: () => namespace.setattr(file, { mode: 0o600 }, root),
       chown: () => namespace.setattr(file, { uid: 5 }, root),
       utimes: () => namespace.setattr(file, { mtime: { seconds: 1, nanoseconds: 0 }, ctime: systemClock.now() }, root),
@@ -106,7 +119,10 @@ const source = await namespace.open(other, O_RDONLY, root);
     };
     for (const [name, change] of Object.entries(changes)) t.equal(await codeOf(change), 'EPERM', name);
     await namespace.mkdir(ROOT, 'empty', 0o755, root);
-    t.equal(await codeOf(() => namespace.rename(ROOT, 'empty', ROOT, 'a', { ...PLAIN, exchange: true }, root)), 'EPERM');
+    t.equal(
+      await codeOf(() => namespace.rename(ROOT, 'empty', ROOT, 'a', { ...PLAIN, exchange: true }, root)),
+      'EPERM',
+    );
     t.same(await namespace.getattr(file), before);
     t.equal(before.fleeting, true, 'the kernel must ask before each write');
     t.same(await contentOf(namespace, file), data);
@@ -116,24 +132,32 @@ const source = await namespace.open(other, O_RDONLY, root);
 
     pool.advance(2);
     await namespace.locker.set(file, undefined, { legalHold: false, immutable: false, appendOnly: false });
-    for (const [name, change] of Object.entries(changes)) if (!['exchange', 'replace', 'unlink'].includes(name)) await change();
+    for (const [name, change] of Object.entries(changes)) {
+      if (!['exchange', 'replace', 'unlink'].includes(name)) await change();
+    }
     t.same(await findings(pool), []);
     await namespace.unlink(b, 'renamed', root);
     await namespace.unlink(ROOT, 'second', root);
     t.equal((await rowsByTable(pool.index)).get('W'), undefined);
   });
+}
 
 t.test('the guard refuses a transaction that no operation has checked', async (t) => {
   for (const lock of [inDays(1), { appendOnly: true }]) {
     const { namespace, file } = await tree(t);
     await namespace.locker.set(file, undefined, lock);
     const run = (body: (change: MetadataTransaction, row: InodeRow) => unknown): Promise<string> =>
-      codeOf(() => namespace.metadataStore.change(async (change) => body(change, (await change.inode(file)) as InodeRow)));
+      codeOf(() =>
+        namespace.metadataStore.change(async (change) => body(change, (await change.inode(file)) as InodeRow)),
+      );
     t.equal(await run((change, row) => clearRange(change, row, 0, 10)), 'EPERM');
     t.equal(await run((change) => change.deleteInode(file)), 'EPERM');
-    for (const fields of [{ size: 1 }, { generation: 9 }, { mode: 0o100777 }, { gid: 1 }, { links: 2 }])
+    for (const fields of [{ size: 1 }, { generation: 9 }, { mode: 0o100777 }, { gid: 1 }, { links: 2 }]) {
       t.equal(await run((change, row) => change.putInode(changedInode(row, fields))), 'EPERM', JSON.stringify(fields));
-    if ('retention' in lock) t.equal(await run((change, row) => change.putInode(changedInode(row, { lockedUntilMs: 1 }))), 'EPERM');
+    }
+    if ('retention' in lock) {
+      t.equal(await run((change, row) => change.putInode(changedInode(row, { lockedUntilMs: 1 }))), 'EPERM');
+    }
   }
 });
 
@@ -143,19 +167,27 @@ t.test("retention follows S3's rules", async (t) => {
   const done = await set(inDays(5));
   t.not(done, 'EPERM');
   for (const lock of [inDays(4), { retention: null }, inDays(6, 'compliance')]) t.equal(await set(lock), 'EPERM');
-  for (const lock of [inDays(6), { ...inDays(2), bypassGovernance: true }, { ...inDays(3, 'compliance'), bypassGovernance: true }])
+  for (const lock of [
+    inDays(6),
+    { ...inDays(2), bypassGovernance: true },
+    { ...inDays(3, 'compliance'), bypassGovernance: true },
+  ]) {
     t.equal(await set(lock), done);
-  for (const lock of [inDays(2, 'compliance'), inDays(9), { retention: null }])
+  }
+  for (const lock of [inDays(2, 'compliance'), inDays(9), { retention: null }]) {
     t.equal(await set({ ...lock, bypassGovernance: true }), 'EPERM');
+  }
   t.equal(await set(inDays(4, 'compliance')), done);
-  for (const immutable of [true, false]) await namespace.setattr(file, { chattr: { immutable, appendOnly: false } }, root);
+  for (const immutable of [true, false]) {
+    await namespace.setattr(file, { chattr: { immutable, appendOnly: false } }, root);
+  }
   t.equal(await codeOf(() => namespace.unlink(b, 'file', root)), 'EPERM', 'chattr -i lifts no retention');
 });
 
 t.test('writes before the lock are kept; later pages are dropped, and only their writer gets the error', async (t) => {
   const { namespace, file, invalidated } = await tree(t);
   const writer = await namespace.open(file, O_RDWR, root);
-const reader = await namespace.open(file, O_RDONLY, root);
+  const reader = await namespace.open(file, O_RDONLY, root);
   await namespace.write(file, writer, 0, Buffer.from('in the daemon'), kernel);
   const flushKernel = async (): Promise<void> => {
     t.equal(await codeOf(() => namespace.getattr(file, writer)), 'EPERM', 'no new write gets into the cache');
@@ -163,7 +195,10 @@ const reader = await namespace.open(file, O_RDONLY, root);
   };
   await namespace.setattr(file, { chattr: { immutable: true, appendOnly: false } }, { ...root, flushKernel });
   const { mtime } = await namespace.getattr(file);
-  t.match(await namespace.setattr(file, { mtime: { seconds: 7, nanoseconds: 0 }, ctime: systemClock.now() }, kernel, writer), { mtime });
+  t.match(
+    await namespace.setattr(file, { mtime: { seconds: 7, nanoseconds: 0 }, ctime: systemClock.now() }, kernel, writer),
+    { mtime },
+  );
   await namespace.flush(file, writer);
   t.equal(await codeOf(() => namespace.write(file, writer, 0, Buffer.from('mapped'), kernel)), 'EPERM');
   t.same(invalidated, [file]);
@@ -194,24 +229,27 @@ t.test('an append-only file takes whole pages in any order, but no change to its
   t.same(await findings(pool), []);
 });
 
-t.test('directories: immutable takes no entry, append-only loses none, and a retained one takes and loses unlocked files', async (t) => {
-  const { namespace, b } = await tree(t);
-  const attempt = async (lock: LockChange, name: string): Promise<boolean[]> => {
-    await namespace.locker.set(b, undefined, lock);
-    const changes = [
-      () => namespace.mkdir(b, name, 0o755, root),
-      () => namespace.rename(b, 'other', b, 'file', PLAIN, root),
-      () => namespace.setattr(b, { mtime: { seconds: 1, nanoseconds: 0 } }, root),
-      () => namespace.setattr(b, { mode: 0o700 }, root),
-    ];
-    const refused = [];
-    for (const change of changes) refused.push((await codeOf(change)) === 'EPERM');
-    return refused;
-  };
-  t.same(await attempt({ immutable: true }, 'x'), [true, true, true, true]);
-  t.same(await attempt({ immutable: false, appendOnly: true }, 'y'), [false, true, true, true]);
-  t.same(await attempt({ appendOnly: false, ...inDays(1) }, 'z'), [false, false, false, true]);
-});
+t.test(
+  'directories: immutable takes no entry, append-only loses none, and a retained one takes and loses unlocked files',
+  async (t) => {
+    const { namespace, b } = await tree(t);
+    const attempt = async (lock: LockChange, name: string): Promise<boolean[]> => {
+      await namespace.locker.set(b, undefined, lock);
+      const changes = [
+        () => namespace.mkdir(b, name, 0o755, root),
+        () => namespace.rename(b, 'other', b, 'file', PLAIN, root),
+        () => namespace.setattr(b, { mtime: { seconds: 1, nanoseconds: 0 } }, root),
+        () => namespace.setattr(b, { mode: 0o700 }, root),
+      ];
+      const refused = [];
+      for (const change of changes) refused.push((await codeOf(change)) === 'EPERM');
+      return refused;
+    };
+    t.same(await attempt({ immutable: true }, 'x'), [true, true, true, true]);
+    t.same(await attempt({ immutable: false, appendOnly: true }, 'y'), [false, true, true, true]);
+    t.same(await attempt({ appendOnly: false, ...inDays(1) }, 'z'), [false, false, false, true]);
+  },
+);
 
 t.test('a tree is locked in steps, stricter locks stay, and a rename reads a few rows whatever its size', async (t) => {
   const pool = await tree(t);
@@ -279,7 +317,10 @@ t.test('random locks, renames and removals keep the table right', async (t) => {
     () => namespace.unlink(...place(), root),
     () => namespace.rmdir(...place(), root),
     () => withInode((ino) => namespace.link(ino, ...place(), root)),
-    () => withInode((ino) => namespace.locker.set(ino, undefined, { ...inDays(random.below(8) - 5), bypassGovernance: true })),
+    () =>
+      withInode((ino) =>
+        namespace.locker.set(ino, undefined, { ...inDays(random.below(8) - 5), bypassGovernance: true }),
+      ),
   ];
   for (let round = 0; round < 10; round++) {
     for (let i = 0; i < 150; i++) await codeOf(steps[random.below(steps.length)] as () => unknown);

@@ -39,7 +39,17 @@ t.test('the changes of a key keep their order, also before the sweep has run', a
   await rig.write('photos/empty', '');
   await rig.unlink('photos/empty');
   await rig.rename('photos/b', 'b');
-  const events = ['Put a 1', 'Put a 2', 'Delete a', 'Put b 2', 'Put b 3', 'Put b 7', 'Put empty 0', 'Delete empty', 'Delete b'];
+  const events = [
+    'Put a 1',
+    'Put a 2',
+    'Delete a',
+    'Put b 2',
+    'Put b 3',
+    'Put b 7',
+    'Put empty 0',
+    'Delete empty',
+    'Delete b',
+  ];
   t.same(await rig.lines(), events);
 });
 
@@ -57,7 +67,9 @@ t.test('a file that was open at a crash gets its event after the next start', as
 t.test('each name of a file with hard links gets the event of a write', async (t) => {
   const rig = await OutboxRig.open(t);
   await rig.write('source', '1');
-  for (const name of ['one', 'two']) await rig.namespace.link(must(await rig.ino('source'), 'it exists'), rig.bucket.directory, name);
+  for (const name of ['one', 'two']) {
+    await rig.namespace.link(must(await rig.ino('source'), 'it exists'), rig.bucket.directory, name);
+  }
   await rig.write('photos/other', '1');
   await rig.take();
   await rig.write('source', '2');
@@ -123,22 +135,35 @@ t.test('damaged rows below a moved directory cost only their own events, and are
   for (const name of 'abcd') await first.objects.put(`old/${name}`, 'x');
   await first.take();
   const { index, log, storage } = first.objects.pool;
-  const keys = [inodeKey(must(await first.ino('photos/old/b'), 'it exists')), direntKey(...(await first.place('photos/old/c')))];
+  const keys = [
+    inodeKey(must(await first.ino('photos/old/b'), 'it exists')),
+    direntKey(...(await first.place('photos/old/c'))),
+  ];
   await index.transact((tx) => keys.forEach((key) => tx.put(key, Buffer.from([99]))));
   const rig = await OutboxRig.open(t, { entries: log.entries, storage, epoch: 2 });
   await rig.rename('photos/old', 'photos/new');
   await rig.write('photos/file', 'x');
   await rig.clock.advance(10 * SWEEP_MS);
-  t.same((await rig.lines(Infinity)).sort(), ['Delete old/a', 'Delete old/d', 'Put file 1', 'Put new/a 1', 'Put new/d 1']);
+  t.same((await rig.lines(Infinity)).sort(), [
+    'Delete old/a',
+    'Delete old/d',
+    'Put file 1',
+    'Put new/a 1',
+    'Put new/d 1',
+  ]);
   t.same([rig.namespace.outbox.delayed, rig.queues.get('hook')?.target.dropped], [0, 2]);
 });
 
 t.test('an event keeps the type and the metadata of its object, also once that is gone', async (t) => {
   const rig = await OutboxRig.open(t);
-  await rig.objects.put('a', 'x', { metadata: new Map(Object.entries({ 'content-type': 'image/png', 'meta.job-id': '7', tags: 'a=b' })) });
+  await rig.objects.put('a', 'x', {
+    metadata: new Map(Object.entries({ 'content-type': 'image/png', 'meta.job-id': '7', tags: 'a=b' })),
+  });
   await rig.store.delete(rig.bucket, 'a');
   await rig.write('photos/b.txt');
-  const objects = (await rig.take()).map((event) => (recordOf(event, '') as { s3: { object: Record<string, unknown> } }).s3.object);
+  const objects = (await rig.take()).map(
+    (event) => (recordOf(event, '') as { s3: { object: Record<string, unknown> } }).s3.object,
+  );
   t.match(
     objects.map(({ contentType }) => contentType),
     ['image/png', undefined, /^text\/plain/],

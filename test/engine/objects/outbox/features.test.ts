@@ -10,13 +10,26 @@ import { outgoing, receiveStream, streamOf } from '../../history/mirrors/support
 import { rollBack } from '../../history/rollback/rig.js';
 import { everything, OutboxRig } from './rig.js';
 
-const RULE = { id: '', target: 'far', prefix: '', tags: [], enabled: true, priority: 0, delete_markers: true, existing: true };
+const RULE = {
+  id: '',
+  target: 'far',
+  prefix: '',
+  tags: [],
+  enabled: true,
+  priority: 0,
+  delete_markers: true,
+  existing: true,
+};
 const NO_RULES = { notification: [], replication: [] };
 
 async function openVersioned(t: Test) {
   const rig = await OutboxRig.open(t);
   await rig.store.buckets.setVersioning(rig.bucket, { state: 'enabled' });
-  await rig.queues.define('far', () => ({ ...must(rig.queues.get('hook'), 'the rig has it').target, name: 'far', kind: 's3' }));
+  await rig.queues.define('far', () => ({
+    ...must(rig.queues.get('hook'), 'the rig has it').target,
+    name: 'far',
+    kind: 's3',
+  }));
   const replicate = () => rig.store.outbox.setRules(rig.bucket, () => ({ replication: [RULE] }));
   return { rig, replicate, copyRows: async () => (await rowsByTable(rig.objects.pool.index)).get('Z')?.length ?? 0 };
 }

@@ -71,7 +71,9 @@ export class OutboxRig {
   /** Creates a file, or appends to it. */
   async write(path: string, text = path): Promise<void> {
     const ino = await this.ino(path);
-    if (ino === undefined) return void (await writeFile(this.namespace, ...(await this.place(path)), Buffer.from(text)));
+    if (ino === undefined) {
+      return void (await writeFile(this.namespace, ...(await this.place(path)), Buffer.from(text)));
+    }
     const handle = await this.namespace.open(ino, O_WRONLY, root);
     await this.namespace.write(ino, handle, (await this.namespace.getattr(ino)).size, Buffer.from(text), root);
     await this.namespace.flush(ino, handle);

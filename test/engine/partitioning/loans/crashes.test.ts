@@ -32,7 +32,7 @@ class World {
   /** Starts a leader with all durable entries of the last one, and some of the others. */
   async lead(partition: number): Promise<void> {
     const old = this.pools[partition];
-const entries = must(this.#entries[partition], 'a log');
+    const entries = must(this.#entries[partition], 'a log');
     if (old !== undefined) {
       const { log } = old;
       const kept = log.durablePosition + this.random.below(log.head.position - log.durablePosition + 1);
@@ -41,7 +41,12 @@ const entries = must(this.#entries[partition], 'a log');
       this.stale.push(old);
     }
     this.#epoch++;
-const settings = { entries, epoch: this.#epoch, settings: { readCacheBytesMax: 1 }, ...(old && { storage: old.storage }) };
+    const settings = {
+      entries,
+      epoch: this.#epoch,
+      settings: { readCacheBytesMax: 1 },
+      ...(old && { storage: old.storage }),
+    };
     this.pools[partition] = await openPool({ teardown: () => undefined }, settings);
     await this.pool(partition).namespace.idle();
     connectLoans(this.pools, this.#network);
@@ -52,10 +57,11 @@ const settings = { entries, epoch: this.#epoch, settings: { readCacheBytesMax: 1
     const fault = async (): Promise<void> => {
       const dice = this.random.below(24);
       if (dice < 2) {
-this.#leading = this.#leading.then(() => this.lead(dice === 0 ? from : to));
-await this.#leading;
-}
-      else if (dice < 4) throw new OperatingError('ENOTCONN', 'lost');
+        this.#leading = this.#leading.then(() => this.lead(dice === 0 ? from : to));
+        await this.#leading;
+      } else if (dice < 4) {
+        throw new OperatingError('ENOTCONN', 'lost');
+      }
     };
     if (name === 'update') this.late.push(deliver);
     await fault();
@@ -74,10 +80,12 @@ await this.#leading;
     const { random } = this;
     const pick = <T>(all: readonly T[]): T | undefined => all[random.below(Math.max(1, all.length))];
     const dice = random.below(16);
-const partition = random.below(3);
+    const partition = random.below(3);
     const pool = this.pool(partition);
     const present: World['files'] = [];
-    for (const each of this.files) if (await this.exists(each)) present.push(each);
+    for (const each of this.files) {
+      if (await this.exists(each)) present.push(each);
+    }
     const file = pick(present);
     if (file === undefined || dice === 0) {
       const data = pattern(5000, random.below(1000));
@@ -91,28 +99,36 @@ const partition = random.below(3);
       this.files.push({ name, partition, data: moved ? file.data : undefined });
     }
     // The deletion is not durable, so a crash may bring the file back.
-    else if (dice < 9) await this.pool(file.partition).namespace.unlink(ROOT, file.name);
-    else if (dice < 12) await pool.namespace.loans.settle().catch(ignoreFailure);
-    else if (dice < 13) await pick(this.stale.slice(-2))?.namespace.loans.settle().catch(ignoreFailure);
-    else if (dice < 14) await this.lead(partition);
-    else {
+    else if (dice < 9) {
+      await this.pool(file.partition).namespace.unlink(ROOT, file.name);
+    } else if (dice < 12) {
+      await pool.namespace.loans.settle().catch(ignoreFailure);
+    } else if (dice < 13) {
+      await pick(this.stale.slice(-2))?.namespace.loans.settle().catch(ignoreFailure);
+    } else if (dice < 14) {
+      await this.lead(partition);
+    } else {
       await pick(this.late)?.().catch(ignoreFailure);
       await collect(pool);
     }
   }
 
   async verify(): Promise<void> {
-    for (const file of this.files)
-      if (file.data !== undefined && (await this.exists(file)))
+    for (const file of this.files) {
+      if (file.data !== undefined && (await this.exists(file))) {
         assert.ok(file.data.equals(await readFile(this.pool(file.partition), file.name)));
+      }
+    }
   }
 }
 
-for (let seed = 1; seed <= SEEDS; seed++)
+for (let seed = 1; seed <= SEEDS; seed++) {
   t.test(`nothing is freed early or stranded: seed ${seed}`, async (t) => {
     const world = new World(seededRandom(seed));
     const { pools } = world;
-    t.teardown(() => Promise.all([...pools, ...world.stale].map(({ namespace }) => namespace.close().catch(ignoreFailure))));
+    t.teardown(() =>
+      Promise.all([...pools, ...world.stale].map(({ namespace }) => namespace.close().catch(ignoreFailure))),
+    );
     for (const partition of [0, 1, 2]) await world.lead(partition);
     for (let step = 0; step < STEPS; step++) {
       await world.step(`f${step}`);
@@ -120,10 +136,13 @@ for (let seed = 1; seed <= SEEDS; seed++)
     }
     world.isCalm = true;
     for (const { index } of pools) await checkRows(index);
-    for (const file of world.files) if (await world.exists(file)) await world.pool(file.partition).namespace.unlink(ROOT, file.name);
+    for (const file of world.files) {
+      if (await world.exists(file)) await world.pool(file.partition).namespace.unlink(ROOT, file.name);
+    }
     await settleLoans(pools);
     for (const { index, storage } of pools) {
       const tables = await rowsByTable(index);
       t.same([storage.blobs.size, tables.has('7'), tables.has('8')], [0, false, false]);
     }
   });
+}

@@ -42,7 +42,13 @@ class Pair {
     const { lender, borrower } = this;
     const peers: Partial<LoanPeers> = {
       stores: {
-        sourceOf: async (_, location) => ({ pool: lender.disks.membership.poolId, location, stores: [], timeoutMs: 0, key: undefined }),
+        sourceOf: async (_, location) => ({
+          pool: lender.disks.membership.poolId,
+          location,
+          stores: [],
+          timeoutMs: 0,
+          key: undefined,
+        }),
         read: ({ location }, offset, out) => lender.storage.read(location, offset, out).then(() => true, orElse(false)),
       },
       proveLoss: (location) => proveLoss({ storage: lender.storage, diskSet: lender.disks }, location),
@@ -67,8 +73,9 @@ class Pair {
 
   async moveShards(): Promise<void> {
     const { lender } = this;
-    for (const location of (await lender.locations()).values())
+    for (const location of (await lender.locations()).values()) {
       await lender.namespace.moved(location, await lender.storage.rebuild(location, [0, 1, 2]));
+    }
     await this.free();
   }
 
@@ -118,7 +125,10 @@ class Pair {
   /** Returns the bytes that were given up. */
   async giveUp(): Promise<number> {
     const { options, disks, namespace, storage } = this.borrower;
-    const file = await LostFile.open({ ...options, storage, namespace, diskSet: disks }, { ino: await inoOf(this.borrower, 'f') });
+    const file = await LostFile.open(
+      { ...options, storage, namespace, diskSet: disks },
+      { ino: await inoOf(this.borrower, 'f') },
+    );
     let bytes = 0;
     for await (const { row, pieces } of file.lostExtents()) {
       await namespace.lostExtents.replace(row, pieces, 0);
@@ -128,7 +138,7 @@ class Pair {
   }
 }
 
-for (const before of ['the blob', 'the loan'])
+for (const before of ['the blob', 'the loan']) {
   t.test(`a lender whose index is older than ${before} frees nothing borrowed, even after the decision`, async (t) => {
     const pair = await Pair.create(t);
     const { lender, borrower } = pair;
@@ -147,6 +157,7 @@ for (const before of ['the blob', 'the loan'])
     await borrower.remove('f');
     t.equal(await pair.settle(), 0);
   });
+}
 
 t.test('a lender that has gone back releases the loans that were returned since', async (t) => {
   const pair = await Pair.create(t);
@@ -160,7 +171,7 @@ t.test('a lender that has gone back releases the loans that were returned since'
   t.equal((await pair.lender.locations()).size, 0);
 });
 
-for (const how of ['forgets', 'deletes'])
+for (const how of ['forgets', 'deletes']) {
   t.test(`a loan stays until the decision, if a recovered borrower ${how} its file`, async (t) => {
     const pair = await Pair.create(t);
     const { borrower } = pair;
@@ -173,6 +184,7 @@ for (const how of ['forgets', 'deletes'])
     await discardUnknown(borrower.index);
     t.equal(await pair.settle(), 0);
   });
+}
 
 t.test('a decided lender waits for a borrower that may still get a newer index', async (t) => {
   const pair = await Pair.create(t);
@@ -190,25 +202,29 @@ t.test('a decided lender waits for a borrower that may still get a newer index',
   t.ok(await pair.isReadable());
 });
 
-for (const lenderToo of [false, true])
-  t.test(`a recovered borrower reports data that is gone${lenderToo ? ', also at a recovered lender' : ''}`, async (t) => {
-    const pair = await Pair.create(t);
-    const { lender, borrower } = pair;
-    await pair.write();
-    await pair.move();
-    const old = await rowsOf(borrower);
-    await borrower.remove('f');
-    await pair.settle();
-    await pair.goBack(borrower, old);
-    if (lenderToo) await pair.goBack(lender, await rowsOf(lender));
-    await pair.settle();
-    t.equal((await lostBorrowed(borrower.index, systemClock)).length, 1);
-    t.same(await pair.findings(), ['blob-lost']);
-    await discardUnknown(borrower.index);
-    await pair.settle();
-    t.equal(await pair.giveUp(), DATA.length);
-    t.same(await lostBorrowed(borrower.index, systemClock), []);
-  });
+for (const lenderToo of [false, true]) {
+  t.test(
+    `a recovered borrower reports data that is gone${lenderToo ? ', also at a recovered lender' : ''}`,
+    async (t) => {
+      const pair = await Pair.create(t);
+      const { lender, borrower } = pair;
+      await pair.write();
+      await pair.move();
+      const old = await rowsOf(borrower);
+      await borrower.remove('f');
+      await pair.settle();
+      await pair.goBack(borrower, old);
+      if (lenderToo) await pair.goBack(lender, await rowsOf(lender));
+      await pair.settle();
+      t.equal((await lostBorrowed(borrower.index, systemClock)).length, 1);
+      t.same(await pair.findings(), ['blob-lost']);
+      await discardUnknown(borrower.index);
+      await pair.settle();
+      t.equal(await pair.giveUp(), DATA.length);
+      t.same(await lostBorrowed(borrower.index, systemClock), []);
+    },
+  );
+}
 
 t.test('a statement of several pages keeps every loan', async (t) => {
   const pools = await Promise.all([openPool(t, { storage: new MemoryStorage(4096, 1024) }), openPool(t)]);

@@ -35,7 +35,8 @@ async function cluster(test: Test): Promise<[Pool, Pool, Pool]> {
   return pools;
 }
 
-const countRows = async ({ index }: Pool, table: string): Promise<number> => (await rowsByTable(index)).get(table)?.length ?? 0;
+const countRows = async ({ index }: Pool, table: string): Promise<number> =>
+  (await rowsByTable(index)).get(table)?.length ?? 0;
 
 t.test('a file moves on and back without a copy or a chain of loans', async (t) => {
   const pools = await cluster(t);
@@ -131,29 +132,33 @@ t.test('a move converts nothing, and both sides can convert later', async (t) =>
   for (const pool of [a, b]) t.ok(DATA.equals(await readFile(pool, 'f')));
 });
 
-t.test('a move converts data that has less parity than its new class, also in a partition without classes', async (t) => {
-  const pools = await cluster(t);
-  const [a, b] = pools;
-  await a.namespace.classes.define({ ...a.namespace.classes.defined.get(), m: 0 });
-  await convert(a);
-  await shareFile(pools, 0, 1, 'f');
-  t.equal(await b.namespace.loans.losses.lackOfBorrowed(), 0);
-  await recordEndangered(a.index, new Map([...a.storage.blobs.keys()].map((blob) => [blob, [0]])));
-  t.equal(await b.namespace.loans.losses.lackOfBorrowed(), 1, 'the borrower learns of damage');
-  t.match(await convert(b), { leftFiles: 0, blobs: 3 });
-  t.ok(DATA.equals(await readFile(b, 'f')));
-});
+t.test(
+  'a move converts data that has less parity than its new class, also in a partition without classes',
+  async (t) => {
+    const pools = await cluster(t);
+    const [a, b] = pools;
+    await a.namespace.classes.define({ ...a.namespace.classes.defined.get(), m: 0 });
+    await convert(a);
+    await shareFile(pools, 0, 1, 'f');
+    t.equal(await b.namespace.loans.losses.lackOfBorrowed(), 0);
+    await recordEndangered(a.index, new Map([...a.storage.blobs.keys()].map((blob) => [blob, [0]])));
+    t.equal(await b.namespace.loans.losses.lackOfBorrowed(), 1, 'the borrower learns of damage');
+    t.match(await convert(b), { leftFiles: 0, blobs: 3 });
+    t.ok(DATA.equals(await readFile(b, 'f')));
+  },
+);
 
 t.test('a shared pack is repacked only when all partitions together use little of it', async (t) => {
   const pools = await cluster(t);
   const [a, b, c] = pools;
   for (let at = 0; at < 21; at++) await writeFile(a.namespace, ROOT, `s${at}`, pattern(3000, at));
   await a.namespace.packer.packAll();
-  for (let at = 0; at < 21; at++)
+  for (let at = 0; at < 21; at++) {
     if (at % 3 > 0) {
       await shareFile(pools, 0, at % 3, `s${at}`);
       await a.namespace.unlink(ROOT, `s${at}`);
     }
+  }
   const repack = async (): Promise<number[]> => {
     const counts: number[] = [];
     for (const { namespace } of pools) {
@@ -181,7 +186,9 @@ t.test('a lender without a leader delays no other return', async (t) => {
     await shareFile(pools, from, 2, name);
     for (const { namespace } of [pools[from], pools[2]]) await namespace.unlink(ROOT, name);
   }
-  connectLoans(pools, (deliver, { to }) => (to === 0 ? Promise.reject(new OperatingError('ENOTCONN', 'no leader')) : deliver()));
+  connectLoans(pools, (deliver, { to }) =>
+    to === 0 ? Promise.reject(new OperatingError('ENOTCONN', 'no leader')) : deliver(),
+  );
   t.equal(await codeOf(() => settleLoans(pools)), 'ENOTCONN');
   await collect(pools[1]);
   t.same(
@@ -190,15 +197,18 @@ t.test('a lender without a leader delays no other return', async (t) => {
   );
 });
 
-for (const table of ['borrowed', 'borrowedId', 'lent'] as const)
-  for (const fault of ['damaged', 'missing'])
+for (const table of ['borrowed', 'borrowedId', 'lent'] as const) {
+  for (const fault of ['damaged', 'missing']) {
     t.test(`a repair keeps the data if a row of the table ${table} is ${fault}`, async (t) => {
       const pools = await cluster(t);
       const [a, b] = pools;
       await shareFile(pools, 0, 1, 'f');
       await a.namespace.unlink(ROOT, 'f');
       const { index, namespace } = table === 'lent' ? a : b;
-      const { key } = await damageRow(index, { ...tableRange(TABLES[table], 1), ...(table === 'lent' && { start: lentKey(1, 0) }) });
+      const { key } = await damageRow(index, {
+        ...tableRange(TABLES[table], 1),
+        ...(table === 'lent' && { start: lentKey(1, 0) }),
+      });
       if (fault === 'missing') await index.transact((tx) => tx.delete(key));
       const { before, after } = await repair({ index, clock: systemClock, metadataStore: namespace.metadataStore });
       t.same([before.total > 0, after.findings], [true, []]);
@@ -208,3 +218,5 @@ for (const table of ['borrowed', 'borrowedId', 'lent'] as const)
       await settleLoans(pools);
       t.equal(a.storage.blobs.size, 0);
     });
+  }
+}

@@ -12,9 +12,15 @@ interface Partition {
 }
 
 /** Carries a call. It may fail, or use `deliver` late or several times. */
-export type Network = (deliver: () => Promise<unknown>, call: { from: number; to: number; name: string }) => Promise<unknown>;
+export type Network = (
+  deliver: () => Promise<unknown>,
+  call: { from: number; to: number; name: string },
+) => Promise<unknown>;
 
-/** Each pool's index in the array is its partition. After replacing an element, call this again. Nothing runs in the background. */
+/**
+ * Each pool's index in the array is its partition. After replacing an element, call this again. Nothing runs in the
+ * background.
+ */
 export function connectLoans(pools: readonly Partition[], network: Network = (deliver) => deliver()): void {
   pools.forEach(({ namespace, peers }, from) => {
     const call: LoanCall = (to, name, argument) => {
@@ -50,12 +56,19 @@ export async function inoOf({ namespace }: Partition, name: string): Promise<num
   return must(await namespace.metadataStore.dirent(ROOT, name), `${name} exists`).ino;
 }
 
-export const readFile = async (pool: Partition, name: string): Promise<Buffer> => contentOf(pool.namespace, await inoOf(pool, name));
+export const readFile = async (pool: Partition, name: string): Promise<Buffer> =>
+  contentOf(pool.namespace, await inoOf(pool, name));
 
 /** Gives partition `to` a file with the extents of one in partition `from`, as a move does. Returns the lenders. */
-export async function shareFile(pools: readonly Partition[], from: number, to: number, name: string, newName = name): Promise<number[]> {
+export async function shareFile(
+  pools: readonly Partition[],
+  from: number,
+  to: number,
+  name: string,
+  newName = name,
+): Promise<number[]> {
   const source = must(pools[from], 'the source').namespace;
-const target = must(pools[to], 'the target').namespace;
+  const target = must(pools[to], 'the target').namespace;
   const sourceIno = await inoOf({ namespace: source }, name);
   const { value: file } = await source.metadataStore.change(async (change) => {
     const row = must(await change.inode(sourceIno), 'the file exists');

@@ -1,9 +1,22 @@
-/** Tests the conversion of existing data: what it reaches, what it keeps shared, when it stops, and that a crash or a write loses nothing. */
+/**
+ * Tests the conversion of existing data: what it reaches, what it keeps shared, when it stops, and that a crash or a
+ * write loses nothing.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { S_IFDIR } from '../../../../src/engine/namespace/api/modes.js';
 import { checkRows } from '../../namespace/check.js';
-import { contentOf, O_WRONLY, openPool, pattern, root, ROOT, writeFile, type Pool, type Test } from '../../namespace/fixture.js';
+import {
+  contentOf,
+  O_WRONLY,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+  type Test,
+} from '../../namespace/fixture.js';
 import type { VersionRig } from '../../objects/version-fixture.js';
 import {
   ARCHIVE,
@@ -28,13 +41,15 @@ interface Filled {
   readonly state: (pool: Pick<Pool, 'namespace'>) => Promise<unknown>;
 }
 
-/** Makes a pool with a copy, packed files, an older version, a locked file, and changed and deleted files in a snapshot. */
+/**
+ * Makes a pool with a copy, packed files, an older version, a locked file, and changed and deleted files in a snapshot.
+ */
 async function filled(t: Test): Promise<Filled> {
   const rig = await openRig(t, true);
   const { namespace } = rig;
   const gone = (await namespace.mkdir(ROOT, 'gone', S_IFDIR | 0o755, root)).ino;
   const changed = await writeFile(namespace, ROOT, 'changed', data);
-const deleted = await writeFile(namespace, gone, 'x', pattern(70_000, 2));
+  const deleted = await writeFile(namespace, gone, 'x', pattern(70_000, 2));
   const live = [changed, await writeFile(namespace, ROOT, 'locked', pattern(9000, 3))];
   for (let at = 0; at < 6; at++) live.push(await writeFile(namespace, ROOT, `small${at}`, pattern(1500, at)));
   await rig.s3.put('a/key', pattern(30_000, 4));
@@ -63,12 +78,12 @@ const deleted = await writeFile(namespace, gone, 'x', pattern(70_000, 2));
 for (const [how, kind] of [
   ['set', IN_ARCHIVE],
   ['redefine', 'STANDARD 6+3'],
-] as const)
+] as const) {
   t.test(`a whole pool moves to a wider code, and stays shared: ${how}`, async (t) => {
     const { rig, state } = await filled(t);
     const { classes } = rig.namespace;
     const before = await state(rig);
-const bytes = await storedBytes(rig.s3.pool);
+    const bytes = await storedBytes(rig.s3.pool);
     if (how === 'set') await classes.set(ROOT, 'ARCHIVE');
     else await classes.define({ ...ARCHIVE, name: 'STANDARD' });
     t.match(await convert(rig), { leftFiles: 0 });
@@ -80,46 +95,61 @@ const bytes = await storedBytes(rig.s3.pool);
     t.same(await classes.awaiting(), NOTHING);
     await checkRows(rig.s3.pool.index);
   });
+}
 
-t.test('a conversion that is killed after any transaction loses nothing, and the next daemon finishes it', async (t) => {
-  const { rig, state } = await filled(t);
-  const { pool } = rig.s3;
-  const before = await state(rig);
-const bytes = await storedBytes(pool);
-  const first = pool.log.entries.length + 1;
-  await rig.namespace.classes.set(ROOT, 'ARCHIVE');
-  await convert(rig);
-  t.ok(pool.log.entries.length - first > 15);
-  for (let count = first; count <= pool.log.entries.length; count++) {
-    const next = await openPool(t, { storage: pool.storage.copy(), entries: pool.log.entries.slice(0, count), epoch: 2 });
-    await next.namespace.idle();
-    await checkRows(next.index);
-    const intact = (await state(next)) === before;
-    await convert(next);
-    const { blobs } = await checkRows(next.index);
-    const used = [...blobs].reduce((sum, blob) => sum + must(next.storage.blobs.get(blob), 'a blob').data.length, 0);
-    t.same([intact, (await state(next)) === before, await kindsOf(next), used], [true, true, [IN_ARCHIVE], bytes], `${count} entries`);
-  }
-});
+t.test(
+  'a conversion that is killed after any transaction loses nothing, and the next daemon finishes it',
+  async (t) => {
+    const { rig, state } = await filled(t);
+    const { pool } = rig.s3;
+    const before = await state(rig);
+    const bytes = await storedBytes(pool);
+    const first = pool.log.entries.length + 1;
+    await rig.namespace.classes.set(ROOT, 'ARCHIVE');
+    await convert(rig);
+    t.ok(pool.log.entries.length - first > 15);
+    for (let count = first; count <= pool.log.entries.length; count++) {
+      const next = await openPool(t, {
+        storage: pool.storage.copy(),
+        entries: pool.log.entries.slice(0, count),
+        epoch: 2,
+      });
+      await next.namespace.idle();
+      await checkRows(next.index);
+      const intact = (await state(next)) === before;
+      await convert(next);
+      const { blobs } = await checkRows(next.index);
+      const used = [...blobs].reduce((sum, blob) => sum + must(next.storage.blobs.get(blob), 'a blob').data.length, 0);
+      t.same(
+        [intact, (await state(next)) === before, await kindsOf(next), used],
+        [true, true, [IN_ARCHIVE], bytes],
+        `${count} entries`,
+      );
+    }
+  },
+);
 
-t.test('deleted copies in a snapshot still share the data of a converted file, however far away their extents are', async (t) => {
-  const rig = await openRig(t);
-  const { namespace } = rig;
-  const fill = async (prefix: string): Promise<void> => {
-    for (let at = 0; at < 140; at++) await writeFile(namespace, ROOT, `${prefix}${at}`, pattern(10, at));
-  };
-  const before = await writeFile(namespace, ROOT, 'before', data);
-  await fill('a');
-  const ino = await copyFile(rig, before, ROOT, 'file');
-  await fill('b');
-  const after = await copyFile(rig, before, ROOT, 'after');
-  await namespace.snapshots.create('s');
-  for (const name of ['before', 'after']) await namespace.unlink(ROOT, name);
-  await setClass(rig, ino, 'ARCHIVE');
-  await convert(rig);
-  t.same([await kindsOf(rig), await storedBytes(rig.s3.pool)], [[IN_ARCHIVE], data.length]);
-  for (const copy of [before, after]) t.ok((await inSnapshot(rig, 's', copy)).equals(data));
-});
+t.test(
+  'deleted copies in a snapshot still share the data of a converted file, however far away their extents are',
+  async (t) => {
+    const rig = await openRig(t);
+    const { namespace } = rig;
+    const fill = async (prefix: string): Promise<void> => {
+      for (let at = 0; at < 140; at++) await writeFile(namespace, ROOT, `${prefix}${at}`, pattern(10, at));
+    };
+    const before = await writeFile(namespace, ROOT, 'before', data);
+    await fill('a');
+    const ino = await copyFile(rig, before, ROOT, 'file');
+    await fill('b');
+    const after = await copyFile(rig, before, ROOT, 'after');
+    await namespace.snapshots.create('s');
+    for (const name of ['before', 'after']) await namespace.unlink(ROOT, name);
+    await setClass(rig, ino, 'ARCHIVE');
+    await convert(rig);
+    t.same([await kindsOf(rig), await storedBytes(rig.s3.pool)], [[IN_ARCHIVE], data.length]);
+    for (const copy of [before, after]) t.ok((await inSnapshot(rig, 's', copy)).equals(data));
+  },
+);
 
 t.test('a write at any step of a conversion wins', async (t) => {
   for (let step = 0, reached = true; reached; step++) {
@@ -142,29 +172,36 @@ t.test('a write at any step of a conversion wins', async (t) => {
     reached = calls > step;
     calls = Infinity;
     await convert(rig);
-    t.same([(await contentOf(namespace, ino)).equals(expected), await kindsOf(rig)], [true, [IN_ARCHIVE]], `step ${step}`);
+    t.same(
+      [(await contentOf(namespace, ino)).equals(expected), await kindsOf(rig)],
+      [true, [IN_ARCHIVE]],
+      `step ${step}`,
+    );
     if (reached) t.ok((await inSnapshot(rig, 's', ino)).equals(data));
     await checkRows(rig.s3.pool.index);
   }
 });
 
-t.test('data that was stored before a change of class, and committed after the conversion, is converted too', async (t) => {
-  const rig = await openRig(t);
-  const { namespace } = rig;
-  const { attributes, handle } = await namespace.create(ROOT, 'a', 0o644, O_WRONLY, root);
-  await namespace.write(attributes.ino, handle, 0, data, root);
-  const draft = await rig.store.draft(rig.bucket, 'b', data.length);
-  await draft.write(data);
-  await namespace.idle();
-  await setClass(rig, ROOT, 'ARCHIVE');
-  await convert(rig);
-  await rig.close({ ino: attributes.ino, handle });
-  await rig.store.put(rig.bucket, 'b', draft, { owner: root, etag: 'e', metadata: new Map() });
-  await draft.close();
-  t.same(await kindsOf(rig), [IN_ARCHIVE, IN_STANDARD]);
-  await convert(rig);
-  t.same(await kindsOf(rig), [IN_ARCHIVE]);
-});
+t.test(
+  'data that was stored before a change of class, and committed after the conversion, is converted too',
+  async (t) => {
+    const rig = await openRig(t);
+    const { namespace } = rig;
+    const { attributes, handle } = await namespace.create(ROOT, 'a', 0o644, O_WRONLY, root);
+    await namespace.write(attributes.ino, handle, 0, data, root);
+    const draft = await rig.store.draft(rig.bucket, 'b', data.length);
+    await draft.write(data);
+    await namespace.idle();
+    await setClass(rig, ROOT, 'ARCHIVE');
+    await convert(rig);
+    await rig.close({ ino: attributes.ino, handle });
+    await rig.store.put(rig.bucket, 'b', draft, { owner: root, etag: 'e', metadata: new Map() });
+    await draft.close();
+    t.same(await kindsOf(rig), [IN_ARCHIVE, IN_STANDARD]);
+    await convert(rig);
+    t.same(await kindsOf(rig), [IN_ARCHIVE]);
+  },
+);
 
 t.test('a directory takes along its older versions and deleted files, and no others', async (t) => {
   const rig = await openRig(t, true);
@@ -196,7 +233,7 @@ t.test('the later of two changes wins, also in a tree of many steps', async (t) 
   for (let at = 0; at < 300; at++) await namespace.mkdir(ROOT, `d${at}`, S_IFDIR | 0o755, root);
   const last = must(await namespace.lookup(ROOT, 'd299'), 'd299').ino;
   const a = await writeFile(namespace, last, 'a', data);
-const b = await writeFile(namespace, last, 'b', data);
+  const b = await writeFile(namespace, last, 'b', data);
   await Promise.all([namespace.classes.set(ROOT, 'ARCHIVE'), namespace.classes.set(b, 'STANDARD')]);
   await convert(rig);
   t.same([await kindsOf(rig, a), await kindsOf(rig, b)], [[IN_ARCHIVE], [IN_STANDARD]]);

@@ -4,7 +4,16 @@ import { classOf } from '../../../../src/metadata/index/schema/class-rows.js';
 import { decodeExtent } from '../../../../src/metadata/index/schema/extent-row.js';
 import { parseExtentKey } from '../../../../src/metadata/index/schema/tables.js';
 import type { PassControl, PassResult } from '../../../../src/engine/rewriting/classes/converter.js';
-import { collect, O_RDONLY, O_WRONLY, root, rowsByTable, type Pool, type PoolSettings, type Test } from '../../namespace/fixture.js';
+import {
+  collect,
+  O_RDONLY,
+  O_WRONLY,
+  root,
+  rowsByTable,
+  type Pool,
+  type PoolSettings,
+  type Test,
+} from '../../namespace/fixture.js';
 import { VersionRig } from '../../objects/version-fixture.js';
 
 export const ARCHIVE = { name: 'ARCHIVE', k: 6, m: 3, compressionLevel: 0, group: '' };
@@ -19,10 +28,17 @@ export async function openRig(t: Test, versioned = false, settings: PoolSettings
 }
 
 /** Converts until a pass makes no progress, and returns the last pass. */
-export async function convert({ namespace }: Pick<Pool, 'namespace'>, control: Partial<PassControl> = {}): Promise<PassResult> {
+export async function convert(
+  { namespace }: Pick<Pool, 'namespace'>,
+  control: Partial<PassControl> = {},
+): Promise<PassResult> {
   for (let idle = 0; ;) {
     await namespace.classes.walk();
-    const result = await namespace.classes.converter.pass({ pause: async () => undefined, stored: async () => undefined, ...control });
+    const result = await namespace.classes.converter.pass({
+      pause: async () => undefined,
+      stored: async () => undefined,
+      ...control,
+    });
     if (result.leftFiles === 0 || (result.blobs === 0 && ++idle === 2)) return result;
   }
 }
@@ -36,7 +52,10 @@ export async function classNameOf({ namespace }: Pick<Pool, 'namespace'>, ino: n
   return namespace.classes.defined.nameOf(classOf(must(await namespace.metadataStore.inode(ino), `inode ${ino}`)));
 }
 
-/** Returns the classes and codes of the blobs that hold an inode's extents, or all extents. Those of snapshots count too. */
+/**
+ * Returns the classes and codes of the blobs that hold an inode's extents, or all extents. Those of snapshots count
+ * too.
+ */
 export async function kindsOf({ namespace }: Pick<Pool, 'namespace'>, ino?: number): Promise<string[]> {
   const { index, locations, classes } = namespace.metadataStore;
   const kinds = new Set<string>();
@@ -56,18 +75,29 @@ export async function storedBytes(pool: Pool): Promise<number> {
 }
 
 /** Makes a file that shares all extents of another, as copy_file_range(2) does. */
-export async function copyFile({ namespace }: Pick<Pool, 'namespace'>, ino: number, parent: number, name: string): Promise<number> {
+export async function copyFile(
+  { namespace }: Pick<Pool, 'namespace'>,
+  ino: number,
+  parent: number,
+  name: string,
+): Promise<number> {
   const source = { ino, handle: await namespace.open(ino, O_RDONLY, root) };
   const { attributes, handle } = await namespace.create(parent, name, 0o644, O_WRONLY, root);
-  for (let offset = 0, copied = 1; copied > 0; offset += copied)
+  for (let offset = 0, copied = 1; copied > 0; offset += copied) {
     copied = await namespace.copyRange({ ...source, offset }, { ino: attributes.ino, handle, offset }, 1 << 30, root);
+  }
   await namespace.flush(attributes.ino, handle);
   await namespace.release(attributes.ino, handle);
   await namespace.release(ino, source.handle);
   return attributes.ino;
 }
 
-export async function overwrite({ namespace }: Pick<Pool, 'namespace'>, ino: number, offset: number, data: Uint8Array): Promise<void> {
+export async function overwrite(
+  { namespace }: Pick<Pool, 'namespace'>,
+  ino: number,
+  offset: number,
+  data: Uint8Array,
+): Promise<void> {
   const handle = await namespace.open(ino, O_WRONLY, root);
   await namespace.write(ino, handle, offset, data, root);
   await namespace.flush(ino, handle);

@@ -5,7 +5,17 @@ import { S_IFDIR } from '../../../../src/engine/namespace/api/modes.js';
 import { checkRows } from '../../namespace/check.js';
 import { codeOf, contentOf, openPool, pattern, root, ROOT, rowsByTable, writeFile } from '../../namespace/fixture.js';
 import { md5, owner } from '../../objects/fixture.js';
-import { ARCHIVE, classNameOf, convert, copyFile, IN_ARCHIVE, IN_STANDARD, kindsOf, openRig, setClass } from './fixture.js';
+import {
+  ARCHIVE,
+  classNameOf,
+  convert,
+  copyFile,
+  IN_ARCHIVE,
+  IN_STANDARD,
+  kindsOf,
+  openRig,
+  setClass,
+} from './fixture.js';
 
 const data = pattern(150_000, 1);
 const NOTHING = { files: 0, bytes: 0 };
@@ -17,7 +27,7 @@ t.test('files and directories inherit the class, keep it when they move, and nee
   await setClass(rig, cold, 'ARCHIVE');
   const deep = (await namespace.mkdir(cold, 'deep', S_IFDIR | 0o755, root)).ino;
   const inside = await writeFile(namespace, deep, 'a', data);
-const outside = await writeFile(namespace, ROOT, 'b', data);
+  const outside = await writeFile(namespace, ROOT, 'b', data);
   await namespace.rename(deep, 'a', ROOT, 'a', { exchange: false, noReplace: false });
   await namespace.link(outside, cold, 'b');
   t.same([await classNameOf(rig, inside), await classNameOf(rig, outside)], ['ARCHIVE', 'STANDARD']);
@@ -32,7 +42,9 @@ t.test('a pack never mixes classes', async (t) => {
   const cold = (await namespace.mkdir(ROOT, 'cold', S_IFDIR | 0o755, root)).ino;
   await setClass(rig, cold, 'ARCHIVE');
   const files: number[] = [];
-  for (let at = 0; at < 40; at++) files.push(await writeFile(namespace, at % 2 === 0 ? cold : ROOT, `f${at}`, pattern(2000, at)));
+  for (let at = 0; at < 40; at++) {
+    files.push(await writeFile(namespace, at % 2 === 0 ? cold : ROOT, `f${at}`, pattern(2000, at)));
+  }
   await namespace.packer.packAll();
   for (const [at, ino] of files.entries()) {
     t.same(await kindsOf(rig, ino), [at % 2 === 0 ? IN_ARCHIVE : IN_STANDARD]);
@@ -53,7 +65,10 @@ t.test('a copy and a restored file get the class of their directory, and are con
   const restored = must(await namespace.lookup(cold, 'restored'), 'restored').ino;
   t.same(await namespace.classes.awaiting(), { files: 2, bytes: 2 * data.length });
   await convert(rig);
-  t.same([await kindsOf(rig, source), await kindsOf(rig, copy), await kindsOf(rig, restored)], [[IN_STANDARD], [IN_ARCHIVE], [IN_ARCHIVE]]);
+  t.same(
+    [await kindsOf(rig, source), await kindsOf(rig, copy), await kindsOf(rig, restored)],
+    [[IN_STANDARD], [IN_ARCHIVE], [IN_ARCHIVE]],
+  );
   t.ok((await contentOf(namespace, restored)).equals(data));
 });
 
@@ -71,7 +86,10 @@ t.test('an object gets the chosen class, or that of its directory', async (t) =>
   };
   const inParts = async (key: string, storageClass?: number): Promise<unknown[]> => {
     const fields = { initiator: '', metadata: new Map(), checksumAlgorithm: '', checksumType: '' };
-    const upload = await store.uploads.get(bucket, await store.uploads.create(bucket, { key, storageClass, ...fields }));
+    const upload = await store.uploads.get(
+      bucket,
+      await store.uploads.create(bucket, { key, storageClass, ...fields }),
+    );
     const draft = await store.draft(bucket, key, data.length, upload.storageClass);
     await draft.write(data);
     const part = await store.uploads.putPart(bucket, upload, draft, { number: 1, etag: md5(data), checksum: '' });
@@ -113,7 +131,10 @@ t.test('the class of a locked, older version changes in place if it is unchanged
   await convert(rig);
   t.same(await rig.versions('k'), [before[0], { ...before[1], storageClass: 1 }]);
   t.equal(await rig.read('k', version), data.toString('latin1'));
-  t.same([await kindsOf(rig), await kindsOf(rig, await rig.s3.existing('k'))], [[IN_ARCHIVE, IN_STANDARD], [IN_STANDARD]]);
+  t.same(
+    [await kindsOf(rig), await kindsOf(rig, await rig.s3.existing('k'))],
+    [[IN_ARCHIVE, IN_STANDARD], [IN_STANDARD]],
+  );
 });
 
 t.test('a class is removed only when nothing uses it', async (t) => {
@@ -128,7 +149,10 @@ t.test('a class is removed only when nothing uses it', async (t) => {
   await t.rejects(classes.remove('ARCHIVE'), /in use: it holds data/);
   await convert(rig);
   await classes.remove('ARCHIVE');
-  t.same([await codeOf(() => classes.remove('STANDARD')), await codeOf(() => classes.set(ino, 'ARCHIVE'))], ['EINVAL', 'ENOENT']);
+  t.same(
+    [await codeOf(() => classes.remove('STANDARD')), await codeOf(() => classes.set(ino, 'ARCHIVE'))],
+    ['EINVAL', 'ENOENT'],
+  );
   for (let count = 1; count < 32; count++) await classes.define({ ...ARCHIVE, name: `C${count}` });
   t.equal(await codeOf(() => classes.define(ARCHIVE)), 'ENOSPC');
 });

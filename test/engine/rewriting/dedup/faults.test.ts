@@ -7,7 +7,18 @@ import { tableRange, TABLES } from '../../../../src/metadata/index/schema/tables
 import { DEDUP_VERIFIED_MS } from '../../../../src/engine/rewriting/limits.js';
 import { checkRows } from '../../namespace/check.js';
 import { copyFile, inSnapshot, overwrite, storedBytes } from '../classes/fixture.js';
-import { collect, contentOf, damageRow, openPool, pattern, root, ROOT, writeFile, type Pool, type Test } from '../../namespace/fixture.js';
+import {
+  collect,
+  contentOf,
+  damageRow,
+  openPool,
+  pattern,
+  root,
+  ROOT,
+  writeFile,
+  type Pool,
+  type Test,
+} from '../../namespace/fixture.js';
 import { readLive } from '../../history/snapshots/trees.js';
 import { BLOB, blobOf, CHUNK, dedup, NONE_LEFT } from './fixture.js';
 
@@ -40,7 +51,11 @@ t.test('an original with a damaged parity shard is reported, and not used', asyn
   });
   t.same(damage, [original, 5]);
   await dedup(pool);
-  t.same([await storedBytes(pool), pool.storage.blobs.has(original)], [BLOB, false], 'the next run keeps the healthy copy');
+  t.same(
+    [await storedBytes(pool), pool.storage.blobs.has(original)],
+    [BLOB, false],
+    'the next run keeps the healthy copy',
+  );
 });
 
 t.test('data waits while a disk of the original is missing, whenever that goes', async (t) => {
@@ -125,11 +140,15 @@ t.test('a run that is killed after any transaction loses nothing, and the next d
   for (const [at, content] of files.entries()) await writeFile(pool.namespace, ROOT, `f${at}`, content);
   await pool.namespace.packer.packAll();
   const before = await readLive(pool.namespace);
-const first = pool.log.entries.length;
+  const first = pool.log.entries.length;
   await dedup(pool);
   t.ok(pool.log.entries.length - first > 8);
   for (let count = first; count <= pool.log.entries.length; count++) {
-    const next = await openPool(t, { storage: pool.storage.copy(), entries: pool.log.entries.slice(0, count), epoch: 2 });
+    const next = await openPool(t, {
+      storage: pool.storage.copy(),
+      entries: pool.log.entries.slice(0, count),
+      epoch: 2,
+    });
     await next.namespace.idle();
     await checkRows(next.index);
     await dedup(next);
@@ -150,7 +169,8 @@ const races: Record<string, (pool: Pool, b: number) => Promise<() => Promise<boo
     await pool.namespace.snapshots.create('s');
     await overwrite(pool, b, 60_000, patch);
     const expected = Buffer.from(partly).fill(patch, 60_000, 80_000);
-    return async () => expected.equals(await contentOf(pool.namespace, b)) && partly.equals(await inSnapshot(pool, 's', b));
+    return async () =>
+      expected.equals(await contentOf(pool.namespace, b)) && partly.equals(await inSnapshot(pool, 's', b));
   },
   'a truncation': async ({ namespace }, b) => {
     await namespace.setattr(b, { size: 30_000 }, root);
@@ -171,7 +191,7 @@ const races: Record<string, (pool: Pool, b: number) => Promise<() => Promise<boo
   },
 };
 
-for (const [name, race] of Object.entries(races))
+for (const [name, race] of Object.entries(races)) {
   t.test(`${name} wins at any step`, async (t) => {
     for (let step = 0; ; step++) {
       const { pool, b } = await withDuplicate(t, partly);
@@ -180,12 +200,12 @@ for (const [name, race] of Object.entries(races))
       let racing: ReturnType<typeof race> | undefined;
       const interfere = async (): Promise<void> => {
         if (calls++ === step) {
-racing = race(pool, b);
-await racing;
-}
+          racing = race(pool, b);
+          await racing;
+        }
       };
       const read = storage.read.bind(storage);
-const change = namespace.metadataStore.change.bind(namespace.metadataStore);
+      const change = namespace.metadataStore.change.bind(namespace.metadataStore);
       storage.read = (...given) => read(...given).then(interfere);
       namespace.metadataStore.change = (...given) => interfere().then(() => change(...given));
       const { leftBytes } = await dedup(pool, { pause: interfere });
@@ -201,3 +221,4 @@ const change = namespace.metadataStore.change.bind(namespace.metadataStore);
       );
     }
   });
+}

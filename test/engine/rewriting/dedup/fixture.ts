@@ -32,7 +32,8 @@ export async function dedup(
   return totals;
 }
 
-export const savedBytes = async ({ namespace }: Pool): Promise<number> => (await namespace.dedup.count(goOn)).savedBytes;
+export const savedBytes = async ({ namespace }: Pool): Promise<number> =>
+  (await namespace.dedup.count(goOn)).savedBytes;
 
 export const mkdir = async ({ namespace }: Pool, name: string, parent = ROOT): Promise<number> =>
   (await namespace.mkdir(parent, name, 0o755, root)).ino;

@@ -9,7 +9,15 @@ import { checkRows } from '../../namespace/check.js';
 import { collect, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool } from '../../namespace/fixture.js';
 import { OutboxRig } from '../../objects/outbox/rig.js';
 import { RandomHistory } from '../../history/mirrors/random-history.js';
-import { assertSameTree, changesOf, dataBytesOf, describeTree, outgoing, receiveStream, streamOf } from '../../history/mirrors/support.js';
+import {
+  assertSameTree,
+  changesOf,
+  dataBytesOf,
+  describeTree,
+  outgoing,
+  receiveStream,
+  streamOf,
+} from '../../history/mirrors/support.js';
 import { readTree } from '../../history/snapshots/trees.js';
 import { dedup, mkdir } from './fixture.js';
 
@@ -25,7 +33,9 @@ t.test('locked files in a full quota are shared, and no diff or backup shows it'
   const pool = await openPool(t);
   const { namespace } = pool;
   const directory = await mkdir(pool, 'd');
-  for (const name of 'ab') await namespace.locker.set(await writeFile(namespace, directory, name, data), undefined, { immutable: true });
+  for (const name of 'ab') {
+    await namespace.locker.set(await writeFile(namespace, directory, name, data), undefined, { immutable: true });
+  }
   await namespace.quotas.set(directory, { inodesMax: 1, bytesMax: 1 });
   await namespace.quotas.settled();
   await namespace.snapshots.create('before');
@@ -39,7 +49,9 @@ t.test('locked files in a full quota are shared, and no diff or backup shows it'
   t.same(await state(), before);
   t.same(await diffOf(pool, 'before'), []);
   await namespace.snapshots.create('after');
-  t.same(await changesOf(await outgoing(pool, 'after', 'before')), [{ kind: 'locate', id: ROOT, place: { kind: 'top' } }]);
+  t.same(await changesOf(await outgoing(pool, 'after', 'before')), [
+    { kind: 'locate', id: ROOT, place: { kind: 'top' } },
+  ]);
 });
 
 t.test('no event is sent', async (t) => {
@@ -53,20 +65,23 @@ t.test('no event is sent', async (t) => {
 
 /** The histories draw the seeds of their data below 1e9. This gives them only two, so that much data is equal. */
 function withFewSeeds(random: Random): Random {
-  return Object.assign(Object.create(random) as Random, { below: (limit: number) => random.below(limit === 1e9 ? 2 : limit) });
+  return Object.assign(Object.create(random) as Random, {
+    below: (limit: number) => random.below(limit === 1e9 ? 2 : limit),
+  });
 }
 
 const [first = 1, last = byTier(1, 40)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
-for (let seed = first; seed <= last; seed++)
+for (let seed = first; seed <= last; seed++) {
   t.test(`history ${seed}, on a source and on its replica`, async (t) => {
     const source = await openPool(t, seed % 2 === 0 ? { wrap: lateIndex } : {});
-const replica = await openPool(t);
+    const replica = await openPool(t);
     const { snapshots } = source.namespace;
     const history = await RandomHistory.open(source, withFewSeeds(seededRandom(seed)));
     const state = async (): Promise<unknown[]> => {
       const found: unknown[] = [await describeTree(source.namespace, []), snapshots.savedBytes];
-      for (const snapshot of snapshots.all())
+      for (const snapshot of snapshots.all()) {
         found.push(await readTree(snapshots.tree(snapshot), ROOT), await diffOf(source, snapshot.name));
+      }
       return found;
     };
     let freedBytes = 0;
@@ -78,7 +93,7 @@ const replica = await openPool(t);
       await history.run(30);
       await collect(source);
       const before = await state();
-const backupBytes = dataBytesOf(await changesOf(await send()));
+      const backupBytes = dataBytesOf(await changesOf(await send()));
       freedBytes += (await dedup(source)).freedBytes;
       await collect(source);
       assert.deepEqual(await state(), before);
@@ -91,3 +106,4 @@ const backupBytes = dataBytesOf(await changesOf(await send()));
     }
     t.ok(freedBytes > 0);
   });
+}

@@ -3,8 +3,27 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { MiB } from '../../../../src/base/limits.js';
 import { checkRows } from '../../namespace/check.js';
-import { convert, IN_ARCHIVE, IN_STANDARD, inSnapshot, kindsOf, openRig, overwrite, setClass, storedBytes } from '../classes/fixture.js';
-import { collect, contentOf, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool } from '../../namespace/fixture.js';
+import {
+  convert,
+  IN_ARCHIVE,
+  IN_STANDARD,
+  inSnapshot,
+  kindsOf,
+  openRig,
+  overwrite,
+  setClass,
+  storedBytes,
+} from '../classes/fixture.js';
+import {
+  collect,
+  contentOf,
+  openPool,
+  pattern,
+  ROOT,
+  rowsByTable,
+  writeFile,
+  type Pool,
+} from '../../namespace/fixture.js';
 import { connectLoans, readFile, settleLoans, shareFile } from '../../partitioning/loans/rig.js';
 import { MemoryStorage } from '../../namespace/memory-storage.js';
 import { md5, owner } from '../../objects/fixture.js';
@@ -59,7 +78,11 @@ t.test('aligned ranges are shared, within a file too', async (t) => {
     await writeFile(pool.namespace, ROOT, 'a', image);
     const ino = await writeFile(pool.namespace, ROOT, 'b', content);
     await dedup(pool);
-    t.same([(await storedBytes(pool)) - image.length, content.equals(await contentOf(pool.namespace, ino))], [ownBytes, true], name);
+    t.same(
+      [(await storedBytes(pool)) - image.length, content.equals(await contentOf(pool.namespace, ino))],
+      [ownBytes, true],
+      name,
+    );
     await checkRows(pool.index);
   }
 });
@@ -126,7 +149,9 @@ t.test('a run for a directory leaves the other files for a later one', async (t)
   const directory = await mkdir(pool, 'in');
   const outside = await writeFile(pool.namespace, ROOT, 'linked', data);
   await pool.namespace.link(outside, directory, 'link');
-  for (const parent of [ROOT, directory, await mkdir(pool, 'below', directory)]) await writeFile(pool.namespace, parent, 'f', data);
+  for (const parent of [ROOT, directory, await mkdir(pool, 'below', directory)]) {
+    await writeFile(pool.namespace, parent, 'f', data);
+  }
   let planned = 0;
   t.match(await dedup(pool, { directory, onPlanned: (bytes) => (planned = bytes) }), {
     readBytes: 3 * data.length,
@@ -142,14 +167,22 @@ t.test('each class has its own copy, also after a file has changed its class', a
   const cold = await mkdir(pool, 'cold');
   await setClass(rig, cold, 'ARCHIVE');
   const files: number[] = [];
-  for (const [at, parent] of [ROOT, ROOT, cold, cold].entries()) files.push(await writeFile(rig.namespace, parent, `f${at}`, data));
+  for (const [at, parent] of [ROOT, ROOT, cold, cold].entries()) {
+    files.push(await writeFile(rig.namespace, parent, `f${at}`, data));
+  }
   const kinds = async (): Promise<string[]> => (await Promise.all(files.map((ino) => kindsOf(rig, ino)))).flat();
   await dedup(pool);
-  t.same([await kinds(), await storedBytes(pool)], [[IN_STANDARD, IN_STANDARD, IN_ARCHIVE, IN_ARCHIVE], 2 * data.length]);
+  t.same(
+    [await kinds(), await storedBytes(pool)],
+    [[IN_STANDARD, IN_STANDARD, IN_ARCHIVE, IN_ARCHIVE], 2 * data.length],
+  );
   await setClass(rig, must(files[0], 'a file'), 'ARCHIVE');
   await convert(rig);
   await dedup(pool);
-  t.same([await kinds(), await storedBytes(pool)], [[IN_ARCHIVE, IN_STANDARD, IN_ARCHIVE, IN_ARCHIVE], 2 * data.length]);
+  t.same(
+    [await kinds(), await storedBytes(pool)],
+    [[IN_ARCHIVE, IN_STANDARD, IN_ARCHIVE, IN_ARCHIVE], 2 * data.length],
+  );
 });
 
 t.test('objects with a customer key are not read', async (t) => {
@@ -162,9 +195,17 @@ t.test('objects with a customer key are not read', async (t) => {
 t.test('a sparse pack is repacked with its sharing, however far apart its files are', async (t) => {
   const pool = await openPool(t);
   const small = Array.from({ length: 300 }, (_, at) => pattern(1000, at));
-  const directories = [await writeTree(pool, 'a', small), await writeTree(pool, 'b', small), await writeTree(pool, 'c', small)];
+  const directories = [
+    await writeTree(pool, 'a', small),
+    await writeTree(pool, 'b', small),
+    await writeTree(pool, 'c', small),
+  ];
   await dedup(pool);
-  for (const directory of directories) for (const at of small.keys()) if (at % 10 > 0) await pool.namespace.unlink(directory, `f${at}`);
+  for (const directory of directories) {
+    for (const at of small.keys()) {
+      if (at % 10 > 0) await pool.namespace.unlink(directory, `f${at}`);
+    }
+  }
   await collect(pool);
   const before = await readLive(pool.namespace);
   await pool.namespace.packer.repackAll();
@@ -187,7 +228,10 @@ t.test('deleted data leaves the saving and the table of hashes', async (t) => {
   for (const name of 'abc') {
     await pool.namespace.unlink(ROOT, name);
     await collect(pool);
-    savings.push([await savedBytes(pool), [...(await rowsByTable(pool.index)).keys()].filter((table) => '#='.includes(table)).length]);
+    savings.push([
+      await savedBytes(pool),
+      [...(await rowsByTable(pool.index)).keys()].filter((table) => '#='.includes(table)).length,
+    ]);
   }
   t.same(savings, [
     [data.length, 2],

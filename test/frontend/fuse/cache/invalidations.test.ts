@@ -1,6 +1,6 @@
 /**
- * Tests that invalidations of the kernel's cache run a few at a time and are merged for each inode. A full pool can cause thousands of
- * them, and they must not each start a thread.
+ * Tests that invalidations of the kernel's cache run a few at a time and are merged for each inode. A full pool can
+ * cause thousands of them, and they must not each start a thread.
  */
 import t from 'tap';
 import { Invalidations } from '../../../../src/frontend/fuse/cache/invalidations.js';

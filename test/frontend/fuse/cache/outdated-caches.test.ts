@@ -1,4 +1,7 @@
-/** Tests the notifications that follow changes through the object store (I11), with a kernel whose answers the test controls. */
+/**
+ * Tests the notifications that follow changes through the object store (I11), with a kernel whose answers the test
+ * controls.
+ */
 import t from 'tap';
 import type { Buffer } from 'node:buffer';
 import { systemClock } from '../../../../src/base/async/clock.js';
@@ -12,12 +15,17 @@ import type { ObjectChangeFeed, Outdated } from '../../../../src/engine/namespac
 
 const tick = (): Promise<void> => new Promise(setImmediate);
 const DIRECTORY = 5;
-const put = (name: string): Outdated => ({ names: [{ parent: DIRECTORY, name }], inodes: [{ ino: DIRECTORY, isDirectory: true }] });
+const put = (name: string): Outdated => ({
+  names: [{ parent: DIRECTORY, name }],
+  inodes: [{ ino: DIRECTORY, isDirectory: true }],
+});
 
 function describe(message: Buffer): string {
   const ino = message.readUInt32LE(16);
   if (message.readUInt32LE(4) === Notify.PRUNE) return `prune ${message.readUInt32LE(32)}`;
-  if (message.readUInt32LE(4) === Notify.INVAL_INODE) return `${message.readInt32LE(24) < 0 ? 'attributes' : 'pages'} ${ino}`;
+  if (message.readUInt32LE(4) === Notify.INVAL_INODE) {
+    return `${message.readInt32LE(24) < 0 ? 'attributes' : 'pages'} ${ino}`;
+  }
   return `${message.readUInt32LE(28) === 0 ? 'drop' : 'expire'} ${ino}/${message.toString('latin1', 32, message.length - 1)}`;
 }
 

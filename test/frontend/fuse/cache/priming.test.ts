@@ -16,7 +16,8 @@ async function begin(content = CONTENT) {
   await namespace.write(ino, writer, 0, content);
   await namespace.release(ino, writer);
   const { send } = bench(namespace);
-  const close = (file: number, handle: number): Promise<unknown> => send(message(Opcode.RELEASE, file, words(handle, 0, 0, 0, 0, 0)));
+  const close = (file: number, handle: number): Promise<unknown> =>
+    send(message(Opcode.RELEASE, file, words(handle, 0, 0, 0, 0, 0)));
   /** Opens and closes it. Resolves with what went out before the answer. */
   const open = async (flags = O_RDONLY, file = ino): Promise<Buffer[]> => {
     const out = await send(message(Opcode.OPEN, file, words(flags, 0)));
@@ -47,9 +48,13 @@ t.test('not to a writer', async (t) => {
 
 t.test('not what the kernel has written itself', async (t) => {
   const { send, open, close } = await begin();
-  const [created] = await send(message(Opcode.CREATE, ROOT, Buffer.concat([words(O_RDWR, 0o100644, 0, 0), name('new')])));
+  const [created] = await send(
+    message(Opcode.CREATE, ROOT, Buffer.concat([words(O_RDWR, 0o100644, 0, 0), name('new')])),
+  );
   const [ino = 0, handle = 0] = [16, 144].map((at) => created?.readUInt32LE(at));
-  const [written] = await send(message(Opcode.WRITE, ino, Buffer.concat([words(handle, 0, 0, 0, CONTENT.length, 0, 0, 0, 0, 0), CONTENT])));
+  const [written] = await send(
+    message(Opcode.WRITE, ino, Buffer.concat([words(handle, 0, 0, 0, CONTENT.length, 0, 0, 0, 0, 0), CONTENT])),
+  );
   t.equal(written?.readUInt32LE(16), CONTENT.length);
   await close(ino, handle);
   t.same(await open(O_RDONLY, ino), []);

@@ -26,14 +26,27 @@ function read(offset: number, bytes: number): Buffer {
 }
 
 /** A kernel that has this content, without the pages that begin at `missing`. */
-function kernel(content: Buffer, missing: readonly number[] = [], onAsked: (retrieval: Retrieval) => void = () => undefined): Retrieval {
+function kernel(
+  content: Buffer,
+  missing: readonly number[] = [],
+  onAsked: (retrieval: Retrieval) => void = () => undefined,
+): Retrieval {
   const retrieval: Retrieval = new Retrieval((asked) => {
-    const [number, ino, offset, bytes] = [16, 24, 32, 40].map((at) => asked.readUInt32LE(at)) as [number, number, number, number];
+    const [number, ino, offset, bytes] = [16, 24, 32, 40].map((at) => asked.readUInt32LE(at)) as [
+      number,
+      number,
+      number,
+      number,
+    ];
     t.equal(ino, INO);
     t.equal(offset % PAGE, 0, 'of a page');
     onAsked(retrieval);
     const end = Math.min(offset + bytes, ...missing.filter((page) => page >= offset));
-    const answer = message(Opcode.NOTIFY_REPLY, number, Buffer.concat([Buffer.alloc(40), content.subarray(offset, end)]));
+    const answer = message(
+      Opcode.NOTIFY_REPLY,
+      number,
+      Buffer.concat([Buffer.alloc(40), content.subarray(offset, end)]),
+    );
     retrieval.take(answer);
     // Its memory is used again.
     answer.fill(0);
@@ -56,8 +69,9 @@ t.test('it comes in pieces, from any place to any other', async (t) => {
     [5000, 6000],
     [PAGE, 2 * PAGE],
     [1_234_567, 2_999_999],
-  ] as const)
+  ] as const) {
     t.ok((await all(kernel(content), start, end)).equals(content.subarray(start, end)), `${start} to ${end}`);
+  }
 });
 
 t.test('as far as it is cached', async (t) => {
@@ -68,7 +82,11 @@ t.test('as far as it is cached', async (t) => {
 });
 
 t.test('what is asked for meanwhile waits in its order; what is being read is not cached', async (t) => {
-  const requests = [message(Opcode.GETATTR, 2, Buffer.alloc(16)), read(10 * PAGE, PAGE), message(Opcode.FLUSH, 3, Buffer.alloc(24))];
+  const requests = [
+    message(Opcode.GETATTR, 2, Buffer.alloc(16)),
+    read(10 * PAGE, PAGE),
+    message(Opcode.FLUSH, 3, Buffer.alloc(24)),
+  ];
   const arriving = [...requests];
   const retrieval = kernel(content, [], (each) => {
     const next = arriving.shift();

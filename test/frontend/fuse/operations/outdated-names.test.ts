@@ -69,7 +69,10 @@ t.test('CREATE makes the kernel look again, and neither opens nor truncates the 
     t.equal(outcomeOf(await request(Opcode.CREATE, create(O_WRONLY_CREAT_TRUNC), resent)), 'ESTALE');
     t.equal(outcomeOf(await request(Opcode.CREATE, create(O_WRONLY_CREAT_TRUNC | O_EXCL), resent)), 'EEXIST');
   }
-  t.equal(outcomeOf(await request(Opcode.MKDIR, Buffer.concat([words(0o755, 0), Buffer.from('key\0')]), true)), 'EEXIST');
+  t.equal(
+    outcomeOf(await request(Opcode.MKDIR, Buffer.concat([words(0o755, 0), Buffer.from('key\0')]), true)),
+    'EEXIST',
+  );
   t.equal(await finish(), 'object');
 });
 
@@ -102,5 +105,8 @@ t.test('attributes that could overwrite a notification are not cached', async (t
   const { request } = await mounted(t);
   const made = await request(Opcode.MKDIR, Buffer.concat([words(0o755, 0), Buffer.from('key\0')]));
   const found = await request(Opcode.LOOKUP, Buffer.from('key\0'));
-  t.same([outcomeOf(made), made.readUInt32LE(ATTRIBUTE_SECONDS_AT), found.readUInt32LE(ATTRIBUTE_SECONDS_AT)], ['done', 0, 60]);
+  t.same(
+    [outcomeOf(made), made.readUInt32LE(ATTRIBUTE_SECONDS_AT), found.readUInt32LE(ATTRIBUTE_SECONDS_AT)],
+    ['done', 0, 60],
+  );
 });

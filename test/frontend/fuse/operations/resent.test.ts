@@ -1,6 +1,6 @@
 /**
- * Tests the unanswered requests that the kernel resends after a takeover. Each request must take effect once and must not be refused as a
- * repeat, whether or not the previous daemon had executed it.
+ * Tests the unanswered requests that the kernel resends after a takeover. Each request must take effect once and must
+ * not be refused as a repeat, whether or not the previous daemon had executed it.
  */
 import t from 'tap';
 import { Buffer } from 'node:buffer';
@@ -9,7 +9,16 @@ import { MOUNT_STATE_BYTES, MountState, WRITTEN_BYTES } from '../../../../src/fr
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
 import { Opcode, WriteFlag } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { FakeChannel, settled } from '../fake-channel.js';
-import { contentOf, O_RDWR, openPool, ROOT, root, writeFile, type Pool, type Test } from '../../../engine/namespace/fixture.js';
+import {
+  contentOf,
+  O_RDWR,
+  openPool,
+  ROOT,
+  root,
+  writeFile,
+  type Pool,
+  type Test,
+} from '../../../engine/namespace/fixture.js';
 import { MemoryNamespace } from '../../memory-namespace.js';
 import { standingClock } from '../session.js';
 
@@ -80,8 +89,9 @@ class Mounts {
       entries.push(`${name} ${ino}`);
       return true;
     });
-    for (const name of ['user.given', 'user.set'])
+    for (const name of ['user.given', 'user.set']) {
       if ((await this.namespace.getxattr(1, name).catch(() => undefined)) !== undefined) entries.push(name);
+    }
     return [...entries.sort(), `open ${this.namespace.openHandles}`, `inodes ${this.namespace.inodes}`];
   }
 }
@@ -113,7 +123,7 @@ async function before(): Promise<Mounts> {
   return mounts;
 }
 
-for (const [name, [opcode, ino, ...body]] of Object.entries(requests))
+for (const [name, [opcode, ino, ...body]] of Object.entries(requests)) {
   t.test(name, async (t) => {
     const once = await before();
     const answer = await once.serve(message(opcode, ino, body, false));
@@ -129,6 +139,7 @@ for (const [name, [opcode, ino, ...body]] of Object.entries(requests))
       t.same(await mounts.seen(), wanted, 'once');
     }
   });
+}
 
 t.test('a folder that was moved: the kernel is told again that its parent is another one', async (t) => {
   const moves: readonly (readonly [opcode: number, flags: Buffer, dropped: readonly number[]])[] = [
@@ -151,9 +162,16 @@ t.test('a folder that was moved: the kernel is told again that its parent is ano
 const refused: Readonly<Record<string, readonly [errno: number, opcode: number, ino: number, ...body: Buffer[]]>> = {
   'a file is no folder': [20, Opcode.RMDIR, 1, names('file')],
   'an attribute that was never there': [61, Opcode.REMOVEXATTR, 1, names('user.given')],
-  'an attribute that was there before': [17, Opcode.SETXATTR, 1, words(1, 1, 0, 0), names('user.set'), Buffer.from('x')],
+  'an attribute that was there before': [
+    17,
+    Opcode.SETXATTR,
+    1,
+    words(1, 1, 0, 0),
+    names('user.set'),
+    Buffer.from('x'),
+  ],
 };
-for (const [what, [errno, opcode, ino, ...body]] of Object.entries(refused))
+for (const [what, [errno, opcode, ino, ...body]] of Object.entries(refused)) {
   t.test(`refused again: ${what}`, async (t) => {
     for (const done of [true, false]) {
       const mounts = await before();
@@ -162,6 +180,7 @@ for (const [what, [errno, opcode, ino, ...body]] of Object.entries(refused))
       t.same(await mounts.seen(), await (await before()).seen());
     }
   });
+}
 
 /** Daemons of a real pool, and the kernel's side: it has a file open and its pages cached. */
 class Lives {
@@ -212,7 +231,14 @@ class Lives {
     this.state = new MountState(this.#memory, false, this.#written);
     const { unsaved, written } = this.state;
     const inherited = { ...this.state.inherited(), ghosts: namespace.ghosts() };
-    const pool = await openPool(this.#test, { storage: storage.copy(), entries: [...log.entries], epoch: 2, unsaved, written, inherited });
+    const pool = await openPool(this.#test, {
+      storage: storage.copy(),
+      entries: [...log.entries],
+      epoch: 2,
+      unsaved,
+      written,
+      inherited,
+    });
     const cached = this.#cached;
     await pool.namespace.takeover.restore(async function* (_ino, start, end) {
       yield cached.subarray(start, end);
@@ -232,8 +258,14 @@ class Lives {
 
 const open = (ino: number, resent = false): Buffer => message(Opcode.OPEN, ino, [words(O_RDWR, 0)], resent);
 const write = (ino: number, handle: number, offset: number, data: string, resent = false): Buffer =>
-  message(Opcode.WRITE, ino, [wide(handle, offset), words(data.length, WriteFlag.CACHE), wide(0, 0), Buffer.from(data)], resent);
-const release = (ino: number, handle: number, resent = false): Buffer => message(Opcode.RELEASE, ino, [wide(handle, 0, 0)], resent);
+  message(
+    Opcode.WRITE,
+    ino,
+    [wide(handle, offset), words(data.length, WriteFlag.CACHE), wide(0, 0), Buffer.from(data)],
+    resent,
+  );
+const release = (ino: number, handle: number, resent = false): Buffer =>
+  message(Opcode.RELEASE, ino, [wide(handle, 0, 0)], resent);
 
 t.test('what was written through mmap after the close, by a daemon that dies while it saves that', async (t) => {
   const old = 'a'.repeat(5000);

@@ -1,6 +1,6 @@
 /**
- * Tests `/.ostraka` over a namespace that already has an entry of that name, as older pools may. That entry takes precedence and can be
- * renamed.
+ * Tests `/.ostraka` over a namespace that already has an entry of that name, as older pools may. That entry takes
+ * precedence and can be renamed.
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
@@ -65,8 +65,11 @@ t.test('a content is made once for each handle', async (test) => {
   const read = async (handle: number, offset: number): Promise<string> =>
     Buffer.concat((await shown.read(ino, handle, offset, 10)).pieces).toString();
   const first = await shown.open(ino, 0, root);
-const second = await shown.open(ino, 0, root);
-  test.same([await read(first, 0), await read(second, 0), await read(first, 0), await read(first, 2)], ['1\n', '2\n', '1\n', '']);
+  const second = await shown.open(ino, 0, root);
+  test.same(
+    [await read(first, 0), await read(second, 0), await read(first, 0), await read(first, 2)],
+    ['1\n', '2\n', '1\n', ''],
+  );
   await shown.flush(ino, first);
   await shown.release(ino, first);
   test.equal(await codeOf(() => read(first, 0)), 'EBADF');

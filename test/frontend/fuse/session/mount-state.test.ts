@@ -6,7 +6,12 @@ import t, { type Test } from 'tap';
 import { readFile, writeFile } from 'node:fs/promises';
 import { OPEN_FILES_MAX } from '../../../../src/base/limits.js';
 import { NO_PLACE } from '../../../../src/base/data/slot-table.js';
-import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../../../src/frontend/fuse/session/mount-state.js';
+import {
+  MOUNT_STATE_BYTES,
+  MOUNT_STATE_BYTES_MIN,
+  MountState,
+  WRITTEN_BYTES,
+} from '../../../../src/frontend/fuse/session/mount-state.js';
 import { CONTROL_INO } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
 import { Unsaved } from '../../../../src/engine/namespace/inodes/unsaved.js';
@@ -92,7 +97,7 @@ t.test('a daemon that dies right after it went on for another one may have died 
 for (const [file, bytes] of [
   [GOLDEN, MOUNT_STATE_BYTES_MIN],
   [GOLDEN_LARGE, MOUNT_STATE_BYTES],
-] as const)
+] as const) {
   t.test(`also what version 1 wrote, in ${bytes} bytes`, async (t) => {
     const now = { bytes, words: wordsOf(used(new ArrayBuffer(bytes))) };
     if (process.env.OSTRAKA_WRITE_GOLDEN !== undefined) await writeFile(file, JSON.stringify(now, undefined, 2) + '\n');
@@ -102,6 +107,7 @@ for (const [file, bytes] of [
     for (const [place, word] of Object.entries(golden.words)) new Float64Array(memory)[Number(place)] = word;
     check(t, memory);
   });
+}
 
 t.test('and where that was written', async (t) => {
   const written = new ArrayBuffer(WRITTEN_BYTES);
@@ -109,7 +115,9 @@ t.test('and where that was written', async (t) => {
   state.written.add(11, 0, 5000);
   state.written.add(13, 4096, 70_000);
   const now = { bytes: WRITTEN_BYTES, words: wordsOf(written) };
-  if (process.env.OSTRAKA_WRITE_GOLDEN !== undefined) await writeFile(GOLDEN_WRITTEN, JSON.stringify(now, undefined, 2) + '\n');
+  if (process.env.OSTRAKA_WRITE_GOLDEN !== undefined) {
+    await writeFile(GOLDEN_WRITTEN, JSON.stringify(now, undefined, 2) + '\n');
+  }
   const golden = JSON.parse(await readFile(GOLDEN_WRITTEN, 'utf8')) as typeof now;
   t.same(now, golden);
   const next = new MountState(used(), false, written);
@@ -166,29 +174,42 @@ t.test('more files than it has places for: the mount ends with its daemon until 
   t.ok(state.complete);
 });
 
-t.test('more files with changes than it has places for: the mount ends with its daemon until enough are saved', async (t) => {
-  const memory = new ArrayBuffer(MOUNT_STATE_BYTES_MIN);
-  const state = new MountState(memory);
-  state.begin(negotiated);
-  const unsaved = new Unsaved(state.unsaved);
-  const dirty = (ino: number, cutOffset: number, end: number) => ({ ino, state: 'dirty' as const, cutOffset, end, known: false });
-  const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) => unsaved.put(NO_PLACE, dirty(i + 1, Infinity, 5)));
-  const [last = 0, beforeLast = 0] = places.reverse();
-  t.notOk(state.complete);
-  unsaved.remove(last);
-  t.notOk(state.complete);
-  t.equal(unsaved.put(beforeLast, dirty(ROWS_MIN + 1, Infinity, 6)), beforeLast, 'changed again, and there is still no place');
-  unsaved.remove(places.at(-1) ?? 0);
-  t.notOk(state.complete, 'the other one is not noted yet');
-  const found = unsaved.put(beforeLast, dirty(ROWS_MIN + 1, 3, 7));
-  t.ok(state.complete);
-  t.match(
-    new MountState(memory, false).inherited().unsaved.filter(({ ino }) => ino === 1 || ino > ROWS_MIN),
-    [{ ino: ROWS_MIN + 1, cutOffset: 3, end: 7 }],
-  );
-  unsaved.remove(found);
-  t.ok(state.complete);
-});
+t.test(
+  'more files with changes than it has places for: the mount ends with its daemon until enough are saved',
+  async (t) => {
+    const memory = new ArrayBuffer(MOUNT_STATE_BYTES_MIN);
+    const state = new MountState(memory);
+    state.begin(negotiated);
+    const unsaved = new Unsaved(state.unsaved);
+    const dirty = (ino: number, cutOffset: number, end: number) => ({
+      ino,
+      state: 'dirty' as const,
+      cutOffset,
+      end,
+      known: false,
+    });
+    const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) => unsaved.put(NO_PLACE, dirty(i + 1, Infinity, 5)));
+    const [last = 0, beforeLast = 0] = places.reverse();
+    t.notOk(state.complete);
+    unsaved.remove(last);
+    t.notOk(state.complete);
+    t.equal(
+      unsaved.put(beforeLast, dirty(ROWS_MIN + 1, Infinity, 6)),
+      beforeLast,
+      'changed again, and there is still no place',
+    );
+    unsaved.remove(places.at(-1) ?? 0);
+    t.notOk(state.complete, 'the other one is not noted yet');
+    const found = unsaved.put(beforeLast, dirty(ROWS_MIN + 1, 3, 7));
+    t.ok(state.complete);
+    t.match(
+      new MountState(memory, false).inherited().unsaved.filter(({ ino }) => ino === 1 || ino > ROWS_MIN),
+      [{ ino: ROWS_MIN + 1, cutOffset: 3, end: 7 }],
+    );
+    unsaved.remove(found);
+    t.ok(state.complete);
+  },
+);
 
 t.test('as many files as may be open have places', async (t) => {
   const state = new MountState();

@@ -13,7 +13,7 @@ t.test('a handle does not reach the next snapshot in its slot, whose inodes have
   const { snapshots } = namespace;
   await writeFile(namespace, ROOT, 'file', Buffer.from('content'));
   const first = await snapshots.create('first');
-const second = await snapshots.create('second');
+  const second = await snapshots.create('second');
   let current = first;
   const inLastSlot = (): Snapshot => ({ ...current, slot: SNAPSHOT_SLOTS - 1 });
   const store = { all: () => [inLastSlot()], get: inLastSlot, inSlot: inLastSlot, tree: () => snapshots.tree(current) };

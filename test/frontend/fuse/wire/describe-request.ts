@@ -70,7 +70,9 @@ export function describeRequest(memory: Buffer, start: number, length: number): 
   const decoder = decoders.get(request.opcode);
   const body: unknown = decoder === undefined ? undefined : decoder(request);
   const plain: unknown =
-    body === undefined ? null : JSON.parse(JSON.stringify(body, (_, value: unknown) => (isBytes(value) ? bytesOf(value) : value)));
+    body === undefined
+      ? null
+      : JSON.parse(JSON.stringify(body, (_, value: unknown) => (isBytes(value) ? bytesOf(value) : value)));
   return { operation: opcodeName(request.opcode), ino, uid, gid, pid, body: plain };
 }
 

@@ -47,7 +47,11 @@ function u64(...values: number[]): Buffer {
 t.test('what the kernel sent decodes to what was recorded', async (t) => {
   for (const { request: hex, reply, ...decoded } of session) {
     const bytes = Buffer.from(hex, 'hex');
-    t.same(describeRequest(bytes, 0, bytes.length), decoded, `${decoded.operation}, reply of ${reply?.length ?? 0} digits`);
+    t.same(
+      describeRequest(bytes, 0, bytes.length),
+      decoded,
+      `${decoded.operation}, reply of ${reply?.length ?? 0} digits`,
+    );
   }
 });
 
@@ -61,7 +65,11 @@ t.test('the session has every operation that can be made to happen', async (t) =
   // Whether one comes depends on how quick we were.
   there.add('BATCH_FORGET');
   const missing = describedOpcodes.map(opcodeName).filter((name) => !there.has(name));
-  t.same(missing, ['DESTROY', 'COPY_FILE_RANGE'], 'only block devices get DESTROY, and one that knows the 64-bit copy not the other');
+  t.same(
+    missing,
+    ['DESTROY', 'COPY_FILE_RANGE'],
+    'only block devices get DESTROY, and one that knows the 64-bit copy not the other',
+  );
 });
 
 t.test('times before 1970 and large numbers survive', async (t) => {
@@ -71,7 +79,9 @@ t.test('times before 1970 and large numbers survive', async (t) => {
   far.writeUInt32LE(1 << 5, 0);
   far.writeBigInt64LE(-(2n ** 62n), 40);
   const farAway = request(Opcode.SETATTR, far);
-  t.match(describeRequest(farAway, 0, farAway.length).body, { change: { mtime: { seconds: Number.MIN_SAFE_INTEGER } } });
+  t.match(describeRequest(farAway, 0, farAway.length).body, {
+    change: { mtime: { seconds: Number.MIN_SAFE_INTEGER } },
+  });
   const out = Buffer.alloc(104);
   const time = { seconds: -5, nanoseconds: 7 };
   const size = 2 ** 52 + 3;
@@ -107,7 +117,11 @@ t.test('BATCH_FORGET: all or nothing', async (t) => {
     [5, 1],
     [6, 3],
   ]);
-  for (const body of [Buffer.concat([count(3), u64(5, 1, 6, 3)]), Buffer.concat([count(1), u64(5, 1, 6, 3)]), count(2 ** 28)]) {
+  for (const body of [
+    Buffer.concat([count(3), u64(5, 1, 6, 3)]),
+    Buffer.concat([count(1), u64(5, 1, 6, 3)]),
+    count(2 ** 28),
+  ]) {
     const bad = request(Opcode.BATCH_FORGET, body);
     t.throws(() => describeRequest(bad, 0, bad.length), DecodeError);
   }
@@ -167,15 +181,22 @@ t.test('names are bytes', async (t) => {
 t.test('negotiation', async (t) => {
   const offer = { major: 7, minor: 45, maxReadaheadBytes: 131072, flags: 0xffffffff, flags2: 0xffffffff };
   const newest = negotiate(offer);
-  t.match(newest, { kind: 'agreed', reply: { major: 7, minor: 45, maxWriteBytes: 1 << 20, maxPages: 256, flags2: 0x11 } });
+  t.match(newest, {
+    kind: 'agreed',
+    reply: { major: 7, minor: 45, maxWriteBytes: 1 << 20, maxPages: 256, flags2: 0x11 },
+  });
   const taken = newest.kind === 'agreed' ? newest.reply.flags : 0;
   t.equal(taken & (1 << 1), 0, 'POSIX locks stay with the kernel');
   t.equal(taken & (1 << 10), 0, 'BSD locks too');
   t.not(taken & (1 << 6), 0, 'the umask is ours to apply');
   t.not(taken & (1 << 16), 0, 'write-back cache');
   t.not(taken & (1 << 4), 0, 'look-ups of . and ..');
-  t.match(negotiate(offer, undefined, { readCacheBytes: 32 << 20 }), { reply: { maxBackground: 16, congestionThreshold: 12 } });
-  t.match(negotiate(offer, undefined, { readCacheBytes: 1 << 30 }), { reply: { maxBackground: 96, congestionThreshold: 72 } });
+  t.match(negotiate(offer, undefined, { readCacheBytes: 32 << 20 }), {
+    reply: { maxBackground: 16, congestionThreshold: 12 },
+  });
+  t.match(negotiate(offer, undefined, { readCacheBytes: 1 << 30 }), {
+    reply: { maxBackground: 96, congestionThreshold: 72 },
+  });
   t.same(negotiate({ ...offer, minor: 30 }), { kind: 'refused' });
   t.same(negotiate({ ...offer, major: 6 }), { kind: 'refused' });
   t.same(negotiate({ ...offer, major: 8 }), { kind: 'again' });
@@ -198,6 +219,8 @@ t.test('notifications and statfs, byte by byte', async (t) => {
   encodeStatfs(out, 0, { blockBytes: 4096, blocks: 10, blocksFree: 5, blocksAvailable: 5, files: 7, filesFree: 6 });
   t.equal(
     out.toString('hex'),
-    '0a000000000000000500000000000000050000000000000007000000000000000600000000000000' + '00100000ff00000000100000' + '00'.repeat(28),
+    '0a000000000000000500000000000000050000000000000007000000000000000600000000000000' +
+      '00100000ff00000000100000' +
+      '00'.repeat(28),
   );
 });

@@ -1,7 +1,8 @@
 /**
- * `node record-golden.js`, run as root, mounts an in-memory namespace and records the kernel's requests while a child performs one of each
- * operation. It writes the requests, their decoded values and the replies to test/golden/fuse-session.json. The replies come from replaying
- * the session without a kernel and with a fixed clock, so they are reproducible.
+ * `node record-golden.js`, run as root, mounts an in-memory namespace and records the kernel's requests while a child
+ * performs one of each operation. It writes the requests, their decoded values and the replies to
+ * test/golden/fuse-session.json. The replies come from replaying the session without a kernel and with a fixed clock,
+ * so they are reproducible.
  */
 import { mkdtempSync, rmdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -80,8 +81,9 @@ const channel: FuseChannel = new FuseChannel({
   lingerMicroseconds: 0,
   busyWord: undefined,
   onBatch: (count) => {
-    for (let i = 0; i < count; i++)
+    for (let i = 0; i < count; i++) {
       requests.push(Buffer.from(channel.memory.subarray(channel.start(i), channel.start(i) + channel.length(i))));
+    }
     frontEnd.deliver(count);
   },
   onGone: gone,

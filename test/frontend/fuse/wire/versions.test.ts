@@ -32,7 +32,7 @@ function message(opcode: number, ino: number, body: Buffer, extensions: Buffer =
   header.writeUInt32LE(40 + body.length + extensions.length, 0);
   header.writeUInt32LE(opcode, 4);
   unique += 2;
-header.writeUInt32LE(unique, 8);
+  header.writeUInt32LE(unique, 8);
   header.writeUInt32LE(ino, 16);
   header.writeUInt16LE(extensions.length / 8, 36);
   return Buffer.concat([header, body, extensions]);
@@ -74,7 +74,7 @@ class Kernel {
 const name = (text: string): Buffer => Buffer.from(`${text}\0`, 'latin1');
 const errno = (reply: Buffer): number => -reply.readInt32LE(4);
 
-for (const [minor, kernel, flags] of versions)
+for (const [minor, kernel, flags] of versions) {
   t.test(`7.${minor}, ${kernel}`, async (t) => {
     const { send, init, frontEnd, namespace } = bound(new Kernel());
     const reply = await init(minor, flags);
@@ -87,7 +87,9 @@ for (const [minor, kernel, flags] of versions)
     const negotiated = await frontEnd.ready;
     t.same(
       negotiated.left,
-      names.filter((each) => InitFlag[each as keyof typeof InitFlag] < flags && !negotiated.names.includes(each as never)),
+      names.filter(
+        (each) => InitFlag[each as keyof typeof InitFlag] < flags && !negotiated.names.includes(each as never),
+      ),
     );
     t.equal(negotiated.kernelMinor, minor);
     t.equal(negotiated.names.includes('SECURITY_CTX'), minor >= 38, 'from Linux 6.2 on');
@@ -96,15 +98,27 @@ for (const [minor, kernel, flags] of versions)
     t.equal(errno(made), 0);
     const ino = made.readUInt32LE(16);
     const extended = minor >= 33 ? words(0, 0) : Buffer.alloc(0);
-    const set = await send(message(Opcode.SETXATTR, ino, Buffer.concat([words(5, 0), extended, name('user.a'), Buffer.from('value')])));
+    const set = await send(
+      message(Opcode.SETXATTR, ino, Buffer.concat([words(5, 0), extended, name('user.a'), Buffer.from('value')])),
+    );
     t.equal(errno(set), 0, 'SETXATTR in the layout of this version');
     t.equal((await namespace.getxattr(ino, 'user.a'))?.toString(), 'value');
-    t.equal((await send(message(Opcode.LOOKUP, ino, name('.')))).readUInt32LE(16), ino, 'what a kernel asks that opens a handle');
+    t.equal(
+      (await send(message(Opcode.LOOKUP, ino, name('.')))).readUInt32LE(16),
+      ino,
+      'what a kernel asks that opens a handle',
+    );
   });
+}
 
 function bound(kernel: Kernel): Pick<Kernel, 'send' | 'init' | 'frontEnd' | 'namespace'> {
   const { frontEnd, namespace } = kernel;
-  return { frontEnd, namespace, send: (request) => kernel.send(request), init: (minor, flags) => kernel.init(minor, flags) };
+  return {
+    frontEnd,
+    namespace,
+    send: (request) => kernel.send(request),
+    init: (minor, flags) => kernel.init(minor, flags),
+  };
 }
 
 /** One security context as the kernel appends it. */
@@ -158,14 +172,18 @@ t.test('Linux 6.2 appends the security context without total_extlen and without 
   for (const [prefix, record, expected] of [
     ['plain', extension(0), undefined],
     ['labelled', labelled, label],
-  ] as const)
+  ] as const) {
     for (const [opcode, body] of bodies(prefix)) {
       const reply = await send(message(opcode, 1, Buffer.concat([body, record])));
       t.equal(errno(reply), 0, `${prefix} ${opcode}`);
       t.equal((await namespace.getxattr(reply.readUInt32LE(16), 'security.selinux'))?.toString(), expected);
     }
-  for (const tail of [words(8), words(16, 0), words(8, 0, 0), words(8, 1), words(8, 32)])
-    for (const [opcode, body] of bodies('bad')) t.equal(errno(await send(message(opcode, 1, Buffer.concat([body, tail])))), 22);
+  }
+  for (const tail of [words(8), words(16, 0), words(8, 0, 0), words(8, 1), words(8, 32)]) {
+    for (const [opcode, body] of bodies('bad')) {
+      t.equal(errno(await send(message(opcode, 1, Buffer.concat([body, tail])))), 22);
+    }
+  }
 });
 
 t.test('extensions that are not what they say are refused, and nothing is made', async (t) => {

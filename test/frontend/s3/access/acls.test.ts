@@ -11,14 +11,15 @@ const put = (client: S3, more: Partial<PutObjectCommandInput> = {}): Promise<str
   codeOf(client.putObject({ Bucket, Key, Body: 'text', ...more }));
 const get = (client: S3, more = {}): Promise<string> =>
   codeOf(client.getObject({ Bucket, Key, ...more }).then(({ Body }) => Body?.transformToString()));
-const ownerOf = async (client: S3, key = Key): Promise<unknown> => (await client.getObjectAcl({ Bucket, Key: key })).Owner?.ID;
+const ownerOf = async (client: S3, key = Key): Promise<unknown> =>
+  (await client.getObjectAcl({ Bucket, Key: key })).Owner?.ID;
 
 t.test('the ACL of an object', async (t) => {
   const rig = await AccessRig.open(t);
   const { anonymous } = rig;
   const main = await rig.user('main', 'own-buckets');
-const other = await rig.user('other');
-const third = await rig.user('third');
+  const other = await rig.user('other');
+  const third = await rig.user('third');
   const readers = async (): Promise<boolean[]> =>
     (await Promise.all([anonymous, other, third].map((each) => get(each)))).map((code) => code === 'none');
   await put(main);
@@ -42,11 +43,14 @@ const third = await rig.user('third');
   await main.putObjectAcl({ Bucket, Key, AccessControlPolicy: { Owner, Grants } });
   t.strictSame(await readers(), [true, true, true], 'an ACL can be read and set again');
   t.equal(await codeOf(main.putObjectAcl({ Bucket, Key, GrantRead: 'id=unknown' })), 'InvalidArgument');
-  t.equal(await codeOf(main.putObjectAcl({ Bucket, Key, GrantRead: Array(101).fill('id=other').join() })), 'MalformedACLError');
+  t.equal(
+    await codeOf(main.putObjectAcl({ Bucket, Key, GrantRead: Array(101).fill('id=other').join() })),
+    'MalformedACLError',
+  );
 
   const { namespace } = rig.objects.pool;
   const from = await rig.objects.existing(Key);
-const to = await rig.objects.existing('copy');
+  const to = await rig.objects.existing('copy');
   const stored = (await namespace.getxattr(from, S3_ACL_XATTR)) ?? Buffer.alloc(0);
   await namespace.setxattr(to, 'user.s3.acl', stored, 0, root);
   t.equal(await get(anonymous, { Key: 'copy' }), 'AccessDenied', 'an attribute that any local user can set is no ACL');
@@ -62,18 +66,27 @@ const to = await rig.objects.existing('copy');
     { noReplace: false, exchange: false },
     root,
   );
-  t.equal(await get(anonymous, { Bucket: 'second' }), 'AccessDenied', 'a file that is moved to another bucket becomes private');
+  t.equal(
+    await get(anonymous, { Bucket: 'second' }),
+    'AccessDenied',
+    'a file that is moved to another bucket becomes private',
+  );
 });
 
 t.test('the owner of an object', async (t) => {
   const rig = await AccessRig.open(t);
   const main = await rig.user('main', 'own-buckets');
-const guest = await rig.user('guest');
-const writer = await rig.user('writer', 'write-only');
+  const guest = await rig.user('guest');
+  const writer = await rig.user('writer', 'write-only');
   await put(writer);
-  t.strictSame([await ownerOf(main), await get(writer)], ['main', 'AccessDenied'], 'a write-only user cannot read its own uploads');
-  for (const more of [{ ACL: 'public-read' }, { GrantFullControl: 'id=writer' }, { Tagging: 'a=b' }] as const)
+  t.strictSame(
+    [await ownerOf(main), await get(writer)],
+    ['main', 'AccessDenied'],
+    'a write-only user cannot read its own uploads',
+  );
+  for (const more of [{ ACL: 'public-read' }, { GrantFullControl: 'id=writer' }, { Tagging: 'a=b' }] as const) {
     t.equal(await put(writer, more), 'AccessDenied', `${Object.keys(more).join()} needs its own permission`);
+  }
   t.equal(await put(writer, { ACL: 'bucket-owner-full-control' }), 'none');
 
   await main.putBucketAcl({ Bucket, GrantWrite: 'id=guest' });
@@ -121,13 +134,29 @@ t.test('the ACL of a bucket', async (t) => {
   t.equal(await post(), 403, 'a Deny overrides an ACL');
   await main.putBucketPolicy({ Bucket, Policy: policyOf(allow('s3:PutObject', toEveryone)) });
   t.equal(await put(anonymous, { ACL: 'public-read' }), 'none', 'WRITE includes the ACL of the new object');
-  t.equal(await codeOf(anonymous.putObjectAcl({ Bucket, Key, ACL: 'private' })), 'AccessDenied', 'but not a later change');
+  t.equal(
+    await codeOf(anonymous.putObjectAcl({ Bucket, Key, ACL: 'private' })),
+    'AccessDenied',
+    'but not a later change',
+  );
   await main.putBucketAcl({ Bucket, ACL: 'private' });
-  t.strictSame([await put(anonymous), await put(anonymous, { ACL: 'public-read' })], ['none', 'AccessDenied'], 's3:PutObject does not');
+  t.strictSame(
+    [await put(anonymous), await put(anonymous, { ACL: 'public-read' })],
+    ['none', 'AccessDenied'],
+    's3:PutObject does not',
+  );
   await main.deleteBucketPolicy({ Bucket });
-  await main.putBucketAcl({ Bucket, GrantFullControl: 'id=main', GrantRead: 'uri=http://acs.amazonaws.com/groups/s3/LogDelivery' });
+  await main.putBucketAcl({
+    Bucket,
+    GrantFullControl: 'id=main',
+    GrantRead: 'uri=http://acs.amazonaws.com/groups/s3/LogDelivery',
+  });
   t.equal(await post(), 403);
-  t.equal(await put(await rig.user('main', 'read-only')), 'AccessDenied', "a grant does not widen the owner's policies");
+  t.equal(
+    await put(await rig.user('main', 'read-only')),
+    'AccessDenied',
+    "a grant does not widen the owner's policies",
+  );
 });
 
 t.test('Block Public Access', async (t) => {
@@ -137,7 +166,10 @@ t.test('Block Public Access', async (t) => {
   const open = policyOf(allow('s3:GetObject', { ...toEveryone, Resource: 'arn:aws:s3:::photos/open' }));
   const works = async (client: S3): Promise<boolean[]> => {
     const codes = [await put(client, { Key: 'new', ACL: 'public-read' }), await get(rig.anonymous)];
-    codes.push(await codeOf(client.putBucketPolicy({ Bucket, Policy: open })), await get(rig.anonymous, { Key: 'open' }));
+    codes.push(
+      await codeOf(client.putBucketPolicy({ Bucket, Policy: open })),
+      await get(rig.anonymous, { Key: 'open' }),
+    );
     return codes.map((code) => code === 'none');
   };
   await put(main, { ACL: 'public-read' });
@@ -159,7 +191,11 @@ t.test('Block Public Access', async (t) => {
   await blocking.objects.put('open');
   await blocking.configure('policy', open);
   await owner.putPublicAccessBlock({ Bucket, PublicAccessBlockConfiguration: { BlockPublicAcls: false } });
-  t.equal(await get(blocking.anonymous, { Key: 'open' }), 'AccessDenied', "the server's setting applies to every bucket");
+  t.equal(
+    await get(blocking.anonymous, { Key: 'open' }),
+    'AccessDenied',
+    "the server's setting applies to every bucket",
+  );
   t.equal(await put(owner, { ACL: 'public-read' }), 'AccessDenied');
   t.equal(await codeOf(owner.createBucket({ Bucket: 'second', ACL: 'public-read' })), 'AccessDenied');
 });

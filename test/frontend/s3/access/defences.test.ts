@@ -21,10 +21,22 @@ t.test('further actions', async (t) => {
   t.equal(await codeOf(other.copyObject(copy)), 'AccessDenied', 'the tags that a copy inherits');
   t.equal(await codeOf(other.copyObject({ ...copy, TaggingDirective: 'REPLACE' })), 'none');
   await without('s3:GetObject');
-  t.equal(await codeOf(other.getObjectAttributes({ Bucket, Key, ObjectAttributes: ['ETag'] })), 'AccessDenied', 'attributes');
-  t.equal(await codeOf(other.deleteObjects({ Bucket, Delete: { Objects: [{ Key, Size: 1 }] } })), 'AccessDenied', 'a condition');
+  t.equal(
+    await codeOf(other.getObjectAttributes({ Bucket, Key, ObjectAttributes: ['ETag'] })),
+    'AccessDenied',
+    'attributes',
+  );
+  t.equal(
+    await codeOf(other.deleteObjects({ Bucket, Delete: { Objects: [{ Key, Size: 1 }] } })),
+    'AccessDenied',
+    'a condition',
+  );
   await without('s3:ListBucketVersions');
-  t.equal(await codeOf(other.getObject({ Bucket, Key: 'missing', VersionId: 'null' })), 'AccessDenied', 'a missing version');
+  t.equal(
+    await codeOf(other.getObject({ Bucket, Key: 'missing', VersionId: 'null' })),
+    'AccessDenied',
+    'a missing version',
+  );
   const settings: Record<string, Partial<CreateBucketCommandInput>> = {
     PutBucketAcl: { ACL: 'public-read' },
     PutBucketOwnershipControls: { ObjectOwnership: 'ObjectWriter' },
@@ -52,25 +64,47 @@ t.test('the attributes of an object that is replaced after the first check', asy
 
 t.test('grants', async (t) => {
   const guest = await rig.user('guest');
-const other = await rig.user('other');
+  const other = await rig.user('other');
   await main.putBucketAcl({ Bucket, GrantWrite: 'id=guest' });
   await guest.putObject({ Bucket, Key, Body: 'text' });
-  t.equal(await codeOf(other.getObjectAcl({ Bucket, Key })), 'AccessDenied', "only an object's owner has the owner's rights");
+  t.equal(
+    await codeOf(other.getObjectAcl({ Bucket, Key })),
+    'AccessDenied',
+    "only an object's owner has the owner's rights",
+  );
 
   const mayWrite = (session: Partial<Session>, groups: string[] = []): boolean => {
     const user = { ...must(store.accounts.user('guest'), 'it was created'), groups };
     const accounts = Object.create(store.accounts, { user: { value: () => user } }) as typeof store.accounts;
-    const identity = { user, keyId: '', session: { keyId: '', issuedSeconds: 0, role: undefined, policies: [], ...session } };
+    const identity = {
+      user,
+      keyId: '',
+      session: { keyId: '', issuedSeconds: 0, role: undefined, policies: [], ...session },
+    };
     const headers = new Map<string, string>();
-    const sender = { identity, signature: undefined, client: { address: '127.0.0.1', secure: false }, headers, query: headers };
-    const wanted = { action: 's3:PutObject', bucket: store.buckets.get(Bucket), key: Key, content: { headers } } as const;
+    const sender = {
+      identity,
+      signature: undefined,
+      client: { address: '127.0.0.1', secure: false },
+      headers,
+      query: headers,
+    };
+    const wanted = {
+      action: 's3:PutObject',
+      bucket: store.buckets.get(Bucket),
+      key: Key,
+      content: { headers },
+    } as const;
     return new Authoriser(accounts, { region: '', clock: systemClock }).authorise(sender, wanted).allowed;
   };
   const role = { name: 'role', policies: [], trustedUsers: [], trustedGroups: [], sessionSecondsMax: 3600 };
   await store.accounts.edit((edit) => edit.putRole(role));
   t.ok(mayWrite({}));
   t.notOk(mayWrite({ policies: [policyOf(allow('s3:GetObject'))] }), 'a session policy limits a grant');
-  t.notOk(mayWrite({ policies: [policyOf(allow('s3:*')), '{}'] }), 'a session policy that cannot be read denies everything');
+  t.notOk(
+    mayWrite({ policies: [policyOf(allow('s3:*')), '{}'] }),
+    'a session policy that cannot be read denies everything',
+  );
   t.notOk(mayWrite({ role: { name: 'role', session: 'guest' } }), 'a role does not get the grants of the user');
   t.notOk(mayWrite({}, ['lost']), 'a missing group denies everything');
 });
@@ -80,10 +114,18 @@ t.test('read-write can set only a private ACL, as s3cmd does after a copy', asyn
   await writer.putObject({ Bucket, Key, Body: 'text' });
   const { Owner, Grants = [] } = await writer.getObjectAcl({ Bucket, Key });
   const set = (more: object): Promise<string> => codeOf(writer.putObjectAcl({ Bucket, Key, ...more }));
-  t.strictSame([await set({ AccessControlPolicy: { Owner, Grants } }), await set({ ACL: 'private' })], ['none', 'none']);
+  t.strictSame(
+    [await set({ AccessControlPolicy: { Owner, Grants } }), await set({ ACL: 'private' })],
+    ['none', 'none'],
+  );
   const grant = { Grantee: { Type: 'CanonicalUser', ID: 'other' }, Permission: 'FULL_CONTROL' };
   const wider = { AccessControlPolicy: { Owner, Grants: [...Grants, grant] } };
-  const others = [{ ACL: 'public-read' }, { GrantRead: 'id=other' }, wider, { AccessControlPolicy: { Owner, Grants: [grant] } }];
+  const others = [
+    { ACL: 'public-read' },
+    { GrantRead: 'id=other' },
+    wider,
+    { AccessControlPolicy: { Owner, Grants: [grant] } },
+  ];
   for (const more of others) t.equal(await set(more), 'AccessDenied');
   t.equal(await set({ AccessControlPolicy: { Owner: { ID: 'other' }, Grants: [grant] } }), 'AccessDenied');
   t.strictSame(

@@ -1,4 +1,7 @@
-/** Provides an in-process S3 server with the bucket "photos" of the user "main", and clients for users with any policies. */
+/**
+ * Provides an in-process S3 server with the bucket "photos" of the user "main", and clients for users with any
+ * policies.
+ */
 import { DeleteObjectCommand, S3, S3ServiceException, type S3ClientConfig } from '@aws-sdk/client-s3';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import type { S3ServerOptions } from '../../../../src/frontend/s3/api/server.js';
@@ -9,8 +12,16 @@ import { LinkedStore } from '../../../support/simulated/linked-store.js';
 import type { RawRequest } from '../operations/fixture.js';
 
 export const policyOf = (...Statement: object[]): string => JSON.stringify({ Version: '2012-10-17', Statement });
-export const allow = (Action: string | string[], more: object = {}): object => ({ Effect: 'Allow', Action, Resource: '*', ...more });
-export const deny = (Action: string | string[], more: object = {}): object => ({ ...allow(Action, more), Effect: 'Deny' });
+export const allow = (Action: string | string[], more: object = {}): object => ({
+  Effect: 'Allow',
+  Action,
+  Resource: '*',
+  ...more,
+});
+export const deny = (Action: string | string[], more: object = {}): object => ({
+  ...allow(Action, more),
+  Effect: 'Deny',
+});
 /** Completes a statement for the policy of "photos". */
 export const toEveryone = { Principal: '*', Resource: ['arn:aws:s3:::photos', 'arn:aws:s3:::photos/*'] };
 
@@ -24,7 +35,10 @@ export class AccessRig {
     /** The server's side of the store, which has its own copy of the accounts. */
     readonly served: LinkedStore['remote'],
   ) {
-    this.anonymous = this.client({ accessKeyId: 'none', secretAccessKey: 'none' }, { signer: { sign: async (request) => request } });
+    this.anonymous = this.client(
+      { accessKeyId: 'none', secretAccessKey: 'none' },
+      { signer: { sign: async (request) => request } },
+    );
   }
 
   static async open(t: Test, settings: Partial<S3ServerOptions> = {}): Promise<AccessRig> {
@@ -60,10 +74,13 @@ export class AccessRig {
     const statements = attached.filter((each) => typeof each === 'object');
     await this.objects.store.accounts.edit((edit) => {
       const policies = attached.filter((each) => typeof each === 'string');
-      if (statements.length > 0) policies.push(edit.putPolicy({ name: `of-${name}`, document: policyOf(...statements) }).name);
+      if (statements.length > 0) {
+        policies.push(edit.putPolicy({ name: `of-${name}`, document: policyOf(...statements) }).name);
+      }
       edit.putUser({ name, policies, groups: [], disabled: false, ...owner });
-      if (edit.accessKey(credentials.accessKeyId) === undefined)
+      if (edit.accessKey(credentials.accessKeyId) === undefined) {
         edit.addKey({ id: credentials.accessKeyId, secret: credentials.secretAccessKey, user: name });
+      }
     });
     return this.client(credentials);
   }
@@ -83,14 +100,24 @@ export interface RawReply {
 }
 
 /** Signs and sends any request with a client's credentials. */
-export async function sendRaw(client: S3, { method, path, query = {}, headers = {} }: RawRequest, body = ''): Promise<RawReply> {
+export async function sendRaw(
+  client: S3,
+  { method, path, query = {}, headers = {} }: RawRequest,
+  body = '',
+): Promise<RawReply> {
   const command = new DeleteObjectCommand({ Bucket: 'unused', Key: 'unused' });
   let response = { statusCode: 0, headers: {} };
   command.middlewareStack.add(
     (next) => (call) => {
       const request = call.request as { headers: Record<string, string> };
       const length = String(Buffer.byteLength(body));
-      Object.assign(request, { method, path, query, body, headers: { ...request.headers, 'content-length': length, ...headers } });
+      Object.assign(request, {
+        method,
+        path,
+        query,
+        body,
+        headers: { ...request.headers, 'content-length': length, ...headers },
+      });
       return next(call);
     },
     { step: 'build' },
@@ -112,5 +139,9 @@ export async function sendRaw(client: S3, { method, path, query = {}, headers = 
   );
   const names = Object.keys(response.headers).sort();
   const content = JSON.stringify([response.statusCode, names, error?.message, Object.keys(error ?? {})]);
-  return { status: response.statusCode, outcome: (error as { Code?: string } | undefined)?.Code ?? String(response.statusCode), content };
+  return {
+    status: response.statusCode,
+    outcome: (error as { Code?: string } | undefined)?.Code ?? String(response.statusCode),
+    content,
+  };
 }

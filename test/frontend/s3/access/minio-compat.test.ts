@@ -1,4 +1,7 @@
-/** Tests MinIO's defaults, and what its buckets and users get without them. The expected answers are those of its release of January 2025. */
+/**
+ * Tests MinIO's defaults, and what its buckets and users get without them. The expected answers are those of its
+ * release of January 2025.
+ */
 import { createHmac } from 'node:crypto';
 import type { S3 } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
@@ -17,7 +20,8 @@ const plain = await AccessRig.open(t, { limits });
 const admin = await minio.user('root', 'admin');
 const keys = async (Prefix = ''): Promise<unknown[]> =>
   (await admin.listObjectsV2({ Bucket, Prefix })).Contents?.map(({ Key }) => Key) ?? [];
-const isPublic = async (rig: AccessRig, Key: string): Promise<boolean> => (await fetch(`${rig.url}/photos/${Key}`, { method: 'HEAD' })).ok;
+const isPublic = async (rig: AccessRig, Key: string): Promise<boolean> =>
+  (await fetch(`${rig.url}/photos/${Key}`, { method: 'HEAD' })).ok;
 
 async function post(s3: S3, Key: string, Fields = {}): Promise<number> {
   const { url, fields } = await createPresignedPost(s3, { Bucket, Key, Fields });
@@ -28,7 +32,11 @@ async function post(s3: S3, Key: string, Fields = {}): Promise<number> {
 }
 
 t.test('leading slashes are dropped', async (t) => {
-  t.equal((await sendRaw(admin, { method: 'DELETE', path: '/photos//' })).outcome, 'InvalidURI', 'a slash does not name the bucket');
+  t.equal(
+    (await sendRaw(admin, { method: 'DELETE', path: '/photos//' })).outcome,
+    'InvalidURI',
+    'a slash does not name the bucket',
+  );
   await admin.putObject({ Bucket, Key: '//a +ü', Body: 'x' });
   await admin.copyObject({ Bucket, Key: '/b', CopySource: `/photos/${encodeURIComponent('/a +ü')}?versionId=null` });
   await post(admin, '/c');
@@ -48,18 +56,25 @@ t.test('policies see the key that the store gets', async (t) => {
   t.equal(await codeOf(user.getObject({ Bucket, Key })), 'AccessDenied');
   t.equal(await codeOf(user.deleteObjects({ Bucket, Delete: { Objects: [{ Key }] } })), 'AccessDenied');
   t.equal(await post(user, Key), 403);
-  for (const each of [user, copier])
+  for (const each of [user, copier]) {
     t.equal(await codeOf(each.copyObject({ Bucket, Key: 'k', CopySource: `photos/${Key}` })), 'AccessDenied');
+  }
 });
 
 t.test('any region and Signature Version 2 are accepted', async (t) => {
   const key = await admin.config.credentials();
-  const wanted = { Bucket: 'far', ACL: 'public-read', CreateBucketConfiguration: { LocationConstraint: 'eu-west-1' } } as const;
+  const wanted = {
+    Bucket: 'far',
+    ACL: 'public-read',
+    CreateBucketConfiguration: { LocationConstraint: 'eu-west-1' },
+  } as const;
   await minio.client(key, { region: 'eu-west-1' }).createBucket(wanted);
   t.equal(minio.objects.store.buckets.get('far')?.settings.size, 0, 'the ACL is not stored');
   await admin.putObject({ Bucket, Key: 'link', Body: 'linked' });
   const Expires = String(Math.floor(Date.now() / 1000) + 600);
-  const Signature = createHmac('sha1', key.secretAccessKey).update(`GET\n\n\n${Expires}\n/photos//link`).digest('base64');
+  const Signature = createHmac('sha1', key.secretAccessKey)
+    .update(`GET\n\n\n${Expires}\n/photos//link`)
+    .digest('base64');
   const query = new URLSearchParams({ AWSAccessKeyId: key.accessKeyId, Expires, Signature }).toString();
   t.equal(await (await fetch(`${minio.url}/photos//link?${query}`)).text(), 'linked');
 });
@@ -69,10 +84,15 @@ t.test('any origin is allowed unless the bucket has rules', async (t) => {
   const headers = { origin, 'access-control-request-method': 'PUT', 'access-control-request-headers': 'authorization' };
   const allowed = (url: string): Promise<unknown[]> =>
     Promise.all(
-      ['OPTIONS', 'HEAD'].map(async (method) => (await fetch(url, { method, headers })).headers.get('access-control-allow-origin')),
+      ['OPTIONS', 'HEAD'].map(async (method) =>
+        (await fetch(url, { method, headers })).headers.get('access-control-allow-origin'),
+      ),
     );
   for (const path of ['/', '/photos/a', '/absent/a']) t.same(await allowed(minio.url + path), [origin, origin]);
-  await admin.putBucketCors({ Bucket, CORSConfiguration: { CORSRules: [{ AllowedMethods: ['PUT'], AllowedOrigins: ['http://other'] }] } });
+  await admin.putBucketCors({
+    Bucket,
+    CORSConfiguration: { CORSRules: [{ AllowedMethods: ['PUT'], AllowedOrigins: ['http://other'] }] },
+  });
   for (const { url } of [minio, plain]) t.same(await allowed(`${url}/photos/a`), [null, null]);
 });
 
@@ -87,11 +107,15 @@ t.test('ACLs are ignored until the operator switches them on', async (t) => {
   const AccessControlPolicy = { Grants: [{ Grantee: { Type: 'Group', URI }, Permission: 'FULL_CONTROL' } as const] };
   for (const rig of [minio, plain]) {
     const root = await rig.user('root', 'admin');
-const writer = await rig.user('writer', allow(['s3:PutObject', 's3:GetObject']));
+    const writer = await rig.user('writer', allow(['s3:PutObject', 's3:GetObject']));
     await writer.putObject({ Bucket, Key: 'put', Body: 'x', ACL });
     await writer.copyObject({ Bucket, Key: 'copy', CopySource: 'photos/put', GrantRead: `uri="${URI}"` });
     t.equal(await post(writer, 'form', { acl: ACL }), 204);
-    const upload = { Bucket, Key: 'parts', UploadId: (await writer.createMultipartUpload({ Bucket, Key: 'parts', ACL })).UploadId };
+    const upload = {
+      Bucket,
+      Key: 'parts',
+      UploadId: (await writer.createMultipartUpload({ Bucket, Key: 'parts', ACL })).UploadId,
+    };
     const { ETag } = await writer.uploadPart({ ...upload, PartNumber: 1, Body: 'x' });
     await writer.completeMultipartUpload({ ...upload, MultipartUpload: { Parts: [{ ETag, PartNumber: 1 }] } });
     await root.putObject({ Bucket, Key: 'set', Body: 'x' });
@@ -130,9 +154,13 @@ t.test('AssumeRole for oneself gives no more than the user has', async (t) => {
     t.equal((await callSts(rig, session, 'AssumeRole')).outcome, 'AccessDenied');
     t.equal((await callSts(rig, user, 'AssumeRole', assuming('deleted'))).outcome, 'AccessDenied');
     await putRole(rig, 'reader', {});
-    t.equal((await callSts(rig, user, 'AssumeRole', { RoleArn: 'arn:aws:iam::1:role/reader' })).outcome, 'ValidationError');
-    for (const action of ['sts:AssumeRole', 'sts:GetSessionToken'])
+    t.equal(
+      (await callSts(rig, user, 'AssumeRole', { RoleArn: 'arn:aws:iam::1:role/reader' })).outcome,
+      'ValidationError',
+    );
+    for (const action of ['sts:AssumeRole', 'sts:GetSessionToken']) {
       t.equal((await callSts(rig, await rig.user('app', policy, deny(action)), 'AssumeRole')).outcome, 'AccessDenied');
+    }
   }
 });
 

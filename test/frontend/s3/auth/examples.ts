@@ -1,4 +1,7 @@
-/** The requests and signatures that the Amazon S3 API reference publishes as examples. They are verified without a network. */
+/**
+ * The requests and signatures that the Amazon S3 API reference publishes as examples. They are verified without a
+ * network.
+ */
 import { Authenticator, type Authenticated } from '../../../../src/frontend/s3/auth/authenticator.js';
 import { parseRequestUri } from '../../../../src/frontend/s3/protocol/request-uri.js';
 import { KEY, USER, sha256, type Headers } from '../server-rig.js';
@@ -26,10 +29,20 @@ function v2(method: string, url: string, own: Headers & { date: string }, signat
 }
 
 const reduced = { 'x-amz-storage-class': 'REDUCED_REDUNDANCY' };
-const chunked = { ...reduced, host: 's3.amazonaws.com', 'content-encoding': 'aws-chunked', 'x-amz-decoded-content-length': '66560' };
+const chunked = {
+  ...reduced,
+  host: 's3.amazonaws.com',
+  'content-encoding': 'aws-chunked',
+  'x-amz-decoded-content-length': '66560',
+};
 
 export const EXAMPLES = {
-  get: v4('GET', '/test.txt', { range: 'bytes=0-9' }, 'f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41'),
+  get: v4(
+    'GET',
+    '/test.txt',
+    { range: 'bytes=0-9' },
+    'f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41',
+  ),
   put: v4(
     'PUT',
     '/test$file.text',
@@ -57,7 +70,11 @@ export const EXAMPLES = {
   trailer: v4(
     'PUT',
     '/examplebucket/chunkObject.txt',
-    { ...chunked, 'x-amz-trailer': 'x-amz-checksum-crc32c', 'x-amz-content-sha256': 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER' },
+    {
+      ...chunked,
+      'x-amz-trailer': 'x-amz-checksum-crc32c',
+      'x-amz-content-sha256': 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER',
+    },
     '106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e',
   ),
   getV2: v2('GET', '/photos/puppy.jpg', { date: 'Tue, 27 Mar 2007 19:36:42 +0000' }, 'bWq2s1WEIj+Ydj0vQ697zp+IXMU='),

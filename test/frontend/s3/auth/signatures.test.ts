@@ -17,7 +17,10 @@ function outcome(...args: Parameters<typeof authenticate>): string {
   }
 }
 
-const withHeaders = (example: Example, headers: Headers): Example => ({ ...example, headers: { ...example.headers, ...headers } });
+const withHeaders = (example: Example, headers: Headers): Example => ({
+  ...example,
+  headers: { ...example.headers, ...headers },
+});
 const later = (example: Example, seconds: number): Example => ({ ...example, seconds: example.seconds + seconds });
 const { get, presigned, getV2, presignedV2 } = EXAMPLES;
 
@@ -25,18 +28,23 @@ t.test('the published examples', async (t) => {
   for (const [name, example] of Object.entries(EXAMPLES)) {
     t.equal(outcome(example), 'main', name);
     t.equal(outcome({ ...example, method: 'DELETE' }), 'SignatureDoesNotMatch', `${name} with another method`);
-    t.equal(outcome(example, { signatureV2: false }), name.endsWith('V2') ? 'InvalidRequest' : 'main', `${name} without version 2`);
+    t.equal(
+      outcome(example, { signatureV2: false }),
+      name.endsWith('V2') ? 'InvalidRequest' : 'main',
+      `${name} without version 2`,
+    );
   }
   t.equal(authenticate(presigned).query.size, 0, 'operations do not see the signature');
 });
 
 t.test('time', async (t) => {
   const skewed = 'RequestTimeTooSkewed';
-  for (const example of [get, getV2])
+  for (const example of [get, getV2]) {
     t.strictSame(
       [-901, -900, 900, 901].map((seconds) => outcome(later(example, seconds))),
       [skewed, 'main', 'main', skewed],
     );
+  }
   t.strictSame(
     [-901, -900, 86_399, 86_400].map((seconds) => outcome(later(presigned, seconds))),
     ['AccessDenied', 'main', 'main', 'AccessDenied'],
@@ -48,7 +56,12 @@ t.test('time', async (t) => {
 
 t.test('a wrong region is answered with the right one', async (t) => {
   const region = 'eu-west-1';
-  const named = { name: 'OperatingError', status: 400, fields: { Region: region }, headers: { 'x-amz-bucket-region': region } };
+  const named = {
+    name: 'OperatingError',
+    status: 400,
+    fields: { Region: region },
+    headers: { 'x-amz-bucket-region': region },
+  };
   t.throws(() => authenticate(get, { region }), { ...named, s3Code: 'AuthorizationHeaderMalformed' });
   t.throws(() => authenticate(presigned, { region }), { ...named, s3Code: 'AuthorizationQueryParametersError' });
   const rig = await ServerRig.open(t, { region });
@@ -60,9 +73,11 @@ t.test('nothing can be added to a signed request', async (t) => {
   const copy = { 'x-amz-copy-source': 'other/key' };
   for (const example of [get, presigned]) t.throws(() => authenticate(withHeaders(example, copy)), /not signed/);
   for (const example of [getV2, presignedV2]) t.equal(outcome(withHeaders(example, copy)), 'SignatureDoesNotMatch');
-  for (const example of [presigned, presignedV2])
-    for (const more of ['&x-amz-copy-source=a/b', '&acl', '&retention', '&legal-hold'])
+  for (const example of [presigned, presignedV2]) {
+    for (const more of ['&x-amz-copy-source=a/b', '&acl', '&retention', '&legal-hold']) {
       t.equal(outcome({ ...example, url: example.url + more }), 'SignatureDoesNotMatch');
+    }
+  }
   t.equal(outcome(withHeaders(presigned, get.headers)), 'InvalidArgument', 'two signatures');
   t.equal(outcome({ ...get, headers: { host: 'h' } }), 'anonymous', 'no signature');
 });
@@ -81,15 +96,18 @@ t.test('a damaged request is refused with a client error', async (t) => {
   };
   const outcomes = new Set<string>();
   const accepted: Example[] = [];
-  for (const [name, example] of Object.entries<Example>(EXAMPLES))
+  for (const [name, example] of Object.entries<Example>(EXAMPLES)) {
     for (let round = 0; round < 500; round++) {
       const [header, value] = Object.entries(example.headers)[random.below(12)] ?? [];
       const damaged =
-        header === undefined ? { ...example, url: damage(example.url) } : withHeaders(example, { [header]: damage(value ?? '') });
+        header === undefined
+          ? { ...example, url: damage(example.url) }
+          : withHeaders(example, { [header]: damage(value ?? '') });
       const result = outcome(damaged);
       outcomes.add(result);
       if (result === 'main' && meaning(damaged, name) !== meaning(example, name)) accepted.push(damaged);
     }
+  }
   t.strictSame(accepted, []);
   t.ok(outcomes.size >= 8, [...outcomes].join(' '));
 });
@@ -97,10 +115,16 @@ t.test('a damaged request is refused with a client error', async (t) => {
 t.test('the AWS SDK', async (t) => {
   const rig = await ServerRig.open(t);
   const object = { Bucket: 'photos', Key: "a b/+é*'%2F?#&=.txt" };
-  const upload = await getSignedUrl(rig.client, new PutObjectCommand({ ...object, Metadata: { colour: 'light  red' } }));
+  const upload = await getSignedUrl(
+    rig.client,
+    new PutObjectCommand({ ...object, Metadata: { colour: 'light  red' } }),
+  );
   t.equal((await rig.send('PUT', upload, {}, 'content')).outcome, 200);
   const download = await getSignedUrl(rig.client, new GetObjectCommand({ ...object, ResponseContentType: 'a/b; c' }));
-  t.match(await rig.send('GET', download), { text: 'content', headers: { 'content-type': 'a/b; c', 'x-amz-meta-colour': 'light  red' } });
+  t.match(await rig.send('GET', download), {
+    text: 'content',
+    headers: { 'content-type': 'a/b; c', 'x-amz-meta-colour': 'light  red' },
+  });
   const bound = await getSignedUrl(rig.client, new PutObjectCommand({ ...object, ChecksumCRC32: 'y/Q5Jg==' }));
   t.equal((await rig.send('PUT', bound, {}, 'other')).outcome, 'BadDigest', 'a checksum in the URL is enforced');
   t.equal((await rig.send('PUT', bound, {}, '123456789')).outcome, 200);
@@ -111,5 +135,9 @@ t.test('the AWS SDK', async (t) => {
   await accounts.edit((edit) => edit.deleteKey(KEY.id));
   t.equal((await rig.send('GET', download)).outcome, 'InvalidAccessKeyId', 'a deleted key stops working at once');
   await accounts.addKey(USER, { id: KEY.id, secret: 'x'.repeat(40) });
-  t.equal((await rig.send('GET', download)).outcome, 'SignatureDoesNotMatch', 'the cached signing key is not used for a new secret');
+  t.equal(
+    (await rig.send('GET', download)).outcome,
+    'SignatureDoesNotMatch',
+    'the cached signing key is not used for a new secret',
+  );
 });

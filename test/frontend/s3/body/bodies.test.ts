@@ -17,7 +17,12 @@ t.teardown(() => resources.hasher.close());
 
 const CONTENT = 'a'.repeat(66_560);
 const chunks = (...signatures: string[]): string =>
-  [`10000;chunk-signature=${signatures[0]}`, 'a'.repeat(65_536), `400;chunk-signature=${signatures[1]}`, 'a'.repeat(1024)]
+  [
+    `10000;chunk-signature=${signatures[0]}`,
+    'a'.repeat(65_536),
+    `400;chunk-signature=${signatures[1]}`,
+    'a'.repeat(1024),
+  ]
     .concat(`0;chunk-signature=${signatures[2]}`, '')
     .join('\r\n');
 
@@ -36,9 +41,13 @@ const TRAILING = chunks(
 );
 
 const UNSIGNED = '4\r\n1234\r\n5\r\n56789\r\n0\r\nx-amz-checksum-crc32:y/Q5Jg==\r\n\r\n';
-const UNSIGNED_HEADERS = { 'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER', 'x-amz-trailer': 'x-amz-checksum-crc32' };
+const UNSIGNED_HEADERS = {
+  'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER',
+  'x-amz-trailer': 'x-amz-checksum-crc32',
+};
 
-const bodyOf = (source: Source, headers: Headers): VerifiedBody => new VerifiedBody(resources, source, new Map(Object.entries(headers)));
+const bodyOf = (source: Source, headers: Headers): VerifiedBody =>
+  new VerifiedBody(resources, source, new Map(Object.entries(headers)));
 
 /** Returns the content, or the error's code. */
 function receive(body: VerifiedBody): Promise<string> {
@@ -73,14 +82,19 @@ t.test('signed chunks', async (t) => {
 
 t.test('a damaged chunked body gives the right content or a client error', async (t) => {
   const outcomes = new Set<string>();
-  for (let round = 0; round < 3000; round++)
+  for (let round = 0; round < 3000; round++) {
     outcomes.add(await receive(bodyOf(inPieces(random, mutate(random, Buffer.from(UNSIGNED)), 9), UNSIGNED_HEADERS)));
+  }
   t.strictSame([...outcomes].sort(), ['123456789', 'BadDigest', 'IncompleteBody', 'MalformedTrailerError']);
   outcomes.clear();
   for (let round = 0; round < 600; round++) {
     const wire = Buffer.from(TRAILING);
     const at = [0, 65_600, wire.length - 260][round % 3] ?? 0;
-    const damaged = Buffer.concat([wire.subarray(0, at), mutate(random, wire.subarray(at, at + 260)), wire.subarray(at + 260)]);
+    const damaged = Buffer.concat([
+      wire.subarray(0, at),
+      mutate(random, wire.subarray(at, at + 260)),
+      wire.subarray(at + 260),
+    ]);
     outcomes.add(await receiveSigned(EXAMPLES.trailer, damaged, round % 10 === 0));
   }
   outcomes.delete(CONTENT);
@@ -90,7 +104,10 @@ t.test('a damaged chunked body gives the right content or a client error', async
 t.test('buffered bodies are bounded', async (t) => {
   const source = (): Source => inPieces(random, Buffer.alloc(100), 10);
   const unread = { next: () => Promise.reject(new Error('the body was read')) };
-  await t.rejects(bodyOf(unread, { 'content-length': '100' }).buffer(99), { name: 'OperatingError', s3Code: 'MaxMessageLengthExceeded' });
+  await t.rejects(bodyOf(unread, { 'content-length': '100' }).buffer(99), {
+    name: 'OperatingError',
+    s3Code: 'MaxMessageLengthExceeded',
+  });
   await t.rejects(bodyOf(source(), {}).buffer(99), { name: 'OperatingError', s3Code: 'MaxMessageLengthExceeded' });
   t.equal((await bodyOf(source(), { 'x-amz-checksum-crc32': 'AAAAAA==-2' }).buffer(100, false)).length, 100);
   t.equal(resources.bufferedBytes, 0);
@@ -121,16 +138,34 @@ t.test('through the server', async (t) => {
       [{ 'x-amz-sdk-checksum-algorithm': 'CRC32' }, 'InvalidRequest'],
       [{ 'x-amz-trailer': 'x-amz-checksum-crc32' }, 'InvalidRequest'],
     ];
-    for (const [headers, code] of claims)
-      for (const body of ['new', large])
+    for (const [headers, code] of claims) {
+      for (const body of ['new', large]) {
         t.equal((await rig.signed('PUT', '/photos/k', headers, body)).outcome, code, JSON.stringify(headers));
-    const lengths = { 8: 'IncompleteBody', 10: 'IncompleteBody', '-1': 'InvalidArgument', ['9'.repeat(30)]: 'EntityTooLarge' };
-    for (const [length, code] of Object.entries(lengths))
+      }
+    }
+    const lengths = {
+      8: 'IncompleteBody',
+      10: 'IncompleteBody',
+      '-1': 'InvalidArgument',
+      ['9'.repeat(30)]: 'EntityTooLarge',
+    };
+    for (const [length, code] of Object.entries(lengths)) {
       t.equal(
-        (await rig.signed('PUT', '/photos/k', { ...UNSIGNED_HEADERS, 'x-amz-decoded-content-length': length }, UNSIGNED)).outcome,
+        (
+          await rig.signed(
+            'PUT',
+            '/photos/k',
+            { ...UNSIGNED_HEADERS, 'x-amz-decoded-content-length': length },
+            UNSIGNED,
+          )
+        ).outcome,
         code,
       );
-    t.equal((await rig.send('PUT', '/photos/k', rig.sign('PUT', '/photos/k', {}, 'wrong'), 'new')).outcome, 'SignatureDoesNotMatch');
+    }
+    t.equal(
+      (await rig.send('PUT', '/photos/k', rig.sign('PUT', '/photos/k', {}, 'wrong'), 'new')).outcome,
+      'SignatureDoesNotMatch',
+    );
     const raw = await rig.connect();
     raw.socket.write(rig.head('PUT', '/photos/k'));
     t.match(await raw.receive(/<\/Error>/), /^HTTP\/1.1 411/);
@@ -143,7 +178,13 @@ t.test('through the server', async (t) => {
     for (const ChecksumAlgorithm of ['CRC32', 'CRC32C', 'SHA1', 'SHA256'] as const) {
       const Body = Readable.from([large.subarray(0, 100_001), large.subarray(100_001)]);
       await rig.client.send(
-        new PutObjectCommand({ Bucket: 'photos', Key: ChecksumAlgorithm, Body, ContentLength: large.length, ChecksumAlgorithm }),
+        new PutObjectCommand({
+          Bucket: 'photos',
+          Key: ChecksumAlgorithm,
+          Body,
+          ContentLength: large.length,
+          ChecksumAlgorithm,
+        }),
       );
       t.ok((await rig.objects.get(ChecksumAlgorithm))?.equals(large), ChecksumAlgorithm);
     }

@@ -20,13 +20,14 @@ const huge = randomBytes(32 * MiB);
 const data = huge.subarray(0, 4 * MiB);
 
 const unreachable = (): Promise<void> => Promise.reject(new OperatingError('ENOTCONN', 'there is no route'));
-const endangered = async ({ pool }: DirectRig): Promise<number> => (await pool.index.scan(tableRange(TABLES.endangered, 10))).length;
+const endangered = async ({ pool }: DirectRig): Promise<number> =>
+  (await pool.index.scan(tableRange(TABLES.endangered, 10))).length;
 const unavailable = { name: 'ServiceUnavailable' };
 
 t.test('the leader does what the node cannot do, and blames no store', { skip }, async (t) => {
   const rig = await DirectRig.open(t, etcd);
   const { address } = rig.partition.store(1);
-const content = huge.subarray(0, 10 * MiB);
+  const content = huge.subarray(0, 10 * MiB);
   let writes = 0;
   rig.before = (call, to) => (to === address && call === 'create' && writes++ > 0 ? unreachable() : undefined);
   t.equal(await rig.put('a', content), 8 * MiB, 'a store is lost in the middle of an upload');
@@ -61,7 +62,9 @@ t.test('damage reaches heal, a lost object is an error, and a missing shard is r
   await rig.get('a', data);
   await until('the shard is healed', async () => first().length === 1 && (await endangered(rig)) === 0);
   t.equal(await rig.get('a', data), data.length);
-  for (const store of rig.partition.stores.all.values()) for (const key of store.keys('segments/')) store.objects.delete(key);
+  for (const store of rig.partition.stores.all.values()) {
+    for (const key of store.keys('segments/')) store.objects.delete(key);
+  }
   await t.rejects(rig.get('a', data), { name: 'InternalError' });
   t.notMatch(rig.partition.logged.join(), 'avoid a store');
   await rig.s3.deleteObject({ Bucket, Key: 'a' });
@@ -80,7 +83,8 @@ t.test('damage reaches heal, a lost object is an error, and a missing shard is r
 t.test('a full store causes no degraded write', { skip }, async (t) => {
   const rig = await DirectRig.open(t, etcd);
   await rig.put('a', data);
-  rig.partition.store(2).fault = ({ kind, key }) => (kind === 'create' && key.startsWith('segments/') ? 'ENOSPC' : undefined);
+  rig.partition.store(2).fault = ({ kind, key }) =>
+    kind === 'create' && key.startsWith('segments/') ? 'ENOSPC' : undefined;
   t.equal((await rig.send('PUT', 'b', undefined, data)).resume().statusCode, 507);
   await until('the other shards are freed', () => rig.records.length === 3);
 });
@@ -91,7 +95,7 @@ t.test('leases', { skip }, async (t) => {
   /** Lets the worker write a blob, but holds back its answer. */
   const writeUnreported = async (): Promise<void> => {
     const before = rig.records.length;
-const resume = await rig.holdWrites();
+    const resume = await rig.holdWrites();
     control().pause();
     resume();
     await until('the records are written', () => rig.records.length === before + 3);
@@ -100,7 +104,9 @@ const resume = await rig.holdWrites();
   await t.test('a live lease is no stranded record, and holds up no other write', async (t) => {
     const put = rig.put('a', data);
     await writeUnreported();
-    for await (const { kind } of rig.pool.storage.scanRecords(1)) t.equal(kind, 'segment', 'the scan of a scrub skips it');
+    for await (const { kind } of rig.pool.storage.scanRecords(1)) {
+      t.equal(kind, 'segment', 'the scan of a scrub skips it');
+    }
     await rig.put('small', data.subarray(0, MiB));
     control().resume();
     t.same([await put, await rig.get('a', data)], [data.length, data.length]);

@@ -19,13 +19,19 @@ const part = large.subarray(0, 5 * MiB);
 
 /** Sends `part` in signed chunks, and resolves with the response's text. */
 async function putSignedChunks(rig: DirectRig, key: string, isAltered: boolean): Promise<string> {
-  const claims = { 'x-amz-content-sha256': 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD', 'x-amz-decoded-content-length': `${part.length}` };
+  const claims = {
+    'x-amz-content-sha256': 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD',
+    'x-amz-decoded-content-length': `${part.length}`,
+  };
   const headers = rig.sign('PUT', key, claims);
   const { 'x-amz-date': time = '', authorization = '' } = headers;
   const scope = [time.slice(0, 8), 'us-east-1', 's3', 'aws4_request'];
   let signature = authorization.slice(-64);
   const chunks = [part.subarray(0, MiB), part.subarray(MiB), Buffer.alloc(0)].flatMap((chunk) => {
-    signature = [...scope, ['AWS4-HMAC-SHA256-PAYLOAD', time, scope.join('/'), signature, sha256(''), sha256(chunk)].join('\n')]
+    signature = [
+      ...scope,
+      ['AWS4-HMAC-SHA256-PAYLOAD', time, scope.join('/'), signature, sha256(''), sha256(chunk)].join('\n'),
+    ]
       .reduce((secret, each) => createHmac('sha256', secret).update(each).digest(), Buffer.from(`AWS4${KEY.secret}`))
       .toString('hex');
     return [Buffer.from(`${chunk.length.toString(16)};chunk-signature=${signature}\r\n`), chunk, Buffer.from('\r\n')];
@@ -39,7 +45,12 @@ t.test('a cluster without encryption', { skip }, async (t) => {
 
   await t.test('all but an inline end avoids the leader', async (t) => {
     t.equal(await rig.put('a', large), 8 * MiB);
-    t.match(rig.ended.at(-1), { status: 200, bytesIn: large.length, complete: true, notes: { operation: 'PutObject' } });
+    t.match(rig.ended.at(-1), {
+      status: 200,
+      bytesIn: large.length,
+      complete: true,
+      notes: { operation: 'PutObject' },
+    });
     t.equal(await rig.get('a', large), 8 * MiB);
     t.match(rig.ended.at(-1), { status: 200, bytesOut: large.length, complete: true });
     t.equal(await rig.get('a', large.subarray(3 * MiB + 1), { Range: `bytes=${3 * MiB + 1}-` }), 5 * MiB - 1);
@@ -49,8 +60,12 @@ t.test('a cluster without encryption', { skip }, async (t) => {
   });
 
   await t.test('signatures, checksums and headers', async (t) => {
-    for (const ChecksumAlgorithm of ['CRC32C', 'SHA256'] as const)
-      t.equal(await rig.put(ChecksumAlgorithm, Readable.from([part]), { ContentLength: part.length, ChecksumAlgorithm }), part.length);
+    for (const ChecksumAlgorithm of ['CRC32C', 'SHA256'] as const) {
+      t.equal(
+        await rig.put(ChecksumAlgorithm, Readable.from([part]), { ContentLength: part.length, ChecksumAlgorithm }),
+        part.length,
+      );
+    }
     const { ChecksumSHA256 } = await rig.s3.headObject({ Bucket, Key: 'SHA256', ChecksumMode: 'ENABLED' });
     t.equal(ChecksumSHA256, createHash('sha256').update(part).digest('base64'));
     const before = rig.sockets.length;
@@ -60,7 +75,7 @@ t.test('a cluster without encryption', { skip }, async (t) => {
     const answer = await fetch(await getSignedUrl(rig.s3, new GetObjectCommand({ Bucket, Key: 'url' })));
     t.ok(part.equals(Buffer.from(await answer.arrayBuffer())));
     const head = await rig.send('HEAD', 'url');
-const got = await rig.send('GET', 'url');
+    const got = await rig.send('GET', 'url');
     await Promise.all([buffer(head), buffer(got)]);
     const varying = { date: '', 'x-amz-request-id': '' };
     t.same({ ...got.headers, ...varying }, { ...head.headers, ...varying });
@@ -83,11 +98,14 @@ const got = await rig.send('GET', 'url');
     const { objects, quotas } = rig.pool.namespace;
     const obstacles = {
       PreconditionFailed: () => rig.put('PreconditionFailed', 'first'),
-      Quota: () => quotas.set(must(objects.buckets.get(Bucket), 'it exists').directory, { bytesMax: MiB }).then(() => quotas.settled()),
+      Quota: () =>
+        quotas
+          .set(must(objects.buckets.get(Bucket), 'it exists').directory, { bytesMax: MiB })
+          .then(() => quotas.settled()),
     };
     for (const [name, arise] of Object.entries(obstacles)) {
       const held = rig.holdWrites();
-const refused = t.rejects(rig.put(name, part, { IfNoneMatch: '*' }), { name: new RegExp(name) });
+      const refused = t.rejects(rig.put(name, part, { IfNoneMatch: '*' }), { name: new RegExp(name) });
       const resume = await held;
       await arise();
       resume();
@@ -101,7 +119,8 @@ t.test('an encrypted cluster with a compressed class, customer keys and locks', 
   const rig = await DirectRig.open(t, etcd, { encrypted: true });
   await rig.pool.namespace.classes.define({ name: 'STANDARD_IA', k: 1, m: 1, compressionLevel: 1, group: '' });
   const prose = Buffer.alloc(5 * MiB, 'secret-content ');
-  const stored = (): Buffer => Buffer.concat([...rig.partition.stores.all.values()].flatMap(({ objects }) => [...objects.values()]));
+  const stored = (): Buffer =>
+    Buffer.concat([...rig.partition.stores.all.values()].flatMap(({ objects }) => [...objects.values()]));
   t.equal(await rig.put('cold', prose, { StorageClass: 'STANDARD_IA' }), prose.length);
   t.equal(rig.records.length, 2, 'the blob has the code of its class');
   t.ok(stored().length < MiB, 'and is compressed');
@@ -112,7 +131,12 @@ t.test('an encrypted cluster with a compressed class, customer keys and locks', 
     t.ok((await getObject(rig.pool, key))?.equals(prose));
   }
 
-  const sealed = { Bucket, Key: 'sealed', SSECustomerAlgorithm: 'AES256', SSECustomerKey: randomBytes(32).toString('base64') };
+  const sealed = {
+    Bucket,
+    Key: 'sealed',
+    SSECustomerAlgorithm: 'AES256',
+    SSECustomerKey: randomBytes(32).toString('base64'),
+  };
   const { UploadId } = await rig.s3.createMultipartUpload(sealed);
   const Parts = [];
   for (const [index, Body] of [part, prose].entries()) {
@@ -121,8 +145,14 @@ t.test('an encrypted cluster with a compressed class, customer keys and locks', 
     Parts.push({ ETag, PartNumber: index + 1 });
   }
   await rig.s3.completeMultipartUpload({ ...sealed, UploadId, MultipartUpload: { Parts } });
-  t.ok((await rig.get('sealed', Buffer.concat([part, prose]).subarray(99), { ...sealed, Range: 'bytes=99-' })) > 10 * MiB);
-  t.equal(await rig.get('sealed', prose.subarray(-100), { ...sealed, Range: 'bytes=-100' }), 0, 'the leader decrypts it too');
+  t.ok(
+    (await rig.get('sealed', Buffer.concat([part, prose]).subarray(99), { ...sealed, Range: 'bytes=99-' })) > 10 * MiB,
+  );
+  t.equal(
+    await rig.get('sealed', prose.subarray(-100), { ...sealed, Range: 'bytes=-100' }),
+    0,
+    'the leader decrypts it too',
+  );
 
   const locked = { Bucket: 'locked', Key: 'a' };
   await rig.s3.createBucket({ ...locked, ObjectLockEnabledForBucket: true });

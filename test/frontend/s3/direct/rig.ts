@@ -47,7 +47,7 @@ export class DirectRig {
     private readonly closing: (() => unknown)[],
   ) {
     this.workerStores = partition.stores;
-this.workerSocket = join(partition.root, 'worker');
+    this.workerSocket = join(partition.root, 'worker');
   }
 
   static async open(t: Teardown, etcd: TestEtcd, options?: TestPartitionOptions): Promise<DirectRig> {
@@ -55,7 +55,10 @@ this.workerSocket = join(partition.root, 'worker');
     t.teardown(async () => {
       for (const close of closing.reverse()) await close();
     });
-    const rig = new DirectRig(await TestPartition.create({ teardown: (close) => closing.push(close) }, etcd, options), closing);
+    const rig = new DirectRig(
+      await TestPartition.create({ teardown: (close) => closing.push(close) }, etcd, options),
+      closing,
+    );
     await rig.lead('a');
     await rig.pool.namespace.objects.accounts.addKey(USER, KEY);
     await rig.#startNode();
@@ -67,15 +70,26 @@ this.workerSocket = join(partition.root, 'worker');
   async lead(name: string): Promise<void> {
     const { root, log } = this.partition;
     const pool = await this.partition.lead(name);
-this.pool = pool;
+    this.pool = pool;
     const linked = new LinkedStore(pool.namespace.objects, systemClock);
-this.linked = linked;
+    this.linked = linked;
     const after: Clock['after'] = (delayMs, action) => systemClock.after(delayMs / this.haste, action);
     const server = await startS3Server({
-      host: '', port: 0, region: 'us-east-1', signatureV2: false, store: linked.remote, random: systemRandom, log,
+      host: '',
+      port: 0,
+      region: 'us-east-1',
+      signatureV2: false,
+      store: linked.remote,
+      random: systemRandom,
+      log,
       clock: Object.assign(new JumpingClock(), { after }),
       audit: { record: (ended) => this.ended.push(ended) },
-      partition: { socket: join(root, 's3'), url: '', prepare: () => Promise.resolve(), confirm: async () => pool.index.durable() },
+      partition: {
+        socket: join(root, 's3'),
+        url: '',
+        prepare: () => Promise.resolve(),
+        confirm: async () => pool.index.durable(),
+      },
     });
     this.closing.push(() => server.close().then(() => linked.kill()));
   }
@@ -83,13 +97,17 @@ this.linked = linked;
   async #startNode(): Promise<void> {
     const { root, kv, log } = this.partition;
     const worker = createTransferServer({
-      clock: this.workerClock, random: systemRandom, log,
-      connect: async (address) => guarded(await this.workerStores.connect(address), (call) => this.before(call, address)),
+      clock: this.workerClock,
+      random: systemRandom,
+      log,
+      connect: async (address) =>
+        guarded(await this.workerStores.connect(address), (call) => this.before(call, address)),
     });
     await once(worker.listen(this.workerSocket), 'listening');
     const transfers: Transfers = {
       offers: () => true,
-      open: async (skipBytes) => (this.sockets[this.sockets.length] = connectTransfer(this.workerSocket, this.sockets.length, skipBytes)),
+      open: async (skipBytes) =>
+        (this.sockets[this.sockets.length] = connectTransfer(this.workerSocket, this.sockets.length, skipBytes)),
     };
     this.#view.set(0, { name: 'node', host: '127.0.0.1', port: 1 });
     const peers = new Peers({ view: this.#view, self: 'node', secret: SECRET, socketOf: () => join(root, 's3') });
@@ -138,7 +156,11 @@ this.linked = linked;
   }
 
   /** Resolves with the bytes that have avoided the leader. */
-  async put(Key: string, Body: PutObjectCommandInput['Body'], input: Partial<PutObjectCommandInput> = {}): Promise<number> {
+  async put(
+    Key: string,
+    Body: PutObjectCommandInput['Body'],
+    input: Partial<PutObjectCommandInput> = {},
+  ): Promise<number> {
     const { $metadata } = await this.s3.putObject({ Bucket, Key, Body: Body ?? '', ...input });
     return (await this.recordOf($metadata.requestId)).notes.directBytes ?? 0;
   }
@@ -146,7 +168,9 @@ this.linked = linked;
   /** Resolves like `put`, and fails unless the object has this content. */
   async get(Key: string, expected: Buffer, input: Partial<GetObjectCommandInput> = {}): Promise<number> {
     const { $metadata, Body } = await this.s3.getObject({ Bucket, Key, ...input });
-    if (!expected.equals(await must(Body, 'it has a body').transformToByteArray())) throw new Error(`${Key} has the wrong content`);
+    if (!expected.equals(await must(Body, 'it has a body').transformToByteArray())) {
+      throw new Error(`${Key} has the wrong content`);
+    }
     return (await this.recordOf($metadata.requestId)).notes.directBytes ?? 0;
   }
 
@@ -156,13 +180,22 @@ this.linked = linked;
 
   /** Resolves with a response that is not being read yet. */
   async send(method: string, key: string, headers = this.sign(method, key), body?: Buffer): Promise<IncomingMessage> {
-    const outgoing = request({ host: '127.0.0.1', port: this.port, method, path: `/${Bucket}/${key}`, headers, agent: false });
+    const outgoing = request({
+      host: '127.0.0.1',
+      port: this.port,
+      method,
+      path: `/${Bucket}/${key}`,
+      headers,
+      agent: false,
+    });
     return ((await once(outgoing.end(body), 'response')) as [IncomingMessage])[0];
   }
 
   /** The shard records in all stores. */
   get records(): string[] {
-    return [...this.partition.stores.all.values()].flatMap((store) => store.keys('segments/')).filter((key) => !/\/0+$/.test(key));
+    return [...this.partition.stores.all.values()]
+      .flatMap((store) => store.keys('segments/'))
+      .filter((key) => !/\/0+$/.test(key));
   }
 
   /** Makes the worker's writes wait, and resolves with the function that lets them go on once three of them do. */

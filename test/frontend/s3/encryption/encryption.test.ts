@@ -25,13 +25,17 @@ function keyOf(seed: number): { SSECustomerAlgorithm: string; SSECustomerKey: st
 }
 const mine = keyOf(1);
 const another = keyOf(2);
-const asSource = (key: object): object => Object.fromEntries(Object.entries(key).map(([name, value]) => [`CopySource${name}`, value]));
+const asSource = (key: object): object =>
+  Object.fromEntries(Object.entries(key).map(([name, value]) => [`CopySource${name}`, value]));
 
 async function secureClient(rig: AccessRig): Promise<S3> {
   const client = await rig.user('main', 'own-buckets');
   client.middlewareStack.add(
     (next) => (call) => {
-      Object.assign((call.request as { headers: object }).headers, { 'x-forwarded-for': '127.0.0.2', 'x-forwarded-proto': 'https' });
+      Object.assign((call.request as { headers: object }).headers, {
+        'x-forwarded-for': '127.0.0.2',
+        'x-forwarded-proto': 'https',
+      });
       return next(call);
     },
     { step: 'build' },
@@ -51,15 +55,18 @@ async function get(Key: string, more: Partial<GetObjectCommandInput> = mine): Pr
 async function storedOf(key: string): Promise<Buffer> {
   const reader = must(await store.open(bucket, key), 'the object exists');
   const size = must(reader.info.customerKey, 'it is encrypted').storedBytes;
-  return contentOfReader({ ...reader, info: { ...reader.info, size }, read: reader.read.bind(reader) }).finally(() => reader.close());
+  return contentOfReader({ ...reader, info: { ...reader.info, size }, read: reader.read.bind(reader) }).finally(() =>
+    reader.close(),
+  );
 }
 
-const inodeOf = async (name: string): Promise<number> => must(await pool.namespace.lookup(bucket.directory, name), 'the file exists').ino;
+const inodeOf = async (name: string): Promise<number> =>
+  must(await pool.namespace.lookup(bucket.directory, name), 'the file exists').ino;
 
 t.test('an object is readable only with its key, in any range', async (t) => {
   for (const size of [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK + 5]) {
     const Key = `size-${size}`;
-const Body = bytesOf(size);
+    const Body = bytesOf(size);
     const put = await s3.putObject({ Bucket, Key, Body, ...mine });
     t.match(put, { SSECustomerKeyMD5: mine.SSECustomerKeyMD5, ServerSideEncryption: undefined });
     t.ok((await get(Key)).equals(Body), `${size} bytes`);
@@ -71,11 +78,16 @@ const Body = bytesOf(size);
     t.match((await s3.listObjectsV2({ Bucket, Prefix: Key })).Contents?.[0], { Size: size, ETag: put.ETag });
   }
   const Key = `size-${3 * CHUNK + 5}`;
-const Body = bytesOf(3 * CHUNK + 5);
+  const Body = bytesOf(3 * CHUNK + 5);
   const offsets = [0, 7, CHUNK - 1, CHUNK, 2 * CHUNK + 1, Body.length - 1];
-  for (const start of offsets)
-    for (const last of offsets.filter((each) => each >= start))
-      t.ok((await get(Key, { ...mine, Range: `bytes=${start}-${last}` })).equals(Body.subarray(start, last + 1)), `${start}-${last}`);
+  for (const start of offsets) {
+    for (const last of offsets.filter((each) => each >= start)) {
+      t.ok(
+        (await get(Key, { ...mine, Range: `bytes=${start}-${last}` })).equals(Body.subarray(start, last + 1)),
+        `${start}-${last}`,
+      );
+    }
+  }
   await s3.putObject({ Bucket, Key: 'plain', Body: 'text' });
   const refused = [get(Key, {}), get(Key, another), get('plain'), get('size-0', another)];
   t.strictSame(await Promise.all(refused.map(codeOf)), Array(4).fill('InvalidRequest'));
@@ -90,7 +102,14 @@ t.test('neither the content, nor its digests, nor the key is stored', async (t) 
   const { ChecksumCRC32 } = await s3.putObject({ Bucket, Key: 'secret', Body, ...mine });
   await s3.putObject({ Bucket, Key: 'twin', Body, ...mine });
   const rows = Buffer.concat([...(await rowsByTable(pool.index)).values()].flat().map(({ value }) => value));
-  const secrets = [Body, md5(Body), must(ChecksumCRC32, 'a checksum'), mine.SSECustomerKey, mine.SSECustomerKeyMD5, bytesOf(32, 1)];
+  const secrets = [
+    Body,
+    md5(Body),
+    must(ChecksumCRC32, 'a checksum'),
+    mine.SSECustomerKey,
+    mine.SSECustomerKeyMD5,
+    bytesOf(32, 1),
+  ];
   t.strictSame(
     secrets.filter((secret) => rows.includes(secret)),
     [],
@@ -104,7 +123,9 @@ t.test('altered or reordered ciphertext is an error', async (t) => {
   await s3.putObject({ Bucket, Key: 'original', Body, ...mine });
   await s3.putObject({ Bucket, Key: 'other', Body: bytesOf(2 * CHUNK, 3), ...mine });
   const stored = await storedOf('original');
-  const { etag, encryption } = parseEtag(must(await pool.namespace.metadataStore.inode(await inodeOf('original')), 'a row').etag);
+  const { etag, encryption } = parseEtag(
+    must(await pool.namespace.metadataStore.inode(await inodeOf('original')), 'a row').etag,
+  );
   const readAs = async (content: Buffer): Promise<Buffer> => {
     await rig.objects.put('forged', content, { etag, encryption });
     return get('forged');
@@ -112,27 +133,45 @@ t.test('altered or reordered ciphertext is an error', async (t) => {
   t.ok((await readAs(stored)).equals(Body), 'unaltered');
   const flipped = Buffer.from(stored).fill((stored[99] ?? 0) ^ 1, 99, 100);
   const swapped = Buffer.concat([stored.subarray(SEALED), stored.subarray(0, SEALED)]);
-  for (const content of [flipped, swapped, stored.subarray(0, SEALED), await storedOf('other')])
+  for (const content of [flipped, swapped, stored.subarray(0, SEALED), await storedOf('other')]) {
     t.equal(await codeOf(readAs(content)), 'InternalError');
+  }
 });
 
 t.test('multipart uploads and copies', async (t) => {
   const first = bytesOf(5 * MiB + 3);
-const last = bytesOf(CHUNK + 9);
+  const last = bytesOf(CHUNK + 9);
   await s3.putObject({ Bucket, Key: 'source', Body: Buffer.concat([Buffer.from('ab'), last]), ...another });
   const name = { Bucket, Key: 'parts' };
-  const upload = { ...name, UploadId: (await s3.createMultipartUpload({ ...name, ...mine, ChecksumAlgorithm: 'CRC32' })).UploadId };
-  for (const key of [{}, another]) t.equal(await codeOf(s3.uploadPart({ ...upload, PartNumber: 2, Body: 'x', ...key })), 'InvalidRequest');
+  const upload = {
+    ...name,
+    UploadId: (await s3.createMultipartUpload({ ...name, ...mine, ChecksumAlgorithm: 'CRC32' })).UploadId,
+  };
+  for (const key of [{}, another]) {
+    t.equal(await codeOf(s3.uploadPart({ ...upload, PartNumber: 2, Body: 'x', ...key })), 'InvalidRequest');
+  }
   const { ETag, ChecksumCRC32 } = await s3.uploadPart({ ...upload, PartNumber: 2, Body: first, ...mine });
-  const copy = { ...upload, PartNumber: 7, CopySource: 'photos/source', CopySourceRange: `bytes=2-${last.length + 1}`, ...mine };
+  const copy = {
+    ...upload,
+    PartNumber: 7,
+    CopySource: 'photos/source',
+    CopySourceRange: `bytes=2-${last.length + 1}`,
+    ...mine,
+  };
   t.equal(await codeOf(s3.uploadPartCopy(copy)), 'InvalidRequest', "the source's key is missing");
   const { CopyPartResult } = await s3.uploadPartCopy({ ...copy, ...asSource(another) });
-  t.match((await s3.listParts({ ...upload, ...mine })).Parts, [{ Size: first.length, ChecksumCRC32 }, { Size: last.length }]);
+  t.match((await s3.listParts({ ...upload, ...mine })).Parts, [
+    { Size: first.length, ChecksumCRC32 },
+    { Size: last.length },
+  ]);
   const Parts = [
     { PartNumber: 2, ETag, ChecksumCRC32 },
     { PartNumber: 7, ETag: CopyPartResult?.ETag },
   ];
-  t.equal(await codeOf(s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts }, ...another })), 'InvalidRequest');
+  t.equal(
+    await codeOf(s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts }, ...another })),
+    'InvalidRequest',
+  );
   const done = await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts }, ...mine });
   const whole = Buffer.concat([first, last]);
   t.match(await s3.headObject({ ...name, ...mine, ChecksumMode: 'ENABLED' }), {
@@ -148,7 +187,12 @@ const last = bytesOf(CHUNK + 9);
   await pool.namespace.snapshots.restore(snapshot, ['photos', 'parts'], ['photos', 'parts']);
   await s3.copyObject({ ...name, CopySource: 'photos/parts', ...asSource(mine), ...another });
   t.equal(await codeOf(get('parts')), 'InvalidRequest', 'a copy to itself changes the key');
-  const { CopyObjectResult } = await s3.copyObject({ Bucket, Key: 'open', CopySource: 'photos/parts', ...asSource(another) });
+  const { CopyObjectResult } = await s3.copyObject({
+    Bucket,
+    Key: 'open',
+    CopySource: 'photos/parts',
+    ...asSource(another),
+  });
   t.equal(CopyObjectResult?.ETag, `"${md5(whole)}"`);
   t.ok((await rig.objects.get('open'))?.equals(whole));
   await s3.copyObject({ Bucket, Key: 'closed', CopySource: 'photos/plain', ...mine });
@@ -176,10 +220,21 @@ t.test('the mount answers ENOKEY, and versions keep their key', async (t) => {
     () => tree.read(ino, 0, 1),
   ];
   for (const action of actions) t.equal(await errnoOf(action), 'ENOKEY');
-  await namespace.rename(bucket.directory, 'file', bucket.directory, 'moved', { noReplace: false, exchange: false }, root);
+  await namespace.rename(
+    bucket.directory,
+    'file',
+    bucket.directory,
+    'moved',
+    { noReplace: false, exchange: false },
+    root,
+  );
   t.equal(String(await get('moved')), 'one');
   t.equal(String(await get('file', { ...mine, VersionId })), 'one');
-  await store.versions.restore(bucket, 'file', must((await store.versions.of(bucket, 'file', 2))[1], 'an older one').version);
+  await store.versions.restore(
+    bucket,
+    'file',
+    must((await store.versions.of(bucket, 'file', 2))[1], 'an older one').version,
+  );
   t.equal(String(await get('file')), 'one');
 });
 
@@ -195,11 +250,21 @@ t.test('a request that would not get its encryption is refused', async (t) => {
   t.equal(await put({ [SSE]: 'AES256' }), 'InvalidRequest', 'SSE-S3 in a pool that is not encrypted');
   t.equal(await put({ [SSE]: 'aws:kms' }), 'NotImplemented');
   t.equal(await put({ ...valid, [`${SSE}-customer-algorithm`]: 'DES' }), 'InvalidEncryptionAlgorithmError');
-  const invalid = [customer, { ...valid, [`${SSE}-customer-key`]: 'c2hvcnQ=' }, { ...valid, [SSE]: 'AES256' }, { [SSE]: 'AES192' }];
-  for (const headers of [...invalid, { [`${SSE}-aws-kms-key-id`]: 'a' }]) t.equal(await put(headers), 'InvalidArgument');
+  const invalid = [
+    customer,
+    { ...valid, [`${SSE}-customer-key`]: 'c2hvcnQ=' },
+    { ...valid, [SSE]: 'AES256' },
+    { [SSE]: 'AES192' },
+  ];
+  for (const headers of [...invalid, { [`${SSE}-aws-kms-key-id`]: 'a' }]) {
+    t.equal(await put(headers), 'InvalidArgument');
+  }
   const configure = (Rule: object): Promise<unknown> =>
     s3.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules: [Rule] } });
-  t.equal(await codeOf(configure({ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'AES256' } })), 'InvalidRequest');
+  t.equal(
+    await codeOf(configure({ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'AES256' } })),
+    'InvalidRequest',
+  );
   await configure({ BlockedEncryptionTypes: { EncryptionType: ['SSE-C'] } });
   t.equal(await put(valid), 'AccessDenied');
   t.equal(await store.head(bucket, 'refused'), undefined);
@@ -211,16 +276,21 @@ t.test('SSE-S3 in an encrypted pool', async (t) => {
   const encrypted = await AccessRig.open(t, { ...settings, encrypted: true });
   const client = await secureClient(encrypted);
   const name = { Bucket, Key: 'a' };
-const ServerSideEncryption = 'AES256' as const;
+  const ServerSideEncryption = 'AES256' as const;
   t.equal(await codeOf(client.getBucketEncryption({ Bucket })), 'ServerSideEncryptionConfigurationNotFoundError');
-  const Rules = [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: ServerSideEncryption }, BucketKeyEnabled: true }];
+  const Rules = [
+    { ApplyServerSideEncryptionByDefault: { SSEAlgorithm: ServerSideEncryption }, BucketKeyEnabled: true },
+  ];
   await client.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules } });
   t.strictSame((await client.getBucketEncryption({ Bucket })).ServerSideEncryptionConfiguration, { Rules });
   t.match(
     [await client.putObject({ ...name, Body: 'a' }), await client.headObject(name)],
     [{ ServerSideEncryption }, { ServerSideEncryption }],
   );
-  await encrypted.configure('policy', policyOf(deny('s3:PutObject', { ...toEveryone, Condition: { Null: { [`s3:${SSE}`]: true } } })));
+  await encrypted.configure(
+    'policy',
+    policyOf(deny('s3:PutObject', { ...toEveryone, Condition: { Null: { [`s3:${SSE}`]: true } } })),
+  );
   t.equal(await codeOf(client.createMultipartUpload(name)), 'AccessDenied');
   const { UploadId } = await client.createMultipartUpload({ ...name, ServerSideEncryption });
   t.match(

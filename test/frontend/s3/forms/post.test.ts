@@ -35,15 +35,19 @@ async function read(form: Buffer, pieceBytesMax: number): Promise<[object, strin
 
 t.test('a form is read correctly wherever it is cut', async (t) => {
   const tokens = ['\r', '\n', '\r\n', '-', '\r\n--', '\r\n--bound_', '\r\n--boundar_', 'é', 'x'];
-  const text = (count: number): string => Array.from({ length: random.below(count) }, () => tokens[random.below(tokens.length)]).join('');
+  const text = (count: number): string =>
+    Array.from({ length: random.below(count) }, () => tokens[random.below(tokens.length)]).join('');
   const wrong: unknown[] = [];
   for (let round = 0; round < 400; round++) {
     const fields = { a: text(6), b: text(6) };
-const content = text(round % 20 === 0 ? 20_000 : 30);
-    const result = await read(formOf(fields, content, part('late', 'x') + END), round % 20 === 0 ? 65_536 : 2 + random.below(200)).catch(
-      codeOf,
-    );
-    if (JSON.stringify(result) !== JSON.stringify([fields, content])) wrong.push([fields, content.slice(0, 200), result]);
+    const content = text(round % 20 === 0 ? 20_000 : 30);
+    const result = await read(
+      formOf(fields, content, part('late', 'x') + END),
+      round % 20 === 0 ? 65_536 : 2 + random.below(200),
+    ).catch(codeOf);
+    if (JSON.stringify(result) !== JSON.stringify([fields, content])) {
+      wrong.push([fields, content.slice(0, 200), result]);
+    }
   }
   t.strictSame(wrong.slice(0, 3), []);
 });
@@ -52,26 +56,39 @@ t.test('a damaged form or policy causes only client errors', async (t) => {
   const typed = part('b', 'c', "; filename*=utf-8''%41\r\nContent-Type: text/plain; charset=utf-16le");
   const valid = Buffer.concat([Buffer.from(typed), formOf({ a: 'b' }, 'content')]);
   const outcomes = new Set<string>();
-  for (let round = 0; round < 1500; round++)
+  for (let round = 0; round < 1500; round++) {
     outcomes.add(await read(mutate(random, mutate(random, valid)), 400).then(() => 'read', codeOf));
-  for (const charset of ['constructor', 'utf-32', 'shift_jis', ''])
-    outcomes.add(await read(Buffer.from(String(valid).replace(/utf-(8|16le)/g, charset)), 400).then(() => 'read', codeOf));
+  }
+  for (const charset of ['constructor', 'utf-32', 'shift_jis', '']) {
+    outcomes.add(
+      await read(Buffer.from(String(valid).replace(/utf-(8|16le)/g, charset)), 400).then(() => 'read', codeOf),
+    );
+  }
   t.ok(outcomes.has('read') && outcomes.has('MalformedPOSTRequest'), [...outcomes].join(' '));
-  for (const type of ['multipart/form-data', 'multipart/form-data; boundary=', `${TYPE}${'y'.repeat(300)}`, 'multipart/form-data;;"'])
+  for (const type of [
+    'multipart/form-data',
+    'multipart/form-data; boundary=',
+    `${TYPE}${'y'.repeat(300)}`,
+    'multipart/form-data;;"',
+  ]) {
     await t.rejects(
       FormReader.open(inPieces(random, valid, 400), type, systemClock),
       { name: 'OperatingError', status: 400 },
       type.slice(0, 40),
     );
+  }
 
   outcomes.clear();
   const conditions = [{ bucket: 'b' }, ['starts-with', '$key', ''], ['content-length-range', 1, '2']];
   const policy = Buffer.from(JSON.stringify({ expiration: '2030-01-01T00:00:00Z', conditions }));
   const check = async (text: Buffer): Promise<unknown> =>
     checkPolicy(new Map(Object.entries({ bucket: 'b', policy: text.toString('base64') })), 0);
-  for (let round = 0; round < 2000; round++) outcomes.add(await check(mutate(random, policy)).then(() => 'valid', codeOf));
-  for (const text of ['null', '1', '[]', '{"expiration":"2030-01-01T00:00:00Z","conditions":[null]}'])
+  for (let round = 0; round < 2000; round++) {
+    outcomes.add(await check(mutate(random, policy)).then(() => 'valid', codeOf));
+  }
+  for (const text of ['null', '1', '[]', '{"expiration":"2030-01-01T00:00:00Z","conditions":[null]}']) {
     await t.rejects(check(Buffer.from(text)), { name: 'OperatingError', s3Code: 'InvalidPolicyDocument' });
+  }
   t.strictSame([...outcomes].sort(), ['AccessDenied', 'InvalidPolicyDocument', 'valid']);
 });
 
@@ -90,7 +107,11 @@ t.test('through the server', async (t) => {
       ],
     });
     const valid = { ...fields, 'Content-Type': 'image/png' };
-    const foreign = await rig.objects.store.buckets.create({ name: 'foreign', owner: 'other', creator: { uid: 0, gid: 0 } });
+    const foreign = await rig.objects.store.buckets.create({
+      name: 'foreign',
+      owner: 'other',
+      creator: { uid: 0, gid: 0 },
+    });
     const cases: [Promise<Reply>, string][] = [
       [post({ key: 'k' }), 'AccessDenied'],
       [post({ ...valid, 'X-Amz-Signature': '0'.repeat(64) }), 'SignatureDoesNotMatch'],
@@ -131,19 +152,36 @@ t.test('through the server', async (t) => {
   });
 
   await t.test('redirections and statuses', async (t) => {
-    const redirected = await post(await presign({ Fields: { success_action_redirect: 'https://site.test/é?a=b#c' } }), '');
+    const redirected = await post(
+      await presign({ Fields: { success_action_redirect: 'https://site.test/é?a=b#c' } }),
+      '',
+    );
     const location = `https://site.test/%C3%A9?a=b&bucket=photos&key=k&etag=%22${md5(Buffer.alloc(0))}%22#c`;
     t.strictSame([redirected.status, redirected.headers.location], [303, location]);
-    t.equal((await post(await presign({ Fields: { success_action_redirect: 'nonsense', success_action_status: '200' } }))).status, 200);
+    t.equal(
+      (await post(await presign({ Fields: { success_action_redirect: 'nonsense', success_action_status: '200' } })))
+        .status,
+      200,
+    );
     t.equal((await post(await presign({ Fields: { success_action_status: '404' } }))).status, 204);
   });
 
   await t.test('Signature Version 2 works only if it is switched on', async (t) => {
-    const policy = btoa('{"expiration":"2999-01-01T00:00:00.000Z","conditions":[{"bucket":"photos"},["eq","$key","\\$k"]]}');
-    const fields = { key: '$k', policy, AWSAccessKeyId: KEY.id, signature: createHmac('sha1', KEY.secret).update(policy).digest('base64') };
+    const policy = btoa(
+      '{"expiration":"2999-01-01T00:00:00.000Z","conditions":[{"bucket":"photos"},["eq","$key","\\$k"]]}',
+    );
+    const fields = {
+      key: '$k',
+      policy,
+      AWSAccessKeyId: KEY.id,
+      signature: createHmac('sha1', KEY.secret).update(policy).digest('base64'),
+    };
     t.equal((await post(fields)).outcome, 204);
     t.equal((await post({ ...fields, signature: 'a' })).outcome, 'SignatureDoesNotMatch');
     const strict = await ServerRig.open(t);
-    t.equal((await strict.send('POST', '/photos', { 'content-type': TYPE }, formOf(fields, 'x'))).outcome, 'InvalidRequest');
+    t.equal(
+      (await strict.send('POST', '/photos', { 'content-type': TYPE }, formOf(fields, 'x'))).outcome,
+      'InvalidRequest',
+    );
   });
 });

@@ -21,10 +21,17 @@ function hasherWith(changes: Partial<NativeMd5>): Hasher {
 
 t.test('the standard check values, with streams interleaved', async (t) => {
   const hasher = hasherWith({});
-  const expected = { CRC32: 'cbf43926', CRC32C: 'e3069283', CRC64NVME: 'ae8b14860a799888', MD5: '25f9e794323b453885f5181f1b624d0b' };
+  const expected = {
+    CRC32: 'cbf43926',
+    CRC32C: 'e3069283',
+    CRC64NVME: 'ae8b14860a799888',
+    MD5: '25f9e794323b453885f5181f1b624d0b',
+  };
   const plan = { algorithms: ['CRC32', 'CRC32C', 'CRC64NVME', 'MD5'], chunks: false } as const;
   const streams = await Promise.all([9, 9, ...Array<undefined>(8)].map((bytes) => hasher.open(plan, bytes)));
-  for (const piece of ['1234', '', '56789']) for (const stream of streams) await stream.update(Buffer.from(piece));
+  for (const piece of ['1234', '', '56789']) {
+    for (const stream of streams) await stream.update(Buffer.from(piece));
+  }
   for (const stream of streams) t.strictSame(await stream.finish(), expected);
 });
 
@@ -59,7 +66,7 @@ t.test('with lanes, one thread gets batches of all busy streams, and never more 
       seen.threads.add(thread);
       seen.streams.push(new Set(states).size);
       seen.bytes += bytes;
-seen.bytesMax = Math.max(seen.bytesMax, seen.bytes);
+      seen.bytesMax = Math.max(seen.bytesMax, seen.bytes);
       // The thread is slower than the streams, so that they fill the ring.
       await systemClock.sleep(5);
       return nativeIo()
@@ -80,8 +87,13 @@ seen.bytesMax = Math.max(seen.bytesMax, seen.bytes);
 
 t.test('a failed batch fails only its streams', async (t) => {
   let failures = 1;
-  const hasher = hasherWith({ updateMd5: (...args) => (failures-- > 0 ? Promise.resolve(-12) : nativeIo().updateMd5(...args)) });
+  const hasher = hasherWith({
+    updateMd5: (...args) => (failures-- > 0 ? Promise.resolve(-12) : nativeIo().updateMd5(...args)),
+  });
   const content = Buffer.alloc(2_000_000);
-  await t.rejects(hasher.digest(Readable.from([content]), undefined), { s3Code: 'InternalError', cause: { message: /errno 12/ } });
+  await t.rejects(hasher.digest(Readable.from([content]), undefined), {
+    s3Code: 'InternalError',
+    cause: { message: /errno 12/ },
+  });
   t.match(await hasher.digest(Readable.from([content]), undefined), { md5: md5Of(content) });
 });

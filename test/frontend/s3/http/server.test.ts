@@ -16,7 +16,10 @@ import { ServerRig, mutate, until } from '../server-rig.js';
 
 const MiB = 1 << 20;
 
-/** Returns operations that count what they do. A GET's key is its size in MiB, and its parameter `fail` is the piece that fails. */
+/**
+ * Returns operations that count what they do. A GET's key is its size in MiB, and its parameter `fail` is the piece
+ * that fails.
+ */
 function counting(): { handler: Handler; seen: { received: number; sent: number; open: number } } {
   const seen = { received: 0, sent: 0, open: 0 };
   const piece = Buffer.alloc(MiB, 'x');
@@ -33,7 +36,11 @@ function counting(): { handler: Handler; seen: { received: number; sent: number;
       }
     }
     const odd = { 'content-disposition': '\xc3\xa9\xff', 'a b': 'c', d: 'e\r\nf: g', h: '€' };
-    return { headers: { 'content-length': Number(key) * MiB, ...odd }, content: content(), close: async () => void seen.open-- };
+    return {
+      headers: { 'content-length': Number(key) * MiB, ...odd },
+      content: content(),
+      close: async () => void seen.open--,
+    };
   };
   return { handler, seen };
 }
@@ -50,8 +57,11 @@ t.test('with the real operations', async (t) => {
 
   await t.test('error documents', async (t) => {
     const first = await rig.signed('GET', '/photos/%3C');
-const head = await rig.signed('HEAD', '/photos/%3C');
-    t.match(first.text, `<Resource>/photos/&lt;</Resource><RequestId>${String(first.headers['x-amz-request-id'])}</RequestId>`);
+    const head = await rig.signed('HEAD', '/photos/%3C');
+    t.match(
+      first.text,
+      `<Resource>/photos/&lt;</Resource><RequestId>${String(first.headers['x-amz-request-id'])}</RequestId>`,
+    );
     t.strictSame([first.outcome, head.status, head.text], ['NoSuchKey', 404, '']);
     t.not(first.headers['x-amz-request-id'], head.headers['x-amz-request-id']);
     t.equal((await rig.send('GET', '/photos/%ff')).outcome, 'InvalidURI');
@@ -79,7 +89,10 @@ const head = await rig.signed('HEAD', '/photos/%3C');
     raw.socket.write(Buffer.concat([Buffer.alloc(500_000), rig.head('GET', '/photos/k')]));
     t.match(await raw.receive(/abc$/), /200 OK[^]*abc$/, 'after a small body the connection is used again');
     raw.socket.pause().write(rig.head('PUT', '/photos/k', { 'content-length': String(30 * MiB) }, 'wrong'));
-    t.notOk(await new Promise((resolve) => raw.socket.write(Buffer.alloc(30 * MiB), resolve)), 'a large body is not cut off');
+    t.notOk(
+      await new Promise((resolve) => raw.socket.write(Buffer.alloc(30 * MiB), resolve)),
+      'a large body is not cut off',
+    );
     raw.socket.resume();
     await raw.closed;
     t.match(raw.text, /403 Forbidden[^]*Connection: close[^]*SignatureDoesNotMatch/);
@@ -88,10 +101,19 @@ const head = await rig.signed('HEAD', '/photos/%3C');
   await t.test('pipelined requests run in order, and bytes that are not HTTP end the connection', async (t) => {
     const raw = await rig.connect();
     raw.socket.write(
-      Buffer.concat([rig.head('PUT', '/photos/k', { 'content-length': '3' }), Buffer.from('new'), rig.head('GET', '/photos/k')]),
+      Buffer.concat([
+        rig.head('PUT', '/photos/k', { 'content-length': '3' }),
+        Buffer.from('new'),
+        rig.head('GET', '/photos/k'),
+      ]),
     );
     t.match(await raw.receive(/200 OK[^]*200 OK[^]*\r\n\r\n.../), /new$/);
-    raw.socket.write(Buffer.concat([rig.head('PUT', '/photos/k', { 'transfer-encoding': 'chunked' }), Buffer.from('1\r\na\r\nnonsense')]));
+    raw.socket.write(
+      Buffer.concat([
+        rig.head('PUT', '/photos/k', { 'transfer-encoding': 'chunked' }),
+        Buffer.from('1\r\na\r\nnonsense'),
+      ]),
+    );
     await raw.closed;
     t.match(raw.text, /IncompleteBody/);
     t.equal(String(await rig.objects.get('k')), 'new');
@@ -114,7 +136,10 @@ const head = await rig.signed('HEAD', '/photos/%3C');
     t.strictSame([(await rig.signed('GET', '/photos/k')).text, rig.logs], ['new', []]);
   });
 
-  await t.rejects(ServerRig.open(t, { port: rig.port }), { code: 'EADDRINUSE', message: /cannot listen on 127.0.0.1:\d+/ });
+  await t.rejects(ServerRig.open(t, { port: rig.port }), {
+    code: 'EADDRINUSE',
+    message: /cannot listen on 127.0.0.1:\d+/,
+  });
 });
 
 t.test('with counting operations', async (t) => {
@@ -124,19 +149,26 @@ t.test('with counting operations', async (t) => {
 
   await t.test('headers keep their bytes, and those that HTTP cannot carry are left out', async (t) => {
     const { headers } = await rig.signed('GET', '/b/0');
-    t.strictSame([headers['content-disposition'], headers.d, headers.f, headers.h], ['\xc3\xa9\xff', undefined, undefined, undefined]);
+    t.strictSame(
+      [headers['content-disposition'], headers.d, headers.f, headers.h],
+      ['\xc3\xa9\xff', undefined, undefined, undefined],
+    );
   });
 
   await t.test('a failed read is an error response or a broken connection', async (t) => {
     t.equal((await rig.signed('GET', '/b/3?fail=0')).outcome, 'InternalError');
     await t.rejects(rig.signed('GET', '/b/3?fail=2'), { code: 'ECONNRESET' });
     await until(() => seen.open === 0);
-    t.strictSame(rig.logs, ['an S3 request failed: a blob is lost'], 'the second failure within a second is only counted');
+    t.strictSame(
+      rig.logs,
+      ['an S3 request failed: a blob is lost'],
+      'the second failure within a second is only counted',
+    );
   });
 
   await t.test('a slow upload continues, and a stalled one ends', async (t) => {
     const slow = await rig.connect();
-const silent = await rig.connect();
+    const silent = await rig.connect();
     const enough = Buffer.alloc((TRANSFER_BYTES_PER_SECOND_MIN * STALL_MS) / 1000);
     silent.socket.write('GET / HT');
     slow.socket.write(rig.head('PUT', '/b/k', { 'content-length': '1000000' }));
@@ -172,7 +204,7 @@ const silent = await rig.connect();
 
   await t.test('a client that disconnects frees its request', async (t) => {
     const reader = await rig.connect();
-const writer = await rig.connect();
+    const writer = await rig.connect();
     reader.socket.pause().write(rig.head('GET', '/b/100000'));
     writer.socket.write(rig.head('PUT', '/b/k', { 'content-length': String(MiB) }));
     await until(() => seen.open === 2);
@@ -183,8 +215,8 @@ const writer = await rig.connect();
 
   await t.test('close lets requests finish for a while', async (t) => {
     const idle = await rig.connect();
-const quick = await rig.connect();
-const stalled = await rig.connect();
+    const quick = await rig.connect();
+    const stalled = await rig.connect();
     for (const { socket } of [quick, stalled]) socket.write(rig.head('PUT', '/b/k', { 'content-length': '1' }));
     await until(() => seen.open === 2);
     const closed = rig.server.close();
@@ -203,8 +235,8 @@ const stalled = await rig.connect();
 t.test('a server that lingers waits for the first request of a new connection', async (t) => {
   const rig = await ServerRig.open(t, {}, counting().handler);
   const used = await rig.connect();
-const slow = await rig.connect();
-const silent = await rig.connect();
+  const slow = await rig.connect();
+  const silent = await rig.connect();
   const request = rig.head('PUT', '/b/k', { 'content-length': '0' });
   used.socket.write(request);
   await used.receive(/200 OK/);

@@ -18,13 +18,15 @@ t.test('certificates', async (t) => {
     key: join(folder, `${name}.key`),
   });
   const first = pathsOf('first');
-const second = pathsOf('second');
-const tls = pathsOf('used');
+  const second = pathsOf('second');
+  const tls = pathsOf('used');
   for (const [name, type] of [
     ['first', 'ed25519'],
     ['second', 'ec -pkeyopt ec_paramgen_curve:P-256'],
   ] as const) {
-    const args = `req -x509 -nodes -days 2 -newkey ${type} -subj /CN=${name} -addext subjectAltName=IP:127.0.0.1`.split(' ');
+    const args = `req -x509 -nodes -days 2 -newkey ${type} -subj /CN=${name} -addext subjectAltName=IP:127.0.0.1`.split(
+      ' ',
+    );
     await promisify(execFile)('openssl', [...args, '-out', pathsOf(name).cert, '-keyout', pathsOf(name).key]);
   }
   await t.rejects(ServerRig.open(t, { tls }), { code: 'ENOENT', message: /cannot read .*used.crt/ });
@@ -43,7 +45,9 @@ const tls = pathsOf('used');
     return new RawConnection(socket);
   };
   const logged = (pattern: RegExp): Promise<void> =>
-    until(async () => (await rig.clock.advance(CERTIFICATE_CHECK_MS / 20), rig.logs.some((line) => pattern.test(line))));
+    until(
+      async () => (await rig.clock.advance(CERTIFICATE_CHECK_MS / 20), rig.logs.some((line) => pattern.test(line))),
+    );
 
   await copyFile(second.cert, tls.cert);
   await logged(/keeps its old certificate.*does not belong/);
@@ -72,7 +76,11 @@ const tls = pathsOf('used');
   const limited = await ServerRig.open(t, { tls, limits: { address_failures: 1 } });
   const ca = await readFile(second.cert);
   const secure = async (localAddress: string): Promise<void> => {
-    const socket = connect({ socket: connectTcp({ host: '127.0.0.1', port: limited.port, localAddress }), host: '127.0.0.1', ca });
+    const socket = connect({
+      socket: connectTcp({ host: '127.0.0.1', port: limited.port, localAddress }),
+      host: '127.0.0.1',
+      ca,
+    });
     await once(socket, 'secureConnect');
     socket.destroy();
   };

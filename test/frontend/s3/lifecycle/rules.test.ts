@@ -7,7 +7,10 @@ import { Bucket, codeOf } from '../operations/fixture.js';
 const rig = await AccessRig.open(t, { limits: { failures: 1_000_000 } });
 const s3 = await rig.user('main', 'own-buckets');
 const put = (...Rules: object[]): Promise<unknown> =>
-  s3.putBucketLifecycleConfiguration({ Bucket, LifecycleConfiguration: { Rules: Rules.map((rule) => ({ Status: 'Enabled', ...rule })) } });
+  s3.putBucketLifecycleConfiguration({
+    Bucket,
+    LifecycleConfiguration: { Rules: Rules.map((rule) => ({ Status: 'Enabled', ...rule })) },
+  });
 
 t.test('rules come back as they were given', async (t) => {
   t.equal(await codeOf(s3.getBucketLifecycleConfiguration({ Bucket })), 'NoSuchLifecycleConfiguration');
@@ -38,7 +41,7 @@ t.test('rules come back as they were given', async (t) => {
 
 t.test('a rule that is not understood is refused', async (t) => {
   const Expiration = { Days: 1 };
-const Tag = { Key: 'a', Value: 'b' };
+  const Tag = { Key: 'a', Value: 'b' };
   for (const rule of [
     {},
     { Expiration: {} },
@@ -54,8 +57,9 @@ const Tag = { Key: 'a', Value: 'b' };
     { Expiration, Filter: { And: { Tags: [Tag, Tag] } } },
     { Expiration, Filter: { And: { ObjectSizeGreaterThan: 9, ObjectSizeLessThan: 9 } } },
     { AbortIncompleteMultipartUpload: { DaysAfterInitiation: 1 }, Filter: { Tag } },
-  ])
+  ]) {
     t.equal(await codeOf(put(rule)), 'InvalidArgument', JSON.stringify(rule).slice(0, 99));
+  }
   t.equal(await codeOf(put({ ID: 'a', Expiration }, { ID: 'a', Expiration })), 'InvalidArgument');
   t.equal(await codeOf(put({ Transitions: [{ Days: 1, StorageClass: 'GLACIER' }] })), 'InvalidStorageClass');
   // Each of these would select every object if it were skipped.
@@ -68,7 +72,11 @@ const Tag = { Key: 'a', Value: 'b' };
     '<__proto__/>',
   ]) {
     const xml = `<LifecycleConfiguration><Rule><Status>Enabled</Status>${filter}<Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>`;
-    t.equal((await sendRaw(s3, { method: 'PUT', path: '/photos', query: { lifecycle: '' } }, xml)).outcome, 'MalformedXML', filter);
+    t.equal(
+      (await sendRaw(s3, { method: 'PUT', path: '/photos', query: { lifecycle: '' } }, xml)).outcome,
+      'MalformedXML',
+      filter,
+    );
   }
   t.equal(await codeOf(s3.getBucketLifecycleConfiguration({ Bucket })), 'NoSuchLifecycleConfiguration');
 });
@@ -84,7 +92,10 @@ t.test('responses announce an expiry and an abort', async (t) => {
     { ID: 'by tag', Filter: { Tag: { Key: 'a', Value: 'b' } }, Expiration: { Date: new Date('2130-01-01') } },
   );
   const name = { Bucket, Key: 'logs/a' };
-  t.equal((await s3.putObject({ ...name, Body: 'a' })).Expiration, 'expiry-date="Thu, 17 May 2131 00:00:00 GMT", rule-id="late"');
+  t.equal(
+    (await s3.putObject({ ...name, Body: 'a' })).Expiration,
+    'expiry-date="Thu, 17 May 2131 00:00:00 GMT", rule-id="late"',
+  );
   await s3.putObjectTagging({ ...name, Tagging: { TagSet: [{ Key: 'a', Value: 'b' }] } });
   t.match((await s3.headObject(name)).Expiration, 'rule-id="by%20tag"');
   t.equal((await s3.putObject({ Bucket, Key: 'other', Body: 'a' })).Expiration, undefined);

@@ -48,9 +48,26 @@ t.test('a server in another region', async (t) => {
 });
 
 t.test('every listing pages through the same keys and prefixes', async (t) => {
-  const keys = ['l/a b', 'l/a+b', 'l/a-b', 'l/a/b', 'l/a//c', 'l/a%41', 'l/<&>', 'l/d/', 'l/d/e-f', 'l/\u{1f600}', 'l/\uffe0', 'l/\x01\r'];
+  const keys = [
+    'l/a b',
+    'l/a+b',
+    'l/a-b',
+    'l/a/b',
+    'l/a//c',
+    'l/a%41',
+    'l/<&>',
+    'l/d/',
+    'l/d/e-f',
+    'l/\u{1f600}',
+    'l/\uffe0',
+    'l/\x01\r',
+  ];
   for (const key of keys) await objects.put(key, key.endsWith('/') ? '' : key);
-  type Page = [entries: { Key?: string }[] | undefined, prefixes: { Prefix?: string }[] | undefined, next: string | undefined];
+  type Page = [
+    entries: { Key?: string }[] | undefined,
+    prefixes: { Prefix?: string }[] | undefined,
+    next: string | undefined,
+  ];
   for (const Delimiter of ['', '/', '-', 'a/']) {
     const options = { Bucket, Prefix: 'l/', Delimiter, MaxKeys: 2, EncodingType: 'url' } as const;
     const listings: Record<string, (after: string | undefined) => Promise<Page>> = {
@@ -59,10 +76,16 @@ t.test('every listing pages through the same keys and prefixes', async (t) => {
           .listObjects({ ...options, Marker: after && decodeURIComponent(after) })
           .then((r) => [r.Contents, r.CommonPrefixes, r.NextMarker]),
       v2: (after) =>
-        s3.listObjectsV2({ ...options, ContinuationToken: after }).then((r) => [r.Contents, r.CommonPrefixes, r.NextContinuationToken]),
+        s3
+          .listObjectsV2({ ...options, ContinuationToken: after })
+          .then((r) => [r.Contents, r.CommonPrefixes, r.NextContinuationToken]),
       versions: (after) =>
         s3
-          .listObjectVersions({ ...options, KeyMarker: after && decodeURIComponent(after), VersionIdMarker: after && 'null' })
+          .listObjectVersions({
+            ...options,
+            KeyMarker: after && decodeURIComponent(after),
+            VersionIdMarker: after && 'null',
+          })
           .then((r) => [r.Versions, r.CommonPrefixes, r.NextKeyMarker]),
     };
     const cut = (key: string): string =>
@@ -102,10 +125,18 @@ t.test('a user reaches only their own buckets, and an admin all', async (t) => {
     () => other.uploadPartCopy({ ...theirs, UploadId, PartNumber: 1 }),
     () => s3.getObject({ ...mine, ExpectedBucketOwner: 'other' }),
     () => admin.copyObject({ ...theirs, ExpectedSourceBucketOwner: 'other' }),
-  ])
+  ]) {
     t.equal(await codeOf(call()), 'AccessDenied', String(call));
-  t.equal(await codeOf(s3.listParts({ Bucket, Key: 'taken', UploadId })), 'NoSuchUpload', 'an upload belongs to its bucket');
-  t.equal(await codeOf(admin.copyObject({ ...theirs, ExpectedBucketOwner: 'other', ExpectedSourceBucketOwner: 'main' })), 'none');
+  }
+  t.equal(
+    await codeOf(s3.listParts({ Bucket, Key: 'taken', UploadId })),
+    'NoSuchUpload',
+    'an upload belongs to its bucket',
+  );
+  t.equal(
+    await codeOf(admin.copyObject({ ...theirs, ExpectedBucketOwner: 'other', ExpectedSourceBucketOwner: 'main' })),
+    'none',
+  );
   t.equal(await rig.text('mine'), 'mine');
 });
 
@@ -114,11 +145,20 @@ t.test('no key, link or copy source reaches outside its bucket', async (t) => {
   await writeFile(namespace, ROOT, 'outside', Buffer.from('secret'));
   await namespace.symlink(objects.bucket.directory, 'file-link', Buffer.from('../outside'), root);
   await namespace.symlink(objects.bucket.directory, 'link', Buffer.from('../private'), root);
-  const keys = ['../private/secret', '../outside', '/private/secret', 'l/../../private/secret', 'file-link', 'link/secret', '..\\outside'];
+  const keys = [
+    '../private/secret',
+    '../outside',
+    '/private/secret',
+    'l/../../private/secret',
+    'file-link',
+    'link/secret',
+    '..\\outside',
+  ];
   for (const Key of keys) {
     t.equal(await codeOf(rig.get(Key)), 'NoSuchKey', Key);
-    for (const source of [Key, encodeURIComponent(Key)])
+    for (const source of [Key, encodeURIComponent(Key)]) {
       t.equal(await codeOf(s3.copyObject({ Bucket, Key: 'stolen', CopySource: `photos/${source}` })), 'NoSuchKey');
+    }
     await s3.putObject({ Bucket, Key, Body: Key });
     t.equal(await rig.text(Key), Key);
     await s3.deleteObject({ Bucket, Key });
@@ -132,12 +172,18 @@ t.test('no key, link or copy source reaches outside its bucket', async (t) => {
 t.test('what is not implemented is refused, and changes nothing', async (t) => {
   await objects.put('safe');
   const requests: RawRequest[] = [];
-  for (const method of ['GET', 'PUT', 'POST', 'DELETE'])
-    for (const path of ['/photos', '/photos/safe'])
-      for (const name of ['torrent', 'annotation', 'renameObject', 'restore']) requests.push({ method, path, query: { [name]: '' } });
-  for (const name of ['inventory', 'analytics', 'partNumber', 'attributes'])
-    for (const path of ['/photos', '/photos/safe'])
+  for (const method of ['GET', 'PUT', 'POST', 'DELETE']) {
+    for (const path of ['/photos', '/photos/safe']) {
+      for (const name of ['torrent', 'annotation', 'renameObject', 'restore']) {
+        requests.push({ method, path, query: { [name]: '' } });
+      }
+    }
+  }
+  for (const name of ['inventory', 'analytics', 'partNumber', 'attributes']) {
+    for (const path of ['/photos', '/photos/safe']) {
       requests.push(...['PUT', 'DELETE'].map((method) => ({ method, path, query: { [name]: '' } })));
+    }
+  }
   for (const [name, value] of Object.entries({
     'x-amz-server-side-encryption': 'aws:kms',
     'x-amz-object-lock-unknown': 'ON',
@@ -145,15 +191,28 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
     'x-amz-write-offset-bytes': '4',
     'x-amz-if-match-size': '4',
     'content-range': 'bytes 4-4/5',
-  }))
+  })) {
     requests.push({ method: 'PUT', path: '/photos/safe', headers: { [name]: value } });
+  }
   requests.push({ method: 'DELETE', path: '/photos/safe', query: { tagging: '' }, headers: { 'if-match': 'other' } });
-  requests.push({ method: 'PUT', path: '/photos/safe', query: { tagging: '' }, headers: { 'x-amz-object-lock-legal-hold': 'ON' } });
-  for (const name of ['versioning', 'object-lock', 'retention', 'legal-hold'])
+  requests.push({
+    method: 'PUT',
+    path: '/photos/safe',
+    query: { tagging: '' },
+    headers: { 'x-amz-object-lock-legal-hold': 'ON' },
+  });
+  for (const name of ['versioning', 'object-lock', 'retention', 'legal-hold']) {
     for (const path of ['/photos', '/photos/safe']) requests.push({ method: 'DELETE', path, query: { [name]: '' } });
+  }
   for (const request of requests) t.equal(await rig.raw(request), 'NotImplemented', JSON.stringify(request));
-  t.equal(await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'content-length': String(5 * GiB + 1) } }), 'EntityTooLarge');
-  t.equal(await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'x-amz-acl': 'public-ready' } }), 'InvalidArgument');
+  t.equal(
+    await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'content-length': String(5 * GiB + 1) } }),
+    'EntityTooLarge',
+  );
+  t.equal(
+    await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'x-amz-acl': 'public-ready' } }),
+    'InvalidArgument',
+  );
   t.equal(await rig.text('safe'), 'safe');
 });
 

@@ -1,6 +1,13 @@
 /** Tests how S3 clients select a storage class, and where it is reported. */
 import t from 'tap';
-import { ARCHIVE, convert, IN_ARCHIVE, IN_STANDARD, kindsOf, setClass } from '../../../engine/rewriting/classes/fixture.js';
+import {
+  ARCHIVE,
+  convert,
+  IN_ARCHIVE,
+  IN_STANDARD,
+  kindsOf,
+  setClass,
+} from '../../../engine/rewriting/classes/fixture.js';
 import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);
@@ -39,7 +46,10 @@ await t.test('PUT takes the class of its header, or that of the directory', asyn
   await convert(pool);
   await s3.putObject({ Bucket, Key: 'cold/inherited', Body });
   await s3.putObject({ Bucket, Key: 'cold/hot', Body, StorageClass: 'STANDARD' });
-  t.strictSame([await reported('cold/plain'), await reported('cold/inherited'), await reported('cold/hot')], [GLACIER, GLACIER, STANDARD]);
+  t.strictSame(
+    [await reported('cold/plain'), await reported('cold/inherited'), await reported('cold/hot')],
+    [GLACIER, GLACIER, STANDARD],
+  );
 });
 
 await t.test('a copy, also onto itself, changes the class', async (t) => {
@@ -71,7 +81,8 @@ await t.test('a class that is not defined is refused', async (t) => {
     s3.putObject({ ...object, Body }),
     s3.copyObject({ ...object, CopySource: 'photos/self' }),
     s3.createMultipartUpload(object),
-  ].map(codeOf))
+  ].map(codeOf)) {
     t.equal(await call, 'InvalidStorageClass');
+  }
   t.equal(await objects.ino('refused'), undefined);
 });

@@ -1,4 +1,7 @@
-/** Holds back the durability of the log, and tests that no write is refused for a commit that a power cut could still undo. */
+/**
+ * Holds back the durability of the log, and tests that no write is refused for a commit that a power cut could still
+ * undo.
+ */
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { codeOf as errnoOf } from '../../../engine/namespace/fixture.js';
@@ -11,7 +14,9 @@ const { pool, store, bucket } = objects;
 const { log, namespace } = pool;
 const OLD = md5(Buffer.from('old'));
 
-/** Resolves when the next caller waits for a position that is not durable, and then holds that caller until `log.flush`. */
+/**
+ * Resolves when the next caller waits for a position that is not durable, and then holds that caller until `log.flush`.
+ */
 function nextWaiter(): Promise<'waits'> {
   const durable = log.durable.bind(log);
   return new Promise((resolve) => {
@@ -29,7 +34,9 @@ interface Refusal {
   readonly code: string;
   /** The commit that the refusal rests on. By default it overwrites the key. */
   readonly commit?: (Key: string) => Promise<unknown>;
-  /** Sends the write, and returns its error code. The key has had the content "old", and has an upload with one part. */
+  /**
+   * Sends the write, and returns its error code. The key has had the content "old", and has an upload with one part.
+   */
   readonly write: (name: { Bucket: string; Key: string }, UploadId: string | undefined) => Promise<string>;
 }
 
@@ -39,7 +46,10 @@ const create = (Key: string): Promise<unknown> => objects.put(`${Key}-new`);
 const createBucket = (name: string): Promise<unknown> => store.buckets.create({ name, owner: 'main', creator: owner });
 
 const REFUSALS: Readonly<Record<string, Refusal>> = {
-  'put-if-match': { code: PreconditionFailed, write: (name) => codeOf(s3.putObject({ ...name, Body: 'x', IfMatch: OLD })) },
+  'put-if-match': {
+    code: PreconditionFailed,
+    write: (name) => codeOf(s3.putObject({ ...name, Body: 'x', IfMatch: OLD })),
+  },
   'put-if-none-match': {
     code: PreconditionFailed,
     commit: create,
@@ -53,11 +63,13 @@ const REFUSALS: Readonly<Record<string, Refusal>> = {
   'copy-if-none-match': {
     code: PreconditionFailed,
     commit: create,
-    write: ({ Key }) => codeOf(s3.copyObject({ Bucket, Key: `${Key}-new`, CopySource: `${Bucket}/${Key}`, IfNoneMatch: '*' })),
+    write: ({ Key }) =>
+      codeOf(s3.copyObject({ Bucket, Key: `${Key}-new`, CopySource: `${Bucket}/${Key}`, IfNoneMatch: '*' })),
   },
   'copy-source-if-match': {
     code: PreconditionFailed,
-    write: ({ Key }) => codeOf(s3.copyObject({ Bucket, Key: 'copy', CopySource: `${Bucket}/${Key}`, CopySourceIfMatch: OLD })),
+    write: ({ Key }) =>
+      codeOf(s3.copyObject({ Bucket, Key: 'copy', CopySource: `${Bucket}/${Key}`, CopySourceIfMatch: OLD })),
   },
   'complete-if-match': {
     code: PreconditionFailed,
@@ -66,7 +78,8 @@ const REFUSALS: Readonly<Record<string, Refusal>> = {
   'delete-if-match': { code: PreconditionFailed, write: (name) => codeOf(s3.deleteObject({ ...name, IfMatch: OLD })) },
   'delete-objects-etag': {
     code: PreconditionFailed,
-    write: async ({ Key }) => String((await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key, ETag: OLD }] } })).Errors?.[0]?.Code),
+    write: async ({ Key }) =>
+      String((await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key, ETag: OLD }] } })).Errors?.[0]?.Code),
   },
   'bucket-not-empty': { code: 'BucketNotEmpty', write: () => codeOf(s3.deleteBucket({ Bucket })) },
   'bucket-of-another': {
@@ -79,7 +92,11 @@ const REFUSALS: Readonly<Record<string, Refusal>> = {
     commit: createBucket,
     write: ({ Key }) => codeOf(rig.admin.createBucket({ Bucket: Key })),
   },
-  'own-bucket-again': { code: 'none', commit: createBucket, write: ({ Key }) => codeOf(s3.createBucket({ Bucket: Key })) },
+  'own-bucket-again': {
+    code: 'none',
+    commit: createBucket,
+    write: ({ Key }) => codeOf(s3.createBucket({ Bucket: Key })),
+  },
   'bucket-by-command': { code: 'EEXIST', commit: createBucket, write: ({ Key }) => errnoOf(() => createBucket(Key)) },
   'console-upload': {
     code: 'EEXIST',
@@ -93,7 +110,7 @@ const REFUSALS: Readonly<Record<string, Refusal>> = {
   },
 };
 
-for (const [Key, { code, commit = (key: string) => objects.put(key, 'new'), write }] of Object.entries(REFUSALS))
+for (const [Key, { code, commit = (key: string) => objects.put(key, 'new'), write }] of Object.entries(REFUSALS)) {
   await t.test(Key, async (t) => {
     const name = { Bucket, Key };
     await objects.put(Key, 'old');
@@ -111,6 +128,7 @@ for (const [Key, { code, commit = (key: string) => objects.put(key, 'new'), writ
     await committed;
     t.equal(await answer, code);
   });
+}
 
 await t.test('if the commit cannot become durable, the client gets an error that it may retry', async (t) => {
   await objects.put('lost');

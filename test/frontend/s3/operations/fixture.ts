@@ -1,5 +1,14 @@
-/** Provides an in-process S3 server with the store of a worker over an in-memory pool, with the bucket "photos", three users and an SDK client for each. */
-import { GetObjectCommand, S3, S3ServiceException, DeleteObjectCommand, type GetObjectCommandInput } from '@aws-sdk/client-s3';
+/**
+ * Provides an in-process S3 server with the store of a worker over an in-memory pool, with the bucket "photos", three
+ * users and an SDK client for each.
+ */
+import {
+  GetObjectCommand,
+  S3,
+  S3ServiceException,
+  DeleteObjectCommand,
+  type GetObjectCommandInput,
+} from '@aws-sdk/client-s3';
 import { seededRandom, systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
 import type { Test } from '../../../engine/namespace/fixture.js';
@@ -45,11 +54,26 @@ export class ServedRig {
     t.teardown(async () => {
       for (const close of closing.reverse()) await close();
     });
-    const objects = await BucketRig.open({ teardown: (close) => closing.push(close) }, { storage: new MemoryStorage(1 << 20) });
-    const environment = { clock: systemClock, random: systemRandom, log: () => undefined, limits: { failures: 1_000_000 } };
+    const objects = await BucketRig.open(
+      { teardown: (close) => closing.push(close) },
+      { storage: new MemoryStorage(1 << 20) },
+    );
+    const environment = {
+      clock: systemClock,
+      random: systemRandom,
+      log: () => undefined,
+      limits: { failures: 1_000_000 },
+    };
     const link = new LinkedStore(objects.store, systemClock);
     closing.push(() => link.kill());
-    const server = await startS3Server({ store: link.remote, host: '127.0.0.1', port: 0, region, signatureV2: false, ...environment });
+    const server = await startS3Server({
+      store: link.remote,
+      host: '127.0.0.1',
+      port: 0,
+      region,
+      signatureV2: false,
+      ...environment,
+    });
     closing.push(() => server.close());
     const client = async (name: string): Promise<S3> => {
       const credentials = { accessKeyId: name.toUpperCase().padEnd(20, 'X'), secretAccessKey: `secret of ${name}` };
@@ -58,7 +82,14 @@ export class ServedRig {
         { name, policies: [name === 'admin' ? 'admin' : 'own-buckets'], groups: [], disabled: false, ...owner },
         key,
       );
-      const s3 = new S3({ endpoint: server.url, region, credentials, forcePathStyle: true, maxAttempts: 1, defaultsMode: 'legacy' });
+      const s3 = new S3({
+        endpoint: server.url,
+        region,
+        credentials,
+        forcePathStyle: true,
+        maxAttempts: 1,
+        defaultsMode: 'legacy',
+      });
       closing.push(() => {
         s3.destroy();
       });
@@ -82,7 +113,12 @@ export class ServedRig {
     command.middlewareStack.add(
       (next) => (call) => {
         const request = call.request as { headers: Record<string, string> };
-        Object.assign(request, { method, path, query, headers: { ...request.headers, 'content-length': '0', ...headers } });
+        Object.assign(request, {
+          method,
+          path,
+          query,
+          headers: { ...request.headers, 'content-length': '0', ...headers },
+        });
         return next(call);
       },
       { step: 'build' },

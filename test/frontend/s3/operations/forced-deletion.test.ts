@@ -12,18 +12,23 @@ async function keysOf(name: string): Promise<string> {
   return [...Versions, ...DeleteMarkers].map(({ Key }) => Key).join(' ');
 }
 
-for (const name of ['plain', 'versioned'])
+for (const name of ['plain', 'versioned']) {
   t.test(`a ${name} bucket`, async (t) => {
     await s3.createBucket({ Bucket: name });
     await s3.putObject({ Bucket: name, Key: 'd/old', Body: 'a' });
-    if (name === 'versioned') await s3.putBucketVersioning({ Bucket: name, VersioningConfiguration: { Status: 'Enabled' } });
-    for (const Key of ['d', 'd', 'd/', 'd/e/f', 'd/e/f', 'd/old', 'dd']) await s3.putObject({ Bucket: name, Key, Body: '' });
+    if (name === 'versioned') {
+      await s3.putBucketVersioning({ Bucket: name, VersioningConfiguration: { Status: 'Enabled' } });
+    }
+    for (const Key of ['d', 'd', 'd/', 'd/e/f', 'd/e/f', 'd/old', 'dd']) {
+      await s3.putObject({ Bucket: name, Key, Body: '' });
+    }
     await s3.deleteObject({ Bucket: name, Key: 'd/old' });
     await s3.createMultipartUpload({ Bucket: name, Key: 'unfinished' });
     t.same([await force(`/${name}/d`), await keysOf(name)], ['none', 'dd']);
     t.equal(await codeOf(s3.deleteBucket({ Bucket: name })), 'BucketNotEmpty');
     t.same([await force(`/${name}`), await codeOf(s3.headBucket({ Bucket: name }))], ['none', '404']);
   });
+}
 
 t.test('it needs a signed header and every permission, and leaves locked buckets alone', async (t) => {
   await s3.putObject({ Bucket, Key: 'd/kept', Body: 'a' });
@@ -40,5 +45,8 @@ t.test('it needs a signed header and every permission, and leaves locked buckets
   t.equal(await keysOf(Bucket), 'd/kept');
   await s3.createBucket({ Bucket: 'locked', ObjectLockEnabledForBucket: true });
   await s3.putObject({ Bucket: 'locked', Key: 'a', Body: 'a', ObjectLockLegalHoldStatus: 'ON' });
-  t.same([await force('/locked'), await force('/locked/a'), await keysOf('locked')], ['InvalidRequest', 'InvalidRequest', 'a']);
+  t.same(
+    [await force('/locked'), await force('/locked/a'), await keysOf('locked')],
+    ['InvalidRequest', 'InvalidRequest', 'a'],
+  );
 });

@@ -25,7 +25,11 @@ t.test('a bucket that holds a mirror can change only its other keys', async (t) 
   const refusal = { name: 'AccessDenied', message: 'Access Denied: a mirror is read-only until it is promoted.' };
   await t.rejects(s3.putObject({ Bucket, Key: 'top/a/b', Body: 'new' }), refusal);
   t.same(drafts(), [], 'the body is not stored first');
-  await t.rejects(rig.other.putObject({ Bucket, Key: 'top/key', Body: 'new' }), { message: /^(?!.*replica)/ }, 'a stranger learns nothing');
+  await t.rejects(
+    rig.other.putObject({ Bucket, Key: 'top/key', Body: 'new' }),
+    { message: /^(?!.*replica)/ },
+    'a stranger learns nothing',
+  );
   const deleted = await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key: 'top/key' }, { Key: 'missing' }] } });
   t.match(deleted, { Errors: [{ Key: 'top/key', Code: 'AccessDenied' }], Deleted: [{ Key: 'missing' }] });
   await s3.copyObject({ Bucket, Key: 'topical', CopySource: `${Bucket}/top/key` });
@@ -47,10 +51,10 @@ t.test('a bucket in a mirror can only be read', async (t) => {
 
 t.test('the ACL of an object holds in a copy of a copy, and after a rollback has made its bucket again', async (t) => {
   const source = await AccessRig.open(t);
-const target = await AccessRig.open(t);
+  const target = await AccessRig.open(t);
   const main = await source.user('main', 'own-buckets');
-const from = source.objects.pool;
-const to = target.objects.pool;
+  const from = source.objects.pool;
+  const to = target.objects.pool;
   await main.putObject({ Bucket, Key: 'open', Body: 'text', ACL: 'public-read' });
   await main.putObject({ Bucket, Key: 'closed', Body: 'text' });
   await from.namespace.snapshots.create('one');
@@ -68,9 +72,9 @@ const to = target.objects.pool;
 
 t.test('received settings harm no request, and grant nothing in another bucket', async (t) => {
   const source = await AccessRig.open(t);
-const target = await AccessRig.open(t);
+  const target = await AccessRig.open(t);
   const admin = await target.user('admin', 'admin');
-const from = source.objects.pool;
+  const from = source.objects.pool;
   await target.objects.put('secret');
   await source.objects.put('key');
   const send = async (name: string, since?: string) => {
@@ -83,9 +87,14 @@ const from = source.objects.pool;
   t.equal(await codeOf(admin.headObject({ Bucket: 'photos-2', Key: 'key' })), '403');
   await source.configure('policy', undefined);
   for (const [at, text] of ['{', 'null', '[null]', '[{"origins":1}]'].entries()) {
-    for (const name of ['cors', 'lifecycle', 'acl', 'tags', 'encryption', 'ownership']) await source.configure(name, text);
+    for (const name of ['cors', 'lifecycle', 'acl', 'tags', 'encryption', 'ownership']) {
+      await source.configure(name, text);
+    }
     await send(String(at + 1), String(at));
-    const preflight = { method: 'OPTIONS', headers: { origin: 'http://a.example', 'access-control-request-method': 'GET' } };
+    const preflight = {
+      method: 'OPTIONS',
+      headers: { origin: 'http://a.example', 'access-control-request-method': 'GET' },
+    };
     const name = { Bucket: 'photos-2' };
     const calls = [
       admin.headObject({ ...name, Key: 'key' }),
@@ -100,9 +109,9 @@ const from = source.objects.pool;
 
 t.test('a received key without a file or a delete marker is listed, and is not found', async (t) => {
   const source = await AccessRig.open(t);
-const target = await AccessRig.open(t);
+  const target = await AccessRig.open(t);
   const main = await source.user('main', 'own-buckets');
-const admin = await target.user('admin', 'admin');
+  const admin = await target.user('admin', 'admin');
   await main.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
   const { VersionId } = await main.putObject({ Bucket, Key: 'key', Body: 'text' });
   await main.deleteObject({ Bucket, Key: 'key' });

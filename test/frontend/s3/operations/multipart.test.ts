@@ -31,7 +31,10 @@ async function send(upload: Started, PartNumber: number, Body: Buffer): Promise<
 t.test('an aborted upload frees its space', async (t) => {
   const upload = await start('aborted');
   await send(upload, 1, large);
-  t.equal(await codeOf(s3.abortMultipartUpload({ ...upload, IfMatchInitiatedTime: new Date(0) })), 'PreconditionFailed');
+  t.equal(
+    await codeOf(s3.abortMultipartUpload({ ...upload, IfMatchInitiatedTime: new Date(0) })),
+    'PreconditionFailed',
+  );
   await s3.abortMultipartUpload(upload);
   t.equal(await codeOf(send(upload, 2, small)), 'NoSuchUpload');
   t.equal(await codeOf(s3.abortMultipartUpload({ ...upload, UploadId: 'unknown' })), 'NoSuchUpload');
@@ -42,7 +45,11 @@ t.test('an aborted upload frees its space', async (t) => {
 t.test('parts arrive in any order, and only a valid list completes the upload', async (t) => {
   const upload = await start('joined', { Metadata: { a: '1' }, Tagging: 'b=2' });
   const replaced = await send(upload, 7, Buffer.from('replaced'));
-  const [last, second, first] = await Promise.all([send(upload, 10_000, small), send(upload, 7, small), send(upload, 2, large)]);
+  const [last, second, first] = await Promise.all([
+    send(upload, 10_000, small),
+    send(upload, 7, small),
+    send(upload, 2, large),
+  ]);
   t.equal(await codeOf(send(upload, 10_001, small)), 'InvalidArgument');
   t.has(await s3.listParts({ ...upload, PartNumberMarker: '2', MaxParts: 1 }), {
     Parts: [{ PartNumber: 7, Size: small.length, ETag: second.ETag }],
@@ -60,8 +67,9 @@ t.test('parts arrive in any order, and only a valid list completes the upload', 
     [[first, second], { MpuObjectSize: 1 }, 'InvalidRequest'],
     [[first, second], { ChecksumCRC32: 'AAAAAA==' }, 'BadDigest'],
     [[first, second], { IfMatch: '*' }, 'NoSuchKey'],
-  ] as const)
+  ] as const) {
     t.equal(await codeOf(complete([...parts], options)), code);
+  }
   t.equal(await objects.get('joined'), undefined);
 
   const ETag = `"${md5(Buffer.from(md5(large) + md5(small), 'hex'))}-2"`;
@@ -78,7 +86,10 @@ t.test('parts arrive in any order, and only a valid list completes the upload', 
     TagCount: 1,
   });
   t.equal(await codeOf(rig.get('joined', { PartNumber: 3 })), 'InvalidPart');
-  t.equal((await s3.copyObject({ Bucket, Key: 'source', CopySource: 'photos/joined' })).CopyObjectResult?.ETag, `"${md5(joined)}"`);
+  t.equal(
+    (await s3.copyObject({ Bucket, Key: 'source', CopySource: 'photos/joined' })).CopyObjectResult?.ETag,
+    `"${md5(joined)}"`,
+  );
   await objects.put('joined');
   t.equal(await codeOf(repeated()), 'NoSuchUpload', 'the key has other content now');
 });
@@ -104,18 +115,33 @@ t.test('copied parts get composite and full-object checksums', async (t) => {
       });
       Parts.push({ PartNumber: index + 1, ETag: CopyPartResult?.ETag, [name]: CopyPartResult?.[name] });
     }
-    t.equal(await codeOf(s3.uploadPart({ ...upload, PartNumber: 3, Body: small, ChecksumAlgorithm: 'SHA1' })), 'InvalidRequest');
+    t.equal(
+      await codeOf(s3.uploadPart({ ...upload, PartNumber: 3, Body: small, ChecksumAlgorithm: 'SHA1' })),
+      'InvalidRequest',
+    );
     const value = (await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } }))[name];
     t.type(value, 'string');
     t.has(await s3.headObject({ Bucket, Key: 'summed', ChecksumMode: 'ENABLED' }), { [name]: value, ChecksumType });
-    t.has((await s3.getObjectAttributes({ Bucket, Key: 'summed', ObjectAttributes: ['ObjectParts'], PartNumberMarker: '1' })).ObjectParts, {
-      TotalPartsCount: 2,
-      Parts: [{ PartNumber: 2, Size: small.length, [name]: Parts[1]?.[name] }],
-    });
+    t.has(
+      (
+        await s3.getObjectAttributes({
+          Bucket,
+          Key: 'summed',
+          ObjectAttributes: ['ObjectParts'],
+          PartNumberMarker: '1',
+        })
+      ).ObjectParts,
+      {
+        TotalPartsCount: 2,
+        Parts: [{ PartNumber: 2, Size: small.length, [name]: Parts[1]?.[name] }],
+      },
+    );
     // The SDK compares a full-object checksum, and that of a part, with the content.
     t.ok((await rig.get('summed', { ChecksumMode: 'ENABLED' })).equals(joined), name);
     t.same(await rig.get('summed', { ChecksumMode: 'ENABLED', PartNumber: 2 }), small);
-    if (ChecksumType === 'COMPOSITE') t.equal(value, `${sha256(Buffer.concat([large, small].map(sha256))).toString('base64')}-2`);
+    if (ChecksumType === 'COMPOSITE') {
+      t.equal(value, `${sha256(Buffer.concat([large, small].map(sha256))).toString('base64')}-2`);
+    }
   }
   t.equal(await codeOf(start('summed', { ChecksumAlgorithm: 'SHA1', ChecksumType: 'FULL_OBJECT' })), 'InvalidRequest');
 });

@@ -28,18 +28,33 @@ t.test('objects of all sizes come back, entirely and in ranges', async (t) => {
   t.equal(await codeOf(rig.get('sized', { Range: `bytes=${Body.length}-` })), 'InvalidRange');
   t.equal(await codeOf(rig.get('missing')), 'NoSuchKey');
   const stale = { 'if-range': '"old"', range: `bytes=${Body.length}-` };
-  t.equal(await rig.raw({ method: 'HEAD', path: '/photos/sized', headers: stale }), 'none', 'a stale If-Range drops the range');
+  t.equal(
+    await rig.raw({ method: 'HEAD', path: '/photos/sized', headers: stale }),
+    'none',
+    'a stale If-Range drops the range',
+  );
 });
 
 t.test('metadata and content headers are kept, overridden and limited', async (t) => {
-  const described = { ContentType: 'text/x', CacheControl: 'no-store', ContentEncoding: 'gzip', Metadata: { a: 'b c', empty: '' } };
+  const described = {
+    ContentType: 'text/x',
+    CacheControl: 'no-store',
+    ContentEncoding: 'gzip',
+    Metadata: { a: 'b c', empty: '' },
+  };
   await s3.putObject({ Bucket, Key: 'described', Body: 'x', ...described });
   t.has(await s3.headObject({ Bucket, Key: 'described' }), described);
   t.equal(String(await namespace.getxattr(await objects.existing('described'), 'user.s3.meta.a')), 'b c');
   t.equal((await s3.headObject({ Bucket, Key: 'described', ResponseContentType: 'a/b' })).ContentType, 'a/b');
   t.equal(await codeOf(rig.get('described', { ResponseContentType: 'a\r\nb: c' })), 'InvalidArgument');
-  t.equal(await codeOf(s3.putObject({ Bucket, Key: 'described', Body: 'y', Metadata: { a: 'x'.repeat(2047) } })), 'none');
-  t.equal(await codeOf(s3.putObject({ Bucket, Key: 'described', Body: 'z', Metadata: { a: 'x'.repeat(2048) } })), 'MetadataTooLarge');
+  t.equal(
+    await codeOf(s3.putObject({ Bucket, Key: 'described', Body: 'y', Metadata: { a: 'x'.repeat(2047) } })),
+    'none',
+  );
+  t.equal(
+    await codeOf(s3.putObject({ Bucket, Key: 'described', Body: 'z', Metadata: { a: 'x'.repeat(2048) } })),
+    'MetadataTooLarge',
+  );
   t.equal(await codeOf(s3.putObject({ Bucket, Key: 'k'.repeat(1025), Body: 'z' })), 'KeyTooLongError');
   t.equal(await rig.text('described'), 'y');
 });
@@ -55,7 +70,9 @@ t.test('what the mount has stored cannot break a response', async (t) => {
     'content-length': '1',
     tags: 'good=1&%ff=%&=&good=2',
   };
-  for (const [name, value] of Object.entries(entries)) await namespace.setxattr(ino, `user.s3.${name}`, Buffer.from(value), 0, root);
+  for (const [name, value] of Object.entries(entries)) {
+    await namespace.setxattr(ino, `user.s3.${name}`, Buffer.from(value), 0, root);
+  }
   await namespace.setattr(ino, { mtime: { seconds: 2 ** 50, nanoseconds: 0 } }, root);
   const head = await s3.headObject({ Bucket, Key: 'odd' });
   t.has(head, { ContentLength: 3, ContentType: 'binary/octet-stream', MissingMeta: 4 });
@@ -72,7 +89,10 @@ t.test('checksums are kept, and returned for the entire object only', async (t) 
     const name = `Checksum${algorithm}` as const;
     const sent = (await s3.putObject({ Bucket, Key: 'summed', Body, ChecksumAlgorithm: algorithm }))[name];
     t.type(sent, 'string');
-    t.has(await s3.headObject({ Bucket, Key: 'summed', ChecksumMode: 'ENABLED' }), { [name]: sent, ChecksumType: 'FULL_OBJECT' });
+    t.has(await s3.headObject({ Bucket, Key: 'summed', ChecksumMode: 'ENABLED' }), {
+      [name]: sent,
+      ChecksumType: 'FULL_OBJECT',
+    });
     t.equal((await s3.headObject({ Bucket, Key: 'summed' }))[name], undefined);
     t.ok((await rig.get('summed', { ChecksumMode: 'ENABLED', Range: 'bytes=1-' })).equals(Body.subarray(1)));
   }
@@ -96,8 +116,9 @@ t.test('conditional reads', async (t) => {
     [{ IfNoneMatch: '"other"', IfModifiedSince: FUTURE }, 'none'],
     [{ IfModifiedSince: LastModified }, '304'],
     [{ IfModifiedSince: PAST }, 'none'],
-  ] as const)
+  ] as const) {
     t.equal(await codeOf(rig.get('read', conditions)), expected, JSON.stringify(conditions));
+  }
 });
 
 t.test('of 32 racing conditional writers exactly one wins', async (t) => {
@@ -113,13 +134,18 @@ t.test('of 32 racing conditional writers exactly one wins', async (t) => {
       await new Promise<void>((resolve) => waiting.push(resolve) === 32 && waiting.forEach((release) => release()));
       return put(...args);
     };
-    const codes = await Promise.all(bodies.map((Body) => codeOf(s3.putObject({ Bucket, Key: 'race', Body, ...condition }))));
+    const codes = await Promise.all(
+      bodies.map((Body) => codeOf(s3.putObject({ Bucket, Key: 'race', Body, ...condition }))),
+    );
     store.put = put;
     t.same(codes.toSorted(), [...Array<string>(31).fill('PreconditionFailed'), 'none']);
     t.same(await rig.get('race'), bodies[codes.indexOf('none')]);
     condition = { IfMatch: (await s3.headObject({ Bucket, Key: 'race' })).ETag };
     const { stores } = storage;
-    t.equal(await codeOf(s3.putObject({ Bucket, Key: 'race', Body: bytesOf(2 * MiB), IfNoneMatch: '*' })), 'PreconditionFailed');
+    t.equal(
+      await codeOf(s3.putObject({ Bucket, Key: 'race', Body: bytesOf(2 * MiB), IfNoneMatch: '*' })),
+      'PreconditionFailed',
+    );
     t.equal(storage.stores, stores, 'a false condition fails before the body is stored');
   }
   t.equal(await codeOf(s3.putObject({ Bucket, Key: 'missing', Body: 'x', IfMatch: '*' })), 'NoSuchKey');
@@ -129,10 +155,14 @@ t.test('deletions, with conditions', async (t) => {
   const { ETag } = await s3.putObject({ Bucket, Key: 'doomed', Body: 'four' });
   const { LastModified } = await s3.headObject({ Bucket, Key: 'doomed' });
   const remove = (options: object): Promise<string> => codeOf(s3.deleteObject({ Bucket, Key: 'doomed', ...options }));
-  for (const wrong of [{ IfMatch: '"other"' }, { IfMatchSize: 5 }, { IfMatchLastModifiedTime: PAST }])
+  for (const wrong of [{ IfMatch: '"other"' }, { IfMatchSize: 5 }, { IfMatchLastModifiedTime: PAST }]) {
     t.equal(await remove(wrong), 'PreconditionFailed');
+  }
   t.equal(await remove({ VersionId: 'older' }), 'InvalidArgument');
-  t.equal(await remove({ IfMatch: ETag, IfMatchSize: 4, IfMatchLastModifiedTime: LastModified, VersionId: 'null' }), 'none');
+  t.equal(
+    await remove({ IfMatch: ETag, IfMatchSize: 4, IfMatchLastModifiedTime: LastModified, VersionId: 'null' }),
+    'none',
+  );
   t.same([await remove({}), await remove({ IfMatch: '*' })], ['none', 'NoSuchKey']);
 
   for (const key of [' a&<b> ', 'a&<b>', 'kept', 'matched']) await objects.put(key);
@@ -164,11 +194,20 @@ t.test('tags', async (t) => {
     { Key: 'a', Value: '' },
     { Key: 'b', Value: 'é 1' },
   ]);
-  const largest = Array.from({ length: 10 }, (_, index) => ({ Key: index + '語'.repeat(127), Value: '語'.repeat(256) }));
+  const largest = Array.from({ length: 10 }, (_, index) => ({
+    Key: index + '語'.repeat(127),
+    Value: '語'.repeat(256),
+  }));
   await s3.putObjectTagging({ Bucket, Key: 'tagged', Tagging: { TagSet: largest } });
   const tag = { Key: 'a', Value: 'b' };
-  for (const TagSet of [[...largest, tag], [tag, tag], [{ ...tag, Key: 'aws:a' }], [{ ...tag, Value: 'x'.repeat(257) }]])
+  for (const TagSet of [
+    [...largest, tag],
+    [tag, tag],
+    [{ ...tag, Key: 'aws:a' }],
+    [{ ...tag, Value: 'x'.repeat(257) }],
+  ]) {
     t.equal(await codeOf(s3.putObjectTagging({ Bucket, Key: 'tagged', Tagging: { TagSet } })), 'InvalidTag');
+  }
   t.same(await tags(), largest);
   t.has(await s3.headObject({ Bucket, Key: 'tagged' }), { ETag, TagCount: 10 });
   await s3.deleteObjectTagging({ Bucket, Key: 'tagged' });
@@ -178,7 +217,13 @@ t.test('tags', async (t) => {
 
 t.test('a copy shares its data, and follows its directives and conditions', async (t) => {
   const Body = bytesOf(MiB + 9999);
-  const { ETag, ChecksumCRC32 } = await s3.putObject({ Bucket, Key: 'a b+é?', Body, Metadata: { a: '1' }, Tagging: 'a=1' });
+  const { ETag, ChecksumCRC32 } = await s3.putObject({
+    Bucket,
+    Key: 'a b+é?',
+    Body,
+    Metadata: { a: '1' },
+    Tagging: 'a=1',
+  });
   const copy = { Bucket, Key: 'copy', CopySource: 'photos/a+b%2B%C3%A9%3F' };
   const { storage } = objects.pool;
   const { reads, stores } = storage;
@@ -192,8 +237,9 @@ t.test('a copy shares its data, and follows its directives and conditions', asyn
     { CopySourceIfModifiedSince: FUTURE },
     { CopySourceIfUnmodifiedSince: PAST },
     { IfNoneMatch: '*' },
-  ])
+  ]) {
     t.equal(await codeOf(s3.copyObject({ ...copy, ...condition })), 'PreconditionFailed');
+  }
 
   const self = { Bucket, Key: 'copy', CopySource: '/photos/copy?versionId=null' };
   t.equal(await codeOf(s3.copyObject(self)), 'InvalidRequest');
@@ -216,8 +262,8 @@ t.test('a read starts again if the mount changes the file, and every reader is c
   const ino = await writeFile(namespace, objects.bucket.directory, 'busy', Buffer.from('0'));
   const open = store.open.bind(store);
   let changes = 0;
-let readers = 0;
-let content = 0;
+  let readers = 0;
+  let content = 0;
   let allClosed = (): void => undefined;
   t.teardown(() => void (store.open = open));
   store.open = async (...args) => {
@@ -229,7 +275,7 @@ let content = 0;
     if (changes-- <= 0) return reader;
     const handle = await namespace.open(ino, O_WRONLY, root);
     content++;
-await namespace.write(ino, handle, 0, Buffer.from(String(content)), root);
+    await namespace.write(ino, handle, 0, Buffer.from(String(content)), root);
     await namespace.flush(ino, handle);
     await namespace.release(ino, handle);
     return reader;
@@ -242,8 +288,9 @@ await namespace.write(ino, handle, 0, Buffer.from(String(content)), root);
   changes = Infinity;
   t.equal(await codeOf(rig.get('busy')), 'ServiceUnavailable');
   changes = 0;
-  for (const options of [{ Range: 'bytes=9-' }, { IfNoneMatch: '*' }, { PartNumber: 2 }])
+  for (const options of [{ Range: 'bytes=9-' }, { IfNoneMatch: '*' }, { PartNumber: 2 }]) {
     t.not(await codeOf(rig.get('busy', options)), 'none');
+  }
   if (readers > 0) await new Promise<void>((resolve) => (allClosed = resolve));
   t.equal(readers, 0);
 });

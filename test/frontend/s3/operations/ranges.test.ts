@@ -30,8 +30,9 @@ t.test('examples', async (t) => {
     ['bytes=3-2', 'all', 'InvalidArgument'],
     ['bytes=0-1,3-4', 'all', 'InvalidArgument'],
     ['items=0-1', 'all', 'InvalidArgument'],
-  ] as const)
+  ] as const) {
     t.same([outcome(parseRange, header, 10), outcome(parseCopyRange, header, 10)], [read, copy], header.slice(0, 20));
+  }
   t.equal(outcome(parseRange, 'bytes=-1', 0), 'InvalidRange', 'an empty object has no last byte');
 });
 
@@ -42,25 +43,44 @@ function model(header: string, size: number): string {
   if (!header.startsWith('bytes=') || ends.length !== 2 || !ends.every(isNumber) || ends.join('') === '') return 'all';
   const [first, last] = ends.map((text) => (text === '' ? undefined : BigInt(text)));
   if (first !== undefined && last !== undefined && first > last) return 'all';
-  const selects = (at: number): boolean => (first === undefined ? size - at <= (last ?? 0) : at >= first && at <= (last ?? at));
+  const selects = (at: number): boolean =>
+    first === undefined ? size - at <= (last ?? 0) : at >= first && at <= (last ?? at);
   const selected = Array.from({ length: size }, (_, at) => at).filter(selects);
   return selected.length === 0 ? 'InvalidRange' : `${selected[0]}..${(selected.at(-1) ?? 0) + 1}`;
 }
 
 t.test('random headers agree with the model', async (t) => {
   const random = seededRandom(38);
-  const noise = ['', '-', ',', ' ', '+', '.', 'e', '0x', '=', 'bytes=', '\n', '\xb2', '00', '9007199254740993', '9'.repeat(310)];
+  const noise = [
+    '',
+    '-',
+    ',',
+    ' ',
+    '+',
+    '.',
+    'e',
+    '0x',
+    '=',
+    'bytes=',
+    '\n',
+    '\xb2',
+    '00',
+    '9007199254740993',
+    '9'.repeat(310),
+  ];
   const piece = (usual: string): string => (random.below(6) === 0 ? (noise[random.below(noise.length)] ?? '') : usual);
   const number = (): string => piece(String(random.below(24))) + piece('');
   const wrong: unknown[] = [];
   const kinds = new Set<string>();
   for (let left = byTier(20_000, 500_000); left > 0; left--) {
     const header = piece('bytes=') + number() + piece('-') + number();
-const size = random.below(20);
+    const size = random.below(20);
     const read = outcome(parseRange, header, size);
-const copy = outcome(parseCopyRange, header, size);
+    const copy = outcome(parseCopyRange, header, size);
     kinds.add(read.replace(/\d+/g, ''));
-    if (read !== model(header, size) || (copy !== read && !copy.startsWith('Invalid'))) wrong.push({ header, size, read, copy });
+    if (read !== model(header, size) || (copy !== read && !copy.startsWith('Invalid'))) {
+      wrong.push({ header, size, read, copy });
+    }
   }
   t.same(wrong.slice(0, 5), []);
   t.same([...kinds].sort(), ['..', 'InvalidRange', 'all']);

@@ -1,4 +1,7 @@
-/** Sends random requests to the routing table. A programmer error would end the daemon, so each must succeed or be refused. */
+/**
+ * Sends random requests to the routing table. A programmer error would end the daemon, so each must succeed or be
+ * refused.
+ */
 import t from 'tap';
 import { seededRandom, systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { Authoriser } from '../../../../src/frontend/s3/access/authoriser.js';
@@ -12,7 +15,10 @@ import { byTier } from '../../../support/tier.js';
 const CONTENT = Buffer.from('content');
 const digests: Digests = { bytes: CONTENT.length, md5: md5(CONTENT), checksum: undefined };
 
-/** Each line has a method, a path with the parameters that the request needs, and the parameters and headers that it may have. */
+/**
+ * Each line has a method, a path with the parameters that the request needs, and the parameters and headers that it may
+ * have.
+ */
 const SHAPES = [
   'GET / ?prefix ?max-buckets ?continuation-token',
   'GET /photos ?prefix ?delimiter ?marker ?max-keys ?encoding-type',
@@ -37,15 +43,55 @@ const SHAPES = [
   'DELETE /locked/KEY ?versionId x-amz-bypass-governance-retention',
 ];
 const VALUES = [
-  '', '0', '1', '-1', '1e9', '10000', '4294967296', '9007199254740991', '9'.repeat(400), '001fffffffffffff', 'ffffffffffffffff',
-  '%', '%ff', '%ED%A0%80', '\0', '/', '//', '..', '\xff', '\u{1f600}', 'k'.repeat(3000), '__proto__', '*', 'url', 'null',
-  'photos/a', 'photos/%00', 'photos/', 'bytes=0-0', 'bytes=7-99', 'bytes=-9', 'ObjectParts', 'Sat, 01 Jan 275761 00:00:00 GMT',
-  'GOVERNANCE', 'ON', 'true', '9999-12-31T23:59:59.9999Z', '2131-13-01T24:00:00Z', 'locked/a?versionId=001fffffffffffff',
+  '',
+  '0',
+  '1',
+  '-1',
+  '1e9',
+  '10000',
+  '4294967296',
+  '9007199254740991',
+  '9'.repeat(400),
+  '001fffffffffffff',
+  'ffffffffffffffff',
+  '%',
+  '%ff',
+  '%ED%A0%80',
+  '\0',
+  '/',
+  '//',
+  '..',
+  '\xff',
+  '\u{1f600}',
+  'k'.repeat(3000),
+  '__proto__',
+  '*',
+  'url',
+  'null',
+  'photos/a',
+  'photos/%00',
+  'photos/',
+  'bytes=0-0',
+  'bytes=7-99',
+  'bytes=-9',
+  'ObjectParts',
+  'Sat, 01 Jan 275761 00:00:00 GMT',
+  'GOVERNANCE',
+  'ON',
+  'true',
+  '9999-12-31T23:59:59.9999Z',
+  '2131-13-01T24:00:00Z',
+  'locked/a?versionId=001fffffffffffff',
 ];
 
 t.test('no request causes a programmer error', async (t) => {
   const { store, bucket } = await BucketRig.open(t);
-  await store.buckets.create({ name: 'locked', owner: 'main', creator: owner, versioning: { state: 'enabled', objectLock: true } });
+  await store.buckets.create({
+    name: 'locked',
+    owner: 'main',
+    creator: owner,
+    versioning: { state: 'enabled', objectLock: true },
+  });
   const user = await store.accounts.edit((edit) =>
     edit.putUser({ name: 'main', policies: ['own-buckets'], groups: [], disabled: false, ...owner }),
   );
@@ -58,16 +104,36 @@ t.test('no request causes a programmer error', async (t) => {
     authoriser: new Authoriser(store.accounts, environment),
     hashing: { digest: async () => digests },
   };
-  const keys = ['s3:RequestObjectTag/a', 's3:x-amz-acl', 's3:x-amz-copy-source', 'aws:Referer', 's3:prefix', 's3:if-match'];
+  const keys = [
+    's3:RequestObjectTag/a',
+    's3:x-amz-acl',
+    's3:x-amz-copy-source',
+    'aws:Referer',
+    's3:prefix',
+    's3:if-match',
+  ];
   const conditions = [
     ...keys.map((key) => ({ StringLike: { [key]: '*x?${aws:Referer}' } })),
     { NumericEquals: { 's3:max-keys': 7 } },
     { NumericEquals: { 's3:object-lock-remaining-retention-days': 7 } },
     { DateEquals: { 's3:object-lock-retain-until-date': '2000-01-01' } },
   ];
-  const denial = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: ['arn:aws:s3:::guarded', 'arn:aws:s3:::guarded/*'] };
-  const policy = JSON.stringify({ Version: '2012-10-17', Statement: conditions.map((Condition) => ({ ...denial, Condition })) });
-  await store.buckets.create({ name: 'guarded', owner: 'main', creator: owner, settings: new Map([['policy', policy]]) });
+  const denial = {
+    Effect: 'Deny',
+    Principal: '*',
+    Action: 's3:*',
+    Resource: ['arn:aws:s3:::guarded', 'arn:aws:s3:::guarded/*'],
+  };
+  const policy = JSON.stringify({
+    Version: '2012-10-17',
+    Statement: conditions.map((Condition) => ({ ...denial, Condition })),
+  });
+  await store.buckets.create({
+    name: 'guarded',
+    owner: 'main',
+    creator: owner,
+    settings: new Map([['policy', policy]]),
+  });
   const random = seededRandom(38);
   const pick = (list: readonly string[]): string => list[random.below(list.length)] ?? '';
   const often = (usual: string): string => (random.below(3) > 0 ? usual : pick(VALUES));
@@ -81,10 +147,11 @@ t.test('no request causes a programmer error', async (t) => {
     const [method = '', target = '', ...optional] = shape.split(' ');
     const url = new URL(target.replace('ID', id), 'http://127.0.0.1');
     const query = new Map(url.searchParams);
-const headers = new Map([['x-amz-object-attributes', 'ETag']]);
-    for (const name of optional.filter(() => random.below(3) === 0))
+    const headers = new Map([['x-amz-object-attributes', 'ETag']]);
+    for (const name of optional.filter(() => random.below(3) === 0)) {
       if (name.startsWith('?')) query.set(name.slice(1), pick(VALUES));
       else headers.set(name, Buffer.from(pick(VALUES)).toString('latin1'));
+    }
     const document = query.has('delete')
       ? `<Delete><Object><Key>${often('b')}</Key><Size>${often('1')}</Size></Object></Delete>`
       : query.has('tagging')
@@ -94,14 +161,19 @@ const headers = new Map([['x-amz-object-attributes', 'ETag']]);
           : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
     const request: S3Request = {
       method,
-        query,
-        headers,
-        bucketUrl: url.origin,
-      identity: { user, keyId: 'KEY' }, signature: undefined, client: { address: '127.0.0.1', secure: false }, notes: {},
+      query,
+      headers,
+      bucketUrl: url.origin,
+      identity: { user, keyId: 'KEY' },
+      signature: undefined,
+      client: { address: '127.0.0.1', secure: false },
+      notes: {},
       bucket: url.pathname.split('/')[1] ?? '',
       key: target.includes('KEY') ? often('a') || 'a' : '',
       body: {
-        bytes: CONTENT.length, algorithm: undefined, buffer: async () => Buffer.from(document),
+        bytes: CONTENT.length,
+        algorithm: undefined,
+        buffer: async () => Buffer.from(document),
         receive: (sink) => sink(CONTENT).then(() => digests),
       },
     };

@@ -1,4 +1,6 @@
-/** Tests the limits on connections, the order of eviction, the timeouts, and the bound on memory before authentication. */
+/**
+ * Tests the limits on connections, the order of eviction, the timeouts, and the bound on memory before authentication.
+ */
 import t from 'tap';
 import { Socket } from 'node:net';
 import { must } from '../../../../src/base/assert.js';
@@ -34,7 +36,9 @@ class Table {
     const socket = new Socket();
     this.#open.set(name, socket);
     const connection = this.connections.add(socket, { address: '::1', group: name.charAt(0), isProxy });
-    for (const [other, { destroyed }] of this.#open) if (destroyed && this.#open.delete(other)) this.closed.push(other);
+    for (const [other, { destroyed }] of this.#open) {
+      if (destroyed && this.#open.delete(other)) this.closed.push(other);
+    }
     return connection;
   }
 
@@ -156,7 +160,10 @@ t.test('through the server', async (t) => {
       if (verified) await gated.ask(raw);
       raw.socket.setNoDelay().write('GET /');
       const livedMs = await lifeMs(() => raw.socket.write('x'));
-      t.ok(livedMs >= HEADERS_MS && livedMs < HEADERS_MS + LATE_MS, `${verified ? 'a later' : 'the first'} request: ${livedMs} ms`);
+      t.ok(
+        livedMs >= HEADERS_MS && livedMs < HEADERS_MS + LATE_MS,
+        `${verified ? 'a later' : 'the first'} request: ${livedMs} ms`,
+      );
     }
     t.equal(gated.refusals.timeout, 4);
   });
@@ -204,7 +211,9 @@ t.test('through the server', async (t) => {
     const request = (count: number): Buffer =>
       rig.head('GET', '/b/k', Object.fromEntries(Array.from({ length: count - 4 }, (_, at) => [`h${at}`, 'v'])));
     t.equal(await gated.ask(raw, request(limits.HEADERS_MAX)), '200');
-    for (const count of [limits.HEADERS_MAX + 1, 2000]) t.equal(await gated.ask(raw, request(count)), 'RequestHeaderSectionTooLarge');
+    for (const count of [limits.HEADERS_MAX + 1, 2000]) {
+      t.equal(await gated.ask(raw, request(count)), 'RequestHeaderSectionTooLarge');
+    }
     await closeAll(raw);
   });
 

@@ -51,7 +51,10 @@ export class GatedRig {
     return raw;
   }
 
-  /** Sends a request, and returns the code of its error or else its status. A connection that closes gives an empty text. */
+  /**
+   * Sends a request, and returns the code of its error or else its status. A connection that closes gives an empty
+   * text.
+   */
   async ask(raw: RawConnection, request: Buffer | string = this.rig.head('GET', '/b/k')): Promise<string> {
     raw.text = '';
     raw.socket.write(request);
@@ -61,7 +64,7 @@ export class GatedRig {
   /** Starts a signed request that stays in flight. */
   async hold(address?: string, headers: Headers = {}): Promise<RawConnection> {
     const raw = await this.connect(address);
-const before = this.waiting;
+    const before = this.waiting;
     raw.socket.write(this.rig.head('GET', '/b/k', { 'x-gate': '1', ...headers }));
     await until(() => this.waiting > before);
     return raw;

@@ -19,7 +19,12 @@ const { FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX, STARTS_PER_TICK } = limits;
 
 t.test('each limit refuses its own requests only', async (t) => {
   type Caller = readonly [address: string, key: string];
-  const cases: readonly (readonly [scope: '' | 'address_' | 'key_' | 'anonymous_', used: Caller[], refused: Caller, spared?: Caller])[] = [
+  const cases: readonly (readonly [
+    scope: '' | 'address_' | 'key_' | 'anonymous_',
+    used: Caller[],
+    refused: Caller,
+    spared?: Caller,
+  ])[] = [
     [
       '',
       [
@@ -65,11 +70,11 @@ t.test('each limit refuses its own requests only', async (t) => {
       ['a', 'k'],
     ],
   ];
-  for (const kind of ['requests', 'rate'] as const)
+  for (const kind of ['requests', 'rate'] as const) {
     for (const [scope, used, refused, spared] of cases) {
       const name = `${scope}${kind}` as const;
       const clock = new ManualClock();
-const refusals = noRefusals();
+      const refusals = noRefusals();
       const admission = new Admission({ ...resolveLimits(), [name]: 2 }, ownTables(refusals), clock);
       for (const caller of used) admission.enter(...caller);
       t.throws(() => admission.enter(...refused), { message: /request rate/ }, name);
@@ -80,6 +85,7 @@ const refusals = noRefusals();
       t.throws(() => admission.enter(...refused), { message: /request rate/ }, 'there was room for one');
       t.strictSame(refusals, { ...noRefusals(), [name]: 2 });
     }
+  }
 });
 
 t.test('shares follow their totals, and the table of rates is bounded', async (t) => {
@@ -94,7 +100,11 @@ t.test('shares follow their totals, and the table of rates is bounded', async (t
 
 t.test('failures have a total budget, and delay the handshakes of their address only', async (t) => {
   const refusals = noRefusals();
-  const failures = new Failures(resolveLimits({ failures: 2, address_failures: 1 }), ownTables(refusals), new ManualClock());
+  const failures = new Failures(
+    resolveLimits({ failures: 2, address_failures: 1 }),
+    ownTables(refusals),
+    new ManualClock(),
+  );
   const delays = Array.from('aaaaabbbbbcc', (address) => failures.count(address));
   t.strictSame([delays.slice(9), refusals.failures], [[0, 500, 1000], 2]);
   failures.count('a', 5);
@@ -132,13 +142,19 @@ t.test('overload is answered before the body', async (t) => {
   const gated = await GatedRig.open(t, { limits: { key_requests: 2, key_rate: 3 } });
   const { rig } = gated;
   const stranger = await gated.connect();
-  for (let count = 0; count < 5; count++) t.equal(await gated.ask(stranger, rig.head('GET', '/b/k', {}, 'wrong')), 'SignatureDoesNotMatch');
+  for (let count = 0; count < 5; count++) {
+    t.equal(await gated.ask(stranger, rig.head('GET', '/b/k', {}, 'wrong')), 'SignatureDoesNotMatch');
+  }
   const held = [await gated.hold(), await gated.hold('127.0.0.2')];
   const raw = await gated.connect();
   t.equal(await gated.ask(raw, rig.head('PUT', '/b/k', { 'content-length': '5', expect: '100-continue' })), 'SlowDown');
   t.match(raw.text, /^HTTP\/1.1 503 [^]*Retry-After: 1\r\n/);
   gated.release();
-  t.strictSame(await Promise.all(held.map(outcomeOf)), ['200', '200'], "a stranger has not used up the key's allowance");
+  t.strictSame(
+    await Promise.all(held.map(outcomeOf)),
+    ['200', '200'],
+    "a stranger has not used up the key's allowance",
+  );
   await until(() => rig.server.load.requests === 0);
   t.strictSame([await gated.ask(stranger), await gated.ask(stranger)], ['200', 'SlowDown']);
   t.strictSame([gated.clients.length, gated.refusals], [3, { key_requests: 1, key_rate: 1 }]);
@@ -150,7 +166,7 @@ t.test('listings wait for a slot', async (t) => {
   const share = limits.DOCUMENTS_MAX * limits.DOCUMENTS_KEY_SHARE;
   const list = async (): Promise<RawConnection> => {
     const raw = await rig.connect();
-const before = rig.server.load.requests;
+    const before = rig.server.load.requests;
     raw.socket.write(rig.head('GET', '/b', { 'x-gate': '1' }));
     await until(() => rig.server.load.requests > before);
     return raw;
@@ -170,7 +186,7 @@ const before = rig.server.load.requests;
   const slots = (method: string, key: string, name: string, bytes: number): unknown =>
     admission.slotsFor({ method, key, query: new Map([[name, '']]) }, bytes);
   const documents = slots('GET', '', '', 0);
-const uploads = slots('PUT', 'k', '', Infinity);
+  const uploads = slots('PUT', 'k', '', Infinity);
   t.ok(uploads !== undefined && uploads !== documents && slots('PUT', 'k', 'uploadId', MiB) === uploads);
   t.ok(
     [slots('POST', '', 'delete', 1), slots('PUT', 'k', 'tagging', MiB), slots('POST', 'k', 'uploadId', MiB)].every(
@@ -185,7 +201,9 @@ t.test('failures beyond the budget are answered late, and lock no client out', a
   const { rig } = gated;
   const bad = rig.head('GET', '/b/k', {}, 'wrong');
   const first = await gated.connect();
-  for (let count = 0; count < FAILURE_BURST_MS / 1000; count++) t.equal(await gated.ask(first, bad), 'SignatureDoesNotMatch');
+  for (let count = 0; count < FAILURE_BURST_MS / 1000; count++) {
+    t.equal(await gated.ask(first, bad), 'SignatureDoesNotMatch');
+  }
   const pipelined = Buffer.concat([...new Array<Buffer>(100).fill(bad), rig.head('GET', '/b/k')]);
   const requests = [bad, pipelined, 'not HTTP\r\n', ...new Array<Buffer>(FAILURE_DELAY_MS_MAX / 1000 - 3).fill(bad)];
   const flood: RawConnection[] = [];
@@ -195,7 +213,11 @@ t.test('failures beyond the budget are answered late, and lock no client out', a
     await until(() => gated.refusals.address_failures === flood.length);
   }
   t.equal(await gated.ask(await rig.connect()), '200', 'a new connection from the same address');
-  t.equal(await gated.ask(await rig.connect('127.0.0.2'), bad), 'SignatureDoesNotMatch', 'a failure from another address');
+  t.equal(
+    await gated.ask(await rig.connect('127.0.0.2'), bad),
+    'SignatureDoesNotMatch',
+    'a failure from another address',
+  );
   t.strictSame(flood.map(({ text }) => text).join(''), '');
   const outcomes = [];
   for (const [at, raw] of flood.entries()) {
@@ -209,7 +231,9 @@ t.test('failures beyond the budget are answered late, and lock no client out', a
   t.equal(gated.clients.length, 1, 'nothing after a delayed failure has run');
 
   const sender = await rig.connect('127.0.0.3');
-  sender.socket.write(Buffer.concat([rig.head('PUT', '/b/k', { 'content-length': String(100 * MiB) }, 'wrong'), Buffer.alloc(4 * MiB)]));
+  sender.socket.write(
+    Buffer.concat([rig.head('PUT', '/b/k', { 'content-length': String(100 * MiB) }, 'wrong'), Buffer.alloc(4 * MiB)]),
+  );
   await sender.closed;
   t.ok((gated.refusals.address_failures ?? 0) > flood.length, 'a refused body is discarded only within the budget');
 });

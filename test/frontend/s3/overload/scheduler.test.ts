@@ -15,7 +15,10 @@ t.test('arriving connections get short ticks, but do not starve requests', async
     await new Promise(setImmediate);
     return started;
   };
-  t.strictSame([await startsOfTick(false), await startsOfTick(true), await startsOfTick(false)], [STARTS_PER_TICK, 0, STARTS_PER_TICK]);
+  t.strictSame(
+    [await startsOfTick(false), await startsOfTick(true), await startsOfTick(false)],
+    [STARTS_PER_TICK, 0, STARTS_PER_TICK],
+  );
   const starts: number[] = [];
   for (let tick = 0; tick <= ACCEPTING_TICKS_MAX; tick++) starts.push(await startsOfTick(true));
   t.strictSame(starts, [...Array<number>(ACCEPTING_TICKS_MAX).fill(0), STARTS_PER_TICK]);

@@ -11,12 +11,12 @@ import { ManualClock } from '../../../data/disk/manual-clock.js';
 
 function server(given: GivenLimits) {
   const memory = new ArrayBuffer(sharedTablesBytes(2));
-const clock = new ManualClock();
-const limits = resolveLimits(given);
+  const clock = new ManualClock();
+  const limits = resolveLimits(given);
   const start = (number: number) => {
     const tables = new WorkerTables(memory, 2, number);
     const admission = new Admission(limits, tables, clock);
-const connections = new Connections(clock, limits, tables);
+    const connections = new Connections(clock, limits, tables);
     const connect = (group: string) => connections.add(new Socket(), { address: '::1', group, isProxy: false });
     return { tables, admission, connections, connect };
   };
@@ -42,7 +42,11 @@ t.test('requests in flight', async (t) => {
     b.admission.enter(z, third);
     daemon.clear(0);
     start(0).admission.enter(x, first);
-    t.strictSame([daemon.total('requests'), daemon.allRefusals()[name]], [2, 2], 'a dead worker keeps its refusals, and no request');
+    t.strictSame(
+      [daemon.total('requests'), daemon.allRefusals()[name]],
+      [2, 2],
+      'a dead worker keeps its refusals, and no request',
+    );
   }
 });
 
@@ -66,7 +70,10 @@ t.test('connections', async (t) => {
   a.tables.serves = b.tables.serves = true;
   t.strictSame([a.tables.isLeastLoaded(), b.tables.isLeastLoaded()], [false, true]);
   const second = b.connect('x');
-  t.strictSame([first && a.connections.assign(first, 'key'), second && b.connections.assign(second, 'key')], [true, false]);
+  t.strictSame(
+    [first && a.connections.assign(first, 'key'), second && b.connections.assign(second, 'key')],
+    [true, false],
+  );
   t.strictSame([a.connect('x'), b.connect('x')], [undefined, undefined]);
   t.ok(a.connect('y'));
   t.equal(b.connect('z'), undefined);
@@ -76,7 +83,7 @@ t.test('connections', async (t) => {
   t.ok(b.connect('x'));
 });
 
-for (const limit of ['connections', 'address_connections'] as const)
+for (const limit of ['connections', 'address_connections'] as const) {
   t.test(`at the limit on ${limit}, the idle connection of another worker makes room`, async (t) => {
     const { daemon, clock, a, b } = server({ address_connections: 100, [limit]: 2 });
     const [idle] = [a.connect('x'), a.connect('x')];
@@ -87,6 +94,7 @@ for (const limit of ['connections', 'address_connections'] as const)
     await clock.advance(TIMEOUT_CHECK_MS);
     t.strictSame([daemon.total('connections'), b.connections.count], [2, 1]);
   });
+}
 
 t.test('a flood of new connections is recognised although the workers divide it', async (t) => {
   const { a, b } = server({ connections: NEWCOMERS_MIN });

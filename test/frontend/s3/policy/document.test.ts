@@ -1,7 +1,11 @@
 /** What the parser refuses, and how its messages name the cause. */
 import t from 'tap';
 import { parsePolicy, PolicyError, type PolicyUse } from '../../../../src/frontend/s3/policy/document.js';
-import { ACTION_PATTERNS_MAX, POLICY_BYTES_MAX, SESSION_POLICY_CHARS_MAX } from '../../../../src/frontend/s3/policy/limits.js';
+import {
+  ACTION_PATTERNS_MAX,
+  POLICY_BYTES_MAX,
+  SESSION_POLICY_CHARS_MAX,
+} from '../../../../src/frontend/s3/policy/limits.js';
 import { BUCKET, IDENTITY, textOf } from './samples.js';
 
 function outcome(text: string, use: PolicyUse = IDENTITY): string {
@@ -14,7 +18,9 @@ function outcome(text: string, use: PolicyUse = IDENTITY): string {
   }
 }
 
-const when = (operator: string, value: unknown, key = 's3:prefix'): object => ({ Condition: { [operator]: { [key]: value } } });
+const when = (operator: string, value: unknown, key = 's3:prefix'): object => ({
+  Condition: { [operator]: { [key]: value } },
+});
 const tagged = when('StringEquals', 'a', 's3:ExistingObjectTag/a');
 
 t.test('documents', async (t) => {
@@ -30,7 +36,10 @@ t.test('documents', async (t) => {
     [`{"Id":1,"Statement":${allow}}`, 'Id must be a string'],
     [`{"__proto__":{},"Statement":${allow}}`, '"__proto__" is not supported'],
     [`{"Statement":${allow},"Statement":${allow}}`, 'the policy: "Statement" occurs twice'],
-    [`{"Statement":[${allow},{"Effect":"Deny",${rest},"\\u0045ffect" : "Allow"}]}`, 'statement 2: "Effect" occurs twice'],
+    [
+      `{"Statement":[${allow},{"Effect":"Deny",${rest},"\\u0045ffect" : "Allow"}]}`,
+      'statement 2: "Effect" occurs twice',
+    ],
     [`{"Statement":{"Condition":{"Null":{},"Bool":{},"Null":{}}}}`, 'statement 1: "Null" occurs twice'],
     [`{"Id":"\\"Id\\":{[\\\\","Statement":[${allow},${allow}]}`, 'accepted'],
     ['['.repeat(10_000) + ']'.repeat(10_000), 'expected a JSON object'],
@@ -51,9 +60,13 @@ t.test('statements', async (t) => {
     [{ Action: 's3:GetObjects' }, 'Action: "s3:GetObjects" is not a known action'],
     [{ Action: 'ec2:*' }, '"ec2:*" matches no known action'],
     [{ Action: '\u001b[2J' }, '"\\x1b[2J"'],
-    ...['photos/*', 'arn:aws:s3:::', 'arn:aws:s3:eu-west-1::a', 'arn:aws:iam::111111111111:role/a', 'arn:aws:iam:::user/a'].map(
-      (Resource): [object, string] => [{ Resource }, `Resource: "${Resource}" is not a resource of a pool`],
-    ),
+    ...[
+      'photos/*',
+      'arn:aws:s3:::',
+      'arn:aws:s3:eu-west-1::a',
+      'arn:aws:iam::111111111111:role/a',
+      'arn:aws:iam:::user/a',
+    ].map((Resource): [object, string] => [{ Resource }, `Resource: "${Resource}" is not a resource of a pool`]),
     [{ Resource: 'arn:aws:s3:::a/${aws:SourceVpc}' }, 'Resource: the condition key "aws:SourceVpc" is not supported'],
     [{ Resource: 'arn:aws:s3:::a/${aws:username' }, 'malformed variable'],
     [{ Resource: 'arn:aws:s3:::a/${s3:RequestObjectTagKeys}' }, 'cannot be a variable'],
@@ -63,7 +76,10 @@ t.test('statements', async (t) => {
       when(name, 'a'),
       `operator "${name}"`,
     ]),
-    ...['aws:SourceVpc', 's3:prefix/a', 's3:RequestObjectTag'].map((key): [object, string] => [when('Null', true, key), `key "${key}"`]),
+    ...['aws:SourceVpc', 's3:prefix/a', 's3:RequestObjectTag'].map((key): [object, string] => [
+      when('Null', true, key),
+      `key "${key}"`,
+    ]),
     [when('StringEquals', []), 'Condition: StringEquals of "s3:prefix": the list is empty'],
     [when('StringEquals', null), 'expected a string, a number'],
     [when('NumericEquals', '${aws:EpochTime}'), 'is not a number'],
@@ -71,21 +87,30 @@ t.test('statements', async (t) => {
       when('DateEquals', day),
       'is not a time',
     ]),
-    ...['1.2.3', '1.2.3.4/33', '1.2.3.4/', '::/129'].map((range): [object, string] => [when('IpAddress', range), 'is not an IP address']),
+    ...['1.2.3', '1.2.3.4/33', '1.2.3.4/', '::/129'].map((range): [object, string] => [
+      when('IpAddress', range),
+      'is not an IP address',
+    ]),
     [when('Bool', 'yes'), '"yes" is neither true nor false'],
     [when('Null', 1), '"1" is neither true nor false'],
     [when('BinaryEquals', '!'), 'is not base64'],
     [when('ArnLike', 'alice'), 'is not an ARN'],
     [{ ...tagged, Action: ['s3:GetObject', 's3:putobject'] }, 's3:ExistingObjectTag has no value for s3:PutObject'],
     [{ ...tagged, Action: 's3:List*' }, 'has no value for any of these actions'],
-    [{ Action: 's3:DeleteObject', Resource: 'arn:aws:s3:::a/${s3:ExistingObjectTag/a}' }, 'has no value for s3:DeleteObject'],
+    [
+      { Action: 's3:DeleteObject', Resource: 'arn:aws:s3:::a/${s3:ExistingObjectTag/a}' },
+      'has no value for s3:DeleteObject',
+    ],
   ];
   for (const [statement, expected] of cases) {
     const message = outcome(textOf([{}, { Sid: 'Second', ...statement }]));
     t.ok(message.startsWith('statement 2 ("Second")') && message.includes(expected), `${expected} in ${message}`);
   }
   t.match(outcome(textOf([{ Sid: 'a\nb' }])), 'statement 1, Sid');
-  t.equal(outcome(textOf([{ Condition: {} }, { ...tagged, Action: undefined, NotAction: 's3:PutObject' }])), 'accepted');
+  t.equal(
+    outcome(textOf([{ Condition: {} }, { ...tagged, Action: undefined, NotAction: 's3:PutObject' }])),
+    'accepted',
+  );
 });
 
 t.test('bucket policies', async (t) => {
@@ -101,12 +126,15 @@ t.test('bucket policies', async (t) => {
     'arn:aws:iam:::user/*',
     'arn:aws:iam:::group/a',
   ];
-  for (const Principal of ['alice', {}, { Service: 'a' }, { Federated: 'a' }, ...strangers.map((AWS) => ({ AWS }))])
+  for (const Principal of ['alice', {}, { Service: 'a' }, { Federated: 'a' }, ...strangers.map((AWS) => ({ AWS }))]) {
     t.match(of({ Principal }), /Principal: .*write "\*", or \{"AWS"/);
-  for (const path of ['photos', 'photos/a', '*', 'p*/a', 'photo?', 'photos?a', '${aws:username}/*'])
+  }
+  for (const path of ['photos', 'photos/a', '*', 'p*/a', 'photo?', 'photos?a', '${aws:username}/*']) {
     t.equal(of({ Resource: `arn:aws:s3:::${path}` }), 'accepted', path);
-  for (const path of ['photo', 'photos2', 'photo/*', 'photos-*', 'x*', '?'])
+  }
+  for (const path of ['photo', 'photos2', 'photo/*', 'photos-*', 'x*', '?']) {
     t.match(of({ Resource: `arn:aws:s3:::${path}` }), 'is not in this bucket', path);
+  }
   t.match(of({ Resource: 'arn:aws:iam:::role/a' }), 'is not in this bucket');
 });
 

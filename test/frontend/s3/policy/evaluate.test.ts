@@ -1,7 +1,14 @@
 /** Tables of the rules that AWS documents for the elements of a policy, its condition operators and its variables. */
 import t from 'tap';
 import { actionNamed, ACTIONS, targetOf, type Action } from '../../../../src/frontend/s3/policy/actions.js';
-import { ACCOUNT, resourceArn, roleArn, roleNamedBy, sessionArn, userArn } from '../../../../src/frontend/s3/policy/arns.js';
+import {
+  ACCOUNT,
+  resourceArn,
+  roleArn,
+  roleNamedBy,
+  sessionArn,
+  userArn,
+} from '../../../../src/frontend/s3/policy/arns.js';
 import { BUILT_IN_POLICIES } from '../../../../src/frontend/s3/policy/built-in.js';
 import { parsePolicy, type PolicyUse } from '../../../../src/frontend/s3/policy/document.js';
 import { evaluate, type Question } from '../../../../src/frontend/s3/policy/evaluate.js';
@@ -51,8 +58,9 @@ t.test('resources', async (t) => {
     ['arn:aws:iam::*:role/back*', roleArn('backup'), true],
     ['arn:aws:iam:::role/backup', roleArn('backup'), true],
   ];
-  for (const [Resource, resource, expected] of cases)
+  for (const [Resource, resource, expected] of cases) {
     t.equal(matches({ Resource }, ask({ resource })), expected, `${Resource} ${resource}`);
+  }
   t.same([roleArn('a'), 'arn:aws:iam:::role/a', 'arn:aws:iam::111111111111:role/a', userArn('a')].map(roleNamedBy), [
     'a',
     'a',
@@ -73,9 +81,12 @@ t.test('principals', async (t) => {
     Object.entries(callers)
       .flatMap(([name, principal]) => (matches(statement, ask({ principal }), BUCKET) ? name : []))
       .join(' ');
-  for (const Principal of ['*', { AWS: '*' }, { AWS: ['bob', '*'] }]) t.equal(who({ Principal }), 'alice namesake night day anonymous');
-  for (const AWS of ['alice', userArn('alice'), 'arn:aws:iam:::user/alice', 'arn:aws:iam::alice:root'])
+  for (const Principal of ['*', { AWS: '*' }, { AWS: ['bob', '*'] }]) {
+    t.equal(who({ Principal }), 'alice namesake night day anonymous');
+  }
+  for (const AWS of ['alice', userArn('alice'), 'arn:aws:iam:::user/alice', 'arn:aws:iam::alice:root']) {
     t.equal(who({ Principal: { AWS } }), 'alice');
+  }
   t.equal(who({ Principal: { CanonicalUser: 'backup' } }), 'namesake');
   t.equal(who({ Principal: { AWS: 'Alice' } }), '');
   t.equal(who({ Principal: { AWS: roleArn('backup') } }), 'night day');
@@ -92,7 +103,10 @@ function holds(operator: string, given: unknown, actual: Values[string]): boolea
   return matches({ Condition: { [operator]: { 'AWS:Referer': given } } }, ask({}, { 'aws:referer': actual }));
 }
 
-/** Each row has an operator, the policy's values, values of a request for which it holds, and values for which it does not. */
+/**
+ * Each row has an operator, the policy's values, values of a request for which it holds, and values for which it does
+ * not.
+ */
 const OPERATORS: [string, unknown, Values[string][], Values[string][]][] = [
   ['StringEquals', ['a*', ''], ['a*', ''], ['ab', 'A*', undefined]],
   ['StringNotEquals', ['a', 'b'], ['c', '', undefined], ['a', 'b']],
@@ -124,14 +138,29 @@ const OPERATORS: [string, unknown, Values[string][], Values[string][]][] = [
   ['Bool', false, ['false'], ['true', undefined]],
   ['BoolIfExists', 'True', ['true', undefined], ['false']],
   ['BinaryEquals', 'YWI=', ['YWI='], ['YWM=', undefined]],
-  ['IpAddress', '192.0.2.130/25', ['192.0.2.128', '192.0.2.255', '::ffff:192.0.2.129'], ['192.0.2.127', '193.0.2.130', 'x', undefined]],
+  [
+    'IpAddress',
+    '192.0.2.130/25',
+    ['192.0.2.128', '192.0.2.255', '::ffff:192.0.2.129'],
+    ['192.0.2.127', '193.0.2.130', 'x', undefined],
+  ],
   ['IpAddress', ['192.0.2.1', '::1'], ['192.0.2.1', '0:0:0:0:0:0:0:1'], ['192.0.2.0', '::', '0.0.0.1']],
-  ['IpAddress', '2001:DB8:8000::/33', ['2001:db8:ffff::1', '2001:db8:8000::1%eth0'], ['2001:db8:7fff::1', '32.1.13.184']],
+  [
+    'IpAddress',
+    '2001:DB8:8000::/33',
+    ['2001:db8:ffff::1', '2001:db8:8000::1%eth0'],
+    ['2001:db8:7fff::1', '32.1.13.184'],
+  ],
   ['IpAddress', '0.0.0.0/0', ['203.0.113.9'], ['::1']],
   ['IpAddress', '::/0', ['::1'], ['203.0.113.9']],
   ['IpAddress', '::ffff:192.0.2.0/120', ['192.0.2.7'], ['192.0.3.7']],
   ['NotIpAddress', ['10.0.0.0/8', '192.0.2.0/24'], ['11.0.0.0', '::1', undefined], ['10.255.0.1', '192.0.2.1']],
-  ['ArnLike', 'arn:aws:iam::*:role/a*', [roleArn('ab'), 'arn:aws:iam:::role/a:b'], ['arn:aws:iam::1:user/x:role/a', 'arn:aws', undefined]],
+  [
+    'ArnLike',
+    'arn:aws:iam::*:role/a*',
+    [roleArn('ab'), 'arn:aws:iam:::role/a:b'],
+    ['arn:aws:iam::1:user/x:role/a', 'arn:aws', undefined],
+  ],
   ['ArnEquals', userArn('a?'), [userArn('ab')], [userArn('Ab')]],
   ['ArnNotEquals', userArn('a'), [userArn('b'), undefined], [userArn('a')]],
   ['ArnNotLike', '*', [undefined], [userArn('a')]],
@@ -145,12 +174,13 @@ const OPERATORS: [string, unknown, Values[string][], Values[string][]][] = [
 ];
 
 t.test('condition operators', async (t) => {
-  for (const [operator, given, accepted, rejected] of OPERATORS)
+  for (const [operator, given, accepted, rejected] of OPERATORS) {
     t.strictSame(
       [...accepted, ...rejected].filter((actual) => holds(operator, given, actual)),
       accepted,
       `${operator} ${JSON.stringify(given)}`,
     );
+  }
 });
 
 t.test('all operators and keys must hold, and a tag keeps its case', async (t) => {
@@ -161,8 +191,9 @@ t.test('all operators and keys must hold, and a tag keeps its case', async (t) =
   const values = { 's3:existingobjecttag/Team/A': 'x', 'aws:username': 'alice', 'aws:securetransport': 'true' };
   t.ok(matches({ Condition }, ask({}, values)));
   for (const key of Object.keys(values)) t.notOk(matches({ Condition }, ask({}, { ...values, [key]: 'other' })), key);
-  for (const action of ['s3:PutObject', 's3:DeleteObject', 's3:DeleteObjectVersion', 's3:ListBucket'] as const)
+  for (const action of ['s3:PutObject', 's3:DeleteObject', 's3:DeleteObjectVersion', 's3:ListBucket'] as const) {
     t.notOk(matches({ Condition }, ask({ action }, values)), `${action} sees no existing tags`);
+  }
 });
 
 t.test('variables', async (t) => {
@@ -195,9 +226,14 @@ t.test('variables', async (t) => {
     );
   }
   const alice = ask({}, { 'aws:username': 'alice', 's3:prefix': 'x/ALICE', 'aws:principalarn': userArn('alice') });
-  t.ok(matches({ Condition: { StringEqualsIgnoreCase: { 's3:prefix': ['${aws:referer}', 'X/${aws:username}'] } } }, alice));
+  t.ok(
+    matches({ Condition: { StringEqualsIgnoreCase: { 's3:prefix': ['${aws:referer}', 'X/${aws:username}'] } } }, alice),
+  );
   t.ok(matches({ Condition: { ArnEquals: { 'aws:PrincipalArn': userArn('${aws:username}') } } }, alice));
-  t.notOk(matches({ Condition: { StringEquals: { 'ostraka:BucketOwner': '${aws:referer}' } } }, alice), 'two missing values are not equal');
+  t.notOk(
+    matches({ Condition: { StringEquals: { 'ostraka:BucketOwner': '${aws:referer}' } } }, alice),
+    'two missing values are not equal',
+  );
   for (const Version of ['2008-10-17', undefined]) {
     const Statement = { Effect: 'Allow', Action: '*', Resource: resourceArn('photos', '${aws:username}') };
     const policy = parsePolicy(JSON.stringify({ Version, Statement }), IDENTITY);
@@ -209,7 +245,12 @@ t.test('variables', async (t) => {
 });
 
 t.test('values are asked for only if principal, action and resource match', async (t) => {
-  const changes = [{ Principal: { AWS: 'bob' } }, { Action: 's3:GetObjectAcl' }, { Resource: resourceArn('photos', 'b') }, {}];
+  const changes = [
+    { Principal: { AWS: 'bob' } },
+    { Action: 's3:GetObjectAcl' },
+    { Resource: resourceArn('photos', 'b') },
+    {},
+  ];
   const policy = policyOf(
     changes.map((change, i) => ({ ...change, Condition: { Null: { [`s3:ExistingObjectTag/${i}`]: false } } })),
     BUCKET,
@@ -230,11 +271,16 @@ t.test('an evaluation that needs too much work fails closed', async (t) => {
     ['Allow', 'Deny'],
   );
   const suffixes = Array.from({ length: 100 }, (_, i) => resourceArn('photos', `*.x${i}`));
-  t.ok(matches({ Resource: suffixes }, object(`${'k'.repeat(1020)}.x99`)), 'a large policy and the longest key stay within the limit');
+  t.ok(
+    matches({ Resource: suffixes }, object(`${'k'.repeat(1020)}.x99`)),
+    'a large policy and the longest key stay within the limit',
+  );
 });
 
 t.test('the meaning of public', async (t) => {
-  const when = (operator: string, key: string, value: unknown): object => ({ Condition: { [operator]: { [key]: value } } });
+  const when = (operator: string, key: string, value: unknown): object => ({
+    Condition: { [operator]: { [key]: value } },
+  });
   const open = [
     {},
     { Principal: { AWS: ['alice', '*'] } },
@@ -243,8 +289,12 @@ t.test('the meaning of public', async (t) => {
     ...['0.0.0.0/1', '10.0.0.0/7', '2000::/31', '::ffff:0.0.0.0/96'].map((range) =>
       when('IpAddress', 'aws:SourceIp', ['192.0.2.1', range]),
     ),
-    ...['NotIpAddress', 'IpAddressIfExists', 'ForAllValues:IpAddress'].map((operator) => when(operator, 'aws:SourceIp', '192.0.2.1')),
-    ...['StringNotEquals', 'StringEqualsIfExists', 'ForAllValues:StringEquals'].map((operator) => when(operator, 'aws:userid', 'alice')),
+    ...['NotIpAddress', 'IpAddressIfExists', 'ForAllValues:IpAddress'].map((operator) =>
+      when(operator, 'aws:SourceIp', '192.0.2.1'),
+    ),
+    ...['StringNotEquals', 'StringEqualsIfExists', 'ForAllValues:StringEquals'].map((operator) =>
+      when(operator, 'aws:userid', 'alice'),
+    ),
     ...['a*', '?', '${aws:userid}', 'anonymous'].map((value) => when('StringLike', 'aws:userid', ['alice', value])),
   ];
   const closed = [
@@ -266,9 +316,15 @@ t.test('the built-in policies', async (t) => {
   };
   t.same(granted('admin'), ACTIONS);
   const reading = granted('read-only');
-  t.ok(reading.includes('s3:GetObject') && reading.includes('s3:ListBucket') && reading.every((action) => /^s3:(Get|List)/.test(action)));
+  t.ok(
+    reading.includes('s3:GetObject') &&
+      reading.includes('s3:ListBucket') &&
+      reading.every((action) => /^s3:(Get|List)/.test(action)),
+  );
   const upload = ['s3:PutObject', 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts'];
-  const changing = ACTIONS.filter((action) => upload.includes(action) || /^s3:(DeleteObject|PutObject.*Tagging)/.test(action));
+  const changing = ACTIONS.filter(
+    (action) => upload.includes(action) || /^s3:(DeleteObject|PutObject.*Tagging)/.test(action),
+  );
   t.same(granted('read-write').sort(), [...reading, ...changing].sort());
   t.same(granted('write-only'), ['s3:GetBucketLocation', ...upload]);
   const inBucketOf = (owner?: string, user?: string): Action[] =>
@@ -277,7 +333,9 @@ t.test('the built-in policies', async (t) => {
     inBucketOf('alice', 'alice'),
     ACTIONS.filter((action) => action.startsWith('s3:')),
   );
-  for (const other of [inBucketOf('bob', 'alice'), inBucketOf(undefined, 'alice'), inBucketOf()]) t.same(other, ['s3:CreateBucket']);
+  for (const other of [inBucketOf('bob', 'alice'), inBucketOf(undefined, 'alice'), inBucketOf()]) {
+    t.same(other, ['s3:CreateBucket']);
+  }
 });
 
 t.test('the examples of the manual do what it says', async (t) => {
@@ -297,6 +355,9 @@ t.test('the examples of the manual do what it says', async (t) => {
     ['31', 'Deny'],
   ]) {
     const values = { 's3:object-lock-remaining-retention-days': days };
-    t.equal(effect(cap, { kind: 'bucket', bucket: 'backups' }, 's3:PutObjectRetention', resourceArn('backups', 'a'), values), expected);
+    t.equal(
+      effect(cap, { kind: 'bucket', bucket: 'backups' }, 's3:PutObjectRetention', resourceArn('backups', 'a'), values),
+      expected,
+    );
   }
 });

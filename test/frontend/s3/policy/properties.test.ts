@@ -13,7 +13,8 @@ import { ask, BUCKET, policyOf, textOf } from './samples.js';
 
 const random = seededRandom(Number(process.env.SEED ?? 1));
 const pick = <T>(items: readonly T[]): T => items[random.below(items.length)] as T;
-const several = <T>(min: number, max: number, make: () => T): T[] => Array.from({ length: min + random.below(max - min + 1) }, make);
+const several = <T>(min: number, max: number, make: () => T): T[] =>
+  Array.from({ length: min + random.below(max - min + 1) }, make);
 
 const ROUNDS = byTier(100, 2000);
 const PATTERNS = ['a', 'a*', '*b', '?', '${aws:username}*', "${aws:referer, 'b'}"];
@@ -34,7 +35,8 @@ const OPPOSITES: [string, string, string, string[]][] = [
 
 const ELEMENTS = {
   Principal: () => pick(['*', { AWS: several(1, 2, () => pick(['a', 'b', roleArn('a')])) }]),
-  Action: () => several(1, 2, () => pick(['*', 's3:Get*', 's3:*Object', 's3:PutObject', 's3:ListBucket', 's3:RestoreObject'])),
+  Action: () =>
+    several(1, 2, () => pick(['*', 's3:Get*', 's3:*Object', 's3:PutObject', 's3:ListBucket', 's3:RestoreObject'])),
   Resource: () => several(1, 2, () => resourceArn('photos', pick(['', '*', ...PATTERNS]))),
 };
 
@@ -84,7 +86,9 @@ t.test('adding a Deny never allows more, and adding an Allow never lifts a Deny'
     for (const effect of ['Allow', 'Deny'] as const) {
       const more = [...statements];
       more.splice(random.below(more.length + 1), 0, randomStatement(effect));
-      for (const [i, after] of effects(more).entries()) if (after !== before[i]) changes[effect].add(`${before[i]} to ${after}`);
+      for (const [i, after] of effects(more).entries()) {
+        if (after !== before[i]) changes[effect].add(`${before[i]} to ${after}`);
+      }
     }
   }
   t.same([...changes.Deny].sort(), ['Allow to Deny', 'undefined to Deny']);
@@ -131,7 +135,9 @@ t.test('the wildcard matcher agrees with a naive one', async (t) => {
     const text = several(0, 8, () => pick([...'aaab😀*']));
     const expected = naive(pattern, text);
     if (expected) matched++;
-    if (matchesShortText(parseWildcards(pattern.join('')), text.join('')) !== expected) wrong.push(`${pattern.join('')} ${text.join('')}`);
+    if (matchesShortText(parseWildcards(pattern.join('')), text.join('')) !== expected) {
+      wrong.push(`${pattern.join('')} ${text.join('')}`);
+    }
   }
   t.same(wrong.slice(0, 5), []);
   t.ok(matched > 5 * ROUNDS);
@@ -149,19 +155,35 @@ t.test("ranges of addresses agree with Node's", async (t) => {
   for (let round = 0; round < 10 * ROUNDS; round++) {
     const family = pick(['ipv4', 'ipv6'] as const);
     const base = makers[family]();
-const address = makers[family]();
-const bits = random.below(family === 'ipv4' ? 33 : 129);
+    const address = makers[family]();
+    const bits = random.below(family === 'ipv4' ? 33 : 129);
     const list = new BlockList();
     list.addSubnet(base, bits, family);
     const inner = parseNetwork(address);
-const outer = parseNetwork(`${base}/${bits}`);
-    if ((inner && outer && isWithin(inner, outer)) !== list.check(address, family)) wrong.push(`${address} ${base}/${bits}`);
+    const outer = parseNetwork(`${base}/${bits}`);
+    if ((inner && outer && isWithin(inner, outer)) !== list.check(address, family)) {
+      wrong.push(`${address} ${base}/${bits}`);
+    }
   }
   t.same(wrong.slice(0, 5), []);
 });
 
 t.test('a damaged document is refused with a PolicyError, or can be evaluated', async (t) => {
-  const values = ['null', '1e999', 'true', '[]', '{}', '[[]]', '[null]', '""', '"${"', '"\\ud800"', '"__proto__"', '{"toString":1}', '"*"'];
+  const values = [
+    'null',
+    '1e999',
+    'true',
+    '[]',
+    '{}',
+    '[[]]',
+    '[null]',
+    '""',
+    '"${"',
+    '"\\ud800"',
+    '"__proto__"',
+    '{"toString":1}',
+    '"*"',
+  ];
   const outcomes = new Set<string>();
   for (let round = 0; round < 15 * ROUNDS; round++) {
     const text = textOf(
@@ -171,7 +193,10 @@ t.test('a damaged document is refused with a PolicyError, or can be evaluated', 
     const token = pick([...text.matchAll(pick([/"[^"]*"/g, /\[[^[\]]*\]|\{[^{}]*\}/g, /./g]))]);
     const replacement = token[0].length > 1 ? pick(values) : pick(['', ...'"\\{}[]:,$*?/%\0é']);
     try {
-      const policy = parsePolicy(text.slice(0, token.index) + replacement + text.slice(token.index + token[0].length), BUCKET);
+      const policy = parsePolicy(
+        text.slice(0, token.index) + replacement + text.slice(token.index + token[0].length),
+        BUCKET,
+      );
       evaluate(policy, pick(QUESTIONS));
       isPublic(policy);
       outcomes.add('accepted');

@@ -12,7 +12,10 @@ export type Values = Readonly<Record<string, string | readonly string[] | undefi
 /** Each statement allows everything, except for the elements that it sets. An undefined element is left out. */
 export function textOf(statements: readonly object[], use = IDENTITY): string {
   const defaults = { Effect: 'Allow', Principal: use.kind === 'bucket' ? '*' : undefined, Action: '*', Resource: '*' };
-  return JSON.stringify({ Version: '2012-10-17', Statement: statements.map((statement) => ({ ...defaults, ...statement })) });
+  return JSON.stringify({
+    Version: '2012-10-17',
+    Statement: statements.map((statement) => ({ ...defaults, ...statement })),
+  });
 }
 
 export function policyOf(statements: readonly object[], use = IDENTITY): Policy {
@@ -22,5 +25,11 @@ export function policyOf(statements: readonly object[], use = IDENTITY): Policy 
 /** By default, alice reads photos/a.jpg. */
 export function ask(changes: Partial<Question> = {}, values: Values = {}): Question {
   const value: Question['value'] = (key, tag) => values[tag === '' ? key : `${key}/${tag}`];
-  return { action: 's3:GetObject', resource: resourceArn('photos', 'a.jpg'), principal: { user: 'alice' }, value, ...changes };
+  return {
+    action: 's3:GetObject',
+    resource: resourceArn('photos', 'a.jpg'),
+    principal: { user: 'alice' },
+    value,
+    ...changes,
+  };
 }

@@ -18,14 +18,21 @@ t.test('buckets and keys', async (t) => {
     ['//k', 'c.localhost', 'c', '/k'],
     ['/b/k', '[::1]:9000', 'b', 'k'],
   ] as const;
-  for (const [url, host, bucket, key] of cases) t.hasStrict(parseRequestUri(url, host, 's3.test'), { bucket, key }, `${host} ${url}`);
-  t.strictSame(Object.fromEntries(parseRequestUri('/b?a&c=1+2%2B=&&d=', 'h', undefined).query), { a: '', c: '1 2+=', d: '' });
+  for (const [url, host, bucket, key] of cases) {
+    t.hasStrict(parseRequestUri(url, host, 's3.test'), { bucket, key }, `${host} ${url}`);
+  }
+  t.strictSame(Object.fromEntries(parseRequestUri('/b?a&c=1+2%2B=&&d=', 'h', undefined).query), {
+    a: '',
+    c: '1 2+=',
+    d: '',
+  });
   t.equal(percentEncode("a-_.~/ *'é"), 'a-_.~%2F%20%2A%27%C3%A9');
 });
 
 t.test('invalid targets', async (t) => {
-  for (const url of ['/b/%', '/b/%4g', '/b/%ff', '/b/%C0%AF', '/b/%ED%A0%80', '/b?x=%ff', '*', '//k'])
+  for (const url of ['/b/%', '/b/%4g', '/b/%ff', '/b/%C0%AF', '/b/%ED%A0%80', '/b?x=%ff', '*', '//k']) {
     t.throws(() => parseRequestUri(url, 'h', undefined), { name: 'OperatingError', s3Code: 'InvalidURI' }, url);
+  }
   t.throws(() => parseRequestUri('/b?X-Amz-Expires=1&X-Amz-Expires=2', 'h', undefined), {
     name: 'OperatingError',
     s3Code: 'InvalidArgument',

@@ -8,9 +8,22 @@ import { mutate } from '../server-rig.js';
 const read = (text: string | Buffer): Promise<XmlElement> => readXml(Buffer.from(text), 'A', systemClock);
 
 t.test('any text survives writing and reading', async (t) => {
-  for (const text of ['', ' a ', '<&>"\']]>', 'a\r\nb\r\t', '\0\x01\x1f\x7f', '\ufdd00041\ufffe\uffff', '&#1;', '😀é'])
+  for (const text of [
+    '',
+    ' a ',
+    '<&>"\']]>',
+    'a\r\nb\r\t',
+    '\0\x01\x1f\x7f',
+    '\ufdd00041\ufffe\uffff',
+    '&#1;',
+    '😀é',
+  ]) {
     t.equal((await read(xmlDocument('A', element('B', text)))).required('B').text, text, JSON.stringify(text));
-  t.equal(group('A', element('B', undefined), element('C', 0), element('D', 'a\r<')), '<A><C>0</C><D>a&#xd;&lt;</D></A>');
+  }
+  t.equal(
+    group('A', element('B', undefined), element('C', 0), element('D', 'a\r<')),
+    '<A><C>0</C><D>a&#xd;&lt;</D></A>',
+  );
 });
 
 t.test('namespaces, comments and CDATA', async (t) => {
@@ -25,9 +38,13 @@ t.test('namespaces, comments and CDATA', async (t) => {
 });
 
 t.test('a large document is parsed in batches', async (t) => {
-  const parts = Array.from({ length: 10_000 }, (_, at) => group('Part', element('N', at), element('ETag', `"${'a'.repeat(32)}"`)));
+  const parts = Array.from({ length: 10_000 }, (_, at) =>
+    group('Part', element('N', at), element('ETag', `"${'a'.repeat(32)}"`)),
+  );
   let yields = 0;
-  const root = await readXml(Buffer.from(xmlDocument('A', parts.join('\r\n'))), 'A', { yield: async () => void yields++ });
+  const root = await readXml(Buffer.from(xmlDocument('A', parts.join('\r\n'))), 'A', {
+    yield: async () => void yields++,
+  });
   t.ok(root.children.length === 10_000 && root.children.every((part, at) => part.required('N').text === String(at)));
   t.ok(yields > 30, `${yields} yields`);
   await t.rejects(read(`<A>${parts.join('')}</B>`), { name: 'OperatingError', s3Code: 'MalformedXML' });

@@ -6,7 +6,11 @@ import { KiB } from '../../../../src/base/limits.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
 import type { Purpose, ServedStore } from '../../../../src/frontend/s3/api/store.js';
 import { AnswerCache } from '../../../../src/frontend/s3/remote/answer-cache.js';
-import { ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, SMALL_CONTENT_BYTES } from '../../../../src/frontend/s3/remote/limits.js';
+import {
+  ANSWER_OVERHEAD_BYTES,
+  ANSWERS_BYTES_MAX,
+  SMALL_CONTENT_BYTES,
+} from '../../../../src/frontend/s3/remote/limits.js';
 import { WEBSITE_SETTING } from '../../../../src/engine/namespace/api/access-settings.js';
 import type { ObjectStore } from '../../../../src/engine/namespace/api/object-store.js';
 import { rollBack } from '../../../engine/history/rollback/rig.js';
@@ -22,7 +26,7 @@ const KEY = 'd/a';
 /** Counts the lookups that reach the owner. */
 function countOpens(store: ObjectStore): { opens: number } {
   const counted = { opens: 0 };
-const open = store.open.bind(store);
+  const open = store.open.bind(store);
   store.open = (...wanted) => {
     counted.opens++;
     return open(...wanted);
@@ -43,7 +47,13 @@ async function open(t: Test): Promise<{ rig: BucketRig; link: LinkedStore; count
 }
 
 /** Returns all that a request learns from a store. */
-async function seen(store: ServedStore, { bucket }: BucketRig, purpose: Purpose, key = KEY, version?: number): Promise<unknown> {
+async function seen(
+  store: ServedStore,
+  { bucket }: BucketRig,
+  purpose: Purpose,
+  key = KEY,
+  version?: number,
+): Promise<unknown> {
   const reader = await store.open(bucket, key, version, purpose);
   if (reader === undefined) return undefined;
   const content = purpose === 'read' ? md5(await contentOfReader(reader)) : undefined;
@@ -54,10 +64,10 @@ async function seen(store: ServedStore, { bucket }: BucketRig, purpose: Purpose,
 t.test('every kind of change shows at once, and until then the owner is not asked', async (t) => {
   const { rig, link, counted } = await open(t);
   const { store, bucket, pool } = rig;
-const { namespace } = rig.pool;
-const other = (await linkTo(t, rig)).remote;
+  const { namespace } = rig.pool;
+  const other = (await linkTo(t, rig)).remote;
   const file = () => rig.existing(KEY);
-const folder = () => rig.existing('d');
+  const folder = () => rig.existing('d');
   const changes: Record<string, () => Promise<unknown>> = {
     'a PUT': () => rig.put(KEY, 'first'),
     'a PUT of the same size': () => rig.put(KEY, 'again'),
@@ -90,18 +100,25 @@ const folder = () => rig.existing('d');
     'a legal hold': () => other.versions.lock(bucket, KEY, { legalHold: true }),
     'a delete marker': () => store.delete(bucket, KEY),
   };
-  const both = async (from: ServedStore): Promise<unknown[]> => [await seen(from, rig, 'describe'), await seen(from, rig, 'read')];
+  const both = async (from: ServedStore): Promise<unknown[]> => [
+    await seen(from, rig, 'describe'),
+    await seen(from, rig, 'read'),
+  ];
   let last = await both(link.remote);
   for (const [name, change] of Object.entries(changes)) {
     await change();
     const found = await both(link.remote);
-const expected = await both(store);
+    const expected = await both(store);
     t.strictSame(found, expected, name);
     t.strictNotSame(expected, last, `${name} changes the answer`);
     await namespace.idle();
     last = await both(link.remote);
     const { opens } = counted;
-    t.strictSame([await both(link.remote), counted.opens], [expected, opens], `after ${name}, the answer is kept again`);
+    t.strictSame(
+      [await both(link.remote), counted.opens],
+      [expected, opens],
+      `after ${name}, the answer is kept again`,
+    );
   }
 });
 
@@ -109,7 +126,7 @@ t.test('an answer that a commit has overtaken is not kept', async (t) => {
   const { rig, link } = await open(t);
   await rig.put(KEY, 'old');
   const held: Buffer[] = [];
-link.held = held;
+  link.held = held;
   const early = seen(link.remote, rig, 'read');
   await until(() => held.length > 0);
   await rig.put(KEY, 'new');
@@ -125,10 +142,12 @@ t.test('keys, versions and buckets have their own answers', async (t) => {
   await store.buckets.setVersioning(bucket, { state: 'enabled' });
   await rig.put(KEY, 'current');
   const questions = [[KEY], [KEY, 0], [KEY, 1], ['d/b']] as const;
-  for (const [key, version] of [...questions, ...questions])
+  for (const [key, version] of [...questions, ...questions]) {
     t.strictSame(await seen(link.remote, rig, 'read', key, version), await seen(store, rig, 'read', key, version));
-  for (const differing of [{ name: 'other' }, { directory: bucket.directory + 1 }, { owner: 'other' }])
+  }
+  for (const differing of [{ name: 'other' }, { directory: bucket.directory + 1 }, { owner: 'other' }]) {
     t.equal(await reasonOf(link.remote.open({ ...bucket, ...differing }, KEY, undefined, 'read')), 'NoSuchBucket');
+  }
 });
 
 t.test('the status of replication is kept until it changes', async (t) => {
@@ -179,14 +198,14 @@ t.test('the cache is bounded, and keeps nothing without a count of commits', asy
   const info = must(await rig.store.head(rig.bucket, KEY), 'it was put');
   for (const bytes of [0, SMALL_CONTENT_BYTES]) {
     const cache = new AnswerCache(() => 0);
-const most = ANSWERS_BYTES_MAX / (ANSWER_OVERHEAD_BYTES + bytes);
+    const most = ANSWERS_BYTES_MAX / (ANSWER_OVERHEAD_BYTES + bytes);
     const contents = Array.from({ length: Math.ceil(2.5 * most) }, (_, number) => Buffer.alloc(bytes, number));
     for (const [number, content] of contents.entries()) cache.keep(String(number), 0, { info, content });
     const kept = contents.flatMap((content, number) => cache.get(String(number))?.content?.equals(content) ?? []);
     t.ok(kept.length > 0 && kept.length <= most && kept.every(Boolean), `${kept.length} answers of ${bytes} bytes`);
   }
   const cache = new AnswerCache(() => 0);
-const off = new AnswerCache(undefined);
+  const off = new AnswerCache(undefined);
   cache.keep('huge', 0, { info: { ...info, metadata: new Map([['a', 'b'.repeat(ANSWERS_BYTES_MAX)]]) } });
   off.keep('any', off.validate(), { info });
   t.strictSame([cache.get('huge'), off.get('any')], [undefined, undefined]);
@@ -194,8 +213,11 @@ const off = new AnswerCache(undefined);
 
 t.test('a request that the cache answers is still authorised, limited and recorded', async (t) => {
   const ended: EndedRequest[] = [];
-const time: { aheadSeconds: number } = { aheadSeconds: 0 };
-  const clock = { ...systemClock, now: () => ({ seconds: systemClock.now().seconds + time.aheadSeconds, nanoseconds: 0 }) };
+  const time: { aheadSeconds: number } = { aheadSeconds: 0 };
+  const clock = {
+    ...systemClock,
+    now: () => ({ seconds: systemClock.now().seconds + time.aheadSeconds, nanoseconds: 0 }),
+  };
   const rig = await AccessRig.open(t, {
     // The allowance of a rate is never renewed.
     clock: { ...clock, monotonicMs: () => 0 },
@@ -204,15 +226,18 @@ const time: { aheadSeconds: number } = { aheadSeconds: 0 };
   });
   const late = { Condition: { DateGreaterThan: { 'aws:CurrentTime': new Date(Date.now() + 600_000).toISOString() } } };
   const reader = await rig.user('reader', allow('s3:GetObject'), deny('s3:GetObject', late));
-const stranger = await rig.user('stranger');
+  const stranger = await rig.user('stranger');
   await rig.configure(
     'policy',
-    policyOf(allow('s3:GetObject', toEveryone), deny('s3:GetObject', { ...toEveryone, Principal: { AWS: 'arn:aws:iam:::user/stranger' } })),
+    policyOf(
+      allow('s3:GetObject', toEveryone),
+      deny('s3:GetObject', { ...toEveryone, Principal: { AWS: 'arn:aws:iam:::user/stranger' } }),
+    ),
   );
   await rig.objects.put(KEY, 'content');
   await rig.objects.pool.namespace.idle();
   const counted = countOpens(rig.objects.store);
-const wanted = { Bucket, Key: KEY };
+  const wanted = { Bucket, Key: KEY };
   const { ETag, Body } = await reader.getObject(wanted);
   t.equal(await Body?.transformToString(), 'content');
   t.equal(await (await reader.getObject({ ...wanted, Range: 'bytes=3-' })).Body?.transformToString(), 'tent');

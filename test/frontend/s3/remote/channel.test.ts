@@ -97,10 +97,22 @@ t.test('an error keeps what decides the answer to an S3 client', async (t) => {
   ];
   const essence = (error: OperatingError): unknown => {
     const { s3Code, status, message, fields, headers } = asS3Error(error);
-    return [error.constructor.name, Object.entries(error), error.message, summaryOf(error), s3Code, status, message, fields, headers];
+    return [
+      error.constructor.name,
+      Object.entries(error),
+      error.message,
+      summaryOf(error),
+      s3Code,
+      status,
+      message,
+      fields,
+      headers,
+    ];
   };
   const pair = new Pair((number) => Promise.reject(errors[number] ?? new Error('no such error')));
-  const arrived = errors.map((_, number) => pair.worker.call('run', number).catch((error: unknown) => essence(error as OperatingError)));
+  const arrived = errors.map((_, number) =>
+    pair.worker.call('run', number).catch((error: unknown) => essence(error as OperatingError)),
+  );
   await pair.tick(2);
   t.strictSame(await Promise.all(arrived), errors.map(essence));
 });

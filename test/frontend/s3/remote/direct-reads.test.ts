@@ -33,7 +33,7 @@ async function open(t: Test) {
 t.test('any range of a file with holes, inline data and overwritten blobs is right', async (t) => {
   const { link, write, reader, isReleased } = await open(t);
   const random = seededRandom(1);
-const expected = Buffer.concat([CONTENT], 1000 * KiB);
+  const expected = Buffer.concat([CONTENT], 1000 * KiB);
   for (let count = 0; count <= 40; count++) {
     const data = pattern(1 + random.below(count % 4 === 0 ? 30 * KiB : 500), count);
     const offset = count === 40 ? expected.length - data.length : random.below(expected.length - data.length);
@@ -60,7 +60,7 @@ const expected = Buffer.concat([CONTENT], 1000 * KiB);
 t.test('a read keeps its version while the mount overwrites the file (I5)', async (t) => {
   const { rig, write, reader, isReleased } = await open(t);
   const object = await reader();
-const pieces: Buffer[] = [];
+  const pieces: Buffer[] = [];
   for await (const piece of object.read(0, CONTENT.length)) {
     if (pieces.push(Buffer.from(piece)) > 1) continue;
     await write(0, pattern(CONTENT.length, 2));
@@ -76,7 +76,7 @@ t.test('an unreadable blob fails the read, and leaves nothing pinned', async (t)
   const { rig, reader, isReleased } = await open(t);
   const { storage } = rig.pool;
   const read = storage.read.bind(storage);
-const object = await reader();
+  const object = await reader();
   let reads = 0;
   storage.read = (...wanted) => (++reads === 3 ? Promise.reject(new OperatingError('EIO', 'lost')) : read(...wanted));
   t.equal(await codeOf(() => contentOfReader(object)), 'EIO');
@@ -87,7 +87,9 @@ const object = await reader();
 t.test('readers beyond the budget use the cache, and a dead worker releases all', async (t) => {
   const { rig, link, reader } = await open(t);
   const object = await reader();
-  for (let count = 0; count < DIRECT_PIECES_MAX / DIRECT_PIECES_AHEAD; count++) await object.read(0, CONTENT.length).next();
+  for (let count = 0; count < DIRECT_PIECES_MAX / DIRECT_PIECES_AHEAD; count++) {
+    await object.read(0, CONTENT.length).next();
+  }
   t.equal(link.counts.directPieces.get(''), DIRECT_PIECES_MAX);
   t.ok((await contentOfReader(object)).equals(CONTENT));
   t.equal(link.counts.directPieces.get(''), DIRECT_PIECES_MAX);

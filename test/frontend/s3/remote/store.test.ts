@@ -5,7 +5,12 @@ import { systemClock } from '../../../../src/base/async/clock.js';
 import { Semaphore } from '../../../../src/base/async/semaphore.js';
 import { KiB } from '../../../../src/base/limits.js';
 import { remoteSource, sourceMethods } from '../../../../src/cluster/partitions/remote-source.js';
-import { RECHECKS_MAX, SETTINGS_ROWS_AT_A_TIME, SLAB_BYTES, SLABS_MAX } from '../../../../src/frontend/s3/remote/limits.js';
+import {
+  RECHECKS_MAX,
+  SETTINGS_ROWS_AT_A_TIME,
+  SLAB_BYTES,
+  SLABS_MAX,
+} from '../../../../src/frontend/s3/remote/limits.js';
 import type { BucketName } from '../../../../src/frontend/s3/remote/protocol.js';
 import { SettingsFeed } from '../../../../src/frontend/s3/remote/settings.js';
 import type { Place } from '../../../../src/frontend/s3/remote/shared-memory.js';
@@ -38,7 +43,9 @@ t.test('a request that follows a change of the settings waits for it (I11)', asy
   link.held = [];
   await rig.store.accounts.edit((edit) => edit.deleteKey(KEY.id));
   await rig.store.buckets.configure(rig.bucket, 'policy', 'new');
-  const seen = remote.refresh()?.then(() => [remote.accounts.accessKey(KEY.id), remote.buckets.get('photos')?.settings.get('policy')]);
+  const seen = remote
+    .refresh()
+    ?.then(() => [remote.accounts.accessKey(KEY.id), remote.buckets.get('photos')?.settings.get('policy')]);
   await settle();
   t.ok(remote.accounts.accessKey(KEY.id), 'the copy is outdated');
   link.release();
@@ -48,18 +55,24 @@ t.test('a request that follows a change of the settings waits for it (I11)', asy
   await remote.buckets.delete(rig.bucket);
   t.equal(remote.buckets.get('photos'), undefined, 'the settings precede the answer');
   await remote.buckets.create({ name: 'photos', owner: 'main', creator: owner });
-  t.equal(await reasonOf(remote.head(rig.bucket, 'a')), 'NoSuchBucket', 'a request for the old bucket does not reach the new one');
+  t.equal(
+    await reasonOf(remote.head(rig.bucket, 'a')),
+    'NoSuchBucket',
+    'a request for the old bucket does not reach the new one',
+  );
 });
 
 t.test('a new worker gets its settings in parts, and serves only when it has all', async (t) => {
   const rig = await BucketRig.open(t);
   const { accounts } = rig.store;
   const count = SETTINGS_ROWS_AT_A_TIME + 10;
-  await accounts.edit((edit) => Array.from({ length: count }, (_, number) => edit.putUser({ ...USER, name: `u${number}` })));
+  await accounts.edit((edit) =>
+    Array.from({ length: count }, (_, number) => edit.putUser({ ...USER, name: `u${number}` })),
+  );
   const link = new LinkedStore(rig.store, systemClock);
   t.teardown(() => link.kill());
   const held: Buffer[] = [];
-link.held = held;
+  link.held = held;
   const users = link.remote.refresh()?.then(() => link.remote.accounts.users().length);
   await until(() => held.length === 2);
   link.held = held.splice(0, 1);
@@ -74,7 +87,11 @@ link.held = held;
   feed.next(0);
   await rig.store.buckets.configure(rig.bucket, 'tags', 'a=b');
   accounts.users = () => [];
-  t.match(feed.next(1).rows, { length: 1, 0: ['buckets', 'photos'] }, 'a change of a bucket does not look at the accounts');
+  t.match(
+    feed.next(1).rows,
+    { length: 1, 0: ['buckets', 'photos'] },
+    'a change of a bucket does not look at the accounts',
+  );
 });
 
 t.test('a change is made only on the metadata that the worker has checked', async (t) => {
@@ -87,7 +104,9 @@ t.test('a change is made only on the metadata that the worker has checked', asyn
     link.remote.updateMetadata(rig.bucket, 'a', new Map([['meta.mine', value]]), undefined, (metadata) => {
       seen.push(metadata.get('meta.n'));
       if (seen.at(-1) === refused) throw new Error('denied');
-      if (interruptions-- > 0) rivals.push(rig.store.updateMetadata(rig.bucket, 'a', new Map([['meta.n', String(rivals.length + 1)]])));
+      if (interruptions-- > 0) {
+        rivals.push(rig.store.updateMetadata(rig.bucket, 'a', new Map([['meta.n', String(rivals.length + 1)]])));
+      }
     });
   t.equal(await update('first', 1), true);
   t.strictSame(seen.splice(0), ['0', '1']);
@@ -104,9 +123,9 @@ t.test('a wrong handle, place or range fails only its call', async (t) => {
   await rig.put('a', LARGE);
   const bucket: BucketName = ['photos', rig.bucket.directory, 'main'];
   const reader = 1001;
-const range = 1002;
-const draft = 1003;
-const unknown = 1004;
+  const range = 1002;
+  const draft = 1003;
+  const unknown = 1004;
   await channel.call('open', bucket, 'a', undefined, reader, 'handle');
   await channel.call('beginRange', reader, range, 0, 10);
   await channel.call('draft', draft, [bucket, 'b', LARGE.length, undefined, undefined, undefined]);
@@ -160,7 +179,7 @@ const unknown = 1004;
 t.test('the owner releases all that a dead worker held (I10)', async (t) => {
   const { rig, link } = await open(t);
   const { remote } = link;
-const { bucket, pool } = rig;
+  const { bucket, pool } = rig;
   await rig.put('read', LARGE);
   const reader = must(await remote.open(bucket, 'read', undefined, 'read'), 'it was put');
   t.ok((await contentOfReader(reader)).equals(LARGE));
@@ -190,10 +209,14 @@ const { bucket, pool } = rig;
 
 t.test('a dead worker is released although its copies from another partition wait for each other', async (t) => {
   const rig = await BucketRig.open(t);
-const slots = new Semaphore(1);
+  const slots = new Semaphore(1);
   await rig.put('large', LARGE);
   const source = { bucket: rig.bucket, store: remoteSource(sourceMethods(rig.store), slots) };
-  const link = new LinkedStore(rig.store, systemClock, { exist: async () => true, buckets: async () => [], source: async () => source });
+  const link = new LinkedStore(rig.store, systemClock, {
+    exist: async () => true,
+    buckets: async () => [],
+    source: async () => source,
+  });
   const named: BucketName = [rig.bucket.name, rig.bucket.directory, rig.bucket.owner, true];
   await Promise.race([1, 2, 3].map((handle) => link.channel.call('open', named, 'large', undefined, handle, 'handle')));
   await link.kill();

@@ -8,7 +8,9 @@ import { FakeProvider } from './fake-provider.js';
 const clientId = '12-ab.apps.example';
 const redirectUri = 'http://127.0.0.1/sso/callback';
 const idp = await FakeProvider.start(t);
-idp.metadata = Object.fromEntries(['authorization', 'token', 'userinfo'].map((name) => [`${name}_endpoint`, `${idp.issuer}/${name}`]));
+idp.metadata = Object.fromEntries(
+  ['authorization', 'token', 'userinfo'].map((name) => [`${name}_endpoint`, `${idp.issuer}/${name}`]),
+);
 Object.assign(idp.metadata, { id_token_signing_alg_values_supported: ['ES256'] });
 
 async function signIn(claims: object, change: Partial<SettingsChange> = {}) {
@@ -20,12 +22,19 @@ async function signIn(claims: object, change: Partial<SettingsChange> = {}) {
   const { state, nonce } = Object.fromEntries(new URL(url).searchParams);
   idp.fault = (response) => {
     const { url: path, headers } = response.req;
-const json = { 'content-type': 'application/json' };
-    const tokens = { token_type: 'Bearer', access_token: 'a', id_token: idp.token({ aud: clientId, nonce, ...claims }) };
-    if (path === '/realm/userinfo') response.writeHead(401, { 'www-authenticate': 'Bearer error="invalid_token"' }).end();
-    else if (headers.authorization === `Basic ${btoa(`${clientId}:top-se_cr~et`)}`)
+    const json = { 'content-type': 'application/json' };
+    const tokens = {
+      token_type: 'Bearer',
+      access_token: 'a',
+      id_token: idp.token({ aud: clientId, nonce, ...claims }),
+    };
+    if (path === '/realm/userinfo') {
+      response.writeHead(401, { 'www-authenticate': 'Bearer error="invalid_token"' }).end();
+    } else if (headers.authorization === `Basic ${btoa(`${clientId}:top-se_cr~et`)}`) {
       response.writeHead(200, json).end(JSON.stringify(tokens));
-    else response.writeHead(401, json).end('{"error": "invalid_client"}');
+    } else {
+      response.writeHead(401, json).end('{"error": "invalid_client"}');
+    }
   };
   return finishSignIn(provider, clock, { redirectUri, flow, query: `?state=${state}&code=c` });
 }
@@ -38,7 +47,10 @@ t.test('a provider need not decode the credentials of the client', async (t) => 
 t.test('a refusal at userinfo matters only if the rights could depend on it', async (t) => {
   const claims = { groups: undefined, roles: ['read-write'] };
   t.same((await signIn(claims, { groupsClaim: '', policyClaim: 'roles' })).get('roles'), ['read-write']);
-  await t.rejects(signIn(claims, { policyClaim: 'roles' }), { message: /lacks the claim "groups"/, hint: /--groups-claim/ });
+  await t.rejects(signIn(claims, { policyClaim: 'roles' }), {
+    message: /lacks the claim "groups"/,
+    hint: /--groups-claim/,
+  });
   await t.rejects(signIn(claims, { groupsClaim: '' }), { message: /lacks the claim "policy"/ });
 });
 

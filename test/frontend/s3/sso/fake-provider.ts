@@ -1,4 +1,7 @@
-/** A provider on the loopback address that only publishes keys. A test makes any token with it, and can make it misbehave. */
+/**
+ * A provider on the loopback address that only publishes keys. A test makes any token with it, and can make it
+ * misbehave.
+ */
 import { generateKeyPairSync, sign, type KeyObject } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
@@ -7,7 +10,8 @@ import type { Teardown } from '../../../support/pool.js';
 
 export const CLIENT = 'ostraka';
 
-export const newKey = (): { publicKey: KeyObject; privateKey: KeyObject } => generateKeyPairSync('ec', { namedCurve: 'P-256' });
+export const newKey = (): { publicKey: KeyObject; privateKey: KeyObject } =>
+  generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
 export const signerOf =
   (key: KeyObject) =>
@@ -41,7 +45,15 @@ export class FakeProvider {
   /** Returns a valid token of "alice" in the group "staff", unless the arguments change that. */
   token(claims: object = {}, header: object = {}, signer = signerOf((this.keys[0] ?? newKey()).privateKey)): string {
     const now = Math.floor(Date.now() / 1000);
-    const usual = { iss: this.issuer, aud: CLIENT, sub: 'id-1', iat: now, exp: now + 600, preferred_username: 'alice', groups: ['staff'] };
+    const usual = {
+      iss: this.issuer,
+      aud: CLIENT,
+      sub: 'id-1',
+      iat: now,
+      exp: now + 600,
+      preferred_username: 'alice',
+      groups: ['staff'],
+    };
     const signed = `${encoded({ alg: 'ES256', kid: this.keys[0]?.kid, ...header })}.${encoded({ ...usual, ...claims })}`;
     return `${signed}.${signer(Buffer.from(signed)).toString('base64url')}`;
   }
@@ -50,10 +62,12 @@ export class FakeProvider {
     this.asked.push(path);
     if (this.fault !== undefined) return this.fault(response);
     // Like Kubernetes, it offers its keys only under this type.
-    if (path === '/realm/keys' && response.req.headers.accept?.includes('application/jwk-set+json') !== true)
+    if (path === '/realm/keys' && response.req.headers.accept?.includes('application/jwk-set+json') !== true) {
       return void response.writeHead(406).end();
+    }
     const keys = this.keys.map(({ kid, publicKey }) => ({ ...publicKey.export({ format: 'jwk' }), kid }));
-    const document = path === '/realm/keys' ? { keys } : { issuer: this.issuer, jwks_uri: `${this.issuer}/keys`, ...this.metadata };
+    const document =
+      path === '/realm/keys' ? { keys } : { issuer: this.issuer, jwks_uri: `${this.issuer}/keys`, ...this.metadata };
     response.setHeader('content-type', 'application/json').end(JSON.stringify(document));
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Runs oidc-provider, a certified OpenID provider, with TLS and a private CA. Its name is localhost, so a browser takes it for another site
- * than a console on 127.0.0.1. Its sign-in page is replaced, because the package's own loads fonts from the internet.
+ * Runs oidc-provider, a certified OpenID provider, with TLS and a private CA. Its name is localhost, so a browser takes
+ * it for another site than a console on 127.0.0.1. Its sign-in page is replaced, because the package's own loads fonts
+ * from the internet.
  */
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
@@ -19,7 +20,11 @@ export const CLIENT_ID = 'ostraka';
 export const CLIENT_SECRET = 'a secret with +, % and : in it';
 export const SCOPES = 'openid profile groups';
 
-const GROUPS: Readonly<Record<string, readonly string[]>> = { alice: ['staff'], olga: ['storage-admins'], mallory: ['visitors'] };
+const GROUPS: Readonly<Record<string, readonly string[]>> = {
+  alice: ['staff'],
+  olga: ['storage-admins'],
+  mallory: ['visitors'],
+};
 const FORM =
   '<!doctype html><title>Provider</title><link rel="icon" href="data:,">' +
   '<form><label>Login <input name="login"></label><button>Continue</button></form><a href="?cancel">Cancel</a>';
@@ -47,18 +52,34 @@ export class RealProvider {
   ) {
     this.issuer = `https://localhost:${(server.address() as AddressInfo).port}`;
     this.caFile = join(folder, 'cert');
-this.secretFile = join(folder, 'secret');
+    this.secretFile = join(folder, 'secret');
     this.#answer = this.#create();
-    server.on('request', (request, response) => void (this.isDown ? response.destroy() : this.#answer(request, response)));
+    server.on(
+      'request',
+      (request, response) => void (this.isDown ? response.destroy() : this.#answer(request, response)),
+    );
   }
 
   static async start(t: Teardown, options: RealProviderOptions): Promise<RealProvider> {
     const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
     t.teardown(() => rm(folder, { recursive: true, force: true }));
     const key = join(folder, 'key');
-const cert = join(folder, 'cert');
+    const cert = join(folder, 'cert');
     const subject = ['-subj', '/CN=localhost', '-addext', 'subjectAltName=DNS:localhost'];
-    await run('openssl', ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', ...subject, '-keyout', key, '-out', cert]);
+    await run('openssl', [
+      'req',
+      '-x509',
+      '-newkey',
+      'rsa:2048',
+      '-nodes',
+      '-days',
+      '2',
+      ...subject,
+      '-keyout',
+      key,
+      '-out',
+      cert,
+    ]);
     await writeFile(join(folder, 'secret'), `${CLIENT_SECRET}\n`);
     const server = createServer({ key: await readFile(key), cert: await readFile(cert) }).listen(0, '127.0.0.1');
     t.teardown(() => {
@@ -92,7 +113,13 @@ const cert = join(folder, 'cert');
   #create(): (request: IncomingMessage, response: ServerResponse) => Promise<void> {
     const { consoles, groupsInToken } = this.options;
     const provider = new Provider(this.issuer, {
-      clients: [{ client_id: CLIENT_ID, client_secret: CLIENT_SECRET, redirect_uris: consoles.map((origin) => `${origin}/sso/callback`) }],
+      clients: [
+        {
+          client_id: CLIENT_ID,
+          client_secret: CLIENT_SECRET,
+          redirect_uris: consoles.map((origin) => `${origin}/sso/callback`),
+        },
+      ],
       jwks: { keys: [generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ format: 'jwk' })] },
       cookies: { keys: ['the key of the cookies'] },
       pkce: { required: () => true },
@@ -110,12 +137,17 @@ const cert = join(folder, 'cert');
     return async (request, response) => {
       const { pathname, searchParams } = new URL(request.url ?? '', this.issuer);
       if (!pathname.startsWith('/interaction/')) return serve(request, response);
-      if (searchParams.has('cancel')) return provider.interactionFinished(request, response, { error: 'access_denied' });
+      if (searchParams.has('cancel')) {
+        return provider.interactionFinished(request, response, { error: 'access_denied' });
+      }
       if (!searchParams.has('login')) return void response.setHeader('content-type', 'text/html').end(FORM);
       const accountId = `id-of-${searchParams.get('login')}`;
       const grant = new provider.Grant({ accountId, clientId: CLIENT_ID });
       grant.addOIDCScope(SCOPES);
-      return provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } });
+      return provider.interactionFinished(request, response, {
+        login: { accountId },
+        consent: { grantId: await grant.save() },
+      });
     };
   }
 }

@@ -16,7 +16,17 @@ import type { Provider } from '../../../../src/engine/namespace/api/accounts.js'
 import { AccessRig, allow, deny, policyOf } from '../access/fixture.js';
 import { codeOf } from '../operations/fixture.js';
 import { mutate, until } from '../server-rig.js';
-import { assuming, callSts, EARLY, LATE, putRole, replyOf, shiftedClock, type Parameters, type StsReply } from '../sts/fixture.js';
+import {
+  assuming,
+  callSts,
+  EARLY,
+  LATE,
+  putRole,
+  replyOf,
+  shiftedClock,
+  type Parameters,
+  type StsReply,
+} from '../sts/fixture.js';
 import { CLIENT, FakeProvider, newKey, signerOf } from './fake-provider.js';
 
 const Bucket = 'photos';
@@ -42,23 +52,33 @@ const stranger = await FakeProvider.start(t);
 const ISSUER = idp.issuer.replace('http://', '');
 await rig.objects.put('a');
 
-const putGroup = (name: string, ...policies: string[]): Promise<unknown> => accounts.edit((edit) => edit.putGroup({ name, policies }));
+const putGroup = (name: string, ...policies: string[]): Promise<unknown> =>
+  accounts.edit((edit) => edit.putGroup({ name, policies }));
 const putPolicy = (name: string, ...statements: object[]): Promise<unknown> =>
   accounts.edit((edit) => edit.putPolicy({ name, document: policyOf(...statements) }));
 
 /** Adds the provider, or resets its settings and the keys that the server has kept. */
 function configure(change: Partial<SettingsChange> = {}): Promise<Provider> {
   const settings = changedSettings(defaultSettings('corp', idp.issuer), { name: 'corp', clientId: CLIENT, ...change });
-  const secrets = accounts.provider('corp')?.secrets ?? { clientSecret: SECRET, tokenSecret: systemRandom.bytes(32).join() };
+  const secrets = accounts.provider('corp')?.secrets ?? {
+    clientSecret: SECRET,
+    tokenSecret: systemRandom.bytes(32).join(),
+  };
   return accounts.edit((edit) => edit.putProvider({ name: 'corp', settings, sealed: secrets, secrets }));
 }
 
 async function exchange(token: string, more: Parameters = {}): Promise<StsReply> {
-  const body = new URLSearchParams({ Action: 'AssumeRoleWithWebIdentity', Version: '2011-06-15', WebIdentityToken: token, ...more });
+  const body = new URLSearchParams({
+    Action: 'AssumeRoleWithWebIdentity',
+    Version: '2011-06-15',
+    WebIdentityToken: token,
+    ...more,
+  });
   return replyOf(await fetch(rig.url, { method: 'POST', body }));
 }
 
-const outcome = async (claims: object = {}, more?: Parameters): Promise<string> => (await exchange(idp.token(claims), more)).outcome;
+const outcome = async (claims: object = {}, more?: Parameters): Promise<string> =>
+  (await exchange(idp.token(claims), more)).outcome;
 const signIn = async (claims: object = {}, more?: Parameters): Promise<S3> =>
   rig.client((await exchange(idp.token(claims), more)).credentials);
 const get = (client: S3, Key = 'a'): Promise<string> =>
@@ -76,12 +96,22 @@ t.beforeEach(() => configure());
 t.test('a token gives credentials with the policies of its groups, and the audit log names the person', async (t) => {
   const reply = await exchange(`${idp.token({ email: 'alice@example.com' })}\n`);
   const fields = ['SubjectFromWebIdentityToken', 'Audience', 'Provider', 'Arn'].map(reply.field);
-  t.same(fields, ['id-1', CLIENT, `arn:aws:iam::000000000000:oidc-provider/${ISSUER}`, 'arn:aws:iam::000000000000:user/sso:corp:id-1']);
+  t.same(fields, [
+    'id-1',
+    CLIENT,
+    `arn:aws:iam::000000000000:oidc-provider/${ISSUER}`,
+    'arn:aws:iam::000000000000:user/sso:corp:id-1',
+  ]);
   const client = rig.client(reply.credentials);
   t.same(await rights(client), READS);
   t.equal((await callSts(rig, client, 'GetSessionToken')).outcome, 'AccessDenied', 'they cannot prolong themselves');
   await until(() => ended.length === 4);
-  const person = { user: 'sso:corp:alice', access_key: 'sso:corp:id-1', session_key: reply.credentials.accessKeyId, result: 'ok' };
+  const person = {
+    user: 'sso:corp:alice',
+    access_key: 'sso:corp:id-1',
+    session_key: reply.credentials.accessKeyId,
+    result: 'ok',
+  };
   const lines = ended.slice(0, 2).map((request) => requestLine(request, '', () => false));
   t.match(lines, [
     { ...person, operation: 'AssumeRoleWithWebIdentity' },
@@ -94,7 +124,11 @@ t.test('a token with a wrong issuer, audience, signature, algorithm or time is r
   const { publicKey } = must(idp.keys[0], 'there is a key');
   const hmac = (key: string) => (data: Buffer) => createHmac('sha256', key).update(data).digest();
   const own = must(stranger.keys[0], 'there is a key');
-  const pointers = { jku: `${stranger.issuer}/keys`, x5u: `${stranger.issuer}/keys`, jwk: own.publicKey.export({ format: 'jwk' }) };
+  const pointers = {
+    jku: `${stranger.issuer}/keys`,
+    x5u: `${stranger.issuer}/keys`,
+    jwk: own.publicKey.export({ format: 'jwk' }),
+  };
   const [head, , signature] = idp.token().split('.');
   const cases: [string, string, RegExp][] = [
     ['another issuer', stranger.token(), /not from a provider/],
@@ -104,8 +138,16 @@ t.test('a token with a wrong issuer, audience, signature, algorithm or time is r
     ['another audience', idp.token({ aud: 'other', azp: CLIENT }), /claim .*aud/],
     ['no audience', idp.token({ aud: undefined }), /claim .*aud/],
     ['another key', idp.token({}, {}, signerOf(own.privateKey)), /no valid signature/],
-    ['a key that the token names', idp.token({}, { ...pointers, kid: pointers.jku }, signerOf(own.privateKey)), /no valid signature/],
-    ['altered claims', `${head}.${idp.token({ groups: ['writers'] }).split('.')[1]}.${signature}`, /no valid signature/],
+    [
+      'a key that the token names',
+      idp.token({}, { ...pointers, kid: pointers.jku }, signerOf(own.privateKey)),
+      /no valid signature/,
+    ],
+    [
+      'altered claims',
+      `${head}.${idp.token({ groups: ['writers'] }).split('.')[1]}.${signature}`,
+      /no valid signature/,
+    ],
     ['the algorithm none', idp.token({}, { alg: 'none' }, () => Buffer.alloc(0)), /must be signed with/],
     [
       'HS256 with the public key',
@@ -132,37 +174,64 @@ t.test('a token with a wrong issuer, audience, signature, algorithm or time is r
 });
 
 t.test('odd claims and damaged tokens crash nothing', async (t) => {
-  const odd = { sub: '\ud800\n'.repeat(100), preferred_username: { a: [] }, groups: [null, 1, ['x'], '__proto__', 'staff'], policy: true };
+  const odd = {
+    sub: '\ud800\n'.repeat(100),
+    preferred_username: { a: [] },
+    groups: [null, 1, ['x'], '__proto__', 'staff'],
+    policy: true,
+  };
   t.same(await rights(await signIn(odd)), READS);
   const random = seededRandom(1);
-const { credentials } = await exchange(idp.token());
+  const { credentials } = await exchange(idp.token());
   const outcomes = new Set<string>();
-  for (let i = 0; i < 30; i++) outcomes.add((await exchange(mutate(random, Buffer.from(idp.token().slice(0, -4))).toString())).outcome);
+  for (let i = 0; i < 30; i++) {
+    outcomes.add((await exchange(mutate(random, Buffer.from(idp.token().slice(0, -4))).toString())).outcome);
+  }
   t.same(
     [...outcomes].filter((each) => each !== 'ValidationError'),
     ['InvalidIdentityToken'],
   );
   const { sessionToken: text } = credentials;
   const flipped = `${text.slice(0, 40)}${text[40] === 'A' ? 'B' : 'A'}${text.slice(41)}`;
-  for (const sessionToken of [flipped, text.slice(0, 30), 'web.', (await exchange(idp.token())).credentials.sessionToken])
+  for (const sessionToken of [
+    flipped,
+    text.slice(0, 30),
+    'web.',
+    (await exchange(idp.token())).credentials.sessionToken,
+  ]) {
     t.equal(await get(rig.client({ ...credentials, sessionToken })), 'InvalidToken');
+  }
 });
 
 t.test('claims name groups and policies', async (t) => {
-  t.same([await outcome({ groups: ['other', '/other/staff'] }), await outcome({ groups: undefined })], ['AccessDenied', 'AccessDenied']);
+  t.same(
+    [await outcome({ groups: ['other', '/other/staff'] }), await outcome({ groups: undefined })],
+    ['AccessDenied', 'AccessDenied'],
+  );
   t.same(await rights(await signIn({ groups: ['/staff', 'writers'] })), BOTH);
   t.same(await rights(await signIn({ groups: [], policy: 'unknown, writeonly' })), WRITES);
   await putPolicy('minio-readwrite', allow('s3:PutObject'));
-  t.same(await rights(await signIn({ groups: [], policy: 'readwrite' })), WRITES, 'an imported policy goes before the built-in one');
+  t.same(
+    await rights(await signIn({ groups: [], policy: 'readwrite' })),
+    WRITES,
+    'an imported policy goes before the built-in one',
+  );
   const many = Array.from({ length: 200 }, () => crypto.randomUUID());
-  await configure({ groupsClaim: 'realm.roles', policyClaim: '', groupMap: [{ value: many[7] ?? '', group: 'writers' }] });
+  await configure({
+    groupsClaim: 'realm.roles',
+    policyClaim: '',
+    groupMap: [{ value: many[7] ?? '', group: 'writers' }],
+  });
   t.same(await rights(await signIn({ realm: { roles: many }, policy: 'admin' })), WRITES);
   await configure({ groupMap: [{ value: '*', group: 'staff' }] });
   t.same(await rights(await signIn({ groups: undefined })), READS);
   await putPolicy('home', allow('s3:PutObject', { Resource: 'arn:aws:s3:::photos/${jwt:preferred_username}/*' }));
   const alice = await signIn({ policy: 'home' });
-const star = await signIn({ policy: 'home', preferred_username: '*' });
-  t.same([await put(alice, 'alice/x'), await put(alice, 'bob/x'), await put(star, 'alice/x')], ['none', 'AccessDenied', 'AccessDenied']);
+  const star = await signIn({ policy: 'home', preferred_username: '*' });
+  t.same(
+    [await put(alice, 'alice/x'), await put(alice, 'bob/x'), await put(star, 'alice/x')],
+    ['none', 'AccessDenied', 'AccessDenied'],
+  );
 });
 
 t.test('a mapped group cannot be deleted, and its persons are refused if it is lost', async (t) => {
@@ -172,9 +241,15 @@ t.test('a mapped group cannot be deleted, and its persons are refused if it is l
     accounts.edit((edit) => edit.deleteGroup('barred')),
     { code: 'EBUSY', message: /mapped by provider "corp"/ },
   );
-  const lost = { group: (name: string) => (name === 'barred' ? undefined : accounts.group(name)), policy: () => undefined };
+  const lost = {
+    group: (name: string) => (name === 'barred' ? undefined : accounts.group(name)),
+    policy: () => undefined,
+  };
   const admits = (...groups: string[]): boolean =>
-    hasRights(lost, userOf(lost, must(accounts.provider('corp'), 'it exists'), new Map(Object.entries({ sub: 'id-1', groups }))));
+    hasRights(
+      lost,
+      userOf(lost, must(accounts.provider('corp'), 'it exists'), new Map(Object.entries({ sub: 'id-1', groups }))),
+    );
   t.same([admits('staff', 'unknown'), admits('staff', 'barred')], [true, false]);
 });
 
@@ -183,17 +258,22 @@ t.test('a person is neither the stored user nor another person of the same name'
   await local.createBucket({ Bucket: 'of-local' });
   const named = (sub: string): Promise<S3> => signIn({ sub, groups: [], policy: 'own-buckets' });
   const person = await named('alice');
-const namesake = await named('id-2');
+  const namesake = await named('id-2');
   await person.createBucket({ Bucket: 'of-person' });
   const lists = (client: S3): Promise<string[]> =>
     Promise.all(['of-local', 'of-person'].map((Bucket) => codeOf(client.listObjects({ Bucket }))));
-  t.same([await lists(local), await lists(person), await lists(namesake)], [READS, WRITES, ['AccessDenied', 'AccessDenied']]);
+  t.same(
+    [await lists(local), await lists(person), await lists(namesake)],
+    [READS, WRITES, ['AccessDenied', 'AccessDenied']],
+  );
   await putRole(rig, 'of-alice', { policies: ['admin'], trustedUsers: ['alice'] });
   t.equal(await outcome({ sub: 'alice' }, assuming('of-alice')), 'AccessDenied');
 });
 
 t.test('durations and session policies', async (t) => {
-  const durations = await Promise.all(['899', '43200', '43201'].map((DurationSeconds) => outcome({}, { DurationSeconds })));
+  const durations = await Promise.all(
+    ['899', '43200', '43201'].map((DurationSeconds) => outcome({}, { DurationSeconds })),
+  );
   t.same(durations, ['ValidationError', 'ok', 'ValidationError']);
   t.same(await rights(await signIn({ policy: 'read-write' }, { Policy: policyOf(allow('s3:PutObject')) })), WRITES);
   t.equal(await outcome({}, { Policy: '{' }), 'MalformedPolicyDocument');
@@ -214,15 +294,26 @@ t.test("a role's trust policy decides who may assume it", async (t) => {
       Condition,
     };
   };
-  const trust = (...statements: object[]): Promise<void> => accounts.edit((edit) => edit.setTrustPolicy('job', policyOf(...statements)));
-  const jobs = statement('Allow', { StringLike: { [`${ISSUER}:sub`]: 'job:*' }, StringEquals: { [`${ISSUER}:aud`]: CLIENT } });
+  const trust = (...statements: object[]): Promise<void> =>
+    accounts.edit((edit) => edit.setTrustPolicy('job', policyOf(...statements)));
+  const jobs = statement('Allow', {
+    StringLike: { [`${ISSUER}:sub`]: 'job:*' },
+    StringEquals: { [`${ISSUER}:aud`]: CLIENT },
+  });
   await putRole(rig, 'job', { policies: ['write-only'], trustedGroups: ['writers'] });
   await trust(jobs);
   const job = assuming('job');
   const client = await signIn({ sub: 'job:1' }, job);
   t.same(await rights(client), WRITES, "the role's policies replace those of the groups");
-  t.equal((await callSts(rig, client, 'GetCallerIdentity')).field('Arn'), 'arn:aws:sts::000000000000:assumed-role/job/job');
-  const refused = [await outcome({}, job), await outcome({ sub: 'job:1', azp: 'other' }, job), await outcome({}, assuming('absent'))];
+  t.equal(
+    (await callSts(rig, client, 'GetCallerIdentity')).field('Arn'),
+    'arn:aws:sts::000000000000:assumed-role/job/job',
+  );
+  const refused = [
+    await outcome({}, job),
+    await outcome({ sub: 'job:1', azp: 'other' }, job),
+    await outcome({}, assuming('absent')),
+  ];
   t.same(refused, ['AccessDenied', 'AccessDenied', 'AccessDenied']);
   t.equal(await outcome({ sub: 'job:1' }, { ...job, DurationSeconds: '3601' }), 'ValidationError');
   t.equal(await outcome({ groups: 'writers' }, job), 'ok', 'a trusted group counts too');
@@ -233,7 +324,11 @@ t.test("a role's trust policy decides who may assume it", async (t) => {
   );
   const robot = { sub: 'job:2', azp: 'robot', groups: 'writers' };
   await trust({ ...jobs, Condition: undefined });
-  t.same([await outcome({}, job), await outcome(robot, job)], ['ok', 'AccessDenied'], 'another client needs a condition');
+  t.same(
+    [await outcome({}, job), await outcome(robot, job)],
+    ['ok', 'AccessDenied'],
+    'another client needs a condition',
+  );
   await trust(statement('Allow', { StringEquals: { 'jwt:sub': 'job:2' } }));
   t.equal(await outcome(robot, job), 'ok');
   await trust({ ...jobs, Principal: { Federated: 'other.example' }, Condition: undefined });
@@ -241,8 +336,15 @@ t.test("a role's trust policy decides who may assume it", async (t) => {
   await trust(jobs);
   await accounts.edit((edit) => edit.deleteRole('job'));
   await putRole(rig, 'job', { policies: ['write-only'] });
-  t.same([await put(client), await outcome({ sub: 'job:1' }, job)], ['InvalidToken', 'AccessDenied'], 'a new role inherits nothing');
-  t.throws(() => parseTrustPolicy(policyOf(statement('Deny', { StringEquals: { 'other.example:sub': 'a' } }))), /not supported/);
+  t.same(
+    [await put(client), await outcome({ sub: 'job:1' }, job)],
+    ['InvalidToken', 'AccessDenied'],
+    'a new role inherits nothing',
+  );
+  t.throws(
+    () => parseTrustPolicy(policyOf(statement('Deny', { StringEquals: { 'other.example:sub': 'a' } }))),
+    /not supported/,
+  );
   t.throws(() => parseTrustPolicy(policyOf({ ...jobs, Principal: '*' })), /must name one provider/);
   t.throws(() => parseTrustPolicy(policyOf({ ...jobs, Action: 'sts:AssumeRole' })), /Action must be/);
 });
@@ -250,14 +352,17 @@ t.test("a role's trust policy decides who may assume it", async (t) => {
 t.test('a removal takes effect at once on credentials and on sessions of the console', async (t) => {
   const sessions = new Sessions(accounts, clock, systemRandom);
   const enter = (...groups: string[]): string =>
-    sessions.signInPerson(must(accounts.provider('corp'), 'it exists'), new Map(Object.entries({ sub: 'id-1', groups }))).cookie;
+    sessions.signInPerson(
+      must(accounts.provider('corp'), 'it exists'),
+      new Map(Object.entries({ sub: 'id-1', groups })),
+    ).cookie;
   const roles = (...cookies: string[]): unknown[] => cookies.map((cookie) => sessions.find(cookie)?.role);
   await putPolicy('no-reads', deny('s3:GetObject'));
   await putGroup('guests');
   await configure({ adminGroups: ['admins'] });
   const barred = await signIn({ policy: 'no-reads' });
-const guest = await signIn({ groups: ['staff', 'guests'] });
-const plain = await signIn();
+  const guest = await signIn({ groups: ['staff', 'guests'] });
+  const plain = await signIn();
   const cookies = [enter('admins'), enter('guests'), enter('staff')];
   t.same(roles(...cookies), ['operator', 'user', 'user']);
   t.throws(() => enter('other'), /no group and no policy/);
@@ -272,7 +377,11 @@ const plain = await signIn();
   await accounts.edit((edit) => edit.deleteProvider('corp'));
   t.same([await get(plain), await outcome()], ['InvalidToken', 'InvalidIdentityToken']);
   await configure();
-  t.same([await get(plain), ...roles(...cookies)], ['InvalidToken', undefined, undefined, undefined], 'a new provider revives nothing');
+  t.same(
+    [await get(plain), ...roles(...cookies)],
+    ['InvalidToken', undefined, undefined, undefined],
+    'a new provider revives nothing',
+  );
 });
 
 t.test('new keys are fetched, but not for every unknown one', async (t) => {
@@ -332,8 +441,9 @@ t.test('the settings of a provider are checked', async (t) => {
   t.equal(issuerOf('https://login.example/a/.well-known/openid-configuration'), 'https://login.example/a');
   t.throws(() => issuerOf('http://login.example'), /does not use https/);
   t.equal(issuerOf('http://login.example/', { allowHttp: true }), 'http://login.example');
-  for (const address of ['login.example', 'https://a:b@login.example', 'https://login.example/?a', 'https://['])
+  for (const address of ['login.example', 'https://a:b@login.example', 'https://login.example/?a', 'https://[']) {
     t.throws(() => issuerOf(address), /not a valid address/);
+  }
   t.throws(
     () => issuerOf('https://login.example', { ca: '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----' }),
     /not a certificate/,
@@ -348,15 +458,21 @@ t.test('a token of another client, or without all its groups, gets nothing', asy
     { client_id: 'other' },
     { _claim_names: { groups: 'src1' } },
     { hasgroups: true },
-  ])
+  ]) {
     t.equal(await outcome({ policy: 'read-only', ...claims }), 'AccessDenied', JSON.stringify(claims));
-  for (const claims of [{ azp: CLIENT }, { azp: 'known' }, { _claim_names: { address: 'src1' } }]) t.equal(await outcome(claims), 'ok');
+  }
+  for (const claims of [{ azp: CLIENT }, { azp: 'known' }, { _claim_names: { address: 'src1' } }]) {
+    t.equal(await outcome(claims), 'ok');
+  }
 });
 
 t.test('the namespace of a pod is a claim', async (t) => {
   await configure({ groupsClaim: 'kubernetes.io.namespace' });
   t.same(
-    [await outcome({ 'kubernetes.io': { namespace: 'staff' } }), await outcome({ 'kubernetes.io': { namespace: 'dev' } })],
+    [
+      await outcome({ 'kubernetes.io': { namespace: 'staff' } }),
+      await outcome({ 'kubernetes.io': { namespace: 'dev' } }),
+    ],
     ['ok', 'AccessDenied'],
   );
 });

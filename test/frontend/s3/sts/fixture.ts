@@ -13,7 +13,11 @@ export interface StsReply {
   readonly outcome: string;
   /** Returns the text of an element. */
   readonly field: (name: string) => string;
-  readonly credentials: { readonly accessKeyId: string; readonly secretAccessKey: string; readonly sessionToken: string };
+  readonly credentials: {
+    readonly accessKeyId: string;
+    readonly secretAccessKey: string;
+    readonly sessionToken: string;
+  };
 }
 
 export interface StsOptions {
@@ -24,7 +28,10 @@ export interface StsOptions {
   readonly alter?: (body: string) => string;
 }
 
-/** A session of 900 seconds that begins at EARLY has expired at LATE. The server accepts the real time in a signature at both. */
+/**
+ * A session of 900 seconds that begins at EARLY has expired at LATE. The server accepts the real time in a signature at
+ * both.
+ */
 export const EARLY = -500;
 export const LATE = 500;
 
@@ -38,7 +45,10 @@ export function shiftedClock(): Clock & { offsetSeconds: number } {
   };
 }
 
-export const assuming = (role: string): Parameters => ({ RoleArn: `arn:aws:iam::000000000000:role/${role}`, RoleSessionName: 'job' });
+export const assuming = (role: string): Parameters => ({
+  RoleArn: `arn:aws:iam::000000000000:role/${role}`,
+  RoleSessionName: 'job',
+});
 
 export function putRole(rig: AccessRig, name: string, fields: Partial<Role>): Promise<Role> {
   const role = { name, policies: [], trustedUsers: [], trustedGroups: [], sessionSecondsMax: 3600, ...fields };
@@ -48,7 +58,11 @@ export function putRole(rig: AccessRig, name: string, fields: Partial<Role>): Pr
 export async function replyOf(response: Response): Promise<StsReply> {
   const text = await response.text();
   const field = (name: string): string => new RegExp(`<${name}>([^<]*)</${name}>`).exec(text)?.[1] ?? '';
-  const credentials = { accessKeyId: field('AccessKeyId'), secretAccessKey: field('SecretAccessKey'), sessionToken: field('SessionToken') };
+  const credentials = {
+    accessKeyId: field('AccessKeyId'),
+    secretAccessKey: field('SecretAccessKey'),
+    sessionToken: field('SessionToken'),
+  };
   return { status: response.status, text, outcome: response.ok ? 'ok' : field('Code'), field, credentials };
 }
 
@@ -66,8 +80,12 @@ export async function callSts(
   const content = method === 'GET' ? { query: parameters } : { body: form };
   const unsigned = { host, 'content-type': 'application/x-www-form-urlencoded; charset=utf-8' };
   const request = { method, protocol, hostname, path: '/', headers: unsigned, ...content };
-  const { headers } = await (await client.config.signer()).sign(request, { signingService: service, signingRegion: region });
+  const { headers } = await (
+    await client.config.signer()
+  ).sign(request, { signingService: service, signingRegion: region });
   return replyOf(
-    await (method === 'GET' ? fetch(`${rig.url}/?${form}`, { headers }) : fetch(rig.url, { method, headers, body: alter(form) })),
+    await (method === 'GET'
+      ? fetch(`${rig.url}/?${form}`, { headers })
+      : fetch(rig.url, { method, headers, body: alter(form) })),
   );
 }

@@ -16,7 +16,16 @@ import type { AccountEdit } from '../../../../src/engine/namespace/api/accounts.
 import { AccessRig, allow, deny, policyOf } from '../access/fixture.js';
 import { codeOf } from '../operations/fixture.js';
 import { mutate, until } from '../server-rig.js';
-import { assuming, callSts, putRole, replyOf, shiftedClock, type Parameters, type StsOptions, type StsReply } from './fixture.js';
+import {
+  assuming,
+  callSts,
+  putRole,
+  replyOf,
+  shiftedClock,
+  type Parameters,
+  type StsOptions,
+  type StsReply,
+} from './fixture.js';
 
 const Bucket = 'photos';
 const Key = 'a';
@@ -33,19 +42,27 @@ await putRole(rig, 'reader', reader);
 const assume = (more: Parameters = {}, options?: StsOptions): Promise<StsReply> =>
   callSts(rig, ann, 'AssumeRole', { ...assuming('reader'), ...more }, options);
 const clientOf = async (reply: Promise<StsReply>): Promise<S3> => rig.client((await reply).credentials);
-const get = (client: S3): Promise<string> => codeOf(client.getObject({ Bucket, Key }).then(({ Body }) => Body?.transformToString()));
+const get = (client: S3): Promise<string> =>
+  codeOf(client.getObject({ Bucket, Key }).then(({ Body }) => Body?.transformToString()));
 const put = (client: S3): Promise<string> => codeOf(client.putObject({ Bucket, Key: 'new', Body: 'x' }));
-const outcomeOf = async (url: string, init?: RequestInit): Promise<string> => (await replyOf(await fetch(url, init))).outcome;
+const outcomeOf = async (url: string, init?: RequestInit): Promise<string> =>
+  (await replyOf(await fetch(url, init))).outcome;
 const presign = (client: S3): Promise<string> => getSignedUrl(client, new GetObjectCommand({ Bucket, Key }));
 const policyArn = (name: string): string => `arn:aws:iam::000000000000:policy/${name}`;
 
 t.test("a role replaces the user's policies, and a session token keeps them", async (t) => {
   const reply = await assume();
-  t.match(reply.text, /^<\?xml.*\n<AssumeRoleResponse xmlns="https:\/\/sts.amazonaws.com\/doc\/2011-06-15\/"><AssumeRoleResult><Cred/);
+  t.match(
+    reply.text,
+    /^<\?xml.*\n<AssumeRoleResponse xmlns="https:\/\/sts.amazonaws.com\/doc\/2011-06-15\/"><AssumeRoleResult><Cred/,
+  );
   t.match(reply.credentials.accessKeyId, /^ASIA[A-Z2-7]{16}$/);
   const role = rig.client(reply.credentials);
-const session = await clientOf(callSts(rig, ann, 'GetSessionToken', {}, { method: 'GET' }));
-  t.same([await get(role), await put(role), await get(session), await put(session)], ['none', 'AccessDenied', 'AccessDenied', 'none']);
+  const session = await clientOf(callSts(rig, ann, 'GetSessionToken', {}, { method: 'GET' }));
+  t.same(
+    [await get(role), await put(role), await get(session), await put(session)],
+    ['none', 'AccessDenied', 'AccessDenied', 'none'],
+  );
   const arns = await Promise.all(
     [ann, session, role].map(async (client) => (await callSts(rig, client, 'GetCallerIdentity')).field('Arn')),
   );
@@ -53,9 +70,15 @@ const session = await clientOf(callSts(rig, ann, 'GetSessionToken', {}, { method
   t.same(arns, [user, user, 'arn:aws:sts::000000000000:assumed-role/reader/job']);
   t.equal(reply.field('Arn'), arns[2]);
   await putRole(rig, 'other', { trustedUsers: ['ann'] });
-  for (const client of [role, session])
-    for (const [action, parameters] of [['AssumeRole', assuming('other')] as const, ['GetSessionToken', {}] as const])
-      t.equal((await callSts(rig, client, action, parameters)).outcome, 'AccessDenied', 'temporary credentials obtain no further ones');
+  for (const client of [role, session]) {
+    for (const [action, parameters] of [['AssumeRole', assuming('other')] as const, ['GetSessionToken', {}] as const]) {
+      t.equal(
+        (await callSts(rig, client, action, parameters)).outcome,
+        'AccessDenied',
+        'temporary credentials obtain no further ones',
+      );
+    }
+  }
 });
 
 t.test('durations', async (t) => {
@@ -78,7 +101,9 @@ t.test('durations', async (t) => {
 t.test('bad requests get the errors of STS', async (t) => {
   const random = seededRandom(1);
   const noise = Array.from({ length: 1900 }, () => String.fromCharCode(0x4e00 + random.below(20_000))).join('');
-  const eleven = Object.fromEntries(Array.from({ length: 11 }, (_, i) => [`PolicyArns.member.${i + 1}.arn`, policyArn('admin')]));
+  const eleven = Object.fromEntries(
+    Array.from({ length: 11 }, (_, i) => [`PolicyArns.member.${i + 1}.arn`, policyArn('admin')]),
+  );
   const cases: [Parameters, string, RegExp, StsOptions?][] = [
     [{ DurationSeconds: '899' }, 'ValidationError', /from 900 to 7200/],
     [{ DurationSeconds: '7201' }, 'ValidationError', /from 900 to 7200/],
@@ -108,20 +133,35 @@ t.test('bad requests get the errors of STS', async (t) => {
   const stranger = rig.client({ accessKeyId: 'UNKNOWN', secretAccessKey: 'x' });
   t.match(await callSts(rig, stranger, 'GetCallerIdentity'), { status: 403, outcome: 'InvalidClientTokenId' });
   const { host, hostname, protocol } = new URL(rig.url);
-  const request = { method: 'GET', protocol, hostname, path: '/', headers: { host, 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD' } };
+  const request = {
+    method: 'GET',
+    protocol,
+    hostname,
+    path: '/',
+    headers: { host, 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD' },
+  };
   const signer = await ann.config.signer();
   const list = async (signingService: string): Promise<string> =>
     outcomeOf(rig.url, { headers: (await signer.sign(request, { signingService })).headers });
-  t.same([await list('s3'), await list('sts')], ['ok', 'AuthorizationHeaderMalformed'], 'S3 refuses a signature for STS');
+  t.same(
+    [await list('s3'), await list('sts')],
+    ['ok', 'AuthorizationHeaderMalformed'],
+    'S3 refuses a signature for STS',
+  );
 });
 
 t.test('a policy can allow a role, with conditions', async (t) => {
   const Condition = { StringEquals: { 'sts:ExternalId': 'id-1', 'sts:RoleSessionName': '${aws:username}' } };
   const ben = await rig.user('ben', allow('sts:AssumeRole', { Resource: assuming('reader').RoleArn, Condition }));
-  const ask = (more: Parameters): Promise<StsReply> => callSts(rig, ben, 'AssumeRole', { ...assuming('reader'), ...more });
+  const ask = (more: Parameters): Promise<StsReply> =>
+    callSts(rig, ben, 'AssumeRole', { ...assuming('reader'), ...more });
   t.equal((await ask({ RoleSessionName: 'ben' })).outcome, 'AccessDenied');
   t.equal((await ask({ ExternalId: 'id-1' })).outcome, 'AccessDenied');
-  t.equal(await get(await clientOf(ask({ RoleSessionName: 'ben', ExternalId: 'id-1' }))), 'none', 'its session needs no trust');
+  t.equal(
+    await get(await clientOf(ask({ RoleSessionName: 'ben', ExternalId: 'id-1' }))),
+    'none',
+    'its session needs no trust',
+  );
 });
 
 t.test('session policies only narrow', async (t) => {
@@ -130,20 +170,29 @@ t.test('session policies only narrow', async (t) => {
     return [await get(client), await codeOf(client.listObjectsV2({ Bucket })), await put(client)];
   };
   const denied = 'AccessDenied';
-  t.same(await outcomes({ Policy: policyOf(allow(['s3:GetObject', 's3:PutObject', 'sts:GetCallerIdentity'])) }), ['none', denied, denied]);
+  t.same(await outcomes({ Policy: policyOf(allow(['s3:GetObject', 's3:PutObject', 'sts:GetCallerIdentity'])) }), [
+    'none',
+    denied,
+    denied,
+  ]);
   t.same(await outcomes({ Policy: policyOf(deny('s3:GetObject')), 'PolicyArns.member.1.arn': policyArn('admin') }), [
     denied,
     'none',
     denied,
   ]);
-  await accounts.edit((edit) => edit.putPolicy({ name: 'long', document: policyOf(allow('s3:GetObject')).padEnd(5000) }));
+  await accounts.edit((edit) =>
+    edit.putPolicy({ name: 'long', document: policyOf(allow('s3:GetObject')).padEnd(5000) }),
+  );
   const client = await clientOf(assume({ 'PolicyArns.member.1.arn': policyArn('long') }));
   t.same([await get(client), await codeOf(client.listObjectsV2({ Bucket }))], ['none', denied]);
   await accounts.edit((edit) => edit.putPolicy({ name: 'long', document: policyOf(allow('s3:ListBucket')) }));
   t.equal(await get(client), denied, 'a change of a stored policy applies at once');
   await accounts.edit((edit) => edit.deletePolicy('long'));
   t.equal(await get(client), 'InvalidToken');
-  t.equal(await put(await clientOf(callSts(rig, ann, 'GetSessionToken', { Policy: policyOf(allow('s3:GetObject')) }))), denied);
+  t.equal(
+    await put(await clientOf(callSts(rig, ann, 'GetSessionToken', { Policy: policyOf(allow('s3:GetObject')) }))),
+    denied,
+  );
 });
 
 t.test('every way to sign takes a token', async (t) => {
@@ -162,19 +211,34 @@ t.test('every way to sign takes a token', async (t) => {
   const v2 = (date: string): string =>
     createHmac('sha1', secret).update(`GET\n\n\n${date}\nx-amz-security-token:${token}\n/photos/a`).digest('base64');
   const date = new Date().toUTCString();
-const Expires = String(clock.now().seconds + 3600);
+  const Expires = String(clock.now().seconds + 3600);
   const headers = { date, 'x-amz-security-token': token, authorization: `AWS ${id}:${v2(date)}` };
   t.equal(await outcomeOf(`${rig.url}/photos/a`, { headers }), 'ok');
-  const query = new URLSearchParams({ AWSAccessKeyId: id, Expires, Signature: v2(Expires), 'x-amz-security-token': token });
+  const query = new URLSearchParams({
+    AWSAccessKeyId: id,
+    Expires,
+    Signature: v2(Expires),
+    'x-amz-security-token': token,
+  });
   for (const signed of [`${rig.url}/photos/a?${query.toString()}`, await presign(rig.client(credentials))]) {
     t.equal(await outcomeOf(signed), 'ok');
     const { outcome, text } = await replyOf(await fetch(signed.replace('/a?', '/b?')));
     t.same([outcome, text.includes(token), text.includes('[token]')], ['SignatureDoesNotMatch', false, true]);
   }
-  t.equal(await get(rig.client({ accessKeyId: id, secretAccessKey: secret })), 'InvalidAccessKeyId', 'the key needs its token');
+  t.equal(
+    await get(rig.client({ accessKeyId: id, secretAccessKey: secret })),
+    'InvalidAccessKeyId',
+    'the key needs its token',
+  );
   t.equal(await get(rig.client({ ...credentials, secretAccessKey: 'secret of ann' })), 'SignatureDoesNotMatch');
-  t.equal(await get(rig.client({ ...credentials, sessionToken: (await assume()).credentials.sessionToken })), 'InvalidToken');
-  t.equal(await get(rig.client({ accessKeyId: ANN, secretAccessKey: 'secret of ann', sessionToken: token })), 'InvalidToken');
+  t.equal(
+    await get(rig.client({ ...credentials, sessionToken: (await assume()).credentials.sessionToken })),
+    'InvalidToken',
+  );
+  t.equal(
+    await get(rig.client({ accessKeyId: ANN, secretAccessKey: 'secret of ann', sessionToken: token })),
+    'InvalidToken',
+  );
 });
 
 t.test('a revocation ends a session and its URLs on the next request', async (t) => {
@@ -211,7 +275,8 @@ t.test('a revocation ends a session and its URLs on the next request', async (t)
 });
 
 t.test('a token cannot be damaged or altered', async (t) => {
-  const { accessKeyId: id, sessionToken: token } = (await assume({ Policy: policyOf(allow('s3:ListBucket')) })).credentials;
+  const { accessKeyId: id, sessionToken: token } = (await assume({ Policy: policyOf(allow('s3:ListBucket')) }))
+    .credentials;
   const keyring = new Keyring(accounts);
   const find = (text: string): string => {
     try {
@@ -225,10 +290,17 @@ t.test('a token cannot be damaged or altered', async (t) => {
   const damaged = Array.from({ length: 3000 }, () => mutate(random, Buffer.from(token)).toString('latin1'));
   t.same(new Set(damaged.filter((text) => text !== token && text !== '').map(find)), new Set(['InvalidToken']));
   const [keyPart, packed = '', mac] = token.split('.');
-  const claims = { ...(JSON.parse(inflateRawSync(Buffer.from(packed, 'base64url')).toString()) as object), policy: undefined };
+  const claims = {
+    ...(JSON.parse(inflateRawSync(Buffer.from(packed, 'base64url')).toString()) as object),
+    policy: undefined,
+  };
   t.equal(find([keyPart, deflateRawSync(JSON.stringify(claims)).toString('base64url'), mac].join('.')), 'InvalidToken');
   const opened = must(openToken(accounts, token), 'the token is valid');
-  t.equal(find(issueToken({ ...opened.key, tokenSecret: opened.key.secret }, opened.claims).text), 'InvalidToken', "the key's secret");
+  t.equal(
+    find(issueToken({ ...opened.key, tokenSecret: opened.key.secret }, opened.claims).text),
+    'InvalidToken',
+    "the key's secret",
+  );
   const old = { ...opened.key, tokenSecret: '' };
   t.equal(openToken({ accessKey: () => old }, token), undefined);
   const restore = t.capture(rig.served.accounts, 'accessKey', () => old).restore;
@@ -240,12 +312,15 @@ t.test('the audit log names the role, and holds no credentials', async (t) => {
   const { credentials } = await assume({ RoleSessionName: 'audited' });
   await get(rig.client(credentials));
   await assume({ ...assuming('absent'), RoleSessionName: 'audited' });
-  const lines = (): object[] => ended.map((request) => requestLine(request, '', () => true)).filter(({ session }) => session === 'audited');
+  const lines = (): object[] =>
+    ended.map((request) => requestLine(request, '', () => true)).filter(({ session }) => session === 'audited');
   await until(() => lines().length === 3);
   const common = { user: 'ann', access_key: ANN, role: 'reader', session_key: credentials.accessKeyId, result: 'ok' };
   const refused = { operation: 'AssumeRole', role: 'absent', result: 'denied', reason: 'the role does not exist' };
   t.match(lines(), [{ ...common, operation: 'AssumeRole' }, { ...common, operation: 'GetObject' }, refused]);
-  t.notOk([credentials.secretAccessKey, credentials.sessionToken].some((secret) => JSON.stringify(lines()).includes(secret)));
+  t.notOk(
+    [credentials.secretAccessKey, credentials.sessionToken].some((secret) => JSON.stringify(lines()).includes(secret)),
+  );
 });
 
 t.test('STS is subject to the limits on load', async (t) => {

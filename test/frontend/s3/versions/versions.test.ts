@@ -27,7 +27,9 @@ const put = async (Bucket: string, Body: string, key = Key): Promise<string> =>
 /** Returns the status and the headers of a call that must fail. */
 async function refusal(call: Promise<unknown>): Promise<unknown> {
   const error: unknown = await call.catch((thrown: unknown) => thrown);
-  return error instanceof S3ServiceException ? { status: error.$response?.statusCode, ...error.$response?.headers } : 'no refusal';
+  return error instanceof S3ServiceException
+    ? { status: error.$response?.statusCode, ...error.$response?.headers }
+    : 'no refusal';
 }
 
 t.test('versions and delete markers', async (t) => {
@@ -47,13 +49,22 @@ t.test('versions and delete markers', async (t) => {
   const deleted = await s3.deleteObject(object);
   t.equal(deleted.DeleteMarker, true);
   const marker = { ...object, VersionId: deleted.VersionId };
-  const markerHeaders = { 'x-amz-delete-marker': 'true', 'x-amz-version-id': deleted.VersionId, 'last-modified': /GMT$/ };
+  const markerHeaders = {
+    'x-amz-delete-marker': 'true',
+    'x-amz-version-id': deleted.VersionId,
+    'last-modified': /GMT$/,
+  };
   t.match(await refusal(s3.headObject(object)), { status: 404, ...markerHeaders });
   t.match(await refusal(s3.getObject(marker)), { status: 405, allow: 'DELETE', ...markerHeaders });
   t.equal(await codeOf(s3.putObjectTagging({ ...marker, Tagging: { TagSet: [] } })), 'MethodNotAllowed');
-  t.equal(await codeOf(s3.copyObject({ ...object, CopySource: `${Bucket}/${Key}?versionId=${marker.VersionId}` })), 'InvalidRequest');
+  t.equal(
+    await codeOf(s3.copyObject({ ...object, CopySource: `${Bucket}/${Key}?versionId=${marker.VersionId}` })),
+    'InvalidRequest',
+  );
   t.equal(await codeOf(s3.getObject({ ...object, VersionId: '001fffffffffffff' })), 'NoSuchVersion');
-  for (const VersionId of ['x', '0'.repeat(16)]) t.equal(await codeOf(s3.deleteObject({ ...object, VersionId })), 'InvalidArgument');
+  for (const VersionId of ['x', '0'.repeat(16)]) {
+    t.equal(await codeOf(s3.deleteObject({ ...object, VersionId })), 'InvalidArgument');
+  }
   t.equal(await rig.text(Key, { Bucket, VersionId: 'null' }), 'before');
   t.has(await s3.deleteObject(marker), { DeleteMarker: true, VersionId: marker.VersionId });
   t.has(await s3.headObject(object), { VersionId: first, ContentLength: 5 }, 'removing the marker undeletes the key');
@@ -63,7 +74,8 @@ t.test('versions and delete markers', async (t) => {
   t.equal((await s3.putObject({ ...object, Body: 'suspended' })).VersionId, undefined);
   t.equal(await rig.text(Key, { Bucket, VersionId: 'null' }), 'suspended');
   const remove = async (...versions: (string | undefined)[]): Promise<unknown> =>
-    (await s3.deleteObjects({ Bucket, Delete: { Objects: versions.map((VersionId) => ({ Key, VersionId })) } })).Deleted;
+    (await s3.deleteObjects({ Bucket, Delete: { Objects: versions.map((VersionId) => ({ Key, VersionId })) } }))
+      .Deleted;
   t.same(await remove(undefined), [{ Key, DeleteMarker: true, DeleteMarkerVersionId: 'null' }]);
   t.equal(await codeOf(s3.deleteBucket({ Bucket })), 'BucketNotEmpty');
   t.same(await remove(first, 'null'), [
@@ -77,7 +89,7 @@ t.test('each operation acts on the version that it names', async (t) => {
   const Bucket = await versioned('named');
   const object = { Bucket, Key };
   const VersionId = await put(Bucket, 'old');
-const newer = await put(Bucket, 'newer');
+  const newer = await put(Bucket, 'newer');
   const old = { ...object, VersionId };
   const TagSet = [{ Key: 'k', Value: 'v' }];
   t.has(await s3.putObjectTagging({ ...old, Tagging: { TagSet } }), { VersionId });
@@ -91,13 +103,21 @@ const newer = await put(Bucket, 'newer');
   const CopySource = `${Bucket}/${Key}?versionId=${VersionId}`;
   const copy = await s3.copyObject({ ...object, CopySource });
   t.equal(copy.CopySourceVersionId, VersionId);
-  t.has(await s3.headObject(object), { VersionId: must(copy.VersionId, 'a copy has a version'), ETag }, 'a copy to its own key restores');
+  t.has(
+    await s3.headObject(object),
+    { VersionId: must(copy.VersionId, 'a copy has a version'), ETag },
+    'a copy to its own key restores',
+  );
   const upload = { ...object, UploadId: (await s3.createMultipartUpload(object)).UploadId };
   const part = await s3.uploadPartCopy({ ...upload, PartNumber: 1, CopySource: `${Bucket}/${Key}?versionId=${newer}` });
   t.equal(part.CopySourceVersionId, newer);
   const completion = { ...upload, MultipartUpload: { Parts: [{ PartNumber: 1, ETag: part.CopyPartResult?.ETag }] } };
   const completed = must((await s3.completeMultipartUpload(completion)).VersionId, 'a completion has a version');
-  t.equal((await s3.completeMultipartUpload(completion)).VersionId, completed, 'a repeated completion makes no version');
+  t.equal(
+    (await s3.completeMultipartUpload(completion)).VersionId,
+    completed,
+    'a repeated completion makes no version',
+  );
   t.equal(await rig.text(Key, { Bucket, VersionId: completed }), 'newer');
 
   const create = (): Promise<string> => codeOf(s3.putObject({ ...object, Body: '', IfNoneMatch: '*' }));
@@ -137,24 +157,43 @@ t.test('a listing of versions has the same items with any page size', async (t) 
 
 t.test('a lock is refused where it would not be enforced', async (t) => {
   const plain = await versioned('plain');
-const Bucket = await versioned('strict', true);
+  const Bucket = await versioned('strict', true);
   const mode = 'x-amz-object-lock-mode';
-const until = 'x-amz-object-lock-retain-until-date';
-const hold = 'x-amz-object-lock-legal-hold';
+  const until = 'x-amz-object-lock-retain-until-date';
+  const hold = 'x-amz-object-lock-legal-hold';
   const good = { [mode]: 'COMPLIANCE', [until]: '2131-05-17T02:00:00.1234567+02:00' };
   const send = (headers: Record<string, string>, bucket = Bucket): Promise<string> =>
     rig.raw({ method: 'PUT', path: `/${bucket}/${Key}`, headers });
   t.same([await send(good, plain), await send({ [hold]: 'ON' }, plain)], ['InvalidRequest', 'InvalidRequest']);
   t.equal(await send({ [hold]: 'OFF' }, plain), 'none');
-  const dates = ['', '2131-05-17', '2131-05-17T00:00:00', '2131-02-30T00:00:00Z', '2001-01-01T00:00:00Z', '9999-12-31T23:00:00-05:00'];
-  for (const bad of [...dates.map((date) => ({ [until]: date })), { [mode]: '' }, { [mode]: 'FOREVER' }, { [hold]: 'YES' }])
+  const dates = [
+    '',
+    '2131-05-17',
+    '2131-05-17T00:00:00',
+    '2131-02-30T00:00:00Z',
+    '2001-01-01T00:00:00Z',
+    '9999-12-31T23:00:00-05:00',
+  ];
+  for (const bad of [
+    ...dates.map((date) => ({ [until]: date })),
+    { [mode]: '' },
+    { [mode]: 'FOREVER' },
+    { [hold]: 'YES' },
+  ]) {
     t.equal(await send({ ...good, ...bad }), 'InvalidArgument', JSON.stringify(bad));
+  }
   t.equal(await codeOf(s3.headObject({ Bucket, Key })), '404');
   const { UploadId = '' } = await s3.createMultipartUpload({ Bucket, Key });
   const query = { uploadId: UploadId, partNumber: '1' };
   t.equal(await rig.raw({ method: 'PUT', path: `/${Bucket}/${Key}`, query, headers: good }), 'InvalidRequest');
-  t.equal(await codeOf(s3.createBucket({ Bucket: plain, ObjectLockEnabledForBucket: true })), 'BucketAlreadyOwnedByYou');
-  t.equal(await codeOf(s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Suspended' } })), 'InvalidBucketState');
+  t.equal(
+    await codeOf(s3.createBucket({ Bucket: plain, ObjectLockEnabledForBucket: true })),
+    'BucketAlreadyOwnedByYou',
+  );
+  t.equal(
+    await codeOf(s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Suspended' } })),
+    'InvalidBucketState',
+  );
   t.equal(await send(good), 'none');
   t.same((await s3.headObject({ Bucket, Key })).ObjectLockRetainUntilDate, new Date('2131-05-17T00:00:00.123Z'));
 });
@@ -162,10 +201,17 @@ const hold = 'x-amz-object-lock-legal-hold';
 t.test('each way to create an object takes a lock, or else the default', async (t) => {
   const Bucket = await versioned('ways', true);
   const object = { Bucket, Key };
-  const ObjectLockConfiguration = { ObjectLockEnabled: 'Enabled', Rule: { DefaultRetention: { Mode: 'GOVERNANCE', Days: 2 } } } as const;
+  const ObjectLockConfiguration = {
+    ObjectLockEnabled: 'Enabled',
+    Rule: { DefaultRetention: { Mode: 'GOVERNANCE', Days: 2 } },
+  } as const;
   await s3.putObjectLockConfiguration({ Bucket, ObjectLockConfiguration });
   t.has(await s3.getObjectLockConfiguration({ Bucket }), { ObjectLockConfiguration });
-  const own = { ObjectLockMode: 'COMPLIANCE', ObjectLockRetainUntilDate: inDays(1), ObjectLockLegalHoldStatus: 'ON' } as const;
+  const own = {
+    ObjectLockMode: 'COMPLIANCE',
+    ObjectLockRetainUntilDate: inDays(1),
+    ObjectLockLegalHoldStatus: 'ON',
+  } as const;
   const ways: Record<string, (lock: Partial<typeof own>) => Promise<{ VersionId?: string | undefined }>> = {
     put: (lock) => s3.putObject({ ...object, Body: 'x', ...lock }),
     copy: (lock) => s3.copyObject({ ...object, CopySource: `${Bucket}/${Key}`, MetadataDirective: 'REPLACE', ...lock }),
@@ -175,8 +221,14 @@ t.test('each way to create an object takes a lock, or else the default', async (
       return s3.completeMultipartUpload({ ...object, UploadId, MultipartUpload: { Parts: [{ PartNumber: 1, ETag }] } });
     },
     form: async ({ ObjectLockMode: mode, ObjectLockRetainUntilDate: until }) => {
-      const values = { mode: mode ?? '', 'retain-until-date': until?.toISOString() ?? '', 'legal-hold': mode ? 'ON' : 'OFF' };
-      const Fields = Object.fromEntries(Object.entries(values).map(([name, value]) => [`x-amz-object-lock-${name}`, value]));
+      const values = {
+        mode: mode ?? '',
+        'retain-until-date': until?.toISOString() ?? '',
+        'legal-hold': mode ? 'ON' : 'OFF',
+      };
+      const Fields = Object.fromEntries(
+        Object.entries(values).map(([name, value]) => [`x-amz-object-lock-${name}`, value]),
+      );
       const { url, fields } = await createPresignedPost(s3, { ...object, Fields });
       const body = new FormData();
       for (const [name, value] of Object.entries(fields)) body.append(name, value);
@@ -221,7 +273,10 @@ t.test("the operator can keep the owner's key from weakening locks", async (t) =
   await buckets.configure(must(buckets.get(Bucket), Bucket), BYPASS_SETTING, 'admins');
   const setDefault = (client: S3, Days?: number): Promise<unknown> => {
     const Rule = Days === undefined ? undefined : ({ DefaultRetention: { Mode: 'GOVERNANCE', Days } } as const);
-    return client.putObjectLockConfiguration({ Bucket, ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule } });
+    return client.putObjectLockConfiguration({
+      Bucket,
+      ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule },
+    });
   };
   await setDefault(s3, 5);
   await setDefault(s3, 9);
@@ -231,7 +286,8 @@ t.test("the operator can keep the owner's key from weakening locks", async (t) =
     (client) => setDefault(client, 8),
     (client) => setDefault(client),
     (client) => client.putObjectLegalHold({ ...version, LegalHold: { Status: 'OFF' } }),
-    (client) => client.putObjectRetention({ ...version, Retention: { Mode: 'GOVERNANCE', RetainUntilDate: inDays(1) } }),
+    (client) =>
+      client.putObjectRetention({ ...version, Retention: { Mode: 'GOVERNANCE', RetainUntilDate: inDays(1) } }),
     (client) => client.deleteObject(version),
   ];
   for (const step of steps) t.same([await codeOf(step(s3)), await codeOf(step(admin))], ['AccessDenied', 'none']);

@@ -8,8 +8,23 @@ export interface Page {
   readonly body: string;
 }
 
-export async function visitSite(server: string, host: string, path: string, headers: object = {}, method = 'GET'): Promise<Page> {
-  const options = { host: '127.0.0.1', port: new URL(server).port, path, method, headers: { host, ...headers }, agent: false };
-  const response = await new Promise<IncomingMessage>((resolve, reject) => request(options, resolve).on('error', reject).end());
+export async function visitSite(
+  server: string,
+  host: string,
+  path: string,
+  headers: object = {},
+  method = 'GET',
+): Promise<Page> {
+  const options = {
+    host: '127.0.0.1',
+    port: new URL(server).port,
+    path,
+    method,
+    headers: { host, ...headers },
+    agent: false,
+  };
+  const response = await new Promise<IncomingMessage>((resolve, reject) =>
+    request(options, resolve).on('error', reject).end(),
+  );
   return { status: response.statusCode, headers: response.headers, body: await text(response) };
 }

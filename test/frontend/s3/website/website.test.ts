@@ -11,22 +11,34 @@ import { type Page, visitSite } from './visit.js';
 const rig = await ServedRig.open(t);
 const { s3, objects } = rig;
 const server = await startS3Server({
-  store: objects.store, host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false, limits: { failures: 1_000_000 },
-  clock: systemClock, random: systemRandom, log: () => undefined,
+  store: objects.store,
+  host: '127.0.0.1',
+  port: 0,
+  region: 'us-east-1',
+  signatureV2: false,
+  limits: { failures: 1_000_000 },
+  clock: systemClock,
+  random: systemRandom,
+  log: () => undefined,
   websites: { domain: 'sites.test', reserved: () => ['console.test'] },
 });
 
 const HOST = 'photos.sites.test:8080';
 const IndexDocument = { Suffix: 'index.html' };
-const visit = (path: string, headers?: object, method?: string): Promise<Page> => visitSite(server.url, HOST, path, headers, method);
+const visit = (path: string, headers?: object, method?: string): Promise<Page> =>
+  visitSite(server.url, HOST, path, headers, method);
 const configure = (WebsiteConfiguration: WebsiteConfiguration, name = Bucket): Promise<string> =>
   codeOf(s3.putBucketWebsite({ Bucket: name, WebsiteConfiguration }));
-const publish = (Key: string, more: object = {}): Promise<unknown> => s3.putObject({ Bucket, Key, Body: Key, ACL: 'public-read', ...more });
-const redirect = async (path: string): Promise<string> => visit(path).then(({ status, headers }) => `${status} ${headers.location}`);
+const publish = (Key: string, more: object = {}): Promise<unknown> =>
+  s3.putObject({ Bucket, Key, Body: Key, ACL: 'public-read', ...more });
+const redirect = async (path: string): Promise<string> =>
+  visit(path).then(({ status, headers }) => `${status} ${headers.location}`);
 
 t.test('a configuration is validated, returned and removed', async (t) => {
   t.match(await visit('/'), { status: 404, body: '<li>Code: NoSuchWebsiteConfiguration</li>' });
-  const RoutingRules = [{ Condition: { KeyPrefixEquals: ' <a>' }, Redirect: { ReplaceKeyPrefixWith: '', HttpRedirectCode: '307' } }];
+  const RoutingRules = [
+    { Condition: { KeyPrefixEquals: ' <a>' }, Redirect: { ReplaceKeyPrefixWith: '', HttpRedirectCode: '307' } },
+  ];
   const whole = { IndexDocument, ErrorDocument: { Key: '404' }, RoutingRules };
   t.equal(await configure(whole), 'none');
   for (const [wrong, code] of [
@@ -36,10 +48,17 @@ t.test('a configuration is validated, returned and removed', async (t) => {
     [{ RedirectAllRequestsTo: { HostName: 'a.test\r\nSet-Cookie: a=b' } }, 'InvalidArgument'],
     [{ IndexDocument, RoutingRules: [{ Redirect: {} }] }, 'InvalidRequest'],
     [{ IndexDocument, RoutingRules: [{ Redirect: { HttpRedirectCode: '200' } }] }, 'InvalidRequest'],
-    [{ IndexDocument, RoutingRules: [{ Redirect: { ReplaceKeyWith: 'a', ReplaceKeyPrefixWith: 'b' } }] }, 'InvalidRequest'],
-    [{ IndexDocument, RoutingRules: Array.from({ length: 51 }, () => ({ Redirect: { HostName: 'a' } })) }, 'InvalidArgument'],
-  ] satisfies [WebsiteConfiguration, string][])
+    [
+      { IndexDocument, RoutingRules: [{ Redirect: { ReplaceKeyWith: 'a', ReplaceKeyPrefixWith: 'b' } }] },
+      'InvalidRequest',
+    ],
+    [
+      { IndexDocument, RoutingRules: Array.from({ length: 51 }, () => ({ Redirect: { HostName: 'a' } })) },
+      'InvalidArgument',
+    ],
+  ] satisfies [WebsiteConfiguration, string][]) {
     t.equal(await configure(wrong), code, JSON.stringify(wrong).slice(0, 120));
+  }
   t.has(await s3.getBucketWebsite({ Bucket }), whole);
   t.equal(await codeOf(rig.other.deleteBucketWebsite({ Bucket })), 'AccessDenied');
   await s3.deleteBucketWebsite({ Bucket });
@@ -48,7 +67,9 @@ t.test('a configuration is validated, returned and removed', async (t) => {
 
 t.test('pages, folders, ranges and conditions', async (t) => {
   await configure({ IndexDocument });
-  for (const key of ['index.html', 'ä b/index.html', '/evil.test/index.html', '\\evil.test/index.html']) await publish(key);
+  for (const key of ['index.html', 'ä b/index.html', '/evil.test/index.html', '\\evil.test/index.html']) {
+    await publish(key);
+  }
   const home = await visit('/?acl&versionId=%&response-content-type=a', { authorization: 'Basic eDp5' });
   t.match(home, { status: 200, body: /^index.html$/ });
   t.match(await visit('/%C3%A4%20b/'), { status: 200, body: 'ä b/index.html' });
@@ -59,18 +80,32 @@ t.test('pages, folders, ranges and conditions', async (t) => {
   t.match(await visit('/', { 'if-none-match': home.headers.etag }), { status: 304 });
   t.match(await visit('/', { 'if-match': '"other"' }), { status: 412 });
   t.match(await visit('/', {}, 'HEAD'), { status: 200, body: /^$/, headers: { 'content-length': '10' } });
-  for (const method of ['PUT', 'POST', 'DELETE']) t.match(await visit('/index.html', {}, method), { status: 405 }, method);
+  for (const method of ['PUT', 'POST', 'DELETE']) {
+    t.match(await visit('/index.html', {}, method), { status: 405 }, method);
+  }
 });
 
 t.test('a new website refuses what others may not read in the mount, and an earlier one names it', async (t) => {
   const keys = ['.env', 'closed/page'];
   for (const key of keys) await publish(key);
-  for (const path of ['.env', 'closed']) await objects.pool.namespace.setattr(await objects.existing(path), { mode: 0o750 }, root);
+  for (const path of ['.env', 'closed']) {
+    await objects.pool.namespace.setattr(await objects.existing(path), { mode: 0o750 }, root);
+  }
   const statuses = () => Promise.all(keys.map(async (key) => (await visit(`/${key}`)).status));
   t.same(await statuses(), [403, 403]);
   t.equal(await codeOf(s3.headObject({ Bucket, Key: '.env' })), 'none', "a user's own policy allows it");
-  t.equal(await codeOf(rig.other.getObject({ Bucket, Key: '.env' })), 'AccessDenied', 'a signature alone gives no more than a visitor has');
-  await s3.copyObject({ Bucket, Key: '.env', CopySource: `${Bucket}/.env`, MetadataDirective: 'REPLACE', ACL: 'public-read' });
+  t.equal(
+    await codeOf(rig.other.getObject({ Bucket, Key: '.env' })),
+    'AccessDenied',
+    'a signature alone gives no more than a visitor has',
+  );
+  await s3.copyObject({
+    Bucket,
+    Key: '.env',
+    CopySource: `${Bucket}/.env`,
+    MetadataDirective: 'REPLACE',
+    ACL: 'public-read',
+  });
   t.same(await statuses(), [403, 403]);
   await objects.store.buckets.configure(objects.bucket, 'private-files', undefined);
   await configure({ IndexDocument });
@@ -86,10 +121,16 @@ t.test('a new website refuses what others may not read in the mount, and an earl
 
 t.test('a visitor reads only what is public, and errors are pages', async (t) => {
   await s3.putObject({ Bucket, Key: 'secret/index.html', Body: 'hidden' });
-  for (const path of ['/secret/', '/secret', '/absent']) t.match(await visit(path), { status: 403, body: 'Code: AccessDenied' }, path);
+  for (const path of ['/secret/', '/secret', '/absent']) {
+    t.match(await visit(path), { status: 403, body: 'Code: AccessDenied' }, path);
+  }
   await s3.putBucketAcl({ Bucket, ACL: 'public-read' });
   const missing = await visit('/%3Cscript%3E%0D%0A');
-  t.match(missing, { status: 404, headers: { 'content-type': 'text/html' }, body: '<li>Key: &#60;script&#62;&#13;&#10;</li>' });
+  t.match(missing, {
+    status: 404,
+    headers: { 'content-type': 'text/html' },
+    body: '<li>Key: &#60;script&#62;&#13;&#10;</li>',
+  });
   await configure({ IndexDocument, ErrorDocument: { Key: 'secret/index.html' } });
   t.match(await visit('/absent'), { status: 404, body: 'Code: NoSuchKey' });
   await publish('404.html');
@@ -108,8 +149,14 @@ t.test('a visitor reads only what is public, and errors are pages', async (t) =>
 t.test('routing rules and the redirect of all requests', async (t) => {
   const RoutingRules = [
     { Condition: { KeyPrefixEquals: 'old' }, Redirect: { ReplaceKeyPrefixWith: '' } },
-    { Condition: { KeyPrefixEquals: 'safe/' }, Redirect: { Protocol: 'https', ReplaceKeyWith: 'ü\r\n', HttpRedirectCode: '308' } },
-    { Condition: { HttpErrorCodeReturnedEquals: '404' }, Redirect: { HostName: 'app.test', ReplaceKeyPrefixWith: '#!/' } },
+    {
+      Condition: { KeyPrefixEquals: 'safe/' },
+      Redirect: { Protocol: 'https', ReplaceKeyWith: 'ü\r\n', HttpRedirectCode: '308' },
+    },
+    {
+      Condition: { HttpErrorCodeReturnedEquals: '404' },
+      Redirect: { HostName: 'app.test', ReplaceKeyPrefixWith: '#!/' },
+    },
   ] as const;
   await configure({ IndexDocument, RoutingRules: [...RoutingRules] });
   t.equal(await redirect('/old//evil.test/%0D%0A%3F'), `301 http://${HOST}///evil.test/%0D%0A%3F`);
@@ -122,7 +169,8 @@ t.test('routing rules and the redirect of all requests', async (t) => {
 
 t.test("an object's redirect", async (t) => {
   await configure({ IndexDocument });
-  const stored = async (Key: string): Promise<string | undefined> => (await s3.headObject({ Bucket, Key })).WebsiteRedirectLocation;
+  const stored = async (Key: string): Promise<string | undefined> =>
+    (await s3.headObject({ Bucket, Key })).WebsiteRedirectLocation;
   await publish('moved', { WebsiteRedirectLocation: '/there' });
   t.same([await redirect('/moved'), await stored('moved'), await rig.text('moved')], ['301 /there', '/there', 'moved']);
   t.equal(await codeOf(publish('moved', { WebsiteRedirectLocation: 'javascript:1' })), 'InvalidRedirectLocation');
@@ -137,16 +185,24 @@ t.test("an object's redirect", async (t) => {
   t.equal(await stored('parts'), '/whole');
   await s3.putBucketAcl({ Bucket, ACL: 'public-read-write' });
   const body = new FormData();
-  for (const [name, value] of Object.entries({ key: 'form', 'x-amz-website-redirect-location': '/posted', file: new Blob(['a']) }))
+  for (const [name, value] of Object.entries({
+    key: 'form',
+    'x-amz-website-redirect-location': '/posted',
+    file: new Blob(['a']),
+  })) {
     body.append(name, value);
+  }
   await fetch(`${rig.url}/photos`, { method: 'POST', body });
   t.equal(await stored('form'), '/posted');
 });
 
 t.test('CORS rules apply', async (t) => {
-  await s3.putBucketCors({ Bucket, CORSConfiguration: { CORSRules: [{ AllowedMethods: ['GET'], AllowedOrigins: ['http://a.test'] }] } });
+  await s3.putBucketCors({
+    Bucket,
+    CORSConfiguration: { CORSRules: [{ AllowedMethods: ['GET'], AllowedOrigins: ['http://a.test'] }] },
+  });
   const asked = { origin: 'http://a.test' };
-const headers = { 'access-control-allow-origin': 'http://a.test' };
+  const headers = { 'access-control-allow-origin': 'http://a.test' };
   t.match(await visit('/', asked), { status: 200, headers });
   t.match(await visit('/', { ...asked, 'access-control-request-method': 'GET' }, 'OPTIONS'), { status: 200, headers });
 });
@@ -157,11 +213,21 @@ t.test('the host names the bucket, and is never one of the console', async (t) =
     await configure({ RedirectAllRequestsTo: { HostName: 'a.test' } }, name);
   }
   for (const [host, status] of Object.entries({
-    'PHOTOS.sites.test.': 200, 'photos.localhost:1': 200, 'www.blog.test': 301, 'other.test': 404,
-    'console.test:80': 403, 'Console.Test.': 403, localhost: 400, '127.0.0.1': 400, '[::1]': 400, photos: 400, 'sites.test': 400,
+    'PHOTOS.sites.test.': 200,
+    'photos.localhost:1': 200,
+    'www.blog.test': 301,
+    'other.test': 404,
+    'console.test:80': 403,
+    'Console.Test.': 403,
+    localhost: 400,
+    '127.0.0.1': 400,
+    '[::1]': 400,
+    photos: 400,
+    'sites.test': 400,
     'evil.test/.sites.test': 400,
-  }))
+  })) {
     t.match(await visitSite(server.url, host, '/'), { status }, host);
+  }
   t.match(await visitSite(server.url, 'minio.localhost', '/health/live'), { status: 301 });
   await server.close();
 });

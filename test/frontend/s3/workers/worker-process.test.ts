@@ -11,8 +11,8 @@ import { BucketRig } from '../../../engine/objects/fixture.js';
 
 async function spawn(t: Test): Promise<{ worker: WorkerProcess; far: Socket; clock: ManualClock }> {
   const { store } = await BucketRig.open(t);
-const clock = new ManualClock();
-const server = createServer().listen(0, '127.0.0.1');
+  const clock = new ManualClock();
+  const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const socket = connect((server.address() as AddressInfo).port, '127.0.0.1');
   const [far] = (await once(server, 'connection')) as [Socket];

@@ -69,7 +69,7 @@ t.test('a worker that is killed under load', async (t) => {
   const { pool } = s3;
   await s3.client.send(new CreateBucketCommand({ Bucket }));
   const daemon = await pool.pid();
-const empty = await pool.status();
+  const empty = await pool.status();
   const at = (key: string): string => pool.at(Bucket, key);
   const mount = {
     worker: 0,
@@ -80,10 +80,12 @@ const empty = await pool.status();
   for (let round = 0; round < ROUNDS; round++) {
     const [victim = 0] = pids;
     const writers = [new Writer('mount', 300_000, mount)];
-    for (const pid of pids) for (const bytes of SIZES) writers.push(new Writer(`${pid}-${bytes}`, bytes, await Line.to(s3, pid)));
+    for (const pid of pids) {
+      for (const bytes of SIZES) writers.push(new Writer(`${pid}-${bytes}`, bytes, await Line.to(s3, pid)));
+    }
     // The victim also has a draft with stored blobs, and a reader of an object that is deleted.
     const reading = await Line.to(s3, victim);
-const writing = await Line.to(s3, victim);
+    const writing = await Line.to(s3, victim);
     await reading.put('deleted', HUGE);
     const { Body } = await reading.client.send(new GetObjectCommand({ Bucket, Key: 'deleted' }));
     await rm(at('deleted'));
@@ -111,7 +113,11 @@ const writing = await Line.to(s3, victim);
     health: 'good',
     s3: { error: null, workers: { replaced: ROUNDS }, load: { requests: 0 } },
   });
-  t.equal((await openFiles(daemon)).filter((name) => name.includes('ostraka-s3-content')).length, 2, 'the memory of the dead is closed');
+  t.equal(
+    (await openFiles(daemon)).filter((name) => name.includes('ostraka-s3-content')).length,
+    2,
+    'the memory of the dead is closed',
+  );
   for (const key of await readdir(at(''))) await rm(at(key));
   await until('all blobs are freed', async () => (await pool.status()).objects === empty.objects, 120_000);
   await until('the space returns', async () => (await pool.status()).used_bytes < empty.used_bytes + 4 * MiB, 120_000);
@@ -148,14 +154,18 @@ t.test('workers of an encrypted pool that fail, hang, cannot start and lose thei
         [],
       );
       t.equal((await stat(`/proc/${pid}/environ`)).gid, 0);
-      t.equal(Number(await readFile(`/proc/${pid}/oom_score_adj`, 'utf8')), 300, 'the kernel does not prefer to kill the daemon');
+      t.equal(
+        Number(await readFile(`/proc/${pid}/oom_score_adj`, 'utf8')),
+        300,
+        'the kernel does not prefer to kill the daemon',
+      );
     }
   });
 
   await t.test('a TypeError in a handler ends only its worker', async (t) => {
     const [victim = 0, other = 0] = await workerPids(s3);
     const failing = await Line.to(s3, victim);
-const spared = await Line.to(s3, other);
+    const spared = await Line.to(s3, other);
     t.match(await outcomeOf(failing.get('bug!secret-name')), BROKEN);
     t.strictSame([String(await spared.get('a')), await spared.reachesWorker()], ['a', true]);
     t.equal((await replacementOf(s3, victim))[0], other);

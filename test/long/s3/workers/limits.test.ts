@@ -1,9 +1,20 @@
-/** The operator's limits count the two workers of a real daemon together. No case here would reach its limit in one worker alone. */
+/**
+ * The operator's limits count the two workers of a real daemon together. No case here would reach its limit in one
+ * worker alone.
+ */
 import { CreateBucketCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { BURST_MS, FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX } from '../../../../src/frontend/s3/overload/limits.js';
 import { S3Pool } from '../../../support/s3-pool.js';
-import { Bucket, Line, outcomeOf, replacementOf, TWO_WORKERS, untilInFlight, workerPids } from '../../../support/workers/worker-rig.js';
+import {
+  Bucket,
+  Line,
+  outcomeOf,
+  replacementOf,
+  TWO_WORKERS,
+  untilInFlight,
+  workerPids,
+} from '../../../support/workers/worker-rig.js';
 
 const s3 = await S3Pool.create(t, { ...TWO_WORKERS, mounted: false });
 const { pool } = s3;
@@ -23,7 +34,7 @@ await t.test('requests, of which a dead worker keeps none', async (t) => {
   const lines = await limitedTo('key-requests=2');
   const further = [await Line.to(s3, lines[0].worker), await Line.to(s3, lines[1].worker)] as const;
   const cut = lines[0].startPut('a', DATA);
-const held = lines[1].startPut('b', DATA);
+  const held = lines[1].startPut('b', DATA);
   await untilInFlight(s3, 2);
   for (const line of further) t.equal(await outcomeOf(line.put('c', DATA)), 'SlowDown');
   await pool.killPid(lines[0].worker);
@@ -41,8 +52,12 @@ await t.test('connections', async (t) => {
     held.push(line.startPut(`k${held.length}`, DATA));
     await untilInFlight(s3, held.length);
   }
-  for (let count = 0; count < 4; count++)
-    t.match(await outcomeOf(s3.clientFor(s3.credentials).send(new CreateBucketCommand({ Bucket }))), /^(ECONNRESET|EPIPE)$/);
+  for (let count = 0; count < 4; count++) {
+    t.match(
+      await outcomeOf(s3.clientFor(s3.credentials).send(new CreateBucketCommand({ Bucket }))),
+      /^(ECONNRESET|EPIPE)$/,
+    );
+  }
   t.match((await s3.status()).s3?.load, { connections: 8 });
   for (const put of held) t.equal(await put.finish(), 'ok');
 });
@@ -51,7 +66,9 @@ await t.test('the rate', async (t) => {
   const rate = 4;
   const lines = await limitedTo(`key-rate=${rate}`);
   const startMs = performance.now();
-  const outcomes = await Promise.all(lines.flatMap((line) => Array.from({ length: rate }, () => outcomeOf(line.get('missing')))));
+  const outcomes = await Promise.all(
+    lines.flatMap((line) => Array.from({ length: rate }, () => outcomeOf(line.get('missing')))),
+  );
   const allowed = (rate * (BURST_MS + performance.now() - startMs)) / 1000;
   const refused = outcomes.filter((outcome) => outcome === 'SlowDown').length;
   t.ok(outcomes.length - refused <= allowed, `${refused} of ${outcomes.length} are refused`);
@@ -61,8 +78,9 @@ await t.test('failures', async (t) => {
   const [{ worker: first }, { worker: second }] = await limitedTo('address-failures=1');
   const credentials = await s3.createKey('revoked', '--admin');
   const lines: Line[] = [];
-  for (let count = 0; count < FAILURE_BURST_MS / 1000; count++)
+  for (let count = 0; count < FAILURE_BURST_MS / 1000; count++) {
     lines.push(await Line.to(s3, first, credentials), await Line.to(s3, second, credentials));
+  }
   await pool.ostraka(['key', 'delete', pool.name, credentials.accessKeyId]);
   const startMs = performance.now();
   const outcomes = await Promise.all(lines.map((line) => outcomeOf(line.get('missing'))));

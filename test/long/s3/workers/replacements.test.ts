@@ -35,7 +35,11 @@ await t.test('a new worker has the known keys of a provider that is down', async
   const idp = await FakeProvider.start(t);
   await pool.ostraka(['sso', 'add', pool.name, 'corp', '--issuer', idp.issuer, '--client-id', CLIENT]);
   const exchange = async (token = idp.token({ policy: 'own-buckets' })): Promise<string> => {
-    const body = new URLSearchParams({ Action: 'AssumeRoleWithWebIdentity', Version: '2011-06-15', WebIdentityToken: token });
+    const body = new URLSearchParams({
+      Action: 'AssumeRoleWithWebIdentity',
+      Version: '2011-06-15',
+      WebIdentityToken: token,
+    });
     return (await fetch(s3.endpoint, { method: 'POST', body })).text();
   };
   t.match(await exchange(), '<SessionToken>');
@@ -47,9 +51,15 @@ await t.test('a new worker has the known keys of a provider that is down', async
 
 await t.test('a new worker has the last good certificate', async (t) => {
   const cert = pool.scratch('cert');
-const key = pool.scratch('key');
+  const key = pool.scratch('key');
   const renew = async (): Promise<string> => {
-    await run('openssl', [...'req -x509 -nodes -days 2 -newkey ed25519 -subj /CN=test'.split(' '), '-out', cert, '-keyout', key]);
+    await run('openssl', [
+      ...'req -x509 -nodes -days 2 -newkey ed25519 -subj /CN=test'.split(' '),
+      '-out',
+      cert,
+      '-keyout',
+      key,
+    ]);
     return new X509Certificate(await readFile(cert)).fingerprint;
   };
   const served = async (): Promise<string> => {
@@ -70,7 +80,9 @@ const key = pool.scratch('key');
 
 await t.test('a worker of another build refuses to start, until the daemon is restarted', async (t) => {
   await enable();
-  for (const name of ['package.json', 'dist/src']) await cp(join(packageRoot, name), pool.scratch(name), { recursive: true });
+  for (const name of ['package.json', 'dist/src']) {
+    await cp(join(packageRoot, name), pool.scratch(name), { recursive: true });
+  }
   for (const name of ['node_modules', 'native']) await symlink(join(packageRoot, name), pool.scratch(name));
   await run(process.execPath, [pool.scratch('dist/src/cli/main.js'), 'restart', pool.name], { env: pool.env });
   await appendFile(pool.scratch('dist/src/frontend/s3/remote/store-host.js'), '\n');

@@ -29,8 +29,13 @@ t.test('at a glance: where keys and values lie', async (t) => {
   };
   visitKeys(payload, { add });
   t.same(found, sample);
-  for (let length = 0; length < payload.length; length++)
-    t.throws(() => visitKeys(payload.subarray(0, length), { add }), DecodeError, `${length} bytes of ${payload.length}`);
+  for (let length = 0; length < payload.length; length++) {
+    t.throws(
+      () => visitKeys(payload.subarray(0, length), { add }),
+      DecodeError,
+      `${length} bytes of ${payload.length}`,
+    );
+  }
   payload[0] = 9;
   t.throws(() => visitKeys(payload, { add }), DecodeError, 'another version');
 });
@@ -38,10 +43,15 @@ t.test('at a glance: where keys and values lie', async (t) => {
 t.test('random write sets come back', async (t) => {
   const random = seededRandom(1);
   for (let i = 0; i < 300; i++) {
-    const keys = new Set(Array.from({ length: random.below(30) }, () => Buffer.from(random.bytes(1 + random.below(20))).toString('hex')));
+    const keys = new Set(
+      Array.from({ length: random.below(30) }, () => Buffer.from(random.bytes(1 + random.below(20))).toString('hex')),
+    );
     const writes = [...keys].sort().map((key) => ({
       key: Buffer.from(key, 'hex'),
-      value: random.below(3) === 0 ? undefined : Buffer.from(random.bytes(random.below(random.below(20) === 0 ? 70_000 : 300))),
+      value:
+        random.below(3) === 0
+          ? undefined
+          : Buffer.from(random.bytes(random.below(random.below(20) === 0 ? 70_000 : 300))),
     }));
     const back = decodeWrites(payloadOf(writes));
     t.equal(back.length, writes.length);
@@ -51,8 +61,9 @@ t.test('random write sets come back', async (t) => {
           key.equals(writes[at]?.key ?? Buffer.alloc(0)) &&
           Buffer.compare(value ?? Buffer.from('x'), writes[at]?.value ?? Buffer.from('x')) === 0,
       )
-    )
+    ) {
       t.fail('a write set came back different');
+    }
   }
 });
 
@@ -73,7 +84,9 @@ t.test('nothing but what the encoder makes is taken', async (t) => {
     'huge count': '01ffffffffffffff0f',
     'key longer than keys are': `01018119${'61'.repeat(3201)}00`,
   };
-  for (const [what, hex] of Object.entries(bad)) t.throws(() => decodeWrites(Buffer.from(hex, 'hex')), DecodeError, what);
+  for (const [what, hex] of Object.entries(bad)) {
+    t.throws(() => decodeWrites(Buffer.from(hex, 'hex')), DecodeError, what);
+  }
   t.same(decodeWrites(Buffer.from('0100', 'hex')), []);
 });
 

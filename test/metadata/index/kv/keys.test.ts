@@ -1,4 +1,7 @@
-/** Tests that keys sort bytewise in the order of their elements and decode to the same values, and checks golden bytes and fuzzed input. */
+/**
+ * Tests that keys sort bytewise in the order of their elements and decode to the same values, and checks golden bytes
+ * and fuzzed input.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -15,10 +18,15 @@ function randomBytes(random: Random): Buffer {
 }
 
 function randomNumber(random: Random): number {
-  return [0, 1, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER, random.below(1000)][random.below(10)] ?? 0;
+  return (
+    [0, 1, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER, random.below(1000)][
+      random.below(10)
+    ] ?? 0
+  );
 }
 
-const build = ([tag, number, bytes, second, rest]: Tuple): Buffer => keyOf(tag).number(number).bytes(bytes).number(second).rest(rest).end();
+const build = ([tag, number, bytes, second, rest]: Tuple): Buffer =>
+  keyOf(tag).number(number).bytes(bytes).number(second).rest(rest).end();
 
 function compareTuples(a: Tuple, b: Tuple): number {
   return a[0] - b[0] || a[1] - b[1] || Buffer.compare(a[2], b[2]) || a[3] - b[3] || Buffer.compare(a[4], b[4]);
@@ -26,15 +34,22 @@ function compareTuples(a: Tuple, b: Tuple): number {
 
 t.test('order of keys is order of elements; keys come apart again', async (t) => {
   const random = seededRandom(1);
-  const tuple = (): Tuple => [random.below(3), randomNumber(random), randomBytes(random), randomNumber(random), randomBytes(random)];
+  const tuple = (): Tuple => [
+    random.below(3),
+    randomNumber(random),
+    randomBytes(random),
+    randomNumber(random),
+    randomBytes(random),
+  ];
   for (let i = 0; i < 20_000; i++) {
     const a = tuple();
-const b = tuple();
+    const b = tuple();
     const keyA = build(a);
-const keyB = build(b);
+    const keyB = build(b);
     const order = Math.sign(compareTuples(a, b));
-    if (Math.sign(Buffer.compare(keyA, keyB)) !== order || Math.sign(compareKeys(keyA, keyB)) !== order)
+    if (Math.sign(Buffer.compare(keyA, keyB)) !== order || Math.sign(compareKeys(keyA, keyB)) !== order) {
       t.same([a, keyA], [b, keyB], 'order');
+    }
     const reader = new KeyReader(keyA);
     const back = [reader.tag, reader.number(), reader.bytes(), reader.number(), reader.rest()];
     reader.end();
@@ -69,14 +84,19 @@ t.test('ranges: a prefix holds exactly the keys that begin with it', async (t) =
 });
 
 t.test('what no key can hold is a bug', async (t) => {
-  for (const number of [-1, 0.5, 2 ** 53, Number.NaN]) t.throws(() => keyOf(1).number(number), { name: 'AssertionError' });
+  for (const number of [-1, 0.5, 2 ** 53, Number.NaN]) {
+    t.throws(() => keyOf(1).number(number), { name: 'AssertionError' });
+  }
   t.throws(() => keyOf(255), { name: 'AssertionError' });
   t.throws(() => keyOf(1).rest(Buffer.alloc(3200)), { name: 'AssertionError' });
   t.equal(keyOf(1).rest(Buffer.alloc(3199)).end().length, 3200);
 });
 
 t.test('golden keys', async (t) => {
-  const golden = JSON.parse(readFileSync(join(packageRoot, 'test/golden/index-keys.json'), 'utf8')) as Record<string, string>;
+  const golden = JSON.parse(readFileSync(join(packageRoot, 'test/golden/index-keys.json'), 'utf8')) as Record<
+    string,
+    string
+  >;
   t.same(
     {
       'tag 1': keyOf(1).end().toString('hex'),
@@ -98,10 +118,13 @@ t.test('the reader survives any bytes', async (t) => {
   const random = seededRandom(3);
   for (let i = 0; i < 20_000; i++) {
     try {
-      const reader = new KeyReader(Buffer.from(random.bytes(random.below(12))).map((byte) => (byte < 128 ? byte % 9 : byte)));
-      while (random.below(5) > 0)
+      const reader = new KeyReader(
+        Buffer.from(random.bytes(random.below(12))).map((byte) => (byte < 128 ? byte % 9 : byte)),
+      );
+      while (random.below(5) > 0) {
         if (random.below(2) === 0) reader.number();
         else reader.bytes();
+      }
       reader.end();
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;

@@ -6,7 +6,8 @@ import { Overlay } from '../../../../src/metadata/index/kv/overlay.js';
 import { SortedRows } from '../../../../src/metadata/index/kv/sorted-rows.js';
 
 const keyOf = (number: number): Buffer => Buffer.from([number >>> 8, number & 0xff]);
-const shown = (rows: readonly Row[]): string => rows.map(({ key, value }) => `${key.readUInt16BE()}${value.toString()}`).join();
+const shown = (rows: readonly Row[]): string =>
+  rows.map(({ key, value }) => `${key.readUInt16BE()}${value.toString()}`).join();
 
 /** Values by the numbers of their keys. */
 type Values = (Buffer | null)[];
@@ -52,9 +53,18 @@ t.test('any scan between long runs of removals and rows that come back', async (
     const wrong: number[] = [];
     for (let step = 0; step < 120; step++) {
       const from = random.below(400);
-      if (step % 20 === 0) for (let at = from; at < from + 120; at++) if (random.below(60) > 0) layers.set(at, null);
+      if (step % 20 === 0) {
+        for (let at = from; at < from + 120; at++) {
+          if (random.below(60) > 0) layers.set(at, null);
+        }
+      }
       if (random.below(8) === 0) layers.set(random.below(400), Buffer.from(`new${step}`));
-      const range = { start: keyOf(from), end: keyOf(from + random.below(300)), limit: 1 << random.below(8), reverse: step % 3 === 1 };
+      const range = {
+        start: keyOf(from),
+        end: keyOf(from + random.below(300)),
+        limit: 1 << random.below(8),
+        reverse: step % 3 === 1,
+      };
       if (shown(layers.scan(range)) !== shown(rowsOf(layers.model, range))) wrong.push(step);
     }
     t.same(wrong, [], `seed ${seed}`);
@@ -64,8 +74,9 @@ t.test('any scan between long runs of removals and rows that come back', async (
 t.test('what is taken away from its front is not read again with each step', async (t) => {
   const layers = full(4096);
   const all = { start: keyOf(0), end: keyOf(5000), limit: 256 };
-  for (let rows = layers.scan(all); rows.length > 0; rows = layers.scan(all))
+  for (let rows = layers.scan(all); rows.length > 0; rows = layers.scan(all)) {
     for (const { key } of rows) layers.set(key.readUInt16BE(), null);
+  }
   t.same(rowsOf(layers.model, all), []);
   t.same(layers.scan({ ...all, limit: 3, reverse: true }), []);
   t.equal(layers.rowsRead, 2 * 4096 + 3, 'once to be taken, once to be found hidden');

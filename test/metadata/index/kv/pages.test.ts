@@ -1,4 +1,7 @@
-/** Tests that a paged scan returns each row once and in order despite concurrent changes, and holds at most one page in memory. */
+/**
+ * Tests that a paged scan returns each row once and in order despite concurrent changes, and holds at most one page in
+ * memory.
+ */
 import t from 'tap';
 import type { Range, Row } from '../../../../src/metadata/index/api/index-store.js';
 import { pages } from '../../../../src/metadata/index/kv/pages.js';

@@ -1,4 +1,7 @@
-/** Tests rows and their keys against golden files and in round trips. A decoder may react to invalid bytes only by throwing. */
+/**
+ * Tests rows and their keys against golden files and in round trips. A decoder may react to invalid bytes only by
+ * throwing.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -11,7 +14,12 @@ import { PROVIDER } from '../../../frontend/s3/sso/provider-row.js';
 import * as blob from '../../../../src/metadata/index/schema/blob-rows.js';
 import * as classes from '../../../../src/metadata/index/schema/class-rows.js';
 import * as dirent from '../../../../src/metadata/index/schema/dirent-row.js';
-import { decodeExtent, encodeExtent, sliceExtent, type Extent } from '../../../../src/metadata/index/schema/extent-row.js';
+import {
+  decodeExtent,
+  encodeExtent,
+  sliceExtent,
+  type Extent,
+} from '../../../../src/metadata/index/schema/extent-row.js';
 import { decodeInode, encodeInode, type InodeRow } from '../../../../src/metadata/index/schema/inode-row.js';
 import * as job from '../../../../src/metadata/index/schema/job-rows.js';
 import * as pool from '../../../../src/metadata/index/schema/pool-rows.js';
@@ -21,7 +29,13 @@ import * as versions from '../../../../src/metadata/index/schema/version-rows.js
 import * as objects from '../../../../src/metadata/index/schema/object-rows.js';
 import { encodeOrigin, originDigest, originKey } from '../../../../src/metadata/index/schema/origin-rows.js';
 import * as keys from '../../../../src/metadata/index/schema/tables.js';
-import { encodeOwnerQuota, ownerQuotaKey, decodeQuota, encodeQuota, type QuotaRow } from '../../../../src/metadata/index/schema/quota-row.js';
+import {
+  encodeOwnerQuota,
+  ownerQuotaKey,
+  decodeQuota,
+  encodeQuota,
+  type QuotaRow,
+} from '../../../../src/metadata/index/schema/quota-row.js';
 import * as work from '../../../../src/metadata/index/schema/work-rows.js';
 import * as replicas from '../../../../src/metadata/index/schema/mirror-rows.js';
 import { STATE } from '../../../engine/namespace/mirror-rows.js';
@@ -29,7 +43,11 @@ import { STATE } from '../../../engine/namespace/mirror-rows.js';
 const archive = { number: 3, name: 'ARCHIVE', k: 6, m: 3, compressionLevel: 9, group: 'hdd', firstBlob: 2 ** 32 + 5 };
 const conversion = { ino: 300, storageClass: 0, bytes: 70_000 };
 const classWalk = { serial: 2, kind: 'versions', ino: 9, storageClass: 3, cursor: 301 } as const;
-const replica = { directory: 9, adopted: false, holds: { source: STATE.id, path: '/a', state: STATE, receivedSeconds: 8 } };
+const replica = {
+  directory: 9,
+  adopted: false,
+  holds: { source: STATE.id, path: '/a', state: STATE, receivedSeconds: 8 },
+};
 const received = { directory: 9, snapshot: 310, state: STATE };
 
 const file: InodeRow = {
@@ -73,7 +91,14 @@ const old: InodeRow = { ...file, btime: undefined };
 const inQuota: InodeRow = { ...file, quota: 70_000 };
 const oldInQuota: InodeRow = { ...old, quota: 70_000 };
 const locked: InodeRow = { ...file, flags: 0xf0, parent: 9, cookie: 5, version: 2, lockedUntilMs: 2_000_000_000_123 };
-const quota: QuotaRow = { state: 'active', parent: 1, usedInodes: 301, usedBytes: 2 ** 41, inodesMax: undefined, bytesMax: 2 ** 42 };
+const quota: QuotaRow = {
+  state: 'active',
+  parent: 1,
+  usedInodes: 301,
+  usedBytes: 2 ** 41,
+  inodesMax: undefined,
+  bytesMax: 2 ** 42,
+};
 const inline: Extent = { kind: 'inline', offset: 4096, bytes: 5, data: Buffer.from('hello') };
 const inBlob: Extent = { kind: 'blob', offset: 8192, bytes: 1_000_000, blob: 2 ** 32 + 17, blobOffset: 65_536 };
 const location = Buffer.from('0123456789abcdef', 'hex');
@@ -98,19 +123,54 @@ const ended: job.JobRunRow = {
 
 const object: InodeRow = { ...file, changes: 2, etag: 'd41d8cd98f00b204e9800998ecf8427e-2' };
 const settings = new Map([['tags', 'a=b']]);
-const bucket = { name: 'photos', directory: 9, owner: 'main', createdSeconds: 5, madeDirectory: true, files: { uid: 1, gid: 2 }, settings };
+const bucket = {
+  name: 'photos',
+  directory: 9,
+  owner: 'main',
+  createdSeconds: 5,
+  madeDirectory: true,
+  files: { uid: 1, gid: 2 },
+  settings,
+};
 const user = { name: 'main', uid: 1000, gid: 100, policies: ['admin', 'p'], groups: ['g'], disabled: true };
 const group = { name: 'g', policies: ['p'] };
-const role = { ...group, name: 'r', id: 'ID', trustedUsers: ['main'], trustedGroups: ['g'], sessionSecondsMax: 900, createdSeconds: 7 };
+const role = {
+  ...group,
+  name: 'r',
+  id: 'ID',
+  trustedUsers: ['main'],
+  trustedGroups: ['g'],
+  sessionSecondsMax: 900,
+  createdSeconds: 7,
+};
 const policy = { name: 'p', document: '{}' };
-const accessKey = { id: 'KEY', secret: 'secret', user: 'main', createdSeconds: 6, disabled: true, expiresSeconds: 9, tokenSecret: 't' };
+const accessKey = {
+  id: 'KEY',
+  secret: 'secret',
+  user: 'main',
+  createdSeconds: 6,
+  disabled: true,
+  expiresSeconds: 9,
+  tokenSecret: 't',
+};
 const checksummed = { upload: 299, checksum: { algorithm: 'CRC32', type: 'COMPOSITE', value: 'AAAAAA==-2' } };
 const checksumKind = { checksumAlgorithm: 'CRC32', checksumType: 'COMPOSITE' };
-const multipart = { bucket: 9, key: 'a\0\xc3\xa4', id: 299, initiator: 'main', created: file.atime, ...checksumKind, metadata: settings };
+const multipart = {
+  bucket: 9,
+  key: 'a\0\xc3\xa4',
+  id: 299,
+  initiator: 'main',
+  created: file.atime,
+  ...checksumKind,
+  metadata: settings,
+};
 const part = { upload: 299, number: 2, ino: 301, size: 2 ** 32, etag: 'e', checksum: 'AAAAAA==', modified: file.atime };
 const defaultRetention = { mode: 'compliance', count: 7, unit: 'years' } as const;
 const lockedBucket = { ...bucket, versioning: 'enabled', objectLock: true, defaultRetention } as const;
-const lockedUpload = { ...multipart, lock: { retention: { mode: 'compliance', untilMs: 2 ** 41 }, legalHold: true } } as const;
+const lockedUpload = {
+  ...multipart,
+  lock: { retention: { mode: 'compliance', untilMs: 2 ** 41 }, legalHold: true },
+} as const;
 const nullVersion = { bucket: 9, key: multipart.key, version: 0, order: 302, ino: 301, deleted: undefined };
 const marker = { ...nullVersion, version: 303, order: 303, ino: 0, deleted: file.atime };
 
@@ -155,7 +215,10 @@ const rows: Record<string, [Buffer, Buffer]> = {
   group: [accounts.groupKey(group.name), accounts.encodeGroup(group)],
   role: [accounts.roleKey(role.name), accounts.encodeRole(role)],
   provider: [sso.providerKey(PROVIDER.name), sso.encodeProvider(PROVIDER)],
-  trustPolicy: [sso.trustPolicyKey(role.name), sso.encodeTrustPolicy({ name: role.name, roleId: role.id, document: '{}' })],
+  trustPolicy: [
+    sso.trustPolicyKey(role.name),
+    sso.encodeTrustPolicy({ name: role.name, roleId: role.id, document: '{}' }),
+  ],
   policy: [accounts.policyKey(policy.name), accounts.encodePolicy(policy)],
   object: [objects.objectKey(300), objects.encodeObject(checksummed)],
   objectParts: [objects.objectPartsKey(300), objects.encodeObjectParts([part])],
@@ -175,7 +238,10 @@ const rows: Record<string, [Buffer, Buffer]> = {
   replica: [replicas.mirrorKey(9), replicas.encodeMirror(replica)],
   receivedState: [replicas.receivedKey(9, 310), replicas.encodeReceived(received)],
   binding: [replicas.bindingKey(300, 'now'), work.encodeNumber(301)],
-  borrowed: [blob.usedKey(2 ** 52 + 5), blob.encodeLoan({ lender: 2, blob: 17, storageClass: 3, layout: 'x', hint: Buffer.of(9) })],
+  borrowed: [
+    blob.usedKey(2 ** 52 + 5),
+    blob.encodeLoan({ lender: 2, blob: 17, storageClass: 3, layout: 'x', hint: Buffer.of(9) }),
+  ],
   borrowedId: [blob.borrowedIdKey(2, 17), work.encodeNumber(2 ** 52 + 5)],
   lent: [blob.lentKey(17, 1), work.encodeNumber(0)],
   inodeWithWriter: [keys.inodeKey(300), encodeInode({ ...locked, writer: 'ann' })],
@@ -184,26 +250,52 @@ const rows: Record<string, [Buffer, Buffer]> = {
 };
 
 t.test('golden rows', async (test) => {
-  const golden = JSON.parse(readFileSync(join(packageRoot, 'test/golden/schema-rows.json'), 'utf8')) as Record<string, string[]>;
-  const found = Object.fromEntries(Object.entries(rows).map(([name, parts]) => [name, parts.map((part) => part.toString('hex'))]));
+  const golden = JSON.parse(readFileSync(join(packageRoot, 'test/golden/schema-rows.json'), 'utf8')) as Record<
+    string,
+    string[]
+  >;
+  const found = Object.fromEntries(
+    Object.entries(rows).map(([name, parts]) => [name, parts.map((part) => part.toString('hex'))]),
+  );
   test.same(found, golden);
 });
 
 t.test('the rows of storage classes read back', async (test) => {
-  const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
+  const row = (name: string) => ({
+    key: rows[name]?.[0] ?? Buffer.alloc(0),
+    value: rows[name]?.[1] ?? Buffer.alloc(0),
+  });
   test.same(objects.decodeUpload(row('uploadInClass')), { ...multipart, storageClass: 3 });
-  test.same([classes.decodeClass(row('storageClass')), classes.decodeDiskGroup(row('diskGroup'))], [archive, { disk: 7, group: 'hdd' }]);
-  test.same([classes.decodeConversion(row('conversion')), classes.decodeClassWalk(row('classWalk'))], [conversion, classWalk]);
-  test.throws(() => classes.decodeClass({ ...row('storageClass'), value: classes.encodeClass({ ...archive, k: 0 }) }), DecodeError);
+  test.same(
+    [classes.decodeClass(row('storageClass')), classes.decodeDiskGroup(row('diskGroup'))],
+    [archive, { disk: 7, group: 'hdd' }],
+  );
+  test.same(
+    [classes.decodeConversion(row('conversion')), classes.decodeClassWalk(row('classWalk'))],
+    [conversion, classWalk],
+  );
+  test.throws(
+    () => classes.decodeClass({ ...row('storageClass'), value: classes.encodeClass({ ...archive, k: 0 }) }),
+    DecodeError,
+  );
 });
 
 t.test('the rows of replicas read back', async (test) => {
-  const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
-  test.same([replicas.decodeMirror(row('replica')), replicas.decodeReceived(row('receivedState'))], [replica, received]);
+  const row = (name: string) => ({
+    key: rows[name]?.[0] ?? Buffer.alloc(0),
+    value: rows[name]?.[1] ?? Buffer.alloc(0),
+  });
+  test.same(
+    [replicas.decodeMirror(row('replica')), replicas.decodeReceived(row('receivedState'))],
+    [replica, received],
+  );
 });
 
 t.test('the rows of single sign-on read back', async (test) => {
-  const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
+  const row = (name: string) => ({
+    key: rows[name]?.[0] ?? Buffer.alloc(0),
+    value: rows[name]?.[1] ?? Buffer.alloc(0),
+  });
   test.same({ ...sso.decodeProvider(row('provider')), secrets: PROVIDER.secrets }, PROVIDER);
   test.same(sso.decodeTrustPolicy(row('trustPolicy')), { name: role.name, roleId: role.id, document: '{}' });
 });
@@ -213,7 +305,10 @@ t.test('a locked inode reads back', async (test) => {
 });
 
 t.test('the rows of the S3 API read back', async (test) => {
-  const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
+  const row = (name: string) => ({
+    key: rows[name]?.[0] ?? Buffer.alloc(0),
+    value: rows[name]?.[1] ?? Buffer.alloc(0),
+  });
   test.same(decodeInode(300, row('inodeOfObject').value), object);
   test.same(decodeInode(300, row('inodeOfObjectWithoutBirth').value), { ...old, changes: 300 });
   test.same(
@@ -226,17 +321,33 @@ t.test('the rows of the S3 API read back', async (test) => {
   );
   test.same(accounts.decodeUser(row('user')), { ...user, policies: ['admin'], groups: [], disabled: false });
   test.same(accounts.decodeUser({ ...row('user'), value: Buffer.from([1, 0, 7, 8]) }).policies, ['own-buckets']);
-  test.same(accounts.decodeAccessKey(row('accessKey')), { ...accessKey, disabled: false, expiresSeconds: undefined, tokenSecret: '' });
+  test.same(accounts.decodeAccessKey(row('accessKey')), {
+    ...accessKey,
+    disabled: false,
+    expiresSeconds: undefined,
+    tokenSecret: '',
+  });
   test.same(
     [accounts.decodeGroup(row('group')), accounts.decodeRole(row('role')), accounts.decodePolicy(row('policy'))],
     [group, role, policy],
   );
-  test.same([objects.decodeUpload(row('multipartUpload')), objects.decodePart(row('multipartPart'))], [multipart, part]);
-  test.same([buckets.decodeBucket(row('lockedBucket')), objects.decodeUpload(row('lockedUpload'))], [lockedBucket, lockedUpload]);
-  test.same([versions.decodeVersion(row('nullVersion')), versions.decodeVersion(row('deleteMarker'))], [nullVersion, marker]);
+  test.same(
+    [objects.decodeUpload(row('multipartUpload')), objects.decodePart(row('multipartPart'))],
+    [multipart, part],
+  );
+  test.same(
+    [buckets.decodeBucket(row('lockedBucket')), objects.decodeUpload(row('lockedUpload'))],
+    [lockedBucket, lockedUpload],
+  );
+  test.same(
+    [versions.decodeVersion(row('nullVersion')), versions.decodeVersion(row('deleteMarker'))],
+    [nullVersion, marker],
+  );
   test.same(versions.decodeVersionLink(row('versionLink')), nullVersion);
   test.same(objects.decodeObject(row('object').value), checksummed);
-  test.same(objects.decodeObjectParts(row('objectParts').value), [{ number: 2, size: part.size, checksum: part.checksum }]);
+  test.same(objects.decodeObjectParts(row('objectParts').value), [
+    { number: 2, size: part.size, checksum: part.checksum },
+  ]);
 });
 
 t.test('every row reads back', async (test) => {
@@ -332,7 +443,10 @@ t.test('decoders throw DecodeError on bytes that are not theirs', async (test) =
   let refused = 0;
   for (let round = 0; round < 20_000; round++) {
     const sample = Buffer.from(samples[random.below(samples.length)] ?? []);
-    const bytes = random.below(3) === 0 ? Buffer.from(random.bytes(random.below(40))) : sample.subarray(0, random.below(sample.length + 1));
+    const bytes =
+      random.below(3) === 0
+        ? Buffer.from(random.bytes(random.below(40)))
+        : sample.subarray(0, random.below(sample.length + 1));
     if (bytes.length > 0 && random.below(2) === 0) bytes[random.below(bytes.length)] = random.below(256);
     for (const decode of decoders) {
       try {

@@ -1,4 +1,6 @@
-/** Tests that a long view of a busy working replica keeps its state, once an earlier view has been ended by the writes. */
+/**
+ * Tests that a long view of a busy working replica keeps its state, once an earlier view has been ended by the writes.
+ */
 import { readdir, rm } from 'node:fs/promises';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
@@ -10,10 +12,17 @@ import { silent, temporaryFolder } from '../engines.js';
 import { everything, shown } from '../model.js';
 import { seededEntry } from '../seeded-entries.js';
 
-for (const keys of [undefined, testKeys])
+for (const keys of [undefined, testKeys]) {
   void t.test(keys === undefined ? 'a plain replica' : 'an encrypted replica', async (t) => {
     const directory = await temporaryFolder();
-    const replica = await openWorkingReplica({ directory, bootId: 'boot', clock: systemClock, log: silent, keys, viewWalBytesMax: 1 });
+    const replica = await openWorkingReplica({
+      directory,
+      bootId: 'boot',
+      clock: systemClock,
+      log: silent,
+      keys,
+      viewWalBytesMax: 1,
+    });
     t.teardown(() => replica.close().then(() => rm(directory, { recursive: true })));
     await replica.rebuildFrom(undefined);
     let at = emptyPoint;
@@ -41,7 +50,7 @@ for (const keys of [undefined, testKeys])
     const flushing = replica.flush();
     apply();
     const expected = shown(replica.scan(everything));
-const second = replica.view(true);
+    const second = replica.view(true);
     await Promise.all([flushing, write()]);
     await until('the view has its copy', async () => (second as { source?: string }).source === 'own');
     await write();
@@ -50,3 +59,4 @@ const second = replica.view(true);
     second.close();
     await until('the copy is gone', async () => !(await readdir(directory)).some((name) => name.includes('view')));
   });
+}

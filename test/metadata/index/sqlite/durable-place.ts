@@ -37,7 +37,10 @@ export interface Place {
   readonly disk: FolderDisk;
 }
 
-export async function place(t: { teardown: (action: () => Promise<void>) => void }, clock: Clock = systemClock): Promise<Place> {
+export async function place(
+  t: { teardown: (action: () => Promise<void>) => void },
+  clock: Clock = systemClock,
+): Promise<Place> {
   const folder = await temporaryFolder();
   t.teardown(() => rm(folder, { recursive: true }));
   const threads = new ReplicaThreads(clock);

@@ -1,4 +1,7 @@
-/** Tests the replicas of an encrypted pool: no file holds plaintext, and a page that fails authentication is damage (I13). */
+/**
+ * Tests the replicas of an encrypted pool: no file holds plaintext, and a page that fails authentication is damage
+ * (I13).
+ */
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -35,12 +38,18 @@ const rows = (count: number, bytes: number | undefined, from = 0): Write[] =>
 
 const root = await temporaryFolder();
 t.teardown(() => rm(root, { recursive: true }));
-const store = new SqliteReplicaStore({ clock: systemClock, log: silent, threads: new ReplicaThreads(systemClock, testKeys) });
+const store = new SqliteReplicaStore({
+  clock: systemClock,
+  log: silent,
+  threads: new ReplicaThreads(systemClock, testKeys),
+});
 
 /** Lists the files below a folder, each with whether it holds plaintext. */
 function exposure(folder: string): Record<string, boolean> {
   const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
-  return Object.fromEntries(files.map(({ parentPath, name }) => [name, readFileSync(join(parentPath, name)).includes(SECRET)]));
+  return Object.fromEntries(
+    files.map(({ parentPath, name }) => [name, readFileSync(join(parentPath, name)).includes(SECRET)]),
+  );
 }
 
 function write(file: SqliteFile, writes: readonly Write[]): void {
@@ -65,17 +74,20 @@ function apply(replica: DurableReplica, writes: readonly Write[], cipher = testC
   return replica.apply(writtenRun(new FolderDisk(join(root, 'logs')), point, [data(point, ...writes)], cipher));
 }
 
-t.test('a plain and an encrypted file are open in one thread, and only the plain one and its journal show rows', async (t) => {
-  const folder = t.testdir();
-  const files = [filled(join(folder, 'plain'), undefined), filled(join(folder, 'sealed'), testKeys)];
-  for (const file of files) file.begin();
-  for (const file of files) write(file, rows(60, 500));
-  t.same(exposure(folder), { plain: true, 'plain-journal': true, sealed: false, 'sealed-journal': false });
-  t.ok(statSync(join(folder, 'sealed-journal')).size > 10 * PAGE);
-  for (const file of files) file.rollback();
-  for (const file of files) t.same(file.scan(key(0), key(99), 99, false), rows(50, 900));
-  for (const file of files) file.close();
-});
+t.test(
+  'a plain and an encrypted file are open in one thread, and only the plain one and its journal show rows',
+  async (t) => {
+    const folder = t.testdir();
+    const files = [filled(join(folder, 'plain'), undefined), filled(join(folder, 'sealed'), testKeys)];
+    for (const file of files) file.begin();
+    for (const file of files) write(file, rows(60, 500));
+    t.same(exposure(folder), { plain: true, 'plain-journal': true, sealed: false, 'sealed-journal': false });
+    t.ok(statSync(join(folder, 'sealed-journal')).size > 10 * PAGE);
+    for (const file of files) file.rollback();
+    for (const file of files) t.same(file.scan(key(0), key(99), 99, false), rows(50, 900));
+    for (const file of files) file.close();
+  },
+);
 
 t.test('a changed, swapped or foreign page is damage', async (t) => {
   const path = join(t.testdir(), 'sealed');
@@ -83,8 +95,9 @@ t.test('a changed, swapped or foreign page is damage', async (t) => {
     ['', testKeys],
     ['-other', otherKeys],
     ['-plain', undefined],
-  ] as const)
+  ] as const) {
     filled(path + name, keys).close();
+  }
   const good = readFileSync(path);
   const outcome = (bytes: Buffer): string => {
     writeFileSync(path, bytes);
@@ -103,7 +116,8 @@ t.test('a changed, swapped or foreign page is damage', async (t) => {
   const withPage = (source: Buffer, page: number): Buffer =>
     Buffer.from(good).fill(source.subarray(page * PAGE, (page + 1) * PAGE), 7 * PAGE, 8 * PAGE);
   t.equal(outcome(good), 'intact');
-  // The library stores the first 24 bytes in plain text: a salt that a raw key does not use, and SQLite's page size and modes.
+  // The library stores the first 24 bytes in plain text: a salt that a raw key does not use, and SQLite's page size and
+  // modes.
   for (let at = 0; at < 24; at++) t.match(flipped(at), /^(intact|damaged)$/, `byte ${at}`);
   for (let at = 24; at < good.length; at += PAGE + 270) t.equal(flipped(at), 'damaged', `byte ${at}`);
   t.equal(outcome(withPage(good, 8)), 'damaged', 'another page');
@@ -138,7 +152,12 @@ t.test('replicas are filled, copied, repaired and shrunk without plaintext', asy
   await working.lendCopy(async (copy) => {
     await replica.rebuildFrom(copy);
     const files = exposure(root);
-    t.has(files, { 'replica.sqlite': false, 'working-b.sqlite': false, 'working-b.sqlite-wal': false, 'working-b.sqlite.copy': false });
+    t.has(files, {
+      'replica.sqlite': false,
+      'working-b.sqlite': false,
+      'working-b.sqlite-wal': false,
+      'working-b.sqlite.copy': false,
+    });
     t.notOk(Object.values(files).includes(true));
   });
   t.equal(await replica.verify(noPause), undefined, 'and repaired');

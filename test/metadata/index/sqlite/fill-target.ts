@@ -1,6 +1,6 @@
 /**
- * sqlite-working.test.ts runs this process. It writes 100,000 rows of 1000 bytes to a working replica through the index store, reads them
- * back, and prints its memory growth and the size of its write-ahead file.
+ * sqlite-working.test.ts runs this process. It writes 100,000 rows of 1000 bytes to a working replica through the index
+ * store, reads them back, and prints its memory growth and the size of its write-ahead file.
  */
 import { statSync } from 'node:fs';
 import { must } from '../../../../src/base/assert.js';
@@ -13,7 +13,12 @@ import { silent } from '../engines.js';
 import { FakeLog } from '../fake-log.js';
 
 const ROWS = 100_000;
-const replica = await openWorkingReplica({ directory: must(process.argv[2], 'folder'), bootId: 'b', clock: systemClock, log: silent });
+const replica = await openWorkingReplica({
+  directory: must(process.argv[2], 'folder'),
+  bootId: 'b',
+  clock: systemClock,
+  log: silent,
+});
 await replica.rebuildFrom(undefined);
 const log = new FakeLog(replica);
 const store = createIndexStore(log, replica);
@@ -36,7 +41,11 @@ for (let row = 0; row < ROWS; row += 10) {
   }
 }
 let wrong = 0;
-for (let row = 0; row < ROWS; row++) if ((await store.get(key(row)))?.equals(Buffer.alloc(1000, row)) !== true) wrong++;
+for (let row = 0; row < ROWS; row++) {
+  if ((await store.get(key(row)))?.equals(Buffer.alloc(1000, row)) !== true) wrong++;
+}
 peak = Math.max(peak, process.memoryUsage().rss);
 await replica.close();
-process.stdout.write(JSON.stringify({ wrong, grownMiB: Math.round((peak - before) / MiB), walMiB: Math.round(walBytes / MiB) }));
+process.stdout.write(
+  JSON.stringify({ wrong, grownMiB: Math.round((peak - before) / MiB), walMiB: Math.round(walBytes / MiB) }),
+);

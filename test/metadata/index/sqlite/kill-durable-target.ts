@@ -1,6 +1,6 @@
 /**
- * This process applies seeded entries to a durable replica in batches of 100 until a test kills it. It prints each position that became
- * durable.
+ * This process applies seeded entries to a durable replica in batches of 100 until a test kills it. It prints each
+ * position that became durable.
  */
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';

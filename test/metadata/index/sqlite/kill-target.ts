@@ -1,6 +1,6 @@
 /**
- * This process applies seeded entries to a working replica, from the replica's current position, until sqlite-working.test.ts kills it. It
- * prints the position before which everything is committed.
+ * This process applies seeded entries to a working replica, from the replica's current position, until
+ * sqlite-working.test.ts kills it. It prints the position before which everything is committed.
  */
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';

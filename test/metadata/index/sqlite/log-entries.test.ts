@@ -39,25 +39,35 @@ function filled(from: LogPoint, sizes: readonly number[]): LogEntry[] {
   return entries;
 }
 
-t.test('entries longer and shorter than what is read at one time, in several files; the memory is used again', async (t) => {
-  const disk = await folderDisk(t);
-  const reader = new LogEntries();
-  const most = LOG_ENTRY_BYTES_MAX - 100;
-  for (const sizes of [[most, most, 10, most, most, most, 0, 7], [5, (2 * LOG_ENTRY_BYTES_MAX) / 3, 900_000, 900_000, 5], [1]]) {
-    const entries = filled(emptyPoint, sizes);
-    const half = Math.ceil(entries.length / 2);
-    const first = writtenRun(disk, emptyPoint, entries.slice(0, half));
-    const second = entries.length > half ? writtenRun(disk, first.to, entries.slice(half)) : { ...first, pieces: [] };
-    const pieces = [...first.pieces, ...second.pieces].map((piece) => ({ ...piece, path: join(disk.directory, piece.path) }));
-    const found = [...packedEntries(reader.read({ from: emptyPoint, to: second.to, pieces }, () => undefined))];
-    t.equal(found.length, entries.length);
-    for (const [index, { point, payload }] of entries.entries()) {
-      t.equal(found[index]?.[0], point.position);
-      t.ok(found[index]?.[1].equals(payload), `entry ${point.position} of ${payload.length} bytes`);
+t.test(
+  'entries longer and shorter than what is read at one time, in several files; the memory is used again',
+  async (t) => {
+    const disk = await folderDisk(t);
+    const reader = new LogEntries();
+    const most = LOG_ENTRY_BYTES_MAX - 100;
+    for (const sizes of [
+      [most, most, 10, most, most, most, 0, 7],
+      [5, (2 * LOG_ENTRY_BYTES_MAX) / 3, 900_000, 900_000, 5],
+      [1],
+    ]) {
+      const entries = filled(emptyPoint, sizes);
+      const half = Math.ceil(entries.length / 2);
+      const first = writtenRun(disk, emptyPoint, entries.slice(0, half));
+      const second = entries.length > half ? writtenRun(disk, first.to, entries.slice(half)) : { ...first, pieces: [] };
+      const pieces = [...first.pieces, ...second.pieces].map((piece) => ({
+        ...piece,
+        path: join(disk.directory, piece.path),
+      }));
+      const found = [...packedEntries(reader.read({ from: emptyPoint, to: second.to, pieces }, () => undefined))];
+      t.equal(found.length, entries.length);
+      for (const [index, { point, payload }] of entries.entries()) {
+        t.equal(found[index]?.[0], point.position);
+        t.ok(found[index]?.[1].equals(payload), `entry ${point.position} of ${payload.length} bytes`);
+      }
+      if (sizes.length === 5) reader.rest();
     }
-    if (sizes.length === 5) reader.rest();
-  }
-});
+  },
+);
 
 t.test('where the log is damaged, cut short or gone, the replica stands and takes the right one next', async (t) => {
   const disk = await folderDisk(t);
@@ -98,7 +108,12 @@ t.test('where the log is damaged, cut short or gone, the replica stands and take
   t.match(disk.health, { checksumErrors: 2, readErrors: 3, writeErrors: 0 });
   const model = new Model();
   for (const entry of [...before, ...after]) model.apply(entry);
-  const working = await openWorkingReplica({ directory: join(disk.directory, 'state'), bootId: 'b', clock: systemClock, log: silent });
+  const working = await openWorkingReplica({
+    directory: join(disk.directory, 'state'),
+    bootId: 'b',
+    clock: systemClock,
+    log: silent,
+  });
   await working.rebuildFrom(replica);
   t.same(shown(working.scan(everything)), shown(model.scan(everything)));
   await Promise.all([working.close(), replica.close()]);
@@ -108,16 +123,21 @@ t.test('what was made of a batch is not taken for another one of the same positi
   const disk = await folderDisk(t);
   const store = new SqliteReplicaStore({ clock: systemClock, log: silent });
   const one = await store.open(disk, 'one');
-const two = await store.open(disk, 'two');
-const three = await store.open(disk, 'three');
+  const two = await store.open(disk, 'two');
+  const three = await store.open(disk, 'three');
   const these = filled(emptyPoint, [10, 20]);
   const others = filled(emptyPoint, [30, 40]);
   const first = writtenRun(disk, emptyPoint, these);
-const second = writtenRun(disk, emptyPoint, others);
+  const second = writtenRun(disk, emptyPoint, others);
   // The third replica has the same log as the first, which is not read again.
   await Promise.all([one.apply(first), three.apply(first), two.apply(second)]);
   const rows = async (replica: typeof one): Promise<string> => {
-    const working = await openWorkingReplica({ directory: join(disk.directory, 'state'), bootId: 'b', clock: systemClock, log: silent });
+    const working = await openWorkingReplica({
+      directory: join(disk.directory, 'state'),
+      bootId: 'b',
+      clock: systemClock,
+      log: silent,
+    });
     await working.rebuildFrom(replica);
     const found = shown(working.scan(everything)).join();
     await working.close();

@@ -37,8 +37,9 @@ t.test('a disk that anybody may have had names no file of the machine to be dele
   const magic = Buffer.from('d9d505f920a163d7', 'hex');
   const header = Buffer.alloc(512);
   magic.copy(header);
-  for (const [at, value] of [1, statSync(file).size / INDEX_PAGE_BYTES, 512, INDEX_PAGE_BYTES].entries())
+  for (const [at, value] of [1, statSync(file).size / INDEX_PAGE_BYTES, 512, INDEX_PAGE_BYTES].entries()) {
     header.writeUInt32BE(value, 12 + 4 * at);
+  }
   const name = Buffer.from(victim);
   const end = Buffer.alloc(8);
   end.writeUInt32BE(name.length);
@@ -89,7 +90,10 @@ t.test(
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=8m', 'tmpfs', directory]);
     t.teardown(() => execFileSync('umount', ['-l', directory]));
     const working = await openWorkingReplica({ directory, bootId: 'b', clock: systemClock, log: silent });
-    await t.rejects(working.rebuildFrom(prepared), { code: 'ENOSPC', hint: /1048576 MiB are needed, and 8 MiB are free/ });
+    await t.rejects(working.rebuildFrom(prepared), {
+      code: 'ENOSPC',
+      hint: /1048576 MiB are needed, and 8 MiB are free/,
+    });
     t.same(readdirSync(directory), []);
     await Promise.all([prepared.close(), working.close()]);
   },

@@ -1,4 +1,7 @@
-/** Tests that SQLite reports a failed read. The cipher's layer would hide it, unless native/sqlite.sh had corrected that (I8). */
+/**
+ * Tests that SQLite reports a failed read. The cipher's layer would hide it, unless native/sqlite.sh had corrected that
+ * (I8).
+ */
 import { closeSync, existsSync, openSync, readdirSync, readlinkSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -25,5 +28,7 @@ t.test('an SQLite that hides a failed read or has no cipher is refused', async (
   verifyLibrary((path, options) => openDatabase(path, options ?? {}));
   const readsAnything = (): ReturnType<typeof openDatabase> => openDatabase(':memory:', {});
   t.throws(() => verifyLibrary(readsAnything), { message: /takes a failed read for a success/, hint: /npm rebuild/ });
-  t.throws(() => verifyLibrary(() => Object.assign(readsAnything(), { pragma: () => undefined })), { message: /has no cipher/ });
+  t.throws(() => verifyLibrary(() => Object.assign(readsAnything(), { pragma: () => undefined })), {
+    message: /has no cipher/,
+  });
 });

@@ -1,6 +1,6 @@
 /**
- * Compares the rows that native code writes and verifies with a map, for new, existing and mixed keys. What the file records about its
- * contents must match them.
+ * Compares the rows that native code writes and verifies with a map, for new, existing and mixed keys. What the file
+ * records about its contents must match them.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -34,7 +34,9 @@ function keyOf(number: number): Buffer {
 type Batch = ReadonlyMap<number, Buffer | undefined>;
 
 function payloadFor(batch: Batch): Buffer {
-  return payloadOf([...batch].map(([number, value]) => ({ key: keyOf(number), value })).sort((a, b) => Buffer.compare(a.key, b.key)));
+  return payloadOf(
+    [...batch].map(([number, value]) => ({ key: keyOf(number), value })).sort((a, b) => Buffer.compare(a.key, b.key)),
+  );
 }
 
 async function newFile(test: Test): Promise<{ path: string; file: SqliteFile }> {
@@ -78,15 +80,21 @@ t.test('what is in the file is the last of what was written, and it knows how mu
     for (let position = 1; position <= 25; position++) {
       const batch = new Map<number, Buffer | undefined>();
       const value = (): Buffer => Buffer.alloc([0, 3, 40, 700][random.below(4)] ?? 0, position);
-      // Rows that never were, one after the other; old ones anywhere; removals of what is there and what is not; any number of each.
+      // Rows that never were, one after the other; old ones anywhere; removals of what is there and what is not; any
+      // number of each.
       for (let count = random.below(3 * GROUP_ROWS); count > 0; count--) batch.set(next++ % KEYS, value());
-      for (let count = random.below([1, 4, 40][random.below(3)] ?? 1); count > 0; count--) batch.set(random.below(KEYS), value());
-      for (let count = random.below([1, 3, 40][random.below(3)] ?? 1); count > 0; count--) batch.set(random.below(KEYS), undefined);
+      for (let count = random.below([1, 4, 40][random.below(3)] ?? 1); count > 0; count--) {
+        batch.set(random.below(KEYS), value());
+      }
+      for (let count = random.below([1, 3, 40][random.below(3)] ?? 1); count > 0; count--) {
+        batch.set(random.below(KEYS), undefined);
+      }
       waiting.push(batch);
       if (position === 25 || random.below(3) === 0) write(file, position + 1 - waiting.length, ...waiting.splice(0));
-      for (const [number, written] of batch)
+      for (const [number, written] of batch) {
         if (written === undefined) model.delete(number);
         else model.set(number, written);
+      }
     }
     file.verify(() => undefined);
     test.same(everything(file), shown(model), `seed ${seed}`);
@@ -116,7 +124,10 @@ t.test('a group of new rows with one that is there, each place in turn', async (
 });
 
 /** Returns a damaged file, which still claims its original rows whatever its pages contain. */
-async function damagedFile(test: Test, damage: (path: string) => void): Promise<{ file: SqliteFile; numbers: number[] }> {
+async function damagedFile(
+  test: Test,
+  damage: (path: string) => void,
+): Promise<{ file: SqliteFile; numbers: number[] }> {
   const { path, file } = await newFile(test);
   const numbers = Array.from({ length: 2 * GROUP_ROWS }, (_, at) => at * TABLES.length);
   write(file, 1, new Map(numbers.map((number) => [number, Buffer.alloc(3, number)])));
@@ -129,7 +140,7 @@ async function damagedFile(test: Test, damage: (path: string) => void): Promise<
   return { file: damaged, numbers };
 }
 
-for (const [name, checksum] of Object.entries({ 'no number': Buffer.alloc(9, 1), negative: -1 }))
+for (const [name, checksum] of Object.entries({ 'no number': Buffer.alloc(9, 1), negative: -1 })) {
   t.test(`a row whose checksum is ${name} is damage, not a sum that is wrong`, async (test) => {
     const { file, numbers } = await damagedFile(test, (path) => {
       const db = new Database(path);
@@ -143,8 +154,15 @@ for (const [name, checksum] of Object.entries({ 'no number': Buffer.alloc(9, 1),
       file.rollback();
     }
   });
+}
 
-for (const change of ["value = x'0c0c0d'", 'value = CAST(value AS TEXT)', 'position = 2', 'position = 1.5', 'checksum = checksum + 1'])
+for (const change of [
+  "value = x'0c0c0d'",
+  'value = CAST(value AS TEXT)',
+  'position = 2',
+  'position = 1.5',
+  'checksum = checksum + 1',
+]) {
   t.test(`I6: a row with ${change} is handed to nobody`, async (test) => {
     const { file, numbers } = await damagedFile(test, (path) => {
       new Database(path).exec(`UPDATE kv SET ${change} WHERE rowid = 5`).close();
@@ -154,8 +172,12 @@ for (const change of ["value = x'0c0c0d'", 'value = CAST(value AS TEXT)', 'posit
     test.throws(() => file.verify(() => undefined), DAMAGE);
     test.same(file.get(keyOf(3)), Buffer.alloc(3, 3), 'its neighbours are');
   });
+}
 
-/** The key index of so few rows is one leaf: its cells are counted at byte 3, and pointed to from byte 8 on (https://www.sqlite.org/fileformat2.html#b_tree_pages). */
+/**
+ * The key index of so few rows is one leaf: its cells are counted at byte 3, and pointed to from byte 8 on
+ * (https://www.sqlite.org/fileformat2.html#b_tree_pages).
+ */
 function changeKeyIndex(path: string, change: (page: Buffer) => void): void {
   const db = new Database(path);
   const root = Number(db.prepare("SELECT rootpage FROM sqlite_schema WHERE type = 'index'").pluck().get());
@@ -166,16 +188,21 @@ function changeKeyIndex(path: string, change: (page: Buffer) => void): void {
 }
 
 const keyDamage: readonly [name: string, change: (page: Buffer) => void, found: RegExp][] = [
-  ['two keys changed places', (page) => Buffer.concat([page.subarray(10, 12), page.subarray(8, 10)]).copy(page, 8), /out of order/],
+  [
+    'two keys changed places',
+    (page) => Buffer.concat([page.subarray(10, 12), page.subarray(8, 10)]).copy(page, 8),
+    /out of order/,
+  ],
   ['a key is there twice', (page) => page.copyWithin(10, 8, 10), /out of order/],
   ['a key is gone', (page) => page.writeUInt16BE(page.readUInt16BE(3) - 1, 3), /31 rows found, 32 written/],
 ];
 
-for (const [name, change, found] of keyDamage)
+for (const [name, change, found] of keyDamage) {
   t.test(`every row is intact, but ${name}`, async (test) => {
     const { file } = await damagedFile(test, (path) => changeKeyIndex(path, change));
     test.throws(() => file.verify(() => undefined), found);
   });
+}
 
 t.test('a verification shows that it goes on, or a slow disk would be taken for a dead one', async (test) => {
   const { file } = await newFile(test);
@@ -206,7 +233,9 @@ t.test("a row's checksum is zlib's CRC-32 of key and value, from its position on
 
 t.test('what is staged is what the decoder takes, and nothing else', async (test) => {
   const random = seededRandom(2);
-  const good = Buffer.from(payloadFor(new Map([0, 1, 2, 130].map((bytes) => [bytes, bytes === 1 ? undefined : Buffer.alloc(bytes, 1)]))));
+  const good = Buffer.from(
+    payloadFor(new Map([0, 1, 2, 130].map((bytes) => [bytes, bytes === 1 ? undefined : Buffer.alloc(bytes, 1)]))),
+  );
   const rowsBy = (count: () => number): number => {
     try {
       return count();
@@ -218,14 +247,21 @@ t.test('what is staged is what the decoder takes, and nothing else', async (test
   const outcomes = new Set<number>();
   for (let round = 0; round < 20_000; round++) {
     const payload = Buffer.from(good.subarray(0, round % 4 === 0 ? random.below(good.length) : undefined));
-    for (let flips = random.below(3); flips > 0; flips--) payload[random.below(24)] = random.below(2) * 0x80 + random.below(6);
+    for (let flips = random.below(3); flips > 0; flips--) {
+      payload[random.below(24)] = random.below(2) * 0x80 + random.below(6);
+    }
     const rows = rowsBy(() => decodeWrites(payload).length);
     outcomes.add(rows);
     if (rowsBy(() => stageRows(packedEntry(1, payload))) !== rows) test.fail(payload.toString('hex'));
   }
   test.ok(outcomes.has(-1) && outcomes.has(4), 'some were taken, some refused');
-  for (const positions of [[2, 2], [2, 1], [0], [NaN], [2 ** 53]])
-    test.throws(() => stageRows(Buffer.concat(positions.map((at) => packedEntry(at, good)))), DecodeError, positions.join());
+  for (const positions of [[2, 2], [2, 1], [0], [NaN], [2 ** 53]]) {
+    test.throws(
+      () => stageRows(Buffer.concat(positions.map((at) => packedEntry(at, good)))),
+      DecodeError,
+      positions.join(),
+    );
+  }
   test.throws(() => stageRows(packedEntry(1, good).subarray(0, -1)), DecodeError, 'cut short');
 });
 

@@ -1,6 +1,19 @@
-/** Tests durable replicas in SQLite: the net effect of batches, all kinds of damage, atomic copies, and failing, full or hung disks. */
+/**
+ * Tests durable replicas in SQLite: the net effect of batches, all kinds of damage, atomic copies, and failing, full or
+ * hung disks.
+ */
 import { execFileSync, spawn } from 'node:child_process';
-import { closeSync, mkdirSync, openSync, readdirSync, readFileSync, statSync, truncateSync, writeFileSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import Database from 'better-sqlite3';
@@ -27,7 +40,9 @@ import type { Write } from '../payload.js';
 /** Flips one bit wherever these bytes are in the file: in the row, and in what SQLite moved and left behind. */
 function flipBit(file: Buffer, bytes: Buffer, bit: number): Buffer {
   const bad = Buffer.from(file);
-  for (let spot = bad.indexOf(bytes); spot >= 0; spot = bad.indexOf(bytes)) bad[spot + bit] = (bad[spot + bit] ?? 0) ^ (1 << (bit % 8));
+  for (let spot = bad.indexOf(bytes); spot >= 0; spot = bad.indexOf(bytes)) {
+    bad[spot + bit] = (bad[spot + bit] ?? 0) ^ (1 << (bit % 8));
+  }
   return bad;
 }
 
@@ -47,7 +62,9 @@ function filling(rows: number): LogEntry[] {
 function stored(file: string): { key: Buffer; position: number; value: Buffer }[] {
   const db = new Database(file, { readonly: true });
   try {
-    return db.prepare<[], { key: Buffer; position: number; value: Buffer }>('SELECT key, position, value FROM kv ORDER BY key').all();
+    return db
+      .prepare<[], { key: Buffer; position: number; value: Buffer }>('SELECT key, position, value FROM kv ORDER BY key')
+      .all();
   } finally {
     db.close();
   }
@@ -64,8 +81,9 @@ t.test('rows that are new and rows that replace others alternate, and all are co
   const second = data(first.point, ...rows(1, 1, 'second'), ...rows(100, 1, 'second'));
   await applyFrom(disk, replica, [second]);
   const expected = new Map<number, string>();
-  for (const { key, value } of [...rows(0, 2, 'first'), ...rows(1, 1, 'second'), ...rows(100, 1, 'second')])
+  for (const { key, value } of [...rows(0, 2, 'first'), ...rows(1, 1, 'second'), ...rows(100, 1, 'second')]) {
     expected.set(Buffer.from(key).readUInt32BE(1), String(value));
+  }
   t.same(
     stored(file).map(({ key, value }) => [key.readUInt32BE(1), String(value)]),
     [...expected].sort(([a], [b]) => a - b),
@@ -80,8 +98,9 @@ t.test('rows that are new and rows that replace others alternate, and all are co
 t.test('a batch of more rows than the thread has memory for at once', async (t) => {
   const { store, disk, file } = await place(t);
   const first = await store.open(disk, DIRECTORY);
-const second = await store.open(disk, 'voter2');
-  // Removals are the shortest entries for the rows that they are of. A few rows are written by the first entry and the last.
+  const second = await store.open(disk, 'voter2');
+  // Removals are the shortest entries for the rows that they are of. A few rows are written by the first entry and the
+  // last.
   const entries: LogEntry[] = [];
   let point = emptyPoint;
   for (let at = 0, rows = 40_000; at < 600_000; at += rows) {
@@ -108,7 +127,11 @@ const second = await store.open(disk, 'voter2');
 t.test('a batch has its net effect alone; each row carries the position that wrote it', async (t) => {
   const { store, disk, file } = await place(t);
   const replica = await store.open(disk, DIRECTORY);
-  const first = data(emptyPoint, { key: key(1), value: Buffer.from('a') }, { key: key(2), value: Buffer.alloc(300_000) });
+  const first = data(
+    emptyPoint,
+    { key: key(1), value: Buffer.from('a') },
+    { key: key(2), value: Buffer.alloc(300_000) },
+  );
   const second = data(
     first.point,
     { key: key(1), value: Buffer.from('b') },
@@ -237,7 +260,10 @@ t.test('a copy replaces the replica in an order that a crash cannot tear', async
       'syncdir voter',
     ],
   );
-  t.same(stored(join(folder, 'two', DIRECTORY, 'replica.sqlite')), stored(join(folder, 'one', DIRECTORY, 'replica.sqlite')));
+  t.same(
+    stored(join(folder, 'two', DIRECTORY, 'replica.sqlite')),
+    stored(join(folder, 'one', DIRECTORY, 'replica.sqlite')),
+  );
   await target.close();
   for (const stop of ['sync', 'unlink', 'syncdir', 'rename']) {
     const victim = await store.open(two, DIRECTORY);
@@ -273,7 +299,12 @@ t.test('a source that turns out damaged loses its point, and the copy fails', as
   const target = await store.open(new FolderDisk(join(folder, 'two')), DIRECTORY);
   await t.rejects(target.rebuildFrom(source), { code: 'EIO' });
   t.equal(source.point, undefined);
-  const working = await openWorkingReplica({ directory: join(folder, 'state'), bootId: 'b', clock: systemClock, log: silent });
+  const working = await openWorkingReplica({
+    directory: join(folder, 'state'),
+    bootId: 'b',
+    clock: systemClock,
+    log: silent,
+  });
   await t.rejects(working.rebuildFrom(source), { code: 'EIO' });
   t.equal(working.point, undefined);
   const left = [...readdirSync(join(folder, 'state')), ...readdirSync(join(folder, 'two', DIRECTORY))];
@@ -285,7 +316,10 @@ t.test('a source that turns out damaged loses its point, and the copy fails', as
   await Promise.all([source.close(), target.close(), working.close()]);
 });
 
-/** A clock whose timers fire when they are told to: those of `delayMs` that were not cancelled, after a time in which nothing ran. */
+/**
+ * A clock whose timers fire when they are told to: those of `delayMs` that were not cancelled, after a time in which
+ * nothing ran.
+ */
 function handClock(): { clock: Clock; fire: (delayMs: number, stoppedMs?: number) => void } {
   const timers = new Map<() => void, number>();
   let nowMs = 0;
@@ -303,7 +337,9 @@ function handClock(): { clock: Clock; fire: (delayMs: number, stoppedMs?: number
   };
   const fire = (delayMs: number, stoppedMs = 0): void => {
     nowMs += stoppedMs;
-    for (const [timer, delay] of [...timers]) if (delay === delayMs) timer();
+    for (const [timer, delay] of [...timers]) {
+      if (delay === delayMs) timer();
+    }
   };
   return { clock, fire };
 }
@@ -348,37 +384,44 @@ t.test('a call that is slow keeps its thread; the other replicas get a new one',
   await other.close();
 });
 
-t.test('a call that hangs is left behind: ETIMEDOUT, counted, refused until the disk comes back or the call returns', async (t) => {
-  const { clock, fire } = handClock();
-  const { store, threads, disk, folder } = await place(t, clock);
-  const replica = await store.open(disk, DIRECTORY);
-  const other = await store.open(new FolderDisk(join(folder, 'other')), DIRECTORY);
-  const blocker = block(folder);
-  const failed = t.rejects(applyFrom(disk, replica, filling(20)), { code: 'ETIMEDOUT' });
-  await turn();
-  fire(REPLICA_STALL_MS);
-  await failed;
-  t.equal(replica.point, undefined);
-  t.equal(threads.stuck, 1);
-  t.equal(disk.health.stalls, 1);
-  await t.rejects(applyFrom(disk, replica, filling(20)), { code: 'EIO' });
-  await applyFrom(disk, other, filling(20));
-  t.equal(other.point?.position, 1, 'others go on');
-  await replica.close();
-  await t.rejects(store.open(disk, DIRECTORY), { code: 'ETIMEDOUT' }, 'no other thread goes into that disk');
-  t.equal(threads.stuck, 1);
-  const anew = store.open(new FolderDisk(folder), DIRECTORY);
-  blocker.exec('COMMIT');
-  blocker.close();
-  const back = await anew;
-  t.match(String(back.point?.position), /^[01]$/, 'the disk came back with a new replica');
-  await back.close();
-  while (threads.stuck > 0) await turn();
-  const again = await store.open(disk, DIRECTORY);
-  t.equal(again.point?.position, 1, 'the call has returned: the disk is used again, and stands where that call has left it');
-  await again.close();
-  await other.close();
-});
+t.test(
+  'a call that hangs is left behind: ETIMEDOUT, counted, refused until the disk comes back or the call returns',
+  async (t) => {
+    const { clock, fire } = handClock();
+    const { store, threads, disk, folder } = await place(t, clock);
+    const replica = await store.open(disk, DIRECTORY);
+    const other = await store.open(new FolderDisk(join(folder, 'other')), DIRECTORY);
+    const blocker = block(folder);
+    const failed = t.rejects(applyFrom(disk, replica, filling(20)), { code: 'ETIMEDOUT' });
+    await turn();
+    fire(REPLICA_STALL_MS);
+    await failed;
+    t.equal(replica.point, undefined);
+    t.equal(threads.stuck, 1);
+    t.equal(disk.health.stalls, 1);
+    await t.rejects(applyFrom(disk, replica, filling(20)), { code: 'EIO' });
+    await applyFrom(disk, other, filling(20));
+    t.equal(other.point?.position, 1, 'others go on');
+    await replica.close();
+    await t.rejects(store.open(disk, DIRECTORY), { code: 'ETIMEDOUT' }, 'no other thread goes into that disk');
+    t.equal(threads.stuck, 1);
+    const anew = store.open(new FolderDisk(folder), DIRECTORY);
+    blocker.exec('COMMIT');
+    blocker.close();
+    const back = await anew;
+    t.match(String(back.point?.position), /^[01]$/, 'the disk came back with a new replica');
+    await back.close();
+    while (threads.stuck > 0) await turn();
+    const again = await store.open(disk, DIRECTORY);
+    t.equal(
+      again.point?.position,
+      1,
+      'the call has returned: the disk is used again, and stands where that call has left it',
+    );
+    await again.close();
+    await other.close();
+  },
+);
 
 t.test('killed in the middle of batches, it stands at the end of one and holds its rows', async (t) => {
   const { store, disk, folder } = await place(t);
@@ -407,7 +450,12 @@ t.test('killed in the middle of batches, it stands at the end of one and holds i
       at = entry.point;
     }
     t.same(replica.point, at);
-    const working = await openWorkingReplica({ directory: join(folder, 'state'), bootId: 'b', clock: systemClock, log: silent });
+    const working = await openWorkingReplica({
+      directory: join(folder, 'state'),
+      bootId: 'b',
+      clock: systemClock,
+      log: silent,
+    });
     await working.rebuildFrom(replica);
     t.same(shown(working.scan(everything)), shown(model.scan(everything)));
     await working.close();
@@ -440,17 +488,22 @@ t.test(
     t.same(replica.point, next.point, 'and goes on once it fits');
     t.equal(stored(join(small, DIRECTORY, 'replica.sqlite')).length, 20);
 
-    // A batch that is processed in parts stops in its first part here. The next replica that gets the same batch must get all of it.
+    // A batch that is processed in parts stops in its first part here. The next replica that gets the same batch must
+    // get all of it.
     const other = await store.open(new FolderDisk(folder), 'other');
     await applyFrom(disk, other, entries);
     await applyFrom(disk, other, [next]);
     const batch: LogEntry[] = [];
     for (let point = next.point; batch.length < 10; point = must(batch.at(-1), 'just put there').point) {
       const from = 100 + batch.length * 7000;
-      batch.push(data(point, ...Array.from({ length: 7000 }, (_, i) => ({ key: key(from + i), value: Buffer.alloc(100, 2) }))));
+      batch.push(
+        data(point, ...Array.from({ length: 7000 }, (_, i) => ({ key: key(from + i), value: Buffer.alloc(100, 2) }))),
+      );
     }
     t.same(
-      (await Promise.allSettled([applyFrom(disk, replica, batch), applyFrom(disk, other, batch)])).map(({ status }) => status),
+      (await Promise.allSettled([applyFrom(disk, replica, batch), applyFrom(disk, other, batch)])).map(
+        ({ status }) => status,
+      ),
       ['rejected', 'fulfilled'],
     );
     t.same(replica.point, next.point);

@@ -40,8 +40,9 @@ function entries(from: LogPoint, value: (row: number) => Buffer | undefined, row
   let point = from;
   for (let at = 0; at < rows; at += PER_ENTRY) {
     const writes: Write[] = [];
-    for (let row = at; row < at + PER_ENTRY; row++)
+    for (let row = at; row < at + PER_ENTRY; row++) {
       if (value(row) !== undefined || row % KEPT_EVERY !== 0) writes.push({ key: key(row), value: value(row) });
+    }
     const entry = nextEntry(point, payloadOf(writes));
     made.push(entry);
     point = entry.point;
@@ -167,7 +168,10 @@ t.test('the working replica shrinks a little with each commit', async (t) => {
   await again.close();
 });
 
-/** Contents of small files, which go somewhere else: long values, of which only some fit into a page, and short ones in their place. */
+/**
+ * Contents of small files, which go somewhere else: long values, of which only some fit into a page, and short ones in
+ * their place.
+ */
 const long = (row: number): Buffer => Buffer.alloc(row % 2 === 0 ? 1200 : 6000, row % 251);
 const short = (row: number): Buffer => Buffer.alloc(20, row % 251);
 const SHORT_BYTES = 1 * MiB;
@@ -175,7 +179,9 @@ const SHORT_BYTES = 1 * MiB;
 function bytesInUse(file: string): number {
   const db = new Database(file, { readonly: true });
   try {
-    const [pages, free, bytes] = ['page_count', 'freelist_count', 'page_size'].map((name) => Number(db.pragma(name, { simple: true })));
+    const [pages, free, bytes] = ['page_count', 'freelist_count', 'page_size'].map((name) =>
+      Number(db.pragma(name, { simple: true })),
+    );
     return ((pages ?? 0) - (free ?? 0)) * (bytes ?? 0);
   } finally {
     db.close();

@@ -44,7 +44,10 @@ async function folderFor(t: { teardown: (action: () => Promise<void>) => void })
   return folder;
 }
 
-/** Runs kill-target.js, kills it `afterMs` after `commits` commits, and returns the last position that it reported as committed. */
+/**
+ * Runs kill-target.js, kills it `afterMs` after `commits` commits, and returns the last position that it reported as
+ * committed.
+ */
 async function runAndKill(folder: string, commits: number, afterMs: number): Promise<number> {
   const child = spawn(process.execPath, [join(import.meta.dirname, 'kill-target.js'), folder, 'boot-1'], {
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -112,7 +115,9 @@ t.test('what was applied is written by itself after a while', async (t) => {
   const position = (): unknown => reader.prepare('SELECT position FROM meta').pluck().get();
   t.equal(position(), 0, 'it lies in memory');
   fire();
-  for (let tries = 0; position() !== 1 && tries < 10_000; tries++) await new Promise((resolve) => setTimeout(resolve, 1));
+  for (let tries = 0; position() !== 1 && tries < 10_000; tries++) {
+    await new Promise((resolve) => setTimeout(resolve, 1));
+  }
   t.equal(position(), 1);
   reader.close();
   await replica.close();
@@ -233,54 +238,63 @@ t.test('its file is deleted: no view can be opened, and the rest goes on', async
 
 const skip = process.getuid?.() === 0 ? false : 'mounting a small file system needs root';
 
-t.test('the machine’s own disk is full: nothing is lost, commits are refused in time, and it goes on by itself', { skip }, async (t) => {
-  const folder = await folderFor(t);
-  await run('mount', ['-t', 'tmpfs', '-o', 'size=4m', 'tmpfs', folder]);
-  t.teardown(() => run('umount', ['-l', folder]));
-  const logged: string[] = [];
-  const replica = await openWorkingReplica({
-    directory: folder,
-    bootId: 'boot-1',
-    clock: systemClock,
-    log: (_, text) => logged.push(text),
-  });
-  await replica.rebuildFrom(undefined);
-  const follower = new Follower(replica);
-  const { model } = follower;
-  follower.apply(50);
-  await replica.flush();
-  const { bavail, bsize } = statfsSync(folder);
-  writeFileSync(join(folder, 'filler'), Buffer.alloc(bavail * bsize));
-  const refused = (): unknown => {
-    try {
-      return replica.room();
-    } catch (error) {
-      return error;
+t.test(
+  'the machine’s own disk is full: nothing is lost, commits are refused in time, and it goes on by itself',
+  { skip },
+  async (t) => {
+    const folder = await folderFor(t);
+    await run('mount', ['-t', 'tmpfs', '-o', 'size=4m', 'tmpfs', folder]);
+    t.teardown(() => run('umount', ['-l', folder]));
+    const logged: string[] = [];
+    const replica = await openWorkingReplica({
+      directory: folder,
+      bootId: 'boot-1',
+      clock: systemClock,
+      log: (_, text) => logged.push(text),
+    });
+    await replica.rebuildFrom(undefined);
+    const follower = new Follower(replica);
+    const { model } = follower;
+    follower.apply(50);
+    await replica.flush();
+    const { bavail, bsize } = statfsSync(folder);
+    writeFileSync(join(folder, 'filler'), Buffer.alloc(bavail * bsize));
+    const refused = (): unknown => {
+      try {
+        return replica.room();
+      } catch (error) {
+        return error;
+      }
+    };
+    let room = refused();
+    for (; !(room instanceof Error); room = refused()) {
+      if (room instanceof Promise) await room;
+      else follower.apply();
     }
-  };
-  let room = refused();
-  for (; !(room instanceof Error); room = refused())
-    if (room instanceof Promise) await room;
-    else follower.apply();
-  t.match(room, { code: 'ENOSPC', path: folder });
-  t.equal(replica.trouble, room);
-  t.same(shown(replica.scan(everything)), shown(model.scan(everything)), 'all of it can be read');
-  t.same(logged, [room.message]);
-  await t.rejects(replica.flush(), { code: 'ENOSPC' });
-  const other = await open(join(folder, 'other'));
-  await t.rejects(other.rebuildFrom(undefined), { code: 'ENOSPC', path: join(folder, 'other') }, 'and no new one is made');
-  await other.close();
-  await rm(join(folder, 'filler'));
-  while (replica.trouble !== undefined) await systemClock.sleep(50);
-  follower.apply();
-  await replica.flush();
-  t.same(logged.slice(1), ['the working replica can be written again']);
-  await replica.close();
-  const again = await open(folder);
-  t.same(again.point, follower.at);
-  t.same(shown(again.scan(everything)), shown(model.scan(everything)), 'and it is in the file');
-  await again.close();
-});
+    t.match(room, { code: 'ENOSPC', path: folder });
+    t.equal(replica.trouble, room);
+    t.same(shown(replica.scan(everything)), shown(model.scan(everything)), 'all of it can be read');
+    t.same(logged, [room.message]);
+    await t.rejects(replica.flush(), { code: 'ENOSPC' });
+    const other = await open(join(folder, 'other'));
+    await t.rejects(
+      other.rebuildFrom(undefined),
+      { code: 'ENOSPC', path: join(folder, 'other') },
+      'and no new one is made',
+    );
+    await other.close();
+    await rm(join(folder, 'filler'));
+    while (replica.trouble !== undefined) await systemClock.sleep(50);
+    follower.apply();
+    await replica.flush();
+    t.same(logged.slice(1), ['the working replica can be written again']);
+    await replica.close();
+    const again = await open(folder);
+    t.same(again.point, follower.at);
+    t.same(shown(again.scan(everything)), shown(model.scan(everything)), 'and it is in the file');
+    await again.close();
+  },
+);
 
 t.test('100,000 rows: memory and write-ahead file stay within bounds', { skip: longOnly }, async (t) => {
   const folder = await folderFor(t);
@@ -304,6 +318,8 @@ t.test('nothing keeps the process alive', async (t) => {
     await first.close();
     const second = await openWorkingReplica(options);
     process.stdout.write(String(second.point.position));`;
-  const run = promisify(execFile)(process.execPath, ['--input-type=module', '-e', program, folder], { timeout: 20_000 });
+  const run = promisify(execFile)(process.execPath, ['--input-type=module', '-e', program, folder], {
+    timeout: 20_000,
+  });
   t.equal((await run).stdout, '0');
 });

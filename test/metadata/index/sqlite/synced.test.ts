@@ -1,4 +1,6 @@
-/** The working replica of a cluster's node: it survives reboots and power cuts, and its file has only durable entries. */
+/**
+ * The working replica of a cluster's node: it survives reboots and power cuts, and its file has only durable entries.
+ */
 import { readdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -30,7 +32,12 @@ async function applyUpTo(replica: SqliteWorkingReplica, position: number): Promi
   }
 }
 
-function expectAt(t: Test, replica: Pick<SqliteWorkingReplica, 'point' | 'scan'>, position: number, message: string): void {
+function expectAt(
+  t: Test,
+  replica: Pick<SqliteWorkingReplica, 'point' | 'scan'>,
+  position: number,
+  message: string,
+): void {
   const model = new Model();
   for (const entry of entries.slice(0, position)) model.apply(entry);
   t.equal(replica.point?.position, position, message);
@@ -87,7 +94,7 @@ t.test('held entries are read, block no commit, and stay out of the file', async
 t.test('a power cut loses no batch', { skip: longOnly }, async (t) => {
   const { disks, images, root } = await TestPool.create(t, { disks: 1, loopBytes: 128 << 20, raw: true });
   const cut = join(root, 'cut.img');
-const mountpoint = join(root, 'cut');
+  const mountpoint = join(root, 'cut');
   const replica = await open(join(must(disks[0], 'there is one'), 'replica'), 'one');
   for (let position = 200; position <= 4000; position += 200) {
     await applyUpTo(replica, position);

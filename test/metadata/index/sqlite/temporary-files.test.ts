@@ -22,7 +22,7 @@ const row = (number: number, position: number): Write => {
   return { key, value };
 };
 
-for (const use of ['working', 'durable'] as const)
+for (const use of ['working', 'durable'] as const) {
   t.test(use, (t) => {
     const file = new SqliteFile(join(folder, use), use, true);
     const rows = (position: number): Write[] => Array.from({ length: 64 }, (_, number) => row(number, position));
@@ -30,11 +30,17 @@ for (const use of ['working', 'durable'] as const)
     // Twice in one transaction: the second time each of the pages may have to go back to what the first one made of it.
     for (const positions of [[1], [2, 3]]) {
       file.begin();
-      for (const position of positions)
-        file.writeStaged(stageRows(packedEntry(position, payloadOf(rows(position)))), { rows: 0, sum: 0 }, () => undefined);
+      for (const position of positions) {
+        file.writeStaged(
+          stageRows(packedEntry(position, payloadOf(rows(position)))),
+          { rows: 0, sum: 0 },
+          () => undefined,
+        );
+      }
       file.commit();
     }
     file.close();
     t.equal(statSync(temporary, { bigint: true }).mtimeNs, before, 'no file came and went');
     t.end();
   });
+}

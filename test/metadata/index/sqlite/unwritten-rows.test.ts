@@ -35,7 +35,7 @@ class Pool {
   write(): void {
     const random = this.#random;
     this.#position++;
-const position = this.#position;
+    const position = this.#position;
     const tables = [this.key()[0], this.key()[0]];
     const keys = new Map<string, Buffer>();
     for (let count = random.below(5); count >= 0; count--) {
@@ -77,12 +77,15 @@ function rangeOf(random: Random): Range {
 function packedOf(rows: UnwrittenRows): Written[] {
   const found = new Map<string, Written>();
   const { memory, bytes } = rows.pack((least) => new SharedArrayBuffer(least + 100));
-  for (const [position, payload] of packedEntries(Buffer.from(memory, 0, bytes)))
-    for (const { key, value } of decodeWrites(payload)) found.set(key.toString('hex'), { key, position, value: value ?? null });
+  for (const [position, payload] of packedEntries(Buffer.from(memory, 0, bytes))) {
+    for (const { key, value } of decodeWrites(payload)) {
+      found.set(key.toString('hex'), { key, position, value: value ?? null });
+    }
+  }
   return [...found.values()].sort((a, b) => compareKeys(a.key, b.key));
 }
 
-for (const [name, rarity] of Object.entries({ never: Infinity, seldom: 40, often: 3 }))
+for (const [name, rarity] of Object.entries({ never: Infinity, seldom: 40, often: 3 })) {
   t.test(`what is asked (${name}) and what is packed is the last write to each key`, async (test) => {
     for (let seed = 1; seed <= 40; seed++) {
       const random = seededRandom(seed);
@@ -95,10 +98,16 @@ for (const [name, rarity] of Object.entries({ never: Infinity, seldom: 40, often
         const expected = model.get(key.toString('hex'))?.value;
         if (!same(rows.get(key), expected)) test.fail(`seed ${seed} step ${step}: get`);
         const range = rangeOf(random);
-        const inRange = ({ key: at }: { key: Buffer }): boolean => compareKeys(at, range.start) >= 0 && compareKeys(at, range.end) < 0;
-        const below: Row[] = [{ key: Buffer.concat([range.start, Buffer.from([9])]), value: Buffer.from('below') }].filter(inRange);
+        const inRange = ({ key: at }: { key: Buffer }): boolean =>
+          compareKeys(at, range.start) >= 0 && compareKeys(at, range.end) < 0;
+        const below: Row[] = [
+          { key: Buffer.concat([range.start, Buffer.from([9])]), value: Buffer.from('below') },
+        ].filter(inRange);
         const found = rows.scan(range, () => below);
-        const wanted = [...pool.inOrder().flatMap((row) => (row.value === null ? [] : [{ key: row.key, value: row.value }])), ...below]
+        const wanted = [
+          ...pool.inOrder().flatMap((row) => (row.value === null ? [] : [{ key: row.key, value: row.value }])),
+          ...below,
+        ]
           .filter(inRange)
           .sort((a, b) => compareKeys(a.key, b.key));
         if (range.reverse === true) wanted.reverse();
@@ -116,6 +125,7 @@ for (const [name, rarity] of Object.entries({ never: Infinity, seldom: 40, often
       test.equal(rows.size, model.size, 'none is forgotten');
     }
   });
+}
 
 function same(found: Buffer | null | undefined, expected: Buffer | null | undefined): boolean {
   return found instanceof Buffer && expected instanceof Buffer ? found.equals(expected) : found === expected;
@@ -126,7 +136,7 @@ t.test('each of many keys is found, and none that has the hash of another', asyn
   let position = 0;
   const put = (key: string): void => {
     position++;
-rows.apply(position, Buffer.from(payloadOf([{ key: Buffer.from(key), value: Buffer.from(`of ${key}`) }])));
+    rows.apply(position, Buffer.from(payloadOf([{ key: Buffer.from(key), value: Buffer.from(`of ${key}`) }])));
   };
   // The same by FNV-1a: of one length, and of two.
   const ones = ['declinate', 'costarring'];

@@ -28,7 +28,10 @@ const noPause = (): Promise<void> => Promise.resolve();
 function filling(rows = 20_000, value = valueOf, from: LogPoint = emptyPoint): LogEntry[] {
   const entries: LogEntry[] = [];
   for (let first = 0; first < rows; first += PER_ENTRY) {
-    const writes = Array.from({ length: PER_ENTRY }, (_, at) => ({ key: key(2 * (first + at)), value: value(2 * (first + at)) }));
+    const writes = Array.from({ length: PER_ENTRY }, (_, at) => ({
+      key: key(2 * (first + at)),
+      value: value(2 * (first + at)),
+    }));
     entries.push(data(entries.at(-1)?.point ?? from, ...writes));
   }
   return entries;
@@ -54,7 +57,13 @@ async function filled(test: Test, rows?: number): Promise<Place & { replica: Dur
 async function working(test: Test, directory?: string, onFailed?: () => void): Promise<SqliteWorkingReplica> {
   const folder = directory ?? (await temporaryFolder());
   if (directory === undefined) test.teardown(() => rm(folder, { recursive: true }));
-  const replica = await openWorkingReplica({ directory: folder, bootId: 'boot', clock: systemClock, log: silent, onFailed });
+  const replica = await openWorkingReplica({
+    directory: folder,
+    bootId: 'boot',
+    clock: systemClock,
+    log: silent,
+    onFailed,
+  });
   test.teardown(() => replica.close());
   if (directory !== undefined) return replica;
   await replica.rebuildFrom(undefined);
@@ -69,7 +78,8 @@ function withDatabase(path: string, sql: string): void {
   db.close();
 }
 
-const loseRow = (path: string): void => withDatabase(path, `DELETE FROM kv WHERE key = x'${key(20_000).toString('hex')}'`);
+const loseRow = (path: string): void =>
+  withDatabase(path, `DELETE FROM kv WHERE key = x'${key(20_000).toString('hex')}'`);
 
 t.test('a tally follows the writes on both sides of its key', async (test) => {
   const { folder } = await place(test);
@@ -86,10 +96,14 @@ t.test('a tally follows the writes on both sides of its key', async (test) => {
   };
   write(must(filling(PER_ENTRY)[0], 'one entry').payload, 1);
   let steps = 0;
-  for (let next = file.verifyNext(tally, () => undefined); next !== undefined; next = file.verifyNext(tally, () => undefined)) {
+  for (
+    let next = file.verifyNext(tally, () => undefined);
+    next !== undefined;
+    next = file.verifyNext(tally, () => undefined)
+  ) {
     ({ tally } = next);
     steps++;
-write(payloadOf(churn(steps, PER_ENTRY - 100)), 2 * steps);
+    write(payloadOf(churn(steps, PER_ENTRY - 100)), 2 * steps);
     write(payloadOf([{ key: Buffer.from(tally.through), value: undefined }]), 2 * steps + 1);
   }
   test.ok(steps > 5, `${steps} steps`);
@@ -100,7 +114,8 @@ t.test('a durable replica is verified while batches are applied between the step
   const rows = 300_000;
   const { replica, disk, file } = await filled(test, rows);
   let batches = 0;
-  const apply = (): Promise<void> => applyFrom(disk, replica, [data(must(replica.point, 'it stands'), ...churn(++batches, rows))]);
+  const apply = (): Promise<void> =>
+    applyFrom(disk, replica, [data(must(replica.point, 'it stands'), ...churn(++batches, rows))]);
   test.same(await Promise.all([replica.verify(apply), replica.verify(noPause)]), [undefined, undefined]);
   test.ok(batches > statSync(file).size / MiB + 1, 'batches were applied during the walk too');
   test.ok(disk.calls.includes(`drop ${DIRECTORY}/replica.sqlite`), 'the page cache is dropped');
@@ -110,7 +125,8 @@ const damages: Record<string, readonly [(file: string) => void, RegExp]> = {
   'a flipped bit in a value': [(file) => rot(file, valueOf(30_000)), /does not match its checksum/],
   'a row that is gone': [loseRow, /19999 rows found, 20000 written/],
   'a flipped bit in the copy of a key that only a deletion reads': [
-    (file) => flipBit(file, readFileSync(file).lastIndexOf(key(30_000), readFileSync(file).indexOf(valueOf(30_000))) + 4),
+    (file) =>
+      flipBit(file, readFileSync(file).lastIndexOf(key(30_000), readFileSync(file).indexOf(valueOf(30_000))) + 4),
     /a row has a column of the wrong type/,
   ],
   'a wrong count of free pages': [(file) => flipBit(file, 39), /freelist/i],
@@ -119,7 +135,7 @@ const damages: Record<string, readonly [(file: string) => void, RegExp]> = {
   'a damaged schema': [(file) => rot(file, 'checksum INTEGER'), /no such column/],
 };
 
-for (const [name, [damage, message]] of Object.entries(damages))
+for (const [name, [damage, message]] of Object.entries(damages)) {
   t.test(`${name} is found, and a copy repairs it`, async (test) => {
     const { replica, file } = await filled(test);
     const { replica: source } = await filled(test);
@@ -131,6 +147,7 @@ for (const [name, [damage, message]] of Object.entries(damages))
     test.equal(replica.damage, undefined);
     test.equal(await replica.verify(noPause), undefined);
   });
+}
 
 t.test('opening does not read a large replica, but one that was found damaged is not trusted again', async (test) => {
   const { replica, disk, file } = await filled(test);
@@ -204,7 +221,9 @@ t.test('the totals of a working replica of format version 1 are counted when it 
 t.test('an idle working replica frees its unused pages and its write-ahead file', { skip: longOnly }, async (test) => {
   const replica = await working(test);
   const rows = Array.from({ length: 600 }, (_, row) => key(1_000_000 + row));
-  for (const each of rows) replica.apply(data(must(replica.point, 'it follows'), { key: each, value: Buffer.alloc(60_000, 7) }));
+  for (const each of rows) {
+    replica.apply(data(must(replica.point, 'it follows'), { key: each, value: Buffer.alloc(60_000, 7) }));
+  }
   await replica.flush();
   replica.apply(data(must(replica.point, 'it follows'), ...rows.map((each) => ({ key: each, value: undefined }))));
   await replica.flush();

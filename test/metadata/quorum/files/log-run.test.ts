@@ -40,7 +40,9 @@ function read(bytes: Buffer, from: LogPoint, to: LogPoint, chunk: number, offset
   const found: number[] = [];
   for (let at = 0; at < bytes.length;) {
     const end = Math.min(at + chunk, bytes.length);
-    const taken = reader.take(bytes.subarray(at, end), offset + at, end === bytes.length, ({ point }) => found.push(point.position));
+    const taken = reader.take(bytes.subarray(at, end), offset + at, end === bytes.length, ({ point }) =>
+      found.push(point.position),
+    );
     // A record that is longer is asked for with what follows.
     if (taken === 0) chunk += BLOCK_BYTES;
     at += taken;
@@ -59,8 +61,9 @@ t.test('records are found whatever the pieces in which their bytes come', async 
   const wanted = all.map(({ position }) => position);
   // As a run, it ends with the last record.
   const end = bytes.lastIndexOf(must(all.at(-1), 'some').bytes) + must(all.at(-1), 'some').bytes.length;
-  for (const chunk of [1, 63, 64, 65, 1000, BLOCK_BYTES - 1, BLOCK_BYTES, 30_000, 1e6])
+  for (const chunk of [1, 63, 64, 65, 1000, BLOCK_BYTES - 1, BLOCK_BYTES, 30_000, 1e6]) {
     test.same(read(bytes.subarray(0, end), originPoint, to, chunk), wanted, `${chunk} bytes at a time`);
+  }
 });
 
 t.test('what is damaged, missing, of another history or too little is refused', async (test) => {
@@ -119,36 +122,39 @@ t.test('a run is one piece of each file that it touches', async (test) => {
   test.same(whole.to, must(all[6], 'it').point);
 });
 
-t.test('a log that is damaged while it is led: its replica stands, the voter goes offline, and is repaired', async (test) => {
-  const world = await World.fresh(3);
-  const { log } = await world.open();
-  for (const word of ['a', 'b', 'c']) await log.durable(put(log, word));
-  await quiet();
-  world.clock.advance(25);
-  await quiet();
-  const medium = world.medium(2);
-  const path = must(
-    medium
-      .paths()
-      .filter((name) => name.includes('/log-'))
-      .at(-1),
-    'its log',
-  );
-  medium.flip(path, BLOCK_BYTES + 40);
-  world.clock.advance(REPLICA_INTERVAL_MS);
-  await quiet();
-  const replica = (voter: number): number | undefined => world.replicas.of(world.medium(voter).id).point?.position;
-  test.same([replica(1), replica(3)], [log.durablePosition, log.durablePosition]);
-  test.not(log.voters()[1]?.state, 'online');
-  test.match(log.voters()[1]?.reason, /damaged/);
-  test.ok(log.writable);
-  await log.durable(put(log, 'd'));
-  world.clock.advance(VOTER_RETRY_MS);
-  await quiet();
-  test.equal(log.voters()[1]?.state, 'online');
-  world.clock.advance(REPLICA_INTERVAL_MS);
-  await quiet();
-  test.same([1, 2, 3].map(replica), Array(3).fill(log.durablePosition));
-  test.same(world.replicas.of(medium.id).data, ['a', 'b', 'c', 'd']);
-  await log.close();
-});
+t.test(
+  'a log that is damaged while it is led: its replica stands, the voter goes offline, and is repaired',
+  async (test) => {
+    const world = await World.fresh(3);
+    const { log } = await world.open();
+    for (const word of ['a', 'b', 'c']) await log.durable(put(log, word));
+    await quiet();
+    world.clock.advance(25);
+    await quiet();
+    const medium = world.medium(2);
+    const path = must(
+      medium
+        .paths()
+        .filter((name) => name.includes('/log-'))
+        .at(-1),
+      'its log',
+    );
+    medium.flip(path, BLOCK_BYTES + 40);
+    world.clock.advance(REPLICA_INTERVAL_MS);
+    await quiet();
+    const replica = (voter: number): number | undefined => world.replicas.of(world.medium(voter).id).point?.position;
+    test.same([replica(1), replica(3)], [log.durablePosition, log.durablePosition]);
+    test.not(log.voters()[1]?.state, 'online');
+    test.match(log.voters()[1]?.reason, /damaged/);
+    test.ok(log.writable);
+    await log.durable(put(log, 'd'));
+    world.clock.advance(VOTER_RETRY_MS);
+    await quiet();
+    test.equal(log.voters()[1]?.state, 'online');
+    world.clock.advance(REPLICA_INTERVAL_MS);
+    await quiet();
+    test.same([1, 2, 3].map(replica), Array(3).fill(log.durablePosition));
+    test.same(world.replicas.of(medium.id).data, ['a', 'b', 'c', 'd']);
+    await log.close();
+  },
+);

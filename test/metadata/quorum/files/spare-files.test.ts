@@ -1,6 +1,6 @@
 /**
- * Tests the reuse of a trimmed log file as the next one. After any power cut or disk failure, no entry may be missing and the file's old
- * entries must not reappear.
+ * Tests the reuse of a trimmed log file as the next one. After any power cut or disk failure, no entry may be missing
+ * and the file's old entries must not reappear.
  */
 import t, { type Test } from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
@@ -102,7 +102,7 @@ const failures = [
   ['sync', '-00003'],
 ] as const;
 
-for (const [kind, path] of failures)
+for (const [kind, path] of failures) {
   void t.test(`a disk that fails at that: ${kind}`, async (t) => {
     const { world, log } = await full(t, 3);
     world.medium(1).failNext(kind, 'EIO', 1, path);
@@ -120,6 +120,7 @@ for (const [kind, path] of failures)
     t.same(world.working.state.data, data);
     await again.close();
   });
+}
 
 void t.test('the 100,000th log file of a mount is found as the others are', async (t) => {
   const world = await World.fresh(1);
@@ -156,14 +157,15 @@ void t.test('log files stay where they are once somebody else has promised', asy
   await quiet();
   t.same(logs(world), ['00001', '00002', '00003'], 'the first one is spare');
 
-  // The replica follows, and the second file is due for removal. A new leader promises before the mark records that, and may rely on the
-  // file.
+  // The replica follows, and the second file is due for removal. A new leader promises before the mark records that,
+  // and may rely on the file.
   world.held = true;
   world.clock.advance(REPLICA_INTERVAL_MS);
   let marked = false;
   await world.drive(
     undefined,
-    (pending) => (marked = pending.some(({ operation }) => operation.kind === 'write' && operation.path.includes('/mark-'))),
+    (pending) =>
+      (marked = pending.some(({ operation }) => operation.kind === 'write' && operation.path.includes('/mark-'))),
   );
   t.ok(marked);
   world.held = false;

@@ -1,4 +1,7 @@
-/** Compares the table of a voter's entry positions with a plain list as the log grows, is trimmed, is truncated and is rewritten. */
+/**
+ * Compares the table of a voter's entry positions with a plain list as the log grows, is trimmed, is truncated and is
+ * rewritten.
+ */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { EntryTable, rowsOf } from '../../../../src/metadata/quorum/format/entry-table.js';
@@ -42,7 +45,7 @@ class Log {
       if (this.#inFile >= 900) {
         append();
         this.#sequence++;
-this.table.addFile({ id: { epoch: 1, sequence: this.#sequence }, base: before });
+        this.table.addFile({ id: { epoch: 1, sequence: this.#sequence }, base: before });
         this.#inFile = 0;
         this.#offset = 4096;
       }
@@ -107,7 +110,7 @@ this.table.addFile({ id: { epoch: 1, sequence: this.#sequence }, base: before })
   }
 }
 
-for (const together of [undefined, 1, 7, 128, 400])
+for (const together of [undefined, 1, 7, 128, 400]) {
   t.test(`long logs, ${together ?? 'by one reader, one'} at a time`, (t) => {
     const log = new Log();
     log.put(3, 1, together);
@@ -130,6 +133,7 @@ for (const together of [undefined, 1, 7, 128, 400])
     log.check(t, 'from there on');
     t.end();
   });
+}
 
 t.test('an entry that is there already takes a new place, another one cuts what follows', (t) => {
   const log = new Log();

@@ -8,7 +8,12 @@ import { EPOCH_MAX } from '../../../../src/base/data/ids.js';
 import { packageRoot } from '../../../../src/base/package-root.js';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
 import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
-import { decodeRecord, encodeRecord, followsPoint, recordLength } from '../../../../src/metadata/quorum/format/record.js';
+import {
+  decodeRecord,
+  encodeRecord,
+  followsPoint,
+  recordLength,
+} from '../../../../src/metadata/quorum/format/record.js';
 import {
   decodeLogHeader,
   decodeMark,
@@ -46,7 +51,10 @@ function journalBytes(): Buffer {
 }
 
 void t.test('formats are as released', (t) => {
-  const golden = JSON.parse(readFileSync(join(packageRoot, 'test', 'golden', 'quorum.json'), 'utf8')) as Record<string, string>;
+  const golden = JSON.parse(readFileSync(join(packageRoot, 'test', 'golden', 'quorum.json'), 'utf8')) as Record<
+    string,
+    string
+  >;
   const now = {
     'record data': brief(data.bytes),
     'record barrier': brief(barrier.bytes),
@@ -63,7 +71,9 @@ void t.test('formats are as released', (t) => {
 });
 
 void t.test('what was written is read', (t) => {
-  for (const record of [data, barrier, lead]) t.same(decodeRecord(Buffer.concat([record.bytes, Buffer.alloc(9, 1)])), record);
+  for (const record of [data, barrier, lead]) {
+    t.same(decodeRecord(Buffer.concat([record.bytes, Buffer.alloc(9, 1)])), record);
+  }
   t.ok(followsPoint(barrier, data.point));
   t.notOk(followsPoint(lead, data.point), 'leaves out one');
   t.notOk(followsPoint(barrier, { ...data.point, chain: lead.point.chain }), 'another history');
@@ -72,7 +82,10 @@ void t.test('what was written is read', (t) => {
   t.same(decodeMark(encodeMark(identity, mark), identity), mark);
   t.same(decodeLogHeader(encodeLogHeader(identity, header), identity), header);
   t.throws(() => decodePromise(encodePromise(identity, 4), { ...identity, voter: 8 }), /belongs to voter 7/);
-  t.throws(() => decodePromise(encodePromise(identity, 4), { voter: 7, poolId: poolId.replace('0', 'f') }), /another pool/);
+  t.throws(
+    () => decodePromise(encodePromise(identity, 4), { voter: 7, poolId: poolId.replace('0', 'f') }),
+    /another pool/,
+  );
   t.throws(() => decodeMark(encodeLogHeader(identity, header), identity), /not OSTRAMRK/);
   t.end();
 });
@@ -125,7 +138,7 @@ void t.test('any change of a byte is found, any garbage is refused', (t) => {
     [encodePromise(identity, 4), decodePromise],
     [encodeMark(identity, mark), decodeMark],
     [encodeLogHeader(identity, header), decodeLogHeader],
-  ] as const)
+  ] as const) {
     for (let round = 0; round < 500; round++) {
       const bytes = Buffer.from(whole);
       const at = random.below(2) === 0 ? random.below(128) : random.below(bytes.length);
@@ -138,5 +151,6 @@ void t.test('any change of a byte is found, any garbage is refused', (t) => {
       }
       if (!(found instanceof DecodeError)) t.fail(`a change at ${at} was not found: ${String(found)}`);
     }
+  }
   t.end();
 });

@@ -1,4 +1,7 @@
-/** Tests the log of an encrypted pool: no plaintext at rest, no repeated nonce, and that a forged record counts as damage (I13). */
+/**
+ * Tests the log of an encrypted pool: no plaintext at rest, no repeated nonce, and that a forged record counts as
+ * damage (I13).
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -10,7 +13,12 @@ import { packageRoot } from '../../../../src/base/package-root.js';
 import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
 import type { OpenedLog, QuorumOptions } from '../../../../src/metadata/quorum/api/quorum-log.js';
 import { readVoter } from '../../../../src/metadata/quorum/files/voter-reader.js';
-import { CHAIN_AT, decodeRecord, encodeRecord, RECORD_HEADER_BYTES } from '../../../../src/metadata/quorum/format/record.js';
+import {
+  CHAIN_AT,
+  decodeRecord,
+  encodeRecord,
+  RECORD_HEADER_BYTES,
+} from '../../../../src/metadata/quorum/format/record.js';
 import { logName, voterPath } from '../../../../src/metadata/quorum/format/voter-format.js';
 import { otherKeys, testCipher, testKeys } from '../../../base/crypto/ciphers.js';
 import { poolId, put, quiet, World } from '../world.js';
@@ -28,7 +36,10 @@ const open = (world: World, options: Partial<QuorumOptions> = {}): Promise<Opene
 
 t.test('golden record', async (t) => {
   const golden = readFileSync(join(packageRoot, 'test/golden/sealed-record.hex'), 'utf8').replace(/\s/g, '');
-  t.equal(encodeRecord(originPoint, 3, 'data', 0, SECRET, testCipher('log', testKeys, 1)).bytes.toString('hex'), golden);
+  t.equal(
+    encodeRecord(originPoint, 3, 'data', 0, SECRET, testCipher('log', testKeys, 1)).bytes.toString('hex'),
+    golden,
+  );
   t.same(decodeRecord(Buffer.from(golden, 'hex'), testCipher('log'))?.payload, SECRET);
 });
 
@@ -45,10 +56,16 @@ t.test('a record that was changed is refused, although its checksum is right', a
     });
     t.same(accepted, []);
   }
-  const swapped = corrected(Buffer.concat([first.bytes.subarray(0, RECORD_HEADER_BYTES), second.bytes.subarray(RECORD_HEADER_BYTES)]));
+  const swapped = corrected(
+    Buffer.concat([first.bytes.subarray(0, RECORD_HEADER_BYTES), second.bytes.subarray(RECORD_HEADER_BYTES)]),
+  );
   t.ok(decodeRecord(swapped), 'the checksum alone accepts the payload of another entry');
   t.equal(decodeRecord(swapped, cipher), undefined);
-  t.equal(decodeRecord(encodeRecord(originPoint, 3, 'data', 0, Buffer.alloc(99)).bytes, cipher), undefined, 'plaintext');
+  t.equal(
+    decodeRecord(encodeRecord(originPoint, 3, 'data', 0, Buffer.alloc(99)).bytes, cipher),
+    undefined,
+    'plaintext',
+  );
   t.equal(decodeRecord(first.bytes, testCipher('log', otherKeys)), undefined, 'another key');
   t.throws(() => decodeRecord(first.bytes)?.payload, { code: 'EBADMSG' }, 'no key');
 });
@@ -57,8 +74,12 @@ t.test('no salt and counter repeat, and a key is retired at its limit', async (t
   const random = seededRandom(1);
   const processes = [1, 2].map(() => new MessageCipher(testKeys, 'log', random, 4));
   const sealed = processes.flatMap((cipher) => Array.from({ length: 10 }, () => cipher.seal(SECRET, SECRET)));
-  const distinct = (from: number, to: number): number => new Set(sealed.map((each) => each.toString('hex', from, to))).size;
-  t.same({ salts: distinct(0, 16), nonces: distinct(0, 20), ciphertexts: distinct(20, 33) }, { salts: 6, nonces: 20, ciphertexts: 20 });
+  const distinct = (from: number, to: number): number =>
+    new Set(sealed.map((each) => each.toString('hex', from, to))).size;
+  t.same(
+    { salts: distinct(0, 16), nonces: distinct(0, 20), ciphertexts: distinct(20, 33) },
+    { salts: 6, nonces: 20, ciphertexts: 20 },
+  );
   const reader = testCipher('log');
   t.ok(sealed.every((each) => reader.unseal(each, SECRET)?.equals(SECRET)));
 });
@@ -103,7 +124,7 @@ t.test("a voter's forged entry is replaced from the other voters", async (t) => 
   const { table } = await readVoter(world.openDisk(1), { poolId, voter: 1 });
   const place = table.place(position);
   let point = must(table.pointAt(position - 1), 'it is in the log');
-let offset = place.offset;
+  let offset = place.offset;
   for (let count = 0; count < 5; count++) {
     const record = encodeRecord(point, log.epoch, 'data', 0, Buffer.from('forged'), testCipher('log', otherKeys));
     world
@@ -111,11 +132,15 @@ let offset = place.offset;
       .file(voterPath(logName(place.file)))
       .write(offset, record.bytes);
     point = record.point;
-offset = offset + record.bytes.length;
+    offset = offset + record.bytes.length;
   }
   const lastWith = async (cipher?: MessageCipher): Promise<number> =>
     (await readVoter(world.openDisk(1), { poolId, voter: 1, cipher })).table.lastPosition;
-  t.same([await lastWith(), await lastWith(testCipher('log'))], [position + 4, position - 1], 'only authentication finds the forgery');
+  t.same(
+    [await lastWith(), await lastWith(testCipher('log'))],
+    [position + 4, position - 1],
+    'only authentication finds the forgery',
+  );
   world.crash(false);
   const again = (await open(world)).log;
   await quiet();

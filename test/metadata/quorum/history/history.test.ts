@@ -1,5 +1,6 @@
 /**
- * Tests where batches end, and that readers at the same position of the window get the same array, so that derived data is computed once.
+ * Tests where batches end, and that readers at the same position of the window get the same array, so that derived data
+ * is computed once.
  */
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
@@ -22,7 +23,8 @@ function grow(history: History, count: number): void {
   for (let i = 0; i < count; i++) history.push(encodeRecord(history.head, 1, 'data', 0, Buffer.alloc(100, i)));
 }
 
-const positions = (records: readonly LogRecord[] | undefined): number[] | undefined => records?.map(({ position }) => position);
+const positions = (records: readonly LogRecord[] | undefined): number[] | undefined =>
+  records?.map(({ position }) => position);
 
 t.test('a follower that is in step gets the same array', (test) => {
   const history = filled(10);
@@ -101,6 +103,10 @@ t.test('batches end where enough was appended, for all in the same places', (tes
   const recovered = new History(history.head);
   for (let i = 0; i < each; i++) recovered.push(encodeRecord(recovered.head, 1, 'data', 0, payload));
   test.equal(recovered.batchEnd(history.head.position), recovered.head.position);
-  test.equal(recovered.batchEnd(history.head.position - 1), undefined, 'what was there before has ends that nobody knows');
+  test.equal(
+    recovered.batchEnd(history.head.position - 1),
+    undefined,
+    'what was there before has ends that nobody knows',
+  );
   test.end();
 });

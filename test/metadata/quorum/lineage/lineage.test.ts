@@ -39,15 +39,33 @@ t.test('golden bytes', async (t) => {
   t.throws(() => decodeLineage(bytes, { ...identity, voter: 4 }), { name: 'DecodeError' });
 });
 
-t.test('the oldest leaderships are forgotten, and a disk that followed one of them is not taken for a foreign one', async (t) => {
-  const known = Array.from({ length: KNOWN_LEADERSHIPS_MAX + 10 }, (_, index) => leadership(index + 1));
-  const rejected = Array.from({ length: 100 }, (_, index) => leadership(Math.ceil((index + 1) / 10), (index % 8).toString(16)));
-  const record = mergeLineages([{ ...emptyLineage, known, rejected: [...rejected, leadership(10, 'f')] }], known.at(-1));
-  t.same([record.known.length, record.forgottenEpoch], [KNOWN_LEADERSHIPS_MAX, 10]);
-  t.same(decodeLineage(encodeLineage(identity, { sequence: 0, record }), identity).record, record, 'the largest record fits');
-  const foreign = (followed: Leadership): boolean => isForeignTo(record, { record: following(followed) } as DiskHistory);
-  t.same([leadership(10, 'e'), leadership(11), leadership(11, 'e'), leadership(10, 'f')].map(foreign), [false, false, true, true]);
-});
+t.test(
+  'the oldest leaderships are forgotten, and a disk that followed one of them is not taken for a foreign one',
+  async (t) => {
+    const known = Array.from({ length: KNOWN_LEADERSHIPS_MAX + 10 }, (_, index) => leadership(index + 1));
+    const rejected = Array.from({ length: 100 }, (_, index) =>
+      leadership(Math.ceil((index + 1) / 10), (index % 8).toString(16)),
+    );
+    const record = mergeLineages(
+      [{ ...emptyLineage, known, rejected: [...rejected, leadership(10, 'f')] }],
+      known.at(-1),
+    );
+    t.same([record.known.length, record.forgottenEpoch], [KNOWN_LEADERSHIPS_MAX, 10]);
+    t.same(
+      decodeLineage(encodeLineage(identity, { sequence: 0, record }), identity).record,
+      record,
+      'the largest record fits',
+    );
+    const foreign = (followed: Leadership): boolean =>
+      isForeignTo(record, { record: following(followed) } as DiskHistory);
+    t.same([leadership(10, 'e'), leadership(11), leadership(11, 'e'), leadership(10, 'f')].map(foreign), [
+      false,
+      false,
+      true,
+      true,
+    ]);
+  },
+);
 
 t.test('a damaged slot leaves the previous record, and the next write replaces the damaged one', async (t) => {
   const machine = new SimulatedMachine(seededRandom(1));

@@ -10,11 +10,12 @@ void t.test('an append that waited before data is synced goes on while it is', a
   let endFirst = (): void => undefined;
   let appended = (): void => undefined;
   const first = new Promise<void>((resolve) => (endFirst = resolve));
-  // A disk fails. Its shards can move only after the index records it as offline (I2), which another caller is about to commit.
+  // A disk fails. Its shards can move only after the index records it as offline (I2), which another caller is about to
+  // commit.
   const declared = new Promise<void>((resolve) => (appended = resolve));
   const syncData = async (): Promise<boolean> => {
     syncs++;
-await (syncs === 1 ? first : declared);
+    await (syncs === 1 ? first : declared);
     return true;
   };
   const journal = memoryJournal(journalMemory(8 * MiB), { poolId, bootId: 'b' });

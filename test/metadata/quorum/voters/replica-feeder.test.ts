@@ -55,7 +55,8 @@ function world(count: number): {
     },
     voters: {
       all: voters,
-      replicasAt: () => voters.map(({ replicaPosition }) => replicaPosition).sort((a, b) => b - a)[Math.floor(count / 2)] ?? 0,
+      replicasAt: () =>
+        voters.map(({ replicaPosition }) => replicaPosition).sort((a, b) => b - a)[Math.floor(count / 2)] ?? 0,
     },
     moved: () => moves++,
   });

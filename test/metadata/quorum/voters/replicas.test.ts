@@ -1,4 +1,7 @@
-/** Tests when and how far durable replicas follow the quorum log. replica-feeder.test.ts covers which replica is updated when. */
+/**
+ * Tests when and how far durable replicas follow the quorum log. replica-feeder.test.ts covers which replica is updated
+ * when.
+ */
 import t from 'tap';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/metadata/quorum/format/record.js';
@@ -31,7 +34,11 @@ void t.test('durable replicas follow late, logs are cut behind those of a majori
   world.clock.advance(REPLICA_INTERVAL_MS);
   await quiet();
   t.equal(log.voters()[0]?.replicaPosition, log.durablePosition);
-  t.same(files(), ['quorum/log-0000001-00001', 'quorum/log-0000001-00002'], 'the first file waits to become the next one');
+  t.same(
+    files(),
+    ['quorum/log-0000001-00001', 'quorum/log-0000001-00002'],
+    'the first file waits to become the next one',
+  );
   await log.close();
   world.crash(true, lose);
   const { log: again } = await world.open();
@@ -64,7 +71,8 @@ void t.test('a durable replica goes no further than the log beside it', async (t
   await log.durable(put(log, 'a'));
   world.clock.advance(REPLICA_INTERVAL_MS);
   await quiet();
-  const replicas = (): (number | undefined)[] => world.voters.map((voter) => world.replicas.of(world.medium(voter).id).point?.position);
+  const replicas = (): (number | undefined)[] =>
+    world.voters.map((voter) => world.replicas.of(world.medium(voter).id).point?.position);
   t.equal(log.voters()[2]?.state, 'online');
   const [first, second, third] = replicas();
   t.same([first, second], [log.durablePosition, log.durablePosition]);
@@ -132,16 +140,20 @@ void t.test('a start does without the replica of a voter that goes offline while
   await again.close();
 });
 
-for (const missing of [[], [3, 4, 5]])
-  void t.test(`a replica turns out damaged as the working one is made from it, ${missing.length} voters are away`, async (t) => {
-    const world = await World.fresh(5);
-    const { log } = await world.open();
-    await log.durable(put(log, 'a'));
-    await log.close();
-    world.crash(true, lose);
-    world.replicas.unreadable = world.replicas.of(world.medium(1).id);
-    const { log: again } = await world.open({ missing });
-    t.equal(again.writable, missing.length === 0);
-    t.same(world.working.state.data, ['a'], 'it is made from the next one');
-    await again.close();
-  });
+for (const missing of [[], [3, 4, 5]]) {
+  void t.test(
+    `a replica turns out damaged as the working one is made from it, ${missing.length} voters are away`,
+    async (t) => {
+      const world = await World.fresh(5);
+      const { log } = await world.open();
+      await log.durable(put(log, 'a'));
+      await log.close();
+      world.crash(true, lose);
+      world.replicas.unreadable = world.replicas.of(world.medium(1).id);
+      const { log: again } = await world.open({ missing });
+      t.equal(again.writable, missing.length === 0);
+      t.same(world.working.state.data, ['a'], 'it is made from the next one');
+      await again.close();
+    },
+  );
+}

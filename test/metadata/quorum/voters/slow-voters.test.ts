@@ -3,7 +3,12 @@ import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
 import type { QuorumLog } from '../../../../src/metadata/quorum/api/quorum-log.js';
-import { LOG_FILE_BYTES_MAX, LOG_KEPT_BYTES_MAX, REPLICA_INTERVAL_MS, VOTER_RETRY_MS } from '../../../../src/metadata/quorum/limits.js';
+import {
+  LOG_FILE_BYTES_MAX,
+  LOG_KEPT_BYTES_MAX,
+  REPLICA_INTERVAL_MS,
+  VOTER_RETRY_MS,
+} from '../../../../src/metadata/quorum/limits.js';
 import { poolId, quiet, World } from '../world.js';
 
 const states = (log: QuorumLog): string[] => log.voters().map((voter) => voter.state);
@@ -59,7 +64,11 @@ void t.test('a voter that is slow to come back finds what it needs, however much
   await write(world, log, 2 * mebibytesOfFile + 6);
   world.machine.release(world.medium(3));
   await quiet();
-  t.same(log.voters()[2], { ...log.voters()[2], state: 'online', syncedPosition: log.head.position }, 'it caught up, in one go');
+  t.same(
+    log.voters()[2],
+    { ...log.voters()[2], state: 'online', syncedPosition: log.head.position },
+    'it caught up, in one go',
+  );
   t.equal(world.messages.filter((message) => message.includes('copy of another')).length, 1);
   // Then the logs are cut.
   await write(world, log, 2);

@@ -1,4 +1,7 @@
-/** Tests that a voter returns soon after its disk accepts writes again, and that its log is not read continually until then. */
+/**
+ * Tests that a voter returns soon after its disk accepts writes again, and that its log is not read continually until
+ * then.
+ */
 import t from 'tap';
 import type { QuorumLog } from '../../../../src/metadata/quorum/api/quorum-log.js';
 import { VOTER_RETRY_MS } from '../../../../src/metadata/quorum/limits.js';
@@ -27,7 +30,9 @@ async function pass(world: World, ms: number): Promise<number> {
   for (let passedMs = 0; passedMs < ms; passedMs += VOTER_RETRY_MS) {
     world.clock.advance(VOTER_RETRY_MS);
     await world.drive(undefined, ([next]) => {
-      if (next?.voter === 2 && next.operation.kind === 'open' && next.operation.path === 'quorum/log-0000001-00001') reads++;
+      if (next?.voter === 2 && next.operation.kind === 'open' && next.operation.path === 'quorum/log-0000001-00001') {
+        reads++;
+      }
       return false;
     });
   }
@@ -35,7 +40,7 @@ async function pass(world: World, ms: number): Promise<number> {
   return reads;
 }
 
-for (const code of ['ENOSPC', 'EROFS'] as const)
+for (const code of ['ENOSPC', 'EROFS'] as const) {
   void t.test(`a disk that says ${code} for an hour`, async (test) => {
     const { world, log } = await withFullVoter();
     test.equal(stateOf(log), 'behind');
@@ -54,6 +59,7 @@ for (const code of ['ENOSPC', 'EROFS'] as const)
     );
     await log.close();
   });
+}
 
 void t.test('a timer that is a little early costs no other round', async (test) => {
   const { world, log } = await withFullVoter(0.5);
@@ -73,14 +79,17 @@ void t.test('a disk that has some room, and too little each time', async (test) 
   await log.close();
 });
 
-void t.test('a disk that has some room, and too little each time, while the log has no majority without it', async (test) => {
-  const { world, log } = await withFullVoter();
-  log.setVoterDisk(3, undefined);
-  world.medium(2).failNext('write', 'ENOSPC', Infinity, 'log-');
-  await pass(world, 600_000);
-  test.equal(log.writable, false);
-  world.medium(2).clearFaults();
-  await pass(world, VOTER_RETRY_MS);
-  test.equal(log.writable, true, 'nobody waits longer than need be');
-  await log.close();
-});
+void t.test(
+  'a disk that has some room, and too little each time, while the log has no majority without it',
+  async (test) => {
+    const { world, log } = await withFullVoter();
+    log.setVoterDisk(3, undefined);
+    world.medium(2).failNext('write', 'ENOSPC', Infinity, 'log-');
+    await pass(world, 600_000);
+    test.equal(log.writable, false);
+    world.medium(2).clearFaults();
+    await pass(world, VOTER_RETRY_MS);
+    test.equal(log.writable, true, 'nobody waits longer than need be');
+    await log.close();
+  },
+);

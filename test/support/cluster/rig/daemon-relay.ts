@@ -1,4 +1,7 @@
-/** Takes the place of a node's router, so that a test can send S3 requests to a partition's daemon while that node is stopped. */
+/**
+ * Takes the place of a node's router, so that a test can send S3 requests to a partition's daemon while that node is
+ * stopped.
+ */
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
 import { envelopeLine } from '../../../../src/frontend/s3/http/hop.js';
@@ -22,7 +25,11 @@ export async function relayTo(path: string): Promise<DaemonRelay> {
     const daemon = connect(path).on('error', () => client.destroy());
     client.on('error', () => undefined).on('close', () => daemon.destroy());
     client.once('data', (head: Buffer) => {
-      daemon.write(head.toString('latin1').replace('\r\n', `\r\n${envelope}`), 'latin1', (error) => (sent += error ? 0 : 1));
+      daemon.write(
+        head.toString('latin1').replace('\r\n', `\r\n${envelope}`),
+        'latin1',
+        (error) => (sent += error ? 0 : 1),
+      );
       client.pipe(daemon);
     });
     daemon.on('end', () => client.end());
@@ -32,5 +39,9 @@ export async function relayTo(path: string): Promise<DaemonRelay> {
     });
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  return { endpoint: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, sent: () => sent, close: () => void server.close() };
+  return {
+    endpoint: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    sent: () => sent,
+    close: () => void server.close(),
+  };
 }

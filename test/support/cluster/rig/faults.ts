@@ -38,26 +38,34 @@ export class Trial {
     this.load = new Load(this.history, rig.buckets.length > 1 ? [...rig.buckets, MOVING_BUCKET] : rig.buckets);
   }
 
-  /** Starts a cluster, and the load through all its nodes. With several partitions, one bucket keeps being split and moved. */
+  /**
+   * Starts a cluster, and the load through all its nodes. With several partitions, one bucket keeps being split and
+   * moved.
+   */
   static async start(t: Test, options: RigOptions = {}): Promise<Trial> {
     const rig = await Rig.start(t, { ...options, imports: ['spy-target', ...(options.imports ?? [])] });
     const trial = new Trial(t, rig);
     t.teardown(() => Promise.all([trial.load.stop(), trial.#mover?.stop()]));
     const { history } = trial;
-    for (const bucket of rig.buckets)
+    for (const bucket of rig.buckets) {
       for (const key of ['read', 'overwritten', 'deleted']) {
         let startMs = 0;
         await history.insist(() => {
           startMs = Date.now();
-          // The index itself holds a small object, so the old leader could answer without the stores, which notice its successor.
+          // The index itself holds a small object, so the old leader could answer without the stores, which notice its
+          // successor.
           const value = history.newValue(key === 'read' ? 100 : BAIT_BYTES);
           trial.#baits.set(`${bucket}/${key}`, value);
           return history.write(rig.client(rig.any()), `${bucket}/${key}`, value);
         });
         // The objects of a failed attempt may rightly be freed.
-        for (const { kind, atMs, objects } of await rig.storeChanges())
-          if (kind === 'create' && atMs >= startMs) trial.#baitObjects.push(...objects.filter((object) => object.includes(' segments/')));
+        for (const { kind, atMs, objects } of await rig.storeChanges()) {
+          if (kind === 'create' && atMs >= startMs) {
+            trial.#baitObjects.push(...objects.filter((object) => object.includes(' segments/')));
+          }
+        }
       }
+    }
     if (rig.buckets.length > 1) {
       await rig.ostraka(rig.any(), 'bucket', 'create', NAME, MOVING_BUCKET);
       trial.#mover = new Mover(rig, history);
@@ -77,14 +85,20 @@ export class Trial {
     await this.#progress(rig.hosts);
   }
 
-  /** Cuts the leader's host off from the others, while its clients still reach it. @param withStores lets it reach all stores */
+  /**
+   * Cuts the leader's host off from the others, while its clients still reach it.
+   * @param withStores lets it reach all stores
+   */
   async cutOffLeader(withStores: boolean): Promise<void> {
     const { rig, history } = this;
     const { host } = await rig.leader();
     await rig.network.cutOff(host, withStores ? PORTS.store : undefined);
     await this.#takeOver(`the leader was cut off${withStores ? ' from all but the stores' : ''}`, host);
     const path = `${rig.buckets[0] ?? ''}/minority`;
-    const answers = await Promise.all([history.write(rig.client(host), path, history.newValue(100)), history.get(rig.client(host), path)]);
+    const answers = await Promise.all([
+      history.write(rig.client(host), path, history.newValue(100)),
+      history.get(rig.client(host), path),
+    ]);
     this.t.same(answers, [undefined, undefined], 'a node without a majority of etcd acknowledges nothing');
     await rig.network.reconnect(host);
     await this.#progress(rig.hosts);
@@ -98,8 +112,8 @@ export class Trial {
   }
 
   /**
-   * Stops the leader until it is replaced. Its daemon then resumes before the node that would kill it, and finds requests waiting on its
-   * own socket, so that nothing but fencing protects the cluster.
+   * Stops the leader until it is replaced. Its daemon then resumes before the node that would kill it, and finds
+   * requests waiting on its own socket, so that nothing but fencing protects the cluster.
    */
   async pauseLeader(): Promise<Resumed> {
     const { rig, history } = this;
@@ -111,8 +125,8 @@ export class Trial {
     // This also proves that the daemon answers such requests while it leads.
     const bucket = await this.#bucketOf(direct);
     const read = `${bucket}/read`;
-const overwritten = `${bucket}/overwritten`;
-const deleted = `${bucket}/deleted`;
+    const overwritten = `${bucket}/overwritten`;
+    const deleted = `${bucket}/deleted`;
     for (const pid of [node, ...daemons]) kill(pid, 'SIGSTOP');
     const stoppedMs = Date.now();
     await this.#takeOver('the leader was stopped', host);
@@ -134,14 +148,21 @@ const deleted = `${bucket}/deleted`;
     await this.#progress(rig.hosts);
 
     const changed: string[] = [];
-    for (const path of [overwritten, deleted])
+    for (const path of [overwritten, deleted]) {
       if ((await history.insist(() => history.get(elsewhere, path))) !== this.#baits.get(path)) changed.push(path);
-    // A deletion that was confirmed just before the stop may still be sent. It concerns only what was dropped before then.
+    }
+    // A deletion that was confirmed just before the stop may still be sent. It concerns only what was dropped before
+    // then.
     const changes = await rig.storeChanges();
     const needed = new Set(this.#baitObjects);
-    for (const { kind, pid, atMs, objects } of changes)
-      if (kind === 'create' && !daemons.includes(pid) && atMs >= stoppedMs) for (const object of objects) needed.add(object);
-    const deletions = changes.filter(({ kind, pid, atMs }) => kind === 'delete' && daemons.includes(pid) && atMs >= resumedMs);
+    for (const { kind, pid, atMs, objects } of changes) {
+      if (kind === 'create' && !daemons.includes(pid) && atMs >= stoppedMs) {
+        for (const object of objects) needed.add(object);
+      }
+    }
+    const deletions = changes.filter(
+      ({ kind, pid, atMs }) => kind === 'delete' && daemons.includes(pid) && atMs >= resumedMs,
+    );
     return {
       answered: ['GET', 'PUT', 'DELETE'].filter((_, index) => answers[index] !== undefined),
       changed,
@@ -192,7 +213,10 @@ const deleted = `${bucket}/deleted`;
     this.t.comment(JSON.stringify(this.history.outcomes));
   }
 
-  /** Ends the load, and asserts that the history is linearizable. With all hosts, it also verifies the index and every shard. */
+  /**
+   * Ends the load, and asserts that the history is linearizable. With all hosts, it also verifies the index and every
+   * shard.
+   */
   async verify(): Promise<void> {
     const { t, rig, history } = this;
     await this.finish();
@@ -217,7 +241,9 @@ const deleted = `${bucket}/deleted`;
   async #bucketOf(direct: S3Client): Promise<string> {
     const trial = new History();
     return trial.insist(async () => {
-      for (const bucket of this.rig.buckets) if (typeof (await trial.get(direct, `${bucket}/deleted`)) === 'string') return bucket;
+      for (const bucket of this.rig.buckets) {
+        if (typeof (await trial.get(direct, `${bucket}/deleted`)) === 'string') return bucket;
+      }
       return undefined;
     });
   }
@@ -226,7 +252,9 @@ const deleted = `${bucket}/deleted`;
     const startMs = performance.now();
     const others = this.rig.others(lost);
     await this.load.progress(this.rig.clients(others), 3);
-    this.t.comment(`${cause}, and writes had resumed through the other nodes after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
+    this.t.comment(
+      `${cause}, and writes had resumed through the other nodes after ${((performance.now() - startMs) / 1000).toFixed(1)} s`,
+    );
     await this.rig.settled(others);
     await this.#progress(others);
   }

@@ -1,4 +1,7 @@
-/** Sends PUT, GET, DELETE and conditional PUT through the nodes of a cluster, and records what each client was told and when. */
+/**
+ * Sends PUT, GET, DELETE and conditional PUT through the nodes of a cluster, and records what each client was told and
+ * when.
+ */
 import { createHash } from 'node:crypto';
 import { Agent } from 'node:http';
 import { DeleteObjectCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
@@ -47,7 +50,7 @@ export class History {
 
   newValue(bytes: number): string {
     this.#values++;
-return `v${this.#values}-${bytes}`;
+    return `v${this.#values}-${bytes}`;
   }
 
   async get(client: S3Client, path: string): Promise<Value | undefined> {
@@ -99,7 +102,9 @@ return `v${this.#values}-${bytes}`;
     const paths = [...this.operations.keys()];
     await Promise.all(
       [...clients, ...clients].map(async (client) => {
-        for (let path = paths.pop(); path !== undefined; path = paths.pop()) await this.insist(this.get.bind(this, client, path));
+        for (let path = paths.pop(); path !== undefined; path = paths.pop()) {
+          await this.insist(this.get.bind(this, client, path));
+        }
       }),
     );
   }
@@ -110,7 +115,9 @@ return `v${this.#values}-${bytes}`;
     for (const [path, operations] of this.operations) {
       const violation = findViolation(operations);
       if (violation === undefined) continue;
-      const before = operations.filter(({ startMs }) => startMs <= violation.endMs).sort((a, b) => a.startMs - b.startMs);
+      const before = operations
+        .filter(({ startMs }) => startMs <= violation.endMs)
+        .sort((a, b) => a.startMs - b.startMs);
       found[path] = before.slice(-20).map((each) => JSON.stringify(each));
     }
     return found;
@@ -141,8 +148,12 @@ return `v${this.#values}-${bytes}`;
     } catch (error) {
       const { name = '', code = name, $metadata: { httpStatusCode: status = 500 } = {} } = error as Failure;
       count(`failed: ${code}`);
-      if (status >= 300 && status < 500 && status !== 409 && name !== 'RequestTimeout') this.unexpected.push(`${path}: ${String(error)}`);
-      if (attempted !== undefined && code !== 'ECONNREFUSED') operations.push({ ...attempted, startMs, endMs: Infinity });
+      if (status >= 300 && status < 500 && status !== 409 && name !== 'RequestTimeout') {
+        this.unexpected.push(`${path}: ${String(error)}`);
+      }
+      if (attempted !== undefined && code !== 'ECONNREFUSED') {
+        operations.push({ ...attempted, startMs, endMs: Infinity });
+      }
       return undefined;
     }
   }
@@ -162,12 +173,15 @@ export class Load {
   /** Starts the clients of one node. */
   through(client: S3Client): void {
     this.#written.set(client, new Map());
-    for (let each = 0; each < CLIENTS_PER_NODE; each++) this.#running.push(this.#run(client, seededRandom(this.#running.length + 1)));
+    for (let each = 0; each < CLIENTS_PER_NODE; each++) {
+      this.#running.push(this.#run(client, seededRandom(this.#running.length + 1)));
+    }
   }
 
   /** Waits until each of these nodes has acknowledged further writes to every bucket. */
   async progress(clients: readonly S3Client[], writes = 10): Promise<void> {
-    const counts = (): number[] => clients.flatMap((client) => this.buckets.map((bucket) => this.#written.get(client)?.get(bucket) ?? 0));
+    const counts = (): number[] =>
+      clients.flatMap((client) => this.buckets.map((bucket) => this.#written.get(client)?.get(bucket) ?? 0));
     const before = counts();
     const arrived = async (): Promise<boolean> => {
       if (counts().every((count, index) => count >= (before[index] ?? 0) + writes)) return true;
@@ -191,10 +205,15 @@ export class Load {
       const choice = random.below(10);
       let answer: Action | Value | undefined;
       if (choice < 6) answer = await history.get(client, path);
-      if (choice < 3 && answer !== undefined) answer = await history.swap(client, path, answer as Value, value);
-      else if (choice >= 6) {
+      if (choice < 3 && answer !== undefined) {
+        answer = await history.swap(client, path, answer as Value, value);
+      } else if (choice >= 6) {
         // A key that is written only once shows a lost write, which a later one would hide.
-        answer = await history.write(client, choice === 6 ? `${bucket}/once-${value}` : path, choice === 7 ? null : value);
+        answer = await history.write(
+          client,
+          choice === 6 ? `${bucket}/once-${value}` : path,
+          choice === 7 ? null : value,
+        );
         if (answer !== undefined) written.set(bucket, (written.get(bucket) ?? 0) + 1);
       }
       await sleep(answer === undefined ? 300 : random.below(60));

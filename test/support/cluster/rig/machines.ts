@@ -1,4 +1,7 @@
-/** Empty machines h1, h2, … in network namespaces. Each has `ostraka`, an `ssh` that reaches the others, and its own /mnt/{a,b,c}. */
+/**
+ * Empty machines h1, h2, … in network namespaces. Each has `ostraka`, an `ssh` that reaches the others, and its own
+ * /mnt/{a,b,c}.
+ */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -29,23 +32,29 @@ export class Machines {
       await killAllIn(root);
       await rm(root, { recursive: true, force: true, maxRetries: 5 });
     });
-    const script = (path: string, text: string): Promise<void> => writeFile(join(root, path), `#!/bin/sh -e\n${text}\n`, { mode: 0o755 });
+    const script = (path: string, text: string): Promise<void> =>
+      writeFile(join(root, path), `#!/bin/sh -e\n${text}\n`, { mode: 0o755 });
     await mkdir(join(root, 'bin'));
     await script('bin/ostraka', `exec ${process.execPath} $NODE_WORDS ${mainProgram} "$@"`);
     await script('bin/ssh', `host=$1; shift; NODE_WORDS= exec ${root}/on-$host "$*"`);
     await script('detach', detachOtherMounts(root));
     for (let number = 1; number <= count; number++) {
       const name = `h${number}`;
-const place = await network.addHost(number, join(root, 'network'));
+      const place = await network.addHost(number, join(root, 'network'));
       const folder = machines.folder(name);
       machines.#places.set(name, place);
       await machines.destroy(name);
-      const own = Object.entries(environmentIn(folder)).flatMap(([key, value]) => (/^OSTRAKA_\w+_DIR$/.test(key) ? `${key}=${value}` : []));
+      const own = Object.entries(environmentIn(folder)).flatMap(([key, value]) =>
+        /^OSTRAKA_\w+_DIR$/.test(key) ? `${key}=${value}` : [],
+      );
       const mounts = `${root}/detach; mount --bind ${root}/names /etc/hosts; mount --bind ${folder}/mnt /mnt; cd ${folder}`;
       const shell = `unshare --mount sh -ec '${mounts}; exec bash -o pipefail -c "$0"' "$1"`;
       await script(`on-${name}`, `export ${own.join(' ')}\nexec ${place.prefix.join(' ')} ${shell}`);
     }
-    await writeFile(join(root, 'names'), [...machines.#places].map(([name, { address }]) => `${address} ${name}\n`).join(''));
+    await writeFile(
+      join(root, 'names'),
+      [...machines.#places].map(([name, { address }]) => `${address} ${name}\n`).join(''),
+    );
     return machines;
   }
 

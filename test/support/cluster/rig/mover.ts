@@ -1,4 +1,6 @@
-/** Splits and moves one bucket of a trial again and again, and checks that its listings neither repeat nor skip a key. */
+/**
+ * Splits and moves one bucket of a trial again and again, and checks that its listings neither repeat nor skip a key.
+ */
 import { paginateListObjectsV2, type S3Client } from '@aws-sdk/client-s3';
 import type { RangesReport } from '../../../../src/admin/buckets/ranges.js';
 import { sleep } from '../../pool.js';
@@ -19,7 +21,10 @@ export class Mover {
     private readonly rig: Rig,
     private readonly history: History,
   ) {
-    this.#running = Promise.all([this.#repeat((host) => this.#move(host)), this.#repeat((host) => this.#list(rig.client(host)))]);
+    this.#running = Promise.all([
+      this.#repeat((host) => this.#move(host)),
+      this.#repeat((host) => this.#list(rig.client(host))),
+    ]);
   }
 
   async stop(): Promise<void> {
@@ -29,8 +34,9 @@ export class Mover {
 
   /** A fault may fail any round. */
   async #repeat(action: (host: Host) => Promise<void>): Promise<void> {
-    for (let round = 0; round < ROUNDS_MAX && !this.#stopped; round++, await sleep(1000))
+    for (let round = 0; round < ROUNDS_MAX && !this.#stopped; round++, await sleep(1000)) {
       await action(this.rig.hosts[round % this.rig.hosts.length] as Host).catch(() => undefined);
+    }
   }
 
   async #move(host: Host): Promise<void> {
@@ -53,9 +59,17 @@ export class Mover {
     );
     const keys: string[] = [];
     const options = { abortSignal: AbortSignal.timeout(20_000) };
-    for await (const { Contents = [] } of paginateListObjectsV2({ client, pageSize: 25 }, { Bucket: MOVING_BUCKET }, options))
+    for await (const { Contents = [] } of paginateListObjectsV2(
+      { client, pageSize: 25 },
+      { Bucket: MOVING_BUCKET },
+      options,
+    )) {
       keys.push(...Contents.map(({ Key = '' }) => Key));
-    this.mislisted.push(...keys.filter((key, at) => key <= (keys[at - 1] ?? '')), ...written.filter((key) => !keys.includes(key)));
+    }
+    this.mislisted.push(
+      ...keys.filter((key, at) => key <= (keys[at - 1] ?? '')),
+      ...written.filter((key) => !keys.includes(key)),
+    );
     this.counts.listings++;
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Hosts on a bridge, each in a network namespace. The namespaces have no names: each exists only as long as its processes do, and the
- * janitor finds those by the folder in their environment. A killed test therefore leaves nothing behind.
+ * Hosts on a bridge, each in a network namespace. The namespaces have no names: each exists only as long as its
+ * processes do, and the janitor finds those by the folder in their environment. A killed test therefore leaves nothing
+ * behind.
  */
 import { spawn } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
@@ -43,7 +44,10 @@ export class Network {
     return network;
   }
 
-  /** Adds host `number`, from 1 to 9, which may replace one that is gone. It lasts until the processes of `folder` are killed. */
+  /**
+   * Adds host `number`, from 1 to 9, which may replace one that is gone. It lasts until the processes of `folder` are
+   * killed.
+   */
   async addHost(number: number, folder: string): Promise<NetworkHost> {
     const holder = spawn('unshare', ['--net', 'sleep', '86400'], {
       env: { PATH: process.env.PATH, OSTRAKA_TEST_FOLDER: folder },
@@ -51,9 +55,14 @@ export class Network {
     });
     holder.unref();
     const pid = String(holder.pid);
-    await until('the namespace exists', async () => (await readFile(`/proc/${pid}/comm`, 'utf8')) === 'sleep\n', 60_000, 10);
+    await until(
+      'the namespace exists',
+      async () => (await readFile(`/proc/${pid}/comm`, 'utf8')) === 'sleep\n',
+      60_000,
+      10,
+    );
     links++;
-const link = `port${links}`;
+    const link = `port${links}`;
     const host = { address: `${this.#subnet}.${number}`, prefix: ['nsenter', '--target', pid, '--net'], link };
     await ip(
       [],
@@ -64,12 +73,19 @@ const link = `port${links}`;
     return host;
   }
 
-  /** Drops all packets between a host and the other hosts, except those of the given TCP port. The test still reaches it, as clients may. */
+  /**
+   * Drops all packets between a host and the other hosts, except those of the given TCP port. The test still reaches
+   * it, as clients may.
+   */
   async cutOff({ prefix }: NetworkHost, openPort?: number): Promise<void> {
     const open = openPort === undefined ? '' : `tcp dport ${openPort} accept; tcp sport ${openPort} accept;`;
     const chain = (hook: string, match: string): string =>
       `chain ${hook} { type filter hook ${hook} priority 0; ${open} ${match} != ${this.#client} drop; };`;
-    await inHost(prefix, 'nft', `table ip cut { ${chain('input', 'iifname eth0 ip saddr')} ${chain('output', 'oifname eth0 ip daddr')} }`);
+    await inHost(
+      prefix,
+      'nft',
+      `table ip cut { ${chain('input', 'iifname eth0 ip saddr')} ${chain('output', 'oifname eth0 ip daddr')} }`,
+    );
   }
 
   async reconnect({ prefix }: NetworkHost): Promise<void> {

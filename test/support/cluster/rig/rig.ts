@@ -1,4 +1,7 @@
-/** A cluster on three hosts in network namespaces. Each host is a zone with a member of etcd, a store and a node. The code is 2+1. */
+/**
+ * A cluster on three hosts in network namespaces. Each host is a zone with a member of etcd, a store and a node. The
+ * code is 2+1.
+ */
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -62,7 +65,12 @@ export class Rig {
     const { secure = false, initArguments = [] } = options;
     const hosts = await Promise.all([0, 1, 2].map((index) => rig.#addHost(index)));
     rig.hosts.push(...hosts);
-    const members = hosts.map(({ address, prefix }) => ({ host: address, clientPort: PORTS.etcd, peerPort: PORTS.etcdPeers, prefix }));
+    const members = hosts.map(({ address, prefix }) => ({
+      host: address,
+      clientPort: PORTS.etcd,
+      peerPort: PORTS.etcdPeers,
+      prefix,
+    }));
     rig.etcd = await TestEtcd.start(t, { members, tls: secure, auth: secure });
     await writeFile(join(rig.root, 'key'), 'the key of the cluster under test', { mode: 0o600 });
     const disks = hosts.flatMap(({ store, index }) => ['--disk', store.address(NAME), '--zone', `zone${index}`]);
@@ -85,7 +93,8 @@ export class Rig {
     rig.credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
     for (const { number } of partitions) {
       rig.buckets.push(`bucket${number}`);
-      const create = (): Promise<unknown> => rig.client(rig.any()).send(new CreateBucketCommand({ Bucket: `bucket${number}` }));
+      const create = (): Promise<unknown> =>
+        rig.client(rig.any()).send(new CreateBucketCommand({ Bucket: `bucket${number}` }));
       await until(
         'the bucket exists',
         () => create().then(Boolean, (error: unknown) => String(error).includes('BucketAlreadyOwnedByYou')),
@@ -106,8 +115,14 @@ export class Rig {
   /** Runs the command on a host, and returns its output. */
   async ostraka({ prefix: [command = '', ...prefix], folder }: Host, ...args: readonly string[]): Promise<string> {
     const starts = args.includes('serve') || args.includes('join');
-    const imports = (starts ? (this.options.imports ?? []) : []).map((name) => `--import=${new URL(`${name}.js`, import.meta.url).href}`);
-    const env = { ...environmentIn(folder), NODE_OPTIONS: imports.join(' '), OSTRAKA_TEST_STORE_LOG: join(this.root, 'stores.log') };
+    const imports = (starts ? (this.options.imports ?? []) : []).map(
+      (name) => `--import=${new URL(`${name}.js`, import.meta.url).href}`,
+    );
+    const env = {
+      ...environmentIn(folder),
+      NODE_OPTIONS: imports.join(' '),
+      OSTRAKA_TEST_STORE_LOG: join(this.root, 'stores.log'),
+    };
     return (await run(command, [...prefix, process.execPath, mainProgram, ...args], { env, limitMs: 400_000 })).stdout;
   }
 
@@ -130,18 +145,34 @@ export class Rig {
   async settled(hosts: readonly Host[] = this.hosts): Promise<ClusterReport> {
     let report: ClusterReport | undefined;
     const isSettled = async (): Promise<boolean> => {
-      const { nodes, partitions } = (report = await this.json<ClusterReport>(hosts[0] as Host, 'cluster', 'status', NAME));
-      const serving = hosts.every((host) => nodes.some(({ name, online, endpoint }) => name === host.name && online && endpoint !== null));
+      const { nodes, partitions } = (report = await this.json<ClusterReport>(
+        hosts[0] as Host,
+        'cluster',
+        'status',
+        NAME,
+      ));
+      const serving = hosts.every((host) =>
+        nodes.some(({ name, online, endpoint }) => name === host.name && online && endpoint !== null),
+      );
       // Leaders that are not spread yet are about to move.
       const spread = new Set(partitions.map(({ leader }) => leader)).size >= Math.min(partitions.length, hosts.length);
-      if (serving && spread && partitions.every(({ leader, ready }) => ready && hosts.some(({ name }) => name === leader))) return true;
+      if (
+        serving &&
+        spread &&
+        partitions.every(({ leader, ready }) => ready && hosts.some(({ name }) => name === leader))
+      ) {
+        return true;
+      }
       throw new Error(JSON.stringify({ nodes, partitions }));
     };
     await until('the cluster has its leaders', isSettled, WAIT_MS);
     return report as ClusterReport;
   }
 
-  /** Returns the host that leads partition 0, the pid of its node, and those of the daemons of its partitions, in their order. */
+  /**
+   * Returns the host that leads partition 0, the pid of its node, and those of the daemons of its partitions, in their
+   * order.
+   */
   async leader(): Promise<{ host: Host; node: number; daemons: number[] }> {
     const { nodes, partitions } = await this.settled();
     const host = this.hosts.find(({ name }) => name === partitions[0]?.leader) as Host;
@@ -193,9 +224,10 @@ export class Rig {
     for (const change of [
       ['remove', id],
       ['add', member.name, '--peer-urls', member.peerUrl],
-    ])
+    ]) {
       // prettier-ignore
       await until('etcd changes its members', () => etcd.etcdctl(['member', ...change]).then(Boolean), WAIT_MS);
+    }
     Object.assign(member, { prefix: host.prefix }).start('--initial-cluster-state', 'existing');
     await etcd.ready();
     await this.ostraka(this.any(), 'cluster', 'leave', NAME, '--node', old.name);
@@ -216,10 +248,15 @@ export class Rig {
   /** Returns the lines of the logs of the nodes and their daemons. */
   async logs(): Promise<string[]> {
     const lines: string[] = [];
-    for (const { name, folder } of this.hosts)
-      for (const file of await readdir(join(folder, 'state')).catch(() => []))
-        if (file.endsWith('.log') && !/audit|admin/.test(file))
-          for (const line of (await readFile(join(folder, 'state', file), 'utf8')).split('\n')) lines.push(`${name}/${file}: ${line}`);
+    for (const { name, folder } of this.hosts) {
+      for (const file of await readdir(join(folder, 'state')).catch(() => [])) {
+        if (file.endsWith('.log') && !/audit|admin/.test(file)) {
+          for (const line of (await readFile(join(folder, 'state', file), 'utf8')).split('\n')) {
+            lines.push(`${name}/${file}: ${line}`);
+          }
+        }
+      }
+    }
     return lines;
   }
 
@@ -229,12 +266,16 @@ export class Rig {
 
   async #addHost(index: number): Promise<Host> {
     this.#created++;
-const name = `host${this.#created}`;
+    const name = `host${this.#created}`;
     const folder = join(this.root, name);
     await mkdir(folder);
     const place = await this.network.addHost(index + 1, `${folder}-network`);
     const { stores: kind = 'ostraka' } = this.options;
-    const store = await TestStore.create(this.t, { kind, listen: `${place.address}:${PORTS.store}`, prefix: place.prefix });
+    const store = await TestStore.create(this.t, {
+      kind,
+      listen: `${place.address}:${PORTS.store}`,
+      prefix: place.prefix,
+    });
     return { ...place, name, index, folder, store };
   }
 
@@ -242,8 +283,18 @@ const name = `host${this.#created}`;
     const { name, index, address } = host;
     await this.ostraka(
       host,
-      'cluster', 'join', NAME, ...this.etcd.arguments, '--advertise', `https://${address}:${PORTS.peers}`,
-      '--node', name, '--zone', `zone${index}`, '--listen', `${address}:${PORTS.s3}`,
+      'cluster',
+      'join',
+      NAME,
+      ...this.etcd.arguments,
+      '--advertise',
+      `https://${address}:${PORTS.peers}`,
+      '--node',
+      name,
+      '--zone',
+      `zone${index}`,
+      '--listen',
+      `${address}:${PORTS.s3}`,
       ...(this.options.secure === true ? [...this.#keyArguments, '--remember-key-file'] : []),
     );
   }

@@ -1,4 +1,7 @@
-/** Loaded into the processes of a node. It notes each creation and deletion in a store as it begins, and each direct transfer as it ends. */
+/**
+ * Loaded into the processes of a node. It notes each creation and deletion in a store as it begins, and each direct
+ * transfer as it ends.
+ */
 import { appendFileSync } from 'node:fs';
 import { S3ObjectClient } from '../../../../src/data/disk/s3/s3-client.js';
 import { S3Meters } from '../../../../src/admin/monitoring/metrics/s3-meters.js';
@@ -13,7 +16,12 @@ export interface StoreChange {
 }
 
 function note(kind: StoreChange['kind'], address: string, keys: readonly string[]): void {
-  const change: StoreChange = { pid: process.pid, atMs: Date.now(), kind, objects: keys.map((key) => `${address} ${key}`) };
+  const change: StoreChange = {
+    pid: process.pid,
+    atMs: Date.now(),
+    kind,
+    objects: keys.map((key) => `${address} ${key}`),
+  };
   appendFileSync(process.env.OSTRAKA_TEST_STORE_LOG ?? '', `${JSON.stringify(change)}\n`);
 }
 
@@ -32,6 +40,8 @@ S3ObjectClient.prototype.delete = function (keys) {
 const { record } = S3Meters.prototype;
 S3Meters.prototype.record = function (request) {
   const { method, status, complete, notes } = request;
-  if (status < 300 && complete && (notes.directBytes ?? 0) > 0) note(method === 'GET' ? 'direct-read' : 'direct-write', '', []);
+  if (status < 300 && complete && (notes.directBytes ?? 0) > 0) {
+    note(method === 'GET' ? 'direct-read' : 'direct-write', '', []);
+  }
   record.call(this, request);
 };

@@ -1,6 +1,6 @@
 /**
- * Loaded into the processes of a node. It removes fencing: a leader never confirms its leadership, its transactions lose their guard, and
- * its answers do not wait for etcd.
+ * Loaded into the processes of a node. It removes fencing: a leader never confirms its leadership, its transactions
+ * lose their guard, and its answers do not wait for etcd.
  */
 import { systemClock } from '../../../../src/base/async/clock.js';
 import type { KeyValueStore } from '../../../../src/cluster/api/key-value.js';

@@ -1,6 +1,6 @@
 /**
- * The objects of a repository, with or without versions. A backup never overwrites a key, so the oldest version of a key is the true one,
- * whatever versions and delete markers others have put on top of it.
+ * The objects of a repository, with or without versions. A backup never overwrites a key, so the oldest version of a
+ * key is the true one, whatever versions and delete markers others have put on top of it.
  */
 import { Buffer } from 'node:buffer';
 import { lengthOf } from '../../../../base/data/bytes.js';
@@ -15,7 +15,10 @@ export interface ObjectOptions extends RetryOptions {
   readonly address: string;
   /** Ends every call on the repository with ECANCELED. What was uploaded stays for the next transfer. */
   readonly signal?: AbortSignal | undefined;
-  /** Is awaited before each piece of an upload or download, and so limits the bandwidth. It must resolve or reject when `signal` aborts. */
+  /**
+   * Is awaited before each piece of an upload or download, and so limits the bandwidth. It must resolve or reject when
+   * `signal` aborts.
+   */
   readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
 }
 
@@ -30,10 +33,17 @@ export interface StoredObject extends ListedObject {
 const PROBES_MAX = 8;
 
 function transienceOf(error: OperatingError): StoreError['transience'] {
-  return error instanceof StoreError ? error.transience : error.cause instanceof OperatingError ? transienceOf(error.cause) : undefined;
+  return error instanceof StoreError
+    ? error.transience
+    : error.cause instanceof OperatingError
+      ? transienceOf(error.cause)
+      : undefined;
 }
 
-/** Whether a store may fail in this way on an object that it has lost. A slow link or a gateway's failure says nothing about one. */
+/**
+ * Whether a store may fail in this way on an object that it has lost. A slow link or a gateway's failure says nothing
+ * about one.
+ */
 function mayConcernObject(error: OperatingError): boolean {
   const transience = transienceOf(error);
   if (transience === undefined) return error.code === 'EIO' || error.code === 'EACCES';
@@ -41,7 +51,10 @@ function mayConcernObject(error: OperatingError): boolean {
 }
 
 export class Objects {
-  /** It is set once the repository has proved to be the right one. Before that, a failure is more likely a wrong address. */
+  /**
+   * It is set once the repository has proved to be the right one. Before that, a failure is more likely a wrong
+   * address.
+   */
   outlastsOutages = false;
   /** Is told of each object that is created or deleted. */
   onChange: ((object: StoredObject, sign: 1 | -1) => void) | undefined;
@@ -86,7 +99,11 @@ export class Objects {
   damage(key: string, what: string): OperatingError {
     const hint = 'Put the object back if you have a copy. "ostraka backup check" shows which points in time need it.';
     const cause = this.unreadable.get(key);
-    return this.failure('EBADMSG', `the backup's object ${key} ${cause === undefined ? what : `cannot be read: ${cause}`}`, hint);
+    return this.failure(
+      'EBADMSG',
+      `the backup's object ${key} ${cause === undefined ? what : `cannot be read: ${cause}`}`,
+      hint,
+    );
   }
 
   unlisted(what: string): OperatingError {
@@ -107,8 +124,13 @@ export class Objects {
       } catch (thrown) {
         const error = asOperatingError(thrown);
         this.throwIfAborted();
-        if (transienceOf(error) !== undefined && (this.outlastsOutages || isWorthRetry())) await retries.after(error);
-        else throw statusOf(error) === 413 ? this.failure(error.code, error.message, 'Allow requests of 32 MiB there.') : error;
+        if (transienceOf(error) !== undefined && (this.outlastsOutages || isWorthRetry())) {
+          await retries.after(error);
+        } else {
+          throw statusOf(error) === 413
+            ? this.failure(error.code, error.message, 'Allow requests of 32 MiB there.')
+            : error;
+        }
       }
     }
   }
@@ -120,15 +142,27 @@ export class Objects {
     this.onChange?.({ key, bytes: lengthOf(content) }, 1);
   }
 
-  /** Runs writes without which the caller can go on. Returns the reason if the store refuses them, and throws if it is out of reach. */
+  /**
+   * Runs writes without which the caller can go on. Returns the reason if the store refuses them, and throws if it is
+   * out of reach.
+   */
   async tryToWrite(write: () => Promise<unknown>): Promise<string | undefined> {
     const error = await write().then(() => undefined, asOperatingError);
-    if (error !== undefined && (error.code === 'ECANCELED' || error.code === 'ENOTCONN' || transienceOf(error) !== undefined)) throw error;
+    if (
+      error !== undefined &&
+      (error.code === 'ECANCELED' || error.code === 'ENOTCONN' || transienceOf(error) !== undefined)
+    ) {
+      throw error;
+    }
     return error?.message;
   }
 
   /** Returns undefined if the object is gone, and no bytes if the store keeps failing on this object alone. */
-  read({ key, version }: Pick<StoredObject, 'key' | 'version'>, offset: number, bytes: number): Promise<Buffer | undefined> {
+  read(
+    { key, version }: Pick<StoredObject, 'key' | 'version'>,
+    offset: number,
+    bytes: number,
+  ): Promise<Buffer | undefined> {
     let rounds = 0;
     const failed = async (thrown: unknown): Promise<Buffer | undefined> => {
       const error = asOperatingError(thrown);
@@ -147,14 +181,27 @@ export class Objects {
     return this.#call(request, () => rounds > 0);
   }
 
-  /** Whether a failed read is the object's fault. A limit on downloads, or a link that breaks, also fails other reads of that size. */
-  async #concernsOnly(object: Pick<StoredObject, 'key' | 'version'>, bytes: number, error: OperatingError): Promise<boolean> {
+  /**
+   * Whether a failed read is the object's fault. A limit on downloads, or a link that breaks, also fails other reads of
+   * that size.
+   */
+  async #concernsOnly(
+    object: Pick<StoredObject, 'key' | 'version'>,
+    bytes: number,
+    error: OperatingError,
+  ): Promise<boolean> {
     const serves = async ({ key, version }: typeof object, length: number): Promise<boolean> =>
-      (await this.client.read(key, { offset: 0, bytes: length }, undefined, version).catch(ignoreFailure)) !== undefined;
+      (await this.client.read(key, { offset: 0, bytes: length }, undefined, version).catch(ignoreFailure)) !==
+      undefined;
     if (!mayConcernObject(error) || (transienceOf(error) === undefined && (await serves(object, 1)))) return false;
-    const { objects = [] } = (await this.client.list({ prefix: /^[^/.]*./.exec(object.key)?.[0] ?? '' }).catch(ignoreFailure)) ?? {};
-    const others = objects.filter(({ key, isArchived }) => key !== object.key && isArchived !== true && !this.unreadable.has(key));
-    for (const other of others.sort((a, b) => b.bytes - a.bytes).slice(0, PROBES_MAX)) if (await serves(other, bytes)) return true;
+    const { objects = [] } =
+      (await this.client.list({ prefix: /^[^/.]*./.exec(object.key)?.[0] ?? '' }).catch(ignoreFailure)) ?? {};
+    const others = objects.filter(
+      ({ key, isArchived }) => key !== object.key && isArchived !== true && !this.unreadable.has(key),
+    );
+    for (const other of others.sort((a, b) => b.bytes - a.bytes).slice(0, PROBES_MAX)) {
+      if (await serves(other, bytes)) return true;
+    }
     return false;
   }
 
@@ -181,8 +228,17 @@ export class Objects {
           if (open?.version !== undefined) page.push(open);
           open = { key, bytes, others: [] };
         }
-        if (isMarker) open.others.push(version);
-        else open = { ...more, key, bytes, version, others: open.version === undefined ? open.others : [...open.others, open.version] };
+        if (isMarker) {
+          open.others.push(version);
+        } else {
+          open = {
+            ...more,
+            key,
+            bytes,
+            version,
+            others: open.version === undefined ? open.others : [...open.others, open.version],
+          };
+        }
       }
       if (next === undefined && open?.version !== undefined) page.push(open);
       yield page;
@@ -200,9 +256,13 @@ export class Objects {
   async delete(object: StoredObject): Promise<boolean> {
     const { key, version, others = [] } = object;
     try {
-      if (version === undefined) await this.#call(() => this.client.delete([key]));
+      if (version === undefined) {
+        await this.#call(() => this.client.delete([key]));
+      }
       // The true version goes last, so that no other takes its place.
-      else for (const each of [...others, version]) await this.#call(() => this.client.versions.delete(key, each));
+      else {
+        for (const each of [...others, version]) await this.#call(() => this.client.versions.delete(key, each));
+      }
       this.onChange?.(object, -1);
       return true;
     } catch (thrown) {
@@ -213,7 +273,9 @@ export class Objects {
 
   async retain({ key, version }: StoredObject, untilSeconds: number): Promise<void> {
     const mode = this.#protection.retention?.mode;
-    if (mode !== undefined && version !== undefined) await this.#call(() => this.client.versions.retain(key, version, mode, untilSeconds));
+    if (mode !== undefined && version !== undefined) {
+      await this.#call(() => this.client.versions.retain(key, version, mode, untilSeconds));
+    }
   }
 
   risks(): Promise<readonly Risk[]> {

@@ -1,6 +1,7 @@
 /**
- * The names and the indexes of packs. A pack is a sequence of bytes, to which extents refer by offset. A later generation of a pack keeps
- * only some ranges of it, under the same offsets, so no tree changes when a pack is rewritten.
+ * The names and the indexes of packs. A pack is a sequence of bytes, to which extents refer by offset. A later
+ * generation of a pack keeps only some ranges of it, under the same offsets, so no tree changes when a pack is
+ * rewritten.
  */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../../base/async/clock.js';
@@ -42,7 +43,8 @@ export interface ListedPack {
 }
 
 const hex8 = (value: number): string => value.toString(16).padStart(8, '0');
-export const newPackId = (run: number, random: Random): PackId => hex8(run) + Buffer.from(random.bytes(ID_BYTES - 4)).toString('hex');
+export const newPackId = (run: number, random: Random): PackId =>
+  hex8(run) + Buffer.from(random.bytes(ID_BYTES - 4)).toString('hex');
 export const firstPackId = (run: number): PackId => hex8(run).padEnd(2 * ID_BYTES, '0');
 export const runOf = (id: PackId): number => parseInt(id.slice(0, 8), 16);
 export const runPrefix = (run: number): string => `packs/${hex8(run)}/`;
@@ -50,14 +52,18 @@ export const packPrefix = (id: PackId): string => runPrefix(runOf(id)) + id.slic
 export const packKey = (id: PackId, generation: number): string => `${packPrefix(id)}-${hex8(generation)}`;
 
 /** Yields the packs in the order of their ids, a page at a time. It ignores other objects. */
-export async function* listPacks(objects: Objects, prefix = 'packs/'): AsyncGenerator<readonly ListedPack[], void, undefined> {
+export async function* listPacks(
+  objects: Objects,
+  prefix = 'packs/',
+): AsyncGenerator<readonly ListedPack[], void, undefined> {
   let page: { id: PackId; generations: PackObject[] }[] = [];
   for await (const listed of objects.pages(prefix)) {
     // The generations of the last pack may continue on this page.
     if (page.length > 1) yield page.slice(0, -1);
     page = page.slice(-1);
     for (const object of listed) {
-      const [, run, rest = '', generation = ''] = /^packs\/([\da-f]{8})\/([\da-f]{12})-([\da-f]{8})$/.exec(object.key) ?? [];
+      const [, run, rest = '', generation = ''] =
+        /^packs\/([\da-f]{8})\/([\da-f]{12})-([\da-f]{8})$/.exec(object.key) ?? [];
       if (run === undefined) continue;
       if (page.at(-1)?.id !== run + rest) page.push({ id: run + rest, generations: [] });
       page.at(-1)?.generations.push({ ...object, generation: parseInt(generation, 16) });
@@ -79,7 +85,8 @@ export function* eachRange(ranges: Ranges): Generator<readonly [start: number, e
   for (let at = 0; at < ranges.length; at += 2) yield [ranges[at] ?? 0, ranges[at + 1] ?? 0];
 }
 
-export const rangeBytes = (ranges: Ranges): number => ranges.reduce((sum, bound, at) => sum + (at % 2 === 0 ? -bound : bound), 0);
+export const rangeBytes = (ranges: Ranges): number =>
+  ranges.reduce((sum, bound, at) => sum + (at % 2 === 0 ? -bound : bound), 0);
 
 export function covers(ranges: Ranges, start: number, end: number): boolean {
   const at = rank(ranges, start);
@@ -93,7 +100,7 @@ export function subtract(ranges: Ranges, others: Ranges): number[] {
   const left: number[] = [];
   for (const [start, end] of eachRange(ranges)) {
     const from = rank(others, start);
-const to = rank(others, end - 1);
+    const to = rank(others, end - 1);
     if (from % 2 === 0) left.push(start);
     for (let at = from; at < to; at++) left.push(others[at] ?? 0);
     if (to % 2 === 0) left.push(end);
@@ -104,24 +111,25 @@ const to = rank(others, end - 1);
 /** Yields the ranges of a pack as extents, in groups that fit one read. */
 export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Extent[], void, undefined> {
   let group: Extent[] = [];
-let total = 0;
-  for (const [start, end] of eachRange(ranges))
+  let total = 0;
+  for (const [start, end] of eachRange(ranges)) {
     for (let offset = start; offset < end;) {
       const bytes = Math.min(end - offset, READ_BYTES - total);
       group.push({ pack, offset, bytes });
       offset = offset + bytes;
-total = total + bytes;
+      total = total + bytes;
       if (total < READ_BYTES && group.length < WINDOW_CHANGES) continue;
       yield group;
       group = [];
-total = 0;
+      total = 0;
     }
+  }
   if (group.length > 0) yield group;
 }
 
 export function addRange(ranges: number[], start: number, end: number): void {
   const from = rank(ranges, start - 1);
-const to = rank(ranges, end);
+  const to = rank(ranges, end);
   ranges.splice(from, to - from, ...(from % 2 === 0 ? [start] : []), ...(to % 2 === 0 ? [end] : []));
 }
 
@@ -138,8 +146,8 @@ export function encodeIndex({ salt, frameBytes, ranges, table }: PackIndex): Buf
 export function decodeIndex(content: Buffer): PackIndex {
   const reader = new ByteReader(content);
   const salt = reader.bytes(SALT_BYTES);
-const frameBytes = reader.varint();
-const count = reader.varint();
+  const frameBytes = reader.varint();
+  const count = reader.varint();
   if (frameBytes === 0 || frameBytes > FRAME_BYTES_MAX) throw new DecodeError('invalid size of a frame');
   const ranges: number[] = [];
   while (ranges.length < 2 * count) ranges.push((ranges.at(-1) ?? 0) + reader.varint());

@@ -1,6 +1,7 @@
 /**
- * Reads extents from packs with ranged GETs. Every byte that it returns is authentic, and is the one that was written at that place. If a
- * pack is damaged, it fetches all its generations whole, repairs them in memory, and takes each frame from one that has it.
+ * Reads extents from packs with ranged GETs. Every byte that it returns is authentic, and is the one that was written
+ * at that place. If a pack is damaged, it fetches all its generations whole, repairs them in memory, and takes each
+ * frame from one that has it.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -94,8 +95,8 @@ export class PackReader {
       if (content === undefined) throw new DecodeError('not authentic');
       const index = decodeIndex(content);
       const key = this.sealer.keyOf(index.salt);
-const contentBytes = rangeBytes(index.ranges);
-const positions = [0];
+      const contentBytes = rangeBytes(index.ranges);
+      const positions = [0];
       for (const [from, to] of eachRange(index.ranges)) positions.push((positions.at(-1) ?? 0) + to - from);
       const offsets = frameOffsets({ ...index, key, contentBytes, first: 0 });
       if (offsets === undefined) throw new DecodeError('invalid table');
@@ -139,7 +140,9 @@ const positions = [0];
   /** Lists the generations, oldest first. */
   async generationsOf(id: PackId): Promise<PackObject[]> {
     const all: PackObject[] = [];
-    for await (const page of listPacks(this.objects, packPrefix(id))) all.push(...page.flatMap(({ generations }) => generations));
+    for await (const page of listPacks(this.objects, packPrefix(id))) {
+      all.push(...page.flatMap(({ generations }) => generations));
+    }
     return all;
   }
 
@@ -147,14 +150,16 @@ const positions = [0];
   inspect(object: PackObject): Promise<Inspection> {
     return this.#inspecting.run(async () => {
       const stored = Buffer.alloc(Math.min(object.bytes, limits.PACK_OBJECT_BYTES_MAX));
-      for (let at = 0; at < stored.length; at += limits.READ_BYTES)
+      for (let at = 0; at < stored.length; at += limits.READ_BYTES) {
         (await this.objects.read(object, at, Math.min(limits.READ_BYTES, stored.length - at)))?.copy(stored, at);
+      }
       const { body = stored, wasIntact = true } = repaired(stored) ?? {};
       const pack = await this.tryToOpen({ ...object, body });
       if (pack === undefined) return { object, pack, readable: [], isIntact: false };
       const damaged: number[] = [];
       await this.#findDamage(pack, 0, pack.offsets.length - 1, damaged);
-      const isIntact = wasIntact && damaged.length === 0 && body.length === bodyBytesOf(pack) && object.isArchived !== true;
+      const isIntact =
+        wasIntact && damaged.length === 0 && body.length === bodyBytesOf(pack) && object.isArchived !== true;
       return { object, pack, readable: subtract(pack.ranges, damaged), isIntact };
     });
   }
@@ -162,7 +167,12 @@ const positions = [0];
   /** Adds the range of each frame that is not authentic. */
   async #findDamage(pack: OpenPack, first: number, end: number, damaged: number[]): Promise<void> {
     const { frameBytes, positions, ranges, contentBytes } = pack;
-    if ((end - first) * frameBytes <= limits.READ_BYTES && (await this.#fetch(pack, first, end).catch(ignoreDamage)) !== undefined) return;
+    if (
+      (end - first) * frameBytes <= limits.READ_BYTES &&
+      (await this.#fetch(pack, first, end).catch(ignoreDamage)) !== undefined
+    ) {
+      return;
+    }
     if (end - first > 1) {
       const middle = (first + end) >>> 1;
       await this.#findDamage(pack, first, middle, damaged);
@@ -204,9 +214,11 @@ const positions = [0];
     let left = [offset, offset + bytes];
     for (const { pack, readable } of generations) {
       if (pack === undefined) continue;
-      for (const [start, end] of eachRange(subtract(left, (left = subtract(left, readable)))))
-        for (const data of await this.readFrom(pack, [{ pack: id, offset: start, bytes: end - start }]))
+      for (const [start, end] of eachRange(subtract(left, (left = subtract(left, readable))))) {
+        for (const data of await this.readFrom(pack, [{ pack: id, offset: start, bytes: end - start }])) {
           found.push({ offset: start, data });
+        }
+      }
     }
     return found.sort((a, b) => a.offset - b.offset);
   }
@@ -214,7 +226,7 @@ const positions = [0];
   /** Tries each generation that the repository has now. */
   async #withAny<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
     let failure = this.objects.damage(packKey(id, 0), 'is missing');
-    for (const object of (await this.generationsOf(id)).reverse())
+    for (const object of (await this.generationsOf(id)).reverse()) {
       try {
         const pack = await this.open(object);
         const result = await use(pack);
@@ -224,6 +236,7 @@ const positions = [0];
         ignoreDamage(thrown);
         failure = asOperatingError(thrown);
       }
+    }
     throw failure;
   }
 
@@ -240,7 +253,9 @@ const positions = [0];
   }
 
   #positionOf({ ranges, positions, object }: OpenPack, offset: number, bytes: number): number {
-    if (!covers(ranges, offset, offset + bytes)) throw this.objects.damage(object.key, 'no longer holds data that is needed');
+    if (!covers(ranges, offset, offset + bytes)) {
+      throw this.objects.damage(object.key, 'no longer holds data that is needed');
+    }
     const at = rank(ranges, offset) - 1;
     return (positions[at / 2] ?? 0) + offset - (ranges[at] ?? 0);
   }
@@ -252,7 +267,10 @@ const positions = [0];
     const contentBytes = Math.min(pack.contentBytes, end * frameBytes) - first * frameBytes;
     return this.#reading.run(async () => {
       const stored = await this.#get(object, pack.indexBytes + from, to - from);
-      const content = await decodeFrames({ key, frameBytes, first, contentBytes, table: pack.table.subarray(2 * first, 2 * end) }, stored);
+      const content = await decodeFrames(
+        { key, frameBytes, first, contentBytes, table: pack.table.subarray(2 * first, 2 * end) },
+        stored,
+      );
       if (content === undefined) throw this.objects.damage(object.key, 'was altered');
       return content;
     }, contentBytes);
@@ -264,10 +282,16 @@ const positions = [0];
     for (const { offset, bytes } of extents) {
       const position = this.#positionOf(pack, offset, bytes);
       const last = spans.at(-1);
-      if (last !== undefined && position <= last.end + limits.READ_GAP_BYTES && position < last.start + limits.READ_BYTES) {
+      if (
+        last !== undefined &&
+        position <= last.end + limits.READ_GAP_BYTES &&
+        position < last.start + limits.READ_BYTES
+      ) {
         last.end = Math.max(last.end, position + bytes);
         last.pieces.push({ position, bytes });
-      } else spans.push({ start: position, end: position + bytes, pieces: [{ position, bytes }] });
+      } else {
+        spans.push({ start: position, end: position + bytes, pieces: [{ position, bytes }] });
+      }
     }
     const read = await inParallel(spans, limits.REQUESTS_MAX, async ({ start, end, pieces }) => {
       const first = Math.floor(start / pack.frameBytes);
@@ -285,12 +309,18 @@ const positions = [0];
   /** Reads extents of any packs, past the cache of frames. It leaves out the parts that cannot be read. */
   async readAll(extents: readonly Extent[]): Promise<Map<Extent, Found[]>> {
     const byPack = new Map<PackId, Extent[]>();
-const found = new Map<Extent, Found[]>();
-    for (const extent of extents) if (byPack.get(extent.pack)?.push(extent) === undefined) byPack.set(extent.pack, [extent]);
+    const found = new Map<Extent, Found[]>();
+    for (const extent of extents) {
+      if (byPack.get(extent.pack)?.push(extent) === undefined) byPack.set(extent.pack, [extent]);
+    }
     await inParallel([...byPack], limits.REQUESTS_MAX, async ([id, own]) => {
       own.sort((a, b) => a.offset - b.offset);
-      const read = this.#damaged.has(id) ? undefined : await this.#with(id, (pack) => this.readFrom(pack, own)).catch(ignoreDamage);
-      if (read !== undefined) return own.forEach((extent, at) => found.set(extent, [{ offset: extent.offset, data: read[at] as Buffer }]));
+      const read = this.#damaged.has(id)
+        ? undefined
+        : await this.#with(id, (pack) => this.readFrom(pack, own)).catch(ignoreDamage);
+      if (read !== undefined) {
+        return own.forEach((extent, at) => found.set(extent, [{ offset: extent.offset, data: read[at] as Buffer }]));
+      }
       const generations = await this.inspectAll(id);
       for (const extent of own) found.set(extent, await this.salvage(generations, extent));
     });
@@ -312,8 +342,10 @@ const found = new Map<Extent, Found[]>();
     return this.#with(id, async (pack) => {
       const position = this.#positionOf(pack, offset, bytes);
       const first = Math.floor(position / pack.frameBytes);
-const end = Math.ceil((position + bytes) / pack.frameBytes);
-      const frames = await Promise.all(Array.from({ length: end - first }, (_, at) => this.#frame(pack, first + at, end)));
+      const end = Math.ceil((position + bytes) / pack.frameBytes);
+      const frames = await Promise.all(
+        Array.from({ length: end - first }, (_, at) => this.#frame(pack, first + at, end)),
+      );
       const start = position - first * pack.frameBytes;
       return (frames.length === 1 ? (frames[0] as Buffer) : Buffer.concat(frames)).subarray(start, start + bytes);
     });
@@ -327,12 +359,19 @@ const end = Math.ceil((position + bytes) / pack.frameBytes);
     const known = this.#frames.get(nameOf(first));
     if (known !== undefined) return known;
     let before = 0;
-let end = first + 1;
+    let end = first + 1;
     while (before < limits.READ_AHEAD_FRAMES && this.#frames.has(nameOf(first - before - 1))) before++;
-    while (end < Math.min(pack.offsets.length - 1, Math.max(wanted, first + before)) && !this.#frames.has(nameOf(end))) end++;
+    while (
+      end < Math.min(pack.offsets.length - 1, Math.max(wanted, first + before)) &&
+      !this.#frames.has(nameOf(end))
+    ) {
+      end++;
+    }
     const fetched = this.#fetch(pack, first, end);
     const frames = Array.from({ length: end - first }, (_, at) => {
-      const frame = fetched.then((content) => Buffer.from(content.subarray(at * pack.frameBytes, (at + 1) * pack.frameBytes)));
+      const frame = fetched.then((content) =>
+        Buffer.from(content.subarray(at * pack.frameBytes, (at + 1) * pack.frameBytes)),
+      );
       this.#frames.set(nameOf(first + at), frame, { size: pack.frameBytes });
       frame.catch((thrown: unknown) => {
         ignoreFailure(thrown);
@@ -344,6 +383,8 @@ let end = first + 1;
     const own = frames[0] as Promise<Buffer>;
     return end === first + 1
       ? own
-      : own.catch((thrown: unknown) => (isErrno(thrown, 'EBADMSG') ? this.#fetch(pack, first, first + 1) : Promise.reject(thrown)));
+      : own.catch((thrown: unknown) =>
+          isErrno(thrown, 'EBADMSG') ? this.#fetch(pack, first, first + 1) : Promise.reject(thrown),
+        );
   }
 }

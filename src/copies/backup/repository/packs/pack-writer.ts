@@ -3,7 +3,14 @@ import { Buffer } from 'node:buffer';
 import type { Random } from '../../../../base/async/clock.js';
 import { lengthOf } from '../../../../base/data/bytes.js';
 import { asOperatingError, type OperatingError } from '../../../../base/errors.js';
-import { DATA_FRAME_BYTES, ENCODE_BYTES, ENCODES_MAX, PACK_BYTES, PACK_CONTENT_BYTES, UPLOADS_MAX } from '../../limits.js';
+import {
+  DATA_FRAME_BYTES,
+  ENCODE_BYTES,
+  ENCODES_MAX,
+  PACK_BYTES,
+  PACK_CONTENT_BYTES,
+  UPLOADS_MAX,
+} from '../../limits.js';
 import type { Objects } from './objects.js';
 import { encodeIndex, type Extent, newPackId, type PackId, packKey, type Ranges } from './pack-format.js';
 import { parityOf } from './parity.js';
@@ -52,7 +59,10 @@ export class PackBuilder {
   readonly #held: Buffer[] = [];
   #buffer: Buffer | undefined;
 
-  /** @param spare is shared by packs with frames of one size. Their buffers live long enough for V8 to collect them only late. */
+  /**
+   * @param spare is shared by packs with frames of one size. Their buffers live long enough for V8 to collect them only
+   * late.
+   */
   constructor(
     private readonly sealer: Sealer,
     private readonly frameBytes = DATA_FRAME_BYTES,
@@ -79,20 +89,22 @@ export class PackBuilder {
 
   #encode(): void {
     const buffer = this.#buffer;
-const part = Math.ceil(this.contentBytes / ENCODE_BYTES) - 1;
+    const part = Math.ceil(this.contentBytes / ENCODE_BYTES) - 1;
     if (buffer === undefined) return;
     this.#buffer = undefined;
     const content = buffer.subarray(0, this.contentBytes - part * ENCODE_BYTES);
     const room = this.#take();
     this.#encoding.add(
-      encodeFrames(this.#key, this.frameBytes, (part * ENCODE_BYTES) / this.frameBytes, content, room).then(({ table, stored }) => {
-        // A short view would occupy the whole buffer.
-        const isShort = stored.length < 0.8 * room.length;
-        this.#parts[part] = { table, stored: isShort ? Buffer.from(stored) : stored };
-        this.storedBytes += stored.length;
-        this.spare.push(buffer);
-        (isShort ? this.spare : this.#held).push(room);
-      }),
+      encodeFrames(this.#key, this.frameBytes, (part * ENCODE_BYTES) / this.frameBytes, content, room).then(
+        ({ table, stored }) => {
+          // A short view would occupy the whole buffer.
+          const isShort = stored.length < 0.8 * room.length;
+          this.#parts[part] = { table, stored: isShort ? Buffer.from(stored) : stored };
+          this.storedBytes += stored.length;
+          this.spare.push(buffer);
+          (isShort ? this.spare : this.#held).push(room);
+        },
+      ),
     );
   }
 
@@ -153,7 +165,10 @@ export class PackWriter {
     return { pack: id, offset: builder.contentBytes - data.length, bytes: data.length };
   }
 
-  /** Waits until more may be appended. Returns true if it has closed a full pack. @throws OperatingError the failure of an upload */
+  /**
+   * Waits until more may be appended. Returns true if it has closed a full pack.
+   * @throws OperatingError the failure of an upload
+   */
   async room(): Promise<boolean> {
     await this.#open?.builder.room();
     const { storedBytes = 0, contentBytes = 0 } = this.#open?.builder ?? {};

@@ -1,6 +1,6 @@
 /**
- * The parity that follows the frames of a pack. It covers the stored bytes, index included, and so needs no key. Its checksums only locate
- * damage: a reader still authenticates what was repaired. README.md lays out the bytes.
+ * The parity that follows the frames of a pack. It covers the stored bytes, index included, and so needs no key. Its
+ * checksums only locate damage: a reader still authenticates what was repaired. README.md lays out the bytes.
  */
 import { Buffer } from 'node:buffer';
 import { ByteWriter, lengthOf } from '../../../../base/data/bytes.js';
@@ -61,7 +61,8 @@ const checksumOf = (cell: Buffer): number => nativeIo().crc32c(cell, 1);
 
 /** Computes the shards that are not good from the others. */
 function rebuild(shards: readonly Buffer[], isGood: (shard: number) => boolean): void {
-  const only = (wanted: boolean): (Buffer | undefined)[] => shards.map((shard, at) => (isGood(at) === wanted ? shard : undefined));
+  const only = (wanted: boolean): (Buffer | undefined)[] =>
+    shards.map((shard, at) => (isGood(at) === wanted ? shard : undefined));
   nativeIo().rebuild(DATA_SHARDS, shards.length - DATA_SHARDS, only(true), only(false));
 }
 
@@ -70,16 +71,20 @@ export function parityOf(body: readonly Buffer[], m: number): Buffer[] {
   if (m === 0) return [];
   const layout = new Layout(lengthOf(body), m);
   const parity = Buffer.allocUnsafeSlow(m * layout.shardBytes);
-const table = new ByteWriter(layout.tableBytes);
+  const table = new ByteWriter(layout.tableBytes);
   const shards = [...layout.shards(body, DATA_SHARDS), ...layout.shards([parity], m)];
   rebuild(shards, (shard) => shard < DATA_SHARDS);
-  for (let column = 0; column < layout.columns; column++) for (const cell of cellsAt(shards, column)) table.u32(checksumOf(cell));
+  for (let column = 0; column < layout.columns; column++) {
+    for (const cell of cellsAt(shards, column)) table.u32(checksumOf(cell));
+  }
   return [layout.label, table.view(), parity, layout.label];
 }
 
 /** Whether an object has the size of this body with some number of parity shards. */
 export function isWholeSize(bodyBytes: number, objectBytes: number): boolean {
-  for (let m = 0; m <= PARITY_SHARDS_MAX; m++) if (new Layout(bodyBytes, m).totalBytes === objectBytes) return true;
+  for (let m = 0; m <= PARITY_SHARDS_MAX; m++) {
+    if (new Layout(bodyBytes, m).totalBytes === objectBytes) return true;
+  }
   return false;
 }
 
@@ -94,16 +99,23 @@ function findLayout(object: Buffer): Layout | undefined {
   return undefined;
 }
 
-/** Returns the body of an object, repaired as far as its parity allows, or undefined if it has no parity. It may change `object`. */
+/**
+ * Returns the body of an object, repaired as far as its parity allows, or undefined if it has no parity. It may change
+ * `object`.
+ */
 export function repaired(object: Buffer): { readonly body: Buffer; readonly wasIntact: boolean } | undefined {
   const layout = findLayout(object);
   if (layout === undefined) return undefined;
   const { bodyBytes, tableBytes, m, label } = layout;
   const body = object.subarray(0, bodyBytes);
-const rest = object.subarray(bodyBytes);
+  const rest = object.subarray(bodyBytes);
   const table = Buffer.concat([rest.subarray(LABEL_BYTES)], tableBytes);
-  const shards = [...layout.shards([body], DATA_SHARDS), ...layout.shards([rest.subarray(LABEL_BYTES + tableBytes)], m)];
-  let wasIntact = label.equals(rest.subarray(0, LABEL_BYTES)) && label.equals(object.subarray(layout.totalBytes - LABEL_BYTES));
+  const shards = [
+    ...layout.shards([body], DATA_SHARDS),
+    ...layout.shards([rest.subarray(LABEL_BYTES + tableBytes)], m),
+  ];
+  let wasIntact =
+    label.equals(rest.subarray(0, LABEL_BYTES)) && label.equals(object.subarray(layout.totalBytes - LABEL_BYTES));
   for (let column = 0; column < layout.columns; column++) {
     const cells = cellsAt(shards, column);
     const good = cells.map((cell, at) => checksumOf(cell) === table.readUInt32LE(4 * (column * cells.length + at)));

@@ -24,9 +24,11 @@ export interface Frames {
   readonly table: Buffer;
 }
 
-const shapeOf = ({ frameBytes, contentBytes, first }: Frames): Float64Array => Float64Array.of(frameBytes, contentBytes, 0, first);
+const shapeOf = ({ frameBytes, contentBytes, first }: Frames): Float64Array =>
+  Float64Array.of(frameBytes, contentBytes, 0, first);
 
-export const tableBytes = (contentBytes: number, frameBytes: number): number => 2 * Math.ceil(contentBytes / frameBytes);
+export const tableBytes = (contentBytes: number, frameBytes: number): number =>
+  2 * Math.ceil(contentBytes / frameBytes);
 
 function checked(result: number): number {
   if (result < 0) throw new OperatingError(errnoName(-result), 'the libraries for compression and encryption failed');
@@ -39,7 +41,7 @@ export function frameOffsets({ frameBytes, contentBytes, table }: Frames): Uint3
   const offsets = new Uint32Array(table.length / 2 + 1);
   for (let frame = 0, end = 0; 2 * frame < table.length; frame++) {
     const compressed = table.readUInt16LE(2 * frame);
-const bytes = Math.min(frameBytes, contentBytes - frame * frameBytes);
+    const bytes = Math.min(frameBytes, contentBytes - frame * frameBytes);
     if (compressed >= bytes) return undefined;
     offsets[frame + 1] = end += (compressed === 0 ? bytes : compressed) + TAG_BYTES;
   }
@@ -70,7 +72,9 @@ export async function encodeFrames(
 export async function decodeFrames(frames: Frames, stored: Buffer): Promise<Buffer | undefined> {
   if (frames.contentBytes === 0 || frameOffsets(frames)?.at(-1) !== stored.length) return undefined;
   const content = Buffer.allocUnsafeSlow(frames.contentBytes);
-  const good = checked(await nativeIo().decodeChunks(true, shapeOf(frames), frames.table, frames.key, stored, content, 0));
+  const good = checked(
+    await nativeIo().decodeChunks(true, shapeOf(frames), frames.table, frames.key, stored, content, 0),
+  );
   return 2 * good === frames.table.length ? content : undefined;
 }
 
@@ -93,7 +97,10 @@ export class Sealer {
     this.#keys = new PoolKeys(master === undefined ? Buffer.from(store) : Buffer.from(master, 'hex'));
   }
 
-  /** It covers the slots. A daemon has no secret that opens them, and could not notice otherwise that they no longer open. */
+  /**
+   * It covers the slots. A daemon has no secret that opens them, and could not notice otherwise that they no longer
+   * open.
+   */
   keyCheck(slots: readonly KeySlot[]): string {
     return this.keyOf(Buffer.from(['check', ...slots.map(slotText)].join('\n'))).toString('hex');
   }
@@ -128,7 +135,10 @@ export class Sealer {
     if (contentBytes > BLOCK_BYTES_MAX) return undefined;
     const tableEnd = BLOCK_HEAD_BYTES + tableBytes(contentBytes, BLOCK_FRAME_BYTES);
     const key = this.#blockKey(block, name);
-const table = block.subarray(BLOCK_HEAD_BYTES, tableEnd);
-    return decodeFrames({ key, frameBytes: BLOCK_FRAME_BYTES, first: 0, contentBytes, table }, block.subarray(tableEnd));
+    const table = block.subarray(BLOCK_HEAD_BYTES, tableEnd);
+    return decodeFrames(
+      { key, frameBytes: BLOCK_FRAME_BYTES, first: 0, contentBytes, table },
+      block.subarray(tableEnd),
+    );
   }
 }
